@@ -6,7 +6,7 @@ PREFIX ?= /usr
 help:    ## this list
 	@grep -hE '^[a-z]+: .*##' $(MAKEFILE_LIST) | sed -E 's/:.*##/\t/' | expand -t 12
 demo: labtools  ## watch three nodes lose one: `make demo`, `make demo SHELL_IN=alpha` leaves it up with a prompt
-	@lab/run --demo $(if $(SHELL_IN),--shell $(SHELL_IN))
+	@vm-tests/run --demo $(if $(SHELL_IN),--shell $(SHELL_IN))
 test: TIME = 60
 test: QUICK = 1
 test: check unit nix sim lab  ## everything that CI runs (make vm takes too long for that)
@@ -31,19 +31,19 @@ fuzz:    ## TIME=600 (seconds for each target), TARGET=wire; needs cargo-fuzz an
 	cargo +nightly fuzz run --fuzz-dir tests/fuzz -s none $$target target/fuzz/$$target tests/fuzz/corpus/$$target -- \
 	-max_total_time=$(or $(TIME),600) -rss_limit_mb=2048 -malloc_limit_mb=64 || exit 1; done
 lab: labtools  ## all scenarios on real systemd; NAME=power-cut for one, RUNS=20 for many, QUICK=1 without the slowest
-	lab/run $(if $(QUICK),--quick) $(if $(RUNS),--runs $(RUNS)) $(NAME)
+	vm-tests/run $(if $(QUICK),--quick) $(if $(RUNS),--runs $(RUNS)) $(NAME)
 torture: labtools  ## random faults on the nspawn cluster: MINUTES=30 SEED=7
-	lab/run --torture $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED))
+	vm-tests/run --torture $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED))
 torturedisk: vmtools ## random writes, power cuts and restored disks on block devices of machines with kernels of their own: MINUTES=60 SEED=7
-	MINUTES=$(or $(MINUTES),60) SEED=$(SEED) FAULT=$(FAULT) lab/run vm-torture
+	MINUTES=$(or $(MINUTES),60) SEED=$(SEED) FAULT=$(FAULT) vm-tests/run vm-torture
 bench: labtools  ## outages seen by a client, next to keepalived in the same run, on a quiet machine: RUNS=20
-	lab/run --bench --runs $(or $(RUNS),20)
+	vm-tests/run --bench --runs $(or $(RUNS),20)
 benchvolume: vmtools ## a volume beside a resync, next to QEMU's storage daemon here, and next to DRBD 8.4 on the same two virtual machines: ratios
-	lab/run bench-volume-host bench-resync bench-volume
+	vm-tests/run bench-volume-host bench-resync bench-volume
 model:   ## every state of register, lease, parking, hand-over and of the copies at small bounds
 	cargo run -q --profile sim -p hotspare-model --example hotspare-model
 vm: vmtools ## scenarios on machines with kernels of their own: NAME=vm-database for one, RUNS=20 for many; KERNEL=release: Debian's, emulated
-	lab/run --vm $(if $(RUNS),--runs $(RUNS)) $(NAME)
+	vm-tests/run --vm $(if $(RUNS),--runs $(RUNS)) $(NAME)
 check: tools  ## reads only: format, lints, tidy, licences
 	cargo fmt --all --check
 	cargo clippy -q --workspace --all-targets -- -D warnings
@@ -55,13 +55,13 @@ fix:     ## writes: format, man pages, completions
 build:   ## release binaries
 	cargo build --release --workspace
 tools:   ## what the other targets need on Debian
-	@lab/tools.sh
+	@vm-tests/tools.sh
 labtools:
-	@lab/tools.sh lab
+	@vm-tests/tools.sh lab
 nixtools:
-	@lab/tools.sh nix
+	@vm-tests/tools.sh nix
 vmtools:
-	@lab/tools.sh vm
+	@vm-tests/tools.sh vm
 install: ## DESTDIR=... PREFIX=/usr COMPONENTS="core monitor fence volumes scripts cockpit"
 	@PREFIX=$(PREFIX) DESTDIR=$(DESTDIR) FROM=$(or $(CARGO_TARGET_DIR),target)/release $(if $(COMPONENTS),COMPONENTS="$(COMPONENTS)") units/install.sh
 uninstall: ## takes away what `make install` has put there; configuration and state stay

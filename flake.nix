@@ -15,7 +15,7 @@
       ours = pkgs: self.packages.${pkgs.stdenv.hostPlatform.system};
       tests =
         pkgs:
-        import ./lab {
+        import ./vm-tests {
           inherit pkgs;
           module = self.nixosModules.hotspare;
         };

@@ -2,7 +2,7 @@
 {
   lib,
   rustPlatform,
-  # The programs that scenarios in lab/ use, too.
+  # The programs that scenarios in vm-tests/ use, too.
   withLab ? false,
 }:
 rustPlatform.buildRustPackage {
@@ -18,7 +18,7 @@ rustPlatform.buildRustPackage {
       ../crates
       ../docs
       ../kdl-examples
-      ../lab/tools
+      ../vm-tests/tools
       ../tests
       ../units
       ../xtask

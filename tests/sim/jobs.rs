@@ -1,4 +1,4 @@
-//! The model of process 1 against `jobs.txt`; `lab/scenarios/units/jobs.py` holds the real one to the same list.
+//! The model of process 1 against `jobs.txt`; `vm-tests/scenarios/units/jobs.py` holds the real one to the same list.
 
 use crate::systemd::{Act, Kind, Manager, Mode, State};
 use crate::units::Units;

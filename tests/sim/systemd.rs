@@ -2,7 +2,7 @@
 //!
 //! It reads the very units that hotspare-generator writes (`tests/golden`), so that a wrong line there is a wrong line
 //! here. What it knows was read in systemd's transaction.c and job.c and is compared with a real one by
-//! `lab/scenarios/units/jobs.py`, case by case. It leaves out what our units do not use: reloads, restarts, timeouts, isolation
+//! `vm-tests/scenarios/units/jobs.py`, case by case. It leaves out what our units do not use: reloads, restarts, timeouts, isolation
 //! (all our units ignore it).
 
 use std::collections::{BTreeMap, BTreeSet};

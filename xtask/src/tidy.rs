@@ -159,7 +159,7 @@ fn words(root: &Path, wrong: &mut Vec<String>) -> Result<()> {
 
 /// A scenario says in its first line what must be true.
 fn scenarios(root: &Path, wrong: &mut Vec<String>) -> Result<()> {
-    for path in files(&root.join("lab"), "py") {
+    for path in files(&root.join("vm-tests"), "py") {
         let text = std::fs::read_to_string(&path)?;
         if !text.starts_with("# ") && !text.starts_with("\"\"\"") {
             wrong.push(format!("{}: begins without a word on what must be true", shown(root, &path)));

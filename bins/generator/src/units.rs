@@ -304,7 +304,7 @@ fn up(names: &Names, addresses: &[String]) -> String {
 }
 
 /// A unit of the role starts only while the gate is open. `Requisite=` would say the same, and its verify job would cancel
-/// the stop of the gate if somebody starts the unit in the middle of a stop (lab/scenarios/units/undone-stop.py).
+/// the stop of the gate if somebody starts the unit in the middle of a stop (vm-tests/scenarios/units/undone-stop.py).
 pub fn behind_the_gate(names: &Names) -> String {
     format!("AssertPathExists=/run/hotspare-gate/{}.open\n", names.name())
 }

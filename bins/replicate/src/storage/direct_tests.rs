@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const MIB: u64 = 1 << 20;
 
 fn run(program: &str, words: &[&str]) -> String {
-    let done = Command::new(program).args(words).output().expect("the program is there (lab/tools.sh)");
+    let done = Command::new(program).args(words).output().expect("the program is there (vm-tests/tools.sh)");
     assert!(done.status.success(), "{program} {words:?}: {}", String::from_utf8_lossy(&done.stderr));
     String::from_utf8(done.stdout).unwrap().trim().to_owned()
 }

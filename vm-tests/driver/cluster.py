@@ -19,7 +19,7 @@ from qemu import Qemu
 from uml import Uml
 from virtual import Virtual
 
-REPO = Path(__file__).resolve().parent.parent
+REPO = Path(__file__).resolve().parents[2]
 # Outside of the repository: it has device files, and Nix copies a whole folder for an input `path:`.
 LAB = Path(os.environ.get("HOTSPARE_CACHE", "/var/cache/hotspare-lab"))
 PACKAGES = (

@@ -1,4 +1,4 @@
-# The cluster that every scenario finds, as lab/cluster.py makes it of containers: two data nodes, an arbiter, a client.
+# The cluster that every scenario finds, as vm-tests/driver/cluster.py makes it of containers: two data nodes, an arbiter, a client.
 { lib, ... }:
 let
   # Made for these tests; everybody can read them.

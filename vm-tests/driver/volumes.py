@@ -1,4 +1,4 @@
-"""What scenarios about volumes ask of a node: a writer of numbered records (lab/tools/volume.rs), and how far it was answered."""
+"""What scenarios about volumes ask of a node: a writer of numbered records (vm-tests/tools/volume.rs), and how far it was answered."""
 
 from __future__ import annotations
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from machine import MachineError
 
-CHECK = Path(__file__).parent.parent / "tests/nixos/check"
+CHECK = Path(__file__).parents[2] / "tests/nixos/check"
 STORE = "nix/store/00000000000000000000000000000000-"
 SYSTEM = "etc/systemd/system"
 

@@ -1,4 +1,4 @@
-# What the NixOS module writes has run a failover: the files of tests/nixos/golden/lab-* (evaluated from lab/nixos/cluster.nix), laid
+# What the NixOS module writes has run a failover: the files of tests/nixos/golden/lab-* (evaluated from vm-tests/nixos/cluster.nix), laid
 # out as NixOS lays them out, on machines that have the toolkit where NixOS would have it.
 import json
 

@@ -17,14 +17,14 @@ UNSEEN = {
 
 def catalog() -> dict[str, set[str]]:
     """Message id to the fields that its text names."""
-    text = (HERE.parent / "units/catalog/hotspare.catalog").read_text()
+    text = (HERE.parents[1] / "units/catalog/hotspare.catalog").read_text()
     entries = re.split(r"^-- ([0-9a-f]{32})$", text, flags=re.MULTILINE)[1:]
     return {entries[n]: set(re.findall(r"@([A-Z_]+)@", entries[n + 1])) for n in range(0, len(entries), 2)}
 
 
 def names() -> dict[str, str]:
     """Message id to its name in the source."""
-    text = (HERE.parent / "crates/daemon/src/message_id.rs").read_text()
+    text = (HERE.parents[1] / "crates/daemon/src/message_id.rs").read_text()
     return {found[2]: found[1] for found in re.finditer(r'pub const ([A-Z_]+): &str = "([0-9a-f]{32})"', text)}
 
 

@@ -20,7 +20,7 @@ let
   # What scenarios import.
   modules = builtins.path {
     name = "scenario-modules";
-    path = ./.;
+    path = ./driver;
     filter = path: _: baseNameOf path == "volumes.py";
   };
   driver = ''
