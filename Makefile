@@ -63,8 +63,8 @@ nixtools:
 vmtools:
 	@vm-tests/tools.sh vm
 install: ## DESTDIR=... PREFIX=/usr COMPONENTS="core monitor fence volumes scripts cockpit"
-	@PREFIX=$(PREFIX) DESTDIR=$(DESTDIR) FROM=$(or $(CARGO_TARGET_DIR),target)/release $(if $(COMPONENTS),COMPONENTS="$(COMPONENTS)") units/install.sh
+	@PREFIX=$(PREFIX) DESTDIR=$(DESTDIR) FROM=$(or $(CARGO_TARGET_DIR),target)/release $(if $(COMPONENTS),COMPONENTS="$(COMPONENTS)") packaging/install.sh
 uninstall: ## takes away what `make install` has put there; configuration and state stay
-	@PREFIX=$(PREFIX) DESTDIR=$(DESTDIR) units/uninstall.sh
+	@PREFIX=$(PREFIX) DESTDIR=$(DESTDIR) packaging/uninstall.sh
 deb: build ## Debian packages, one for each component, in target/deb
-	@FROM=$(or $(CARGO_TARGET_DIR),target)/release units/deb/build.sh
+	@FROM=$(or $(CARGO_TARGET_DIR),target)/release packaging/deb/build.sh

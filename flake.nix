@@ -22,11 +22,11 @@
     in
     {
       packages = each (pkgs: rec {
-        hotspare = pkgs.callPackage ./nix/package.nix { };
+        hotspare = pkgs.callPackage ./packaging/nix/package.nix { };
         default = hotspare;
       });
 
-      overlays.default = final: _: { hotspare = final.callPackage ./nix/package.nix { }; };
+      overlays.default = final: _: { hotspare = final.callPackage ./packaging/nix/package.nix { }; };
 
       nixosModules = rec {
         hotspare =

@@ -1,10 +1,10 @@
-//! What `units/install.sh` puts beside the programs, as a list for `src/install.rs`: cargo installs programs alone.
+//! What `packaging/install.sh` puts beside the programs, as a list for `src/install.rs`: cargo installs programs alone.
 
 use std::fs;
 use std::io::Result;
 use std::path::{Path, PathBuf};
 
-const PLACES: [&str; 3] = ["units", "docs", "kdl-examples"];
+const PLACES: [&str; 5] = ["units", "packaging", "integrations", "docs", "kdl-examples"];
 
 fn main() -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize()?;

@@ -1,4 +1,4 @@
-# nix/package.nix, built by Nix itself: its source, its outputs and what they refer to are real. This machine's shell, tools and Rust stand in
+# packaging/nix/package.nix, built by Nix itself: its source, its outputs and what they refer to are real. This machine's shell, tools and Rust stand in
 # for those of nixpkgs, and the few lines below for its builder of Rust packages.
 {
   path,
@@ -51,7 +51,7 @@ let
     mv $out/share/doc $doc/share/
   '';
 in
-import ../../nix/package.nix {
+import ../../packaging/nix/package.nix {
   inherit lib;
   rustPlatform.buildRustPackage =
     package:

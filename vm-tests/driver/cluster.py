@@ -117,7 +117,7 @@ def prepare(log: Log) -> tuple[Path, Path]:
             raise MachineError("the build failed")
     target = Path(os.environ.get("CARGO_TARGET_DIR", REPO / "target")) / "release"
     # Keyed by content, so that a lab that is running keeps the programs it was started with.
-    parts = [target / name for name in PROGRAMS.split()] + [target / "examples" / name for name in LAB_PROGRAMS] + sorted(p for p in (REPO / "units").rglob("*") if p.is_file()) + sorted((REPO / "docs").glob("*.md")) + [REPO / "tests/sim/jobs.txt"]
+    parts = [target / name for name in PROGRAMS.split()] + [target / "examples" / name for name in LAB_PROGRAMS] + sorted(p for top in ("units", "packaging", "integrations") for p in (REPO / top).rglob("*") if p.is_file()) + sorted((REPO / "docs").glob("*.md")) + [REPO / "tests/sim/jobs.txt"]
     golden = REPO / "tests/golden/03-socket-and-standby/expected"
     parts += sorted(p for p in golden.rglob("*") if p.is_file() and not p.is_symlink())
     digest = hashlib.sha256(b"".join(part.read_bytes() for part in parts)).hexdigest()[:12]
@@ -126,7 +126,7 @@ def prepare(log: Log) -> tuple[Path, Path]:
         fresh = Path(tempfile.mkdtemp(prefix="fresh-", dir=LAB))
         fresh.chmod(0o755)
         environment = {**os.environ, "DESTDIR": str(fresh), "PREFIX": "/usr", "FROM": str(target)}
-        sh_env(["units/install.sh"], environment)
+        sh_env(["packaging/install.sh"], environment)
         for tool in LAB_PROGRAMS:
             shutil.copy2(target / "examples" / tool, fresh / "usr/bin" / tool)
         shutil.copytree(golden, fresh / "usr/share/hotspare-lab/units", symlinks=True)

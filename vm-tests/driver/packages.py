@@ -22,7 +22,7 @@ def build(version: str) -> Path:
     """A folder with the packages of this version."""
     out = Path(MADE.name) / version
     environment = {**os.environ, "VERSION": version, "OUT": str(out), "COMPRESS": "none", "FROM": str(built())}
-    subprocess.run(["units/deb/build.sh"], cwd=REPO, env=environment, check=True, capture_output=True)
+    subprocess.run(["packaging/deb/build.sh"], cwd=REPO, env=environment, check=True, capture_output=True)
     return out
 
 

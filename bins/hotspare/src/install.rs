@@ -17,7 +17,7 @@ pub fn install(remove: bool) -> Result<Exit, Failure> {
     let from = programs()?;
     let source = Unpacked::new().map_err(Exit::CantCreate.why("cannot unpack the files"))?;
     if remove {
-        source.script("units/uninstall.sh", &from, None)?;
+        source.script("packaging/uninstall.sh", &from, None)?;
         say!("gone; /etc/hotspare and /var/lib/hotspare* are still there");
         return Ok(Exit::Done);
     }
@@ -25,10 +25,10 @@ pub fn install(remove: bool) -> Result<Exit, Failure> {
         let why = "these programs are in /usr/bin already: call the new ones by their path, for example ~/.cargo/bin/hotspare install";
         return Err(Failure::new(Exit::Usage, why));
     }
-    source.script("units/install.sh", &from, None)?;
+    source.script("packaging/install.sh", &from, None)?;
     if std::env::var_os("DESTDIR").is_none_or(|folder| folder.is_empty()) {
         for part in AFTERWARDS {
-            source.script(&format!("units/deb/{part}.postinst"), &from, Some("configure"))?;
+            source.script(&format!("packaging/deb/{part}.postinst"), &from, Some("configure"))?;
         }
     }
     say!("installed; next, when all machines have it: hotspare setup NODE... --unit UNIT");

@@ -125,7 +125,7 @@ fn cargo_installs_the_programs_and_they_bring_the_rest() {
 /// An example that people copy: what they have called things is no header of its own, and the text comes whole.
 #[test]
 fn a_mail_says_what_was_said() {
-    let script = include_str!("../../../units/notify/mail").replace("/usr/sbin/sendmail -i -t", "cat");
+    let script = include_str!("../../../integrations/notify/mail").replace("/usr/sbin/sendmail -i -t", "cat");
     let text = "DOWN C:\\new \\c 100 % $(id)\n.\nnext: \"ä\"";
     let mut mail = std::process::Command::new("sh");
     mail.args(["-c", &script]).env("HOTSPARE_CLUSTER", "a\\nBcc: b").env("HOTSPARE_GROUP", "default");

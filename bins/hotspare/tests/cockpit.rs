@@ -9,7 +9,7 @@ use std::process::Command;
 fn installed(to: &Path) -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut command = Command::new("sh");
-    command.arg("units/install.sh").current_dir(root).env("COMPONENTS", "cockpit").env("DESTDIR", to);
+    command.arg("packaging/install.sh").current_dir(root).env("COMPONENTS", "cockpit").env("DESTDIR", to);
     assert!(command.env("PREFIX", "/usr").status().unwrap().success());
     to.join("usr/share/cockpit/hotspare")
 }
@@ -33,7 +33,7 @@ fn the_page_has_all_its_parts_and_nothing_inline() {
 
 #[test]
 fn the_script_parses_and_makes_no_markup_of_texts() {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../units/cockpit/hotspare.js");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../integrations/cockpit/hotspare.js");
     let text = fs::read_to_string(&script).unwrap();
     for way in ["innerHTML =", "outerHTML =", "insertAdjacentHTML", "document.write", "eval(", "DOMParser"] {
         assert!(!text.contains(way), "{way}");

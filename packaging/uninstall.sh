@@ -1,5 +1,5 @@
 #!/bin/sh
-# make uninstall: removes what units/install.sh puts into PREFIX.
+# make uninstall: removes what packaging/install.sh puts into PREFIX.
 set -eu
 tree=$(mktemp -d)
 trap 'rm -rf "$tree"' EXIT
@@ -9,6 +9,6 @@ mkdir "$from"
 for program in hotspare hotspare-arbiter hotspare-fence hotspare-gate hotspare-generator hotspare-heartbeat hotspare-lease hotspare-leased hotspare-probe hotspare-replicate vip-claim; do
     : >"$from/$program"
 done
-FROM=$from PREFIX=$prefix DESTDIR=$tree/made sh units/install.sh
+FROM=$from PREFIX=$prefix DESTDIR=$tree/made sh packaging/install.sh
 (cd "$tree/made" && find . -type f) | while read -r file; do rm -f "$dest/${file#./}"; done
 [ -n "$dest" ] || echo "gone. /etc/hotspare and /var/lib/hotspare* are still there; then: systemctl daemon-reload"

@@ -7,24 +7,26 @@
 }:
 rustPlatform.buildRustPackage {
   pname = "hotspare";
-  version = (lib.importTOML ../Cargo.toml).workspace.package.version;
+  version = (lib.importTOML ../../Cargo.toml).workspace.package.version;
 
   src = lib.fileset.toSource {
-    root = ../.;
+    root = ../..;
     fileset = lib.fileset.unions [
-      ../Cargo.toml
-      ../Cargo.lock
-      ../bins
-      ../crates
-      ../docs
-      ../kdl-examples
-      ../vm-tests/tools
-      ../tests
-      ../units
-      ../xtask
+      ../../Cargo.toml
+      ../../Cargo.lock
+      ../../bins
+      ../../crates
+      ../../docs
+      ../../kdl-examples
+      ../../vm-tests/tools
+      ../../tests
+      ../../integrations
+      ../../packaging
+      ../../units
+      ../../xtask
     ];
   };
-  cargoLock.lockFile = ../Cargo.lock;
+  cargoLock.lockFile = ../../Cargo.lock;
   cargoBuildFlags = [
     "--package"
     "hotspare"
@@ -63,7 +65,7 @@ rustPlatform.buildRustPackage {
 
   postInstall = ''
     mv $out/bin built
-    FROM=built PREFIX=$out DESTDIR= sh units/install.sh
+    FROM=built PREFIX=$out DESTDIR= sh packaging/install.sh
     ${lib.optionalString withLab "for name in blocks client history register volume; do install -m 755 target/*/release/examples/lab-$name $out/bin; done"}
     install -D -m 755 -t $arbiter/bin built/hotspare built/hotspare-arbiter
     install -D -m 644 -t $arbiter/lib/systemd/system units/system/hotspare-{arbiter,health}.service units/system/hotspare.slice

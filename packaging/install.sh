@@ -45,7 +45,7 @@ for component in $components; do
         done
     done
     case $component in
-    cockpit) install -D -m 644 -t "$dest$prefix/share/cockpit/hotspare" units/cockpit/* ;;
+    cockpit) install -D -m 644 -t "$dest$prefix/share/cockpit/hotspare" integrations/cockpit/* ;;
     volumes)
         for rules in units/udev/*.rules; do
             install -D -m 644 "$rules" "$lib/udev/rules.d/$(basename "$rules")"
@@ -54,7 +54,7 @@ for component in $components; do
         ;;
     core)
         # Elsewhere (NixOS) there is no needrestart.
-        [ "$prefix" != /usr ] || install -D -m 644 units/needrestart.conf "$dest/etc/needrestart/conf.d/hotspare.conf"
+        [ "$prefix" != /usr ] || install -D -m 644 packaging/needrestart.conf "$dest/etc/needrestart/conf.d/hotspare.conf"
         install -D -m 644 units/sysusers.d/hotspare.conf "$lib/sysusers.d/hotspare.conf"
         install -D -m 644 -t "$lib/sysctl.d" units/sysctl.d/10-hotspare.conf
         install -D -m 644 units/dbus-1/system.d/org.hotspare.conf "$dest$prefix/share/dbus-1/system.d/org.hotspare.conf"
@@ -63,8 +63,8 @@ for component in $components; do
         done
         install -D -m 644 -t "$dest$prefix/share/doc/hotspare" docs/*.md
         install -D -m 644 units/catalog/hotspare.catalog "$lib/systemd/catalog/hotspare.catalog"
-        install -D -m 644 -t "$dest$prefix/share/doc/hotspare/prometheus" units/prometheus/*
-        install -D -m 755 -t "$dest$prefix/share/doc/hotspare/notify" units/notify/*
+        install -D -m 644 -t "$dest$prefix/share/doc/hotspare/prometheus" integrations/prometheus/*
+        install -D -m 755 -t "$dest$prefix/share/doc/hotspare/notify" integrations/notify/*
         for page in docs/man/*.[1-7]; do
             install -D -m 644 "$page" "$dest$prefix/share/man/man${page##*.}/$(basename "$page")"
         done

@@ -23,7 +23,7 @@ Suggests: hotspare-monitor, hotspare-fence, hotspare-volumes, hotspare-scripts, 
     tree=$(mktemp -d)
     trap 'rm -rf "$tree"' EXIT
     chmod 755 "$tree"
-    COMPONENTS=$component PREFIX=/usr DESTDIR="$tree" sh units/install.sh
+    COMPONENTS=$component PREFIX=/usr DESTDIR="$tree" sh packaging/install.sh
     mkdir "$tree/DEBIAN"
     cat >"$tree/DEBIAN/control" <<END
 Package: $name
@@ -39,7 +39,7 @@ ${more}Description: $what
 END
     [ $component != core ] || echo /etc/needrestart/conf.d/hotspare.conf >"$tree/DEBIAN/conffiles"
     for script in postinst prerm postrm; do
-        [ ! -e "units/deb/$component.$script" ] || install -m 755 "units/deb/$component.$script" "$tree/DEBIAN/$script"
+        [ ! -e "packaging/deb/$component.$script" ] || install -m 755 "packaging/deb/$component.$script" "$tree/DEBIAN/$script"
     done
     dpkg-deb --root-owner-group -Z"${COMPRESS:-xz}" --build "$tree" "$out/${name}_${version}_$architecture.deb" >/dev/null
     rm -rf "$tree"
