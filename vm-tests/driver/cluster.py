@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import hashlib
 import os
 import shutil
@@ -22,6 +23,8 @@ from virtual import Virtual
 REPO = Path(__file__).resolve().parents[2]
 # Outside of the repository: it has device files, and Nix copies a whole folder for an input `path:`.
 LAB = Path(os.environ.get("HOTSPARE_CACHE", "/var/cache/hotspare-lab"))
+PROFILE = os.environ.get("BUILD_PROFILE", "release")  # the cargo profile of the programs under test
+BUILT = Path(os.environ.get("CARGO_TARGET_DIR", REPO / "target")) / ("debug" if PROFILE == "dev" else PROFILE)
 PACKAGES = (
     "systemd,systemd-sysv,dbus,udev,iproute2,iputils-ping,procps,nginx-light,netcat-openbsd,curl,nftables,less,kmod,tcpdump,strace,keepalived,jq,postgresql-client,fence-agents-ipmilan,openipmi,prometheus,prometheus-node-exporter"
 )
@@ -90,7 +93,10 @@ def debian(log: Log, packages: str, what: str, newer: str = "", suite: str = SUI
     LAB.mkdir(parents=True, exist_ok=True)
     key = hashlib.sha256(f"{suite} {packages}".encode()).hexdigest()[:12]
     tree = LAB / f"tree-{key}"
-    if not tree.exists():
+    with (LAB / f"tree-{key}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # another run may be creating the same tree
+        if tree.exists():
+            return tree
         with log.nested(f"making a Debian {suite} tree for {what} (once)"):
             tar, fresh = LAB / f"tree-{key}.tar", LAB / f"tree-{key}.new"
             sources = [f"deb {mirror()} {suite} main" for suite in (suite, newer)] if newer else [mirror()]
@@ -111,11 +117,11 @@ def debian(log: Log, packages: str, what: str, newer: str = "", suite: str = SUI
 def prepare(log: Log) -> tuple[Path, Path]:
     """The Debian tree of the containers and the installed toolkit, made once and kept under .lab/."""
     tree = debian(log, PACKAGES, "containers")
-    with log.nested("building hotspare (release)"):
-        done = subprocess.run(["cargo", "build", "--release", "--workspace", "--bins", "--examples", "--quiet"], cwd=REPO, check=False)
+    with log.nested(f"building hotspare ({PROFILE})"):
+        done = subprocess.run(["cargo", "build", "--profile", PROFILE, "--workspace", "--bins", *(f"--example={name}" for name in LAB_PROGRAMS), "--quiet"], cwd=REPO, check=False)
         if done.returncode != 0:
             raise MachineError("the build failed")
-    target = Path(os.environ.get("CARGO_TARGET_DIR", REPO / "target")) / "release"
+    target = BUILT
     # Keyed by content, so that a lab that is running keeps the programs it was started with.
     parts = [target / name for name in PROGRAMS.split()] + [target / "examples" / name for name in LAB_PROGRAMS] + sorted(p for top in ("units", "packaging", "integrations") for p in (REPO / top).rglob("*") if p.is_file()) + sorted((REPO / "docs").glob("*.md")) + [REPO / "tests/sim/jobs.txt"]
     golden = REPO / "tests/golden/03-socket-and-standby/expected"

@@ -8,14 +8,14 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from cluster import REPO
+from cluster import BUILT, REPO
 
 MADE = tempfile.TemporaryDirectory(prefix="hotspare-packages-")  # until this process ends
 
 
 def built() -> Path:
     """Where the programs are that the lab runs."""
-    return Path(os.environ.get("CARGO_TARGET_DIR", REPO / "target")) / "release"
+    return BUILT
 
 
 def build(version: str) -> Path:
