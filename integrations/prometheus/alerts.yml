@@ -1,4 +1,4 @@
-# For Prometheus: rule_files. Each machine tells the same, so one that answers is enough.
+# Add this file to rule_files in Prometheus. Every node reports the state of the whole cluster.
 groups:
   - name: hotspare
     rules:
@@ -7,30 +7,38 @@ groups:
         for: 10s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.group }} of {{ $labels.cluster }} runs nowhere"
-          description: "`hotspare status` on any of its machines says why, and what to type."
+          summary: "Group {{ $labels.group }} of cluster {{ $labels.cluster }} is down"
+          description: "Run `hotspare status` on any node for the reason and the suggested action."
+      # A failed scrape ends a node's series, so no other rule fires when all nodes are gone.
+      - alert: HotspareClusterUnreachable
+        expr: count by (cluster) (last_over_time(hotspare_grade[7d])) unless count by (cluster) (hotspare_grade)
+        for: 10s
+        labels: { severity: critical }
+        annotations:
+          summary: "No node of cluster {{ $labels.cluster }} is reporting metrics"
+          description: "Check the nodes' power and network, and hotspare-metrics.socket. The alert expires after seven days."
       - alert: HotspareUnprotected
         expr: min by (cluster, group) (hotspare_grade) == 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.group }} of {{ $labels.cluster }} runs with less protection"
-          description: "`hotspare status` on any of its machines says why, and what to type."
+          summary: "Group {{ $labels.group }} of cluster {{ $labels.cluster }} is degraded"
+          description: "Run `hotspare status` on any node for the reason and the suggested action."
       - alert: HotspareMoved
         expr: max by (cluster, group) (time() - hotspare_last_move_timestamp_seconds) < 300
         labels: { severity: info }
         annotations:
-          summary: "{{ $labels.group }} of {{ $labels.cluster }} has moved"
-          description: "`hotspare events` tells the story."
+          summary: "Group {{ $labels.group }} of cluster {{ $labels.cluster }} has a new primary"
+          description: "Run `hotspare timeline {{ $labels.group }}` for details."
       - alert: HotspareUnwell
         expr: max by (cluster, node) (hotspare_health) == 2
         labels: { severity: warning }
         annotations:
-          summary: "something is bad on {{ $labels.node }} of {{ $labels.cluster }}"
-          description: "`hotspare health` there says what, and what to type."
+          summary: "Node {{ $labels.node }} of cluster {{ $labels.cluster }} failed a health check"
+          description: "Run `hotspare health` on that node for the findings and suggested actions."
       - alert: HotspareLinkSilent
         expr: max by (cluster, node) (hotspare_links_silent) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "a way to {{ $labels.node }} of {{ $labels.cluster }} is silent"
+          summary: "A link to node {{ $labels.node }} of cluster {{ $labels.cluster }} is down"

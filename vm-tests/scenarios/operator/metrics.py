@@ -52,3 +52,12 @@ with subtest("node_exporter takes them from a file"):
     witness.succeed("mkdir /root/text; hotspare metrics > /root/text/hotspare.prom; systemd-run -q --unit=exporter prometheus-node-exporter --collector.disable-defaults --collector.textfile --collector.textfile.directory=/root/text --web.listen-address=127.0.0.1:9100")
     witness.wait_until_succeeds("curl -sf http://127.0.0.1:9100/metrics | grep '^hotspare_grade.* 2$'")
     witness.succeed("curl -sf http://127.0.0.1:9100/metrics | grep '^node_textfile_scrape_error 0$'")
+
+with subtest("an alert fires when all nodes are gone, and not while one still reports"):
+    alpha.crash()
+    beta.crash()
+    client.wait_until_succeeds("curl -sf 'http://127.0.0.1:9090/api/v1/query?query=count(hotspare_grade)' | grep '\"1\"'")
+    t.assertEqual(value('ALERTS{alertname="HotspareClusterUnreachable"}'), "")
+    witness.crash()
+    firing = quote('ALERTS{alertname="HotspareClusterUnreachable",alertstate="firing",cluster="lab"}')
+    client.wait_until_succeeds(f"curl -sf 'http://127.0.0.1:9090/api/v1/query?query={firing}' | grep firing", timeout=60)
