@@ -4,7 +4,7 @@
   <interface name="org.hotspare.Heartbeat1">
     <!-- "alive", "late", "suspect", "dead" or "unknown": the best of its links. -->
     <property name="State" type="s" access="read"/>
-    <!-- Each link: address, state, round trip in microseconds, loss in percent, whether the peer hears us on it. -->
+    <!-- For each link: address, state, round-trip time in microseconds, loss in percent, and whether the peer receives our heartbeats. -->
     <property name="Links" type="a(sstub)" access="read"/>
   </interface>
 </node>

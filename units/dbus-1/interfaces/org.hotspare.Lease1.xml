@@ -2,15 +2,15 @@
 <node>
   <!-- One object per group, read-only: /org/hotspare/Lease1/group/GROUP -->
   <interface name="org.hotspare.Lease1">
-    <!-- "primary", "standby", "off", "lock", or a step between two of them. -->
+    <!-- "primary", "standby", "off", "starting" or "stopping". For a lock: "holder" or "lock". -->
     <property name="Role" type="s" access="read"/>
-    <!-- The node that holds the lease, or nothing. -->
+    <!-- The node that holds the lease, or an empty string. -->
     <property name="Holder" type="s" access="read"/>
-    <!-- The fencing token of the current tenure. -->
+    <!-- The fencing token of the current lease term. -->
     <property name="Epoch" type="t" access="read"/>
-    <!-- Whether a majority of the voters answers this node. -->
+    <!-- Whether this node can reach a majority of the voters. -->
     <property name="Quorum" type="b" access="read"/>
-    <!-- One sentence: what the node is doing, or what blocks it. -->
+    <!-- A human-readable description of the current state. -->
     <property name="State" type="s" access="read"/>
   </interface>
 </node>

@@ -2,15 +2,15 @@
 <node>
   <!-- One object per volume, read-only: /org/hotspare/Replicate1/volume/VOLUME of the name org.hotspare.Replicate1.VOLUME -->
   <interface name="org.hotspare.Replicate1">
-    <!-- "primary" (written to by its user) or "replica". -->
+    <!-- "primary" or "replica". -->
     <property name="Role" type="s" access="read"/>
-    <!-- One sentence: what it did last, or what blocks it. -->
+    <!-- A human-readable description of the current state. -->
     <property name="State" type="s" access="read"/>
-    <!-- The tenure in which it was written to last. -->
+    <!-- The epoch of the most recent write. -->
     <property name="Epoch" type="t" access="read"/>
-    <!-- False while the copy here is a mixture of old and new. -->
+    <!-- False while the local replica is inconsistent. -->
     <property name="Whole" type="b" access="read"/>
-    <!-- Each other copy: node, whether there is a way to it, whether it is equal, bytes of it that may differ, bytes that it gets a second. -->
+    <!-- For each peer replica: node, connected, up to date, out-of-sync bytes, and transfer rate in bytes per second. -->
     <property name="Copies" type="a(sbbtt)" access="read"/>
   </interface>
 </node>
