@@ -1,6 +1,6 @@
 #!/bin/sh
-# make install: puts everything where a distribution would. Build first: make build. COMPONENTS="core" leaves out what an address that moves does
-# not need: "monitor" (heartbeats, probes), "fence", "volumes", "scripts" (locks), "cockpit" (a page in the web console).
+# Installs the built programs and their support files. Run it through `make install`, after `make build`.
+# COMPONENTS selects from core, monitor (heartbeats and probes), fence, volumes, scripts (locks) and cockpit.
 set -eu
 prefix=${PREFIX:-/usr} dest=${DESTDIR:-} from=${FROM:-target/release}
 components=${COMPONENTS:-core monitor fence volumes scripts cockpit}
@@ -13,7 +13,7 @@ for component in $components; do
     volumes) programs=hotspare-replicate ;;
     scripts) programs=hotspare-lease ;;
     cockpit) programs= ;;
-    *) echo "there is no component $component (core monitor fence volumes scripts cockpit)" >&2 && exit 64 ;;
+    *) echo "unknown component $component (choose from: core monitor fence volumes scripts cockpit)" >&2 && exit 64 ;;
     esac
     case $component in
     core) units="hotspare.target hotspare.slice hotspare-arbiter.service hotspare-leased.service hotspare-doctor.* hotspare-drill.* hotspare-giveup@.service hotspare-health.service hotspare-keep.service hotspare-metrics.socket hotspare-metrics@.service hotspare-notify*.service hotspare-refresh.* hotspare-strays.*" ;;
@@ -53,7 +53,7 @@ for component in $components; do
         done
         ;;
     core)
-        # Elsewhere (NixOS) there is no needrestart.
+        # Only Debian-style systems have needrestart.
         [ "$prefix" != /usr ] || install -D -m 644 packaging/needrestart.conf "$dest/etc/needrestart/conf.d/hotspare.conf"
         install -D -m 644 units/sysusers.d/hotspare.conf "$lib/sysusers.d/hotspare.conf"
         install -D -m 644 -t "$lib/sysctl.d" units/sysctl.d/10-hotspare.conf
@@ -62,6 +62,7 @@ for component in $components; do
             install -D -m 644 "$file" "$dest$prefix/share/dbus-1/interfaces/$(basename "$file")"
         done
         install -D -m 644 -t "$dest$prefix/share/doc/hotspare" docs/*.md
+        install -D -m 644 -t "$dest$prefix/share/doc/hotspare/guides" docs/guides/*.md
         install -D -m 644 units/catalog/hotspare.catalog "$lib/systemd/catalog/hotspare.catalog"
         install -D -m 644 -t "$dest$prefix/share/doc/hotspare/prometheus" integrations/prometheus/*
         install -D -m 755 -t "$dest$prefix/share/doc/hotspare/notify" integrations/notify/*
@@ -74,4 +75,4 @@ for component in $components; do
         ;;
     esac
 done
-[ -n "$dest" ] || echo "installed. Next: systemd-sysusers; journalctl --update-catalog; systemctl daemon-reload; then hotspare setup, or hotspare keygen (README.md)"
+[ -n "$dest" ] || printf '%s\n' "Installed. Before you run hotspare setup, run:" "  systemd-sysusers && journalctl --update-catalog && systemctl daemon-reload"

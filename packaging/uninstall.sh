@@ -11,4 +11,4 @@ for program in hotspare hotspare-arbiter hotspare-fence hotspare-gate hotspare-g
 done
 FROM=$from PREFIX=$prefix DESTDIR=$tree/made sh packaging/install.sh
 (cd "$tree/made" && find . -type f) | while read -r file; do rm -f "$dest/${file#./}"; done
-[ -n "$dest" ] || echo "gone. /etc/hotspare and /var/lib/hotspare* are still there; then: systemctl daemon-reload"
+[ -n "$dest" ] || printf '%s\n' "Uninstalled. /etc/hotspare and /var/lib/hotspare* were kept. Now run:" "  systemctl daemon-reload"

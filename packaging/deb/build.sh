@@ -1,5 +1,5 @@
 #!/bin/sh
-# make deb: a package for each component, in target/deb. One build runs wherever the C library is as new as that of Debian 12 and Ubuntu 22.04.
+# Builds one Debian package for each component in target/deb. Run it through `make deb`.
 set -eu
 version=${VERSION:-$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)}
 out=${OUT:-target/deb} architecture=$(dpkg --print-architecture)
@@ -8,14 +8,14 @@ mkdir -p "$out"
 rm -f "$out"/*.deb
 for component in core monitor fence volumes scripts cockpit; do
     case $component in
-    core) name=hotspare what="one service that must not die, on two or three machines" needs="systemd (>= 252), libc6 (>= 2.34), libgcc-s1, iproute2" more="Recommends: dbus, nftables
+    core) name=hotspare what="minimal high-availability toolkit for systemd" needs="systemd (>= 252), libc6 (>= 2.34), libgcc-s1, iproute2" more="Recommends: dbus, nftables
 Suggests: hotspare-monitor, hotspare-fence, hotspare-volumes, hotspare-scripts, hotspare-cockpit
 " ;;
-    monitor) what="heartbeats, and probes of services and uplinks" ;;
-    fence) what="switches other machines off, and reserves shared disks" ;;
-    volumes) what="a block device with a copy on each machine" ;;
-    scripts) what="locks that one machine of a cluster holds" ;;
-    cockpit) what="a page in Cockpit, the web console" ;;
+    monitor) what="heartbeats and service probes for hotspare" ;;
+    fence) what="power fencing and shared disk reservations for hotspare" ;;
+    volumes) what="replicated block devices for hotspare" ;;
+    scripts) what="cluster-wide locks for shell scripts" ;;
+    cockpit) what="Cockpit web console page for hotspare" ;;
     esac
     [ $component = core ] || { name=hotspare-$component needs="hotspare (>= $version)" more=; }
     [ $component != cockpit ] || { needs="$needs, cockpit-bridge" more="Recommends: cockpit
