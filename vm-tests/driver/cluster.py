@@ -59,13 +59,18 @@ NGINX = """server {
 """
 
 
+def uml_kernel(log: Log) -> Path:
+    """Returns the overlay layer that holds user-mode Linux and its modules."""
+    newer = f"{SUITE}-backports"
+    return uml.kernel(log, debian(log, f"linux-source/{newer}", "the source of Linux", newer), LAB)
+
+
 def machines_of(log: Log, kernel: str) -> tuple[type[Virtual], str]:
     """What a virtual machine is, and the folders that its tree is made of. `kernel`: nothing for user-mode Linux; `release` or `backports`, of
     Debian, for that one's on an emulated processor, which is ten times slower."""
     packages, newer = f"{PACKAGES},{virtual.PACKAGES}", f"{SUITE}-backports"
     if not kernel:
-        source = debian(log, f"linux-source/{newer}", "the source of Linux", newer)
-        return Uml, f"{uml.kernel(log, source, LAB)}:{debian(log, packages, 'virtual machines')}"
+        return Uml, f"{uml_kernel(log)}:{debian(log, packages, 'virtual machines')}"
     newer = "" if kernel == "release" else newer
     of_debian = qemu.PACKAGES.replace("linux-image-amd64", f"linux-image-amd64/{newer}") if newer else qemu.PACKAGES
     tree = debian(log, f"{packages},{of_debian}", f"emulated machines, with the kernel of {newer or SUITE}", newer)
@@ -114,13 +119,18 @@ def debian(log: Log, packages: str, what: str, newer: str = "", suite: str = SUI
     return tree
 
 
-def prepare(log: Log) -> tuple[Path, Path]:
-    """The Debian tree of the containers and the installed toolkit, made once and kept under .lab/."""
-    tree = debian(log, PACKAGES, "containers")
+def build(log: Log) -> None:
+    """Builds hotspare and the test tools."""
     with log.nested(f"building hotspare ({PROFILE})"):
         done = subprocess.run(["cargo", "build", "--profile", PROFILE, "--workspace", "--bins", *(f"--example={name}" for name in LAB_PROGRAMS), "--quiet"], cwd=REPO, check=False)
         if done.returncode != 0:
             raise MachineError("the build failed")
+
+
+def prepare(log: Log) -> tuple[Path, Path]:
+    """The Debian tree of the containers and the installed toolkit, made once and kept under .lab/."""
+    tree = debian(log, PACKAGES, "containers")
+    build(log)
     target = BUILT
     # Keyed by content, so that a lab that is running keeps the programs it was started with.
     parts = [target / name for name in PROGRAMS.split()] + [target / "examples" / name for name in LAB_PROGRAMS] + sorted(p for top in ("units", "packaging", "integrations") for p in (REPO / top).rglob("*") if p.is_file()) + sorted((REPO / "docs").glob("*.md")) + [REPO / "tests/sim/jobs.txt"]
@@ -170,6 +180,8 @@ class Cluster:
 
         def machine(name: str) -> Nspawn:
             if plain and name != "client":
+                if name in machines:
+                    return uml.StockUml(name, numbers[name], f"{uml_kernel(log)}:{plain}", self.work, log, hosts)
                 return Nspawn(name, numbers[name], plain, self.work, log, hosts)
             kind, folders = (booted, theirs) if name in machines else (Nspawn, tree)
             return kind(name, numbers[name], f"{installed}:{folders}", self.work, log, hosts)

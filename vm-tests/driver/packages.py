@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 import tempfile
 from pathlib import Path
@@ -29,7 +28,7 @@ def build(version: str) -> Path:
 def install(node, folder: Path, names: str = "hotspare_*.deb") -> str:
     """As the README says it."""
     for package in folder.glob("*.deb"):
-        shutil.copy2(package, node.root / "root" / package.name)
+        node.copy_from_host(str(package), f"/root/{package.name}")
     said = node.succeed(f"cd; DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends ./{names}", timeout=120)
     node.succeed("rm /root/*.deb")
     return said
@@ -40,8 +39,9 @@ def logins(*nodes) -> None:
     first, *others = nodes
     first.succeed("mkdir -p -m 700 /root/.ssh; ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519; cp /root/.ssh/id_ed25519.pub /root/.ssh/authorized_keys")
     first.copy_text("/root/.ssh/config", "StrictHostKeyChecking accept-new\n")
+    archive = first.succeed("sync -f /root; tar -C /root -cz .ssh | base64 -w0")
     for node in others:
-        shutil.copytree(first.root / "root/.ssh", node.root / "root/.ssh", dirs_exist_ok=True)
+        node.succeed(f"echo {archive} | base64 -d | tar -C /root -xzm; sync -f /root")
     for node in nodes:
         node.wait_for_unit("ssh.service")
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+import shlex
 import shutil
 import tempfile
 from pathlib import Path
@@ -76,3 +77,26 @@ class Uml(Virtual):
         for vlan in NETWORKS:
             command += [f"vec{vlan}:transport=tap,ifname={self._veth(vlan)},mac={MAC.format(vlan=vlan, number=self.number)},depth=64,gro=1"]
         return command + ["net.ifnames=0", "quiet", "systemd.show_status=no", "systemd.condition_needs_update=no"]
+
+
+class StockUml(Uml):
+    """A user-mode Linux machine with no unit masked, which can receive files while it runs."""
+
+    MASKED: list[str] = []
+
+    def __init__(self, name: str, number: int, tree: str, work: Path, log: Log, hosts: str) -> None:
+        super().__init__(name, number, tree, work, log, hosts)
+        self.exchange = self.folder / "exchange"
+        self.exchange.mkdir()
+        (self.root / "etc/systemd/system/getty.target.wants/getty@tty1.service").unlink(missing_ok=True)  # there is no terminal
+
+    def _command(self, line: int) -> list[str]:
+        return [*super()._command(line), f"hostfs={self.exchange}"]
+
+    def copy_from_host(self, source: str, target: str) -> None:
+        if not self.disks[0].exists():
+            super().copy_from_host(source, target)
+            return
+        shutil.copy2(source, self.exchange / "file")
+        directory = shlex.quote(str(Path(target).parent))
+        self.succeed(f"mkdir -p {directory}; mount -m -r -t hostfs none /run/exchange; cp -p /run/exchange/file {shlex.quote(target)}; umount /run/exchange; sync")

@@ -71,6 +71,7 @@ class Virtual(Nspawn):
 
     SYSTEM = "/dev/vda"  # what its kernel calls its first disk
     PAUSE = 0.3  # a look costs a tenth of a second there
+    MASKED = IDLE
     PORT, AFTER = "", ""  # the agent's line, and what has to be there before it
 
     def __init__(self, name: str, number: int, tree: str, work: Path, log: Log, hosts: str) -> None:
@@ -91,7 +92,7 @@ class Virtual(Nspawn):
             (wants / f"{target}.wants").mkdir(parents=True, exist_ok=True)
             (wants / f"{target}.wants" / Path(unit).name).symlink_to(unit)
         self._write("etc/systemd/system/systemd-udev-trigger.service.d/lab.conf", TRIGGER)
-        for unit in IDLE:
+        for unit in self.MASKED:
             (wants / unit).unlink(missing_ok=True)
             (wants / unit).symlink_to("/dev/null")
 

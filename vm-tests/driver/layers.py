@@ -1,0 +1,54 @@
+"""Debian packages as cached overlay layers, so that many package sets can share one base tree."""
+
+from __future__ import annotations
+
+import fcntl
+import hashlib
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+
+from cluster import LAB
+from machine import Log
+from nspawn import sh
+
+ARCHIVES = "/var/cache/apt/archives"
+
+# The host's apt downloads, because it knows how to reach the mirror. The tree's own apt installs.
+INSTALL = """
+root=$PWD/root base=$1 lists=$2
+shift 2
+chmod 755 .  # apt reads the keys as an unprivileged user
+mkdir -p root upper work "$lists/partial"
+mount -t overlay overlay -o "lowerdir=$base,upperdir=upper,workdir=work" root
+host_apt() {
+    apt-get -qq -o Dir::Etc::SourceList="$root/etc/apt/sources.list" -o Dir::Etc::SourceParts=/dev/null \\
+        -o Dir::Etc::TrustedParts="$root/etc/apt/trusted.gpg.d" -o Dir::State="$root/var/lib/apt" -o Dir::State::Lists="$lists" \\
+        -o Dir::State::status="$root/var/lib/dpkg/status" -o Dir::Cache="$root/var/cache/apt" -o Acquire::Languages=none "$@"
+}
+host_apt update
+host_apt install --download-only --reinstall --no-install-recommends "$@"
+mount -t proc proc root/proc
+printf '#!/bin/sh\\nexit 101\\n' > root/usr/sbin/policy-rc.d
+chmod +x root/usr/sbin/policy-rc.d
+env -i PATH=/usr/sbin:/usr/bin LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive chroot root \\
+    sh -c 'apt-get install -qq --no-install-recommends -o Dpkg::Use-Pty=0 -o Dpkg::Options::=--force-unsafe-io /var/cache/apt/archives/*.deb' >&2
+rm -f root/usr/sbin/policy-rc.d root/var/cache/apt/*.bin
+"""
+
+
+def with_packages(log: Log, base: Path, packages: Sequence[str]) -> str:
+    """Returns overlay lower directories for `base` with `packages` installed. Their .deb files stay in `ARCHIVES`."""
+    if not packages:
+        return str(base)
+    key = hashlib.sha256(" ".join([base.name, *sorted(packages)]).encode()).hexdigest()[:12]
+    layer = LAB / f"layer-{key}"
+    if not layer.exists():
+        with (LAB / "layers.lock").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            if not layer.exists():
+                with log.nested(f"installing {' '.join(packages)} (once)"), tempfile.TemporaryDirectory(dir=LAB) as scratch:
+                    isolated = ["unshare", "--mount", "--pid", "--fork", "--kill-child", f"--wd={scratch}"]
+                    sh(*isolated, "sh", "-ec", INSTALL, "sh", str(base), str(LAB / f"lists-{base.name}"), *packages)
+                    Path(scratch, "upper").rename(layer)
+    return f"{layer}:{base}"
