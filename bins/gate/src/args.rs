@@ -2,12 +2,12 @@ use clap::{Parser, ValueEnum};
 use hotspare_address::Placed;
 use std::path::PathBuf;
 
-/// Guards a held lease: nothing of the group runs on this node when its time is up.
+/// Stop a group's services before its lease expires
 ///
-/// Started by systemd as cluster-lease.service; not meant to be run by hand. Takes its place only when this node holds
-/// the lease of GROUP, reads the deadline from a page that hotspare-leased writes, and goes by it even if everything
-/// else on the node is dead or stopped: at 8/12 of the lease without a renewal the addresses go, at 9/12 the whole
-/// slice is killed, at 10/12 the machine reboots if anything is left.
+/// systemd runs this program as cluster-lease.service; do not run it manually. The gate opens only while this node holds
+/// the lease of GROUP. It reads the deadline from memory shared with hotspare-leased and enforces it even if every other
+/// process has died. Without a renewal it removes the addresses at 8/12 of the lease, kills the group's slice at 9/12,
+/// and reboots the machine at 10/12 if any process remains.
 #[derive(Debug, Parser)]
 #[command(name = "hotspare-gate", version)]
 pub struct Args {
@@ -16,31 +16,31 @@ pub struct Args {
     /// The slice that the group's services run in [default: cluster-GROUP.slice].
     #[arg(long, value_name = "SLICE")]
     pub slice: Option<String>,
-    /// An address of the group, as ADDRESS/PREFIX@INTERFACE; give it once for each.
+    /// An address of the group, as ADDRESS/PREFIX@INTERFACE; may be repeated.
     #[arg(long, value_name = "ADDRESS")]
     pub address: Vec<Placed>,
-    /// The configuration that the units were made from; a copy of it is kept while the lease is held.
+    /// The configuration that the units were generated from; a copy is saved while the lease is held.
     #[arg(long, value_name = "FILE", default_value = "/etc/hotspare/cluster.kdl")]
     pub config: PathBuf,
-    /// What to do.
+    /// The action to perform.
     #[arg(long, value_enum, default_value_t = Act::Guard)]
     pub act: Act,
 }
 
-/// The moments in which systemd runs the gate.
+/// The actions for which systemd runs this program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Act {
-    /// Be the gate (ExecStart=).
+    /// Open the gate and enforce the lease (ExecStart=).
     Guard,
-    /// Prove that nothing is left, killing what is (ExecStopPost=).
+    /// Kill remaining processes and record that the group has stopped (ExecStopPost=).
     Prove,
-    /// Have process 1 make the units of the configuration in force, for all groups (hotspare-refresh.service).
+    /// Regenerate all units from the active configuration (hotspare-refresh.service).
     Refresh,
-    /// End what runs without the role, and move into its slice what runs beside it (hotspare-strays.service).
+    /// Stop a group's units on a standby, or move them into its slice on the primary (hotspare-strays.service).
     Strays,
-    /// Say that the whole role is up.
+    /// Report that the group has started.
     Up,
-    /// Say that a unit of the role failed for good.
+    /// Report that a unit of the group has failed permanently.
     GiveUp,
 }
 

@@ -1,4 +1,4 @@
-//! What a group has outside of its processes: addresses. Removals are prepared beforehand and allocate nothing.
+//! Removes a group's addresses. The netlink requests are prepared in advance, so removal does not allocate.
 
 use hotspare_address::early::{LOOPBACK, alone};
 use hotspare_address::{AddressError, Delete, Netlink, Placed, interface_index};
@@ -13,19 +13,19 @@ impl Addresses {
     /// Prepares the removal of each address. An interface that does not exist has no addresses.
     ///
     /// # Errors
-    /// If there is no netlink.
+    /// Fails if the netlink socket cannot be opened.
     pub fn new(placed: &[Placed]) -> Result<Addresses, AddressError> {
         let deletes = placed.iter().filter_map(|address| {
             let index = interface_index(&address.interface).ok()?;
             Some(Delete::prepare(index, address.net))
         });
-        // There while its services start, in some containers.
+        // In some containers the addresses are on the loopback interface while the services start.
         let early = placed.iter().map(|address| Delete::prepare(LOOPBACK, alone(address.net)));
         let deletes = deletes.chain(early).collect();
         Ok(Addresses { netlink: Netlink::new()?, placed: placed.to_vec(), deletes })
     }
 
-    /// Removes all of them. True: all are gone.
+    /// Removes the addresses from their configured interfaces and returns whether all are gone.
     pub fn remove(&mut self) -> bool {
         let mut gone = true;
         for delete in &mut self.deletes {
@@ -34,10 +34,10 @@ impl Addresses {
         gone
     }
 
-    /// Looks for the addresses on *every* interface and removes them there; what could not be removed.
+    /// Removes the addresses from *every* interface and returns those that could not be removed.
     ///
     /// # Errors
-    /// If the kernel does not say where they are.
+    /// Fails if the addresses cannot be listed.
     pub fn sweep(&mut self) -> Result<Vec<String>, AddressError> {
         let mut left = Vec::new();
         for address in &self.placed {
@@ -53,5 +53,5 @@ impl Addresses {
 }
 
 fn ipnetwork(address: &Placed, prefix: u8) -> ipnetwork::IpNetwork {
-    ipnetwork::IpNetwork::new(address.net.ip(), prefix).expect("the kernel's own prefix")
+    ipnetwork::IpNetwork::new(address.net.ip(), prefix).expect("the kernel reports valid prefixes")
 }

@@ -1,7 +1,7 @@
-//! The gate waits for its lease, and has what starts next wait for less.
+//! Keeps cgroup migration fast while the gate waits for its lease.
 //!
-//! What process 1 starts is written into its cgroup. The first such write in a while waits for a grace period of the kernel's RCU, 14 ms on an idle
-//! machine; those that follow soon do not (docs/design.md).
+//! systemd moves each new process into its cgroup. The first migration after a pause waits for an RCU grace period,
+//! 14 ms on an idle machine, but migrations that follow closely do not (docs/design.md).
 
 use crate::guard::End;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -10,18 +10,18 @@ use std::fs::{self, File, OpenOptions};
 use std::io::Write;
 use std::os::fd::AsFd;
 
-/// Well below a grace period.
+/// The interval between migrations, well below an RCU grace period.
 const AGAIN_MS: u8 = 5;
 
-/// The `cgroup.procs` that this process is written into.
+/// Opens the `cgroup.procs` file of this process's cgroup.
 fn own_procs() -> Option<File> {
     let own = fs::read_to_string("/proc/self/cgroup").ok()?;
     let path = own.lines().find_map(|line| line.strip_prefix("0::/"))?;
     OpenOptions::new().write(true).open(hotspare_daemon::cgroup::root().join(path).join("cgroup.procs")).ok()
 }
 
-/// Waits until there is an `answer` to read, or somebody wants the gate to stop, and how. Meanwhile this process is written into
-/// the cgroup that it is in, which changes nothing and keeps that write quick. Without a cgroup it only waits.
+/// Waits until `answer` is readable, or returns the reason if a signal arrives. Meanwhile the process repeatedly migrates
+/// itself into its own cgroup, if it has one.
 pub fn wait(answer: &impl AsFd, signals: &SignalFd) -> Option<End> {
     let mut procs = own_procs();
     let pause = if procs.is_some() { PollTimeout::from(AGAIN_MS) } else { PollTimeout::NONE };
@@ -40,7 +40,7 @@ mod tests {
     use std::os::unix::net::UnixStream;
 
     #[test]
-    fn it_waits_for_an_answer_or_for_a_signal() {
+    fn waits_for_a_reply_or_a_signal() {
         let mut set = SigSet::empty();
         set.add(Signal::SIGTERM);
         set.thread_block().unwrap();

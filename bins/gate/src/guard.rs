@@ -1,10 +1,10 @@
-//! The guard itself: from the moment the lease is held to the moment nothing runs.
+//! Enforces the lease deadline, from the moment the gate opens until the group has stopped.
 //!
 //! ```text
 //!  0 -- renewals move it --> 8/12 addresses off   9/12 kill the slice   10/12 reboot(2)
 //! ```
-//! After [`Guard::new`] it allocates nothing, opens nothing and talks to nobody: a page, two cgroup files, one netlink
-//! socket. It sleeps until the next step and looks at the page again before it takes it; the lease client may wake it earlier.
+//! After [`Guard::new`] the guard does not allocate and depends only on the lease page, two cgroup files and a netlink
+//! socket. It sleeps until the next step and rereads the page before acting. The lease client may wake it earlier.
 
 use crate::effects::Addresses;
 use crate::slice::Slice;
@@ -22,23 +22,23 @@ use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-/// The page is looked at this often between the steps, if only to feed the watchdog. The steps themselves are taken on time.
+/// How often the page is polled between steps, mainly to feed the watchdog. The steps themselves have exact timers.
 const LOOK: Duration = Duration::from_secs(1);
-/// The same where no lease client would say that a lease is given up early: it was started anew since.
+/// The poll interval after the lease client has restarted and can no longer notify the gate of an early release.
 const LOOK_ALONE: Duration = Duration::from_millis(250);
 
-/// What the gate has to do at an instant.
+/// The action that is due at a given time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The lease is good; the next step is no earlier than then (boot clock, ns).
+    /// The lease is valid; nothing is due before this time (boot clock, in nanoseconds).
     Wait(u64),
-    /// Take the addresses off; they come back if the lease is renewed before the kill.
+    /// Remove the addresses. They are restored if the lease is renewed before the kill.
     BeginStop,
     Kill,
     SelfFence,
 }
 
-/// The step that is due at `now`, for the tenure as last seen. Pure, so that the tests can walk the grid.
+/// Returns the step that is due at `now` for the given lease term.
 #[must_use]
 pub fn due(now: Stamp, tenure: &Tenure, mine: Incarnation) -> Step {
     let table = Timetable::new(tenure.lease);
@@ -55,22 +55,22 @@ pub fn due(now: Stamp, tenure: &Tenure, mine: Incarnation) -> Step {
     }
 }
 
-/// How the guard ended.
+/// Why the guard stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     /// systemd stopped it.
     Stopped,
-    /// Somebody sent a signal, by `systemctl kill` (then process 1 sends it) or otherwise: there is no job that would say what comes next.
+    /// It received a signal outside a stop job, for example from `systemctl kill`, so systemd has no next role queued.
     Told { pid: u32 },
-    /// The lease was lost; the slice is empty, the addresses are off.
+    /// The lease was lost. The slice is empty and the addresses are removed.
     Expired,
 }
 
-/// What a stop job sends (`KillSignal=` of the gate's unit, see hotspare-generator): `systemctl kill` sends SIGTERM.
+/// The signal of a stop job (`KillSignal=` in the gate's unit). It differs from the SIGTERM of `systemctl kill`.
 const STOP_JOB: Signal = Signal::SIGINT;
 
 impl End {
-    /// What whoever sent the next signal wants, if there is one.
+    /// Reads and classifies the next pending signal, if any.
     #[must_use]
     pub fn next(signals: &SignalFd) -> Option<End> {
         signals.read_signal().ok().flatten().map(|signal| End::meant_by(signal.ssi_pid, signal.ssi_signo))
@@ -81,14 +81,14 @@ impl End {
     }
 }
 
-/// The file without which process 1 starts no unit of the role. Its name is made beforehand: closing allocates nothing.
+/// The file that must exist for systemd to start the group's units. The path is a C string, so closing does not allocate.
 pub struct Door(std::ffi::CString);
 
 impl Door {
-    /// Opens the door.
+    /// Opens the gate by creating the file.
     ///
     /// # Errors
-    /// If the file cannot be made.
+    /// Fails if the file cannot be created.
     pub fn open(path: &std::path::Path) -> std::io::Result<Door> {
         std::fs::write(path, "")?;
         Ok(Door(std::ffi::CString::new(path.as_os_str().as_encoded_bytes())?))
@@ -99,22 +99,27 @@ impl Door {
     }
 }
 
-/// Everything a guard needs, opened beforehand.
+/// The events that interrupt the guard's sleep.
+pub struct WakeSources {
+    pub signals: SignalFd,
+    pub timer: Timer,
+    /// Any data from the lease client triggers a reread of the page. The deadline is enforced without it, too.
+    pub ear: Option<UnixStream>,
+}
+
+/// Enforces one lease term, with all resources opened in advance.
 pub struct Guard {
     page: PageReader,
     slice: Slice,
     addresses: Addresses,
     mine: Incarnation,
     last: Tenure,
-    signals: SignalFd,
-    timer: Timer,
-    /// Whatever comes from the lease client means: look at the page. It is only faster that way; without it the deadline holds as well.
-    ear: Option<UnixStream>,
+    wake: WakeSources,
     door: Door,
     off: bool,
 }
 
-/// What the guard tells the outside, in the only moments it does.
+/// Receives the guard's state changes, for logging.
 pub trait Witness {
     fn begin_stop(&mut self, tenure: &Tenure);
     fn resumed(&mut self, tenure: &Tenure);
@@ -126,16 +131,14 @@ impl Guard {
     #[must_use]
     pub fn new(
         page: PageReader,
-        (slice, addresses): (Slice, Addresses),
-        tenure: Tenure,
-        (signals, timer, ear): (SignalFd, Timer, Option<UnixStream>),
+        slice: Slice, addresses: Addresses, tenure: Tenure, wake: WakeSources,
         door: Door,
     ) -> Guard {
         let mine = tenure.value.incarnation;
-        Guard { page, slice, addresses, mine, last: tenure, signals, timer, ear, door, off: false }
+        Guard { page, slice, addresses, mine, last: tenure, wake, door, off: false }
     }
 
-    /// Guards until the end.
+    /// Enforces the lease until it expires or a signal arrives, then closes the gate.
     pub fn watch(&mut self, witness: &mut impl Witness) -> End {
         let end = self.watch_on(witness);
         self.door.shut();
@@ -151,8 +154,8 @@ impl Guard {
                         self.off = false; // vip-claim puts the addresses back and announces them
                         witness.resumed(&self.last);
                     }
-                    let look = if self.ear.is_some() { LOOK } else { LOOK_ALONE };
-                    if let Some(end) = self.sleep(until.min(clock::now().boot + hotspare_core::time::nanos(look))) {
+                    let interval = if self.wake.ear.is_some() { LOOK } else { LOOK_ALONE };
+                    if let Some(end) = self.sleep(until.min(clock::now().boot + hotspare_core::time::nanos(interval))) {
                         return end;
                     }
                 }
@@ -172,7 +175,7 @@ impl Guard {
         }
     }
 
-    /// The page as it is, or as it was if its writer died in mid-write: the deadline holds either way.
+    /// Reads the lease page. If the writer died during an update, the previous deadline applies.
     fn look(&mut self) -> Tenure {
         if let Some(tenure) = self.page.read() {
             self.last = tenure;
@@ -180,18 +183,18 @@ impl Guard {
         self.last
     }
 
-    /// Kills until nothing is left; reboots if that takes too long.
+    /// Kills the group's processes until none remain, and reboots if that takes too long.
     fn end(&mut self, witness: &mut impl Witness) -> End {
-        // From here on the lease is over, whatever the page says later.
+        // The lease is now lost, and later updates of the page are ignored.
         let lost = self.last;
         let reboot_at = lost.sent.plus(Timetable::new(lost.lease).self_fence());
         let (began, step) = (clock::now(), Timetable::new(lost.lease).step());
-        // A lease that was revoked early (a later epoch exists) leaves less time than the grid says, not more.
+        // A lease that was revoked early (a later epoch exists) gets one step, not the rest of its timetable.
         let patience = began.plus(step);
-        // A gate that slept past the whole grid kills first: that takes milliseconds, a reboot many seconds. On time this
-        // changes nothing: the kill comes a whole step before the reboot.
+        // A gate that slept past every deadline still tries the kill first, because it takes milliseconds and a reboot takes
+        // many seconds. On schedule this changes nothing, since the kill comes a whole step before the reboot.
         let tried = began.plus(step / 2);
-        self.door.shut(); // what is killed here must not be started again
+        self.door.shut(); // systemd must not restart the killed units
         witness.kill(&lost);
         loop {
             self.slice.kill();
@@ -209,21 +212,21 @@ impl Guard {
         }
     }
 
-    /// Sleeps until `until` on the boot clock, or until somebody wants the gate to stop. A sleep that a suspend falls into ends
-    /// when the machine wakes up, and not when the rest of it has passed too: poll's own clock stands still meanwhile.
+    /// Sleeps until `until` on the boot clock, or until a signal arrives. It uses a timerfd because the timeout of poll(2)
+    /// does not advance during a suspend.
     fn sleep(&mut self, until: u64) -> Option<End> {
         let soon = clock::now().boot + 1_000_000;
-        // Without the timer it looks at every chance, which is late for nothing.
-        let timeout = self.timer.set(until.max(soon)).map_or(PollTimeout::from(1u8), |()| PollTimeout::NONE);
-        let ear = self.ear.as_ref().map_or(self.timer.as_fd(), AsFd::as_fd);
-        let ready = [self.signals.as_fd(), self.timer.as_fd(), ear].map(|fd| PollFd::new(fd, PollFlags::POLLIN));
+        // If the timer cannot be set, poll every millisecond so that no deadline is missed.
+        let timeout = self.wake.timer.set(until.max(soon)).map_or(PollTimeout::from(1u8), |()| PollTimeout::NONE);
+        let ear = self.wake.ear.as_ref().map_or(self.wake.timer.as_fd(), AsFd::as_fd);
+        let ready = [self.wake.signals.as_fd(), self.wake.timer.as_fd(), ear].map(|fd| PollFd::new(fd, PollFlags::POLLIN));
         let _ = poll(&mut { ready }, timeout);
-        self.ear.take_if(|ear| !is_there(ear));
-        End::next(&self.signals)
+        self.wake.ear.take_if(|ear| !is_there(ear));
+        End::next(&self.wake.signals)
     }
 }
 
-/// Takes in what the lease client said, if anything (it is on the page); false: it is gone, which is on no page.
+/// Discards pending notifications and returns whether the lease client is still connected.
 fn is_there(ear: &mut UnixStream) -> bool {
     match ear.read(&mut [0; 256]) {
         Ok(length) => length > 0,
@@ -248,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn the_steps_come_on_the_grid() {
+    fn steps_follow_the_timetable() {
         let step = |ms: u64| due(at(1000 + ms), &tenure(), LIFE);
         assert!(matches!(step(0), Step::Wait(_)));
         assert_eq!(step(790), Step::Wait(at(1800).boot), "wakes exactly at 8/12");
@@ -259,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn it_wakes_by_the_clock_that_is_there_first() {
+    fn wakes_by_the_faster_clock() {
         let slewed = Stamp { boot: at(1600).boot, raw: at(1700).raw };
         assert_eq!(due(slewed, &tenure(), LIFE), Step::Wait(at(1700).boot));
         let slewed = Stamp { boot: at(1700).boot, raw: at(1600).raw };
@@ -267,10 +270,10 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_client_that_is_gone_is_not_waited_for() {
+    fn detects_a_disconnected_lease_client() {
         let (mut ear, mut client) = UnixStream::pair().unwrap();
         ear.set_nonblocking(true).unwrap();
-        assert!(is_there(&mut ear), "it has nothing to say");
+        assert!(is_there(&mut ear), "an idle connection is still open");
         std::io::Write::write_all(&mut client, b"look").unwrap();
         assert!(is_there(&mut ear) && is_there(&mut ear));
         drop(client);
@@ -278,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_stop_job_is_one() {
+    fn distinguishes_stop_jobs_from_other_signals() {
         let meant = |pid, signal: Signal| End::meant_by(pid, signal as u32);
         assert_eq!(meant(1, Signal::SIGINT), End::Stopped);
         assert_eq!(meant(1, Signal::SIGTERM), End::Told { pid: 1 }, "systemctl kill");
@@ -286,13 +289,13 @@ mod tests {
     }
 
     #[test]
-    fn a_suspend_counts() {
+    fn time_in_suspend_expires_the_lease() {
         let woken = Stamp { boot: at(60_000).boot, raw: at(1100).raw };
         assert_eq!(due(woken, &tenure(), LIFE), Step::SelfFence);
     }
 
     #[test]
-    fn another_life_or_a_revoked_lease_is_no_lease() {
+    fn kills_on_a_revoked_lease_or_another_incarnation() {
         assert_eq!(due(at(1000), &tenure(), Incarnation { boot: 1, nonce: 2 }), Step::Kill);
         assert_eq!(due(at(1000), &Tenure { held: false, ..tenure() }, LIFE), Step::Kill);
     }

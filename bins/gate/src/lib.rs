@@ -1,7 +1,8 @@
-//! hotspare-gate: the guard behind a held lease. Small on purpose: it must work when nothing else does.
+//! hotspare-gate: stops a group's services before its lease expires.
 //!
-//! It needs no network, no bus, no heap and no other process once it is ready; `hotspare-leased` only moves the
-//! deadline on the page. `guard` is the timetable, `prove` is what systemd runs after it, in every case.
+//! The gate must work when everything else has failed. Once ready it needs no network, D-Bus, heap or other process;
+//! `hotspare-leased` only advances the deadline on the shared lease page. `guard` enforces the deadline, and `prove`
+//! verifies afterwards that the group has stopped.
 
 #[macro_use]
 extern crate hotspare_daemon;
@@ -10,13 +11,14 @@ mod args;
 mod effects;
 mod grace;
 mod guard;
+mod paths;
 mod prove;
 mod slice;
 mod strays;
 
 use args::{Act, Args};
 use effects::Addresses;
-use guard::{Door, End, Guard, Witness};
+use guard::{Door, End, Guard, WakeSources, Witness};
 use hotspare_core::Timetable;
 use hotspare_core::lease::Tenure;
 use hotspare_daemon::alarm::Timer;
@@ -31,10 +33,10 @@ use slice::Slice;
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// How long a gate waits for a lease client that is just starting.
+/// How long the gate waits for the lease client to start.
 const LEASED_PATIENCE: Duration = Duration::from_secs(5);
 
-/// The program.
+/// Runs the gate.
 #[must_use]
 pub fn main() -> ExitCode {
     run(|args: Args| match args.act {
@@ -47,18 +49,16 @@ pub fn main() -> ExitCode {
     })
 }
 
-/// `failed` is GROUP:UNIT. How a service failed is told by process 1 (MONITOR_SERVICE_RESULT in systemd.exec(5)).
+/// Reports a failed unit, given as GROUP:UNIT. systemd passes the cause in `MONITOR_SERVICE_RESULT` (systemd.exec(5)).
 fn give_up(failed: &str) -> Result<Exit, Failure> {
     let (group, unit) = failed.split_once(':').unwrap_or((failed, ""));
     if unit.starts_with("cluster-probe") && strays::is_stopped(group) {
-        // It is asked again once the service is up: a start waits for those that it comes after.
-        say!(
-            "{group}: {unit} found nobody, as somebody has stopped a service of the role, or restarts it: it asks again, and nothing moves"
-        );
+        // The probe is ordered after the services, so its start waits for them.
+        say!("{group}: {unit} failed while a service was manually stopped or restarting; retrying without a failover");
         return strays::start(unit).map(|()| Exit::Done);
     }
     if let Some(why) = has_not_failed(unit) {
-        say!("{group}: {unit} {why}: no failure, and nothing moves");
+        say!("{group}: {unit} {why}; no failover is needed");
         return Ok(Exit::Done);
     }
     let how = std::env::var("MONITOR_SERVICE_RESULT").map(|how| format!(" ({how})")).unwrap_or_default();
@@ -68,7 +68,7 @@ fn give_up(failed: &str) -> Result<Exit, Failure> {
     })
 }
 
-/// Process 1 calls a service failed as soon as its program ends with anything but 0, and be it because somebody restarts it.
+/// Returns why `unit` has not really failed. systemd reports any non-zero exit as a failure, even during a manual restart.
 fn has_not_failed(unit: &str) -> Option<&'static str> {
     let show = ["show", "-p", Ended::PROPERTIES, "--", unit];
     let shown =
@@ -76,14 +76,14 @@ fn has_not_failed(unit: &str) -> Option<&'static str> {
     excuse(&String::from_utf8_lossy(&shown.stdout)).filter(|_| !unit.is_empty())
 }
 
-/// By what `systemctl show` says of it a moment after its end.
+/// Recognises a manual stop or restart in the `systemctl show` output of a unit that has just exited.
 fn excuse(shown: &str) -> Option<&'static str> {
     match (value(shown, "ActiveState"), value(shown, "Job")) {
         ("failed", "" | "0") => Ended::read(shown).was_stopped().then_some("was stopped"),
         ("deactivating" | "inactive", "" | "0") => None,
-        // The last two: it is in the middle of the next restart already.
+        // "deactivating" or "inactive" with a job means that the next restart has already begun.
         ("failed" | "activating" | "active" | "reloading" | "deactivating" | "inactive", _) => {
-            Some("is being started again")
+            Some("is restarting")
         }
         _ => None,
     }
@@ -95,38 +95,38 @@ fn say(ask: &ControlRequest) -> Result<Exit, Failure> {
         Ok(ControlReply::Error { reason, .. } | ControlReply::Refused { reason, .. }) => {
             Err(Failure::new(Exit::No, reason))
         }
-        Ok(other) => Err(Failure::new(Exit::Protocol, format!("unexpected answer {other:?}"))),
+        Ok(other) => Err(Failure::new(Exit::Protocol, format!("unexpected reply from hotspare-leased: {other:?}"))),
         Err(error) => Err(Failure::new(Exit::Unavailable, error)),
     }
 }
 
 fn guard(args: &Args) -> Result<Exit, Failure> {
     let _ = std::fs::create_dir_all(hotspare_local::GATES);
-    let _ = std::fs::remove_file(prove::open_file(&args.group));
-    let _ = std::fs::remove_file(prove::file(&args.group, "proof"));
+    let _ = std::fs::remove_file(paths::open_file(&args.group));
+    let _ = std::fs::remove_file(paths::file(&args.group, "proof"));
     let signals = signals()?;
-    let timer = Timer::new().map_err(Exit::OsErr.why("no timer on the boot clock"))?;
+    let timer = Timer::new().map_err(Exit::OsErr.why("cannot create a CLOCK_BOOTTIME timer"))?;
     let mut slice = Slice::new(&args.slice());
-    let mut addresses = Addresses::new(&args.address).map_err(Exit::OsErr.why("no netlink"))?;
-    // Nothing of a former life may be left when a new one begins.
+    let mut addresses = Addresses::new(&args.address).map_err(Exit::OsErr.why("cannot open a netlink socket"))?;
+    // Remove anything that is left from the previous lease term.
     if slice.populated() {
         slice.kill();
     }
-    let left = addresses.sweep().map_err(Exit::OsErr.why("cannot look for the group's addresses"))?;
+    let left = addresses.sweep().map_err(Exit::OsErr.why("cannot list the group's addresses"))?;
     if !left.is_empty() {
-        return Err(Failure::new(Exit::OsErr, format!("cannot remove {} left from a former life", left.join(", "))));
+        return Err(Failure::new(Exit::OsErr, format!("cannot remove leftover addresses: {}", left.join(", "))));
     }
     prove::announce_claim(&args.group)?;
     let Some((tenure, client)) = ask_for_lease(&args.group, &signals)? else { return Ok(Exit::Done) };
     let ear = client.socket().try_clone().and_then(|ear| ear.set_nonblocking(true).map(|()| ear)).ok();
     let page =
         PageReader::open(&hotspare_local::page::path(&args.group)).map_err(|error| Failure::new(Exit::OsErr, error))?;
-    let slice = slice.and(strays::list(&args.group));
+    let slice = slice.and(paths::external_cgroups(&args.group));
     let life = tenure.value.incarnation;
     let life = hotspare_local::Life { boot: life.boot.to_string(), nonce: life.nonce.to_string() };
-    prove::write(&prove::file(&args.group, "claim"), &life)?;
+    prove::write(&paths::file(&args.group, "claim"), &life)?;
     if clock::now().any_past(tenure.sent.plus(Timetable::new(tenure.lease).begin_stop())) {
-        return Err(Failure::new(Exit::Unavailable, "the lease was at its end before the gate was ready"));
+        return Err(Failure::new(Exit::Unavailable, "the lease expired before the gate was ready"));
     }
     if let Err(error) = prove::keep_units(args) {
         eprintln!("cannot keep a copy of {}: {error}, proceeding", args.config.display());
@@ -135,24 +135,24 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
         eprintln!("cannot lock memory: {error}, proceeding");
     }
     if let Err(error) = hotspare_address::early::let_programs_bind(&args.address) {
-        eprintln!("services cannot bind to an address of the group before it is here: {error}, proceeding");
+        eprintln!("cannot let services bind to the group's addresses in advance: {error}, proceeding");
     }
     let mut witness = Journal { group: args.group.clone() };
     let epoch = tenure.value.epoch;
     witness.record(message_id::GATE_OPEN, Priority::Info, &format!("open, epoch {epoch}"), &tenure);
-    let door = Door::open(&prove::open_file(&args.group)).map_err(Exit::CantCreate.why("cannot open the gate"))?;
+    let door = Door::open(&paths::open_file(&args.group)).map_err(Exit::CantCreate.why("cannot open the gate"))?;
     notify::ready(&format!("guarding epoch {epoch}"));
-    match Guard::new(page, (slice, addresses), tenure, (signals, timer, ear), door).watch(&mut witness) {
+    match Guard::new(page, slice, addresses, tenure, WakeSources { signals, timer, ear }, door).watch(&mut witness) {
         End::Stopped => {
             notify::stopping("stopping");
             prove::at_its_stop(args);
             Ok(Exit::Done)
         }
-        // Not "done": then OnFailure= takes the node back to standby.
+        // Exit with an error, so that OnFailure= returns the node to standby.
         End::Told { pid } => {
-            Err(Failure::new(Exit::No, format!("ended by a signal of process {pid}: the role ends here")))
+            Err(Failure::new(Exit::No, format!("terminated by a signal from PID {pid}; leaving the primary role")))
         }
-        End::Expired => Err(Failure::new(Exit::Unavailable, "the lease is over: everything of the role was killed")),
+        End::Expired => Err(Failure::new(Exit::Unavailable, "the lease expired; all processes of the group were killed")),
     }
 }
 
@@ -165,8 +165,8 @@ fn signals() -> Result<SignalFd, Failure> {
     SignalFd::with_flags(&set, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC).map_err(Exit::OsErr.why(failed))
 }
 
-/// Asks the lease client: it holds already, or this start is an operator's wish and it asks the cluster. `None`: systemd stops this gate before
-/// there is an answer.
+/// Attaches to the lease client, which first acquires the lease if an operator started the gate. Returns `None` if
+/// systemd stops the gate before the reply arrives.
 fn ask_for_lease(group: &str, signals: &SignalFd) -> Result<Option<(Tenure, Client)>, Failure> {
     let give_up = clock::now().plus(LEASED_PATIENCE);
     let mut client = loop {
@@ -182,7 +182,7 @@ fn ask_for_lease(group: &str, signals: &SignalFd) -> Result<Option<(Tenure, Clie
     match grace::wait(client.socket(), signals) {
         None => {}
         Some(End::Told { pid }) => {
-            let message = format!("ended by a signal of process {pid} before the lease came");
+            let message = format!("terminated by a signal from PID {pid} while waiting for the lease");
             return Err(Failure::new(Exit::TempFail, message));
         }
         Some(_) => return Ok(None),
@@ -202,7 +202,7 @@ fn ask_for_lease(group: &str, signals: &SignalFd) -> Result<Option<(Tenure, Clie
             hotspare_daemon::journal::record_now(message_id::GATE_REFUSED, Priority::Warning, message.clone(), &fields);
             Err(Failure::new(Exit::TempFail, message))
         }
-        other => Err(Failure::new(Exit::Protocol, format!("unexpected answer {other:?}"))),
+        other => Err(Failure::new(Exit::Protocol, format!("unexpected reply from hotspare-leased: {other:?}"))),
     }
 }
 
@@ -219,19 +219,19 @@ impl Journal {
 
 impl Witness for Journal {
     fn begin_stop(&mut self, tenure: &Tenure) {
-        let what = "the lease was not renewed for 8/12 of its length: the addresses are off";
+        let what = "the lease was not renewed within 8/12 of its duration; removed the addresses";
         self.record(message_id::GATE_BEGIN_STOP, Priority::Warning, what, tenure);
     }
 
     fn resumed(&mut self, tenure: &Tenure) {
-        self.record(message_id::GATE_RESUMED, Priority::Notice, "renewed in time: the addresses come back", tenure);
+        self.record(message_id::GATE_RESUMED, Priority::Notice, "the lease was renewed in time; restoring the addresses", tenure);
     }
 
     fn kill(&mut self, tenure: &Tenure) {
         self.record(
             message_id::GATE_KILL,
             Priority::Error,
-            "the lease is over: killing everything of the role",
+            "the lease expired; killing all processes of the group",
             tenure,
         );
     }
@@ -240,7 +240,7 @@ impl Witness for Journal {
         self.record(
             message_id::GATE_SELF_FENCE,
             Priority::Emergency,
-            "something does not die: the machine reboots now",
+            "cannot stop the group before the deadline; rebooting now",
             tenure,
         );
     }
@@ -251,10 +251,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_restarts_in_a_row_are_no_failure() {
+    fn consecutive_restarts_are_not_a_failure() {
         for state in ["deactivating", "inactive"] {
-            assert_eq!(excuse(&format!("ActiveState={state}\nJob=812\n")), Some("is being started again"));
-            assert_eq!(excuse(&format!("ActiveState={state}\nJob=\n")), None, "nobody has asked for that");
+            assert_eq!(excuse(&format!("ActiveState={state}\nJob=812\n")), Some("is restarting"));
+            assert_eq!(excuse(&format!("ActiveState={state}\nJob=\n")), None, "no job is queued");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The group's slice: is anybody in it, and if so, not for long.
+//! Checks for and kills the processes of a group through its cgroups.
 
 use hotspare_daemon::cgroup;
 use nix::errno::Errno;
@@ -11,10 +11,10 @@ use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-/// The longest list of control groups elsewhere, in bytes; `strays` writes no longer one.
+/// The size limit of the list of external cgroups, in bytes.
 pub const LIST_MAX: usize = 16 * 1024;
 
-/// Opens a file or folder without allocating anything.
+/// Opens a file or directory without allocating.
 fn open_at(directory: Option<&OwnedFd>, path: &Path, flags: OFlag) -> nix::Result<OwnedFd> {
     match directory {
         None => nix::fcntl::open(path, flags | OFlag::O_CLOEXEC, Mode::empty()),
@@ -22,12 +22,12 @@ fn open_at(directory: Option<&OwnedFd>, path: &Path, flags: OFlag) -> nix::Resul
     }
 }
 
-/// Control groups outside of the slice that belong to the role as well, one folder a line: process 1 keeps a unit there (`strays`). The list is
-/// read when it counts, onto the stack: it is in memory, and usually there is none.
+/// A file that lists the group's cgroups outside its slice, one per line (see `strays`). It is on tmpfs and usually absent,
+/// so it is read onto the stack on each use.
 struct Elsewhere(PathBuf);
 
 impl Elsewhere {
-    /// Whether `act` says yes to any of them; what cannot be read is taken for a yes.
+    /// Calls `act` for every cgroup. Returns true if any call does, or if the list cannot be read completely.
     fn any(&self, mut act: impl FnMut(&Path) -> bool) -> bool {
         let mut text = [0; LIST_MAX];
         let length = match open_at(None, &self.0, OFlag::O_RDONLY) {
@@ -57,7 +57,7 @@ impl Elsewhere {
     }
 }
 
-/// What `cgroup.events` says; `None`: nothing any more, the group was removed.
+/// Reads the `populated` flag from `cgroup.events`. Returns `None` if the cgroup has been removed.
 fn populated_in(events: &mut File) -> Option<bool> {
     let mut buffer = [0; 256];
     let mut read = || -> io::Result<usize> {
@@ -70,7 +70,7 @@ fn populated_in(events: &mut File) -> Option<bool> {
     if at(b"populated 1") { Some(true) } else { at(b"populated 0").then_some(false) }
 }
 
-/// The slice, its files open where it exists.
+/// A group's slice, with its control files held open while it exists.
 pub struct Slice {
     path: PathBuf,
     files: Option<(File, File)>,
@@ -85,13 +85,13 @@ impl Slice {
         slice
     }
 
-    /// With what `list` says runs elsewhere.
+    /// Also covers the cgroups named in the file `list`.
     #[must_use]
     pub fn and(self, list: PathBuf) -> Slice {
         Slice { elsewhere: Some(Elsewhere(list)), ..self }
     }
 
-    /// systemd makes the cgroup when the first service starts and may replace it later.
+    /// Opens the control files. systemd creates the cgroup when the first service starts and may recreate it later.
     fn open(&mut self) {
         let directory: nix::Result<OwnedFd> =
             nix::fcntl::open(&self.path, OFlag::O_DIRECTORY | OFlag::O_CLOEXEC | OFlag::O_RDONLY, Mode::empty());
@@ -101,7 +101,7 @@ impl Slice {
         });
     }
 
-    /// Whether any process is in the slice, or elsewhere. A slice that is not there is empty; one that cannot be read is not.
+    /// Returns whether the group has any process. A missing slice is empty; an unreadable one is assumed to be populated.
     pub fn populated(&mut self) -> bool {
         self.is_populated() || self.elsewhere.as_ref().is_some_and(Elsewhere::populated)
     }
@@ -117,13 +117,13 @@ impl Slice {
         }
     }
 
-    /// A removed cgroup says nothing: then another may be in its place.
+    /// Returns `None` if the cgroup has been removed, in which case a new one may have replaced it.
     fn read_events(&mut self) -> Option<bool> {
         let (events, _) = self.files.as_mut()?;
         populated_in(events).filter(|populated| *populated || self.path.exists())
     }
 
-    /// Kills every process in the slice, at once and beyond appeal.
+    /// Sends SIGKILL to every process of the group.
     pub fn kill(&mut self) {
         let killed =
             |files: &mut Option<(File, File)>| files.as_mut().is_some_and(|(_, kill)| kill.write_all(b"1").is_ok());
@@ -142,12 +142,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_there_is_empty() {
+    fn a_missing_slice_is_empty() {
         assert!(!Slice::new("cluster-nosuchgroup.slice").populated());
     }
 
     #[test]
-    fn what_runs_elsewhere_counts_and_is_killed_there() {
+    fn external_cgroups_are_checked_and_killed() {
         let folder = tempfile::tempdir().unwrap();
         let (list, group) = (folder.path().join("list"), folder.path().join("x.service"));
         let mut slice = Slice::new("cluster-nosuchgroup.slice").and(list.clone());
@@ -163,6 +163,6 @@ mod tests {
         says("populated 0\nfrozen 0\n");
         assert!(!slice.populated());
         std::fs::write(&list, [b'x'; LIST_MAX]).unwrap();
-        assert!(slice.populated(), "what does not fit may run");
+        assert!(slice.populated(), "a truncated list may hide a populated cgroup");
     }
 }

@@ -1,12 +1,10 @@
-//! Units of a role that run where no gate ends them: on a node that does not lead, however they came to run there, or outside of the slice on the
-//! one that does. The lease client notices them and may do nothing about it; process 1 then runs this as root.
+//! Handles stray units: units of a group that run on a standby, or outside the group's slice on the primary.
+//! The unprivileged lease client detects them and has systemd run this as root.
 //!
-//! ```text
-//!  the gate is shut: stopped; what is left of them is killed
-//!  the gate is open: written down first, so that the gate kills them where they are; then started anew, in the slice
-//! ```
+//! - If the gate is closed, they are stopped and their remaining processes are killed.
+//! - If the gate is open, their cgroups are first registered with the gate, and then they are restarted in the slice.
 
-use crate::prove::{file, open_file};
+use crate::paths::{external_cgroups, file, open_file};
 use crate::slice::LIST_MAX;
 use hotspare_daemon::ended::value;
 use hotspare_daemon::{Exit, Failure, Priority, cgroup, clock, journal, message_id, whole};
@@ -15,31 +13,26 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-/// What runs without the role may take this long to stop; then it is killed.
+/// How long a stray unit may take to stop before it is killed.
 const GRACE: Duration = Duration::from_secs(10);
-/// How long process 1 may take to let go of an empty control group.
+/// How long to wait for systemd to remove an empty cgroup.
 const PRUNED: Duration = Duration::from_secs(2);
 const LOOK: Duration = Duration::from_millis(50);
 const PROPERTIES: &str = "Id,ActiveState,ControlGroup,Slice,Result,ActiveEnterTimestampMonotonic";
 
-/// Where the gate of `group` reads which control groups belong to the role besides its slice.
-pub fn list(group: &str) -> PathBuf {
-    file(group, "outside")
-}
-
-/// A unit of a role as process 1 has it.
+/// The state of a group's unit, as systemd reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Unit {
     name: String,
-    /// Not inactive, and not failed.
+    /// Neither inactive nor failed.
     active: bool,
-    /// On its way up or down.
+    /// Starting, stopping or reloading.
     changes: bool,
-    /// It ran and has ended well: somebody has stopped it.
+    /// It ran and exited successfully, which indicates a manual stop.
     stopped: bool,
-    /// Where its processes are.
+    /// Its current cgroup.
     folder: Option<PathBuf>,
-    /// Where its next ones will be.
+    /// The slice for its next start.
     slice: String,
 }
 
@@ -58,7 +51,7 @@ impl Unit {
         self.folder.as_deref().is_some_and(cgroup::populated)
     }
 
-    /// The control group that the gate has to know, if it is not in `slice`: the one that it has, or will have.
+    /// Returns the unit's current or next cgroup if that is outside `slice`.
     fn outside(&self, slice: &str) -> Option<PathBuf> {
         let within = cgroup::of_slice(slice);
         let own =
@@ -85,7 +78,7 @@ fn systemctl_on(verb: &[&str], units: &[&str]) -> Result<String, Failure> {
     systemctl(&[verb, &["--"], units].concat())
 }
 
-/// The units of the role: what its target wants, and whatever stops with it.
+/// Lists the units that the group's primary target wants or that are part of it.
 fn members(group: &str) -> Result<Vec<String>, Failure> {
     of_target(group, "Wants,ConsistsOf")
 }
@@ -109,7 +102,7 @@ fn of_target(group: &str, properties: &str) -> Result<Vec<String>, Failure> {
 
 fn look(names: &[String]) -> Result<Vec<Unit>, Failure> {
     if names.is_empty() {
-        return Ok(Vec::new()); // systemctl would show process 1
+        return Ok(Vec::new()); // without arguments, systemctl would show the manager
     }
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let shown = systemctl_on(&["show", "-p", PROPERTIES], &names)?;
@@ -120,21 +113,21 @@ fn names(units: &[Unit]) -> Vec<&str> {
     units.iter().map(|unit| unit.name.as_str()).collect()
 }
 
-/// Whether somebody has a service of the role stop and start again at this moment, or has stopped it: packages do one after the other.
+/// Returns whether a service of the group is restarting or manually stopped. Package upgrades stop first and start later.
 pub fn is_stopped(group: &str) -> bool {
     let listed = |unit: &Unit| unit.name.ends_with(".service") && !unit.name.starts_with("cluster-");
     let units = of_target(group, "Wants").and_then(|members| look(&members)).unwrap_or_default();
     open_file(group).exists() && units.iter().any(|unit| listed(unit) && (unit.changes || unit.stopped))
 }
 
-/// Asks process 1 to start `unit`, and does not wait for it.
+/// Queues a start job for `unit`.
 pub fn start(unit: &str) -> Result<(), Failure> {
     systemctl_on(&["start", "--no-block"], &[unit]).map(drop)
 }
 
-/// What hotspare-strays.service runs: the lease client has named the groups.
+/// Handles the groups that the lease client has reported (hotspare-strays.service).
 pub fn deal_with() -> Result<Exit, Failure> {
-    let groups = strays::named().map_err(Exit::OsErr.why("cannot read which groups are meant"))?;
+    let groups = strays::named().map_err(Exit::OsErr.why("cannot read the list of groups with stray units"))?;
     let done: Vec<_> = groups.iter().map(|group| of_group(group)).collect();
     done.into_iter().collect::<Result<Vec<()>, _>>().map(|_| Exit::Done)
 }
@@ -148,27 +141,27 @@ fn kill(unit: &Unit) {
     if let Some(folder) = unit.folder.as_ref().filter(|_| unit.has_processes())
         && let Err(error) = std::fs::write(folder.join("cgroup.kill"), "1")
     {
-        eprintln!("cannot kill what is in {}: {error}", folder.display());
+        eprintln!("cannot kill the processes in {}: {error}", folder.display());
     }
 }
 
-/// What runs here although this node does not lead.
+/// Stops the group's units on a node that is not primary.
 fn stop(group: &str, members: &[String]) -> Result<(), Failure> {
     let runs = |unit: &Unit| unit.active || unit.has_processes();
     let strays: Vec<Unit> = look(members)?.into_iter().filter(runs).collect();
-    // Asked after they were looked at: a gate that has come meanwhile has started them. The lease client asks again if it has not.
+    // Check the gate last, because a new one may have started these units. Otherwise the lease client reports them again.
     if strays.is_empty() || cgroup::gate_lives(&unit(group, "cluster-lease", "service")) {
         return Ok(());
     }
-    let text = format!("{} ran here without the role: stopped", names(&strays).join(", "));
+    let text = format!("stopped {} because this node is not the primary", names(&strays).join(", "));
     tell(group, Priority::Warning, &text);
-    // Not only killed: Restart= would bring it back, as process 1 does not look for the gate again.
+    // Killing is not enough, because systemd does not check conditions again for Restart=.
     systemctl_on(&["stop", "--no-block"], &names(&strays))?;
     let members: Vec<String> = strays.iter().map(|unit| unit.name.clone()).collect();
     let end = clock::now().plus(GRACE);
     loop {
         let left: Vec<Unit> = look(&members)?.into_iter().filter(runs).collect();
-        // From then on process 1 starts them for the role, and nothing here may end them.
+        // Once the gate is open, the units run legitimately and must not be killed.
         if left.is_empty() || open_file(group).exists() {
             break;
         }
@@ -177,26 +170,26 @@ fn stop(group: &str, members: &[String]) -> Result<(), Failure> {
         std::thread::sleep(LOOK);
     }
     if open_file(group).exists() {
-        systemctl_on(&["start", "--no-block"], &names(&strays))?; // the role came meanwhile, and may want them
+        systemctl_on(&["start", "--no-block"], &names(&strays))?; // this node has become primary
     }
     Ok(())
 }
 
-/// The role is here, and something of it is not where the gate would look for it.
+/// Brings units that run outside the slice on the primary under the gate's control.
 fn take_over(group: &str, members: &[String]) -> Result<(), Failure> {
     let slice = format!("cluster-{group}.slice");
-    let known = std::fs::read_to_string(list(group)).unwrap_or_default();
+    let known = std::fs::read_to_string(external_cgroups(group)).unwrap_or_default();
     let units = look(members)?;
     let found: Vec<(&Unit, PathBuf)> = units.iter().filter_map(|unit| Some((unit, unit.outside(&slice)?))).collect();
     write_down(group, &found)?;
     let fresh = |folder: &Path| !known.lines().any(|line| Path::new(line) == folder);
     let (movable, fixed): (Vec<_>, Vec<_>) = found
         .iter()
-        .filter(|(_, folder)| fresh(folder)) // what has been tried is not tried again
+        .filter(|(_, folder)| fresh(folder)) // try each cgroup only once
         .partition(|(unit, _)| unit.slice == slice);
     for (unit, folder) in fixed {
         let text =
-            format!("{} runs in {}, by a Slice= that is not ours: the gate ends it there", unit.name, folder.display());
+            format!("{} overrides Slice= and runs in {}; the gate also covers that cgroup", unit.name, folder.display());
         tell(group, Priority::Notice, &text);
     }
     let movable: Vec<Unit> = movable.into_iter().map(|(unit, _)| Unit::clone(unit)).collect();
@@ -204,10 +197,10 @@ fn take_over(group: &str, members: &[String]) -> Result<(), Failure> {
         return Ok(());
     }
     let text =
-        format!("{} ran before its role did: started anew, so that it ends with the lease", names(&movable).join(", "));
+        format!("restarting {} in the group's slice, so that the gate can stop it", names(&movable).join(", "));
     tell(group, Priority::Notice, &text);
     systemctl_on(&["stop"], &names(&movable))?;
-    // As long as anything is there, process 1 puts the next life there as well.
+    // systemd reuses the old cgroup for as long as it exists.
     let end = clock::now().plus(PRUNED);
     while movable.iter().any(|unit| unit.folder.as_ref().is_some_and(|folder| folder.exists()))
         && !clock::now().any_past(end)
@@ -215,23 +208,23 @@ fn take_over(group: &str, members: &[String]) -> Result<(), Failure> {
         movable.iter().for_each(kill);
         std::thread::sleep(LOOK / 10);
     }
-    // Also what was stopped with them.
+    // Include the units that were stopped as dependents.
     let before: Vec<Unit> = units.iter().filter(|unit| unit.active).cloned().collect();
     systemctl_on(&["start"], &names(&before))?;
     let units = look(members)?;
     write_down(group, &units.iter().filter_map(|unit| Some((unit, unit.outside(&slice)?))).collect::<Vec<_>>())
 }
 
-/// From here on the gate kills them there as well.
+/// Registers cgroups outside the slice, so that the gate kills them too.
 fn write_down(group: &str, found: &[(&Unit, PathBuf)]) -> Result<(), Failure> {
-    let (path, failed) = (list(group), || format!("cannot write {}", list(group).display()));
+    let (path, failed) = (external_cgroups(group), || format!("cannot write {}", external_cgroups(group).display()));
     if found.is_empty() {
         let _ = std::fs::remove_file(path);
         return Ok(());
     }
     let text: String = found.iter().map(|(_, folder)| format!("{}\n", folder.display())).collect();
     if text.len() >= LIST_MAX {
-        return Err(Failure::new(Exit::No, format!("{group}: too many units run outside of the role's slice")));
+        return Err(Failure::new(Exit::No, format!("{group}: too many units run outside the group's slice")));
     }
     whole::write(&path, text.as_bytes(), 0o644).map_err(Exit::CantCreate.why(failed()))
 }
@@ -239,7 +232,7 @@ fn write_down(group: &str, found: &[(&Unit, PathBuf)]) -> Result<(), Failure> {
 fn tell(group: &str, priority: Priority, text: &str) {
     let fields = [("GROUP", group.to_owned()), ("REASON", text.to_owned())];
     journal::record_now(message_id::STRAYS, priority, format!("{group}: {text}"), &fields);
-    // For `hotspare doctor`: whoever looks later has not seen it run.
+    // Keep the message for `hotspare doctor`.
     if let Err(error) = whole::write(&file(group, "strays"), format!("{text}\n").as_bytes(), 0o644) {
         eprintln!("cannot write {}: {error}", file(group, "strays").display());
     }
@@ -255,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_unit_is_where_it_runs_and_not_where_its_file_says() {
+    fn reads_the_actual_cgroup() {
         let web = unit("/system.slice/web.service", "cluster-default.slice");
         assert_eq!(web.folder, Some(cgroup::root().join("system.slice/web.service")));
         assert_eq!(
@@ -264,11 +257,11 @@ mod tests {
             "no process is there, and the next will be in the slice"
         );
         assert_eq!(unit("/", "x.slice").folder, None);
-        assert_eq!(unit("/system.slice", "x.slice").folder, None, "a group that is not its own is not to be killed");
+        assert_eq!(unit("/system.slice", "x.slice").folder, None, "a shared cgroup must never be killed");
     }
 
     #[test]
-    fn who_ran_and_ended_well_was_stopped() {
+    fn a_clean_exit_is_a_manual_stop() {
         let stopped = |text: &str| Unit::read(&format!("Id=web.service\n{text}")).unwrap().stopped;
         assert!(stopped("ActiveState=inactive\nResult=success\nActiveEnterTimestampMonotonic=7"));
         assert!(!stopped("ActiveState=inactive\nResult=success\nActiveEnterTimestampMonotonic=0"), "it never ran");
@@ -276,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn another_slice_is_known_before_anything_runs_there() {
+    fn detects_a_slice_override_before_the_unit_starts() {
         let web = unit("", "web.slice");
         assert_eq!(web.outside("cluster-default.slice"), Some(cgroup::root().join("web.slice/web.service")));
         assert_eq!(unit("", "hotspare.slice").outside("cluster-default.slice"), None, "our own");

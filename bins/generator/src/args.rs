@@ -1,29 +1,29 @@
 use clap::Parser;
 use std::path::PathBuf;
 
-/// Turns the cluster configuration into systemd units. Run by systemd at boot and at daemon-reload.
+/// Generate systemd units from the cluster configuration
 ///
-/// While the file cannot be used, the units are those of the last good one (/etc/hotspare/last-good), and the journal
-/// says why. A group that is held on this node keeps the units that it was started with. On a machine that is no node
-/// of the configuration, neither by its name nor by its key, the services of all groups stay down.
+/// systemd runs this generator at boot and on daemon-reload. If the configuration is invalid, it uses the last valid one
+/// (/etc/hotspare/last-good) and logs the error. A group that is primary on this node keeps the units it started with.
+/// If neither the host name nor the key of this machine matches a configured node, no group's services can start.
 #[derive(Debug, Parser)]
 #[command(name = "hotspare-generator", version)]
 pub struct Args {
-    /// Where the units go (systemd's "normal" folder).
+    /// Output directory (systemd's "normal" generator directory).
     pub normal: PathBuf,
-    /// Where systemd would like early units; not used.
+    /// systemd's "early" generator directory; unused.
     #[arg(hide = true)]
     pub early: Option<PathBuf>,
-    /// Where systemd would like late units; not used.
+    /// systemd's "late" generator directory; unused.
     #[arg(hide = true)]
     pub late: Option<PathBuf>,
-    /// The configuration.
+    /// Configuration file.
     #[arg(long, value_name = "FILE", default_value = "/etc/hotspare/cluster.kdl")]
     pub config: PathBuf,
-    /// The node of the configuration that this machine is; without it its key tells, too [default: the host name]
+    /// Name of this node in the configuration [default: found by host name or key]
     #[arg(long, value_name = "NAME")]
     pub node: Option<String>,
-    /// Where the gates keep the configuration in force.
+    /// Directory in which the gates save the configuration of running groups.
     #[arg(long, value_name = "DIR", default_value = "/run/hotspare-gate")]
     pub active: PathBuf,
 }

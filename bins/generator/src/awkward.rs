@@ -1,4 +1,4 @@
-//! Whatever people write into a place that takes words, the units have the same lines, and the programs get the same words.
+//! Tests that arbitrary user input never changes the directives of a unit and reaches the programs unchanged.
 
 #[path = "../../../tests/words/mod.rs"]
 mod words;
@@ -8,7 +8,7 @@ use crate::{node, units};
 use hotspare_config::{Config, ProbeKind};
 use std::path::Path;
 
-/// Everything that there is, with `word` wherever a word can be.
+/// Generates every kind of unit, taking each free-text value from `word`. Also returns the probe arguments.
 fn made(mut word: impl FnMut() -> String) -> (Files, Vec<String>) {
     let read = |text: &str| Config::parse("cluster.kdl", text).unwrap();
     let mut config = read(include_str!("../../../tests/golden/07-shared-disk/cluster.kdl"));
@@ -38,7 +38,7 @@ fn made(mut word: impl FnMut() -> String) -> (Files, Vec<String>) {
     (files, asked)
 }
 
-/// The directives of all units: what is before the first `=`, or a headline.
+/// Returns the directive names and section headers of all units, sorted.
 fn directives(files: &Files) -> Vec<String> {
     let lines = files.values().flat_map(|text| text.lines()).filter(|line| !line.starts_with("DeviceAllow="));
     let mut all: Vec<String> = lines.map(|line| line.split('=').next().unwrap_or_default().to_owned()).collect();
@@ -46,7 +46,7 @@ fn directives(files: &Files) -> Vec<String> {
     all
 }
 
-/// The words of a command line as process 1 reads them (systemd.service(5), "COMMAND LINES").
+/// Splits a command line as systemd does (systemd.service(5), "COMMAND LINES").
 fn split(line: &str) -> Vec<String> {
     let (mut words, mut word, mut quoted, mut letters) = (Vec::new(), None::<Vec<u8>>, false, line.chars());
     while let Some(letter) = letters.next() {
@@ -76,12 +76,12 @@ fn split(line: &str) -> Vec<String> {
 }
 
 #[test]
-fn words_stay_words_in_every_place() {
+fn user_input_is_escaped_everywhere() {
     let plain = directives(&made(|| "w".into()).0);
     words::awkward(40, |words| {
         let mut next = words.iter().cycle().cloned();
-        let (files, asked) = made(|| next.next().expect("there are many"));
-        assert!(directives(&files) == plain, "other lines than with plain words");
+        let (files, asked) = made(|| next.next().expect("the cycle is endless"));
+        assert!(directives(&files) == plain, "the input changed the set of directives");
         let lines = files.values().flat_map(|text| text.lines());
         let commands: Vec<String> = lines.filter_map(|line| line.strip_prefix("ExecStart=")).flat_map(split).collect();
         for word in asked {

@@ -1,4 +1,6 @@
-//! hotspare-generator: the one place where units come from. No network, no bus, no slow work.
+//! hotspare-generator: generates systemd units from the cluster configuration.
+//!
+//! systemd waits for its generators, so this program uses neither the network nor D-Bus and does no slow work.
 
 #[macro_use]
 extern crate hotspare_daemon;
@@ -24,24 +26,24 @@ use std::process::ExitCode;
 use std::rc::Rc;
 use units::{Files, Origin};
 
-/// The program.
+/// Runs the generator.
 #[must_use]
 pub fn main() -> ExitCode {
-    let mut words = std::env::args_os().skip(1);
-    if let (Some(word), Some(file)) = (words.next(), words.next())
-        && word == source::TRY
+    let mut arguments = std::env::args_os().skip(1);
+    if let (Some(verb), Some(file)) = (arguments.next(), arguments.next())
+        && verb == source::TRY
     {
         return source::attempt(Path::new(&file));
     }
     run(|args: Args| make(&args))
 }
 
-/// First what is held here, as it was when it was taken: whatever the file has become, that stays.
+/// Writes all units. A group that is primary here keeps the units it started with, whatever the configuration now contains.
 fn make(args: &Args) -> Result<Exit, Failure> {
     let mut reader = Reader::default();
     let held = held(&args.active, &mut reader);
     let from_file = Origin { file: &args.config, kept: false };
-    let mut written = Ok(()); // what cannot be written does not keep the others away
+    let mut written = Ok(()); // one write error must not prevent the remaining units
     for (group, config) in &held {
         let me = identity::this_node(config, args.node.as_deref());
         let group = me.map_or_else(|_| group.clone(), |me| group.on(&me.name));
@@ -66,7 +68,7 @@ fn make(args: &Args) -> Result<Exit, Failure> {
             files.extend(node::of_daemons(Some((config, &me.name)), votes_elsewhere));
         }
         Err(failure) => {
-            say(&format!("the services of all groups stay down here: {}", failure.message));
+            log_error(&format!("no group's services will start on this machine: {}", failure.message));
             config.groups.iter().filter(others).for_each(|group| files.extend(units::closed(group)));
             files.extend(node::of_daemons(None, votes_elsewhere));
         }
@@ -74,7 +76,7 @@ fn make(args: &Args) -> Result<Exit, Failure> {
     written.and(write(&args.normal, &files)).map(|()| Exit::Done)
 }
 
-/// The configuration that all other units are made from; `None`: there never was one.
+/// Returns the configuration for the groups that are not primary here, or `None` if there has never been a valid one.
 fn in_force(args: &Args, reader: &mut Reader, held: &[(Group, Rc<Config>)]) -> Option<InForce> {
     let found = in_force::find(&args.config, |file| reader.read(file).map(Rc::unwrap_or_clone));
     let found = found.or_else(|why| match held.first() {
@@ -85,20 +87,20 @@ fn in_force(args: &Args, reader: &mut Reader, held: &[(Group, Rc<Config>)]) -> O
     });
     match &found {
         Ok(InForce { refused: Some(why), file, .. }) => say(&in_force::not_in_force(&args.config, file, why)),
-        Err(why) if args.config.exists() => say(&format!("no units are made: {why}")),
-        _ => {} // or it is not configured (yet): nothing to make, nothing to say
+        Err(why) if args.config.exists() => log_error(&format!("cannot generate units: {why}")),
+        _ => {} // a machine that is not configured yet needs no message
     }
     found.ok()
 }
 
-/// Where a generator's words go is not the journal; that one is not there at boot, when hotspare-keep.service says it.
+/// Logs to stderr and to the journal. At boot the journal is not running yet, so hotspare-keep.service repeats the message.
 fn say(message: &str) {
     eprintln!("hotspare-generator: {message}");
     let fields = [("REASON", message.to_owned())];
     let _ = hotspare_daemon::journal::keep(message_id::CONFIG_REFUSED, Priority::Error, message.to_owned(), &fields);
 }
 
-/// The groups that this node holds, whatever it is called by now, each with the configuration that it was taken with.
+/// Returns the groups that are primary here, each with the configuration it started with. The host name may have changed since.
 fn held(folder: &Path, reader: &mut Reader) -> Vec<(Group, Rc<Config>)> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
@@ -115,12 +117,12 @@ fn held(folder: &Path, reader: &mut Reader) -> Vec<(Group, Rc<Config>)> {
 }
 
 fn write(folder: &Path, files: &Files) -> Result<(), Failure> {
-    files.iter().map(|file| write_one(folder, file)).fold(Ok(()), Result::and)
+    files.iter().map(|(name, content)| write_one(folder, name, content)).fold(Ok(()), Result::and)
 }
 
-fn write_one(folder: &Path, (name, content): (&String, &String)) -> Result<(), Failure> {
+fn write_one(folder: &Path, name: &str, content: &str) -> Result<(), Failure> {
     let path = folder.join(name);
-    let parent = path.parent().expect("in the folder");
+    let parent = path.parent().expect("a joined path has a parent");
     let failed = |error| Exit::CantCreate.why(format!("cannot write {}", path.display()))(error);
     std::fs::create_dir_all(parent).map_err(failed)?;
     match content.strip_prefix("link:") {

@@ -1,10 +1,10 @@
-//! What a node needs whatever its groups are: to switch others off, and to be heard over a disk.
+//! Per-node drop-ins: which daemons run, fencing, and disk heartbeats.
 
 use crate::text::value;
 use crate::units::{Files, header};
 use hotspare_config::{Config, FenceKind, unit_of_path};
 
-/// What `hotspare.target` is for on this machine: the daemons that its part in the cluster takes. A component that is not installed is not missed.
+/// Makes `hotspare.target` want the daemons that this node needs. `Wants=` tolerates components that are not installed.
 pub fn of_daemons(config: Option<(&Config, &str)>, votes_elsewhere: bool) -> Files {
     let (mut wants, mut votes) = (Vec::new(), votes_elsewhere);
     if let Some((config, me)) = config {
@@ -17,12 +17,12 @@ pub fn of_daemons(config: Option<(&Config, &str)>, votes_elsewhere: bool) -> Fil
     if wants.is_empty() {
         return Files::new();
     }
-    let header = header("The daemons that this machine's part in its clusters takes");
+    let header = header("The daemons that this node needs");
     let text = format!("{header}[Unit]\nWants={}\n", wants.join(" "));
     Files::from([("hotspare.target.d/50-part.conf".into(), text)])
 }
 
-/// What the lease client of `me` needs to have other nodes switched off: a path unit for each, and the timer that tries the devices.
+/// Pulls in one fence path unit for each peer of `me`, and the timer that tests the fence devices.
 pub fn of_fences(config: &Config, me: &str) -> Files {
     let paths: Vec<String> = config
         .fenceable()
@@ -33,22 +33,22 @@ pub fn of_fences(config: &Config, me: &str) -> Files {
     if paths.is_empty() {
         return files;
     }
-    let header = header("What the lease client needs to have other nodes switched off");
+    let header = header("The units that the lease client needs for fencing");
     let upholds = format!("{header}[Unit]\nUpholds={} hotspare-fence-test.timer\n", paths.join(" "));
     files.insert("hotspare-leased.service.d/60-fence.conf".into(), upholds);
     files
 }
 
-/// What the heartbeats of `me` need to go over a disk as well: process 1 opens it for a daemon that may open nothing, and tells it when
-/// there is a new one to open, as after a boot, where a SAN comes last.
+/// Configures disk heartbeats. systemd opens the disk for the sandboxed daemon, and notifies it when the device appears
+/// late, as a SAN disk does after boot.
 pub fn of_disk(config: &Config, me: &str) -> Files {
     let mut files = Files::new();
     if let Some(path) = &config.disk {
-        let header = header("Heartbeats go over a disk as well");
+        let header = header("Disk heartbeats");
         let takes = config.node(me).is_some_and(|node| node.fences.iter().any(|fence| fence.kind == FenceKind::Pill));
         let upholds = if takes { "[Unit]\nUpholds=hotspare-pill.path\n\n" } else { "" };
         let disk = value(&path.to_string_lossy());
-        // Whatever process 1 opens for a unit that has no devices, it opens under that unit's own rules.
+        // systemd applies the unit's device policy to OpenFile= as well.
         let allow = if disk.starts_with("/dev/") { format!("DeviceAllow={disk} rw\n") } else { String::new() };
         let open = disk.replace(':', "\\x3a"); // "\:" is refused
         let text = format!("{header}{upholds}[Service]\n{allow}OpenFile={open}:disk:graceful\n");

@@ -1,22 +1,22 @@
-//! What asks whether a service does its work, and whether a node reaches its clients.
+//! Units for service probes and uplink checks.
 
 use crate::text::{value, word};
 use crate::units::{BINDIR, CONFINED, Names, behind_the_gate, header};
 use hotspare_config::{Probe, ProbeKind};
 
-/// A probe runs as nobody in particular, unless its program needs a user of its own. Its end is that of the service.
+/// Renders a service probe. It runs as a dynamic user unless one is configured. Its failure is a failure of the group.
 pub fn probe_unit(names: &Names, unit: &str, probe: &Probe, addresses: &[String]) -> String {
     let (gate, group) = (names.gate(), names.0);
     let after: Vec<&str> = group.units.iter().chain(addresses).map(String::as_str).collect();
     let (what, command) = asks(probe);
     let user = probe.user.as_ref().map_or("DynamicUser=yes".to_owned(), |user| format!("User={}", value(user)));
     format!(
-        "{}[Unit]\nDescription=Probe {} of the group {}\nDocumentation=man:hotspare-probe(8)\n{assert}After={gate} {}\n\
+        "{}[Unit]\nDescription=Probe {} of group {}\nDocumentation=man:hotspare-probe(8)\n{assert}After={gate} {}\n\
          StopPropagatedFrom={gate}\nPartOf={}\nOnFailure={}\nIgnoreOnIsolate=yes\n\n\
          [Service]\nType=notify\nSlice={}\n\
          ExecStart={BINDIR}/hotspare-probe --group {} --interval {}ms --timeout {}ms --rise {} --fall {} {}\n\
          {user}\nTimeoutStartSec=90\nTimeoutStopSec=5\nRestart=on-success\nLimitCORE=0\n",
-        header("Asks whether the service does its work"),
+        header("Checks that the service responds"),
         value(&what),
         names.name(),
         after.join(" "),
@@ -33,7 +33,7 @@ pub fn probe_unit(names: &Names, unit: &str, probe: &Probe, addresses: &[String]
     )
 }
 
-/// What a probe asks, and the words that say so to `hotspare-probe`.
+/// Returns the target of a probe and its arguments for `hotspare-probe`.
 fn asks(probe: &Probe) -> (String, String) {
     let (how, what) = match &probe.kind {
         ProbeKind::Ping(address) => ("ping", vec![address.to_string()]),
@@ -45,17 +45,17 @@ fn asks(probe: &Probe) -> (String, String) {
     (what[0].clone(), command.join(" "))
 }
 
-/// Runs on every candidate, whatever its role, as long as the lease client does. Only root may tell that one anything.
+/// Renders an uplink check, which runs on every candidate in both roles. It needs root to report to the lease client.
 pub fn uplink_unit(names: &Names, uplink: &Probe) -> String {
     let (what, command) = asks(uplink);
     format!(
-        "{}[Unit]\nDescription=Whether this node reaches {} (group {})\nDocumentation=man:hotspare-probe(8)\n\
+        "{}[Unit]\nDescription=Uplink check {} of group {}\nDocumentation=man:hotspare-probe(8)\n\
          After=hotspare-leased.service network.target\nStartLimitIntervalSec=0\nIgnoreOnIsolate=yes\n\n\
          [Service]\nType=notify\nNotifyAccess=main\nRestart=always\nRestartSec=1\nSlice=hotspare.slice\n\
          ExecStart={BINDIR}/hotspare-probe --uplink --group {} --interval {}ms --timeout {}ms --rise {} --fall {} {}\n\
          TimeoutStopSec=5\nLimitCORE=0\nNoNewPrivileges=yes\nCapabilityBoundingSet=CAP_NET_RAW\n\
          ProtectSystem=strict\nProtectHome=yes\nPrivateTmp=yes\n{CONFINED}",
-        header("Asks whether this node reaches its clients; the lease client hears of it"),
+        header("Checks this node's uplink and reports to the lease client"),
         value(&what),
         names.name(),
         names.name(),

@@ -1,6 +1,6 @@
-//! Reading a configuration while process 1 waits: whatever the file is, there is an answer in a moment.
+//! Loads a configuration in bounded time, because systemd is waiting.
 //!
-//! A process of its own tries each text first. One that takes too long is ended, and one that dies takes nobody along.
+//! A child process parses each text first. It is killed if it takes too long, and a crash does not affect the generator.
 
 use hotspare_config::{Config, limits};
 use hotspare_daemon::in_force::brief;
@@ -12,25 +12,25 @@ use std::process::{Child, Command, ExitCode, Stdio};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-/// The first argument of the process that tries a file.
+/// The first argument of the child process that validates a file.
 pub const TRY: &str = "try";
-/// What trying a file may cost: time of the processor, since a machine that boots has much to do. It takes a few milliseconds, and a hundred times
-/// that on a virtual machine whose host is busy: what it waits for its processor counts there.
+/// The CPU time limit for validation. Wall-clock time would be unreliable during boot. Parsing takes a few milliseconds,
+/// but up to a hundred times longer in a virtual machine on a busy host, where steal time is included.
 const CPU_MAX: Duration = Duration::from_secs(1);
-/// For a machine that does not say what it cost.
+/// The wall-clock limit, for kernels that do not report CPU time.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// What was read; the same text is tried once.
+/// Loads configurations and caches them by content.
 #[derive(Default)]
 pub struct Reader {
     known: Vec<(Vec<u8>, Rc<Config>)>,
 }
 
 impl Reader {
-    /// The configuration in `file`.
+    /// Loads the configuration in `file`.
     ///
     /// # Errors
-    /// Why it cannot be used.
+    /// Returns a message if the file is unreadable or invalid.
     pub fn read(&mut self, file: &Path) -> Result<Rc<Config>, String> {
         let text = bytes(file).map_err(|why| format!("{}: {why}", file.display()))?;
         if let Some((_, config)) = self.known.iter().find(|(known, _)| *known == text) {
@@ -46,10 +46,10 @@ impl Reader {
 fn bytes(file: &Path) -> Result<Vec<u8>, String> {
     let about = std::fs::metadata(file).map_err(|error| error.to_string())?;
     if !about.is_file() {
-        return Err("it is not a file".into()); // a pipe would be waited for
+        return Err("not a regular file".into()); // reading a FIFO would block
     }
     if about.len() > limits::FILE as u64 {
-        return Err(format!("it has {} KiB; a configuration has {} at most", about.len() >> 10, limits::FILE >> 10));
+        return Err(format!("file is too large ({} KiB; the limit is {} KiB)", about.len() >> 10, limits::FILE >> 10));
     }
     if let Some(why) = modes::unreadable(file) {
         return Err(why);
@@ -57,7 +57,7 @@ fn bytes(file: &Path) -> Result<Vec<u8>, String> {
     hotspare_config::read(file).map_err(|error| error.to_string())
 }
 
-/// What the process that tries the text of `file` does: it says what is wrong, as far as a pipe takes it without a reader.
+/// Validates the text on stdin, in the child process. The error is kept short enough to fit into the pipe buffer.
 pub fn attempt(file: &Path) -> ExitCode {
     let mut text = Vec::new();
     if std::io::stdin().read_to_end(&mut text).is_err() {
@@ -76,8 +76,8 @@ fn tried(file: &Path, text: &[u8]) -> Result<(), String> {
     let words = [OsStr::new(TRY), file.as_os_str()];
     let mut command = Command::new("/proc/self/exe");
     command.args(words).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
-    let mut child = command.spawn().map_err(|error| format!("{}: cannot try it: {error}", file.display()))?;
-    // The very text that is read here afterwards: somebody may be writing to the file. A pipe takes only the beginning at once.
+    let mut child = command.spawn().map_err(|error| format!("{}: cannot start the parser: {error}", file.display()))?;
+    // Pass the text instead of the path, because the file may change. A thread is needed if it exceeds the pipe buffer.
     if let Some(mut pipe) = child.stdin.take() {
         let text = text.to_owned();
         std::thread::spawn(move || pipe.write_all(&text));
@@ -92,7 +92,7 @@ fn tried(file: &Path, text: &[u8]) -> Result<(), String> {
             _ => {
                 let _ = child.kill();
                 let _ = child.wait();
-                return Err(format!("{}: it takes too long to read; is it a configuration?", file.display()));
+                return Err(format!("{}: parsing timed out; is this a hotspare configuration?", file.display()));
             }
         }
     };
@@ -100,11 +100,11 @@ fn tried(file: &Path, text: &[u8]) -> Result<(), String> {
         return Ok(());
     }
     let mut why = String::new();
-    let _ = child.stdout.take().map(|mut said| said.read_to_string(&mut why));
-    Err(if why.is_empty() { format!("{}: reading it ended with {status}", file.display()) } else { why })
+    let _ = child.stdout.take().map(|mut stdout| stdout.read_to_string(&mut why));
+    Err(if why.is_empty() { format!("{}: the parser failed ({status})", file.display()) } else { why })
 }
 
-/// Time of the processor that `child` has used (`/proc/PID/schedstat`, in nanoseconds).
+/// Returns the CPU time that `child` has used, from `/proc/PID/schedstat`.
 fn cost(child: &Child) -> Duration {
     let text = std::fs::read_to_string(format!("/proc/{}/schedstat", child.id())).unwrap_or_default();
     text.split(' ').next().and_then(|spent| spent.parse().ok()).map_or(Duration::ZERO, Duration::from_nanos)

@@ -1,21 +1,21 @@
-//! Volumes, shared disks, and the file systems on them.
+//! Units for volumes, shared disks and their file systems.
 
 use crate::text::{value, word};
 use crate::units::{BINDIR, CONFINED, Names, behind_the_gate, header};
 use hotspare_config::{Frontend, Group, Mount, SharedDisk, Volume};
 
-/// The same for the holder of a volume, which speaks to nobody outside. A mount namespace of its own could keep the very file system
-/// mounted that is on its device.
+/// Sandboxing for the process that serves a volume's device. It needs no network. It must not have a mount namespace,
+/// which could keep the file system on its own device mounted.
 const CONFINED_HOLDER: &str = "NoNewPrivileges=yes\nLockPersonality=yes\nMemoryDenyWriteExecute=yes\nRestrictNamespaces=yes\n\
                                RestrictSUIDSGID=yes\nRestrictRealtime=yes\nSystemCallArchitectures=native\n\
                                SystemCallFilter=@system-service\nRestrictAddressFamilies=AF_UNIX AF_NETLINK\n\
                                CapabilityBoundingSet=CAP_DAC_OVERRIDE CAP_SYS_ADMIN CAP_SYS_RESOURCE CAP_IPC_LOCK CAP_SYS_PTRACE\n";
 
-/// The volume is served while the role is here. What it needs of the machine is the copy's own daemon, which runs in both roles; when
-/// that dies, this fails, and the role goes to a node with a better copy. A holder that is killed leaves a device that somebody has to end.
+/// Renders the service that exposes a volume on the primary. It fails if the replication daemon dies, so that the group
+/// fails over to a healthy replica. If it is killed, its `OnFailure=` handler removes the leftover device.
 pub fn volume_unit(names: &Names, volume: &Volume) -> String {
     let (gate, copy) = (names.gate(), format!("hotspare-replicate@{}.service", volume.name));
-    // The drivers may be modules; where one is built in, or not there, that is no failure.
+    // The drivers may be modules. modprobe@.service tolerates one that is built in or missing.
     let module = match volume.frontend {
         Frontend::Device => " modprobe@ublk_drv.service modprobe@nbd.service",
         Frontend::Ublk => " modprobe@ublk_drv.service",
@@ -26,11 +26,11 @@ pub fn volume_unit(names: &Names, volume: &Volume) -> String {
     let (unit, volume) = (volume.unit(), &volume.name);
     let end = format!("hotspare-volume-end@{volume}.service");
     format!(
-        "{}[Unit]\nDescription=Volume {volume} of the group {}\nDocumentation=man:hotspare-replicate(8)\n{assert}{wants}After={gate} {copy}{module} {end}\n\
+        "{}[Unit]\nDescription=Volume {volume} of group {}\nDocumentation=man:hotspare-replicate(8)\n{assert}{wants}After={gate} {copy}{module} {end}\n\
          StopPropagatedFrom={gate}\nPartOf={}\nOnFailure={end} {}\nIgnoreOnIsolate=yes\n\n\
          [Service]\nType=notify\nSlice={}\nExecStart={BINDIR}/hotspare-replicate serve {volume}\nTimeoutStartSec=90\nTimeoutStopSec=10\n\
          LimitCORE=0\nLimitMEMLOCK=infinity\nOOMScoreAdjust=-1000\n{CONFINED_HOLDER}",
-        header("The volume: first up and last down"),
+        header("The volume starts first and stops last"),
         names.name(),
         names.primary(),
         names.give_up(&unit),
@@ -47,7 +47,7 @@ pub fn claimed_disk(group: &Group, n: usize) -> String {
     format!("AssertPathExists=/run/hotspare-disk/{}-{}\n", group.name, n + 1)
 }
 
-/// What a unit that uses the volume or a disk finds when it starts.
+/// Renders assertions that all of the group's storage is available and mounted.
 pub fn behind_the_storage(group: &Group) -> String {
     let mounted =
         |mount: &Option<Mount>| mount.as_ref().map(|mount| format!("AssertPathIsMountPoint={}\n", value(&mount.place)));
@@ -58,18 +58,18 @@ pub fn behind_the_storage(group: &Group) -> String {
     volumes.chain(disks).collect()
 }
 
-/// Takes the right to write to a shared disk away from everybody else, before anything reads from it. The directory is there as long as
-/// this is active, and what needs the disk looks for it.
+/// Renders the service that reserves a shared disk before anything reads from it. Dependent units check for its runtime
+/// directory, which exists while the service is active.
 pub fn disk_unit(names: &Names, n: usize, disk: &SharedDisk) -> String {
     let (gate, group) = (names.gate(), names.name());
     let device = disk.device.to_string_lossy();
     format!(
-        "{}[Unit]\nDescription=Disk {shown} of the group {group}\nDocumentation=man:hotspare-fence(8)\n{assert}After={gate}\n\
+        "{}[Unit]\nDescription=Disk {shown} of group {group}\nDocumentation=man:hotspare-fence(8)\n{assert}After={gate}\n\
          StopPropagatedFrom={gate}\nPartOf={}\nOnFailure={}\nIgnoreOnIsolate=yes\n\n\
          [Service]\nType=oneshot\nRemainAfterExit=yes\nSlice={}\nExecStart={BINDIR}/hotspare-fence claim --group {group} {}\n\
          RuntimeDirectory=hotspare-disk/{group}-{}\nTimeoutStartSec=30\nTimeoutStopSec=5\nLimitCORE=0\n\
          CapabilityBoundingSet=CAP_SYS_ADMIN CAP_DAC_OVERRIDE\nNoNewPrivileges=yes\n{CONFINED}",
-        header("Nobody else can write to the disk once this has started"),
+        header("Reserves the disk, so that no other node can write to it"),
         names.primary(),
         names.give_up(&names.0.disk_unit(n)),
         names.slice(),
@@ -80,19 +80,20 @@ pub fn disk_unit(names: &Names, n: usize, disk: &SharedDisk) -> String {
     )
 }
 
-/// Active on a node that stands by once the disk could be claimed there: it has come, and nothing of an earlier role has it any more. Its
-/// process never runs beside the gate, which it would keep the disk from for a moment: a stop comes before a start of what is ordered.
-/// Behind the target, which would wait for it otherwise, and with it whoever enters the standby role.
+/// Renders the service that becomes active on a standby once the disk is present and unused.
+///
+/// The check opens the disk exclusively, so it is ordered against the gate and never runs at the same time. It is ordered
+/// after the standby target, which would otherwise wait for it.
 pub fn disk_free_unit(names: &Names, disk: &SharedDisk) -> String {
     let device = disk.device.to_string_lossy();
     let storage = names.0.storage_units().join(" ");
     format!(
-        "{}[Unit]\nDescription=Disk {shown} could be taken by the group {group}\nDocumentation=man:hotspare-fence(8)\n\
+        "{}[Unit]\nDescription=Check that disk {shown} is available to group {group}\nDocumentation=man:hotspare-fence(8)\n\
          ConditionPathExists=!/run/hotspare-gate/{group}.open\nAfter={} {standby} {storage}\nPartOf={standby}\nStartLimitIntervalSec=0\nIgnoreOnIsolate=yes\n\n\
          [Service]\nType=oneshot\nRemainAfterExit=yes\nSlice=hotspare.slice\nExecStart={BINDIR}/hotspare-fence free {}\n\
          Restart=on-failure\nRestartMode=direct\nRestartSec=1\nRestartSteps=6\nRestartMaxDelaySec=20\nTimeoutStartSec=30\nTimeoutStopSec=5\nLimitCORE=0\n\
          CapabilityBoundingSet=CAP_SYS_ADMIN CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH CAP_SYS_PTRACE\nNoNewPrivileges=yes\n{CONFINED}",
-        header("Where the disk is not there, or is still in use, this node is not ready"),
+        header("This node is not eligible while the disk is missing or in use"),
         names.gate(),
         word(&device),
         standby = names.standby(),
@@ -101,21 +102,21 @@ pub fn disk_free_unit(names: &Names, disk: &SharedDisk) -> String {
     )
 }
 
-/// A file system of the role. Without the default dependencies: it is not one of the machine's own, and comes long after them.
-pub fn mount_unit(names: &Names, (device, unit, ready): (&str, &str, &str), mount: &Mount) -> String {
+/// Renders the mount unit for `device`, which `unit` provides. It has no default dependencies, because it is not part of boot.
+pub fn mount_unit(names: &Names, device: &str, unit: &str, ready: &str, mount: &Mount) -> String {
     let gate = names.gate();
     let options = mount.options.as_ref().map(|options| format!("Options={}\n", value(options))).unwrap_or_default();
-    // Somebody who sits in it does not keep it there: the holder of the volume has it written, then nothing of it can be.
+    // A busy mount must not block a switchover. The volume service flushes it and then rejects further writes.
     let (of, what, page, lazy) = match device.strip_prefix("/dev/hotspare/") {
-        Some(volume) => (format!("the volume {volume}"), "volume", "hotspare-replicate", "LazyUnmount=yes\n"),
+        Some(volume) => (format!("volume {volume}"), "volume", "hotspare-replicate", "LazyUnmount=yes\n"),
         None => (value(device), "disk", "hotspare-fence", ""),
     };
     format!(
-        "{}[Unit]\nDescription=File system of {of}\nDocumentation=man:{page}(8)\n{assert}\
+        "{}[Unit]\nDescription=File system on {of}\nDocumentation=man:{page}(8)\n{assert}\
          {ready}DefaultDependencies=no\nConflicts=umount.target\nBefore=umount.target\n\
          After={gate} {unit}\nStopPropagatedFrom={gate}\nPartOf={}\nOnFailure={}\nIgnoreOnIsolate=yes\n\n\
          [Mount]\nWhat={}\nWhere={}\nType={}\n{options}{lazy}TimeoutSec=60\n",
-        header(&format!("The file system on the {what}: behind it, and before everything that uses it")),
+        header(&format!("Mounted after the {what} is available and before the services start")),
         names.primary(),
         names.give_up(&mount.unit()),
         value(device),

@@ -1,14 +1,14 @@
-//! What people wrote stays what they wrote, wherever it gets into a unit: no directive of its own, no specifier, no second word.
+//! Escapes user input for unit files, so that it cannot inject a directive, a specifier or an extra argument.
 
 use std::fmt::Write;
 
-/// What needs no quotes in a command line, and means nothing to process 1.
+/// Returns whether a character needs no quoting in a systemd command line.
 fn is_plain(letter: char) -> bool {
     letter.is_ascii_alphanumeric() || "/.:_-+=,@[]".contains(letter)
 }
 
-/// The value of a directive that takes all of its line: a path, a description, options. A line cannot have a control character in it, nor end
-/// with a backslash, which would add the next one to it: each becomes a question mark.
+/// Escapes a value that fills the rest of its line, such as a path or a description. Control characters and a trailing
+/// backslash (a line continuation) cannot be escaped and become question marks.
 pub fn value(text: &str) -> String {
     let mut value: String = text.chars().map(|letter| if letter.is_control() { '?' } else { letter }).collect();
     if value.ends_with('\\') {
@@ -18,7 +18,7 @@ pub fn value(text: &str) -> String {
     value.replace('%', "%%")
 }
 
-/// One word of a command line, as systemd.service(5) wants it quoted.
+/// Quotes one command-line argument as systemd.service(5) specifies.
 pub fn word(text: &str) -> String {
     if !text.is_empty() && text.chars().all(is_plain) {
         return text.to_owned();

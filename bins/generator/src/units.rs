@@ -1,8 +1,7 @@
-//! The units of a group. Each line that looks odd was tried; so was the obvious one in its place (ARCHITECTURE.md, "The
-//! units").
+//! Renders the units of a group. docs/design.md explains the less obvious directives.
 //!
-//! Gate and `vip-claim` start while clients wait, so their sandbox has no mount namespace: setting one up costs more
-//! time than the two programs need for all they do. They are confined by capabilities instead.
+//! The gate and `vip-claim` start while clients wait. Setting up a mount namespace takes longer than either program
+//! needs, so they are confined by capabilities instead.
 
 use crate::along;
 use crate::probes::{probe_unit, uplink_unit};
@@ -14,24 +13,24 @@ use hotspare_config::Group;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// Where the programs are.
+/// The directory of the installed programs.
 pub const BINDIR: &str = match option_env!("HOTSPARE_BINDIR") {
     Some(folder) => folder,
     None => "/usr/bin",
 };
 
-/// What confines a program without a mount namespace of its own.
+/// Sandboxing directives that need no mount namespace.
 pub const CONFINED: &str = "LockPersonality=yes\nMemoryDenyWriteExecute=yes\nRestrictNamespaces=yes\nRestrictSUIDSGID=yes\n\
                         RestrictRealtime=yes\nSystemCallArchitectures=native\n\
                         RestrictAddressFamilies=AF_UNIX AF_NETLINK AF_PACKET AF_INET AF_INET6\n";
 
-/// A group has at most so many programs that claim its addresses: each takes process 1 some 10 ms, while clients wait.
+/// The maximum number of `vip-claim` processes per group. Each adds about 10 ms to a failover.
 const CLAIMERS: usize = 8;
 
-/// systemd.unit(5), in bytes.
+/// The maximum length of a unit name in bytes (systemd.unit(5)).
 const UNIT_NAME_MAX: usize = 255;
 
-/// File name to content; a name with a slash is in a folder, a content of `link:TARGET` is a symbolic link.
+/// Generated files by relative path. The content `link:TARGET` stands for a symbolic link.
 pub type Files = BTreeMap<String, String>;
 
 /// The names of a group's units.
@@ -77,23 +76,23 @@ impl Names<'_> {
     pub fn enter(&self) -> String {
         self.unit("hotspare-enter", "service")
     }
-    /// What is started when `unit` has failed for good. It is named by both, so that it can say which one it was; a name too long for systemd
-    /// would be no name at all.
+    /// Returns the `OnFailure=` handler for `unit`. The instance name includes the unit, so that the handler can report it,
+    /// unless the result would be too long for systemd.
     pub fn give_up(&self, unit: &str) -> String {
         let named = format!("hotspare-giveup@{}:{unit}.service", self.name());
         if named.len() <= UNIT_NAME_MAX { named } else { format!("hotspare-giveup@{}.service", self.name()) }
     }
 }
 
-/// The file that a group's units are made from.
+/// The configuration file from which a group's units are generated.
 #[derive(Clone, Copy)]
 pub struct Origin<'a> {
     pub file: &'a Path,
-    /// It is a copy that is there for a file that cannot be used.
+    /// The file is the last valid configuration, standing in for an invalid one.
     pub kept: bool,
 }
 
-/// All units of `group`.
+/// Renders all units and drop-ins of `group`.
 pub fn of_group(group: &Group, origin: Origin) -> Files {
     let (names, mut files) = (Names(group), Files::new());
     let mut addresses: Vec<String> = (0..group.addresses.len().min(CLAIMERS)).map(|n| names.address(n)).collect();
@@ -110,7 +109,7 @@ pub fn of_group(group: &Group, origin: Origin) -> Files {
     files.insert(names.enter(), enter(&names));
     files.insert(names.give(), give(&names));
     for (what, condition, target) in [("take", "PathExists", names.primary()), ("yield", "PathChanged", names.give())] {
-        files.insert(names.path(what), path(&names, (what, condition), &target));
+        files.insert(names.path(what), path(&names, what, condition, &target));
     }
     let storage = group.storage_units();
     for (n, unit) in group.units.iter().enumerate() {
@@ -127,7 +126,7 @@ pub fn of_group(group: &Group, origin: Origin) -> Files {
         files.insert(volume.unit(), volume_unit(&names, volume));
         if let Some(mount) = &volume.mount {
             let device = format!("/dev/hotspare/{}", volume.name);
-            let text = mount_unit(&names, (&device, &volume.unit(), &open_volume(volume)), mount);
+            let text = mount_unit(&names, &device, &volume.unit(), &open_volume(volume), mount);
             files.insert(mount.unit(), text);
         }
     }
@@ -138,7 +137,7 @@ pub fn of_group(group: &Group, origin: Origin) -> Files {
             let device = disk.device.to_string_lossy();
             files.insert(
                 mount.unit(),
-                mount_unit(&names, (&device, &group.disk_unit(n), &claimed_disk(group, n)), mount),
+                mount_unit(&names, &device, &group.disk_unit(n), &claimed_disk(group, n), mount),
             );
         }
     }
@@ -156,11 +155,11 @@ pub fn of_group(group: &Group, origin: Origin) -> Files {
     for (n, uplink) in group.uplinks.iter().enumerate() {
         files.insert(group.uplink_unit(n), uplink_unit(&names, uplink));
     }
-    // Pulled in by the lease client, so that installing and starting it is all there is to do. A path unit fails where root's
-    // inotify instances are used up (128 by default): it is tried again until it stands.
+    // The lease client pulls these in, so nothing else has to be enabled. Upholds= retries a path unit that fails
+    // because root has run out of inotify instances (128 by default).
     let uplinks = (0..group.uplinks.len()).map(|n| group.uplink_unit(n));
     let paths = [names.path("take"), names.path("yield")].into_iter().chain(uplinks).collect::<Vec<_>>().join(" ");
-    let header = header("What the lease client needs to move this group");
+    let header = header("The units that the lease client needs for this group");
     let free: String = (0..group.shared.len()).map(|n| format!(" {}", group.disk_free_unit(n))).collect();
     let copies: String =
         group.volumes.iter().map(|volume| format!(" hotspare-replicate@{}.service", volume.name)).collect();
@@ -169,7 +168,7 @@ pub fn of_group(group: &Group, origin: Origin) -> Files {
         format!("{header}[Unit]\nUpholds={paths}\nWants={}{free}{copies}\n", names.enter()),
     );
     files.insert(format!("multi-user.target.wants/{}", names.enter()), format!("link:../{}", names.enter()));
-    // Not in drop-ins: those units have another source.
+    // Drop-ins get no SourcePath=, because their units come from elsewhere.
     let source = format!("[Unit]\nSourcePath={}\n", value(&origin.file.to_string_lossy()));
     for (_, text) in files.iter_mut().filter(|(name, _)| !name.contains('/')) {
         *text = text.replacen("[Unit]\n", &source, 1);
@@ -177,19 +176,20 @@ pub fn of_group(group: &Group, origin: Origin) -> Files {
     files
 }
 
-/// What keeps the services of `group` down on a machine that does not know which node it is: nobody opens this gate.
+/// Renders drop-ins that keep the services of `group` stopped on a machine that matches no configured node.
 pub fn closed(group: &Group) -> Files {
-    let header = header("This machine does not know which node it is: until it does, this unit does not start here");
+    let header = header("This machine matches no node in the configuration, so this unit must not start");
     let text = format!("{header}[Unit]\n{}", users_unit_behind_the_gate(&Names(group)));
     let units = group.units.iter().cloned().chain(along::brought(group));
     units.map(|unit| (format!("{unit}.d/50-hotspare.conf"), text.clone())).collect()
 }
 
-pub fn header(what: &str) -> String {
-    format!("# {what}.\n# Made by hotspare-generator from the cluster configuration; changes here are lost.\n\n")
+/// Renders the comment at the top of a generated file.
+pub fn header(summary: &str) -> String {
+    format!("# {summary}.\n# Automatically generated by hotspare-generator. Do not edit.\n\n")
 }
 
-/// The storage, units, addresses and probes, in the order in which they start.
+/// Lists the storage units, services, addresses and probes in start order.
 fn everything(group: &Group, addresses: &[String]) -> String {
     let probes = (0..group.probes.len()).map(|n| group.probe_unit(n));
     let units = group.units.iter().chain(addresses).cloned();
@@ -200,10 +200,10 @@ fn primary(names: &Names, addresses: &[String]) -> String {
     let gate = names.gate();
     let all = [everything(names.0, addresses), names.up()].join(" ");
     format!(
-        "{}[Unit]\nDescription=Primary role of the group {}\nDocumentation=man:hotspare(7)\n\
+        "{}[Unit]\nDescription=Primary role of group {}\nDocumentation=man:hotspare(7)\n\
          BindsTo={gate}\nWants={all}\nAfter={gate} {all}\n\
          Conflicts={} rescue.target emergency.target\nOnFailure={}\n{}IgnoreOnIsolate=yes\nX-OnlyManualStart=yes\n",
-        header("Starting this asks the cluster for the primary role"),
+        header("Starting this target requests the primary role"),
         names.name(),
         names.standby(),
         names.standby(),
@@ -211,8 +211,8 @@ fn primary(names: &Names, addresses: &[String]) -> String {
     )
 }
 
-/// `systemctl isolate` is for the one group that has the plain names, and leaves only what its target requires. The others end with the same
-/// target, but don't require it: process 1 would look at all units of the machine for each role that it starts.
+/// Only the default group supports `systemctl isolate`, which needs `Requires=multi-user.target`. Other groups avoid that
+/// dependency, because it makes systemd examine every unit of the machine on each role change.
 fn isolate(names: &Names) -> &'static str {
     match names.name() {
         "default" => "Requires=multi-user.target\nAllowIsolate=yes\n",
@@ -227,9 +227,9 @@ fn standby(names: &Names) -> String {
         units => format!("Wants={units}\n"),
     };
     format!(
-        "{}[Unit]\nDescription=Standby role of the group {}\nDocumentation=man:hotspare(7)\n\
+        "{}[Unit]\nDescription=Standby role of group {}\nDocumentation=man:hotspare(7)\n\
          Conflicts={} {}\n{wants}{}IgnoreOnIsolate=yes\nX-OnlyManualStart=yes\n",
-        header("Starting this gives the primary role back"),
+        header("Starting this target releases the primary role"),
         names.name(),
         names.primary(),
         names.gate(),
@@ -237,18 +237,17 @@ fn standby(names: &Names) -> String {
     )
 }
 
+fn address_arguments(group: &Group) -> String {
+    group.addresses.iter().map(|a| format!(" --address {}", word(&format!("{}@{}", a.net, a.interface)))).collect()
+}
+
 fn gate(names: &Names, origin: Origin) -> String {
-    let addresses: String = names
-        .0
-        .addresses
-        .iter()
-        .map(|a| format!(" --address {}", word(&format!("{}@{}", a.net, a.interface))))
-        .collect();
+    let addresses = address_arguments(names.0);
     let program = format!("{BINDIR}/hotspare-gate {}", names.name());
-    // It keeps a copy of what its units were made from.
+    // The gate saves a copy of the configuration that its units were generated from.
     let kept = if origin.kept { format!(" --config {}", word(&origin.file.to_string_lossy())) } else { String::new() };
     format!(
-        "{}[Unit]\nDescription=Lease gate of the group {}\nDocumentation=man:hotspare-gate(8)\n\
+        "{}[Unit]\nDescription=Lease gate of group {}\nDocumentation=man:hotspare-gate(8)\n\
          After=hotspare-leased.service {slice} {prove}\nWants={slice}\nPartOf={}\nOnFailure={prove} {}\n\
          RefuseManualStop=yes\nStartLimitIntervalSec=0\nIgnoreOnIsolate=yes\n\
          \n\
@@ -258,7 +257,7 @@ fn gate(names: &Names, origin: Origin) -> String {
          LimitMEMLOCK=infinity\nOOMScoreAdjust=-1000\nRuntimeDirectory=hotspare-gate\nRuntimeDirectoryPreserve=yes\n\
          RuntimeDirectoryMode=0755\nUMask=0022\nCapabilityBoundingSet=CAP_NET_ADMIN CAP_SYS_BOOT CAP_KILL CAP_IPC_LOCK CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH\n\
          NoNewPrivileges=yes\n{CONFINED}",
-        header("The guard behind a held lease: the primary role cannot start without it and does not outlive it"),
+        header("Enforces the lease: the primary role cannot start without the gate and stops with it"),
         names.name(),
         names.primary(),
         names.standby(),
@@ -268,21 +267,16 @@ fn gate(names: &Names, origin: Origin) -> String {
     )
 }
 
-/// The same proof as the gate's ExecStopPost, from a cgroup of its own: after a `cgroup.kill` (which is what
-/// `systemctl kill -s KILL` does) some kernels kill whatever systemd puts into that cgroup next, ExecStopPost included.
+/// Repeats the gate's `ExecStopPost=` from a separate cgroup. After a `cgroup.kill` (`systemctl kill -s KILL`), some
+/// kernels also kill the next process that systemd starts in that cgroup.
 fn prove(names: &Names) -> String {
-    let addresses: String = names
-        .0
-        .addresses
-        .iter()
-        .map(|a| format!(" --address {}", word(&format!("{}@{}", a.net, a.interface))))
-        .collect();
+    let addresses = address_arguments(names.0);
     format!(
-        "{}[Unit]\nDescription=Prove that nothing of the group {} runs here\nDocumentation=man:hotspare-gate(8)\n\
+        "{}[Unit]\nDescription=Verify that group {} has stopped\nDocumentation=man:hotspare-gate(8)\n\
          StartLimitIntervalSec=0\nIgnoreOnIsolate=yes\n\n[Service]\nType=oneshot\nNotifyAccess=main\nRestart=on-failure\nRestartMode=direct\nRestartSec=20ms\n\
          RestartSteps=6\nRestartMaxDelaySec=2\nSlice=hotspare.slice\nExecStart={BINDIR}/hotspare-gate {}{addresses} --act prove\nOOMScoreAdjust=-1000\n\
          RuntimeDirectory=hotspare-gate\nRuntimeDirectoryPreserve=yes\nRuntimeDirectoryMode=0755\n",
-        header("Kills what is left of the role, and writes down that nothing is"),
+        header("Kills the group's remaining processes and records that it has stopped"),
         names.name(),
         names.name(),
     )
@@ -291,10 +285,10 @@ fn prove(names: &Names) -> String {
 fn up(names: &Names, addresses: &[String]) -> String {
     let gate = names.gate();
     format!(
-        "{}[Unit]\nDescription=Everything of the primary role of {} is up\n{assert}After={gate} {}\n\
+        "{}[Unit]\nDescription=Report that group {} is up\n{assert}After={gate} {}\n\
          StopPropagatedFrom={gate}\nPartOf={}\nIgnoreOnIsolate=yes\n\n[Service]\nType=oneshot\nRemainAfterExit=yes\n\
          Slice=hotspare.slice\nExecStart=-{BINDIR}/hotspare-gate {} --act up\n",
-        header("Says so, once all units and addresses are up"),
+        header("Notifies the lease client once all units and addresses are up"),
         names.name(),
         everything(names.0, addresses),
         names.primary(),
@@ -303,34 +297,34 @@ fn up(names: &Names, addresses: &[String]) -> String {
     )
 }
 
-/// A unit of the role starts only while the gate is open. `Requisite=` would say the same, and its verify job would cancel
-/// the stop of the gate if somebody starts the unit in the middle of a stop (vm-tests/scenarios/units/undone-stop.py).
+/// Lets a unit start only while the gate is open. `Requisite=` is unsuitable: if the unit is started while the group is
+/// stopping, its verify job cancels the gate's stop job (vm-tests/scenarios/units/undone-stop.py).
 pub fn behind_the_gate(names: &Names) -> String {
     format!("AssertPathExists=/run/hotspare-gate/{}.open\n", names.name())
 }
 
-/// For a unit that is somebody else's: a start elsewhere is skipped, which is no failure, or an upgrade of its package would end there. A
-/// drop-in of the user's that begins his conditions anew does not open the gate.
+/// Gates a user's unit. The condition skips a start on a standby instead of failing it, which would abort package
+/// upgrades. The assertion still applies if another drop-in resets the unit's conditions.
 fn users_unit_behind_the_gate(names: &Names) -> String {
     format!("ConditionPathExists=/run/hotspare-gate/{}.open\n{}", names.name(), behind_the_gate(names))
 }
 
 fn slice(names: &Names) -> String {
     format!(
-        "{}[Unit]\nDescription=What runs on the primary of the group {}\nDocumentation=man:hotspare(7)\n",
-        header("Everything in here is killed when the lease is over"),
+        "{}[Unit]\nDescription=Services of group {}\nDocumentation=man:hotspare(7)\n",
+        header("Every process in this slice is killed when the lease expires"),
         names.name()
     )
 }
 
-/// Passes by: stops the gate and enters standby, each time it is started. A start of cluster-standby.target would do
-/// nothing where that is active already, and so it is while a role stops; somebody who starts a unit of the role in that
-/// moment makes systemd drop the stop of the gate, and then it must be asked for again.
+/// Renders a target that stops the gate, enters standby and becomes inactive again, so that it can be triggered repeatedly.
+/// Starting a group's unit during a stop makes systemd drop the gate's stop job. Starting cluster-standby.target would not
+/// queue it again, because that target is already active by then.
 fn give(names: &Names) -> String {
     format!(
-        "{}[Unit]\nDescription=Give the primary role of the group {} back\nDocumentation=man:hotspare(7)\n\
+        "{}[Unit]\nDescription=Release the primary role of group {}\nDocumentation=man:hotspare(7)\n\
          Conflicts={} {}\nWants={}\nStopWhenUnneeded=yes\nIgnoreOnIsolate=yes\nX-OnlyManualStart=yes\n",
-        header("Stops the primary role, also if it half runs beside the standby target"),
+        header("Stops the primary role, even if the standby target is already active"),
         names.name(),
         names.primary(),
         names.gate(),
@@ -338,60 +332,59 @@ fn give(names: &Names) -> String {
     )
 }
 
-fn path(names: &Names, (what, condition): (&str, &str), target: &str) -> String {
+fn path(names: &Names, what: &str, condition: &str, target: &str) -> String {
     format!(
-        "{}[Unit]\nDescription=Starts {target} when the lease client asks\nDocumentation=man:hotspare-leased(8)\n\
+        "{}[Unit]\nDescription=Watch for requests to start {target}\nDocumentation=man:hotspare-leased(8)\n\
          StartLimitIntervalSec=0\nIgnoreOnIsolate=yes\n\n[Path]\n{condition}=/run/hotspare/orders/{}.{what}/given\nUnit={target}\nTriggerLimitIntervalSec=0\n",
-        header("The lease client is unprivileged: it raises a file, and process 1 starts the role"),
+        header("Lets the unprivileged lease client request a role change by writing a file"),
         names.name()
     )
 }
 
-/// A role that is here has an open gate, and one that is on its way has a job that a start of the standby would cancel, which
-/// `--job-mode=fail` refuses. No shell, no `grep`: on NixOS neither is where a unit made by a generator looks for it.
+/// Renders the service that enters standby at boot. The condition protects an active primary, and `--job-mode=fail` protects
+/// one that is still starting. It uses no shell tools, because systemd's search path has none on NixOS.
 fn enter(names: &Names) -> String {
     format!(
-        "{}[Unit]\nDescription=Enter the standby role of the group {name}\nAfter=hotspare-leased.service\n\
+        "{}[Unit]\nDescription=Enter the standby role of group {name}\nAfter=hotspare-leased.service\n\
          ConditionPathExists=!/run/hotspare-gate/{name}.open\nIgnoreOnIsolate=yes\n\n\
          [Service]\nType=oneshot\nRemainAfterExit=yes\nSlice=hotspare.slice\n\
          ExecStart=-systemctl --no-block --job-mode=fail start {}\n",
-        header("At boot the node stands by; a role that is active or on its way is left alone"),
+        header("Enters standby at boot, unless the primary role is active or starting"),
         names.standby(),
         name = names.name(),
     )
 }
 
-/// The drop-in of a user's unit: it runs only behind an open gate, and dies with it. The primary target *wants* it, because a
-/// restart of a unit restarts what requires it, and with that the whole role. A failed start is told by OnFailure=; a stop by
-/// hand is an operator's own business (PropagatesStopTo= would act on every crash as well: tried).
+/// Renders the drop-in for a listed unit, which runs only while the gate is open.
+///
+/// The primary target only *wants* the unit, because with `Requires=` restarting it would restart the whole group.
+/// `OnFailure=` reports failures. A manual stop causes no failover; `PropagatesStopTo=` would also act on every crash.
 fn primary_unit(names: &Names, unit: &str, after: &[String]) -> String {
     let gate = names.gate();
-    // Not `Requires=`: a unit that is enabled elsewhere would fail at every boot of a standby, instead of not being started.
+    // With `Requires=`, an enabled unit would fail at every boot of a standby instead of being skipped.
     let needs = behind_the_storage(names.0);
     let after: String = after.iter().map(|unit| format!(" {unit}")).collect();
     let mut text = format!(
         "{}[Unit]\n{assert}{needs}After={gate}{after}\nStopPropagatedFrom={gate}\nPartOf={}\nOnFailure={}\nIgnoreOnIsolate=yes\n",
-        header("This unit belongs to the primary role: it cannot be started elsewhere"),
+        header("This unit runs only on the primary"),
         names.primary(),
         names.give_up(unit),
         assert = users_unit_behind_the_gate(names),
     );
     if unit.ends_with(".service") {
-        // Direct: a failure that Restart= mends is none, and OnFailure= is not started for it.
+        // With RestartMode=direct, OnFailure= is not triggered as long as Restart= recovers the service.
         text.push_str(&format!("\n[Service]\nSlice={}\nRestartMode=direct\n", names.slice()));
     }
     text
 }
 
-/// The drop-in of what a user's unit brings along. If it fails that is the affair of the unit that wants it.
+/// Renders the drop-in for an implicit member. Its failure is left to the unit that pulled it in.
 fn brought_unit(names: &Names, unit: &str) -> String {
     let gate = names.gate();
     let storage: String = names.0.storage_units().iter().map(|unit| format!(" {unit}")).collect();
     let mut text = format!(
         "{}[Unit]\n{}{}After={gate}{storage}\nStopPropagatedFrom={gate}\nPartOf={}\nIgnoreOnIsolate=yes\n",
-        header(
-            "A unit of the primary role brings this one along: it ends with the role, and cannot be started elsewhere"
-        ),
+        header("This unit is tied to a unit of the group, so it runs only on the primary"),
         users_unit_behind_the_gate(names),
         behind_the_storage(names.0),
         names.primary(),
@@ -406,7 +399,7 @@ fn standby_unit(names: &Names, addresses: &[String]) -> String {
     let others: Vec<&str> = names.0.units.iter().chain(addresses).map(String::as_str).collect();
     format!(
         "{}[Unit]\nPartOf={}\nAfter={} {} {}\nIgnoreOnIsolate=yes\n",
-        header("This unit belongs to the standby role: it starts when everything of the primary has stopped"),
+        header("This unit runs only on a standby, after the primary role has stopped"),
         names.standby(),
         names.gate(),
         names.prove(),
@@ -414,15 +407,15 @@ fn standby_unit(names: &Names, addresses: &[String]) -> String {
     )
 }
 
-/// What process 1 makes without a process of its own, which would take 25 ms: a socket. That it is there says that the services are up.
+/// Renders a socket whose file signals that the services are up. systemd creates it without spawning a process, which saves 25 ms.
 fn served(names: &Names) -> String {
     let (gate, group) = (names.gate(), names.0);
     let all = group.storage_units().into_iter().chain(group.units.iter().cloned()).collect::<Vec<_>>().join(" ");
     format!(
-        "{}[Unit]\nDescription=The services of the group {name} are up\nDocumentation=man:vip-claim(8)\n{assert}After={gate} {all}\n\
+        "{}[Unit]\nDescription=Readiness marker of group {name}\nDocumentation=man:vip-claim(8)\n{assert}After={gate} {all}\n\
          StopPropagatedFrom={gate}\nPartOf={}\nIgnoreOnIsolate=yes\nDefaultDependencies=no\nConflicts=shutdown.target\n\
          Before=shutdown.target\n\n[Socket]\nListenStream={}\nAccept=yes\nSocketMode=0000\nRemoveOnStop=yes\n",
-        header("Its file tells vip-claim that it is time; nobody connects to it"),
+        header("The socket file signals vip-claim to add the addresses; it accepts no connections"),
         names.primary(),
         sign(names),
         name = names.name(),
@@ -434,8 +427,8 @@ fn sign(names: &Names) -> String {
     format!("/run/hotspare-served/{}", names.name())
 }
 
-/// Started beside the services, ready when they are; `Nice=1` has process 1 start those first, which take longer. Whoever starts it anew has the
-/// sign made, too, if there is none: an upgrade came in between.
+/// Renders a `vip-claim` service. It starts in parallel with the services and becomes ready after them; `Nice=1` makes systemd
+/// start those first. `Wants=` creates the marker if the unit is restarted after an upgrade from a version without one.
 fn address_unit(names: &Names, first: usize) -> String {
     let gate = names.gate();
     let mut mine = names.0.addresses.iter().enumerate().skip(first).step_by(CLAIMERS);
@@ -445,13 +438,13 @@ fn address_unit(names: &Names, first: usize) -> String {
     let others: Vec<String> = others.map(|other| format!(" --also {other}")).collect();
     let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
     format!(
-        "{}[Unit]\nDescription=Address {place}{more} of the group {}\nDocumentation=man:vip-claim(8)\n{assert}Wants={}\nAfter={gate}\n\
+        "{}[Unit]\nDescription=Address {place}{more} of group {}\nDocumentation=man:vip-claim(8)\n{assert}Wants={}\nAfter={gate}\n\
          StopPropagatedFrom={gate}\nPartOf={}\nIgnoreOnIsolate=yes\nStartLimitIntervalSec=0\n\n\
          [Service]\nNice=1\nType=notify\nSlice={}\nExecStart={BINDIR}/vip-claim {place} --group {} --when {}{}\nTimeoutStartSec=infinity\nRestart=always\nRestartMode=direct\nRestartSec=20ms\n\
          FileDescriptorStoreMax={}\n\
          RestartSteps=6\nRestartMaxDelaySec=2\nWatchdogSec=10\nTimeoutStopSec=5\nOOMScoreAdjust=-1000\n\
          CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW\nNoNewPrivileges=yes\n{CONFINED}",
-        header("The address: last up and first down"),
+        header("The service address is added last and removed first"),
         names.name(),
         names.served(),
         names.primary(),

@@ -1,4 +1,4 @@
-//! Exit codes and messages are an API.
+//! Command-line tests of hotspare-gate.
 
 use assert_cmd::Command;
 

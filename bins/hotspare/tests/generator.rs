@@ -1,6 +1,6 @@
-//! A folder with a configuration in, a folder with units out: `tests/golden/NAME/{cluster.kdl,expected/}`.
+//! Golden tests of the generator: `tests/golden/NAME/cluster.kdl` must produce `tests/golden/NAME/expected/`.
 //!
-//! `UPDATE=1 cargo test -p hotspare --test generator` writes the expectations anew; review the difference.
+//! `UPDATE=1 cargo test -p hotspare --test generator` regenerates the expected files; review the diff.
 
 use assert_cmd::Command;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ fn generate(case: &Path, out: &Path, active: &Path) -> assert_cmd::assert::Asser
     command.arg("--active").arg(active).env("SYSTEMD_UNIT_PATH", "/nonexistent").assert()
 }
 
-/// Every file below `folder`: its name, and its content or where it points to.
+/// Collects the content or link target of every file below `folder`.
 fn read(folder: &Path, prefix: &str, found: &mut BTreeMap<String, String>) {
     for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
         let name = format!("{prefix}{}", entry.file_name().to_string_lossy());
@@ -64,7 +64,7 @@ fn each_case_makes_the_units_it_should() {
     assert!(cases >= 3);
 }
 
-/// Each example of the NixOS module says what the KDL example of its name says: the same units follow, and the same of everything else.
+/// Each NixOS example must produce the same configuration and units as the KDL example of the same name.
 #[test]
 fn nixos_examples_mean_what_the_kdl_examples_mean() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
@@ -94,7 +94,7 @@ fn nixos_examples_mean_what_the_kdl_examples_mean() {
     assert!(cases >= 5);
 }
 
-/// What is started when a unit has failed is named by it, and a dependency with a name that systemd does not take would be none.
+/// The handler's name includes the failed unit, and systemd ignores a dependency whose name is too long.
 #[test]
 fn whoever_fails_is_heard_however_long_its_name_is() {
     let text = std::fs::read_to_string(golden().join("01-nginx/cluster.kdl")).unwrap();
@@ -109,7 +109,7 @@ fn whoever_fails_is_heard_however_long_its_name_is() {
     }
 }
 
-/// systemd itself has no complaint about what is made.
+/// `systemd-analyze verify` accepts the generated units.
 #[test]
 fn systemd_verifies_the_units() {
     let out = tempfile::tempdir().unwrap();
@@ -151,7 +151,7 @@ fn a_file_with_mistakes_makes_nothing_and_does_not_fail_the_boot() {
     std::fs::write(case.path().join("cluster.kdl"), "group {\n").unwrap();
     let (out, none) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let done = generate(case.path(), out.path(), none.path()).success();
-    assert!(String::from_utf8_lossy(&done.get_output().stderr).contains("no units are made"));
+    assert!(String::from_utf8_lossy(&done.get_output().stderr).contains("cannot generate units"));
     assert!(units(out.path()).is_empty());
 }
 
@@ -174,7 +174,7 @@ fn a_held_group_keeps_the_units_it_was_started_with() {
     assert_eq!(units(out.path()), units(&golden().join("01-nginx/expected")));
 }
 
-/// Process 1 looks up from whatever it does when a file comes into a folder that a path unit watches, for up to 20 ms (docs/design.md).
+/// Any new file in a watched directory interrupts systemd for up to 20 ms (docs/design.md).
 #[test]
 fn every_path_unit_watches_a_folder_of_its_own() {
     let mut cases = 0;

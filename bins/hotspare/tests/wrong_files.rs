@@ -114,7 +114,7 @@ fn a_machine_that_does_not_know_its_name_keeps_all_services_down() {
     let machine = Machine::new();
     machine.has("cluster.kdl", GOOD);
     let (units, said) = machine.units(Some("alhpa"));
-    assert!(said.contains("stay down here") && said.contains("no node \"alhpa\""), "{said}");
+    assert!(said.contains("no group's services will start") && said.contains("no node \"alhpa\""), "{said}");
     assert_eq!(units.keys().collect::<Vec<_>>(), ["nginx.service.d/50-hotspare.conf"]);
     assert!(units.values().all(|text| text.contains("\nConditionPathExists=/run/hotspare-gate/default.open\n")));
 }

@@ -1,0 +1,19 @@
+//! The gate's files under `/run`.
+
+use hotspare_local::GATES;
+use std::path::{Path, PathBuf};
+
+/// Returns the path of one of the group's state files.
+pub fn file(group: &str, extension: &str) -> PathBuf {
+    Path::new(GATES).join(format!("{group}.{extension}"))
+}
+
+/// Returns the file that must exist for the group's units to start (`AssertPathExists=`, see hotspare-generator).
+pub fn open_file(group: &str) -> PathBuf {
+    file(group, "open")
+}
+
+/// Returns the file that lists the group's cgroups outside its slice.
+pub fn external_cgroups(group: &str) -> PathBuf {
+    file(group, "outside")
+}
