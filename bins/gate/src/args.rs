@@ -23,13 +23,13 @@ pub struct Args {
     #[arg(long, value_name = "FILE", default_value = "/etc/hotspare/cluster.kdl")]
     pub config: PathBuf,
     /// The action to perform.
-    #[arg(long, value_enum, default_value_t = Act::Guard)]
-    pub act: Act,
+    #[arg(long, value_enum, default_value_t = Action::Guard)]
+    pub act: Action,
 }
 
 /// The actions for which systemd runs this program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Act {
+pub enum Action {
     /// Open the gate and enforce the lease (ExecStart=).
     Guard,
     /// Kill remaining processes and record that the group has stopped (ExecStopPost=).

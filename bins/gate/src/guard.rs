@@ -6,7 +6,7 @@
 //! After [`Guard::new`] the guard does not allocate and depends only on the lease page, two cgroup files and a netlink
 //! socket. It sleeps until the next step and rereads the page before acting. The lease client may wake it earlier.
 
-use crate::effects::Addresses;
+use crate::addresses::Addresses;
 use crate::slice::Slice;
 use hotspare_core::lease::Tenure;
 use hotspare_core::{Incarnation, Stamp, Timetable};
@@ -23,9 +23,9 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 /// How often the page is polled between steps, mainly to feed the watchdog. The steps themselves have exact timers.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The poll interval after the lease client has restarted and can no longer notify the gate of an early release.
-const LOOK_ALONE: Duration = Duration::from_millis(250);
+const POLL_INTERVAL_DISCONNECTED: Duration = Duration::from_millis(250);
 
 /// The action that is due at a given time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,10 +40,10 @@ pub enum Step {
 
 /// Returns the step that is due at `now` for the given lease term.
 #[must_use]
-pub fn due(now: Stamp, tenure: &Tenure, mine: Incarnation) -> Step {
+pub fn due(now: Stamp, tenure: &Tenure, incarnation: Incarnation) -> Step {
     let table = Timetable::new(tenure.lease);
     let past = |span| now.any_past(tenure.sent.plus(span));
-    let over = !tenure.held || tenure.value.incarnation != mine;
+    let over = !tenure.held || tenure.value.incarnation != incarnation;
     if past(table.self_fence()) {
         Step::SelfFence
     } else if over || past(table.kill()) {
@@ -57,11 +57,11 @@ pub fn due(now: Stamp, tenure: &Tenure, mine: Incarnation) -> Step {
 
 /// Why the guard stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
+pub enum StopReason {
     /// systemd stopped it.
     Stopped,
     /// It received a signal outside a stop job, for example from `systemctl kill`, so systemd has no next role queued.
-    Told { pid: u32 },
+    Signalled { pid: u32 },
     /// The lease was lost. The slice is empty and the addresses are removed.
     Expired,
 }
@@ -69,32 +69,32 @@ pub enum End {
 /// The signal of a stop job (`KillSignal=` in the gate's unit). It differs from the SIGTERM of `systemctl kill`.
 const STOP_JOB: Signal = Signal::SIGINT;
 
-impl End {
+impl StopReason {
     /// Reads and classifies the next pending signal, if any.
     #[must_use]
-    pub fn next(signals: &SignalFd) -> Option<End> {
-        signals.read_signal().ok().flatten().map(|signal| End::meant_by(signal.ssi_pid, signal.ssi_signo))
+    pub fn next(signals: &SignalFd) -> Option<StopReason> {
+        signals.read_signal().ok().flatten().map(|signal| StopReason::from_signal(signal.ssi_pid, signal.ssi_signo))
     }
 
-    fn meant_by(pid: u32, signal: u32) -> End {
-        if pid == 1 && signal == STOP_JOB as u32 { End::Stopped } else { End::Told { pid } }
+    fn from_signal(pid: u32, signal: u32) -> StopReason {
+        if pid == 1 && signal == STOP_JOB as u32 { StopReason::Stopped } else { StopReason::Signalled { pid } }
     }
 }
 
 /// The file that must exist for systemd to start the group's units. The path is a C string, so closing does not allocate.
-pub struct Door(std::ffi::CString);
+pub struct GateFile(std::ffi::CString);
 
-impl Door {
+impl GateFile {
     /// Opens the gate by creating the file.
     ///
     /// # Errors
     /// Fails if the file cannot be created.
-    pub fn open(path: &std::path::Path) -> std::io::Result<Door> {
+    pub fn open(path: &std::path::Path) -> std::io::Result<GateFile> {
         std::fs::write(path, "")?;
-        Ok(Door(std::ffi::CString::new(path.as_os_str().as_encoded_bytes())?))
+        Ok(GateFile(std::ffi::CString::new(path.as_os_str().as_encoded_bytes())?))
     }
 
-    fn shut(&self) {
+    fn close(&self) {
         let _ = nix::unistd::unlink(self.0.as_c_str());
     }
 }
@@ -104,7 +104,7 @@ pub struct WakeSources {
     pub signals: SignalFd,
     pub timer: Timer,
     /// Any data from the lease client triggers a reread of the page. The deadline is enforced without it, too.
-    pub ear: Option<UnixStream>,
+    pub lease_client: Option<UnixStream>,
 }
 
 /// Enforces one lease term, with all resources opened in advance.
@@ -112,15 +112,15 @@ pub struct Guard {
     page: PageReader,
     slice: Slice,
     addresses: Addresses,
-    mine: Incarnation,
+    incarnation: Incarnation,
     last: Tenure,
     wake: WakeSources,
-    door: Door,
-    off: bool,
+    gate_file: GateFile,
+    addresses_removed: bool,
 }
 
 /// Receives the guard's state changes, for logging.
-pub trait Witness {
+pub trait GuardObserver {
     fn begin_stop(&mut self, tenure: &Tenure);
     fn resumed(&mut self, tenure: &Tenure);
     fn kill(&mut self, tenure: &Tenure);
@@ -131,52 +131,56 @@ impl Guard {
     #[must_use]
     pub fn new(
         page: PageReader,
-        slice: Slice, addresses: Addresses, tenure: Tenure, wake: WakeSources,
-        door: Door,
+        slice: Slice,
+        addresses: Addresses,
+        tenure: Tenure,
+        wake: WakeSources,
+        gate_file: GateFile,
     ) -> Guard {
-        let mine = tenure.value.incarnation;
-        Guard { page, slice, addresses, mine, last: tenure, wake, door, off: false }
+        let incarnation = tenure.value.incarnation;
+        Guard { page, slice, addresses, incarnation, last: tenure, wake, gate_file, addresses_removed: false }
     }
 
     /// Enforces the lease until it expires or a signal arrives, then closes the gate.
-    pub fn watch(&mut self, witness: &mut impl Witness) -> End {
-        let end = self.watch_on(witness);
-        self.door.shut();
+    pub fn watch(&mut self, observer: &mut impl GuardObserver) -> StopReason {
+        let end = self.enforce(observer);
+        self.gate_file.close();
         end
     }
 
-    fn watch_on(&mut self, witness: &mut impl Witness) -> End {
+    fn enforce(&mut self, observer: &mut impl GuardObserver) -> StopReason {
         loop {
             notify::alive();
-            match due(clock::now(), &self.look(), self.mine) {
+            match due(clock::now(), &self.read_page(), self.incarnation) {
                 Step::Wait(until) => {
-                    if self.off {
-                        self.off = false; // vip-claim puts the addresses back and announces them
-                        witness.resumed(&self.last);
+                    if self.addresses_removed {
+                        self.addresses_removed = false; // vip-claim puts the addresses back and announces them
+                        observer.resumed(&self.last);
                     }
-                    let interval = if self.wake.ear.is_some() { LOOK } else { LOOK_ALONE };
+                    let interval =
+                        if self.wake.lease_client.is_some() { POLL_INTERVAL } else { POLL_INTERVAL_DISCONNECTED };
                     if let Some(end) = self.sleep(until.min(clock::now().boot + hotspare_core::time::nanos(interval))) {
                         return end;
                     }
                 }
                 Step::BeginStop => {
                     self.addresses.remove();
-                    if !self.off {
-                        self.off = true;
-                        witness.begin_stop(&self.last);
+                    if !self.addresses_removed {
+                        self.addresses_removed = true;
+                        observer.begin_stop(&self.last);
                     }
                     let step = Timetable::new(self.last.lease).step() / 10;
                     if let Some(end) = self.sleep(clock::now().boot + hotspare_core::time::nanos(step)) {
                         return end;
                     }
                 }
-                Step::Kill | Step::SelfFence => return self.end(witness),
+                Step::Kill | Step::SelfFence => return self.kill_group(observer),
             }
         }
     }
 
     /// Reads the lease page. If the writer died during an update, the previous deadline applies.
-    fn look(&mut self) -> Tenure {
+    fn read_page(&mut self) -> Tenure {
         if let Some(tenure) = self.page.read() {
             self.last = tenure;
         }
@@ -184,27 +188,27 @@ impl Guard {
     }
 
     /// Kills the group's processes until none remain, and reboots if that takes too long.
-    fn end(&mut self, witness: &mut impl Witness) -> End {
+    fn kill_group(&mut self, observer: &mut impl GuardObserver) -> StopReason {
         // The lease is now lost, and later updates of the page are ignored.
         let lost = self.last;
         let reboot_at = lost.sent.plus(Timetable::new(lost.lease).self_fence());
         let (began, step) = (clock::now(), Timetable::new(lost.lease).step());
         // A lease that was revoked early (a later epoch exists) gets one step, not the rest of its timetable.
-        let patience = began.plus(step);
+        let kill_deadline = began.plus(step);
         // A gate that slept past every deadline still tries the kill first, because it takes milliseconds and a reboot takes
         // many seconds. On schedule this changes nothing, since the kill comes a whole step before the reboot.
-        let tried = began.plus(step / 2);
-        self.door.shut(); // systemd must not restart the killed units
-        witness.kill(&lost);
+        let earliest_reboot = began.plus(step / 2);
+        self.gate_file.close(); // systemd must not restart the killed units
+        observer.kill(&lost);
         loop {
             self.slice.kill();
             let gone = self.addresses.remove();
             if !self.slice.populated() && gone {
-                return End::Expired;
+                return StopReason::Expired;
             }
             let now = clock::now();
-            if now.any_past(tried) && (now.any_past(reboot_at) || now.any_past(patience)) {
-                witness.self_fence(&lost);
+            if now.any_past(earliest_reboot) && (now.any_past(reboot_at) || now.any_past(kill_deadline)) {
+                observer.self_fence(&lost);
                 reboot();
             }
             notify::alive();
@@ -214,21 +218,22 @@ impl Guard {
 
     /// Sleeps until `until` on the boot clock, or until a signal arrives. It uses a timerfd because the timeout of poll(2)
     /// does not advance during a suspend.
-    fn sleep(&mut self, until: u64) -> Option<End> {
+    fn sleep(&mut self, until: u64) -> Option<StopReason> {
         let soon = clock::now().boot + 1_000_000;
         // If the timer cannot be set, poll every millisecond so that no deadline is missed.
         let timeout = self.wake.timer.set(until.max(soon)).map_or(PollTimeout::from(1u8), |()| PollTimeout::NONE);
-        let ear = self.wake.ear.as_ref().map_or(self.wake.timer.as_fd(), AsFd::as_fd);
-        let ready = [self.wake.signals.as_fd(), self.wake.timer.as_fd(), ear].map(|fd| PollFd::new(fd, PollFlags::POLLIN));
+        let lease_client = self.wake.lease_client.as_ref().map_or(self.wake.timer.as_fd(), AsFd::as_fd);
+        let ready = [self.wake.signals.as_fd(), self.wake.timer.as_fd(), lease_client]
+            .map(|fd| PollFd::new(fd, PollFlags::POLLIN));
         let _ = poll(&mut { ready }, timeout);
-        self.wake.ear.take_if(|ear| !is_there(ear));
-        End::next(&self.wake.signals)
+        self.wake.lease_client.take_if(|lease_client| !is_connected(lease_client));
+        StopReason::next(&self.wake.signals)
     }
 }
 
 /// Discards pending notifications and returns whether the lease client is still connected.
-fn is_there(ear: &mut UnixStream) -> bool {
-    match ear.read(&mut [0; 256]) {
+fn is_connected(lease_client: &mut UnixStream) -> bool {
+    match lease_client.read(&mut [0; 256]) {
         Ok(length) => length > 0,
         Err(error) => error.kind() == std::io::ErrorKind::WouldBlock,
     }
@@ -239,20 +244,20 @@ mod tests {
     use super::*;
     use hotspare_core::{Epoch, NodeId, Value};
 
-    const LIFE: Incarnation = Incarnation { boot: 1, nonce: 1 };
+    const INCARNATION: Incarnation = Incarnation { boot: 1, nonce: 1 };
 
     fn at(ms: u64) -> Stamp {
         Stamp::default().plus(Duration::from_millis(ms))
     }
 
     fn tenure() -> Tenure {
-        let value = Value::tenure(Epoch(1), NodeId(1), LIFE);
+        let value = Value::tenure(Epoch(1), NodeId(1), INCARNATION);
         Tenure { value, sent: at(1000), lease: Duration::from_millis(1200), held: true }
     }
 
     #[test]
     fn steps_follow_the_timetable() {
-        let step = |ms: u64| due(at(1000 + ms), &tenure(), LIFE);
+        let step = |ms: u64| due(at(1000 + ms), &tenure(), INCARNATION);
         assert!(matches!(step(0), Step::Wait(_)));
         assert_eq!(step(790), Step::Wait(at(1800).boot), "wakes exactly at 8/12");
         assert_eq!(step(800), Step::BeginStop);
@@ -264,39 +269,39 @@ mod tests {
     #[test]
     fn wakes_by_the_faster_clock() {
         let slewed = Stamp { boot: at(1600).boot, raw: at(1700).raw };
-        assert_eq!(due(slewed, &tenure(), LIFE), Step::Wait(at(1700).boot));
+        assert_eq!(due(slewed, &tenure(), INCARNATION), Step::Wait(at(1700).boot));
         let slewed = Stamp { boot: at(1700).boot, raw: at(1600).raw };
-        assert_eq!(due(slewed, &tenure(), LIFE), Step::Wait(at(1800).boot));
+        assert_eq!(due(slewed, &tenure(), INCARNATION), Step::Wait(at(1800).boot));
     }
 
     #[test]
     fn detects_a_disconnected_lease_client() {
-        let (mut ear, mut client) = UnixStream::pair().unwrap();
-        ear.set_nonblocking(true).unwrap();
-        assert!(is_there(&mut ear), "an idle connection is still open");
+        let (mut lease_client, mut client) = UnixStream::pair().unwrap();
+        lease_client.set_nonblocking(true).unwrap();
+        assert!(is_connected(&mut lease_client), "an idle connection is still open");
         std::io::Write::write_all(&mut client, b"look").unwrap();
-        assert!(is_there(&mut ear) && is_there(&mut ear));
+        assert!(is_connected(&mut lease_client) && is_connected(&mut lease_client));
         drop(client);
-        assert!(!is_there(&mut ear));
+        assert!(!is_connected(&mut lease_client));
     }
 
     #[test]
     fn distinguishes_stop_jobs_from_other_signals() {
-        let meant = |pid, signal: Signal| End::meant_by(pid, signal as u32);
-        assert_eq!(meant(1, Signal::SIGINT), End::Stopped);
-        assert_eq!(meant(1, Signal::SIGTERM), End::Told { pid: 1 }, "systemctl kill");
-        assert_eq!(meant(77, Signal::SIGINT), End::Told { pid: 77 });
+        let meant = |pid, signal: Signal| StopReason::from_signal(pid, signal as u32);
+        assert_eq!(meant(1, Signal::SIGINT), StopReason::Stopped);
+        assert_eq!(meant(1, Signal::SIGTERM), StopReason::Signalled { pid: 1 }, "systemctl kill");
+        assert_eq!(meant(77, Signal::SIGINT), StopReason::Signalled { pid: 77 });
     }
 
     #[test]
     fn time_in_suspend_expires_the_lease() {
         let woken = Stamp { boot: at(60_000).boot, raw: at(1100).raw };
-        assert_eq!(due(woken, &tenure(), LIFE), Step::SelfFence);
+        assert_eq!(due(woken, &tenure(), INCARNATION), Step::SelfFence);
     }
 
     #[test]
     fn kills_on_a_revoked_lease_or_another_incarnation() {
         assert_eq!(due(at(1000), &tenure(), Incarnation { boot: 1, nonce: 2 }), Step::Kill);
-        assert_eq!(due(at(1000), &Tenure { held: false, ..tenure() }, LIFE), Step::Kill);
+        assert_eq!(due(at(1000), &Tenure { held: false, ..tenure() }, INCARNATION), Step::Kill);
     }
 }

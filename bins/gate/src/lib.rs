@@ -7,18 +7,18 @@
 #[macro_use]
 extern crate hotspare_daemon;
 
+mod addresses;
 mod args;
-mod effects;
-mod grace;
 mod guard;
 mod paths;
 mod prove;
 mod slice;
 mod strays;
+mod warmup;
 
-use args::{Act, Args};
-use effects::Addresses;
-use guard::{Door, End, Guard, WakeSources, Witness};
+use addresses::Addresses;
+use args::{Action, Args};
+use guard::{GateFile, Guard, GuardObserver, StopReason, WakeSources};
 use hotspare_core::Timetable;
 use hotspare_core::lease::Tenure;
 use hotspare_daemon::alarm::Timer;
@@ -34,18 +34,18 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 /// How long the gate waits for the lease client to start.
-const LEASED_PATIENCE: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs the gate.
 #[must_use]
 pub fn main() -> ExitCode {
     run(|args: Args| match args.act {
-        Act::Guard => guard(&args),
-        Act::Prove => prove::after(&args),
-        Act::Refresh => prove::refresh(),
-        Act::Strays => strays::deal_with(),
-        Act::Up => say(&ControlRequest::Up { group: args.group }),
-        Act::GiveUp => give_up(&args.group),
+        Action::Guard => guard(&args),
+        Action::Prove => prove::after_exit(&args),
+        Action::Refresh => prove::refresh(),
+        Action::Strays => strays::handle_reported(),
+        Action::Up => call_lease_client(&ControlRequest::Up { group: args.group }),
+        Action::GiveUp => give_up(&args.group),
     })
 }
 
@@ -57,39 +57,40 @@ fn give_up(failed: &str) -> Result<Exit, Failure> {
         say!("{group}: {unit} failed while a service was manually stopped or restarting; retrying without a failover");
         return strays::start(unit).map(|()| Exit::Done);
     }
-    if let Some(why) = has_not_failed(unit) {
+    if let Some(why) = manual_action(unit) {
         say!("{group}: {unit} {why}; no failover is needed");
         return Ok(Exit::Done);
     }
     let how = std::env::var("MONITOR_SERVICE_RESULT").map(|how| format!(" ({how})")).unwrap_or_default();
-    say(&ControlRequest::GiveUp {
+    call_lease_client(&ControlRequest::GiveUp {
         group: group.into(),
         what: if unit.is_empty() { String::new() } else { format!("{unit}{how}") },
     })
 }
 
 /// Returns why `unit` has not really failed. systemd reports any non-zero exit as a failure, even during a manual restart.
-fn has_not_failed(unit: &str) -> Option<&'static str> {
+fn manual_action(unit: &str) -> Option<&'static str> {
     let show = ["show", "-p", Ended::PROPERTIES, "--", unit];
-    let shown =
-        std::process::Command::new("systemctl").args(show).output().ok().filter(|shown| shown.status.success())?;
-    excuse(&String::from_utf8_lossy(&shown.stdout)).filter(|_| !unit.is_empty())
+    let properties = std::process::Command::new("systemctl")
+        .args(show)
+        .output()
+        .ok()
+        .filter(|properties| properties.status.success())?;
+    parse_manual_action(&String::from_utf8_lossy(&properties.stdout)).filter(|_| !unit.is_empty())
 }
 
 /// Recognises a manual stop or restart in the `systemctl show` output of a unit that has just exited.
-fn excuse(shown: &str) -> Option<&'static str> {
-    match (value(shown, "ActiveState"), value(shown, "Job")) {
-        ("failed", "" | "0") => Ended::read(shown).was_stopped().then_some("was stopped"),
+fn parse_manual_action(properties: &str) -> Option<&'static str> {
+    match (value(properties, "ActiveState"), value(properties, "Job")) {
+        ("failed", "" | "0") => Ended::read(properties).was_stopped().then_some("was stopped"),
         ("deactivating" | "inactive", "" | "0") => None,
         // "deactivating" or "inactive" with a job means that the next restart has already begun.
-        ("failed" | "activating" | "active" | "reloading" | "deactivating" | "inactive", _) => {
-            Some("is restarting")
-        }
+        ("failed" | "activating" | "active" | "reloading" | "deactivating" | "inactive", _) => Some("is restarting"),
         _ => None,
     }
 }
 
-fn say(ask: &ControlRequest) -> Result<Exit, Failure> {
+fn call_lease_client(ask: &ControlRequest) -> Result<Exit, Failure> {
     match Client::leased().and_then(|mut client| client.call(ask)) {
         Ok(ControlReply::Done { .. }) => Ok(Exit::Done),
         Ok(ControlReply::Error { reason, .. } | ControlReply::Refused { reason, .. }) => {
@@ -117,18 +118,22 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
         return Err(Failure::new(Exit::OsErr, format!("cannot remove leftover addresses: {}", left.join(", "))));
     }
     prove::announce_claim(&args.group)?;
-    let Some((tenure, client)) = ask_for_lease(&args.group, &signals)? else { return Ok(Exit::Done) };
-    let ear = client.socket().try_clone().and_then(|ear| ear.set_nonblocking(true).map(|()| ear)).ok();
+    let Some((tenure, client)) = acquire_lease(&args.group, &signals)? else { return Ok(Exit::Done) };
+    let lease_client = client
+        .socket()
+        .try_clone()
+        .and_then(|lease_client| lease_client.set_nonblocking(true).map(|()| lease_client))
+        .ok();
     let page =
         PageReader::open(&hotspare_local::page::path(&args.group)).map_err(|error| Failure::new(Exit::OsErr, error))?;
-    let slice = slice.and(paths::external_cgroups(&args.group));
+    let slice = slice.with_external_cgroups(paths::external_cgroups(&args.group));
     let life = tenure.value.incarnation;
     let life = hotspare_local::Life { boot: life.boot.to_string(), nonce: life.nonce.to_string() };
     prove::write(&paths::file(&args.group, "claim"), &life)?;
     if clock::now().any_past(tenure.sent.plus(Timetable::new(tenure.lease).begin_stop())) {
         return Err(Failure::new(Exit::Unavailable, "the lease expired before the gate was ready"));
     }
-    if let Err(error) = prove::keep_units(args) {
+    if let Err(error) = prove::save_config(args) {
         eprintln!("cannot keep a copy of {}: {error}, proceeding", args.config.display());
     }
     if let Err(error) = mlockall(MlockAllFlags::MCL_CURRENT | MlockAllFlags::MCL_FUTURE) {
@@ -137,22 +142,27 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
     if let Err(error) = hotspare_address::early::let_programs_bind(&args.address) {
         eprintln!("cannot let services bind to the group's addresses in advance: {error}, proceeding");
     }
-    let mut witness = Journal { group: args.group.clone() };
+    let mut observer = JournalObserver { group: args.group.clone() };
     let epoch = tenure.value.epoch;
-    witness.record(message_id::GATE_OPEN, Priority::Info, &format!("open, epoch {epoch}"), &tenure);
-    let door = Door::open(&paths::open_file(&args.group)).map_err(Exit::CantCreate.why("cannot open the gate"))?;
+    observer.record(message_id::GATE_OPEN, Priority::Info, &format!("open, epoch {epoch}"), &tenure);
+    let gate_file =
+        GateFile::open(&paths::open_file(&args.group)).map_err(Exit::CantCreate.why("cannot open the gate"))?;
     notify::ready(&format!("guarding epoch {epoch}"));
-    match Guard::new(page, slice, addresses, tenure, WakeSources { signals, timer, ear }, door).watch(&mut witness) {
-        End::Stopped => {
+    match Guard::new(page, slice, addresses, tenure, WakeSources { signals, timer, lease_client }, gate_file)
+        .watch(&mut observer)
+    {
+        StopReason::Stopped => {
             notify::stopping("stopping");
-            prove::at_its_stop(args);
+            prove::during_stop(args);
             Ok(Exit::Done)
         }
         // Exit with an error, so that OnFailure= returns the node to standby.
-        End::Told { pid } => {
+        StopReason::Signalled { pid } => {
             Err(Failure::new(Exit::No, format!("terminated by a signal from PID {pid}; leaving the primary role")))
         }
-        End::Expired => Err(Failure::new(Exit::Unavailable, "the lease expired; all processes of the group were killed")),
+        StopReason::Expired => {
+            Err(Failure::new(Exit::Unavailable, "the lease expired; all processes of the group were killed"))
+        }
     }
 }
 
@@ -167,8 +177,8 @@ fn signals() -> Result<SignalFd, Failure> {
 
 /// Attaches to the lease client, which first acquires the lease if an operator started the gate. Returns `None` if
 /// systemd stops the gate before the reply arrives.
-fn ask_for_lease(group: &str, signals: &SignalFd) -> Result<Option<(Tenure, Client)>, Failure> {
-    let give_up = clock::now().plus(LEASED_PATIENCE);
+fn acquire_lease(group: &str, signals: &SignalFd) -> Result<Option<(Tenure, Client)>, Failure> {
+    let give_up = clock::now().plus(CONNECT_TIMEOUT);
     let mut client = loop {
         match Client::leased() {
             Ok(client) => break client,
@@ -179,9 +189,9 @@ fn ask_for_lease(group: &str, signals: &SignalFd) -> Result<Option<(Tenure, Clie
     let ask = ControlRequest::Attach { group: group.into(), ask: true, wait: false };
     let gone = |error| Failure::new(Exit::TempFail, error);
     client.send(&ask).map_err(gone)?;
-    match grace::wait(client.socket(), signals) {
+    match warmup::wait(client.socket(), signals) {
         None => {}
-        Some(End::Told { pid }) => {
+        Some(StopReason::Signalled { pid }) => {
             let message = format!("terminated by a signal from PID {pid} while waiting for the lease");
             return Err(Failure::new(Exit::TempFail, message));
         }
@@ -206,25 +216,30 @@ fn ask_for_lease(group: &str, signals: &SignalFd) -> Result<Option<(Tenure, Clie
     }
 }
 
-struct Journal {
+struct JournalObserver {
     group: String,
 }
 
-impl Journal {
+impl JournalObserver {
     fn record(&mut self, id: &str, priority: Priority, what: &str, tenure: &Tenure) {
         let fields = [("GROUP", self.group.clone()), ("EPOCH", tenure.value.epoch.to_string())];
         record(id, priority, format!("{}: gate: {what}", self.group), &fields);
     }
 }
 
-impl Witness for Journal {
+impl GuardObserver for JournalObserver {
     fn begin_stop(&mut self, tenure: &Tenure) {
         let what = "the lease was not renewed within 8/12 of its duration; removed the addresses";
         self.record(message_id::GATE_BEGIN_STOP, Priority::Warning, what, tenure);
     }
 
     fn resumed(&mut self, tenure: &Tenure) {
-        self.record(message_id::GATE_RESUMED, Priority::Notice, "the lease was renewed in time; restoring the addresses", tenure);
+        self.record(
+            message_id::GATE_RESUMED,
+            Priority::Notice,
+            "the lease was renewed in time; restoring the addresses",
+            tenure,
+        );
     }
 
     fn kill(&mut self, tenure: &Tenure) {
@@ -253,8 +268,8 @@ mod tests {
     #[test]
     fn consecutive_restarts_are_not_a_failure() {
         for state in ["deactivating", "inactive"] {
-            assert_eq!(excuse(&format!("ActiveState={state}\nJob=812\n")), Some("is restarting"));
-            assert_eq!(excuse(&format!("ActiveState={state}\nJob=\n")), None, "no job is queued");
+            assert_eq!(parse_manual_action(&format!("ActiveState={state}\nJob=812\n")), Some("is restarting"));
+            assert_eq!(parse_manual_action(&format!("ActiveState={state}\nJob=\n")), None, "no job is queued");
         }
     }
 }

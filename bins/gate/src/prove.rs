@@ -3,10 +3,10 @@
 //! This runs in the gate when it is stopped, in its `ExecStopPost=`, and again through `OnFailure=`. It removes the gate
 //! file and waits until systemd has processed earlier events. No unit of the group can start after that.
 
+use crate::addresses::Addresses;
 use crate::args::Args;
-use crate::effects::Addresses;
-use crate::slice::Slice;
 use crate::paths::{self, file, open_file};
+use crate::slice::Slice;
 use hotspare_core::Timetable;
 use hotspare_core::lease::Tenure;
 use hotspare_daemon::reset::reboot;
@@ -17,7 +17,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-fn life_of(tenure: &Tenure) -> Life {
+fn incarnation_of(tenure: &Tenure) -> Life {
     let life = tenure.value.incarnation;
     Life { boot: life.boot.to_string(), nonce: life.nonce.to_string() }
 }
@@ -29,13 +29,17 @@ pub fn announce_claim(group: &str) -> Result<(), Failure> {
 }
 
 /// Reads one of the variables in which systemd passes the gate's result to `ExecStopPost=` or to an `OnFailure=` unit.
-fn told(name: &str) -> String {
+fn result_variable(name: &str) -> String {
     let own = std::env::var(name).ok();
     own.or_else(|| std::env::var(format!("MONITOR_{name}")).ok()).unwrap_or_default()
 }
 
-fn how_it_ended() -> How {
-    match (told("SERVICE_RESULT").as_str(), told("EXIT_CODE").as_str(), told("EXIT_STATUS").as_str()) {
+fn exit_reason() -> How {
+    match (
+        result_variable("SERVICE_RESULT").as_str(),
+        result_variable("EXIT_CODE").as_str(),
+        result_variable("EXIT_STATUS").as_str(),
+    ) {
         ("success", ..) => How::Stopped,
         (_, "exited", "69" | "UNAVAILABLE") => How::Expired,
         _ => How::Died,
@@ -43,14 +47,14 @@ fn how_it_ended() -> How {
 }
 
 /// Runs the proof after the gate has exited.
-pub fn after(args: &Args) -> Result<Exit, Failure> {
-    let refused = matches!(told("EXIT_STATUS").as_str(), "75" | "TEMPFAIL");
-    prove(args, how_it_ended(), refused)
+pub fn after_exit(args: &Args) -> Result<Exit, Failure> {
+    let refused = matches!(result_variable("EXIT_STATUS").as_str(), "75" | "TEMPFAIL");
+    prove(args, exit_reason(), refused)
 }
 
 /// Runs the proof inside the gate during a regular stop, which saves one process start per switchover. The gate is already
 /// closed. If anything fails, [`after_exit`] tries again.
-pub fn at_its_stop(args: &Args) {
+pub fn during_stop(args: &Args) {
     if !notify::barrier(1000) {
         return;
     }
@@ -65,16 +69,16 @@ fn digest() -> Option<String> {
 }
 
 /// Saves the active configuration, so that the generator keeps the group's units unchanged while it is primary here.
-pub fn keep_units(args: &Args) -> std::io::Result<()> {
+pub fn save_config(args: &Args) -> std::io::Result<()> {
     let text = in_force::text(&args.config, digest().as_deref())?;
     let mut sources = in_force::kept(&args.config).into_iter().chain([args.config.clone()]);
-    let closed = sources.any(|source| std::fs::metadata(source).is_ok_and(|about| about.mode() & 0o004 == 0));
+    let closed = sources.any(|source| std::fs::metadata(source).is_ok_and(|metadata| metadata.mode() & 0o004 == 0));
     whole::write(&file(&args.group, "kdl"), &text, if closed { 0o600 } else { 0o644 })
 }
 
 /// Requests a daemon-reload (through hotspare-refresh.path) if a new configuration was applied while the group was primary
 /// here. The lease client takes no role until the reload is done. A file that was edited but not applied is ignored.
-fn let_newer_units_in(args: &Args) {
+fn request_reload_if_stale(args: &Args) {
     let held = file(&args.group, "kdl");
     let (was, now) = (hotspare_config::read(&held).ok(), hotspare_config::read(&args.config).ok());
     let in_force = digest();
@@ -114,26 +118,28 @@ pub fn refresh() -> Result<Exit, Failure> {
 fn prove(args: &Args, how: How, refused: bool) -> Result<Exit, Failure> {
     let (group, slice, addresses) = (args.group.as_str(), &args.slice(), &args.address);
     let claim = std::fs::read(file(group, "claim")).ok();
-    let (mut slice, mut effects) =
-        (Slice::new(slice).and(paths::external_cgroups(group)), Addresses::new(addresses).map_err(Exit::OsErr.why("cannot open a netlink socket"))?);
+    let (mut slice, mut addresses) = (
+        Slice::new(slice).with_external_cgroups(paths::external_cgroups(group)),
+        Addresses::new(addresses).map_err(Exit::OsErr.why("cannot open a netlink socket"))?,
+    );
     let page = PageReader::open(&hotspare_local::page::path(group)).ok().and_then(|page| page.read());
     let table = page.map(|tenure| Timetable::new(tenure.lease));
     let deadline = page.zip(table).map(|(tenure, table)| tenure.sent.plus(table.believed()));
     // A kill takes milliseconds, so it is always tried before a reboot, even after the deadline.
-    let patience = clock::now().plus(table.map_or(Duration::from_secs(1), Timetable::step));
+    let kill_deadline = clock::now().plus(table.map_or(Duration::from_secs(1), Timetable::step));
     let mut killed = false;
-    shut(group);
+    close(group);
     loop {
         if slice.populated() {
             killed = true;
             slice.kill();
         }
-        let left = effects.sweep().map_err(Exit::OsErr.why("cannot list the group's addresses"))?;
+        let left = addresses.sweep().map_err(Exit::OsErr.why("cannot list the group's addresses"))?;
         if !slice.populated() && left.is_empty() {
             break;
         }
         let now = clock::now();
-        if now.any_past(patience) && deadline.is_none_or(|deadline| now.any_past(deadline)) {
+        if now.any_past(kill_deadline) && deadline.is_none_or(|deadline| now.any_past(deadline)) {
             let message = format!("{group}: the lease expired and the group cannot be stopped; rebooting now");
             // Do not wait for the journal, which may be blocked on the same disk.
             hotspare_daemon::record(
@@ -147,18 +153,18 @@ fn prove(args: &Args, how: How, refused: bool) -> Result<Exit, Failure> {
         std::thread::sleep(Duration::from_millis(1));
     }
     let _ = std::fs::remove_file(paths::external_cgroups(group));
-    let_newer_units_in(args);
+    request_reload_if_stale(args);
     // Without a claim, either an earlier run completed the proof or no gate ever started. A lease that the page shows as
     // held then belongs to the next gate and must not be released.
     let Some(claim) = claim else { return Ok(Exit::Done) };
     // If the claim has no incarnation, the gate may have died just after the grant, so take it from the page. A gate that
     // was refused, or stopped before the reply, guarded nothing.
     let unanswered = refused || how == How::Stopped;
-    let on_page = page.filter(|tenure| !unanswered || !tenure.held).map(|tenure| life_of(&tenure));
+    let on_page = page.filter(|tenure| !unanswered || !tenure.held).map(|tenure| incarnation_of(&tenure));
     let Some(life) = serde_json::from_slice::<Life>(&claim).ok().or(on_page) else { return unclaim(group) };
     let known = std::fs::read(file(group, "proof")).ok().and_then(|bytes| serde_json::from_slice::<Proof>(&bytes).ok());
     if let Some(proof) = known.filter(|proof| proof.life == life) {
-        tell(group, proof); // an earlier run already wrote it
+        send_proof(group, proof); // an earlier run already wrote it
         return unclaim(group);
     }
     let proof = Proof { life, how };
@@ -173,7 +179,7 @@ fn prove(args: &Args, how: How, refused: bool) -> Result<Exit, Failure> {
         How::Expired => "expired",
     };
     let fields = [("GROUP", group.to_owned()), ("REASON", reason.to_owned())];
-    tell(group, proof);
+    send_proof(group, proof);
     hotspare_daemon::journal::record_now(message_id::GATE_PROOF, Priority::Info, message, &fields);
     unclaim(group)
 }
@@ -186,14 +192,14 @@ fn unclaim(group: &str) -> Result<Exit, Failure> {
 
 /// Closes the gate; systemd starts no unit of the group after this returns. If the gate closed itself, systemd has since
 /// processed its exit, which also acts as a barrier.
-fn shut(group: &str) {
+fn close(group: &str) {
     if std::fs::remove_file(open_file(group)).is_ok() && !notify::barrier(1000) {
         eprintln!("systemd did not respond within one second, proceeding");
     }
 }
 
 /// Sends the proof to the lease client. This only saves time; the file is authoritative.
-fn tell(group: &str, proof: Proof) {
+fn send_proof(group: &str, proof: Proof) {
     let reply = Client::leased().and_then(|mut client| {
         client.patience(Some(Duration::from_millis(300)))?;
         client.call(&ControlRequest::Emptied { group: group.into(), proof })
@@ -201,7 +207,9 @@ fn tell(group: &str, proof: Proof) {
     match reply {
         Ok(ControlReply::Done { .. }) => {}
         Ok(other) => eprintln!("hotspare-leased rejected the stop confirmation: {other:?}"),
-        Err(error) => eprintln!("cannot notify hotspare-leased: {error}; it will read the stop confirmation from {GATES}"),
+        Err(error) => {
+            eprintln!("cannot notify hotspare-leased: {error}; it will read the stop confirmation from {GATES}")
+        }
     }
 }
 

@@ -24,9 +24,9 @@ fn open_at(directory: Option<&OwnedFd>, path: &Path, flags: OFlag) -> nix::Resul
 
 /// A file that lists the group's cgroups outside its slice, one per line (see `strays`). It is on tmpfs and usually absent,
 /// so it is read onto the stack on each use.
-struct Elsewhere(PathBuf);
+struct ExternalCgroups(PathBuf);
 
-impl Elsewhere {
+impl ExternalCgroups {
     /// Calls `act` for every cgroup. Returns true if any call does, or if the list cannot be read completely.
     fn any(&self, mut act: impl FnMut(&Path) -> bool) -> bool {
         let mut text = [0; LIST_MAX];
@@ -40,8 +40,8 @@ impl Elsewhere {
     }
 
     fn populated(&self) -> bool {
-        self.any(|folder| match open_at(None, folder, OFlag::O_DIRECTORY) {
-            Ok(folder) => open_at(Some(&folder), Path::new("cgroup.events"), OFlag::O_RDONLY)
+        self.any(|directory| match open_at(None, directory, OFlag::O_DIRECTORY) {
+            Ok(directory) => open_at(Some(&directory), Path::new("cgroup.events"), OFlag::O_RDONLY)
                 .map(File::from)
                 .is_ok_and(|mut events| populated_in(&mut events) != Some(false)),
             Err(gone) => gone != Errno::ENOENT,
@@ -49,9 +49,10 @@ impl Elsewhere {
     }
 
     fn kill(&self) {
-        self.any(|folder| {
-            let folder = open_at(None, folder, OFlag::O_DIRECTORY);
-            let kill = folder.and_then(|folder| open_at(Some(&folder), Path::new("cgroup.kill"), OFlag::O_WRONLY));
+        self.any(|directory| {
+            let directory = open_at(None, directory, OFlag::O_DIRECTORY);
+            let kill =
+                directory.and_then(|directory| open_at(Some(&directory), Path::new("cgroup.kill"), OFlag::O_WRONLY));
             kill.is_ok_and(|kill| File::from(kill).write_all(b"1").is_ok())
         });
     }
@@ -74,21 +75,21 @@ fn populated_in(events: &mut File) -> Option<bool> {
 pub struct Slice {
     path: PathBuf,
     files: Option<(File, File)>,
-    elsewhere: Option<Elsewhere>,
+    external: Option<ExternalCgroups>,
 }
 
 impl Slice {
     #[must_use]
     pub fn new(slice: &str) -> Slice {
-        let mut slice = Slice { path: cgroup::of_slice(slice), files: None, elsewhere: None };
+        let mut slice = Slice { path: cgroup::of_slice(slice), files: None, external: None };
         slice.open();
         slice
     }
 
     /// Also covers the cgroups named in the file `list`.
     #[must_use]
-    pub fn and(self, list: PathBuf) -> Slice {
-        Slice { elsewhere: Some(Elsewhere(list)), ..self }
+    pub fn with_external_cgroups(self, list: PathBuf) -> Slice {
+        Slice { external: Some(ExternalCgroups(list)), ..self }
     }
 
     /// Opens the control files. systemd creates the cgroup when the first service starts and may recreate it later.
@@ -103,7 +104,7 @@ impl Slice {
 
     /// Returns whether the group has any process. A missing slice is empty; an unreadable one is assumed to be populated.
     pub fn populated(&mut self) -> bool {
-        self.is_populated() || self.elsewhere.as_ref().is_some_and(Elsewhere::populated)
+        self.is_populated() || self.external.as_ref().is_some_and(ExternalCgroups::populated)
     }
 
     fn is_populated(&mut self) -> bool {
@@ -131,8 +132,8 @@ impl Slice {
             self.open();
             let _ = killed(&mut self.files);
         }
-        if let Some(elsewhere) = &self.elsewhere {
-            elsewhere.kill();
+        if let Some(external) = &self.external {
+            external.kill();
         }
     }
 }
@@ -148,19 +149,19 @@ mod tests {
 
     #[test]
     fn external_cgroups_are_checked_and_killed() {
-        let folder = tempfile::tempdir().unwrap();
-        let (list, group) = (folder.path().join("list"), folder.path().join("x.service"));
-        let mut slice = Slice::new("cluster-nosuchgroup.slice").and(list.clone());
+        let directory = tempfile::tempdir().unwrap();
+        let (list, group) = (directory.path().join("list"), directory.path().join("x.service"));
+        let mut slice = Slice::new("cluster-nosuchgroup.slice").with_external_cgroups(list.clone());
         std::fs::create_dir(&group).unwrap();
-        let says = |events: &str| std::fs::write(group.join("cgroup.events"), events).unwrap();
-        says("populated 1\nfrozen 0\n");
+        let set_events = |events: &str| std::fs::write(group.join("cgroup.events"), events).unwrap();
+        set_events("populated 1\nfrozen 0\n");
         std::fs::write(group.join("cgroup.kill"), "").unwrap();
         assert!(!slice.populated(), "there is no list");
         std::fs::write(&list, format!("/nonexistent/y.service\n{}\n", group.display())).unwrap();
         assert!(slice.populated());
         slice.kill();
         assert_eq!(std::fs::read(group.join("cgroup.kill")).unwrap(), b"1");
-        says("populated 0\nfrozen 0\n");
+        set_events("populated 0\nfrozen 0\n");
         assert!(!slice.populated());
         std::fs::write(&list, [b'x'; LIST_MAX]).unwrap();
         assert!(slice.populated(), "a truncated list may hide a populated cgroup");

@@ -14,10 +14,10 @@ use std::process::Command;
 use std::time::Duration;
 
 /// How long a stray unit may take to stop before it is killed.
-const GRACE: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for systemd to remove an empty cgroup.
-const PRUNED: Duration = Duration::from_secs(2);
-const LOOK: Duration = Duration::from_millis(50);
+const PRUNE_TIMEOUT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const PROPERTIES: &str = "Id,ActiveState,ControlGroup,Slice,Result,ActiveEnterTimestampMonotonic";
 
 /// The state of a group's unit, as systemd reports it.
@@ -27,41 +27,50 @@ struct Unit {
     /// Neither inactive nor failed.
     active: bool,
     /// Starting, stopping or reloading.
-    changes: bool,
+    in_transition: bool,
     /// It ran and exited successfully, which indicates a manual stop.
     stopped: bool,
     /// Its current cgroup.
-    folder: Option<PathBuf>,
+    directory: Option<PathBuf>,
     /// The slice for its next start.
     slice: String,
 }
 
 impl Unit {
-    fn read(shown: &str) -> Option<Unit> {
-        let name = Some(value(shown, "Id")).filter(|name| !name.is_empty())?.to_owned();
-        let folder = cgroup::of_unit(value(shown, "ControlGroup")).filter(|folder| folder.ends_with(&name));
-        let active = !matches!(value(shown, "ActiveState"), "inactive" | "failed");
-        let changes = matches!(value(shown, "ActiveState"), "activating" | "deactivating" | "reloading");
-        let ended = value(shown, "ActiveState") == "inactive" && value(shown, "Result") == "success";
-        let ran = !matches!(value(shown, "ActiveEnterTimestampMonotonic"), "" | "0");
-        Some(Unit { active, changes, stopped: ended && ran, folder, slice: value(shown, "Slice").into(), name })
+    fn read(properties: &str) -> Option<Unit> {
+        let name = Some(value(properties, "Id")).filter(|name| !name.is_empty())?.to_owned();
+        let directory =
+            cgroup::of_unit(value(properties, "ControlGroup")).filter(|directory| directory.ends_with(&name));
+        let active = !matches!(value(properties, "ActiveState"), "inactive" | "failed");
+        let in_transition = matches!(value(properties, "ActiveState"), "activating" | "deactivating" | "reloading");
+        let ended = value(properties, "ActiveState") == "inactive" && value(properties, "Result") == "success";
+        let ran = !matches!(value(properties, "ActiveEnterTimestampMonotonic"), "" | "0");
+        Some(Unit {
+            active,
+            in_transition,
+            stopped: ended && ran,
+            directory,
+            slice: value(properties, "Slice").into(),
+            name,
+        })
     }
 
     fn has_processes(&self) -> bool {
-        self.folder.as_deref().is_some_and(cgroup::populated)
+        self.directory.as_deref().is_some_and(cgroup::populated)
     }
 
     /// Returns the unit's current or next cgroup if that is outside `slice`.
     fn outside(&self, slice: &str) -> Option<PathBuf> {
         let within = cgroup::of_slice(slice);
-        let own =
-            |folder: &Path| !folder.starts_with(&within) && !folder.starts_with(cgroup::of_slice("hotspare.slice"));
+        let own = |directory: &Path| {
+            !directory.starts_with(&within) && !directory.starts_with(cgroup::of_slice("hotspare.slice"))
+        };
         if !self.name.ends_with(".service") {
             return None;
         }
         let next = Some(cgroup::of_slice(&self.slice).join(&self.name)).filter(|_| !self.slice.is_empty());
-        let now = self.folder.clone().filter(|_| self.has_processes());
-        now.filter(|folder| own(folder)).or(next.filter(|folder| own(folder)))
+        let now = self.directory.clone().filter(|_| self.has_processes());
+        now.filter(|directory| own(directory)).or(next.filter(|directory| own(directory)))
     }
 }
 
@@ -70,8 +79,8 @@ fn systemctl(arguments: &[&str]) -> Result<String, Failure> {
     if done.status.success() {
         return Ok(String::from_utf8_lossy(&done.stdout).into_owned());
     }
-    let said = String::from_utf8_lossy(&done.stderr);
-    Err(Failure::new(Exit::OsErr, format!("systemctl {}: {}", arguments.join(" "), said.trim())))
+    let stderr = String::from_utf8_lossy(&done.stderr);
+    Err(Failure::new(Exit::OsErr, format!("systemctl {}: {}", arguments.join(" "), stderr.trim())))
 }
 
 fn systemctl_on(verb: &[&str], units: &[&str]) -> Result<String, Failure> {
@@ -80,33 +89,33 @@ fn systemctl_on(verb: &[&str], units: &[&str]) -> Result<String, Failure> {
 
 /// Lists the units that the group's primary target wants or that are part of it.
 fn members(group: &str) -> Result<Vec<String>, Failure> {
-    of_target(group, "Wants,ConsistsOf")
+    target_dependencies(group, "Wants,ConsistsOf")
 }
 
-fn unit(group: &str, stem: &str, kind: &str) -> String {
+fn unit_name(group: &str, stem: &str, kind: &str) -> String {
     match group {
         "default" => format!("{stem}.{kind}"),
         name => format!("{stem}@{name}.{kind}"),
     }
 }
 
-fn of_target(group: &str, properties: &str) -> Result<Vec<String>, Failure> {
-    let shown = systemctl(&["show", "-p", properties, &unit(group, "cluster-primary", "target")])?;
-    let names = [value(&shown, "Wants"), value(&shown, "ConsistsOf")];
+fn target_dependencies(group: &str, properties: &str) -> Result<Vec<String>, Failure> {
+    let properties = systemctl(&["show", "-p", properties, &unit_name(group, "cluster-primary", "target")])?;
+    let names = [value(&properties, "Wants"), value(&properties, "ConsistsOf")];
     let mut names: Vec<String> = names.iter().flat_map(|names| names.split_whitespace()).map(str::to_owned).collect();
-    names.retain(|name| *name != unit(group, "cluster-lease", "service"));
+    names.retain(|name| *name != unit_name(group, "cluster-lease", "service"));
     names.sort_unstable();
     names.dedup();
     Ok(names)
 }
 
-fn look(names: &[String]) -> Result<Vec<Unit>, Failure> {
+fn query_units(names: &[String]) -> Result<Vec<Unit>, Failure> {
     if names.is_empty() {
         return Ok(Vec::new()); // without arguments, systemctl would show the manager
     }
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let shown = systemctl_on(&["show", "-p", PROPERTIES], &names)?;
-    Ok(shown.split("\n\n").filter_map(Unit::read).collect())
+    let properties = systemctl_on(&["show", "-p", PROPERTIES], &names)?;
+    Ok(properties.split("\n\n").filter_map(Unit::read).collect())
 }
 
 fn names(units: &[Unit]) -> Vec<&str> {
@@ -116,8 +125,8 @@ fn names(units: &[Unit]) -> Vec<&str> {
 /// Returns whether a service of the group is restarting or manually stopped. Package upgrades stop first and start later.
 pub fn is_stopped(group: &str) -> bool {
     let listed = |unit: &Unit| unit.name.ends_with(".service") && !unit.name.starts_with("cluster-");
-    let units = of_target(group, "Wants").and_then(|members| look(&members)).unwrap_or_default();
-    open_file(group).exists() && units.iter().any(|unit| listed(unit) && (unit.changes || unit.stopped))
+    let units = target_dependencies(group, "Wants").and_then(|members| query_units(&members)).unwrap_or_default();
+    open_file(group).exists() && units.iter().any(|unit| listed(unit) && (unit.in_transition || unit.stopped))
 }
 
 /// Queues a start job for `unit`.
@@ -126,48 +135,48 @@ pub fn start(unit: &str) -> Result<(), Failure> {
 }
 
 /// Handles the groups that the lease client has reported (hotspare-strays.service).
-pub fn deal_with() -> Result<Exit, Failure> {
+pub fn handle_reported() -> Result<Exit, Failure> {
     let groups = strays::named().map_err(Exit::OsErr.why("cannot read the list of groups with stray units"))?;
-    let done: Vec<_> = groups.iter().map(|group| of_group(group)).collect();
+    let done: Vec<_> = groups.iter().map(|group| handle_group(group)).collect();
     done.into_iter().collect::<Result<Vec<()>, _>>().map(|_| Exit::Done)
 }
 
-fn of_group(group: &str) -> Result<(), Failure> {
+fn handle_group(group: &str) -> Result<(), Failure> {
     let members = members(group)?;
-    if open_file(group).exists() { take_over(group, &members) } else { stop(group, &members) }
+    if open_file(group).exists() { adopt(group, &members) } else { stop(group, &members) }
 }
 
 fn kill(unit: &Unit) {
-    if let Some(folder) = unit.folder.as_ref().filter(|_| unit.has_processes())
-        && let Err(error) = std::fs::write(folder.join("cgroup.kill"), "1")
+    if let Some(directory) = unit.directory.as_ref().filter(|_| unit.has_processes())
+        && let Err(error) = std::fs::write(directory.join("cgroup.kill"), "1")
     {
-        eprintln!("cannot kill the processes in {}: {error}", folder.display());
+        eprintln!("cannot kill the processes in {}: {error}", directory.display());
     }
 }
 
 /// Stops the group's units on a node that is not primary.
 fn stop(group: &str, members: &[String]) -> Result<(), Failure> {
     let runs = |unit: &Unit| unit.active || unit.has_processes();
-    let strays: Vec<Unit> = look(members)?.into_iter().filter(runs).collect();
+    let strays: Vec<Unit> = query_units(members)?.into_iter().filter(runs).collect();
     // Check the gate last, because a new one may have started these units. Otherwise the lease client reports them again.
-    if strays.is_empty() || cgroup::gate_lives(&unit(group, "cluster-lease", "service")) {
+    if strays.is_empty() || cgroup::gate_lives(&unit_name(group, "cluster-lease", "service")) {
         return Ok(());
     }
     let text = format!("stopped {} because this node is not the primary", names(&strays).join(", "));
-    tell(group, Priority::Warning, &text);
+    log_action(group, Priority::Warning, &text);
     // Killing is not enough, because systemd does not check conditions again for Restart=.
     systemctl_on(&["stop", "--no-block"], &names(&strays))?;
     let members: Vec<String> = strays.iter().map(|unit| unit.name.clone()).collect();
-    let end = clock::now().plus(GRACE);
+    let end = clock::now().plus(STOP_TIMEOUT);
     loop {
-        let left: Vec<Unit> = look(&members)?.into_iter().filter(runs).collect();
+        let left: Vec<Unit> = query_units(&members)?.into_iter().filter(runs).collect();
         // Once the gate is open, the units run legitimately and must not be killed.
         if left.is_empty() || open_file(group).exists() {
             break;
         }
         let late = clock::now().any_past(end);
         left.iter().filter(|unit| late || !unit.active).for_each(kill);
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
     if open_file(group).exists() {
         systemctl_on(&["start", "--no-block"], &names(&strays))?; // this node has become primary
@@ -176,60 +185,62 @@ fn stop(group: &str, members: &[String]) -> Result<(), Failure> {
 }
 
 /// Brings units that run outside the slice on the primary under the gate's control.
-fn take_over(group: &str, members: &[String]) -> Result<(), Failure> {
+fn adopt(group: &str, members: &[String]) -> Result<(), Failure> {
     let slice = format!("cluster-{group}.slice");
     let known = std::fs::read_to_string(external_cgroups(group)).unwrap_or_default();
-    let units = look(members)?;
+    let units = query_units(members)?;
     let found: Vec<(&Unit, PathBuf)> = units.iter().filter_map(|unit| Some((unit, unit.outside(&slice)?))).collect();
-    write_down(group, &found)?;
-    let fresh = |folder: &Path| !known.lines().any(|line| Path::new(line) == folder);
+    register_cgroups(group, &found)?;
+    let fresh = |directory: &Path| !known.lines().any(|line| Path::new(line) == directory);
     let (movable, fixed): (Vec<_>, Vec<_>) = found
         .iter()
-        .filter(|(_, folder)| fresh(folder)) // try each cgroup only once
+        .filter(|(_, directory)| fresh(directory)) // try each cgroup only once
         .partition(|(unit, _)| unit.slice == slice);
-    for (unit, folder) in fixed {
-        let text =
-            format!("{} overrides Slice= and runs in {}; the gate also covers that cgroup", unit.name, folder.display());
-        tell(group, Priority::Notice, &text);
+    for (unit, directory) in fixed {
+        let text = format!(
+            "{} overrides Slice= and runs in {}; the gate also covers that cgroup",
+            unit.name,
+            directory.display()
+        );
+        log_action(group, Priority::Notice, &text);
     }
     let movable: Vec<Unit> = movable.into_iter().map(|(unit, _)| Unit::clone(unit)).collect();
     if movable.is_empty() {
         return Ok(());
     }
-    let text =
-        format!("restarting {} in the group's slice, so that the gate can stop it", names(&movable).join(", "));
-    tell(group, Priority::Notice, &text);
+    let text = format!("restarting {} in the group's slice, so that the gate can stop it", names(&movable).join(", "));
+    log_action(group, Priority::Notice, &text);
     systemctl_on(&["stop"], &names(&movable))?;
     // systemd reuses the old cgroup for as long as it exists.
-    let end = clock::now().plus(PRUNED);
-    while movable.iter().any(|unit| unit.folder.as_ref().is_some_and(|folder| folder.exists()))
+    let end = clock::now().plus(PRUNE_TIMEOUT);
+    while movable.iter().any(|unit| unit.directory.as_ref().is_some_and(|directory| directory.exists()))
         && !clock::now().any_past(end)
     {
         movable.iter().for_each(kill);
-        std::thread::sleep(LOOK / 10);
+        std::thread::sleep(POLL_INTERVAL / 10);
     }
     // Include the units that were stopped as dependents.
     let before: Vec<Unit> = units.iter().filter(|unit| unit.active).cloned().collect();
     systemctl_on(&["start"], &names(&before))?;
-    let units = look(members)?;
-    write_down(group, &units.iter().filter_map(|unit| Some((unit, unit.outside(&slice)?))).collect::<Vec<_>>())
+    let units = query_units(members)?;
+    register_cgroups(group, &units.iter().filter_map(|unit| Some((unit, unit.outside(&slice)?))).collect::<Vec<_>>())
 }
 
 /// Registers cgroups outside the slice, so that the gate kills them too.
-fn write_down(group: &str, found: &[(&Unit, PathBuf)]) -> Result<(), Failure> {
+fn register_cgroups(group: &str, found: &[(&Unit, PathBuf)]) -> Result<(), Failure> {
     let (path, failed) = (external_cgroups(group), || format!("cannot write {}", external_cgroups(group).display()));
     if found.is_empty() {
         let _ = std::fs::remove_file(path);
         return Ok(());
     }
-    let text: String = found.iter().map(|(_, folder)| format!("{}\n", folder.display())).collect();
+    let text: String = found.iter().map(|(_, directory)| format!("{}\n", directory.display())).collect();
     if text.len() >= LIST_MAX {
         return Err(Failure::new(Exit::No, format!("{group}: too many units run outside the group's slice")));
     }
     whole::write(&path, text.as_bytes(), 0o644).map_err(Exit::CantCreate.why(failed()))
 }
 
-fn tell(group: &str, priority: Priority, text: &str) {
+fn log_action(group: &str, priority: Priority, text: &str) {
     let fields = [("GROUP", group.to_owned()), ("REASON", text.to_owned())];
     journal::record_now(message_id::STRAYS, priority, format!("{group}: {text}"), &fields);
     // Keep the message for `hotspare doctor`.
@@ -243,21 +254,21 @@ mod tests {
     use super::*;
 
     fn unit(group: &str, slice: &str) -> Unit {
-        let shown = format!("Id=web.service\nActiveState=active\nControlGroup={group}\nSlice={slice}\n");
-        Unit::read(&shown).unwrap()
+        let properties = format!("Id=web.service\nActiveState=active\nControlGroup={group}\nSlice={slice}\n");
+        Unit::read(&properties).unwrap()
     }
 
     #[test]
     fn reads_the_actual_cgroup() {
         let web = unit("/system.slice/web.service", "cluster-default.slice");
-        assert_eq!(web.folder, Some(cgroup::root().join("system.slice/web.service")));
+        assert_eq!(web.directory, Some(cgroup::root().join("system.slice/web.service")));
         assert_eq!(
             web.outside("cluster-default.slice"),
             None,
             "no process is there, and the next will be in the slice"
         );
-        assert_eq!(unit("/", "x.slice").folder, None);
-        assert_eq!(unit("/system.slice", "x.slice").folder, None, "a shared cgroup must never be killed");
+        assert_eq!(unit("/", "x.slice").directory, None);
+        assert_eq!(unit("/system.slice", "x.slice").directory, None, "a shared cgroup must never be killed");
     }
 
     #[test]

@@ -8,7 +8,9 @@ extern crate hotspare_daemon;
 pub mod along;
 mod args;
 #[cfg(test)]
-mod awkward;
+mod escaping_tests;
+mod fragments;
+mod names;
 mod node;
 mod probes;
 mod source;
@@ -17,43 +19,44 @@ pub mod text;
 mod units;
 
 use args::Args;
+use fragments::Files;
 use hotspare_config::{Config, Group};
 use hotspare_daemon::in_force::{self, InForce};
 use hotspare_daemon::{Exit, Failure, Priority, identity, message_id, run};
-use source::Reader;
+use source::ConfigLoader;
 use std::path::Path;
 use std::process::ExitCode;
 use std::rc::Rc;
-use units::{Files, Origin};
+use units::ConfigSource;
 
 /// Runs the generator.
 #[must_use]
 pub fn main() -> ExitCode {
     let mut arguments = std::env::args_os().skip(1);
     if let (Some(verb), Some(file)) = (arguments.next(), arguments.next())
-        && verb == source::TRY
+        && verb == source::VALIDATE_VERB
     {
-        return source::attempt(Path::new(&file));
+        return source::validate_stdin(Path::new(&file));
     }
-    run(|args: Args| make(&args))
+    run(|args: Args| generate(&args))
 }
 
 /// Writes all units. A group that is primary here keeps the units it started with, whatever the configuration now contains.
-fn make(args: &Args) -> Result<Exit, Failure> {
-    let mut reader = Reader::default();
-    let held = held(&args.active, &mut reader);
-    let from_file = Origin { file: &args.config, kept: false };
+fn generate(args: &Args) -> Result<Exit, Failure> {
+    let mut loader = ConfigLoader::default();
+    let held = primary_groups(&args.active, &mut loader);
+    let from_file = ConfigSource { file: &args.config, fallback: false };
     let mut written = Ok(()); // one write error must not prevent the remaining units
     for (group, config) in &held {
         let me = identity::this_node(config, args.node.as_deref());
         let group = me.map_or_else(|_| group.clone(), |me| group.on(&me.name));
-        written = written.and(write(&args.normal, &units::of_group(&group, from_file)));
+        written = written.and(write(&args.normal, &units::render_group(&group, from_file)));
     }
     let votes_elsewhere = !hotspare_daemon::modes::of_other_clusters().is_empty();
-    let Some(found) = in_force(args, &mut reader, &held) else {
-        return written.and(write(&args.normal, &node::of_daemons(None, votes_elsewhere))).map(|()| Exit::Done);
+    let Some(found) = active_config(args, &mut loader, &held) else {
+        return written.and(write(&args.normal, &node::daemon_drop_ins(None, votes_elsewhere))).map(|()| Exit::Done);
     };
-    let origin = Origin { file: &found.file, kept: found.file != args.config };
+    let origin = ConfigSource { file: &found.file, fallback: found.file != args.config };
     let config = &found.config;
     let others = |group: &&Group| !group.is_lock() && held.iter().all(|(held, _)| held.name != group.name);
     let mut files = Files::new();
@@ -62,23 +65,23 @@ fn make(args: &Args) -> Result<Exit, Failure> {
             config
                 .groups_of(&me.name)
                 .filter(others)
-                .for_each(|group| files.extend(units::of_group(&group.on(&me.name), origin)));
-            files.extend(node::of_fences(config, &me.name));
-            files.extend(node::of_disk(config, &me.name));
-            files.extend(node::of_daemons(Some((config, &me.name)), votes_elsewhere));
+                .for_each(|group| files.extend(units::render_group(&group.on(&me.name), origin)));
+            files.extend(node::fence_drop_ins(config, &me.name));
+            files.extend(node::disk_heartbeat_drop_ins(config, &me.name));
+            files.extend(node::daemon_drop_ins(Some((config, &me.name)), votes_elsewhere));
         }
         Err(failure) => {
             log_error(&format!("no group's services will start on this machine: {}", failure.message));
-            config.groups.iter().filter(others).for_each(|group| files.extend(units::closed(group)));
-            files.extend(node::of_daemons(None, votes_elsewhere));
+            config.groups.iter().filter(others).for_each(|group| files.extend(units::render_blocked(group)));
+            files.extend(node::daemon_drop_ins(None, votes_elsewhere));
         }
     }
     written.and(write(&args.normal, &files)).map(|()| Exit::Done)
 }
 
 /// Returns the configuration for the groups that are not primary here, or `None` if there has never been a valid one.
-fn in_force(args: &Args, reader: &mut Reader, held: &[(Group, Rc<Config>)]) -> Option<InForce> {
-    let found = in_force::find(&args.config, |file| reader.read(file).map(Rc::unwrap_or_clone));
+fn active_config(args: &Args, loader: &mut ConfigLoader, held: &[(Group, Rc<Config>)]) -> Option<InForce> {
+    let found = in_force::find(&args.config, |file| loader.read(file).map(Rc::unwrap_or_clone));
     let found = found.or_else(|why| match held.first() {
         Some((_, config)) => {
             Ok(InForce { config: Config::clone(config), file: args.config.clone(), refused: Some(why) })
@@ -86,7 +89,7 @@ fn in_force(args: &Args, reader: &mut Reader, held: &[(Group, Rc<Config>)]) -> O
         None => Err(why),
     });
     match &found {
-        Ok(InForce { refused: Some(why), file, .. }) => say(&in_force::not_in_force(&args.config, file, why)),
+        Ok(InForce { refused: Some(why), file, .. }) => log_error(&in_force::not_in_force(&args.config, file, why)),
         Err(why) if args.config.exists() => log_error(&format!("cannot generate units: {why}")),
         _ => {} // a machine that is not configured yet needs no message
     }
@@ -94,20 +97,20 @@ fn in_force(args: &Args, reader: &mut Reader, held: &[(Group, Rc<Config>)]) -> O
 }
 
 /// Logs to stderr and to the journal. At boot the journal is not running yet, so hotspare-keep.service repeats the message.
-fn say(message: &str) {
+fn log_error(message: &str) {
     eprintln!("hotspare-generator: {message}");
     let fields = [("REASON", message.to_owned())];
     let _ = hotspare_daemon::journal::keep(message_id::CONFIG_REFUSED, Priority::Error, message.to_owned(), &fields);
 }
 
 /// Returns the groups that are primary here, each with the configuration it started with. The host name may have changed since.
-fn held(folder: &Path, reader: &mut Reader) -> Vec<(Group, Rc<Config>)> {
+fn primary_groups(directory: &Path, loader: &mut ConfigLoader) -> Vec<(Group, Rc<Config>)> {
     let mut found = Vec::new();
-    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+    for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
         let path = entry.path();
         let Some(name) = path.file_stem().and_then(|stem| stem.to_str()) else { continue };
         if path.extension().is_some_and(|kdl| kdl == "kdl")
-            && let Ok(config) = reader.read(&path)
+            && let Ok(config) = loader.read(&path)
             && let Some(group) = config.group(name).filter(|group| !group.is_lock())
         {
             found.push((group.clone(), config.clone()));
@@ -116,12 +119,12 @@ fn held(folder: &Path, reader: &mut Reader) -> Vec<(Group, Rc<Config>)> {
     found
 }
 
-fn write(folder: &Path, files: &Files) -> Result<(), Failure> {
-    files.iter().map(|(name, content)| write_one(folder, name, content)).fold(Ok(()), Result::and)
+fn write(directory: &Path, files: &Files) -> Result<(), Failure> {
+    files.iter().map(|(name, content)| write_one(directory, name, content)).fold(Ok(()), Result::and)
 }
 
-fn write_one(folder: &Path, name: &str, content: &str) -> Result<(), Failure> {
-    let path = folder.join(name);
+fn write_one(directory: &Path, name: &str, content: &str) -> Result<(), Failure> {
+    let path = directory.join(name);
     let parent = path.parent().expect("a joined path has a parent");
     let failed = |error| Exit::CantCreate.why(format!("cannot write {}", path.display()))(error);
     std::fs::create_dir_all(parent).map_err(failed)?;

@@ -1,15 +1,15 @@
 //! Per-node drop-ins: which daemons run, fencing, and disk heartbeats.
 
+use crate::fragments::{Files, header};
 use crate::text::value;
-use crate::units::{Files, header};
 use hotspare_config::{Config, FenceKind, unit_of_path};
 
 /// Makes `hotspare.target` want the daemons that this node needs. `Wants=` tolerates components that are not installed.
-pub fn of_daemons(config: Option<(&Config, &str)>, votes_elsewhere: bool) -> Files {
+pub fn daemon_drop_ins(config: Option<(&Config, &str)>, votes_elsewhere: bool) -> Files {
     let (mut wants, mut votes) = (Vec::new(), votes_elsewhere);
     if let Some((config, me)) = config {
-        let comes_back = config.forced.iter().any(|forced| forced.back.iter().any(|name| name == me));
-        votes |= comes_back || config.voters.iter().any(|name| name == me);
+        let rejoins = config.forced.iter().any(|forced| forced.back.iter().any(|name| name == me));
+        votes |= rejoins || config.voters.iter().any(|name| name == me);
         wants.push("hotspare-heartbeat.service");
         wants.extend(config.groups_of(me).next().map(|_| "hotspare-leased.service"));
     }
@@ -23,7 +23,7 @@ pub fn of_daemons(config: Option<(&Config, &str)>, votes_elsewhere: bool) -> Fil
 }
 
 /// Pulls in one fence path unit for each peer of `me`, and the timer that tests the fence devices.
-pub fn of_fences(config: &Config, me: &str) -> Files {
+pub fn fence_drop_ins(config: &Config, me: &str) -> Files {
     let paths: Vec<String> = config
         .fenceable()
         .filter(|node| node.name != me)
@@ -41,12 +41,13 @@ pub fn of_fences(config: &Config, me: &str) -> Files {
 
 /// Configures disk heartbeats. systemd opens the disk for the sandboxed daemon, and notifies it when the device appears
 /// late, as a SAN disk does after boot.
-pub fn of_disk(config: &Config, me: &str) -> Files {
+pub fn disk_heartbeat_drop_ins(config: &Config, me: &str) -> Files {
     let mut files = Files::new();
     if let Some(path) = &config.disk {
         let header = header("Disk heartbeats");
-        let takes = config.node(me).is_some_and(|node| node.fences.iter().any(|fence| fence.kind == FenceKind::Pill));
-        let upholds = if takes { "[Unit]\nUpholds=hotspare-pill.path\n\n" } else { "" };
+        let has_pill =
+            config.node(me).is_some_and(|node| node.fences.iter().any(|fence| fence.kind == FenceKind::Pill));
+        let upholds = if has_pill { "[Unit]\nUpholds=hotspare-pill.path\n\n" } else { "" };
         let disk = value(&path.to_string_lossy());
         // systemd applies the unit's device policy to OpenFile= as well.
         let allow = if disk.starts_with("/dev/") { format!("DeviceAllow={disk} rw\n") } else { String::new() };

@@ -1,14 +1,15 @@
 //! Units for service probes and uplink checks.
 
+use crate::fragments::{BINDIR, SANDBOX, assert_gate_open, header};
+use crate::names::UnitNames;
 use crate::text::{value, word};
-use crate::units::{BINDIR, CONFINED, Names, behind_the_gate, header};
 use hotspare_config::{Probe, ProbeKind};
 
 /// Renders a service probe. It runs as a dynamic user unless one is configured. Its failure is a failure of the group.
-pub fn probe_unit(names: &Names, unit: &str, probe: &Probe, addresses: &[String]) -> String {
+pub fn probe_unit(names: &UnitNames, unit: &str, probe: &Probe, addresses: &[String]) -> String {
     let (gate, group) = (names.gate(), names.0);
     let after: Vec<&str> = group.units.iter().chain(addresses).map(String::as_str).collect();
-    let (what, command) = asks(probe);
+    let (what, command) = probe_arguments(probe);
     let user = probe.user.as_ref().map_or("DynamicUser=yes".to_owned(), |user| format!("User={}", value(user)));
     format!(
         "{}[Unit]\nDescription=Probe {} of group {}\nDocumentation=man:hotspare-probe(8)\n{assert}After={gate} {}\n\
@@ -29,12 +30,12 @@ pub fn probe_unit(names: &Names, unit: &str, probe: &Probe, addresses: &[String]
         probe.rise,
         probe.fall,
         command,
-        assert = behind_the_gate(names),
+        assert = assert_gate_open(names),
     )
 }
 
 /// Returns the target of a probe and its arguments for `hotspare-probe`.
-fn asks(probe: &Probe) -> (String, String) {
+fn probe_arguments(probe: &Probe) -> (String, String) {
     let (how, what) = match &probe.kind {
         ProbeKind::Ping(address) => ("ping", vec![address.to_string()]),
         ProbeKind::Http(url) => ("http", vec![url.clone()]),
@@ -46,15 +47,15 @@ fn asks(probe: &Probe) -> (String, String) {
 }
 
 /// Renders an uplink check, which runs on every candidate in both roles. It needs root to report to the lease client.
-pub fn uplink_unit(names: &Names, uplink: &Probe) -> String {
-    let (what, command) = asks(uplink);
+pub fn uplink_unit(names: &UnitNames, uplink: &Probe) -> String {
+    let (what, command) = probe_arguments(uplink);
     format!(
         "{}[Unit]\nDescription=Uplink check {} of group {}\nDocumentation=man:hotspare-probe(8)\n\
          After=hotspare-leased.service network.target\nStartLimitIntervalSec=0\nIgnoreOnIsolate=yes\n\n\
          [Service]\nType=notify\nNotifyAccess=main\nRestart=always\nRestartSec=1\nSlice=hotspare.slice\n\
          ExecStart={BINDIR}/hotspare-probe --uplink --group {} --interval {}ms --timeout {}ms --rise {} --fall {} {}\n\
          TimeoutStopSec=5\nLimitCORE=0\nNoNewPrivileges=yes\nCapabilityBoundingSet=CAP_NET_RAW\n\
-         ProtectSystem=strict\nProtectHome=yes\nPrivateTmp=yes\n{CONFINED}",
+         ProtectSystem=strict\nProtectHome=yes\nPrivateTmp=yes\n{SANDBOX}",
         header("Checks this node's uplink and reports to the lease client"),
         value(&what),
         names.name(),

@@ -13,7 +13,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 /// The first argument of the child process that validates a file.
-pub const TRY: &str = "try";
+pub const VALIDATE_VERB: &str = "try";
 /// The CPU time limit for validation. Wall-clock time would be unreliable during boot. Parsing takes a few milliseconds,
 /// but up to a hundred times longer in a virtual machine on a busy host, where steal time is included.
 const CPU_MAX: Duration = Duration::from_secs(1);
@@ -22,34 +22,38 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Loads configurations and caches them by content.
 #[derive(Default)]
-pub struct Reader {
-    known: Vec<(Vec<u8>, Rc<Config>)>,
+pub struct ConfigLoader {
+    cache: Vec<(Vec<u8>, Rc<Config>)>,
 }
 
-impl Reader {
+impl ConfigLoader {
     /// Loads the configuration in `file`.
     ///
     /// # Errors
     /// Returns a message if the file is unreadable or invalid.
     pub fn read(&mut self, file: &Path) -> Result<Rc<Config>, String> {
         let text = bytes(file).map_err(|why| format!("{}: {why}", file.display()))?;
-        if let Some((_, config)) = self.known.iter().find(|(known, _)| *known == text) {
+        if let Some((_, config)) = self.cache.iter().find(|(cached, _)| *cached == text) {
             return Ok(config.clone());
         }
-        tried(file, &text)?;
+        validate_in_child(file, &text)?;
         let config = Rc::new(hotspare_config::load_from(file, &text).map_err(|error| brief(&error))?);
-        self.known.push((text, config.clone()));
+        self.cache.push((text, config.clone()));
         Ok(config)
     }
 }
 
 fn bytes(file: &Path) -> Result<Vec<u8>, String> {
-    let about = std::fs::metadata(file).map_err(|error| error.to_string())?;
-    if !about.is_file() {
+    let metadata = std::fs::metadata(file).map_err(|error| error.to_string())?;
+    if !metadata.is_file() {
         return Err("not a regular file".into()); // reading a FIFO would block
     }
-    if about.len() > limits::FILE as u64 {
-        return Err(format!("file is too large ({} KiB; the limit is {} KiB)", about.len() >> 10, limits::FILE >> 10));
+    if metadata.len() > limits::FILE as u64 {
+        return Err(format!(
+            "file is too large ({} KiB; the limit is {} KiB)",
+            metadata.len() >> 10,
+            limits::FILE >> 10
+        ));
     }
     if let Some(why) = modes::unreadable(file) {
         return Err(why);
@@ -58,7 +62,7 @@ fn bytes(file: &Path) -> Result<Vec<u8>, String> {
 }
 
 /// Validates the text on stdin, in the child process. The error is kept short enough to fit into the pipe buffer.
-pub fn attempt(file: &Path) -> ExitCode {
+pub fn validate_stdin(file: &Path) -> ExitCode {
     let mut text = Vec::new();
     if std::io::stdin().read_to_end(&mut text).is_err() {
         return ExitCode::FAILURE;
@@ -72,8 +76,8 @@ pub fn attempt(file: &Path) -> ExitCode {
     }
 }
 
-fn tried(file: &Path, text: &[u8]) -> Result<(), String> {
-    let words = [OsStr::new(TRY), file.as_os_str()];
+fn validate_in_child(file: &Path, text: &[u8]) -> Result<(), String> {
+    let words = [OsStr::new(VALIDATE_VERB), file.as_os_str()];
     let mut command = Command::new("/proc/self/exe");
     command.args(words).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
     let mut child = command.spawn().map_err(|error| format!("{}: cannot start the parser: {error}", file.display()))?;
@@ -86,7 +90,7 @@ fn tried(file: &Path, text: &[u8]) -> Result<(), String> {
     let status = loop {
         match child.try_wait() {
             Ok(Some(status)) => break status,
-            Ok(None) if cost(&child) < CPU_MAX && began.elapsed() < WAIT_MAX => {
+            Ok(None) if cpu_time(&child) < CPU_MAX && began.elapsed() < WAIT_MAX => {
                 std::thread::sleep(Duration::from_millis(1));
             }
             _ => {
@@ -105,7 +109,7 @@ fn tried(file: &Path, text: &[u8]) -> Result<(), String> {
 }
 
 /// Returns the CPU time that `child` has used, from `/proc/PID/schedstat`.
-fn cost(child: &Child) -> Duration {
+fn cpu_time(child: &Child) -> Duration {
     let text = std::fs::read_to_string(format!("/proc/{}/schedstat", child.id())).unwrap_or_default();
     text.split(' ').next().and_then(|spent| spent.parse().ok()).map_or(Duration::ZERO, Duration::from_nanos)
 }

@@ -1,20 +1,21 @@
 //! Units for volumes, shared disks and their file systems.
 
+use crate::fragments::{BINDIR, SANDBOX, assert_gate_open, header};
+use crate::names::UnitNames;
 use crate::text::{value, word};
-use crate::units::{BINDIR, CONFINED, Names, behind_the_gate, header};
 use hotspare_config::{Frontend, Group, Mount, SharedDisk, Volume};
 
 /// Sandboxing for the process that serves a volume's device. It needs no network. It must not have a mount namespace,
 /// which could keep the file system on its own device mounted.
-const CONFINED_HOLDER: &str = "NoNewPrivileges=yes\nLockPersonality=yes\nMemoryDenyWriteExecute=yes\nRestrictNamespaces=yes\n\
+const VOLUME_SANDBOX: &str = "NoNewPrivileges=yes\nLockPersonality=yes\nMemoryDenyWriteExecute=yes\nRestrictNamespaces=yes\n\
                                RestrictSUIDSGID=yes\nRestrictRealtime=yes\nSystemCallArchitectures=native\n\
                                SystemCallFilter=@system-service\nRestrictAddressFamilies=AF_UNIX AF_NETLINK\n\
                                CapabilityBoundingSet=CAP_DAC_OVERRIDE CAP_SYS_ADMIN CAP_SYS_RESOURCE CAP_IPC_LOCK CAP_SYS_PTRACE\n";
 
 /// Renders the service that exposes a volume on the primary. It fails if the replication daemon dies, so that the group
 /// fails over to a healthy replica. If it is killed, its `OnFailure=` handler removes the leftover device.
-pub fn volume_unit(names: &Names, volume: &Volume) -> String {
-    let (gate, copy) = (names.gate(), format!("hotspare-replicate@{}.service", volume.name));
+pub fn volume_unit(names: &UnitNames, volume: &Volume) -> String {
+    let (gate, replica) = (names.gate(), format!("hotspare-replicate@{}.service", volume.name));
     // The drivers may be modules. modprobe@.service tolerates one that is built in or missing.
     let module = match volume.frontend {
         Frontend::Device => " modprobe@ublk_drv.service modprobe@nbd.service",
@@ -26,41 +27,41 @@ pub fn volume_unit(names: &Names, volume: &Volume) -> String {
     let (unit, volume) = (volume.unit(), &volume.name);
     let end = format!("hotspare-volume-end@{volume}.service");
     format!(
-        "{}[Unit]\nDescription=Volume {volume} of group {}\nDocumentation=man:hotspare-replicate(8)\n{assert}{wants}After={gate} {copy}{module} {end}\n\
+        "{}[Unit]\nDescription=Volume {volume} of group {}\nDocumentation=man:hotspare-replicate(8)\n{assert}{wants}After={gate} {replica}{module} {end}\n\
          StopPropagatedFrom={gate}\nPartOf={}\nOnFailure={end} {}\nIgnoreOnIsolate=yes\n\n\
          [Service]\nType=notify\nSlice={}\nExecStart={BINDIR}/hotspare-replicate serve {volume}\nTimeoutStartSec=90\nTimeoutStopSec=10\n\
-         LimitCORE=0\nLimitMEMLOCK=infinity\nOOMScoreAdjust=-1000\n{CONFINED_HOLDER}",
+         LimitCORE=0\nLimitMEMLOCK=infinity\nOOMScoreAdjust=-1000\n{VOLUME_SANDBOX}",
         header("The volume starts first and stops last"),
         names.name(),
         names.primary(),
         names.give_up(&unit),
         names.slice(),
-        assert = behind_the_gate(names),
+        assert = assert_gate_open(names),
     )
 }
 
-pub fn open_volume(volume: &Volume) -> String {
+pub fn assert_volume_open(volume: &Volume) -> String {
     format!("AssertPathExists=/run/hotspare-replicate/{}.open\n", volume.name)
 }
 
-pub fn claimed_disk(group: &Group, n: usize) -> String {
+pub fn assert_disk_reserved(group: &Group, n: usize) -> String {
     format!("AssertPathExists=/run/hotspare-disk/{}-{}\n", group.name, n + 1)
 }
 
 /// Renders assertions that all of the group's storage is available and mounted.
-pub fn behind_the_storage(group: &Group) -> String {
+pub fn assert_storage_ready(group: &Group) -> String {
     let mounted =
         |mount: &Option<Mount>| mount.as_ref().map(|mount| format!("AssertPathIsMountPoint={}\n", value(&mount.place)));
     let volumes = group.volumes.iter();
-    let volumes = volumes.map(|volume| open_volume(volume) + &mounted(&volume.mount).unwrap_or_default());
+    let volumes = volumes.map(|volume| assert_volume_open(volume) + &mounted(&volume.mount).unwrap_or_default());
     let disks = group.shared.iter().enumerate();
-    let disks = disks.map(|(n, disk)| claimed_disk(group, n) + &mounted(&disk.mount).unwrap_or_default());
+    let disks = disks.map(|(n, disk)| assert_disk_reserved(group, n) + &mounted(&disk.mount).unwrap_or_default());
     volumes.chain(disks).collect()
 }
 
 /// Renders the service that reserves a shared disk before anything reads from it. Dependent units check for its runtime
 /// directory, which exists while the service is active.
-pub fn disk_unit(names: &Names, n: usize, disk: &SharedDisk) -> String {
+pub fn disk_unit(names: &UnitNames, n: usize, disk: &SharedDisk) -> String {
     let (gate, group) = (names.gate(), names.name());
     let device = disk.device.to_string_lossy();
     format!(
@@ -68,7 +69,7 @@ pub fn disk_unit(names: &Names, n: usize, disk: &SharedDisk) -> String {
          StopPropagatedFrom={gate}\nPartOf={}\nOnFailure={}\nIgnoreOnIsolate=yes\n\n\
          [Service]\nType=oneshot\nRemainAfterExit=yes\nSlice={}\nExecStart={BINDIR}/hotspare-fence claim --group {group} {}\n\
          RuntimeDirectory=hotspare-disk/{group}-{}\nTimeoutStartSec=30\nTimeoutStopSec=5\nLimitCORE=0\n\
-         CapabilityBoundingSet=CAP_SYS_ADMIN CAP_DAC_OVERRIDE\nNoNewPrivileges=yes\n{CONFINED}",
+         CapabilityBoundingSet=CAP_SYS_ADMIN CAP_DAC_OVERRIDE\nNoNewPrivileges=yes\n{SANDBOX}",
         header("Reserves the disk, so that no other node can write to it"),
         names.primary(),
         names.give_up(&names.0.disk_unit(n)),
@@ -76,7 +77,7 @@ pub fn disk_unit(names: &Names, n: usize, disk: &SharedDisk) -> String {
         word(&device),
         n + 1,
         shown = value(&device),
-        assert = behind_the_gate(names),
+        assert = assert_gate_open(names),
     )
 }
 
@@ -84,7 +85,7 @@ pub fn disk_unit(names: &Names, n: usize, disk: &SharedDisk) -> String {
 ///
 /// The check opens the disk exclusively, so it is ordered against the gate and never runs at the same time. It is ordered
 /// after the standby target, which would otherwise wait for it.
-pub fn disk_free_unit(names: &Names, disk: &SharedDisk) -> String {
+pub fn disk_free_unit(names: &UnitNames, disk: &SharedDisk) -> String {
     let device = disk.device.to_string_lossy();
     let storage = names.0.storage_units().join(" ");
     format!(
@@ -92,7 +93,7 @@ pub fn disk_free_unit(names: &Names, disk: &SharedDisk) -> String {
          ConditionPathExists=!/run/hotspare-gate/{group}.open\nAfter={} {standby} {storage}\nPartOf={standby}\nStartLimitIntervalSec=0\nIgnoreOnIsolate=yes\n\n\
          [Service]\nType=oneshot\nRemainAfterExit=yes\nSlice=hotspare.slice\nExecStart={BINDIR}/hotspare-fence free {}\n\
          Restart=on-failure\nRestartMode=direct\nRestartSec=1\nRestartSteps=6\nRestartMaxDelaySec=20\nTimeoutStartSec=30\nTimeoutStopSec=5\nLimitCORE=0\n\
-         CapabilityBoundingSet=CAP_SYS_ADMIN CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH CAP_SYS_PTRACE\nNoNewPrivileges=yes\n{CONFINED}",
+         CapabilityBoundingSet=CAP_SYS_ADMIN CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH CAP_SYS_PTRACE\nNoNewPrivileges=yes\n{SANDBOX}",
         header("This node is not eligible while the disk is missing or in use"),
         names.gate(),
         word(&device),
@@ -103,7 +104,7 @@ pub fn disk_free_unit(names: &Names, disk: &SharedDisk) -> String {
 }
 
 /// Renders the mount unit for `device`, which `unit` provides. It has no default dependencies, because it is not part of boot.
-pub fn mount_unit(names: &Names, device: &str, unit: &str, ready: &str, mount: &Mount) -> String {
+pub fn mount_unit(names: &UnitNames, device: &str, unit: &str, ready: &str, mount: &Mount) -> String {
     let gate = names.gate();
     let options = mount.options.as_ref().map(|options| format!("Options={}\n", value(options))).unwrap_or_default();
     // A busy mount must not block a switchover. The volume service flushes it and then rejects further writes.
@@ -122,6 +123,6 @@ pub fn mount_unit(names: &Names, device: &str, unit: &str, ready: &str, mount: &
         value(device),
         value(&mount.place),
         value(&mount.kind),
-        assert = behind_the_gate(names),
+        assert = assert_gate_open(names),
     )
 }

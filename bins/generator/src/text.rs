@@ -3,14 +3,15 @@
 use std::fmt::Write;
 
 /// Returns whether a character needs no quoting in a systemd command line.
-fn is_plain(letter: char) -> bool {
-    letter.is_ascii_alphanumeric() || "/.:_-+=,@[]".contains(letter)
+fn is_plain(character: char) -> bool {
+    character.is_ascii_alphanumeric() || "/.:_-+=,@[]".contains(character)
 }
 
 /// Escapes a value that fills the rest of its line, such as a path or a description. Control characters and a trailing
 /// backslash (a line continuation) cannot be escaped and become question marks.
 pub fn value(text: &str) -> String {
-    let mut value: String = text.chars().map(|letter| if letter.is_control() { '?' } else { letter }).collect();
+    let mut value: String =
+        text.chars().map(|character| if character.is_control() { '?' } else { character }).collect();
     if value.ends_with('\\') {
         value.pop();
         value.push('?');
@@ -24,18 +25,18 @@ pub fn word(text: &str) -> String {
         return text.to_owned();
     }
     let mut word = String::from("\"");
-    for letter in text.chars() {
-        match letter {
+    for character in text.chars() {
+        match character {
             '\\' => word.push_str("\\\\"),
             '"' => word.push_str("\\\""),
             '%' => word.push_str("%%"),
             '$' => word.push_str("$$"),
-            _ if letter.is_control() => {
-                for byte in letter.to_string().bytes() {
+            _ if character.is_control() => {
+                for byte in character.to_string().bytes() {
                     let _ = write!(word, "\\x{byte:02x}");
                 }
             }
-            _ => word.push(letter),
+            _ => word.push(character),
         }
     }
     word.push('"');

@@ -4,98 +4,32 @@
 //! needs, so they are confined by capabilities instead.
 
 use crate::along;
+use crate::fragments::{BINDIR, Files, SANDBOX, assert_gate_open, header};
+use crate::names::UnitNames;
 use crate::probes::{probe_unit, uplink_unit};
 use crate::storage::{
-    behind_the_storage, claimed_disk, disk_free_unit, disk_unit, mount_unit, open_volume, volume_unit,
+    assert_disk_reserved, assert_storage_ready, assert_volume_open, disk_free_unit, disk_unit, mount_unit, volume_unit,
 };
 use crate::text::{value, word};
 use hotspare_config::Group;
-use std::collections::BTreeMap;
 use std::path::Path;
 
-/// The directory of the installed programs.
-pub const BINDIR: &str = match option_env!("HOTSPARE_BINDIR") {
-    Some(folder) => folder,
-    None => "/usr/bin",
-};
-
-/// Sandboxing directives that need no mount namespace.
-pub const CONFINED: &str = "LockPersonality=yes\nMemoryDenyWriteExecute=yes\nRestrictNamespaces=yes\nRestrictSUIDSGID=yes\n\
-                        RestrictRealtime=yes\nSystemCallArchitectures=native\n\
-                        RestrictAddressFamilies=AF_UNIX AF_NETLINK AF_PACKET AF_INET AF_INET6\n";
-
 /// The maximum number of `vip-claim` processes per group. Each adds about 10 ms to a failover.
-const CLAIMERS: usize = 8;
-
-/// The maximum length of a unit name in bytes (systemd.unit(5)).
-const UNIT_NAME_MAX: usize = 255;
-
-/// Generated files by relative path. The content `link:TARGET` stands for a symbolic link.
-pub type Files = BTreeMap<String, String>;
-
-/// The names of a group's units.
-pub struct Names<'a>(pub &'a Group);
-
-impl Names<'_> {
-    pub fn unit(&self, stem: &str, kind: &str) -> String {
-        self.0.unit_name(stem, kind)
-    }
-    pub fn name(&self) -> &str {
-        &self.0.name
-    }
-    pub fn primary(&self) -> String {
-        self.unit("cluster-primary", "target")
-    }
-    pub fn standby(&self) -> String {
-        self.unit("cluster-standby", "target")
-    }
-    pub fn gate(&self) -> String {
-        self.unit("cluster-lease", "service")
-    }
-    pub fn prove(&self) -> String {
-        self.unit("cluster-prove", "service")
-    }
-    pub fn up(&self) -> String {
-        self.unit("cluster-up", "service")
-    }
-    pub fn slice(&self) -> String {
-        format!("cluster-{}.slice", self.name())
-    }
-    pub fn served(&self) -> String {
-        self.unit("cluster-served", "socket")
-    }
-    pub fn address(&self, n: usize) -> String {
-        self.unit(&format!("cluster-address-{}", n + 1), "service")
-    }
-    pub fn give(&self) -> String {
-        self.unit("cluster-yield", "target")
-    }
-    pub fn path(&self, what: &str) -> String {
-        self.unit(&format!("cluster-{what}"), "path")
-    }
-    pub fn enter(&self) -> String {
-        self.unit("hotspare-enter", "service")
-    }
-    /// Returns the `OnFailure=` handler for `unit`. The instance name includes the unit, so that the handler can report it,
-    /// unless the result would be too long for systemd.
-    pub fn give_up(&self, unit: &str) -> String {
-        let named = format!("hotspare-giveup@{}:{unit}.service", self.name());
-        if named.len() <= UNIT_NAME_MAX { named } else { format!("hotspare-giveup@{}.service", self.name()) }
-    }
-}
+const ADDRESS_UNITS_MAX: usize = 8;
 
 /// The configuration file from which a group's units are generated.
 #[derive(Clone, Copy)]
-pub struct Origin<'a> {
+pub struct ConfigSource<'a> {
     pub file: &'a Path,
     /// The file is the last valid configuration, standing in for an invalid one.
-    pub kept: bool,
+    pub fallback: bool,
 }
 
 /// Renders all units and drop-ins of `group`.
-pub fn of_group(group: &Group, origin: Origin) -> Files {
-    let (names, mut files) = (Names(group), Files::new());
-    let mut addresses: Vec<String> = (0..group.addresses.len().min(CLAIMERS)).map(|n| names.address(n)).collect();
+pub fn render_group(group: &Group, origin: ConfigSource) -> Files {
+    let (names, mut files) = (UnitNames(group), Files::new());
+    let mut addresses: Vec<String> =
+        (0..group.addresses.len().min(ADDRESS_UNITS_MAX)).map(|n| names.address(n)).collect();
     if !addresses.is_empty() {
         addresses.insert(0, names.served());
         files.insert(names.served(), served(&names));
@@ -107,26 +41,31 @@ pub fn of_group(group: &Group, origin: Origin) -> Files {
     files.insert(names.up(), up(&names, &addresses));
     files.insert(names.slice(), slice(&names));
     files.insert(names.enter(), enter(&names));
-    files.insert(names.give(), give(&names));
-    for (what, condition, target) in [("take", "PathExists", names.primary()), ("yield", "PathChanged", names.give())] {
+    files.insert(names.yield_target(), yield_target(&names));
+    for (what, condition, target) in
+        [("take", "PathExists", names.primary()), ("yield", "PathChanged", names.yield_target())]
+    {
         files.insert(names.path(what), path(&names, what, condition, &target));
     }
     let storage = group.storage_units();
     for (n, unit) in group.units.iter().enumerate() {
         let before = n.checked_sub(1).map_or(storage.as_slice(), |n| &group.units[n..=n]);
-        files.insert(format!("{unit}.d/50-hotspare.conf"), primary_unit(&names, unit, before));
+        files.insert(format!("{unit}.d/50-hotspare.conf"), member_drop_in(&names, unit, before));
     }
     let vital = along::vital(group);
     for unit in along::brought(group) {
-        let text =
-            if vital.contains(&unit) { primary_unit(&names, &unit, &storage) } else { brought_unit(&names, &unit) };
+        let text = if vital.contains(&unit) {
+            member_drop_in(&names, &unit, &storage)
+        } else {
+            implicit_member_drop_in(&names, &unit)
+        };
         files.insert(format!("{unit}.d/50-hotspare.conf"), text);
     }
     for volume in &group.volumes {
         files.insert(volume.unit(), volume_unit(&names, volume));
         if let Some(mount) = &volume.mount {
             let device = format!("/dev/hotspare/{}", volume.name);
-            let text = mount_unit(&names, &device, &volume.unit(), &open_volume(volume), mount);
+            let text = mount_unit(&names, &device, &volume.unit(), &assert_volume_open(volume), mount);
             files.insert(mount.unit(), text);
         }
     }
@@ -137,15 +76,15 @@ pub fn of_group(group: &Group, origin: Origin) -> Files {
             let device = disk.device.to_string_lossy();
             files.insert(
                 mount.unit(),
-                mount_unit(&names, &device, &group.disk_unit(n), &claimed_disk(group, n), mount),
+                mount_unit(&names, &device, &group.disk_unit(n), &assert_disk_reserved(group, n), mount),
             );
         }
     }
     for unit in &group.standby_units {
-        files.insert(format!("{unit}.d/50-hotspare.conf"), standby_unit(&names, &addresses));
+        files.insert(format!("{unit}.d/50-hotspare.conf"), standby_drop_in(&names, &addresses));
     }
     for n in 0..group.addresses.len() {
-        let claimer = n % CLAIMERS;
+        let claimer = n % ADDRESS_UNITS_MAX;
         let text = if n == claimer { address_unit(&names, n) } else { format!("link:{}", names.address(claimer)) };
         files.insert(names.address(n), text);
     }
@@ -161,11 +100,11 @@ pub fn of_group(group: &Group, origin: Origin) -> Files {
     let paths = [names.path("take"), names.path("yield")].into_iter().chain(uplinks).collect::<Vec<_>>().join(" ");
     let header = header("The units that the lease client needs for this group");
     let free: String = (0..group.shared.len()).map(|n| format!(" {}", group.disk_free_unit(n))).collect();
-    let copies: String =
+    let replicas: String =
         group.volumes.iter().map(|volume| format!(" hotspare-replicate@{}.service", volume.name)).collect();
     files.insert(
         format!("hotspare-leased.service.d/50-{}.conf", group.name),
-        format!("{header}[Unit]\nUpholds={paths}\nWants={}{free}{copies}\n", names.enter()),
+        format!("{header}[Unit]\nUpholds={paths}\nWants={}{free}{replicas}\n", names.enter()),
     );
     files.insert(format!("multi-user.target.wants/{}", names.enter()), format!("link:../{}", names.enter()));
     // Drop-ins get no SourcePath=, because their units come from elsewhere.
@@ -177,28 +116,23 @@ pub fn of_group(group: &Group, origin: Origin) -> Files {
 }
 
 /// Renders drop-ins that keep the services of `group` stopped on a machine that matches no configured node.
-pub fn closed(group: &Group) -> Files {
+pub fn render_blocked(group: &Group) -> Files {
     let header = header("This machine matches no node in the configuration, so this unit must not start");
-    let text = format!("{header}[Unit]\n{}", users_unit_behind_the_gate(&Names(group)));
+    let text = format!("{header}[Unit]\n{}", skip_unless_gate_open(&UnitNames(group)));
     let units = group.units.iter().cloned().chain(along::brought(group));
     units.map(|unit| (format!("{unit}.d/50-hotspare.conf"), text.clone())).collect()
 }
 
-/// Renders the comment at the top of a generated file.
-pub fn header(summary: &str) -> String {
-    format!("# {summary}.\n# Automatically generated by hotspare-generator. Do not edit.\n\n")
-}
-
 /// Lists the storage units, services, addresses and probes in start order.
-fn everything(group: &Group, addresses: &[String]) -> String {
+fn start_order(group: &Group, addresses: &[String]) -> String {
     let probes = (0..group.probes.len()).map(|n| group.probe_unit(n));
     let units = group.units.iter().chain(addresses).cloned();
     group.storage_units().into_iter().chain(units).chain(probes).collect::<Vec<_>>().join(" ")
 }
 
-fn primary(names: &Names, addresses: &[String]) -> String {
+fn primary(names: &UnitNames, addresses: &[String]) -> String {
     let gate = names.gate();
-    let all = [everything(names.0, addresses), names.up()].join(" ");
+    let all = [start_order(names.0, addresses), names.up()].join(" ");
     format!(
         "{}[Unit]\nDescription=Primary role of group {}\nDocumentation=man:hotspare(7)\n\
          BindsTo={gate}\nWants={all}\nAfter={gate} {all}\n\
@@ -213,14 +147,14 @@ fn primary(names: &Names, addresses: &[String]) -> String {
 
 /// Only the default group supports `systemctl isolate`, which needs `Requires=multi-user.target`. Other groups avoid that
 /// dependency, because it makes systemd examine every unit of the machine on each role change.
-fn isolate(names: &Names) -> &'static str {
+fn isolate(names: &UnitNames) -> &'static str {
     match names.name() {
         "default" => "Requires=multi-user.target\nAllowIsolate=yes\n",
         _ => "PartOf=multi-user.target\n",
     }
 }
 
-fn standby(names: &Names) -> String {
+fn standby(names: &UnitNames) -> String {
     let free = (0..names.0.shared.len()).map(|n| names.0.disk_free_unit(n));
     let wants = match names.0.standby_units.iter().cloned().chain(free).collect::<Vec<_>>().join(" ") {
         units if units.is_empty() => String::new(),
@@ -241,22 +175,23 @@ fn address_arguments(group: &Group) -> String {
     group.addresses.iter().map(|a| format!(" --address {}", word(&format!("{}@{}", a.net, a.interface)))).collect()
 }
 
-fn gate(names: &Names, origin: Origin) -> String {
+fn gate(names: &UnitNames, origin: ConfigSource) -> String {
     let addresses = address_arguments(names.0);
     let program = format!("{BINDIR}/hotspare-gate {}", names.name());
     // The gate saves a copy of the configuration that its units were generated from.
-    let kept = if origin.kept { format!(" --config {}", word(&origin.file.to_string_lossy())) } else { String::new() };
+    let fallback =
+        if origin.fallback { format!(" --config {}", word(&origin.file.to_string_lossy())) } else { String::new() };
     format!(
         "{}[Unit]\nDescription=Lease gate of group {}\nDocumentation=man:hotspare-gate(8)\n\
          After=hotspare-leased.service {slice} {prove}\nWants={slice}\nPartOf={}\nOnFailure={prove} {}\n\
          RefuseManualStop=yes\nStartLimitIntervalSec=0\nIgnoreOnIsolate=yes\n\
          \n\
          [Service]\nX-RestartIfChanged=false\nX-StopIfChanged=false\nType=notify\nNotifyAccess=exec\nRestart=no\nSlice=hotspare.slice\n\
-         ExecStart={program}{kept}{addresses}\nExecStopPost={program}{addresses} --act prove\n\
+         ExecStart={program}{fallback}{addresses}\nExecStopPost={program}{addresses} --act prove\n\
          TimeoutStartSec=180\nTimeoutStopSec=30\nWatchdogSec={watchdog}\nWatchdogSignal=SIGKILL\nKillSignal=SIGINT\nLimitCORE=0\n\
          LimitMEMLOCK=infinity\nOOMScoreAdjust=-1000\nRuntimeDirectory=hotspare-gate\nRuntimeDirectoryPreserve=yes\n\
          RuntimeDirectoryMode=0755\nUMask=0022\nCapabilityBoundingSet=CAP_NET_ADMIN CAP_SYS_BOOT CAP_KILL CAP_IPC_LOCK CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH\n\
-         NoNewPrivileges=yes\n{CONFINED}",
+         NoNewPrivileges=yes\n{SANDBOX}",
         header("Enforces the lease: the primary role cannot start without the gate and stops with it"),
         names.name(),
         names.primary(),
@@ -269,7 +204,7 @@ fn gate(names: &Names, origin: Origin) -> String {
 
 /// Repeats the gate's `ExecStopPost=` from a separate cgroup. After a `cgroup.kill` (`systemctl kill -s KILL`), some
 /// kernels also kill the next process that systemd starts in that cgroup.
-fn prove(names: &Names) -> String {
+fn prove(names: &UnitNames) -> String {
     let addresses = address_arguments(names.0);
     format!(
         "{}[Unit]\nDescription=Verify that group {} has stopped\nDocumentation=man:hotspare-gate(8)\n\
@@ -282,7 +217,7 @@ fn prove(names: &Names) -> String {
     )
 }
 
-fn up(names: &Names, addresses: &[String]) -> String {
+fn up(names: &UnitNames, addresses: &[String]) -> String {
     let gate = names.gate();
     format!(
         "{}[Unit]\nDescription=Report that group {} is up\n{assert}After={gate} {}\n\
@@ -290,26 +225,20 @@ fn up(names: &Names, addresses: &[String]) -> String {
          Slice=hotspare.slice\nExecStart=-{BINDIR}/hotspare-gate {} --act up\n",
         header("Notifies the lease client once all units and addresses are up"),
         names.name(),
-        everything(names.0, addresses),
+        start_order(names.0, addresses),
         names.primary(),
         names.name(),
-        assert = behind_the_gate(names),
+        assert = assert_gate_open(names),
     )
-}
-
-/// Lets a unit start only while the gate is open. `Requisite=` is unsuitable: if the unit is started while the group is
-/// stopping, its verify job cancels the gate's stop job (vm-tests/scenarios/units/undone-stop.py).
-pub fn behind_the_gate(names: &Names) -> String {
-    format!("AssertPathExists=/run/hotspare-gate/{}.open\n", names.name())
 }
 
 /// Gates a user's unit. The condition skips a start on a standby instead of failing it, which would abort package
 /// upgrades. The assertion still applies if another drop-in resets the unit's conditions.
-fn users_unit_behind_the_gate(names: &Names) -> String {
-    format!("ConditionPathExists=/run/hotspare-gate/{}.open\n{}", names.name(), behind_the_gate(names))
+fn skip_unless_gate_open(names: &UnitNames) -> String {
+    format!("ConditionPathExists=/run/hotspare-gate/{}.open\n{}", names.name(), assert_gate_open(names))
 }
 
-fn slice(names: &Names) -> String {
+fn slice(names: &UnitNames) -> String {
     format!(
         "{}[Unit]\nDescription=Services of group {}\nDocumentation=man:hotspare(7)\n",
         header("Every process in this slice is killed when the lease expires"),
@@ -320,7 +249,7 @@ fn slice(names: &Names) -> String {
 /// Renders a target that stops the gate, enters standby and becomes inactive again, so that it can be triggered repeatedly.
 /// Starting a group's unit during a stop makes systemd drop the gate's stop job. Starting cluster-standby.target would not
 /// queue it again, because that target is already active by then.
-fn give(names: &Names) -> String {
+fn yield_target(names: &UnitNames) -> String {
     format!(
         "{}[Unit]\nDescription=Release the primary role of group {}\nDocumentation=man:hotspare(7)\n\
          Conflicts={} {}\nWants={}\nStopWhenUnneeded=yes\nIgnoreOnIsolate=yes\nX-OnlyManualStart=yes\n",
@@ -332,7 +261,7 @@ fn give(names: &Names) -> String {
     )
 }
 
-fn path(names: &Names, what: &str, condition: &str, target: &str) -> String {
+fn path(names: &UnitNames, what: &str, condition: &str, target: &str) -> String {
     format!(
         "{}[Unit]\nDescription=Watch for requests to start {target}\nDocumentation=man:hotspare-leased(8)\n\
          StartLimitIntervalSec=0\nIgnoreOnIsolate=yes\n\n[Path]\n{condition}=/run/hotspare/orders/{}.{what}/given\nUnit={target}\nTriggerLimitIntervalSec=0\n",
@@ -343,7 +272,7 @@ fn path(names: &Names, what: &str, condition: &str, target: &str) -> String {
 
 /// Renders the service that enters standby at boot. The condition protects an active primary, and `--job-mode=fail` protects
 /// one that is still starting. It uses no shell tools, because systemd's search path has none on NixOS.
-fn enter(names: &Names) -> String {
+fn enter(names: &UnitNames) -> String {
     format!(
         "{}[Unit]\nDescription=Enter the standby role of group {name}\nAfter=hotspare-leased.service\n\
          ConditionPathExists=!/run/hotspare-gate/{name}.open\nIgnoreOnIsolate=yes\n\n\
@@ -359,17 +288,17 @@ fn enter(names: &Names) -> String {
 ///
 /// The primary target only *wants* the unit, because with `Requires=` restarting it would restart the whole group.
 /// `OnFailure=` reports failures. A manual stop causes no failover; `PropagatesStopTo=` would also act on every crash.
-fn primary_unit(names: &Names, unit: &str, after: &[String]) -> String {
+fn member_drop_in(names: &UnitNames, unit: &str, after: &[String]) -> String {
     let gate = names.gate();
     // With `Requires=`, an enabled unit would fail at every boot of a standby instead of being skipped.
-    let needs = behind_the_storage(names.0);
+    let needs = assert_storage_ready(names.0);
     let after: String = after.iter().map(|unit| format!(" {unit}")).collect();
     let mut text = format!(
         "{}[Unit]\n{assert}{needs}After={gate}{after}\nStopPropagatedFrom={gate}\nPartOf={}\nOnFailure={}\nIgnoreOnIsolate=yes\n",
         header("This unit runs only on the primary"),
         names.primary(),
         names.give_up(unit),
-        assert = users_unit_behind_the_gate(names),
+        assert = skip_unless_gate_open(names),
     );
     if unit.ends_with(".service") {
         // With RestartMode=direct, OnFailure= is not triggered as long as Restart= recovers the service.
@@ -379,14 +308,14 @@ fn primary_unit(names: &Names, unit: &str, after: &[String]) -> String {
 }
 
 /// Renders the drop-in for an implicit member. Its failure is left to the unit that pulled it in.
-fn brought_unit(names: &Names, unit: &str) -> String {
+fn implicit_member_drop_in(names: &UnitNames, unit: &str) -> String {
     let gate = names.gate();
     let storage: String = names.0.storage_units().iter().map(|unit| format!(" {unit}")).collect();
     let mut text = format!(
         "{}[Unit]\n{}{}After={gate}{storage}\nStopPropagatedFrom={gate}\nPartOf={}\nIgnoreOnIsolate=yes\n",
         header("This unit is tied to a unit of the group, so it runs only on the primary"),
-        users_unit_behind_the_gate(names),
-        behind_the_storage(names.0),
+        skip_unless_gate_open(names),
+        assert_storage_ready(names.0),
         names.primary(),
     );
     if unit.ends_with(".service") {
@@ -395,7 +324,7 @@ fn brought_unit(names: &Names, unit: &str) -> String {
     text
 }
 
-fn standby_unit(names: &Names, addresses: &[String]) -> String {
+fn standby_drop_in(names: &UnitNames, addresses: &[String]) -> String {
     let others: Vec<&str> = names.0.units.iter().chain(addresses).map(String::as_str).collect();
     format!(
         "{}[Unit]\nPartOf={}\nAfter={} {} {}\nIgnoreOnIsolate=yes\n",
@@ -408,7 +337,7 @@ fn standby_unit(names: &Names, addresses: &[String]) -> String {
 }
 
 /// Renders a socket whose file signals that the services are up. systemd creates it without spawning a process, which saves 25 ms.
-fn served(names: &Names) -> String {
+fn served(names: &UnitNames) -> String {
     let (gate, group) = (names.gate(), names.0);
     let all = group.storage_units().into_iter().chain(group.units.iter().cloned()).collect::<Vec<_>>().join(" ");
     format!(
@@ -417,21 +346,21 @@ fn served(names: &Names) -> String {
          Before=shutdown.target\n\n[Socket]\nListenStream={}\nAccept=yes\nSocketMode=0000\nRemoveOnStop=yes\n",
         header("The socket file signals vip-claim to add the addresses; it accepts no connections"),
         names.primary(),
-        sign(names),
+        marker_path(names),
         name = names.name(),
-        assert = behind_the_gate(names),
+        assert = assert_gate_open(names),
     )
 }
 
-fn sign(names: &Names) -> String {
+fn marker_path(names: &UnitNames) -> String {
     format!("/run/hotspare-served/{}", names.name())
 }
 
 /// Renders a `vip-claim` service. It starts in parallel with the services and becomes ready after them; `Nice=1` makes systemd
 /// start those first. `Wants=` creates the marker if the unit is restarted after an upgrade from a version without one.
-fn address_unit(names: &Names, first: usize) -> String {
+fn address_unit(names: &UnitNames, first: usize) -> String {
     let gate = names.gate();
-    let mut mine = names.0.addresses.iter().enumerate().skip(first).step_by(CLAIMERS);
+    let mut mine = names.0.addresses.iter().enumerate().skip(first).step_by(ADDRESS_UNITS_MAX);
     let place = mine.next().map(|(_, address)| format!("{} --interface {}", address.net, word(&address.interface)));
     let place = place.expect("one for each unit");
     let others = mine.map(|(n, address)| word(&format!("{}={}@{}", names.address(n), address.net, address.interface)));
@@ -443,16 +372,16 @@ fn address_unit(names: &Names, first: usize) -> String {
          [Service]\nNice=1\nType=notify\nSlice={}\nExecStart={BINDIR}/vip-claim {place} --group {} --when {}{}\nTimeoutStartSec=infinity\nRestart=always\nRestartMode=direct\nRestartSec=20ms\n\
          FileDescriptorStoreMax={}\n\
          RestartSteps=6\nRestartMaxDelaySec=2\nWatchdogSec=10\nTimeoutStopSec=5\nOOMScoreAdjust=-1000\n\
-         CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW\nNoNewPrivileges=yes\n{CONFINED}",
+         CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW\nNoNewPrivileges=yes\n{SANDBOX}",
         header("The service address is added last and removed first"),
         names.name(),
         names.served(),
         names.primary(),
         names.slice(),
         names.name(),
-        sign(names),
+        marker_path(names),
         others.concat(),
         others.len() + 2,
-        assert = behind_the_gate(names),
+        assert = assert_gate_open(names),
     )
 }

@@ -16,9 +16,9 @@ fn generate(case: &Path, out: &Path, active: &Path) -> assert_cmd::assert::Asser
     command.arg("--active").arg(active).env("SYSTEMD_UNIT_PATH", "/nonexistent").assert()
 }
 
-/// Collects the content or link target of every file below `folder`.
-fn read(folder: &Path, prefix: &str, found: &mut BTreeMap<String, String>) {
-    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+/// Collects the content or link target of every file below `directory`.
+fn read(directory: &Path, prefix: &str, found: &mut BTreeMap<String, String>) {
+    for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
         let name = format!("{prefix}{}", entry.file_name().to_string_lossy());
         let path = entry.path();
         if let Ok(target) = std::fs::read_link(&path) {
@@ -36,14 +36,14 @@ fn read(folder: &Path, prefix: &str, found: &mut BTreeMap<String, String>) {
     }
 }
 
-fn units(folder: &Path) -> BTreeMap<String, String> {
+fn units(directory: &Path) -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
-    read(folder, "", &mut found);
+    read(directory, "", &mut found);
     found
 }
 
 #[test]
-fn each_case_makes_the_units_it_should() {
+fn units_match_the_golden_files() {
     let mut cases = 0;
     for entry in std::fs::read_dir(golden()).unwrap() {
         let case = entry.unwrap().path();
@@ -66,7 +66,7 @@ fn each_case_makes_the_units_it_should() {
 
 /// Each NixOS example must produce the same configuration and units as the KDL example of the same name.
 #[test]
-fn nixos_examples_mean_what_the_kdl_examples_mean() {
+fn nixos_examples_match_the_kdl_examples() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let meaning = |file: &Path| {
         let mut config = hotspare_config::load(file).unwrap_or_else(|error| panic!("{error}"));
@@ -96,16 +96,16 @@ fn nixos_examples_mean_what_the_kdl_examples_mean() {
 
 /// The handler's name includes the failed unit, and systemd ignores a dependency whose name is too long.
 #[test]
-fn whoever_fails_is_heard_however_long_its_name_is() {
+fn long_unit_names_get_a_valid_failure_handler() {
     let text = std::fs::read_to_string(golden().join("01-nginx/cluster.kdl")).unwrap();
-    for (length, heard) in [(20, "default:nnnnnnnnnnnn.service"), (240, "default")] {
+    for (length, instance) in [(20, "default:nnnnnnnnnnnn.service"), (240, "default")] {
         let (case, out, none) =
             (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let unit = format!("{}.service", "n".repeat(length - ".service".len()));
         std::fs::write(case.path().join("cluster.kdl"), text.replace("nginx.service", &unit)).unwrap();
         generate(case.path(), out.path(), none.path()).success();
-        let made = std::fs::read_to_string(out.path().join(format!("{unit}.d/50-hotspare.conf"))).unwrap();
-        assert!(made.contains(&format!("\nOnFailure=hotspare-giveup@{heard}.service\n")), "{made}");
+        let drop_in = std::fs::read_to_string(out.path().join(format!("{unit}.d/50-hotspare.conf"))).unwrap();
+        assert!(drop_in.contains(&format!("\nOnFailure=hotspare-giveup@{instance}.service\n")), "{drop_in}");
     }
 }
 
@@ -130,9 +130,9 @@ fn systemd_verifies_the_units() {
         .env("SYSTEMD_UNIT_PATH", format!("{}:", scratch.display()))
         .output()
         .expect("systemd-analyze is installed");
-    let said = String::from_utf8_lossy(&done.stderr);
+    let stderr = String::from_utf8_lossy(&done.stderr);
     // The programs are not installed where the tests run; older systemd does not know RestartSteps.
-    let complaints: Vec<_> = said
+    let complaints: Vec<_> = stderr
         .lines()
         .filter(|line| line.contains(&*scratch.to_string_lossy()) || line.starts_with("cluster-"))
         .filter(|line| {
@@ -146,7 +146,7 @@ fn systemd_verifies_the_units() {
 }
 
 #[test]
-fn a_file_with_mistakes_makes_nothing_and_does_not_fail_the_boot() {
+fn an_invalid_configuration_does_not_fail_the_boot() {
     let case = tempfile::tempdir().unwrap();
     std::fs::write(case.path().join("cluster.kdl"), "group {\n").unwrap();
     let (out, none) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
@@ -156,7 +156,7 @@ fn a_file_with_mistakes_makes_nothing_and_does_not_fail_the_boot() {
 }
 
 #[test]
-fn no_file_at_all_is_no_mistake() {
+fn a_missing_configuration_is_not_an_error() {
     let case = tempfile::tempdir().unwrap();
     let (out, none) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     generate(case.path(), out.path(), none.path()).success().stderr("");
@@ -176,29 +176,29 @@ fn a_held_group_keeps_the_units_it_was_started_with() {
 
 /// Any new file in a watched directory interrupts systemd for up to 20 ms (docs/design.md).
 #[test]
-fn every_path_unit_watches_a_folder_of_its_own() {
+fn every_path_unit_watches_its_own_directory() {
     let mut cases = 0;
     for entry in std::fs::read_dir(golden()).unwrap() {
         let (out, none) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         generate(&entry.unwrap().path(), out.path(), none.path()).success();
         let mut all = units(out.path());
         all.extend(units(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../units/system")));
-        let mut folders: BTreeMap<String, String> = BTreeMap::new();
+        let mut directories: BTreeMap<String, String> = BTreeMap::new();
         for (unit, text) in all.iter().filter(|(unit, _)| unit.ends_with(".path")) {
             let watched = text.lines().find_map(|line| {
                 let (key, place) = line.split_once('=')?;
                 match key {
-                    "PathExists" | "PathChanged" => place.rsplit_once('/').map(|(folder, _)| folder),
+                    "PathExists" | "PathChanged" => place.rsplit_once('/').map(|(directory, _)| directory),
                     "DirectoryNotEmpty" => Some(place),
                     _ => None,
                 }
             });
             let watched = watched.unwrap_or_else(|| panic!("what does {unit} watch?")).to_owned();
             assert!(!["/run", "/run/hotspare", "/run/hotspare-gate"].contains(&watched.as_str()), "{unit}: {watched}");
-            let other = folders.insert(watched.clone(), unit.clone());
+            let other = directories.insert(watched.clone(), unit.clone());
             assert_eq!(other, None, "{unit} watches {watched} as well");
         }
-        assert!(folders.len() >= 5, "{folders:?}");
+        assert!(directories.len() >= 5, "{directories:?}");
         cases += 1;
     }
     assert!(cases >= 3);

@@ -3,13 +3,14 @@
 #[path = "../../../tests/words/mod.rs"]
 mod words;
 
-use crate::units::{Files, Origin};
+use crate::fragments::Files;
+use crate::units::ConfigSource;
 use crate::{node, units};
 use hotspare_config::{Config, ProbeKind};
 use std::path::Path;
 
 /// Generates every kind of unit, taking each free-text value from `word`. Also returns the probe arguments.
-fn made(mut word: impl FnMut() -> String) -> (Files, Vec<String>) {
+fn generate(mut word: impl FnMut() -> String) -> (Files, Vec<String>) {
     let read = |text: &str| Config::parse("cluster.kdl", text).unwrap();
     let mut config = read(include_str!("../../../tests/golden/07-shared-disk/cluster.kdl"));
     let more = read(include_str!("../../../tests/golden/04-probes/cluster.kdl"));
@@ -19,10 +20,10 @@ fn made(mut word: impl FnMut() -> String) -> (Files, Vec<String>) {
     group.volumes = volumes.groups.iter().flat_map(|group| group.volumes.clone()).collect();
     group.probes = more.groups.iter().flat_map(|group| group.probes.clone()).collect();
     group.uplinks = group.probes.clone();
-    let mut asked = Vec::new();
+    let mut arguments = Vec::new();
     for probe in group.probes.iter_mut().chain(&mut group.uplinks) {
         let words: Vec<String> = (0..3).map(|_| word()).collect();
-        asked.extend(words.clone());
+        arguments.extend(words.clone());
         (probe.kind, probe.user) = (ProbeKind::Exec(words), Some(word()));
     }
     let mounts = group.volumes.iter_mut().map(|volume| &mut volume.mount);
@@ -33,9 +34,9 @@ fn made(mut word: impl FnMut() -> String) -> (Files, Vec<String>) {
     group.shared.iter_mut().for_each(|disk| disk.device = word().into());
     group.addresses.iter_mut().for_each(|address| address.interface = word());
     let file = word();
-    let mut files = units::of_group(&group, Origin { file: Path::new(&file), kept: true });
-    files.extend(node::of_disk(&config, "alpha"));
-    (files, asked)
+    let mut files = units::render_group(&group, ConfigSource { file: Path::new(&file), fallback: true });
+    files.extend(node::disk_heartbeat_drop_ins(&config, "alpha"));
+    (files, arguments)
 }
 
 /// Returns the directive names and section headers of all units, sorted.
@@ -48,25 +49,25 @@ fn directives(files: &Files) -> Vec<String> {
 
 /// Splits a command line as systemd does (systemd.service(5), "COMMAND LINES").
 fn split(line: &str) -> Vec<String> {
-    let (mut words, mut word, mut quoted, mut letters) = (Vec::new(), None::<Vec<u8>>, false, line.chars());
-    while let Some(letter) = letters.next() {
+    let (mut words, mut word, mut quoted, mut characters) = (Vec::new(), None::<Vec<u8>>, false, line.chars());
+    while let Some(character) = characters.next() {
         let mut push = |text: &str| word.get_or_insert_default().extend_from_slice(text.as_bytes());
-        match letter {
+        match character {
             '"' => {
                 push("");
                 quoted = !quoted;
             }
             ' ' if !quoted => words.extend(word.take()),
-            '\\' => match letters.next() {
+            '\\' => match characters.next() {
                 Some('x') => {
-                    let digits: String = letters.by_ref().take(2).collect();
+                    let digits: String = characters.by_ref().take(2).collect();
                     word.get_or_insert_default().push(u8::from_str_radix(&digits, 16).unwrap());
                 }
                 other => push(&other.unwrap().to_string()),
             },
             '%' | '$' => {
-                assert_eq!(letters.next(), Some(letter), "a specifier or a variable in {line}");
-                push(&letter.to_string());
+                assert_eq!(characters.next(), Some(character), "a specifier or a variable in {line}");
+                push(&character.to_string());
             }
             other => push(&other.to_string()),
         }
@@ -77,14 +78,14 @@ fn split(line: &str) -> Vec<String> {
 
 #[test]
 fn user_input_is_escaped_everywhere() {
-    let plain = directives(&made(|| "w".into()).0);
+    let plain = directives(&generate(|| "w".into()).0);
     words::awkward(40, |words| {
         let mut next = words.iter().cycle().cloned();
-        let (files, asked) = made(|| next.next().expect("the cycle is endless"));
+        let (files, arguments) = generate(|| next.next().expect("the cycle is endless"));
         assert!(directives(&files) == plain, "the input changed the set of directives");
         let lines = files.values().flat_map(|text| text.lines());
         let commands: Vec<String> = lines.filter_map(|line| line.strip_prefix("ExecStart=")).flat_map(split).collect();
-        for word in asked {
+        for word in arguments {
             assert!(commands.contains(&word), "{word:?} is not in {commands:?}");
         }
         for line in files.values().flat_map(|text| text.lines()) {

@@ -3,7 +3,7 @@
 //! systemd moves each new process into its cgroup. The first migration after a pause waits for an RCU grace period,
 //! 14 ms on an idle machine, but migrations that follow closely do not (docs/design.md).
 
-use crate::guard::End;
+use crate::guard::StopReason;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signalfd::SignalFd;
 use std::fs::{self, File, OpenOptions};
@@ -11,7 +11,7 @@ use std::io::Write;
 use std::os::fd::AsFd;
 
 /// The interval between migrations, well below an RCU grace period.
-const AGAIN_MS: u8 = 5;
+const INTERVAL_MS: u8 = 5;
 
 /// Opens the `cgroup.procs` file of this process's cgroup.
 fn own_procs() -> Option<File> {
@@ -22,14 +22,14 @@ fn own_procs() -> Option<File> {
 
 /// Waits until `answer` is readable, or returns the reason if a signal arrives. Meanwhile the process repeatedly migrates
 /// itself into its own cgroup, if it has one.
-pub fn wait(answer: &impl AsFd, signals: &SignalFd) -> Option<End> {
+pub fn wait(answer: &impl AsFd, signals: &SignalFd) -> Option<StopReason> {
     let mut procs = own_procs();
-    let pause = if procs.is_some() { PollTimeout::from(AGAIN_MS) } else { PollTimeout::NONE };
+    let pause = if procs.is_some() { PollTimeout::from(INTERVAL_MS) } else { PollTimeout::NONE };
     let mut ready = [answer.as_fd(), signals.as_fd()].map(|fd| PollFd::new(fd, PollFlags::POLLIN));
     while poll(&mut ready, pause) == Ok(0) {
         let _ = procs.as_mut().map(|procs| procs.write_all(b"0"));
     }
-    End::next(signals)
+    StopReason::next(signals)
 }
 
 #[cfg(test)]
@@ -53,6 +53,6 @@ mod tests {
             assert_eq!(waits.join().unwrap(), None);
         });
         raise(Signal::SIGTERM).unwrap();
-        assert_eq!(wait(&gate, &signals), Some(End::Told { pid: std::process::id() }));
+        assert_eq!(wait(&gate, &signals), Some(StopReason::Signalled { pid: std::process::id() }));
     }
 }
