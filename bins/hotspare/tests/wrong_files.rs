@@ -1,4 +1,4 @@
-//! Whatever has become of the file, and of this machine's name: what runs keeps its units, and what may not run here has a shut gate.
+//! Tests that running groups keep their units and all others stay gated when the configuration or the host name is wrong.
 
 use assert_cmd::Command;
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 const GOOD: &str = include_str!("../../../tests/golden/01-nginx/cluster.kdl");
 
-/// A folder with a configuration, as /etc/hotspare; one for the units, and one of the gates.
+/// Temporary directories for the configuration, the generated units and the gates.
 struct Machine {
     etc: TempDir,
     gates: TempDir,
@@ -20,11 +20,11 @@ impl Machine {
         Machine { etc: new(), gates: new() }
     }
 
-    fn has(&self, name: &str, text: impl AsRef<[u8]>) {
+    fn write(&self, name: &str, text: impl AsRef<[u8]>) {
         std::fs::write(self.etc.path().join(name), text).unwrap();
     }
 
-    /// The units, without what says where they are from; and what was said.
+    /// Runs the generator. Returns the units without their source paths, and stderr.
     fn units(&self, node: Option<&str>) -> (BTreeMap<String, String>, String) {
         let out = tempfile::tempdir().unwrap();
         let mut command = Command::new(env!("CARGO_BIN_EXE_hotspare-generator"));
@@ -32,22 +32,22 @@ impl Machine {
         command.arg("--active").arg(self.gates.path()).env("CREDENTIALS_DIRECTORY", self.etc.path());
         node.map(|name| command.args(["--node", name]));
         let done = command.assert().success();
-        let said = String::from_utf8_lossy(&done.get_output().stderr).into_owned();
+        let stderr = String::from_utf8_lossy(&done.get_output().stderr).into_owned();
         let mut found = BTreeMap::new();
         let good = format!(" --config {}", self.etc.path().join("last-good").display());
-        for folder in [out.path().to_owned()].into_iter().chain(folders(out.path())) {
-            for entry in std::fs::read_dir(&folder).unwrap().flatten().filter(|entry| !entry.path().is_dir()) {
+        for directory in [out.path().to_owned()].into_iter().chain(directories(out.path())) {
+            for entry in std::fs::read_dir(&directory).unwrap().flatten().filter(|entry| !entry.path().is_dir()) {
                 let text = std::fs::read_to_string(entry.path()).unwrap_or_default().replace(&good, "");
                 let text = text.lines().filter(|line| !line.starts_with("SourcePath=")).collect::<Vec<_>>().join("\n");
                 found.insert(entry.path().strip_prefix(out.path()).unwrap().display().to_string(), text);
             }
         }
-        (found, said)
+        (found, stderr)
     }
 }
 
-fn folders(folder: &Path) -> Vec<std::path::PathBuf> {
-    std::fs::read_dir(folder).unwrap().flatten().map(|entry| entry.path()).filter(|path| path.is_dir()).collect()
+fn directories(directory: &Path) -> Vec<std::path::PathBuf> {
+    std::fs::read_dir(directory).unwrap().flatten().map(|entry| entry.path()).filter(|path| path.is_dir()).collect()
 }
 
 fn wrong_files() -> Vec<(&'static str, Vec<u8>)> {
@@ -68,26 +68,26 @@ fn wrong_files() -> Vec<(&'static str, Vec<u8>)> {
 #[test]
 fn a_wrong_file_leaves_the_units_of_the_last_good_one() {
     let machine = Machine::new();
-    machine.has("cluster.kdl", GOOD);
-    let (good, said) = machine.units(Some("alpha"));
-    assert!(good.contains_key("nginx.service.d/50-hotspare.conf") && said.is_empty(), "{said}");
-    machine.has("last-good", GOOD);
+    machine.write("cluster.kdl", GOOD);
+    let (good, stderr) = machine.units(Some("alpha"));
+    assert!(good.contains_key("nginx.service.d/50-hotspare.conf") && stderr.is_empty(), "{stderr}");
+    machine.write("last-good", GOOD);
     let file = machine.etc.path().join("cluster.kdl");
     for (what, content) in wrong_files() {
-        machine.has("cluster.kdl", content);
+        machine.write("cluster.kdl", content);
         if what.ends_with("gigabyte") {
             std::fs::File::options().write(true).open(&file).unwrap().set_len(1 << 30).unwrap();
         }
-        let (units, said) = machine.units(Some("alpha"));
+        let (units, stderr) = machine.units(Some("alpha"));
         assert_eq!(units, good, "{what}");
-        assert!(said.contains("cluster.kdl is not in force") && said.len() < 5000, "{what}: {said}");
+        assert!(stderr.contains("cluster.kdl is not in force") && stderr.len() < 5000, "{what}: {stderr}");
     }
-    machine.has("cluster.kdl", format!("{GOOD}// changed\n"));
+    machine.write("cluster.kdl", format!("{GOOD}// changed\n"));
     std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600)).unwrap();
     if nix::unistd::geteuid().is_root() {
-        let (units, said) = machine.units(Some("alpha"));
+        let (units, stderr) = machine.units(Some("alpha"));
         assert_eq!(units, good);
-        assert!(said.contains("the daemons cannot read"), "{said}");
+        assert!(stderr.contains("the daemons cannot read"), "{stderr}");
     }
     std::fs::remove_file(&file).unwrap();
     nix::unistd::mkfifo(&file, nix::sys::stat::Mode::S_IRWXU).unwrap();
@@ -99,22 +99,22 @@ fn a_wrong_file_leaves_the_units_of_the_last_good_one() {
 #[test]
 fn a_held_group_keeps_its_units_whatever_this_machine_is_called() {
     let machine = Machine::new();
-    machine.has("cluster.kdl", GOOD);
+    machine.write("cluster.kdl", GOOD);
     let good = machine.units(Some("alpha")).0;
     std::fs::write(machine.gates.path().join("default.kdl"), GOOD).unwrap();
-    let (units, said) = machine.units(Some("localhost"));
-    assert!(said.contains("no node \"localhost\""), "{said}");
+    let (units, stderr) = machine.units(Some("localhost"));
+    assert!(stderr.contains("no node \"localhost\""), "{stderr}");
     assert!(good.iter().all(|(name, text)| name.starts_with("hotspare.target.d") || units.get(name) == Some(text)));
-    machine.has("cluster.kdl", "group {");
+    machine.write("cluster.kdl", "group {");
     assert_eq!(machine.units(Some("alpha")).0, good, "without a last good copy");
 }
 
 #[test]
 fn a_machine_that_does_not_know_its_name_keeps_all_services_down() {
     let machine = Machine::new();
-    machine.has("cluster.kdl", GOOD);
-    let (units, said) = machine.units(Some("alhpa"));
-    assert!(said.contains("no group's services will start") && said.contains("no node \"alhpa\""), "{said}");
+    machine.write("cluster.kdl", GOOD);
+    let (units, stderr) = machine.units(Some("alhpa"));
+    assert!(stderr.contains("no group's services will start") && stderr.contains("no node \"alhpa\""), "{stderr}");
     assert_eq!(units.keys().collect::<Vec<_>>(), ["nginx.service.d/50-hotspare.conf"]);
     assert!(units.values().all(|text| text.contains("\nConditionPathExists=/run/hotspare-gate/default.open\n")));
 }
@@ -125,9 +125,9 @@ fn a_machine_with_another_host_name_is_found_by_its_key() {
     let key = hotspare_wire::Key::generate();
     let (private, public) = hotspare_daemon::identity::format_key(&key);
     let known = GOOD.split("key=\"").nth(1).and_then(|rest| rest.split('"').next()).unwrap();
-    machine.has("cluster.kdl", GOOD.replace(known, &public));
+    machine.write("cluster.kdl", GOOD.replace(known, &public));
     let good = machine.units(Some("alpha")).0;
     assert!(!machine.units(None).0.contains_key("cluster-primary.target"));
-    machine.has("node.key", private);
+    machine.write("node.key", private);
     assert_eq!(machine.units(None), (good, String::new()));
 }

@@ -15,7 +15,7 @@ with subtest("the holder stops when its lease is over, and the other one does no
         node.wait_until_succeeds("(hotspare status -v || true) | grep 'no quorum: 1 of 3 voters answer'")
         node.fail("systemctl is-active nginx.service cluster-lease.service")
         node.fail("ip -o addr show to 192.0.2.100 | grep .")
-    assert "killing everything of the role" in alpha.succeed("hotspare events")
+    assert "killing all processes of the group" in alpha.succeed("hotspare events")
 
 with subtest("the network is back: one of them leads, in the next epoch"):
     for node in (alpha, beta, witness):

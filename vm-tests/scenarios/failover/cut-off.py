@@ -29,7 +29,7 @@ with subtest("cut off from everyone: the other side leads, and by then nothing r
     beta.wait_until_succeeds("hotspare status --json | grep '\"role\": \"primary\"'")
     alpha.wait_for_unit("cluster-standby.target")
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'no quorum: 1 of 3 voters answer'")  # they answered a moment ago
-    assert "killing everything of the role" in alpha.succeed("hotspare events")
+    assert "killing all processes of the group" in alpha.succeed("hotspare events")
 
 with subtest("the cut heals: it is standby"):
     alpha.unblock()

@@ -13,4 +13,4 @@ for turn in range(12):
     new.wait_for_unit("cluster-up.service")
     new.succeed("systemctl is-active nginx")
 for node in (alpha, beta):
-    node.fail("journalctl -b -o cat | grep 'ran here without the role'")
+    node.fail("journalctl -b -o cat | grep 'because this node is not the primary'")
