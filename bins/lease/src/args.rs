@@ -1,9 +1,9 @@
 use clap::{Parser, Subcommand};
 
-/// The cluster's lease for shell scripts: like flock(1), but only one node of the cluster gets it.
+/// Run commands under a cluster-wide lock, like flock(1) across nodes.
 ///
-/// Exit codes of `hold`: those of COMMAND; 69 if the lease was lost while COMMAND ran (it was killed in time); 75 if the
-/// lease was never held.
+/// `hold` exits with the status of COMMAND, with 69 if the lease was lost and COMMAND was killed, or with 75 if the
+/// lease was never acquired.
 #[derive(Debug, Parser)]
 #[command(name = "hotspare-lease", version)]
 pub struct Args {
@@ -13,13 +13,14 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Take the lease of GROUP and run COMMAND while it is held; without COMMAND, hold it until stopped.
+    /// Acquire the lease of GROUP and run COMMAND while holding it.
     ///
-    /// COMMAND gets HOTSPARE_GROUP and HOTSPARE_EPOCH (the fencing token). It and all its descendants are killed before
-    /// another node may take the lease. GROUP must be one without units and addresses: a pure lock.
+    /// Without COMMAND, hold the lease until stopped. COMMAND receives HOTSPARE_GROUP and HOTSPARE_EPOCH (the fencing
+    /// token). It and all its descendants are killed before another node can acquire the lease. GROUP must be a lock: a
+    /// group without units or addresses.
     Hold {
         group: String,
-        /// Give up if the lease is not free within this many seconds [default: wait for ever].
+        /// Give up after this many seconds [default: wait indefinitely].
         #[arg(long, short, value_name = "SECONDS")]
         timeout: Option<u64>,
         #[arg(last = true, value_name = "COMMAND")]
@@ -28,13 +29,13 @@ pub enum Command {
     /// Print a line whenever the holder of GROUP changes.
     Watch {
         group: String,
-        /// One JSON object per line.
+        /// Print one JSON object per line.
         #[arg(long)]
         json: bool,
     },
-    /// Give the lease of GROUP to another node that is ready.
+    /// Hand the lease of GROUP to another eligible node.
     Release { group: String },
-    /// Who holds GROUP, in which epoch. Exits with 0 if this node does, 1 if not.
+    /// Show the holder and epoch of GROUP; exit with status 0 if this node holds it, otherwise 1.
     Show {
         group: String,
         #[arg(long)]

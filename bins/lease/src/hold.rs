@@ -1,4 +1,4 @@
-//! `hold`: the gate of a script. The same timetable as hotspare-gate's, on a process tree instead of a slice.
+//! Implements `hold`, which enforces the gate's stop deadlines on a process tree.
 
 use hotspare_core::{Incarnation, Stamp};
 use hotspare_daemon::{Exit, Failure, clock, say};
@@ -15,16 +15,16 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::Duration;
 
-/// How often the page is looked at.
+/// Interval for polling the lease page.
 const LOOK: Duration = Duration::from_millis(20);
-/// A command that is asked to end gets this long before it is killed.
+/// Time between SIGTERM and SIGKILL.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// Why the hold is over.
+/// Why the lock is released.
 enum Over {
     Ended(i32),
     Lost,
-    /// Somebody wants it to end: a signal, or an operator's switchover.
+    /// A signal or a switchover requested the release.
     Asked,
 }
 
@@ -37,7 +37,7 @@ pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exi
         PageReader::open(&hotspare_local::page::path(group)).map_err(|error| Failure::new(Exit::OsErr, error))?;
     let over = match LeaseWatch::on(page).filter(|tenancy| tenancy.life() == mine) {
         Some(mut tenancy) => work(&mut tenancy, &client, &signals, (group, epoch), command)?,
-        None => Over::Lost, // between the answer and this; it is proven below all the same
+        None => Over::Lost, // lost since the reply; the proof is still sent below
     };
     let how = if matches!(over, Over::Lost) { How::Expired } else { How::Stopped };
     kill_all();
@@ -91,7 +91,7 @@ fn signals() -> Result<SignalFd, Failure> {
         .map_err(Exit::OsErr.why("cannot handle signals"))
 }
 
-/// Asks for the lease until it is held, or `timeout` seconds are over. A daemon that restarts meanwhile is asked again.
+/// Requests the lease until it is granted or `timeout` expires, reconnecting if the daemon restarts.
 fn acquire(signals: &SignalFd, group: &str, timeout: Option<u64>) -> Result<(Client, u64, Life), Failure> {
     let end = timeout.map(|seconds| clock::now().plus(Duration::from_secs(seconds)));
     let mut said = false;
@@ -112,7 +112,7 @@ fn acquire(signals: &SignalFd, group: &str, timeout: Option<u64>) -> Result<(Cli
     }
 }
 
-/// `None`: it is not there, and may come back. One that has never run here is waited for only by who said for how long.
+/// Connects to the daemon, or returns `None` to retry. A daemon that never ran is waited for only if a timeout is set.
 fn connect(patient: bool) -> Result<Option<Client>, Failure> {
     match Client::leased() {
         Ok(client) => Ok(Some(client)),
@@ -125,7 +125,7 @@ fn connect(patient: bool) -> Result<Option<Client>, Failure> {
     }
 }
 
-/// Waits a moment, or until `client` has an answer. True: it has.
+/// Waits briefly and returns whether `client` has a reply.
 fn pause(client: Option<&Client>, signals: &SignalFd, group: &str, end: Option<Stamp>) -> Result<bool, Failure> {
     let longest = if client.is_some() { LOOK * 50 } else { LOOK * 5 };
     let left = end.map_or(longest, |end| clock::now().longest_until(end)).min(longest);
@@ -142,7 +142,7 @@ fn pause(client: Option<&Client>, signals: &SignalFd, group: &str, end: Option<S
     Ok(ready.get(1).is_some_and(|socket| socket.any().unwrap_or(false)))
 }
 
-/// `None`: the daemon went away before there was an answer.
+/// Requests the lease once. Returns `None` if the daemon disconnects first.
 fn ask(
     mut client: Client,
     signals: &SignalFd,
@@ -180,7 +180,7 @@ fn start(group: &str, epoch: u64, program: &str, rest: &[String]) -> Result<Pid,
     Ok(Pid::from_raw(i32::try_from(child.id()).expect("a pid")))
 }
 
-/// Whether the kill of its timetable has not come.
+/// Returns whether the kill deadline is still ahead.
 fn good(tenancy: &mut LeaseWatch) -> bool {
     tenancy.look(clock::now()) != LeaseState::Expired
 }
@@ -197,7 +197,7 @@ fn watch(tenancy: &mut LeaseWatch, client: &Client, signals: &SignalFd, child: O
         let _ = poll(&mut ready, PollTimeout::try_from(LOOK).expect("short"));
         if connected && ready[1].any().unwrap_or(false) {
             let mut one = [0; 1];
-            // A word from the daemon means: let go. An end of file means that it restarts, which moves nothing.
+            // Any message requests a release. End of file only means that the daemon is restarting.
             match std::io::Read::read(&mut client.socket(), &mut one) {
                 Ok(1) => return Over::Asked,
                 _ => connected = false,
@@ -216,7 +216,7 @@ fn watch(tenancy: &mut LeaseWatch, client: &Client, signals: &SignalFd, child: O
     }
 }
 
-/// Collects children that have ended, adopted ones too.
+/// Reaps exited children, including adopted ones.
 fn reap() -> Vec<(Pid, i32)> {
     let mut ended = Vec::new();
     loop {
@@ -245,14 +245,14 @@ fn descendants() -> Vec<Pid> {
     found.into_iter().map(Pid::from_raw).collect()
 }
 
-/// Sends `signal` to each; who is gone already needs none.
+/// Signals each process, ignoring those that have exited.
 fn signal_all(pids: &[Pid], signal: Signal) {
     for pid in pids {
         let _ = kill(*pid, signal);
     }
 }
 
-/// Kills until nothing is left below this process: what forks in between is found in the next round.
+/// Kills all descendants, repeating to catch concurrent forks.
 fn kill_all() {
     loop {
         reap();

@@ -1,4 +1,4 @@
-//! hotspare-lease: the scripts' door to the lease.
+//! hotspare-lease: cluster-wide locks for scripts.
 
 #[macro_use]
 extern crate hotspare_daemon;
@@ -13,14 +13,14 @@ use serde_json::json;
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// How often `watch` looks.
+/// Polling interval of `watch`.
 const LOOK: Duration = Duration::from_millis(100);
 /// How long the lease client may take to answer.
 const ANSWER: Duration = Duration::from_secs(10);
-/// How long a lease may take to move: the lease client gives up a little earlier, and says why.
+/// Timeout for a handover. The lease client times out slightly earlier and reports the cause.
 const MOVE: Duration = Duration::from_secs(130);
 
-/// The program.
+/// Runs the command.
 #[must_use]
 pub fn main() -> ExitCode {
     run(|args: Args| match args.command {
@@ -35,7 +35,7 @@ pub fn main() -> ExitCode {
     })
 }
 
-/// Asks the lease client; who looks on is told for what it waits.
+/// Sends a request to the lease client and prints a notice if the reply is slow.
 fn call(ask: &ControlRequest, what: &str, most: Duration) -> Result<ControlReply, Failure> {
     let failure = |error: ControlError| {
         let exit = if error.may_pass() { Exit::TempFail } else { Exit::Unavailable };

@@ -1,4 +1,4 @@
-//! What gates, copies, scripts and operators ask at the control socket. The request is flat, as it travels; here it is either the node's or a group's.
+//! Dispatches control socket requests to the node or to one of its groups.
 
 use crate::control::{Call, Caller};
 use crate::group::GroupRun;
@@ -10,10 +10,10 @@ use hotspare_daemon::clock;
 use hotspare_local::{CatchingUp, ControlReply, ControlRequest};
 use tokio::sync::mpsc::Sender;
 
-/// `hotspare-lease hold` at a time, with those that wait: gates, copies and commands need places at the socket, too.
+/// Limit on concurrent `hotspare-lease hold` callers, so that connections remain for gates, replicas and commands.
 const LOCKS_MAX: usize = 384;
 
-/// What is asked of one group.
+/// A request addressed to one group.
 enum OfGroup {
     Attach { ask: bool, wait: bool },
     Up,
@@ -121,7 +121,7 @@ impl NodeRun {
 }
 
 impl GroupRun {
-    /// What the core must hear of it, or why not.
+    /// Translates a request into inputs for the lease state machine, or into an error reply.
     fn ask(
         &mut self,
         asked: OfGroup,
@@ -164,7 +164,7 @@ impl GroupRun {
             }
             OfGroup::InSync { volume, wish, set } => {
                 self.copies.wish(caller, &volume, wish, &set);
-                vec![Input::Tick] // what follows from it is looked for with every input
+                vec![Input::Tick] // every input re-evaluates the requested set
             }
             OfGroup::CatchingUp { volume, copy } => {
                 self.copies.note_catching_up(caller, &volume, copy);

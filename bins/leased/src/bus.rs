@@ -1,5 +1,5 @@
-//! The bus, at arm's length: what systemd says of the standby role comes in, what we publish goes out. When the bus
-//! is gone, the last known state stays true and a new connection is tried until one succeeds.
+//! The D-Bus task: watches systemd units and publishes group state. While the bus is unavailable, the last known state
+//! remains valid and the task keeps reconnecting.
 
 use crate::standby::Lacks;
 use crate::strays::Strays;
@@ -12,53 +12,53 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::sync::mpsc::{Receiver, Sender};
 
-/// Between two tries to reach the bus.
+/// Delay between connection attempts.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// What one connection is used for: a bus ends one with 128 questions under way, and refuses more than 512 wishes for signals.
+/// Units watched per connection. The bus allows a connection 128 pending calls and 512 match rules.
 const ENOUGH: usize = 96;
 
-/// What systemd says of a group.
+/// An observation about a group, sent to the main loop by a background task.
 pub enum SystemdEvent {
     StandbyLacks(Lacks),
-    /// These units of its primary role have failed for good.
+    /// These units of the primary role have failed permanently.
     Failed(String),
-    /// These run where the gate does not end them.
+    /// These units run outside the gate's control.
     Strays(Strays),
-    /// These interfaces of its addresses have no carrier.
+    /// These interfaces of the group's addresses have no carrier.
     Dark(BTreeSet<String>),
-    /// What the other candidates should hear of its connections.
+    /// Client connections to announce to the other candidates.
     Connections(Vec<Stretch>),
-    /// This is bad on this machine; nothing, if it is well.
+    /// The node's worst health problem; empty if it is healthy.
     Unwell(String),
 }
 
-/// What the bus is wanted for.
+/// A request from the main loop to the D-Bus task.
 pub enum Errand {
-    /// Publish this state of the group of that name.
+    /// Publish the state of the named group.
     Publish(String, Lease1),
-    /// Look whether a unit of the group's primary role has failed.
+    /// Check whether a unit of the primary role has failed.
     LookForFailures(GroupId),
 }
 
-/// A group, its name, what makes a node stand by, and the units of its primary role if it has any.
+/// The units and interfaces to watch for one group.
 #[derive(Clone)]
 pub struct Watched {
     pub group: GroupId,
     pub name: String,
-    /// The target of its primary role.
+    /// The target of the primary role.
     pub target: String,
     pub standby: Vec<String>,
     pub units: Vec<String>,
     pub interfaces: Vec<String>,
 }
 
-/// What is wanted of the bus, kept while there is none.
+/// Requests that are retained across reconnections.
 #[derive(Default)]
 struct Known {
-    /// The state of each group as it was published last.
+    /// The latest state of each group.
     states: BTreeMap<String, Lease1>,
-    /// Groups whose units are still to be looked at.
+    /// Groups that still need a check for failed units.
     looks: BTreeSet<GroupId>,
 }
 
@@ -71,7 +71,7 @@ impl Known {
     }
 }
 
-/// Follows the targets and publishes what comes in on `updates`, for ever.
+/// Watches units and serves requests until the main loop exits.
 pub async fn run(watched: Vec<Watched>, changes: Sender<(GroupId, SystemdEvent)>, mut errands: Receiver<Errand>) {
     let mut known = Known::default();
     loop {
@@ -88,14 +88,14 @@ pub async fn run(watched: Vec<Watched>, changes: Sender<(GroupId, SystemdEvent)>
     }
 }
 
-/// Ways to process 1: another connection where one has enough to do.
+/// Spreads unit watches over several bus connections.
 struct Ways {
     manager: ManagerProxy<'static>,
     left: usize,
 }
 
 impl Ways {
-    /// For somebody who follows so many `units`.
+    /// Returns a connection with capacity for `units` more watches.
     async fn to(&mut self, units: usize) -> zbus::Result<ManagerProxy<'static>> {
         if self.left < units {
             self.manager = ManagerProxy::new(&zbus::Connection::system().await?).await?;

@@ -1,5 +1,5 @@
-//! Which TCP connections the addresses of a group have. The node that leads looks every second, and tells the other candidates: whoever
-//! takes over can then tell those clients that their server is gone (`vip-claim`).
+//! Tracks TCP connections to a group's addresses. The primary announces them to the other candidates every second, so
+//! that `vip-claim` can reset them after a failover.
 
 use crate::bus::SystemdEvent;
 use hotspare_config::{Config, Group};
@@ -14,29 +14,29 @@ use std::ops::RangeBounds;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
-/// Between two looks. Each takes 2 ms where the kernel has a large table of connections, and 1 ms more for every thousand of them: where that is
-/// more than the 100th part of the pause, the pause is longer.
+/// Minimum scan interval. A scan takes about 2 ms plus 1 ms per thousand connections; the interval grows to keep
+/// scanning below 1 % of a CPU.
 const LOOK: Duration = Duration::from_secs(1);
 const SHARE: u32 = 100;
-/// What a group has beyond that is not told.
+/// Maximum number of connections announced per group.
 const MOST: usize = 4096;
-/// Datagrams to each candidate after a look.
+/// Maximum number of datagrams per candidate and scan.
 const BURST: usize = 16;
-/// Datagrams get lost, and programs restart: after so many looks everything was told again.
+/// Everything is announced again within this many scans, to recover from packet loss and restarts.
 const AGAIN: usize = 10;
 
 const UNTOLD: &str = "clients that wait for an answer when this node dies will not be told";
 
 type News = tokio::sync::mpsc::Sender<(GroupId, SystemdEvent)>;
 
-/// Says which groups lead here to the thread that looks.
+/// Handle to the thread that scans connections.
 pub struct Looker {
     led: BTreeSet<GroupId>,
     tell: Sender<BTreeSet<GroupId>>,
 }
 
 impl Looker {
-    /// Starts that thread, which ends with the loop that hears its `news`.
+    /// Starts the scanning thread, which exits with the main loop.
     pub fn start(config: &Config, me: &str, news: News) -> Looker {
         let ips = |group: &Group| group.addresses.iter().map(|address| address.net.ip()).collect();
         let groups = config.groups_of(me).filter(|group| !group.addresses.is_empty() && group.candidates.len() > 1);
@@ -50,7 +50,8 @@ impl Looker {
         Looker { led: BTreeSet::new(), tell }
     }
 
-    /// Those that are about to leave are none of them: what ends on the way may not have reached its client, if that is why they leave.
+    /// Sets the groups to scan. Groups that are handing over are excluded: if the network has failed, their clients may
+    /// not notice connections that close during the stop.
     pub fn mind(&mut self, led: BTreeSet<GroupId>) {
         if led != self.led {
             self.led.clone_from(&led);
@@ -61,7 +62,7 @@ impl Looker {
 
 struct Looks {
     groups: BTreeMap<GroupId, Vec<IpAddr>>,
-    /// Of those that lead here.
+    /// Announcement state of the groups that are primary here.
     told: BTreeMap<GroupId, Told>,
     news: News,
     failed: bool,
@@ -110,16 +111,16 @@ impl Looks {
     }
 }
 
-/// What the others know, as far as nothing was lost.
+/// The connections that peers know about, assuming no packet loss.
 #[derive(Default)]
 struct Told {
     known: BTreeSet<Connection>,
-    /// The stretch to begin with.
+    /// Index of the range to announce first.
     next: usize,
 }
 
 impl Told {
-    /// What to tell them of `found`. What is gone they hear in time: to tickle nobody does no harm.
+    /// Selects the ranges to announce. Closed connections are withdrawn lazily, because resetting them is harmless.
     fn news(&mut self, found: BTreeSet<Connection>) -> Vec<Stretch> {
         let found: Vec<Connection> = found.into_iter().take(MOST).collect();
         let all = stretches(&found);
@@ -142,7 +143,7 @@ impl Told {
     }
 }
 
-/// What this node has heard from the one that leads.
+/// The connections that the primary has announced to this node.
 #[derive(Default)]
 pub struct Heard(BTreeSet<Connection>);
 
@@ -172,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_new_is_heard_at_once_and_what_is_gone_soon() {
+    fn announces_new_connections_at_once_and_withdraws_closed_ones() {
         let (mut told, mut heard) = (Told::default(), Heard::default());
         let mut look = |found: &BTreeSet<Connection>, heard: &mut Heard| {
             let news = told.news(found.clone());
@@ -187,14 +188,14 @@ mod tests {
         assert_eq!(look(&many, &mut heard), 1, "stretches without news are told in turns");
         let more = of((1..=400).chain([500]));
         assert_eq!((look(&more, &mut heard), &heard.0), (2, &more));
-        // Everything was lost: it comes again by itself.
+        // A receiver that lost its state recovers.
         heard = Heard::default();
         assert_eq!((0..AGAIN).map(|_| look(&more, &mut heard)).sum::<usize>(), AGAIN);
         assert_eq!(heard.0, more);
     }
 
     #[test]
-    fn a_crowd_is_told_in_turns_and_not_beyond_the_limit() {
+    fn announces_large_sets_in_bounded_bursts() {
         let (mut told, mut heard) = (Told::default(), Heard::default());
         let crowd = of(1..=5000);
         for look in 1..=5 {

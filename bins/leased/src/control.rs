@@ -1,19 +1,19 @@
-//! The control socket: questions to the loop, answers out.
+//! The daemon's control socket.
 
 use hotspare_local::calls::{self, Calls};
 use hotspare_local::{ControlRequest, LEASED};
 use std::path::Path;
 
-/// Names a connection.
+/// Identifies a control connection.
 pub type Caller = u64;
 
-/// What a caller did.
+/// A request or a disconnect.
 pub type Call = calls::Call<ControlRequest>;
 
-/// Starts listening: anybody may ask for the status.
+/// Listens on a socket that every user may query for status.
 ///
 /// # Errors
-/// If the socket cannot be made.
+/// Fails if the socket cannot be created.
 pub fn listen() -> std::io::Result<Calls<ControlRequest>> {
     calls::listen(Path::new(LEASED), 0o666)
 }

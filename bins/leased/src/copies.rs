@@ -1,4 +1,4 @@
-//! A group's volumes and its lease client: what the copies here are worth, which copies count, which should.
+//! Exchanges replica state and the in-sync set with a group's volume daemons.
 
 use crate::control::Caller;
 use hotspare_config::{Config, Group};
@@ -9,7 +9,7 @@ use hotspare_volume::InSyncRequests;
 use std::collections::BTreeMap;
 use tokio::sync::mpsc::Sender;
 
-/// The program that has a volume, and what it was told last.
+/// A connected volume daemon and the last update sent to it.
 struct Follower {
     caller: Caller,
     answer: Sender<ControlReply>,
@@ -17,11 +17,11 @@ struct Follower {
     catching_up: Option<CatchingUp>,
 }
 
-/// The programs that have the volumes, if they are there.
+/// The volume daemons of one group.
 pub struct Followers {
     wishes: InSyncRequests,
     there: BTreeMap<String, Follower>,
-    /// What the core was asked for last, and whether somebody has asked since.
+    /// The last in-sync request passed to the lease state machine.
     asked: Option<(Epoch, NodeSet, Noted)>,
     again: bool,
 }
@@ -32,7 +32,8 @@ impl Followers {
         Followers { wishes, there: BTreeMap::new(), asked: None, again: false }
     }
 
-    /// The program of `volume` says what its copy is worth, and wants to hear of the set from now on. `None`: the group has no such volume.
+    /// Records the replica state of `volume` and subscribes its daemon to the in-sync set. Returns `None` for an
+    /// unknown volume.
     pub fn attach(
         &mut self,
         volume: &str,
@@ -47,7 +48,7 @@ impl Followers {
         known.then(|| Input::Data(self.wishes.data()))
     }
 
-    /// It wants these copies to count. What comes from a program that another one has taken the place of is not heard.
+    /// Records a requested in-sync set. Requests from a superseded connection are ignored.
     pub fn wish(&mut self, caller: Caller, volume: &str, (epoch, wish, noted): (Epoch, u64, Noted), set: &[String]) {
         let set = NodeSet::of(set.iter().map(|name| NodeId::of(name)));
         if let (Some(set), true) = (set, self.is(caller, volume)) {
@@ -63,7 +64,7 @@ impl Followers {
         }
     }
 
-    /// Of the volume that takes longest: a node counts with all its copies, or not at all.
+    /// Returns the slowest resync, because a node is in sync only when all its replicas are.
     pub fn catching_up(&self) -> Option<&CatchingUp> {
         let all = self.there.values().filter_map(|follower| follower.catching_up.as_ref());
         all.max_by_key(|copy| copy.seconds_left.unwrap_or(u32::MAX))
@@ -73,7 +74,7 @@ impl Followers {
         self.there.get(volume).is_some_and(|follower| follower.caller == caller)
     }
 
-    /// A program is gone: nobody can promote its copy.
+    /// Handles a disconnect: that daemon's replica can no longer be promoted.
     pub fn hung_up(&mut self, caller: Caller) -> Option<Input> {
         let gone = self.there.extract_if(.., |_, follower| follower.caller == caller);
         let gone: Vec<String> = gone.map(|(volume, _)| volume).collect();
@@ -81,7 +82,7 @@ impl Followers {
         (!gone.is_empty()).then(|| Input::Data(self.wishes.data()))
     }
 
-    /// What to ask the voters for, where that is not what was asked before, or somebody asks again.
+    /// Returns the change to propose to the voters, if it is new or was requested again.
     pub fn wanted(&mut self, lease: &Lease) -> Option<[Input; 2]> {
         let (chosen, epoch) = (lease.copies()?.insync, lease.status().tenure?.epoch);
         let wanted = (epoch, self.wishes.wanted(epoch, chosen)?, self.wishes.noted(epoch));
@@ -90,7 +91,7 @@ impl Followers {
         due.then_some([Input::Noted(wanted.2), Input::InSync(wanted.1)])
     }
 
-    /// Tells each what is new.
+    /// Sends the current in-sync set to each daemon that does not have it yet.
     pub fn tell(&mut self, config: &Config, lease: &Lease) {
         let (Some(copies), Some(acks)) = (lease.copies(), lease.ack_set()) else { return };
         let Some(tenure) = lease.status().tenure else { return };
@@ -111,12 +112,12 @@ impl Followers {
         }
     }
 
-    /// The first volume.
+    /// Returns the name of the first connected volume.
     pub fn first(&self) -> &str {
         self.there.keys().next().map_or("", String::as_str)
     }
 
-    /// The first volume whose copy here cannot be used.
+    /// Returns the first volume whose local replica is unusable.
     pub fn unfit(&self) -> Option<&str> {
         self.wishes.unfit()
     }

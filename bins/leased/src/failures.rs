@@ -1,4 +1,4 @@
-//! Units that failed while nobody could be told, or while a pause was on (H9).
+//! Detects units that failed while this daemon was down or failover was paused (H9).
 
 use crate::bus::{SystemdEvent, Watched};
 use crate::strays::{brought, failed_members};
@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::mpsc::Sender;
 
-/// Looks at the groups in `looks`, and tells what has failed.
+/// Checks the pending groups and reports their failed units.
 ///
 /// # Errors
-/// If systemd cannot be asked; then they are still to be looked at.
+/// Fails if systemd cannot be queried. Unchecked groups stay pending.
 pub async fn look(
     manager: &ManagerProxy<'_>,
     watched: &[Watched],
@@ -43,7 +43,7 @@ pub async fn look(
     Ok(())
 }
 
-/// How the last life of `service` ended.
+/// Returns how the last invocation of `service` ended.
 async fn ended(manager: &ManagerProxy<'_>, service: &str) -> zbus::Result<Ended> {
     let (connection, path) = (manager.inner().connection(), manager.load_unit(service).await?);
     let unit = UnitProxy::builder(connection).path(&path).build().await?;

@@ -1,4 +1,4 @@
-//! One group on this node: its lease client, its page, its gate, its callers.
+//! Connects one group's lease state machine to its lease page, gate and control clients.
 
 mod place;
 mod report;
@@ -23,18 +23,18 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::sync::mpsc::Sender;
 
-/// How long a gate that is gone may leave its proof open, in leases.
+/// Number of lease periods to wait for the stop proof of a gate that has exited.
 const PROOF_PATIENCE: u32 = 2;
 
-/// Who waits for the answer to a request.
+/// A client that is waiting for a reply.
 struct Waiting {
     caller: Caller,
     answer: Sender<ControlReply>,
-    /// It is a gate: the answer hands the tenure to it.
+    /// The client is a gate, and a positive reply hands it the lease term.
     gate: bool,
 }
 
-/// What a group wants of the rest of this daemon.
+/// An action that the main loop performs for a group.
 pub enum Outward {
     ToVoter { to: NodeId, message: ToVoter },
     ToPeer { to: NodeId, message: PeerMessage },
@@ -48,38 +48,39 @@ pub struct GroupRun {
     page: PageWriter,
     tenure: Option<Tenure>,
     gate: Option<(Caller, Sender<ControlReply>)>,
-    /// The gate of which life hung up, and when: what fails from then on fails because of that, and a proof is due.
+    /// The incarnation whose gate disconnected, and when. Later unit failures are a consequence, and a stop proof is
+    /// due.
     gate_gone: Option<(Incarnation, Stamp)>,
     waiting: BTreeMap<u64, Waiting>,
     next_request: u64,
-    /// The last decision in words.
+    /// Description of the last decision.
     why: String,
-    /// The service that failed last, if that is known.
+    /// The service that failed last, if known.
     failed: String,
-    /// `None`: not known yet.
+    /// `None` until systemd has been queried.
     lacking: Option<Lacks>,
-    /// Process 1 has yet to make the units of the configuration in force: with those of the older one the role would be another.
+    /// systemd has not yet generated the units for the active configuration.
     stale: bool,
-    /// For maintenance.
+    /// The node is out for maintenance.
     out: bool,
-    /// This node leads as many groups as it has room for, and they come first.
+    /// Groups with higher priority use up this node's `room`.
     full: bool,
-    /// What is asked whether this node reaches its clients, and what each said last.
+    /// The latest result of each uplink probe.
     uplinks: BTreeMap<Caller, bool>,
-    /// What is bad on this machine, in a sentence.
+    /// The node's worst health problem; empty if it is healthy.
     unwell: String,
-    /// That alone keeps it from being ready, or did last.
+    /// Health was the only reason the last time this node was not ready.
     only_unwell: bool,
     pub(crate) copies: Followers,
     strays: strays::Watch,
     starts: start::Starts,
     places: place::Places,
     told: report::Told,
-    /// What the node that leads has said of the connections of the group's addresses.
+    /// Client connections announced by the primary.
     pub(crate) connections: Heard,
 }
 
-/// A life as it travels in JSON.
+/// Converts an incarnation to its JSON form.
 pub fn life_out(incarnation: Incarnation) -> Life {
     Life { boot: incarnation.boot.to_string(), nonce: incarnation.nonce.to_string() }
 }
@@ -88,7 +89,7 @@ fn life_in(life: &Life) -> Option<Incarnation> {
     Some(Incarnation { boot: life.boot.parse().ok()?, nonce: life.nonce.parse().ok()? })
 }
 
-/// Whether process 1 has yet to make the units of the configuration in force: the gate left a mark.
+/// Returns whether the gate has marked the group's units as older than the active configuration.
 fn is_stale(group: &str) -> bool {
     Path::new(hotspare_local::STALE).join(group).exists()
 }
@@ -102,10 +103,10 @@ fn ended(how: How) -> Ended {
 }
 
 impl GroupRun {
-    /// Opens the page of `group` and takes up what a former life of this daemon left there.
+    /// Opens the lease page of `group` and resumes any lease that a previous instance of this daemon held.
     ///
     /// # Errors
-    /// If the page cannot be used.
+    /// Fails if the page cannot be opened.
     pub fn open(config: &Config, me: &Node, group: &Group, boot: u64) -> Result<GroupRun, Failure> {
         let path = hotspare_local::page::path(&group.name);
         let (page, former) = PageWriter::open(&path).map_err(|error| Failure::new(Exit::OsErr, error))?;
@@ -123,7 +124,7 @@ impl GroupRun {
                 prepares: group.standby_units.is_empty(),
                 moves_per_hour: group.moves_per_hour,
                 epoch_floor: config.epoch_floor(),
-                // Until its volumes have said more.
+                // Unusable until the volume daemons report otherwise.
                 data: (!group.volumes.is_empty()).then_some(CopyState { born_here: false, fit: false }),
                 abandoned: group.volumes.first().and_then(|volume| {
                     let abandon = volume.abandon.as_ref()?;
@@ -138,8 +139,8 @@ impl GroupRun {
         .with_pause(crate::pause::recall(&group.name));
         let former = former.filter(|tenure| tenure.value.incarnation.boot == boot);
         let lease = match former {
-            // A tenure without a claim has no gate: nothing of it runs, and a gate on its way will have to ask. A claim
-            // is made before the gate asks, so that none can slip in between.
+            // Without a claim file there is no gate, so nothing runs. A gate creates the file before it requests the
+            // lease, which rules out a race.
             Some(tenure) => {
                 let life = tenure.value.incarnation;
                 let claimed = file(&group.name, "claim").exists();
@@ -174,26 +175,26 @@ impl GroupRun {
             connections: Heard::default(),
         };
         if !group.is_lock() {
-            // What can't be made is tried again, and told of, when the order is given.
+            // Errors are retried and logged when the trigger is set.
             ["take", "yield"].iter().for_each(|what| drop(Order::new(&group.name, what).prepare()));
         }
         run.want("take", false);
         Ok(run)
     }
 
-    /// Boot-clock time at which a tick is due.
+    /// Returns the boot-clock time of the next tick.
     pub fn wake_at(&self) -> u64 {
         self.lease.wake_at()
     }
 
-    /// What follows from a gate that hung up and left no proof. A gate's lease is not renewed any more then, and the
-    /// proof stays owed. A script's cgroup is not ours to look into: what it ran is taken to be over when its lease is.
+    /// Handles a gate that exited without a stop proof: renewal stops and the proof remains outstanding. A script's
+    /// cgroup cannot be inspected, so its processes count as stopped once its lease has expired.
     pub fn overdue(&self, now: Stamp) -> Option<Input> {
         self.left_behind().or_else(|| self.unproven(now))
     }
 
-    /// A gate that this life of the daemon never spoke to, or that is gone, has left no claim: it ended without having
-    /// opened, or its proof was given while nobody listened. Nothing of the tenure runs.
+    /// Detects that no gate is connected and no claim file remains. The gate either never opened or delivered its proof
+    /// while this daemon was down, so nothing runs.
     fn left_behind(&self) -> Option<Input> {
         let tenure = self.tenure.filter(|_| self.gate.is_none() && !self.config.is_lock())?;
         let waits = (tenure.held && self.lease.is_claimed()) || self.lease.phase() == PhaseName::Lost;
@@ -204,7 +205,7 @@ impl GroupRun {
         gone.then_some(Input::Emptied { incarnation, how })
     }
 
-    /// After a restart this daemon has no connection to its gate: whether there is one, its control group says.
+    /// Detects a dead gate by its cgroup, because a restarted daemon has no connection to it.
     pub fn notice_gate(&mut self, now: Stamp) {
         let unknown = self.gate.is_none() && self.gate_gone().is_none() && !self.config.is_lock();
         if unknown && self.lease.is_claimed() && !cgroup::gate_lives(&self.config.unit_name("cluster-lease", "service"))
@@ -213,7 +214,7 @@ impl GroupRun {
         }
     }
 
-    /// When the gate of this very tenure hung up. That one of a former tenure did is over and done with.
+    /// Returns when the gate of the current lease term disconnected.
     fn gate_gone(&self) -> Option<Stamp> {
         let life = self.tenure?.value.incarnation;
         self.gate_gone.filter(|(gone, _)| *gone == life).map(|(_, since)| since)
@@ -230,21 +231,22 @@ impl GroupRun {
         (holds && waited >= patience).then_some(Input::Abandoned)
     }
 
-    /// Feeds `input` to the core; what others have to do comes back, the rest is done here.
+    /// Feeds `input` to the state machine, executes local commands and returns the remaining actions.
     pub fn handle(&mut self, config: &Config, me: &Node, now: Stamp, input: Input) -> Vec<Outward> {
         let mut inputs = vec![input];
         if self.lease.phase() == PhaseName::Lost
             && let Some((incarnation, how)) = read_proof(&self.config.name)
         {
-            // The message may have been lost while this daemon was stopped; the file is not.
+            // The proof message may have been lost while this daemon was down, but the file remains.
             inputs.push(Input::Emptied { incarnation, how });
         }
-        // A gate says so before it proves, hangs up or asks: what comes of time and of the network alone can only find that it is over.
+        // A gate sets the stale marker before it contacts this daemon, so timers and datagrams only need to check for
+        // its removal.
         let quiet = |input: &Input| matches!(input, Input::Tick | Input::Voter { .. } | Input::Peer { .. });
         if self.stale || !inputs.iter().all(quiet) {
             let stale = is_stale(&self.config.name);
             if std::mem::replace(&mut self.stale, stale) != stale {
-                inputs.retain(|input| !matches!(input, Input::Standby(_))); // by what was known before
+                inputs.retain(|input| !matches!(input, Input::Standby(_))); // computed from outdated state
                 inputs.insert(0, self.stands_by());
             }
         }
@@ -272,11 +274,11 @@ impl GroupRun {
                 if !tenure.held {
                     self.want("take", false);
                     if !self.config.is_lock() {
-                        self.call_gate("the lease is over"); // a script takes any word for a wish
+                        self.call_gate("the lease is over"); // a script would treat this as a release request
                     }
                 }
             }
-            // A gate that waits already will be told; the target is on its way then.
+            // If a gate is already waiting, the target is starting.
             Command::StartPrimary if self.waiting.values().any(|waiting| waiting.gate) => {}
             Command::StartPrimary | Command::PrestartRole => self.want("take", true),
             Command::CancelPrestart => self.want("take", false),
@@ -288,7 +290,7 @@ impl GroupRun {
             }
             Command::Answer { request, verdict } => self.answer(config, request, verdict),
             Command::Keep(pause) => crate::pause::keep(&self.config.name, pause),
-            Command::Copies(_) => {} // whoever follows is told of it with everything else
+            Command::Copies(_) => {} // volume daemons are updated after every input
             Command::Journal(event) => {
                 let cut = &self.places.why_cut();
                 let unwell = self.only_unwell.then_some(self.unwell.as_str());
@@ -302,15 +304,15 @@ impl GroupRun {
         }
     }
 
-    /// Wakes whoever guards the lease here.
+    /// Notifies the gate or script that guards the lease.
     fn call_gate(&self, reason: &str) {
         if let Some((_, gate)) = &self.gate {
             let _ = gate.try_send(ControlReply::Refused { reason: reason.into(), retry: true });
         }
     }
 
-    /// Raises or lowers the file that makes PID 1 start a role: a path unit watches it. `take` is a state; of `yield` every
-    /// write counts, and it is never removed, because that would count as well.
+    /// Sets or clears the trigger file that makes a path unit start a role. `take` is level-triggered. `yield` fires on
+    /// every change, so it is never removed.
     fn want(&mut self, what: &str, on: bool) {
         if self.config.is_lock() {
             return;
@@ -340,7 +342,7 @@ impl GroupRun {
         let _ = waiting.answer.try_send(tell);
     }
 
-    /// A gate, or a script's `hotspare-lease hold`, wants in. Returns what the core must hear of it.
+    /// Attaches a gate or `hotspare-lease hold` and returns the resulting inputs.
     pub fn attach(&mut self, caller: Caller, answer: Sender<ControlReply>, ask: bool, hold: bool) -> Vec<Input> {
         let refuse = |reason: &str| {
             let _ = answer.try_send(ControlReply::Refused { reason: reason.into(), retry: false });
@@ -380,12 +382,12 @@ impl GroupRun {
         vec![Input::GateWaiting(true), Input::Request(Request { id, to: None, ask })]
     }
 
-    /// How many scripts hold this lock, or wait for it.
+    /// Counts the scripts that hold or wait for this lock.
     pub fn locks(&self) -> usize {
         if self.config.is_lock() { self.waiting.len() + usize::from(self.gate.is_some()) } else { 0 }
     }
 
-    /// The inputs that follow once a waiting gate got the lease.
+    /// Returns the input that reports that a waiting gate has received the lease.
     pub fn claimed(&self) -> Option<Input> {
         let tenure = self.tenure.filter(|tenure| tenure.held && self.gate.is_some())?;
         Some(Input::Claimed(tenure.value.incarnation))
@@ -397,7 +399,7 @@ impl GroupRun {
     }
 
     fn request(&mut self, waiting: Waiting) -> u64 {
-        // Unique across restarts of this daemon too: a peer's late answer must not meet another request.
+        // The id is unique across restarts, so that a late reply cannot match another request.
         let id = clock::now().boot ^ (self.next_request << 56);
         self.next_request += 1;
         self.waiting.insert(id, waiting);
@@ -411,11 +413,11 @@ impl GroupRun {
         Some(Input::Emptied { incarnation, how: ended(proof.how) })
     }
 
-    /// `what` failed for good; not of its own if its gate is gone.
+    /// Records that `what` failed permanently. Failures caused by a dead gate do not count.
     pub fn give_up(&mut self, what: String) -> Option<Input> {
         if !self.is_handing_over() {
             self.starts.has_failed(&what, clock::now());
-            self.failed = what; // not what fails in its wake
+            self.failed = what; // keep the first failure, not its consequences
             self.told.failed = Some(clock::now());
         }
         self.gate_gone().is_none().then_some(Input::GiveUp)
@@ -427,7 +429,8 @@ impl GroupRun {
         self.tenure.map(|tenure| Input::RoleUp(tenure.value.incarnation))
     }
 
-    /// A caller is gone: its wishes go with it. The end of a *gate* is proven by its ExecStopPost, not by this.
+    /// Withdraws the requests of a disconnected client. A gate's disconnect is not a stop proof; its `ExecStopPost=`
+    /// delivers that.
     pub fn hung_up(&mut self, caller: Caller) -> Vec<Input> {
         let gone: Vec<u64> =
             self.waiting.iter().filter(|(_, waiting)| waiting.caller == caller).map(|(id, _)| *id).collect();
@@ -451,7 +454,7 @@ impl GroupRun {
         inputs
     }
 
-    /// One of the things that tell whether this node reaches its clients says so.
+    /// Records the result of one uplink probe.
     pub fn note_uplink(&mut self, caller: Caller, good: bool) -> Input {
         self.uplinks.insert(caller, good);
         self.uplink()
@@ -462,8 +465,8 @@ impl GroupRun {
         self.uplink()
     }
 
-    /// One that answers is enough; where nobody says anything nothing is known to be wrong. A machine that isn't well serves its clients no
-    /// better than one that doesn't reach them, if the group says so.
+    /// The uplink is good if any probe passes or none reports. Bad health counts as a failed uplink if the group is
+    /// configured that way.
     fn uplink(&mut self) -> Input {
         let reaches = self.places.are_lit() && (self.uplinks.is_empty() || self.uplinks.values().any(|good| *good));
         let fit = self.unwell.is_empty() || !self.config.health_moves;
@@ -473,8 +476,7 @@ impl GroupRun {
         Input::Uplink(reaches && fit)
     }
 
-    /// What has to be active on a node that stands by: the target, the path units by which the role is started and stopped, and what says
-    /// that its shared disks are free.
+    /// Returns the units that must be active on a standby: its target, the path units and the shared disk checks.
     pub fn units_of_standby(&self) -> Vec<String> {
         let paths = self.config.path_units();
         let target = (!paths.is_empty()).then(|| self.config.unit_name("cluster-standby", "target"));
@@ -482,7 +484,7 @@ impl GroupRun {
         target.into_iter().chain(paths).chain(disks).collect()
     }
 
-    /// Where the addresses of the role would go on this node.
+    /// Returns the local interfaces of the group's addresses.
     pub fn interfaces(&self, me: &str) -> Vec<String> {
         let all = self.config.addresses.iter().map(|address| address.interface_on(me).to_owned());
         all.collect::<std::collections::BTreeSet<_>>().into_iter().collect()
@@ -497,13 +499,13 @@ impl GroupRun {
         self.stands_by()
     }
 
-    /// Locks stay: what holds one is somebody's script.
+    /// Enters or leaves maintenance. Locks held by scripts are not affected.
     pub fn set_out(&mut self, out: bool) -> Input {
         self.out = out && !self.config.is_lock();
         self.stands_by()
     }
 
-    /// What is here already and has no room any more goes to whoever is ready, or ends.
+    /// Records whether the node is at capacity. A group that no longer fits is handed over or stopped.
     pub fn set_full(&mut self, full: bool) -> Option<Input> {
         if std::mem::replace(&mut self.full, full) == full {
             return None;
@@ -515,7 +517,7 @@ impl GroupRun {
         Some(self.stands_by())
     }
 
-    /// Whether it could be led from here if there were room.
+    /// Returns whether capacity is the only obstacle to becoming primary.
     fn lacks_only_room(&self, status: &Status) -> bool {
         self.full && self.stands() && self.ready_here(&Status { standby: true, ..status.clone() })
     }
@@ -532,18 +534,18 @@ impl GroupRun {
         Input::Standby(!self.full && self.stands())
     }
 
-    /// Units whose failure is the role's.
+    /// Returns the units whose failure fails the primary role.
     pub fn units_that_may_fail(&self) -> Vec<String> {
         let probes = (0..self.config.probes.len()).map(|n| self.config.probe_unit(n));
         self.config.storage_units().into_iter().chain(self.config.units.iter().cloned()).chain(probes).collect()
     }
 
-    /// Whose life is being ended, so that its lease need not be waited for.
+    /// Returns the incarnation that is being fenced.
     pub fn fence_target(&self) -> Option<Fenced> {
         self.lease.fence_target()
     }
 
-    /// The lease is this node's, and it is not about to give it away.
+    /// Returns whether this node holds the lease and is not handing it over.
     pub fn stays(&self) -> bool {
         self.tenure.is_some_and(|tenure| tenure.held) && !self.is_handing_over()
     }
@@ -552,8 +554,7 @@ impl GroupRun {
         self.lease.status().paused
     }
 
-    /// Whether stopping this daemon now would leave something half done. The next life would not know to whom the role was to go, and
-    /// might ask for it itself.
+    /// Returns whether a handover is in progress. A restarted daemon would forget the successor and might bid itself.
     pub fn is_handing_over(&self) -> bool {
         let ends = matches!(self.lease.phase(), PhaseName::Yielding | PhaseName::HandingOver);
         ends || self.lease.yielding().is_some()

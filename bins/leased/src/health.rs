@@ -1,4 +1,4 @@
-//! What hotspare-health.service finds bad on this machine, for each group.
+//! Forwards the findings of hotspare-health.service to each group.
 
 use crate::bus::SystemdEvent;
 use hotspare_core::GroupId;
@@ -8,14 +8,14 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::sync::mpsc::Sender;
 
-/// Between two looks: the file is in memory.
+/// Polling interval. The file is on tmpfs.
 const LOOK: Duration = Duration::from_secs(2);
 
-/// Tells each group what is bad for it, whenever that changes. `groups`: by their names.
+/// Reports each group's worst finding whenever it changes.
 pub async fn follow(groups: Vec<(GroupId, String)>, changes: Sender<(GroupId, SystemdEvent)>) {
     let mut told: BTreeMap<GroupId, String> = BTreeMap::new();
     loop {
-        // Where nobody looks nothing is known to be wrong.
+        // Without the health service, the node counts as healthy.
         let found = read(Path::new(FOUND)).unwrap_or_default();
         for (id, name) in &groups {
             let bad = bad_for(name, &found);

@@ -1,4 +1,4 @@
-//! Moves to this node are written down by a thread of their own: no lease waits for a disk.
+//! Records failovers to this node on a separate thread, so that leases never wait for the disk.
 
 use hotspare_daemon::whole;
 use hotspare_local::moves::{self, Move};
@@ -8,12 +8,12 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
-/// So many wait for a disk that hangs; further ones are in the journal alone.
+/// Queue length. While the disk hangs, further records appear only in the journal.
 const WAITING: usize = 1024;
 
 pub struct History {
     writer: SyncSender<Move>,
-    /// The last move of each group before this daemon began, once the disk has answered.
+    /// The last record of each group at startup, once the file has been read.
     former: Arc<OnceLock<BTreeMap<String, Move>>>,
 }
 
@@ -39,18 +39,18 @@ impl History {
         let _ = self.writer.try_send(new);
     }
 
-    /// The move that began `epoch`, if an earlier life of this daemon saw it.
+    /// Returns the failover that began `epoch`, if a previous instance of this daemon recorded it.
     pub fn recall(&self, group: &str, epoch: u64) -> Option<&Move> {
         self.former.get()?.get(group).filter(|last| last.epoch == epoch)
     }
 }
 
-/// Since 1970.
+/// Returns the time since the Unix epoch.
 pub fn now() -> Duration {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
 }
 
-/// What a full disk didn't take goes there with the next move.
+/// Writes queued records. A failed write is retried with the next record.
 fn write(mut all: Vec<Move>, news: &Receiver<Move>) {
     while let Ok(first) = news.recv() {
         std::iter::once(first).chain(news.try_iter()).for_each(|new| moves::add(&mut all, new));

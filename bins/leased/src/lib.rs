@@ -45,15 +45,16 @@ use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{Sender, channel};
 
-/// The loop turns at least this often, to feed the watchdog.
+/// Longest sleep of the main loop, in nanoseconds, so that the watchdog is fed.
 const TURN: u64 = 1_000_000_000;
-/// With more groups than these, what is done for all of them waits for so long for each, so that one datagram doesn't cost a look at hundreds.
+/// Each group beyond this count adds a delay between sweeps over all groups, so that a datagram does not cost hundreds
+/// of checks.
 const FEW: usize = 16;
 const ROUND: Duration = Duration::from_micros(200);
-/// How long a hand-over may hold up the end of this daemon at shutdown.
+/// How long a handover may delay the daemon's shutdown.
 const LINGER: Duration = Duration::from_secs(2);
 
-/// The program.
+/// Runs the daemon.
 #[must_use]
 pub fn main() -> ExitCode {
     run(|args: Args| {
@@ -71,14 +72,14 @@ pub fn main() -> ExitCode {
         let boot = clock::boot_digest().map_err(Exit::OsErr.why("cannot read the boot id"))?;
         let groups = config.groups_of(&me.name).map(|group| Ok((group.id, GroupRun::open(&config, &me, group, boot)?)));
         let groups = groups.collect::<Result<BTreeMap<_, _>, Failure>>()?;
-        // For the gate: which file is in force.
+        // The gate reads this to identify the active configuration.
         let digest = std::path::Path::new(hotspare_local::page::FOLDER).join("digest");
         if let Err(error) = whole::write(&digest, format!("{:016x}", config.digest).as_bytes(), 0o644) {
             tracing::warn!("cannot write {}: {error}; units may be older than the configuration", digest.display());
         }
         let (to_voters, to_peers) = (routes(&config, &me, Port::Arbiter), routes(&config, &me, Port::Lease));
-        let (bus, errands) = channel(64 + 4 * config.groups.len()); // all have something to say when this begins
-        let _ = hotspare_local::strays::prepare(); // what can't be made is told of when it is needed
+        let (bus, errands) = channel(64 + 4 * config.groups.len()); // every group publishes at startup
+        let _ = hotspare_local::strays::prepare(); // errors are logged on first use
         shots::Shots::forget(config.nodes.iter().map(|node| node.name.clone()));
         let (published, shots) = (BTreeMap::new(), shots::Shots::default());
         let places = places::Places::of(&config, &me.name);
@@ -106,15 +107,16 @@ pub fn main() -> ExitCode {
     })
 }
 
-/// How this life of the daemon ends.
+/// How the main loop ends.
 #[derive(Clone, Copy)]
 enum Leave {
     End,
-    /// Another one in the same process: it is there at once, however much process 1 has to do.
+    /// Re-execute in the same process, which does not depend on how busy systemd is.
     Again,
 }
 
-/// What to do at SIGHUP. A file with mistakes changes nothing; a key that is not the file's has to be fetched by process 1.
+/// Handles SIGHUP. An invalid configuration is ignored. A changed key needs a restart, because systemd loads the
+/// credential.
 fn at_reload(args: &Args) -> Option<Leave> {
     let loaded = hotspare_config::load(&args.config).map_err(Failure::from);
     let key = loaded
@@ -128,7 +130,7 @@ fn at_reload(args: &Args) -> Option<Leave> {
     }
 }
 
-/// Only returns if it could not be; then process 1 starts this program anew.
+/// Re-executes the daemon. Returns only on failure, after which systemd restarts it.
 fn begin_again() -> Failure {
     journal::flush();
     let mut words = std::env::args_os();
@@ -136,11 +138,11 @@ fn begin_again() -> Failure {
     Exit::OsErr.why("cannot begin again")(std::process::Command::new(program).args(words).exec())
 }
 
-/// Everything this daemon knows.
+/// The state of the daemon.
 struct NodeRun {
     config: Config,
     me: Node,
-    /// Sessions with the arbiters, and with the lease clients of the other candidates: the same key, two daemons.
+    /// Sessions with the arbiters. `peers` uses the same key for the other lease clients.
     voters: Endpoint,
     peers: Endpoint,
     to_voters: BTreeMap<NodeId, Vec<SocketAddr>>,
@@ -151,7 +153,7 @@ struct NodeRun {
     shots: shots::Shots,
     places: places::Places,
     history: history::History,
-    /// When all groups are looked at again, if something has happened since.
+    /// Earliest time of the next sweep over all groups.
     round: u64,
     news: bool,
 }
@@ -180,7 +182,7 @@ async fn serve(mut node: NodeRun, args: &Args, errands: tokio::sync::mpsc::Recei
         if let Some((since, leave)) = leaving {
             let busy = node.groups.values().any(GroupRun::is_handing_over);
             if !busy || Duration::from_nanos(now.boot - since) > LINGER {
-                return Ok(leave); // leases are left as they are: the next life of this daemon takes them up
+                return Ok(leave); // the next instance resumes the leases
             }
         }
         let due = node.groups.values().map(GroupRun::wake_at).min().unwrap_or(u64::MAX);
@@ -228,7 +230,7 @@ async fn serve(mut node: NodeRun, args: &Args, errands: tokio::sync::mpsc::Recei
             }
             Event::Leave(leave) => {
                 let (since, first) = leaving.unwrap_or((now.boot, leave));
-                // Whoever is told to end does not begin again.
+                // Termination takes precedence over a reload.
                 leaving = Some((since, if matches!(first, Leave::End) { first } else { leave }));
                 for run in node.groups.values().filter(|run| run.is_handing_over()) {
                     let (group, most) = (&run.config.name, LINGER.as_secs());
@@ -251,17 +253,17 @@ enum Event {
     Leave(Leave),
 }
 
-/// What one turn of the loop sends, collected so that frames for one node share a datagram.
+/// The output of one loop iteration, batched so that frames for one node share a datagram.
 #[derive(Default)]
 struct Outgoing {
     voters: BTreeMap<NodeId, Vec<Frame>>,
     peers: BTreeMap<NodeId, Vec<Frame>>,
     raw: Vec<(Vec<u8>, Vec<SocketAddr>)>,
-    /// For other candidates, in a datagram each: an older release drops what it is in.
+    /// Frames for peers that need their own datagram, because an older release drops the whole datagram.
     alone: Vec<(NodeId, Frame)>,
-    /// For every voter, in a datagram each.
+    /// Frames for every voter, one datagram each.
     reports: Vec<Frame>,
-    /// For the other candidates of their group, in a datagram each.
+    /// Frames for the group's other candidates, one datagram each.
     connections: Vec<Frame>,
 }
 
@@ -355,7 +357,7 @@ impl NodeRun {
         }
     }
 
-    /// What follows from the state of every group, whatever has happened.
+    /// Runs the periodic checks of every group.
     fn look_at_all(&mut self, stamp: Stamp, out: &mut Outgoing) {
         self.groups.values_mut().for_each(|run| run.notice_gate(stamp));
         self.have_strays_ended(stamp);
@@ -374,7 +376,7 @@ impl NodeRun {
         self.publish();
     }
 
-    /// Another node asks how the role starts here, or says how it starts there.
+    /// Handles a peer's query or report about the start of a role.
     fn word_of_start(&mut self, group: GroupId, from: NodeId, word: &Word, out: &mut Outgoing) {
         let Some(run) = self.groups.get_mut(&group) else { return };
         match word {
@@ -451,14 +453,14 @@ impl NodeRun {
             config: format!("{:016x}", self.config.digest),
             paused: self.groups.values().any(GroupRun::paused),
             fences: self.fence_lines(),
-            // In the order of the file, as its writer thinks of them.
+            // Groups are listed in configuration order.
             groups: (self.config.groups.iter())
                 .filter_map(|group| Some(self.groups.get(&group.id)?.status(&self.config, &self.me)))
                 .collect(),
         }
     }
 
-    /// Tells systemd and the bus what changed.
+    /// Publishes changed state to systemd and D-Bus.
     fn publish(&mut self) {
         let mut changed = false;
         for (id, run) in &self.groups {

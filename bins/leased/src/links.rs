@@ -1,4 +1,4 @@
-//! Whether the interfaces that the addresses of a role go to have a carrier: a cable, and somebody at its other end.
+//! Monitors the carrier of the interfaces that carry a group's addresses.
 
 use crate::bus::{SystemdEvent, Watched};
 use hotspare_address::Link;
@@ -7,12 +7,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::mpsc::Sender;
 
-/// Between two looks: nobody tells.
+/// Polling interval.
 const LOOK: Duration = Duration::from_secs(1);
-/// What is found so often in a row counts. Who changes a network takes its links down for a moment, and a switch takes seconds to agree on a speed.
+/// Consecutive polls without carrier that count as a failure. Reconfiguration and autonegotiation take a link down
+/// briefly.
 const LOOKS: usize = 4;
 
-/// Tells which of them have none, for as long as somebody wants to know.
+/// Reports the interfaces without carrier until the main loop exits.
 pub async fn follow(item: Watched, changes: Sender<(GroupId, SystemdEvent)>) {
     let (mut looks, mut told) = (Looks::default(), BTreeSet::new());
     loop {
@@ -28,12 +29,12 @@ pub async fn follow(item: Watched, changes: Sender<(GroupId, SystemdEvent)>) {
     }
 }
 
-/// What the last looks have found.
+/// The results of the most recent polls.
 #[derive(Default)]
 struct Looks(Vec<BTreeSet<String>>);
 
 impl Looks {
-    /// What all of them have found, with `found` as the last one.
+    /// Adds a result and returns the interfaces that were down in every recent poll.
     fn last(&mut self, found: BTreeSet<String>) -> BTreeSet<String> {
         self.0.push(found);
         if self.0.len() < LOOKS {
@@ -50,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_dark_for_a_moment_does_not_count() {
+    fn ignores_brief_carrier_loss() {
         let of = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<BTreeSet<_>>();
         let mut looks = Looks::default();
         for found in [&["eth0", "eth1"][..], &["eth1"], &["eth0", "eth1"]] {

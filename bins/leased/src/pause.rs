@@ -1,11 +1,11 @@
-//! Whether a group is paused survives a reboot. The disk may take its time, and the lease does not wait for it.
+//! Persists the pause flag across reboots without blocking the lease on the disk.
 
 use hotspare_core::message::Pause;
 use hotspare_daemon::whole;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-/// Where what has to survive a reboot is kept.
+/// Returns the path of the group's pause file.
 pub fn state_file(group: &str) -> PathBuf {
     let folder = std::env::var_os("STATE_DIRECTORY").map_or_else(|| PathBuf::from("/var/lib/hotspare"), PathBuf::from);
     folder.join(format!("{group}.pause"))
@@ -15,7 +15,7 @@ pub fn recall(group: &str) -> Pause {
     read(&state_file(group))
 }
 
-/// Has it written down.
+/// Saves the pause flag in the background.
 pub fn keep(group: &str, pause: Pause) {
     let path = state_file(group);
     let write = move || {
@@ -37,7 +37,7 @@ fn read(path: &Path) -> Pause {
     word.map_or_else(Pause::default, |(version, on)| Pause { version, on })
 }
 
-/// Threads may come in another order than they were started.
+/// Writes the flag unless a newer version is stored, because threads can run out of order.
 fn write(path: &Path, pause: Pause) -> std::io::Result<()> {
     static ONE: Mutex<()> = Mutex::new(());
     let _alone = ONE.lock().unwrap_or_else(PoisonError::into_inner);
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_word_is_kept_and_a_torn_file_is_none() {
+    fn keeps_newest_version_and_ignores_truncated_file() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("default.pause");
         assert_eq!(read(&path), Pause::default());

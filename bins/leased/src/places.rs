@@ -1,4 +1,4 @@
-//! Where the groups of this node go, by what it sees of them: `hotspare_core::placement` decides.
+//! Applies `hotspare_core::placement` to the groups of this node.
 
 use crate::{NodeRun, Outgoing};
 use hotspare_config::Config;
@@ -9,23 +9,23 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 const LOOK: Duration = Duration::from_millis(50);
-/// A group that nobody can run waits so many leases, and as many more for each candidate before this one, until it takes the place of another.
+/// Lease periods that a group without room waits before it preempts another, multiplied by this node's rank.
 const PATIENCE: u32 = 2;
 
-/// What the configuration says of it, and what was seen last.
+/// The placement rules and the last observed state.
 #[derive(Default)]
 pub struct Places {
     wishes: BTreeMap<GroupId, Wish>,
     rooms: BTreeMap<NodeId, usize>,
     seen: Vec<(GroupId, Wish, Seen)>,
-    /// Since when a group has been down for want of room.
+    /// Since when each group has been down for lack of room.
     waits: BTreeMap<GroupId, Stamp>,
     squeezed: Vec<GroupId>,
     look: u64,
 }
 
 impl Places {
-    /// Nothing, where the order of the candidates says it all.
+    /// Collects the rules. The result is empty if candidate order alone decides.
     pub fn of(config: &Config, me: &str) -> Places {
         let rooms = config.rooms();
         let groups = || config.groups_of(me).filter(|group| !group.is_lock());
@@ -36,17 +36,17 @@ impl Places {
 }
 
 impl NodeRun {
-    /// Tells each group where it goes when that has changed.
+    /// Recomputes the placement and passes changes to each group.
     pub fn mind_places(&mut self, now: Stamp, out: &mut Outgoing) {
         if self.places.wishes.is_empty() || now.boot < self.places.look {
             return;
         }
         self.places.look = now.plus(LOOK).boot;
-        // Nothing moves while the cluster is paused; what changed meanwhile is seen at the first look after it.
+        // Changes during a pause are picked up after it.
         if self.groups.values().any(|run| run.paused()) {
             return;
         }
-        // In the order of the file.
+        // Keep configuration order.
         let known = self.config.groups.iter().filter_map(|group| {
             let wish = self.places.wishes.get(&group.id)?.clone();
             Some((group.id, wish, self.groups.get(&group.id)?.seen(&self.me)))
@@ -67,7 +67,7 @@ impl NodeRun {
         (self.places.seen, self.places.squeezed) = (seen, squeezed);
     }
 
-    /// The groups that are down because there is no room, and for which this node is to make some now.
+    /// Returns the groups that are down for lack of room and may now preempt others on this node.
     fn squeezed(&mut self, seen: &[(GroupId, Wish, Seen)], now: Stamp) -> Vec<GroupId> {
         let me = self.me.id;
         let down = |(id, _, seen): &&(GroupId, Wish, Seen)| {

@@ -1,16 +1,15 @@
-//! A service that died once is back when its `RestartSec=` says, not up to a quarter of a second later: process 1 lets the
-//! timer of a restart slip by 250 ms (the accuracy that sd-event takes when none is asked for), so as to wake up less often,
-//! but looks at what is due whenever something wakes it. It is asked for a sign of life at that moment.
+//! Makes systemd honour `RestartSec=` precisely. Its restart timer has sd-event's default accuracy of 250 ms, but any
+//! wakeup dispatches due timers, so this module pings systemd when a restart is due.
 
 use futures_util::StreamExt;
 use hotspare_bus::systemd::{ManagerProxy, ServiceProxy, UnitProxy};
 use std::time::Duration;
 use zbus::fdo::PeerProxy;
 
-/// Follows `service` until the connection is gone.
+/// Watches `service` until the connection closes.
 ///
 /// # Errors
-/// If systemd cannot be asked at all.
+/// Fails if systemd cannot be queried.
 pub async fn hasten(manager: ManagerProxy<'static>, service: &str) -> zbus::Result<()> {
     let (connection, path) = (manager.inner().connection(), manager.load_unit(service).await?);
     let unit = UnitProxy::builder(connection).path(&path).build().await?;

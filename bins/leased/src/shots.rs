@@ -1,12 +1,9 @@
-//! Shots at other nodes. The core says at whom; `hotspare-fence`, which process 1 starts for this daemon because that has no
-//! rights of its own, or which an operator started, does it and tells what is proven.
+//! Coordinates fence actions. The state machine selects the target, and `hotspare-fence` acts and reports the proof.
 //!
-//! ```text
-//!  Command::Fence --> /run/hotspare/orders/NODE.fence/given --path unit--> hotspare-fence@NODE.service
-//!                                                                  |  ControlRequest::Fence: it begins (what is known now is what the
-//!                                          an operator's own ------'              proof will be for), and the file goes
-//!                                                                     ControlRequest::Fenced: proven, or not; a hang-up: not
-//! ```
+//! This daemon is unprivileged, so it creates `/run/hotspare/orders/NODE.fence/given` and a path unit starts
+//! `hotspare-fence@NODE.service`. An operator can also run the program directly. `ControlRequest::Fence` fixes the
+//! incarnation that the proof will cover and removes the file. `ControlRequest::Fenced` reports the result; a
+//! disconnect counts as failure.
 
 use crate::NodeRun;
 use crate::Outgoing;
@@ -22,10 +19,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-/// An order that nobody has taken up by then comes to nothing.
+/// A requested fence action fails if it has not started within this time.
 const PATIENCE: Duration = Duration::from_secs(15);
 
-/// One that is under way.
+/// A fence action in progress.
 struct Shot {
     caller: Caller,
     targets: Vec<(GroupId, Fenced)>,
@@ -33,34 +30,34 @@ struct Shot {
 
 #[derive(Default)]
 pub struct Shots {
-    /// Ordered, and not begun; until when that may take.
+    /// Start deadlines of requested actions.
     orders: BTreeMap<NodeId, Stamp>,
     under_way: Vec<Shot>,
 }
 
-/// Whom this node may shoot, and when: after half a lease of silence (a quarter where two nodes decide alone), and the less a node is preferred
-/// the later (F6).
+/// Computes which nodes this one may fence and when: after half a lease without contact (a quarter in a fence pair),
+/// and later on less preferred nodes (F6).
 pub fn fencing(config: &Config, me: &Node, group: &Group) -> Option<FenceConfig> {
     let others = config.fenceable().filter(|node| node.id != me.id && group.candidates.contains(&node.name));
     let devices = NodeSet::of(others.map(|node| node.id)).filter(|devices| devices.iter().next().is_some())?;
     let rank = group.candidates.iter().position(|name| *name == me.name).and_then(|rank| u32::try_from(rank).ok());
     let lease = group.timetable.lease;
     let delay = lease * rank.unwrap_or_default() / 8;
-    // One of two needs the proof before its own lease is over: what its voter does not answer is evidence enough.
+    // In a fence pair the proof must arrive before this node's own lease expires.
     let votes = config.fence_votes();
     let silence = if votes { lease / 4 } else { lease / 2 };
     Some(FenceConfig { silence, delay, votes, devices })
 }
 
 impl Shots {
-    /// After a start: what was ordered by a former life is not wanted any more, or will be again.
+    /// Clears requests left by a previous instance of this daemon.
     pub fn forget(names: impl Iterator<Item = String>) {
         names.for_each(|name| Order::new(&name, "fence").take_back());
     }
 }
 
 impl NodeRun {
-    /// The core wants `node` to be switched off.
+    /// Requests that `node` be fenced.
     pub fn order_shot(&mut self, node: NodeId) {
         if let Err(error) = Order::new(self.config.node_name(node), "fence").give() {
             tracing::error!("{error}; nobody is switched off");
@@ -68,7 +65,7 @@ impl NodeRun {
         self.shots.orders.insert(node, clock::now().plus(PATIENCE));
     }
 
-    /// Somebody begins to switch `name` off; what for.
+    /// Records the start of a fence action against `name`, and describes the groups it affects.
     pub fn shot_begins(&mut self, caller: Caller, name: &str, out: &mut Outgoing) -> Result<String, String> {
         let node = NodeId::of(name);
         if self.config.node(name).is_none() {
@@ -94,7 +91,7 @@ impl NodeRun {
         })
     }
 
-    /// What became of the shot of `caller`. Each group says itself what it takes for a proof; what those say that do not take it.
+    /// Records the result of a fence action. Returns a message for each group that does not accept this kind of proof.
     pub fn shot_ended(&mut self, caller: Caller, proof: Option<Proof>, out: &mut Outgoing) -> Vec<String> {
         let mut refused = Vec::new();
         let place = self.shots.under_way.iter().position(|shot| shot.caller == caller);
@@ -112,7 +109,7 @@ impl NodeRun {
         refused
     }
 
-    /// Orders that nobody took up.
+    /// Fails the requests that did not start in time.
     pub fn give_up_shots(&mut self, now: Stamp, out: &mut Outgoing) {
         let late: Vec<NodeId> =
             self.shots.orders.iter().filter(|(_, until)| now.any_past(**until)).map(|(node, _)| *node).collect();
@@ -131,7 +128,7 @@ impl NodeRun {
         }
     }
 
-    /// What of this node can switch others off.
+    /// Returns the state of the fence devices that this node can use.
     pub fn fence_lines(&self) -> Vec<FenceLine> {
         let now = Duration::from_nanos(clock::now().boot).as_secs();
         let mine = |node: &&Node| {
@@ -152,7 +149,7 @@ impl NodeRun {
         self.config.fenceable().filter(mine).map(line).collect()
     }
 
-    /// Boot-clock time at which an order comes to nothing.
+    /// Returns the boot-clock time at which the next request times out.
     pub fn shots_wake_at(&self) -> u64 {
         self.shots.orders.values().map(|until| until.boot).min().unwrap_or(u64::MAX)
     }

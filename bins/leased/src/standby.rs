@@ -1,4 +1,4 @@
-//! What a node lacks to stand by, as process 1 and the kernel say it.
+//! Monitors the units and interfaces that a standby needs.
 
 use crate::bus::{SystemdEvent, Watched};
 use futures_util::StreamExt;
@@ -8,20 +8,20 @@ use hotspare_core::GroupId;
 use std::time::Duration;
 use tokio::sync::mpsc::Sender;
 
-/// Between two looks at what should be there on every node and is not.
+/// Interval for rechecking missing units.
 const AGAIN: Duration = Duration::from_secs(10);
 
-/// Between two looks at interfaces.
+/// Interval for polling interfaces.
 const LOOK: Duration = Duration::from_secs(2);
 
-/// What a node lacks to stand by.
+/// The standby prerequisites that this node does not meet.
 #[derive(Default)]
 pub struct Lacks {
-    /// Not active: its standby target, a path unit that would start the role, what says that a shared disk is free.
+    /// Required units that are inactive: the standby target, path units and shared disk checks.
     pub inactive: Vec<String>,
-    /// Units of the role that process 1 could not start.
+    /// Units of the primary role that systemd cannot load.
     pub unloadable: Vec<String>,
-    /// Interfaces that its addresses would go to.
+    /// Missing interfaces.
     pub interfaces: Vec<String>,
 }
 
@@ -30,17 +30,17 @@ impl Lacks {
         self.inactive.is_empty() && self.unloadable.is_empty() && self.interfaces.is_empty()
     }
 
-    /// Something is wrong that may be over without a word: process 1 tells no changes of a unit that it has loaded since, and nobody tells when a
-    /// unit can be loaded.
+    /// Returns whether a problem can clear without a signal. systemd does not signal that a unit became loadable, nor
+    /// changes of a unit that it loaded later.
     fn may_be_over(&self) -> bool {
         !self.unloadable.is_empty() || self.inactive.iter().any(|unit| unit.ends_with(".path"))
     }
 }
 
-/// Tells what a node lacks to stand by, now and whenever that changes.
+/// Reports the missing prerequisites now and on every change.
 ///
 /// # Errors
-/// If systemd cannot be asked.
+/// Fails if systemd cannot be queried.
 pub async fn follow(
     manager: ManagerProxy<'static>,
     item: Watched,
@@ -76,12 +76,12 @@ pub async fn follow(
     }
 }
 
-/// Those of `interfaces` that are not there.
+/// Returns the interfaces that do not exist.
 fn missing(interfaces: &[String]) -> Vec<String> {
     interfaces.iter().filter(|name| hotspare_address::interface_index(name).is_err()).cloned().collect()
 }
 
-/// Ends when others of `all` are missing than `before`. Nobody tells.
+/// Polls until the set of missing interfaces differs from `before`.
 async fn others_than(before: &[String], all: &[String]) {
     while missing(all) == before {
         tokio::time::sleep(LOOK).await;
@@ -98,7 +98,7 @@ mod tests {
 
     const UNIT: &str = "/org/freedesktop/systemd1/unit/one";
 
-    /// Process 1 with one unit, whose changes it does not tell.
+    /// A mock systemd with one unit that emits no change signals.
     struct Process1(Arc<AtomicBool>);
 
     fn state(active: &AtomicBool) -> String {
@@ -153,7 +153,7 @@ mod tests {
         };
         tokio::spawn(follow(ManagerProxy::new(&client).await.unwrap(), item, changes));
         let mut last = Vec::new();
-        // The first state of a unit comes as a change as well.
+        // The initial state also arrives as a change.
         while let Ok(Some((_, SystemdEvent::StandbyLacks(lacks)))) = tokio::time::timeout(AGAIN / 2, news.recv()).await
         {
             last = lacks.inactive;

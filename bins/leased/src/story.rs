@@ -1,4 +1,4 @@
-//! Decisions in words: what goes into the journal for each event of the core, and what an operator is answered.
+//! Formats lease events for the journal and verdicts for operators.
 
 use hotspare_config::{Config, Group};
 use hotspare_core::lease::{Event, Verdict, Why};
@@ -32,20 +32,20 @@ fn parts(event: Event) -> (Option<Epoch>, Option<NodeId>, Option<Why>, Option<Du
     }
 }
 
-/// Names for ids.
+/// The context needed to format a group's messages.
 pub struct Words<'a> {
     pub config: &'a Config,
     pub group: &'a Group,
-    /// The service that failed last, if that is known.
+    /// The service that failed last, if known.
     pub failed: &'a str,
-    /// Why this node does not reach its clients.
+    /// Why this node cannot reach its clients.
     pub cut: &'a str,
-    /// What is bad on this machine, where that alone keeps it from being ready.
+    /// The health problem, if it is the only reason that this node is not ready.
     pub unwell: Option<&'a str>,
 }
 
 impl Words<'_> {
-    /// Writes `event` of the group to the journal; returns the sentence.
+    /// Logs `event` to the journal and returns the message.
     pub fn tell(&self, me: &str, event: Event) -> String {
         let (id, priority, sentence) = self.sentence(event);
         let mut fields = vec![("GROUP", self.group.name.clone()), ("NODE", me.to_owned())];
@@ -199,7 +199,7 @@ impl Words<'_> {
         }
     }
 
-    /// The reason in words.
+    /// Describes why a lease term ends.
     #[must_use]
     pub fn why(&self, why: Why) -> String {
         match why {
@@ -232,7 +232,7 @@ impl Words<'_> {
         }
     }
 
-    /// The answer to an operator in words.
+    /// Describes the outcome of an operator's request.
     #[must_use]
     pub fn verdict(&self, verdict: Verdict) -> String {
         let me_standby = match self.group.name.as_str() {
@@ -266,14 +266,14 @@ impl Words<'_> {
     }
 }
 
-/// Whether the same wish may be granted later.
+/// Returns whether the same request may succeed later.
 #[must_use]
 pub fn may_retry(verdict: Verdict) -> bool {
     use Verdict::{NoSuccessor, NotReady, NotStandby, OtherVoters};
     !matches!(verdict, NotStandby | NotReady(_) | NoSuccessor | OtherVoters(_))
 }
 
-/// A span as people say it.
+/// Formats a duration.
 #[must_use]
 pub fn span(span: Duration) -> String {
     let ms = span.as_secs_f64() * 1000.0;

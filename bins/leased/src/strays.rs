@@ -1,5 +1,5 @@
-//! Units of a role that run where its gate does not end them: on a node that does not lead, or outside of the slice on the one that does. Noticed
-//! here; root stops or moves them (`hotspare_local::strays`).
+//! Detects units that run outside the gate's control: on a standby, or outside the group's slice on the primary. A
+//! privileged service stops or moves them (`hotspare_local::strays`).
 
 use crate::bus::{SystemdEvent, Watched};
 use futures_util::StreamExt;
@@ -12,23 +12,23 @@ use std::time::Duration;
 use tokio::sync::mpsc::Sender;
 use zbus::proxy::CacheProperties;
 
-/// Between two looks where nothing changes: of what a stop leaves behind nobody tells. With many groups it is so long for each of them, as a
-/// look costs process 1 some ten milliseconds.
+/// Idle polling interval, because no signal reports leftover processes. It grows with the number of groups, as each
+/// scan costs systemd about 10 ms.
 const RARELY: Duration = Duration::from_secs(10);
 const SHARE: Duration = Duration::from_millis(200);
-/// A role that moves is left alone for so long; and what is found is looked at once more, as it may be on its way out.
+/// Delay after a state change and before a confirming scan, because a unit may be stopping.
 const SETTLED: Duration = Duration::from_secs(1);
 
-/// What was found twice.
+/// Unit states confirmed by two consecutive scans.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Strays {
-    /// Units that run, wherever that is.
+    /// Units that are running in any slice.
     pub running: BTreeSet<String>,
-    /// Services that run outside of the role's slice, or would.
+    /// Services that run, or would run, outside the group's slice.
     pub outside: BTreeSet<String>,
-    /// Units on their way up.
+    /// Units that are starting.
     pub starting: BTreeSet<String>,
-    /// Units that do not run; on the node that leads somebody has stopped them.
+    /// Units that are not running.
     pub stopped: BTreeSet<String>,
 }
 
@@ -47,10 +47,10 @@ impl Strays {
     }
 }
 
-/// Tells what is found, for as long as the connection lasts.
+/// Reports unit states until the connection closes.
 ///
 /// # Errors
-/// If systemd cannot be asked.
+/// Fails if systemd cannot be queried.
 pub async fn follow(
     manager: ManagerProxy<'static>,
     (item, groups): (Watched, u32),
@@ -88,7 +88,7 @@ pub async fn follow(
     }
 }
 
-/// What the listed units bring along: it has no line in the configuration, and stops with the role as well.
+/// Returns the units that stop with the role although the configuration does not list them.
 pub async fn brought(manager: &ManagerProxy<'_>, item: &Watched) -> zbus::Result<Vec<String>> {
     let path = manager.load_unit(&item.target).await?;
     let target = UnitProxy::builder(manager.inner().connection()).path(path);
@@ -97,7 +97,7 @@ pub async fn brought(manager: &ManagerProxy<'_>, item: &Watched) -> zbus::Result
     Ok(units)
 }
 
-/// Those of `brought` that have failed, and whose failure is the role's: the generator has said so in their `OnFailure=`.
+/// Returns the failed dependencies whose generated `OnFailure=` fails the role.
 pub async fn failed_members(manager: &ManagerProxy<'_>, brought: &[String]) -> zbus::Result<Vec<String>> {
     let mut members = Vec::new();
     if brought.is_empty() {
@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_seen_once_may_be_on_its_way_out() {
+    fn requires_two_consecutive_observations() {
         let of = |running: &[&str]| Strays {
             running: running.iter().map(|unit| (*unit).into()).collect(),
             ..Strays::default()

@@ -5,7 +5,7 @@ use zbus::object_server::SignalEmitter;
 
 pub const NAME: &str = "org.hotspare.Heartbeat1";
 
-/// The object path of `peer`; what D-Bus does not allow in a path is written as in systemd's (`_2d` for a dash).
+/// Returns the object path of `peer`, escaped as systemd does (`_2d` for a dash).
 #[must_use]
 pub fn path(peer: &str) -> String {
     let escape = |c: char| if c.is_ascii_alphanumeric() { c.to_string() } else { format!("_{:02x}", u32::from(c)) };
@@ -15,7 +15,7 @@ pub fn path(peer: &str) -> String {
 /// A link: address, state, round trip in microseconds, loss in percent, whether the peer hears us on it.
 pub type Link = (String, String, u64, u32, bool);
 
-/// What is published of a peer.
+/// The published state of a peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Heartbeat1 {
     pub state: String,
@@ -38,10 +38,10 @@ impl Heartbeat1 {
 }
 
 impl Heartbeat1 {
-    /// Takes over `new` and tells what changed. Figures that move with every beat are told with a change of state only.
+    /// Stores `new` and signals changes. Link statistics are signalled only with a state change.
     ///
     /// # Errors
-    /// If the bus is gone.
+    /// Fails if the bus connection is closed.
     pub async fn update(&mut self, new: Heartbeat1, emitter: &SignalEmitter<'_>) -> zbus::Result<()> {
         let states = |links: &[Link]| links.iter().map(|link| (link.1.clone(), link.4)).collect::<Vec<_>>();
         let old = std::mem::replace(self, new);

@@ -11,7 +11,7 @@ pub fn path(group: &str) -> String {
     format!("/org/hotspare/Lease1/group/{group}")
 }
 
-/// What is published of a group.
+/// The published state of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lease1 {
     pub role: String,
@@ -23,19 +23,19 @@ pub struct Lease1 {
 
 #[interface(name = "org.hotspare.Lease1")]
 impl Lease1 {
-    /// "primary", "standby", "off", "lock", or a step between two of them.
+    /// "primary", "standby", "off", "lock", or a transitional state.
     #[zbus(property)]
     fn role(&self) -> &str {
         &self.role
     }
 
-    /// The node that holds the lease, or nothing.
+    /// The node that holds the lease; empty if there is none.
     #[zbus(property)]
     fn holder(&self) -> &str {
         &self.holder
     }
 
-    /// The fencing token of the current tenure.
+    /// The fencing token of the current lease term.
     #[zbus(property)]
     fn epoch(&self) -> u64 {
         self.epoch
@@ -55,10 +55,10 @@ impl Lease1 {
 }
 
 impl Lease1 {
-    /// Takes over `new` and tells what changed.
+    /// Stores `new` and signals the changed properties.
     ///
     /// # Errors
-    /// If the bus is gone.
+    /// Fails if the bus connection is closed.
     pub async fn update(&mut self, new: Lease1, emitter: &SignalEmitter<'_>) -> zbus::Result<()> {
         let old = std::mem::replace(self, new);
         if old.role != self.role {

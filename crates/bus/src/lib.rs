@@ -1,7 +1,7 @@
-//! D-Bus: what the daemons publish about themselves, and what they read of systemd. The only place with bus names.
+//! The D-Bus interfaces that the daemons publish, and proxies for systemd.
 //!
-//! Nothing that decides over a lease waits for the bus. Losing it means that nobody is told for a while, and that the
-//! last known state of a unit is taken for true.
+//! Lease decisions never wait for the bus. While it is unavailable, nothing is published and the last known unit states
+//! apply.
 #![forbid(unsafe_code)]
 
 pub mod heartbeat1;

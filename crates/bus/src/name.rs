@@ -1,19 +1,19 @@
-//! A name on the bus, as soon as the bus lets us have it.
+//! Acquires a well-known bus name, with retries.
 
 use std::time::Duration;
 use zbus::fdo::{DBusProxy, RequestNameFlags};
 use zbus::{Connection, Error};
 
-/// Between the first two requests; later ones come less and less often.
+/// Initial retry delay, which doubles after each attempt.
 const AGAIN: Duration = Duration::from_secs(1);
 const AGAIN_MAX: Duration = Duration::from_secs(300);
 
-/// Asks for `name` until this connection has it, or has ended. Rules for a user that was made after them count only when the bus has read
-/// them again: it is asked to. `refused` is told once why it takes longer.
+/// Requests `name` until it is granted or the connection closes. Each retry reloads the bus policy, because rules for a
+/// newly created user apply only after a reload. `refused` is called on the first refusal.
 pub async fn own(connection: Connection, name: String, refused: impl Fn(&Error)) {
     let mut pause = AGAIN;
     loop {
-        // Whoever comes second waits: another life of the same program may not have ended yet.
+        // Queue for the name, because a previous instance may still own it.
         match connection.request_name_with_flags(name.as_str(), RequestNameFlags::REPLACE_EXISTING).await {
             Ok(_) => return,
             Err(error @ (Error::FDO(_) | Error::MethodError(..))) if pause < AGAIN_MAX => {
@@ -22,7 +22,7 @@ pub async fn own(connection: Connection, name: String, refused: impl Fn(&Error))
                 }
             }
             Err(Error::FDO(_) | Error::MethodError(..)) => {}
-            Err(_) => return, // the connection is gone, and whoever made it makes another
+            Err(_) => return, // the connection is gone, and its owner reconnects
         }
         if let Ok(bus) = DBusProxy::new(&connection).await {
             let _ = bus.reload_config().await;

@@ -1,14 +1,15 @@
-//! `org.hotspare.Replicate1`: one object per volume, read-only. Each volume has a program of its own, and so a name of its own on the bus.
+//! `org.hotspare.Replicate1`: one read-only object per volume. Each volume has its own daemon and bus name.
 
 use zbus::interface;
 use zbus::object_server::SignalEmitter;
 
-/// What all volumes of a node queue for: rules of the bus name this one, because not every bus knows rules for all names with one beginning.
+/// The name that all volume daemons queue for. The bus policy refers to it, because not every bus supports prefix
+/// rules.
 pub const ALL: &str = "org.hotspare.Replicate1";
 
 pub const NAME: &str = "org.hotspare.Replicate1";
 
-/// The name on the bus of the program that has `volume`.
+/// Returns the bus name of the daemon for `volume`.
 #[must_use]
 pub fn name(volume: &str) -> String {
     format!("{NAME}.{volume}")
@@ -20,10 +21,10 @@ pub fn path(volume: &str) -> String {
     format!("/org/hotspare/Replicate1/volume/{volume}")
 }
 
-/// Another copy: node, whether there is a way to it, whether it is equal, bytes of it that may differ, bytes that it gets a second.
+/// A peer replica: node, connected, up to date, out-of-sync bytes, resync rate in bytes per second.
 pub type Copy = (String, bool, bool, u64, u64);
 
-/// What is published of a volume.
+/// The published state of a volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Replicate1 {
     pub role: String,
@@ -35,31 +36,31 @@ pub struct Replicate1 {
 
 #[interface(name = "org.hotspare.Replicate1")]
 impl Replicate1 {
-    /// "primary" (written to by its user) or "replica".
+    /// "primary" or "replica".
     #[zbus(property)]
     fn role(&self) -> &str {
         &self.role
     }
 
-    /// One sentence: what it did last, or what blocks it.
+    /// The last action, or what blocks the volume.
     #[zbus(property)]
     fn state(&self) -> &str {
         &self.state
     }
 
-    /// The tenure in which it was written to last.
+    /// The epoch of the last write.
     #[zbus(property)]
     fn epoch(&self) -> u64 {
         self.epoch
     }
 
-    /// False while the copy here is a mixture of old and new.
+    /// False while the local replica is inconsistent.
     #[zbus(property)]
     fn whole(&self) -> bool {
         self.whole
     }
 
-    /// Each other copy: node, whether there is a way to it, whether it is equal, bytes of it that may differ, bytes that it gets a second.
+    /// The peer replicas: node, connected, up to date, out-of-sync bytes, resync rate in bytes per second.
     #[zbus(property)]
     fn copies(&self) -> Vec<Copy> {
         self.copies.clone()
@@ -67,10 +68,10 @@ impl Replicate1 {
 }
 
 impl Replicate1 {
-    /// Takes over `new` and tells what changed.
+    /// Stores `new` and signals the changed properties.
     ///
     /// # Errors
-    /// If the bus is gone.
+    /// Fails if the bus connection is closed.
     pub async fn update(&mut self, new: Replicate1, emitter: &SignalEmitter<'_>) -> zbus::Result<()> {
         let old = std::mem::replace(self, new);
         if old.role != self.role {

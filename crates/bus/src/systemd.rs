@@ -1,5 +1,4 @@
-//! Reading systemd: whether a unit is active, and when that changes. Starting units is done without the bus (see
-//! `docs/design.md`).
+//! Read-only access to systemd's unit states. Units are started without the bus (see `docs/design.md`).
 
 use std::collections::BTreeSet;
 use zbus::OwnedObjectPath;
@@ -8,10 +7,10 @@ use zbus::proxy;
 /// Name, description, load state, active state, sub-state, followed unit, path, job, its type, its path.
 type UnitLine = (String, String, String, String, String, String, OwnedObjectPath, u32, String, OwnedObjectPath);
 
-/// The units among `names` that have failed and are left so: no job is under way that would start them again.
+/// Returns the units among `names` that have failed and have no pending job.
 ///
 /// # Errors
-/// If systemd cannot be asked.
+/// Fails if systemd cannot be queried.
 pub async fn failed(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Result<Vec<String>> {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let units = manager.list_units_by_names(&names).await?;
@@ -19,11 +18,11 @@ pub async fn failed(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Resul
     Ok(left.map(|unit| unit.0).collect())
 }
 
-/// The units among `names` that are up, on their way there, or on their way out; and of these the ones on their way up. Each question costs
-/// process 1 milliseconds: it reads the files of what does not run.
+/// Returns the units among `names` that are active or in transition, and the subset that is activating. Each call costs
+/// systemd milliseconds, because it loads inactive units from disk.
 ///
 /// # Errors
-/// If systemd cannot be asked.
+/// Fails if systemd cannot be queried.
 pub async fn active(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Result<[BTreeSet<String>; 2]> {
     let units = states(manager, names).await?;
     let of =
@@ -31,29 +30,29 @@ pub async fn active(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Resul
     Ok([of(|state| !matches!(state, "inactive" | "failed")), of(|state| state == "activating")])
 }
 
-/// Each of `names` with its load state and its active state. Systemd answers in the order in which it was asked, with the names that units have
-/// themselves: `mysql.service` is `mariadb.service`.
+/// Returns the load state and active state of each name. systemd replies in request order but resolves aliases, such as
+/// `mysql.service` to `mariadb.service`.
 async fn states(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Result<Vec<(String, String, String)>> {
     let asked: Vec<&str> = names.iter().map(String::as_str).collect();
     let units = manager.list_units_by_names(&asked).await?;
-    let same = units.len() == names.len(); // what is no name of a unit is left out
+    let same = units.len() == names.len(); // systemd omits invalid names
     let named = units.into_iter().enumerate();
     Ok(named.map(|(n, unit)| (if same { names[n].clone() } else { unit.0 }, unit.2, unit.3)).collect())
 }
 
-/// The units among `names` that systemd could not start: they are masked, not installed, or there is a mistake in them.
+/// Returns the units among `names` that are masked, missing or invalid.
 ///
 /// # Errors
-/// If systemd cannot be asked.
+/// Fails if systemd cannot be queried.
 pub async fn unloadable(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Result<Vec<String>> {
     let units = states(manager, names).await?;
     Ok(units.into_iter().filter(|unit| unit.1 != "loaded").map(|unit| unit.0).collect())
 }
 
-/// The units among `names` that are not active.
+/// Returns the units among `names` that are not active.
 ///
 /// # Errors
-/// If systemd cannot be asked.
+/// Fails if systemd cannot be queried.
 pub async fn inactive(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Result<Vec<String>> {
     let units = states(manager, names).await?;
     Ok(units.into_iter().filter(|unit| unit.2 != "active").map(|unit| unit.0).collect())
@@ -65,13 +64,13 @@ pub async fn inactive(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Res
     default_path = "/org/freedesktop/systemd1"
 )]
 pub trait Manager {
-    /// Asks for signals; without it systemd sends none.
+    /// Enables systemd's signals.
     fn subscribe(&self) -> zbus::Result<()>;
     /// The object of a unit, loaded if need be.
     fn load_unit(&self, name: &str) -> zbus::Result<OwnedObjectPath>;
     /// The units of these names that are loaded, with their state.
     fn list_units_by_names(&self, names: &[&str]) -> zbus::Result<Vec<UnitLine>>;
-    /// systemd has read its configuration anew.
+    /// Emitted before and after a daemon reload.
     #[zbus(signal)]
     fn reloading(&self, active: bool) -> zbus::Result<()>;
 }
@@ -92,7 +91,7 @@ pub trait Unit {
     fn active_enter_timestamp_monotonic(&self) -> zbus::Result<u64>;
     #[zbus(property)]
     fn active_exit_timestamp_monotonic(&self) -> zbus::Result<u64>;
-    /// What stops with it (`PartOf=`).
+    /// The units that are `PartOf=` this one.
     #[zbus(property(emits_changed_signal = "false"))]
     fn consists_of(&self) -> zbus::Result<Vec<String>>;
     #[zbus(property(emits_changed_signal = "false"))]
@@ -104,7 +103,7 @@ pub trait Service {
     /// How long `Restart=` waits before it starts the service again, in microseconds (systemd 254).
     #[zbus(property(emits_changed_signal = "false"), name = "RestartUSecNext")]
     fn restart_usec_next(&self) -> zbus::Result<u64>;
-    /// How its last life ended: "success", "exit-code", "timeout" and so on.
+    /// The result of the last invocation, such as "success", "exit-code" or "timeout".
     #[zbus(property)]
     fn result(&self) -> zbus::Result<String>;
     #[zbus(property)]
@@ -115,10 +114,10 @@ pub trait Service {
     fn notify_access(&self) -> zbus::Result<String>;
     #[zbus(property(emits_changed_signal = "false"), name = "RuntimeMaxUSec")]
     fn runtime_max_usec(&self) -> zbus::Result<u64>;
-    /// Where its processes are; empty if it has none.
+    /// The current cgroup; empty if the service has no processes.
     #[zbus(property(emits_changed_signal = "false"))]
     fn control_group(&self) -> zbus::Result<String>;
-    /// Where its next ones will be.
+    /// The slice that the next invocation will use.
     #[zbus(property(emits_changed_signal = "false"))]
     fn slice(&self) -> zbus::Result<String>;
 }

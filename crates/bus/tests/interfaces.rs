@@ -1,9 +1,9 @@
-//! What the daemons publish is what the installed interface files say.
+//! Checks the published interfaces against the installed XML files.
 
 use hotspare_bus::{heartbeat1::Heartbeat1, lease1::Lease1, replicate1::Replicate1};
 use zbus::object_server::Interface;
 
-/// Names, types and access of the members, without remarks and order.
+/// Extracts the sorted names, types and access modes of all members.
 fn members(xml: &str) -> Vec<String> {
     let attribute = |line: &str, name: &str| {
         let rest = line.split(&format!(" {name}=\"")).nth(1)?;

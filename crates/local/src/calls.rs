@@ -1,4 +1,4 @@
-//! Conversations over a control socket: each request goes to the daemon's loop, and its answers go back. Nothing here decides.
+//! Passes control socket requests to a daemon's main loop and returns its replies.
 
 use crate::door::{Door, Guest, has_left};
 use serde::Serialize;
@@ -9,23 +9,23 @@ use std::sync::Weak;
 use tokio::net::UnixStream;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
-/// Calls on their way to the loop.
+/// Length of the request queue.
 const CALLS_MAX: usize = 64;
-/// Answers to one caller on their way; what is more is lost.
+/// Length of each client's reply queue. Further replies are dropped.
 const ANSWERS_MAX: usize = 16;
 
-/// What can be asked.
+/// A request type of a control socket.
 pub trait Question: DeserializeOwned + Send + 'static {
     type Answer: Serialize + Send + Sync + 'static;
 
-    /// What somebody is told whose request makes no sense.
+    /// Builds the reply to an invalid request.
     fn complaint(reason: String) -> Self::Answer;
 
-    /// It is pointless once its caller has left. What merely tells of something counts all the same.
+    /// Returns whether the request is dropped when its client has disconnected. Notifications are always delivered.
     fn is_wish(&self) -> bool;
 }
 
-/// What a caller did.
+/// A request or a disconnect.
 pub enum Call<Q: Question> {
     Asks { caller: u64, root: bool, ask: Q, answer: Sender<Q::Answer> },
     HungUp { caller: u64 },
@@ -33,17 +33,17 @@ pub enum Call<Q: Question> {
 
 type Passed<Q> = (Weak<UnixStream>, Call<Q>);
 
-/// What callers do, for the loop.
+/// The main loop's receiver of client events.
 pub struct Calls<Q: Question>(Receiver<Passed<Q>>);
 
 impl<Q: Question> Calls<Q> {
-    /// The next thing. A wish of somebody who has left is none.
+    /// Receives the next event, skipping requests that were cancelled by a disconnect.
     pub async fn recv(&mut self) -> Option<Call<Q>> {
         loop {
             let (stream, call) = self.0.recv().await?;
             match &call {
                 Call::Asks { ask, answer, .. } if ask.is_wish() && has_left(&stream) => {
-                    let _ = answer.try_send(Q::complaint("its caller has left".into())); // which nobody reads, and that is noticed
+                    let _ = answer.try_send(Q::complaint("its caller has left".into())); // the failed write ends the connection task
                 }
                 _ => return Some(call),
             }
@@ -51,10 +51,10 @@ impl<Q: Question> Calls<Q> {
     }
 }
 
-/// Takes callers in at `path`, in the runtime that this is called in, for as long as somebody wants to hear of them.
+/// Accepts clients at `path` on the current runtime.
 ///
 /// # Errors
-/// If the socket cannot be made.
+/// Fails if the socket cannot be created.
 pub fn listen<Q: Question>(path: &Path, mode: u32) -> Result<Calls<Q>> {
     let mut door = Door::open(path, mode)?;
     let (calls, receiver) = channel(CALLS_MAX);
@@ -77,7 +77,7 @@ async fn serve<Q: Question>(mut guest: Guest, caller: u64, calls: Sender<Passed<
         }
         return;
     }
-    // Who has nothing more to ask may still wait for answers.
+    // A client that has shut down its write side may still wait for replies.
     loop {
         let told = tokio::select! {
             answer = answers.recv() => answer,
@@ -90,7 +90,7 @@ async fn serve<Q: Question>(mut guest: Guest, caller: u64, calls: Sender<Passed<
     }
 }
 
-/// Takes in requests until there are no more.
+/// Reads requests until end of file.
 async fn hear<Q: Question>(
     guest: &mut Guest,
     caller: u64,
@@ -99,7 +99,7 @@ async fn hear<Q: Question>(
 ) -> Result<()> {
     let (mut first, mut waits) = (true, false);
     loop {
-        // An ordinary user has one request at a time: its answers take no memory that somebody else needs.
+        // Unprivileged users get one request at a time, which bounds the memory used for their replies.
         let hears = guest.is_root() || !waits;
         let gone = guest.gone();
         let asked = tokio::select! {
@@ -127,7 +127,7 @@ async fn hear<Q: Question>(
     }
 }
 
-/// An answer as it travels.
+/// Encodes a reply as a JSON line.
 fn line(told: &impl Serialize) -> Vec<u8> {
     let mut line = serde_json::to_vec(told).expect("answers are plain data");
     line.push(b'\n');
@@ -140,7 +140,7 @@ mod tests {
     use crate::{ControlReply, ControlRequest};
     use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
-    /// A caller of `uid`, and what the loop hears.
+    /// Connects a client as `uid` and returns both ends.
     fn call(uid: u32) -> (UnixStream, Calls<ControlRequest>) {
         let (ours, theirs) = UnixStream::pair().unwrap();
         let (sender, receiver) = channel(CALLS_MAX);

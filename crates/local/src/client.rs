@@ -1,4 +1,4 @@
-//! The callers' side of a control socket. It waits for nothing for ever, unless it is told to.
+//! The client side of a control socket, with timeouts.
 
 use crate::{ControlReply, ControlRequest, LEASED};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -10,12 +10,12 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
-/// A daemon that takes neither a caller nor a request for so many seconds hangs.
+/// Timeout for connecting and sending, in seconds.
 const STUCK: i64 = 5;
-/// Whoever waits for longer is told so.
+/// Delay before a waiting notice is shown.
 const LONG: Duration = Duration::from_secs(1);
 
-/// What can go wrong between the two ends.
+/// An error in communication with a daemon.
 #[derive(Debug, thiserror::Error)]
 pub enum ControlError {
     #[error("{daemon} is not running here ({path}: {source}); start it with: systemctl start {daemon}.service")]
@@ -35,7 +35,7 @@ pub enum ControlError {
 }
 
 impl ControlError {
-    /// Trying again may help.
+    /// Returns whether a retry may succeed.
     #[must_use]
     pub fn may_pass(&self) -> bool {
         matches!(self, ControlError::Stuck { .. } | ControlError::Slow { .. })
@@ -56,10 +56,10 @@ pub struct Client {
     reader: BufReader<UnixStream>,
 }
 
-/// As `UnixStream::connect`, which waits for ever where a daemon takes nobody; what is sent over it has to be taken in time, too.
+/// Like `UnixStream::connect`, but with a timeout for connecting and sending.
 ///
 /// # Errors
-/// As there; `WouldBlock`: it takes nobody.
+/// Returns `WouldBlock` if the daemon does not accept in time, or any other connection error.
 pub fn reach(path: &Path) -> io::Result<UnixStream> {
     let end = socket(AddressFamily::Unix, SockType::Stream, SockFlag::SOCK_CLOEXEC, None)?;
     setsockopt(&end, sockopt::SendTimeout, &TimeVal::new(STUCK, 0))?;
@@ -84,13 +84,13 @@ impl Client {
         reach(path).map(Client::over).map_err(|source| ControlError::reaching(path, daemon, source))
     }
 
-    /// Speaks over a connection that is there already.
+    /// Wraps an existing connection.
     #[must_use]
     pub fn over(stream: UnixStream) -> Client {
         Client { reader: BufReader::new(stream) }
     }
 
-    /// Waits no longer than `span` for each answer; `None`: as long as it takes.
+    /// Sets the read timeout; `None` disables it.
     ///
     /// # Errors
     /// If the socket is gone.
@@ -108,7 +108,7 @@ impl Client {
         Ok(self.reader.get_mut().write_all(&line)?)
     }
 
-    /// The next line, as it came.
+    /// Reads the next raw line.
     ///
     /// # Errors
     /// If the daemon hung up or did not answer in time.
@@ -120,7 +120,7 @@ impl Client {
         Ok(line)
     }
 
-    /// The next answer.
+    /// Reads the next reply.
     ///
     /// # Errors
     /// If the daemon hung up, did not answer in time, or speaks another version.
@@ -133,15 +133,15 @@ impl Client {
     /// # Errors
     /// As [`Client::send`] and [`Client::receive`].
     pub fn call(&mut self, ask: &ControlRequest) -> Result<ControlReply, ControlError> {
-        // Whoever is turned away is told why before he has asked.
+        // A rejected connection receives its reason even if sending failed.
         let sent = self.send(ask);
         self.receive().map_err(|error| sent.err().unwrap_or(error))
     }
 
-    /// Waits for the next answer, `most` at the longest; after a second `waits` is called, for whoever looks on.
+    /// Waits up to `most` for a reply, and calls `waits` after one second.
     ///
     /// # Errors
-    /// If there is none by then, or the daemon is gone.
+    /// Fails on timeout or if the socket is closed.
     pub fn wait(&mut self, most: Duration, waits: impl FnOnce()) -> Result<(), ControlError> {
         if self.reader.buffer().is_empty() && !comes(self.socket(), Some(most), waits) {
             return Err(ControlError::Slow { seconds: most.as_secs() });
@@ -149,14 +149,14 @@ impl Client {
         self.patience(Some(LONG)) // the rest of it is on its way
     }
 
-    /// The socket, to poll it beside other things.
+    /// Returns the socket, for polling.
     #[must_use]
     pub fn socket(&self) -> &UnixStream {
         self.reader.get_ref()
     }
 }
 
-/// Whether something comes from `socket` within `most` (`None`: however long it takes). After a second `waits` is called.
+/// Returns whether `socket` becomes readable within `most` (`None` for no limit). Calls `waits` after one second.
 pub fn comes(socket: &UnixStream, most: Option<Duration>, waits: impl FnOnce()) -> bool {
     let within = |span: Option<Duration>| {
         let span = span.map_or(PollTimeout::NONE, |span| PollTimeout::try_from(span).unwrap_or(PollTimeout::MAX));
@@ -174,20 +174,20 @@ mod tests {
     use std::os::unix::net::UnixListener;
 
     #[test]
-    fn an_absent_daemon_is_named_with_what_to_do() {
+    fn absent_daemon_error_suggests_starting_it() {
         let error = Client::connect(Path::new("/nonexistent/x.sock"), "hotspare-leased").err().unwrap().to_string();
         assert!(error.contains("systemctl start hotspare-leased.service"), "{error}");
     }
 
     #[test]
-    fn whoever_may_not_is_told_that_and_not_to_start_anything() {
+    fn permission_error_mentions_root() {
         let denied = io::Error::from(io::ErrorKind::PermissionDenied);
         let error = ControlError::reaching(Path::new("/run/x.sock"), "hotspare-arbiter", denied);
         assert!(matches!(error, ControlError::Denied { .. }) && error.to_string().contains("only root"), "{error}");
     }
 
     #[test]
-    fn an_answer_that_does_not_come_is_not_waited_for_for_ever_and_one_that_does_is_whole() {
+    fn wait_times_out_without_losing_replies() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("x.sock");
         let listener = UnixListener::bind(&path).unwrap();

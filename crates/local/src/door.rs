@@ -1,6 +1,7 @@
-//! The door of a control socket: who comes in, how many at a time, and how much of what they say is taken in.
+//! Accepts control connections and limits their number and request size.
 //!
-//! Root has places of its own. All others share some, of which each has a few: no ordinary user keeps root out, and none alone the others.
+//! Root has its own connection quota. Other users share one, with a limit per user, so that no user can lock out root
+//! or all other users.
 
 use crate::{ControlReply, LINE_MAX};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -14,31 +15,31 @@ use std::time::Duration;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::time::{sleep, timeout};
 
-/// Connections of root at a time.
+/// Maximum concurrent connections of root.
 pub const ROOT_MAX: usize = 512;
-/// Connections of all others together.
+/// Maximum concurrent connections of all other users together.
 pub const USERS_MAX: usize = 128;
-/// Connections of one of them.
+/// Maximum concurrent connections of one unprivileged user.
 pub const USER_MAX: usize = 32;
-/// The longest line of an ordinary user, in bytes.
+/// Maximum request size for unprivileged users, in bytes.
 pub const USER_LINE_MAX: usize = 4096;
-/// How long the first request of a connection may take, and how long a caller may take for an answer.
+/// Timeout for the first request and for a client to read a reply.
 pub const PATIENCE: Duration = Duration::from_secs(5);
-/// After a connection that could not be taken in, for want of descriptors perhaps.
+/// Delay after a failed `accept`, for example when file descriptors run out.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// How many connections each user has.
 #[derive(Clone, Default)]
 struct Places(Arc<Mutex<BTreeMap<u32, usize>>>);
 
-/// One of them, until it is dropped.
+/// One connection's share of the quota, released on drop.
 struct Place {
     uid: u32,
     places: Places,
 }
 
 impl Places {
-    /// Or why there is none.
+    /// Reserves a connection for `uid`, or explains which limit was reached.
     fn take(&self, uid: u32) -> std::result::Result<Place, String> {
         let mut taken = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let of_user = taken.get(&uid).copied().unwrap_or_default();
@@ -66,11 +67,11 @@ impl Drop for Place {
     }
 }
 
-/// A socket that callers come in by.
+/// A listening control socket.
 pub struct Door {
     listener: UnixListener,
     places: Places,
-    /// The last one could not be taken in, and that was said.
+    /// The last `accept` failed and was logged.
     fails: bool,
 }
 
@@ -84,7 +85,7 @@ impl Door {
         Ok(Door { listener, places: Places::default(), fails: false })
     }
 
-    /// The next who gets a place; whoever gets none is told why, and hung up on.
+    /// Accepts the next client within the quota. Others receive a reason and are disconnected.
     pub async fn next(&mut self) -> Guest {
         loop {
             let stream = match self.listener.accept().await {
@@ -112,11 +113,11 @@ impl Door {
     }
 }
 
-/// A caller with a place.
+/// An accepted control connection.
 pub struct Guest {
     uid: u32,
     stream: Arc<UnixStream>,
-    /// What came and was not taken yet.
+    /// Received bytes that have not been consumed.
     came: Vec<u8>,
     patience: Duration,
     _place: Place,
@@ -132,13 +133,13 @@ impl Guest {
         self.uid == 0
     }
 
-    /// To look later whether the caller [`has_left`].
+    /// Returns a handle for [`has_left`].
     #[must_use]
     pub fn stream(&self) -> Weak<UnixStream> {
         Arc::downgrade(&self.stream)
     }
 
-    /// The next line; `None`: there will be no more. Nothing is lost if this is dropped before it has one.
+    /// Reads the next line, or `None` at end of file. This method is cancel safe.
     ///
     /// # Errors
     /// If the line is too long, or the connection broke.
@@ -166,17 +167,17 @@ impl Guest {
         }
     }
 
-    /// The first line, if it comes in time.
+    /// Reads the first line with a timeout.
     ///
     /// # Errors
-    /// As [`Guest::line`], and if it did not.
+    /// As [`Guest::line`], or on timeout.
     pub async fn first_line(&mut self) -> Result<Option<Vec<u8>>> {
         let patience = self.patience;
         let late = |_| Error::new(ErrorKind::TimedOut, format!("no request within {patience:?}"));
         timeout(patience, self.line()).await.map_err(late)?
     }
 
-    /// Sends `bytes`, for as long as the caller takes to read them.
+    /// Sends `bytes` without a timeout.
     ///
     /// # Errors
     /// If the caller is gone.
@@ -192,10 +193,10 @@ impl Guest {
         Ok(())
     }
 
-    /// As [`Guest::tell`]; whoever does not take it in time is given up.
+    /// Like [`Guest::tell`], but with a timeout.
     ///
     /// # Errors
-    /// If the caller is gone, or did not.
+    /// Fails if the client disconnects or does not read in time.
     pub async fn answer(&self, bytes: &[u8]) -> Result<()> {
         timeout(self.patience, self.tell(bytes)).await.map_err(|_| Error::from(ErrorKind::BrokenPipe))?
     }
@@ -203,21 +204,21 @@ impl Guest {
     /// Returns once the caller has hung up.
     pub async fn left(&mut self) {
         while self.line().await.is_ok_and(|line| line.is_some()) {}
-        self.gone().await; // it has nothing more to say, and listens
+        self.gone().await; // half-closed
     }
 
-    /// As [`Guest::left`], for a caller whose next words are not wanted yet.
+    /// Like [`Guest::left`], but does not consume pending requests.
     pub fn gone(&self) -> impl Future<Output = ()> + use<> {
         let (stream, patience) = (self.stream(), self.patience);
         async move {
             while !has_left(&stream) {
-                sleep(patience).await; // the kernel tells nobody who waits
+                sleep(patience).await; // there is no wakeup for this
             }
         }
     }
 }
 
-/// Nobody hears an answer. Whoever merely has nothing more to ask (`nc -N`) does.
+/// Returns whether the client has disconnected. A half-closed connection (`nc -N`) is still connected.
 #[must_use]
 pub fn has_left(stream: &Weak<UnixStream>) -> bool {
     let Some(stream) = stream.upgrade() else { return true };
@@ -228,7 +229,7 @@ pub fn has_left(stream: &Weak<UnixStream>) -> bool {
 
 #[cfg(test)]
 impl Guest {
-    /// Whoever is at the other end of `stream` counts as `uid`, and has little time.
+    /// Creates a connection for `uid` with a short timeout.
     pub(crate) fn as_uid(stream: UnixStream, uid: u32) -> Guest {
         let place = Places::default().take(uid).expect("the first");
         Guest { patience: Duration::from_millis(100), ..Guest::new(stream, uid, place) }
@@ -241,7 +242,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     #[test]
-    fn neither_one_user_nor_all_of_them_take_the_places_of_root() {
+    fn users_cannot_exhaust_the_root_quota() {
         let places = Places::default();
         let mut one: Vec<Place> = (0..USER_MAX).map(|_| places.take(1000).unwrap()).collect();
         assert!(places.take(1000).is_err_and(|why| why.contains("uid 1000 has 32 connections")));

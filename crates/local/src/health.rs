@@ -1,56 +1,56 @@
-//! What is wrong on this machine, or soon will be: hotspare-health.service leaves it in a file, for whoever wants to know.
+//! The findings that hotspare-health.service publishes in a file.
 
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::Path;
 
-/// Gone when that service ends: then nothing is known.
+/// The findings file. It is removed when the service stops.
 pub const FOUND: &str = "/run/hotspare-health/found";
-/// Begins what a node that isn't well says of that to all others, at the end of what it is doing.
+/// Precedes the health problem in a `state` sentence. Older releases match on this text, so it must not change.
 pub const NOT_WELL: &str = "; not well: ";
 
-/// How bad it is.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Grade {
     #[default]
     Good,
-    /// It works, and there is a risk.
+    /// The service works but is at risk.
     Warn,
-    /// The service suffers, or soon will.
+    /// The service is affected or soon will be.
     Bad,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
     pub grade: Grade,
-    /// What it is about: a file system, a disk, an interface, a check.
+    /// The subject: a file system, disk, interface or check.
     pub what: String,
     pub text: String,
-    /// What to type, or to do.
+    /// The suggested action.
     pub next: String,
-    /// The only group that it is about.
+    /// The affected group, if only one is affected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
 }
 
 impl Finding {
-    /// In one sentence.
+    /// Formats the finding on one line.
     #[must_use]
     pub fn sentence(&self) -> String {
         format!("{}: {}", self.what, self.text)
     }
 }
 
-/// What was found, the worst first.
+/// Reads the findings, most severe first.
 ///
 /// # Errors
-/// If nobody looks.
+/// Fails if the health service is not running.
 pub fn read(file: &Path) -> io::Result<Vec<Finding>> {
     Ok(serde_json::from_slice(&std::fs::read(file)?)?)
 }
 
-/// The worst that is bad for `group`, in a sentence; nothing, if it is well.
+/// Describes the worst critical finding for `group`; empty if there is none.
 #[must_use]
 pub fn bad_for(group: &str, found: &[Finding]) -> String {
     let concerns = |finding: &&Finding| finding.group.as_ref().is_none_or(|only| only == group);
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_bad_for_one_group_is_not_for_another() {
+    fn group_findings_affect_only_that_group() {
         let of = |grade, what: &str, group: Option<&str>| Finding {
             grade,
             what: what.into(),

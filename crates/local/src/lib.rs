@@ -1,7 +1,7 @@
-//! How the programs of one machine speak to each other: by control sockets (one JSON object per line, each way), by the lease page, and by files
-//! under /run. It works without a bus.
+//! Communication between the programs on one node, without D-Bus: control sockets (one JSON object per line), the lease
+//! page and files under /run.
 //!
-//! Anybody may ask for the status; everything else needs root (checked by the kernel's peer credentials).
+//! Every user may query the status. Other requests need root, which is checked with peer credentials.
 
 pub mod calls;
 mod client;
@@ -17,54 +17,55 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-/// Where the lease client listens.
+/// The lease client's control socket.
 pub const LEASED: &str = "/run/hotspare/control.sock";
-/// Where the arbiter answers for its status.
+/// The arbiter's status socket.
 pub const ARBITER: &str = "/run/hotspare-arbiter/control.sock";
-/// Where the heartbeat tells what it hears.
+/// The heartbeat daemon's status socket.
 pub const HEARTBEAT: &str = "/run/hotspare-heartbeat/control.sock";
-/// Where gates keep what they guard: the claim, the proof, the configuration, the file that is there while the gate is open.
+/// The gates' runtime directory, with claims, stop proofs, configuration and open markers.
 pub const GATES: &str = "/run/hotspare-gate";
-/// Where the programs that have the copies of volumes are.
+/// The runtime directory of the volume daemons.
 pub const COPIES: &str = "/run/hotspare-replicate";
-/// Where a claimed shared disk is noted.
+/// The directory that records reserved shared disks.
 pub const DISKS: &str = "/run/hotspare-disk";
-/// There when another node says, over the disk of the heartbeats, that this one has to reset itself.
+/// Exists when another node has written a poison pill for this node to the heartbeat disk.
 pub const PILL: &str = "/run/hotspare-heartbeat/pill";
-/// Where `hotspare-fence test` leaves what it found, one file for each node.
+/// The results of `hotspare-fence test`, one file per node.
 pub const FENCE_TESTS: &str = "/run/hotspare-fence";
-/// Where a gate says that the units of its group are of an older configuration, one file for each group. A folder of its own: process 1
-/// watches it, and looks up from whatever it does when a file comes into a folder that it watches (docs/design.md).
+/// Markers for groups whose units are older than the configuration. They have their own directory, because systemd
+/// wakes up for every new file in a directory that it watches (docs/design.md).
 pub const STALE: &str = "/run/hotspare-stale";
-/// What a node is told whose file names other voters than the registers (V5), and how to mend it.
+/// The error for a configuration whose voter list differs from the registers (V5).
 pub const OTHER_VOTERS: &str = "other voters: this node's /etc/hotspare/cluster.kdl names other voters than the cluster goes by, so it can neither \
      lead nor vote. Copy the file from a node that works and run `hotspare apply` here (for a real change: hotspare-arbiter(8), OTHER VOTERS)";
-/// The longest line either side takes, in bytes; of an ordinary user it is [`door::USER_LINE_MAX`].
+/// Maximum line length in bytes. Unprivileged users are limited to [`door::USER_LINE_MAX`].
 pub const LINE_MAX: usize = 256 * 1024;
 
-/// Something that process 1 does because there is a file (a path unit of `about`, a group or a node): starts the role (`take`), stops it
-/// (`yield`), has the node switched off (`fence`).
+/// A file that triggers a path unit to start the primary role (`take`), stop it (`yield`) or fence a node (`fence`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Order(PathBuf);
 
 impl Order {
-    /// The file is the only one in its folder, for the reason given at [`STALE`].
+    /// Names the trigger for a group or node. Each has its own directory; see [`STALE`].
     #[must_use]
     pub fn new(about: &str, what: &str) -> Order {
         Order(Path::new("/run/hotspare/orders").join(format!("{about}.{what}")).join("given"))
     }
 
-    /// Makes the folder, so that process 1 watches it and none above it.
+    /// Creates the directory, so that systemd watches it instead of a parent.
     ///
     /// # Errors
-    /// If it cannot be made; which it is, is said.
+    /// Fails if the directory cannot be created.
     pub fn prepare(&self) -> io::Result<()> {
         let folder = self.0.parent().unwrap_or(&self.0);
         std::fs::create_dir_all(folder).map_err(|error| said(folder, &error))
     }
 
+    /// Sets the trigger.
+    ///
     /// # Errors
-    /// If the file cannot be written; which it is, is said.
+    /// Fails if the file cannot be written.
     pub fn give(&self) -> io::Result<()> {
         self.give_with("")
     }
@@ -79,7 +80,7 @@ impl Order {
         self.0.exists()
     }
 
-    /// There may be none.
+    /// Clears the trigger if it is set.
     pub fn take_back(&self) {
         let _ = std::fs::remove_file(&self.0);
     }
@@ -89,36 +90,37 @@ fn said(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("cannot write {}: {error}", path.display()))
 }
 
-/// What a node says of a group that it could lead if it led fewer others.
+/// The `state` of a node at capacity. Older releases match on this text, so it must not change.
 pub const FULL: &str = "no room here: this node leads as many groups as its `room` allows, and they come first";
 
-/// While it is there, this node leads nothing.
+/// Exists while this node is out for maintenance.
 pub const OUT_FILE: &str = "/var/lib/hotspare/out";
-/// What such a node says of itself.
+/// The `state` of a node in maintenance. Older releases match on this text, so it must not change.
 pub const OUT: &str = "out for maintenance until `hotspare back`";
 
-/// What a caller wants.
+/// A request on a control socket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum ControlRequest {
     Status,
-    /// A gate (or `hotspare-lease hold`) wants the lease. Answered with [`ControlReply::Held`] or [`ControlReply::Refused`]; the
-    /// connection then stays open for as long as the gate lives. `ask`: an operator wants it, so a live holder is asked.
+    /// Requests the lease for a gate or `hotspare-lease hold`. The reply is [`ControlReply::Held`] or
+    /// [`ControlReply::Refused`], and the connection stays open while the gate runs. With `ask`, a live holder is asked
+    /// to hand over.
     Attach {
         group: String,
         ask: bool,
         wait: bool,
     },
-    /// Everything of the role is up.
+    /// All units of the primary role have started.
     Up {
         group: String,
     },
-    /// The proof: nothing of this tenure runs here any more.
+    /// The stop proof: nothing of this lease term runs here any more.
     Emptied {
         group: String,
         proof: Proof,
     },
-    /// A service of the group failed for good. `what`: which one, and how, if that is known.
+    /// A service failed permanently. `what` names the unit and its result, if known.
     GiveUp {
         group: String,
         #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -128,62 +130,61 @@ pub enum ControlRequest {
         group: String,
         to: Option<String>,
     },
-    /// How the role starts on `node`; by default, where it is now. Answered with [`ControlReply::Start`], again whenever that changes, until it is up, has
-    /// failed, or nobody knows. What [`ControlRequest::Switchover`] has been granted is followed with this.
+    /// Follows the start of the role on `node`, by default the holder, after a [`ControlRequest::Switchover`].
+    /// [`ControlReply::Start`] is sent on every change until the outcome is final.
     Start {
         group: String,
         node: Option<String>,
     },
-    /// Whether this node reaches one of the things that a group's clients come from. For as long as the connection lasts.
+    /// The result of an uplink probe, valid while the connection is open.
     Uplink {
         group: String,
         good: bool,
     },
-    /// Addresses of the group cannot be claimed on this node: each, and why. For as long as the connection lasts.
+    /// Addresses that cannot be added on this node, with causes. Valid while the connection is open.
     Unclaimed {
         group: String,
         what: Vec<String>,
-        /// Addresses that are here, and that another machine claims as well. An earlier release does not know this.
+        /// Addresses that another host also uses. The first release does not accept this field.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         rivals: Vec<String>,
     },
-    /// Which TCP connections the addresses of the group had with the node that led before this one, as far as that has said so. Answered with
-    /// [`ControlReply::Connections`].
+    /// Queries the TCP connections that the previous primary announced. The reply is [`ControlReply::Connections`].
     Connections {
         group: String,
     },
-    /// A node is about to be switched off: what is known of it now is what a proof will be for. The connection stays open until that
-    /// is done; a hang-up proves nothing.
+    /// A fence action starts; its proof will cover the incarnation known now. The connection stays open, and a
+    /// disconnect counts as failure.
     Fence {
         node: String,
     },
-    /// What became of that: what proves it (`hotspare_config::Proof`), or nothing does.
+    /// The result of the fence action: a `hotspare_config::Proof`, or `None` on failure.
     Fenced {
         proof: Option<String>,
     },
-    /// A volume of a group says what its copy on this node is worth. Answered with [`ControlReply::Copies`], again whenever that changes, for
-    /// as long as the connection lasts; when it ends, the copy is worth nothing.
+    /// Reports the state of a local replica and subscribes to [`ControlReply::Copies`]. The replica counts as unusable
+    /// once the connection closes.
     Volume {
         group: String,
         volume: String,
         born: bool,
         fit: bool,
     },
-    /// The volume that is written to wants these nodes, and no others, to have every write (`hotspare_volume::InSyncRequests`). On the
-    /// connection of [`ControlRequest::Volume`]; `wish` is higher each time.
+    /// Requests a new in-sync set (`hotspare_volume::InSyncRequests`) on the [`ControlRequest::Volume`] connection.
+    /// `wish` is an increasing sequence number.
     InSync {
         group: String,
         volume: String,
         epoch: u64,
         wish: u64,
         set: Vec<String>,
-        /// What all that count have noted (`hotspare_core::Noted`). Only to a lease client that says what it knows in [`ControlReply::Copies`]: one
-        /// that does not takes no field that it does not know.
+        /// The checkpoint that all in-sync replicas have stored. Sent only if [`ControlReply::Copies`] had this field,
+        /// because older lease clients reject it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         noted: Option<u64>,
     },
-    /// How far the copy is that is being made equal; `None`: none is any more. On the connection of [`ControlRequest::Volume`], without an answer, and
-    /// only to a lease client that knows `noted`.
+    /// Reports resync progress (`None` when finished) on the [`ControlRequest::Volume`] connection. It has no reply,
+    /// and is sent only to lease clients that support `noted`.
     CatchingUp {
         group: String,
         volume: String,
@@ -192,11 +193,11 @@ pub enum ControlRequest {
     Pause {
         on: bool,
     },
-    /// Whether this node is out for maintenance, by [`OUT_FILE`]; root has made or removed that.
+    /// Reports that [`OUT_FILE`] was created or removed.
     Out {
         on: bool,
     },
-    /// Everything that happens, one line each, until the caller hangs up.
+    /// Streams events, one per line, until the client disconnects.
     Listen,
 }
 
@@ -218,23 +219,23 @@ impl calls::Question for ControlRequest {
     }
 }
 
-/// A copy that is being made equal, and will count then.
+/// The progress of a resyncing replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CatchingUp {
     pub node: String,
-    /// So much of the volume is equal.
+    /// The share of the volume that is up to date.
     pub percent: u8,
     pub seconds_left: Option<u32>,
 }
 
-/// A life of the lease, as two numbers that survive JSON.
+/// An incarnation, encoded as strings because JSON numbers cannot hold 64 bits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Life {
     pub boot: String,
     pub nonce: String,
 }
 
-/// What the gate leaves behind: which life ended here, and how.
+/// The gate's stop proof: which incarnation ended, and how.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proof {
     pub life: Life,
@@ -250,7 +251,7 @@ pub enum How {
     Expired,
 }
 
-/// What a daemon answers.
+/// A reply on a control socket.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "kebab-case")]
 pub enum ControlReply {
@@ -261,34 +262,34 @@ pub enum ControlReply {
         epoch: u64,
         life: Life,
     },
-    /// `retry`: the same wish may be granted later.
+    /// `retry` means that the same request may succeed later.
     Refused {
         reason: String,
         retry: bool,
     },
-    /// What the voters agreed on for a group's data, while this node holds; numbers as text, for they do not fit JSON's.
+    /// The in-sync set that the voters agreed on, sent while this node holds the lease. 64-bit values are strings.
     Copies {
         epoch: u64,
-        /// The last [`ControlRequest::InSync`] of this connection that was taken in; 0: none.
+        /// The last [`ControlRequest::InSync`] processed on this connection, or 0.
         wish: u64,
         generation: String,
         /// Each of these must have a write before it is acknowledged.
         acks: Vec<String>,
-        /// These count.
+        /// The recorded in-sync set.
         chosen: Vec<String>,
-        /// What the voters know that all of them have noted.
+        /// The checkpoint that the voters have recorded.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         noted: Option<u64>,
     },
-    /// `state`: "starting", and then one of "up", "failed" and "unknown" (`node` runs an older release, or is out of reach). `units`: what is still
-    /// starting, or has failed and how, as far as that is known.
+    /// `state` is "starting", followed by "up", "failed" or "unknown" (`node` is unreachable or runs an older release).
+    /// `units` lists the starting or failed units, if known.
     Start {
         node: String,
         epoch: u64,
         state: String,
         units: String,
     },
-    /// Each by its two ends, first that of the group.
+    /// Pairs of local and remote socket addresses.
     Connections {
         all: Vec<(SocketAddr, SocketAddr)>,
     },
@@ -299,7 +300,7 @@ pub enum ControlReply {
     },
 }
 
-/// One screen of state.
+/// The lease client's status.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeStatus {
     pub cluster: String,
@@ -307,27 +308,27 @@ pub struct NodeStatus {
     pub config: String,
     pub paused: bool,
     pub groups: Vec<GroupStatus>,
-    /// The other nodes that this one can switch off.
+    /// The nodes that this node can fence.
     #[serde(default)]
     pub fences: Vec<FenceLine>,
 }
 
-/// What is known of the devices that switch a node off.
+/// The state of a node's fence devices.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct FenceLine {
     pub node: String,
-    /// They are being asked to, or are at it.
+    /// A fence action is requested or in progress.
     pub shooting: bool,
-    /// Since when they have been tried last; `None`: not since the boot.
+    /// Seconds since the last test; `None` if there was none since boot.
     pub tried_s: Option<u64>,
-    /// What was wrong then.
+    /// The errors found by that test.
     pub wrong: Vec<String>,
 }
 
-/// What a try of a node's devices found.
+/// The result of testing a node's fence devices.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FenceTest {
-    /// When, on the clock that runs since the boot, in seconds.
+    /// The time of the test, in seconds since boot.
     pub at_s: u64,
     pub wrong: Vec<String>,
 }
@@ -336,29 +337,29 @@ pub struct FenceTest {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct GroupStatus {
     pub name: String,
-    /// "primary", "standby", "off", "lock", or a step between two of them.
+    /// "primary", "standby", "off", "lock", or a transitional state.
     pub role: String,
     /// One sentence: what it is doing, or what blocks it.
     pub state: String,
     pub holder: Option<String>,
     pub epoch: u64,
     pub lease_ms: u64,
-    /// How much longer the lease of this node, or of the holder, runs.
+    /// The remaining time of the holder's lease.
     pub left_ms: Option<u64>,
     pub quorum: bool,
     pub voters: Vec<VoterLine>,
     pub candidates: Vec<CandidateLine>,
     pub addresses: Vec<String>,
     pub units: Vec<String>,
-    /// Units of the role that do not run, although this node leads.
+    /// Units that are not running although this node is primary.
     #[serde(default)]
     pub stopped: Vec<String>,
-    /// Whose copies of the group's data count; empty if it has none, or nobody knows yet.
+    /// The nodes with in-sync replicas; empty if unknown or if the group has no volumes.
     #[serde(default)]
     pub copies: Vec<String>,
     /// What would happen if this node died now.
     pub if_this_node_died: String,
-    /// Why the role is where it is, in the words of the last decision seen here.
+    /// The last decision made on this node.
     pub why: String,
 }
 
@@ -367,7 +368,7 @@ pub struct VoterLine {
     pub name: String,
     pub answering: bool,
     pub silent_ms: Option<u64>,
-    /// It does not vote for this node, whose file names other voters.
+    /// The voter rejects this node because their voter lists differ.
     #[serde(default)]
     pub refuses: bool,
 }
@@ -394,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn orders_are_files_that_units_of_every_release_wait_for() {
+    fn trigger_paths_are_stable() {
         let files = ["take", "yield", "fence"].map(|what| Order::new("default", what).0.display().to_string());
         assert_eq!(files, ["take", "yield", "fence"].map(|what| format!("/run/hotspare/orders/default.{what}/given")));
     }

@@ -1,4 +1,4 @@
-//! Each time that a group came up on this node. The lease client keeps it in a file: a journal may live in memory, and is cut when it is full.
+//! The history of failovers to this node. It has its own file, because the journal can be volatile or rotated.
 
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -6,25 +6,25 @@ use std::path::Path;
 
 /// A JSON object on each line, the oldest first.
 pub const FILE: &str = "/var/lib/hotspare/moves";
-/// So many are kept of each group.
+/// Records retained per group.
 const MOST: usize = 100;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
     pub group: String,
     pub epoch: u64,
-    /// When everything was up, in milliseconds since 1970.
+    /// When the role was up, in milliseconds since the Unix epoch.
     pub at_ms: u64,
-    /// The other node that this one saw lead before, and for how long nobody led at most.
+    /// The previous primary, if this node observed one.
     pub from: Option<String>,
     pub out_ms: Option<u64>,
     pub to: String,
 }
 
-/// A damaged line is passed over.
+/// Reads the history, skipping damaged lines.
 ///
 /// # Errors
-/// If the file is there and can't be read.
+/// Fails if the file exists but cannot be read.
 pub fn read(file: &Path) -> io::Result<Vec<Move>> {
     match std::fs::read(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
@@ -32,13 +32,13 @@ pub fn read(file: &Path) -> io::Result<Vec<Move>> {
     }
 }
 
-/// What the file has to hold.
+/// Serializes the history.
 #[must_use]
 pub fn text(all: &[Move]) -> String {
     all.iter().map(|one| serde_json::to_string(one).expect("plain data") + "\n").collect()
 }
 
-/// The oldest of its group makes room.
+/// Appends a record, evicting the group's oldest at the limit.
 pub fn add(all: &mut Vec<Move>, new: Move) {
     let mut own = all.iter().enumerate().filter(|(_, old)| old.group == new.group).map(|(n, _)| n);
     if let Some(oldest) = own.next().filter(|_| own.count() + 1 >= MOST) {
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_that_bounces_and_a_damaged_line_cost_the_others_nothing() {
+    fn flapping_group_and_damaged_line_preserve_other_records() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("moves");
         assert_eq!(read(&file).unwrap(), []);

@@ -1,10 +1,9 @@
-//! The page: one file in /run that `hotspare-leased` writes and the gate, `vip-claim` and scripts read.
+//! The lease page: a memory-mapped file that `hotspare-leased` writes and the gate, `vip-claim` and scripts read.
 //!
-//! It carries the deadline of a tenure across process boundaries with nothing in between: no socket, no message, no
-//! allocation. It outlives its writer, which is how a restarted daemon takes its leases up again, and its readers go
-//! by the deadline on it, so a dead or stopped writer only means that the deadline is not moved any more.
+//! It shares the lease deadline without messages or allocation. It outlives its writer, so a restarted daemon can
+//! resume its leases, and a dead writer merely stops extending the deadline.
 //!
-//! Layout: sixteen 64-bit words, a sequence lock in the second one (odd while a write is under way).
+//! The layout is sixteen 64-bit words. The second is a sequence lock that is odd during a write.
 
 mod tenancy;
 
@@ -21,7 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering, fence};
 use std::time::Duration;
 pub use tenancy::{LeaseState, LeaseWatch};
 
-/// Where the pages are: `/run/hotspare/GROUP.page`.
+/// The directory of the `GROUP.page` files.
 pub const FOLDER: &str = "/run/hotspare";
 /// "hotspar" and the version of the layout.
 const MAGIC: u64 = u64::from_be_bytes(*b"hotspar\x01");
@@ -87,29 +86,29 @@ impl Drop for Map {
 pub struct PageWriter(Map);
 
 impl PageWriter {
-    /// Opens or creates the page at `path`. Returns what it said, if it said anything.
+    /// Opens or creates the page at `path` and returns its previous contents, if any.
     ///
     /// # Errors
-    /// If the file cannot be made or mapped, or is something else.
+    /// Fails if the file cannot be created or mapped, or is not a lease page.
     pub fn open(path: &Path) -> Result<(PageWriter, Option<Tenure>), PageError> {
         let open = |source| PageError::Open { path: path.to_owned(), source };
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o644).open(path);
         let file = file.map_err(open)?;
-        // Whatever the umask says: gates and scripts read it.
+        // Gates and scripts must be able to read it regardless of the umask.
         file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o644)).map_err(open)?;
         let length = file.metadata().map_err(open)?.len();
         if length != 0 && length != BYTES as u64 {
             return Err(PageError::Foreign { path: path.to_owned() });
         }
         if length == 0 {
-            // Written, not only made long: where /run is full that is an error now, and not a signal at the first store.
+            // Allocate the page now, so that a full /run causes an error instead of SIGBUS.
             (&file).write_all(&[0; BYTES]).map_err(open)?;
         }
         let map = Map::new(&file, ProtFlags::PROT_READ | ProtFlags::PROT_WRITE).map_err(open)?;
         match map.word(0).load(Ordering::Acquire) {
             0 => {}
             MAGIC => {
-                // A writer that died in mid-write left a half-written page: what it says is worth nothing.
+                // Discard a page whose writer died during a write.
                 let torn = map.word(1).load(Ordering::Acquire) % 2 == 1;
                 let known = (!torn).then(|| read_words(&map)).flatten();
                 if torn {
@@ -167,7 +166,7 @@ impl PageReader {
         Ok(PageReader(map))
     }
 
-    /// What the page says now; `None` if it says nothing yet or its writer died in mid-write. Allocates nothing.
+    /// Reads the page without allocating. Returns `None` if it is empty or its writer died during a write.
     #[must_use]
     pub fn read(&self) -> Option<Tenure> {
         read_words(&self.0)
@@ -211,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_sees_whole_pages_only() {
+    fn reader_never_sees_torn_pages() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("default.page");
         let (mut writer, before) = PageWriter::open(&path).unwrap();
@@ -237,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_writer_that_died_in_mid_write_left_nothing_to_believe() {
+    fn interrupted_write_is_discarded() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("default.page");
         let (mut writer, _) = PageWriter::open(&path).unwrap();

@@ -1,5 +1,5 @@
-//! Groups of which something runs where no gate ends it. The lease client notices that and names them here; process 1 then starts
-//! hotspare-strays.service, which looks for itself.
+//! Lets the lease client trigger hotspare-strays.service for groups with units outside the gate's control. That service
+//! verifies the finding itself.
 
 use crate::Order;
 use std::io::{self, Read};
@@ -8,15 +8,15 @@ fn order() -> Order {
     Order::new("all", "strays")
 }
 
-/// Makes the folder that process 1 watches.
+/// Creates the directory that systemd watches.
 ///
 /// # Errors
-/// If it cannot be made.
+/// Fails if it cannot be created.
 pub fn prepare() -> io::Result<()> {
     order().prepare()
 }
 
-/// Has them dealt with; each time that it is called.
+/// Triggers a cleanup of `groups`.
 ///
 /// # Errors
 /// If it cannot be written.
@@ -24,7 +24,7 @@ pub fn name(groups: &[String]) -> io::Result<()> {
     order().give_with(&groups.join("\n"))
 }
 
-/// The groups that were named last. Who writes this has no rights: it names groups, and nothing else.
+/// Returns the groups of the last request. The writer is unprivileged, so only valid group names are accepted.
 ///
 /// # Errors
 /// If it cannot be read.
@@ -44,7 +44,7 @@ fn names(text: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn only_a_name_is_a_name() {
+    fn rejects_invalid_group_names() {
         assert_eq!(super::names("default\njobs_2\n\n../x\na b\n--now\nA"), ["default", "jobs_2"]);
     }
 }

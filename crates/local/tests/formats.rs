@@ -1,5 +1,4 @@
-//! The lines of the control sockets and the files in /run, written out. Scripts read them; and during an upgrade a gate, a script and a
-//! daemon of different releases speak with each other.
+//! Pins the control protocol and the files in /run, which scripts and programs of other releases depend on.
 
 use hotspare_local::{
     ARBITER, ControlReply, ControlRequest, FENCE_TESTS, FenceTest, HEARTBEAT, How, LEASED, Life, Proof, STALE,
@@ -20,7 +19,7 @@ fn proof(how: How) -> Proof {
 }
 
 #[test]
-fn what_is_asked() {
+fn request_format() {
     let (group, volume) = (|| "default".to_owned(), || "data".to_owned());
     let ended = |how, word: &str| {
         let life = r#"{"boot":"18446744073709551615","nonce":"2"}"#;
@@ -75,7 +74,7 @@ fn what_is_asked() {
 }
 
 #[test]
-fn what_is_answered() {
+fn reply_format() {
     let (acks, chosen) = (vec!["alpha".to_owned()], Vec::new());
     for (text, tell) in [
         (r#"{"is":"done","text":"a"}"#, ControlReply::Done { text: "a".into() }),
@@ -103,9 +102,9 @@ fn what_is_answered() {
     }
 }
 
-/// `hotspare status --json`, and what commands of another release read. Fields may be added; none of these goes, or changes its meaning.
+/// Fields may be added to the status, but never removed or redefined.
 #[test]
-fn the_state_of_a_node() {
+fn status_format() {
     let text = r#"{"is":"status","cluster":"demo","node":"alpha","config":"e","paused":false,
         "groups":[{"name":"default","role":"primary","state":"a","holder":"alpha","epoch":3,"lease_ms":2000,"left_ms":null,"quorum":true,
         "voters":[{"name":"beta","answering":true,"silent_ms":4}],
@@ -118,7 +117,7 @@ fn the_state_of_a_node() {
     within(&serde_json::from_str(text).unwrap(), &serde_json::to_value(&read).unwrap());
 }
 
-/// Everything of `old` is in `new`.
+/// Asserts that `new` contains everything in `old`.
 fn within(old: &Value, new: &Value) {
     match (old, new) {
         (Value::Object(old), Value::Object(new)) => {

@@ -1,4 +1,4 @@
-//! The bytes of the lease page, written out: gates and scripts of one release read what a lease client of another one writes.
+//! Pins the layout of the lease page, which programs of different releases share.
 
 use hotspare_core::lease::Tenure;
 use hotspare_core::{Epoch, Incarnation, NodeId, Stamp, Value};
@@ -6,7 +6,7 @@ use hotspare_local::page::{PageReader, PageWriter};
 use std::time::Duration;
 
 #[test]
-fn sixteen_numbers_in_the_order_of_the_machine() {
+fn layout_is_sixteen_native_endian_words() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("default.page");
     let (mut writer, _) = PageWriter::open(&path).unwrap();

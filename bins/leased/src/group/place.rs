@@ -1,4 +1,4 @@
-//! Where the addresses of the role go on this node, and what keeps them from it.
+//! Tracks problems with the group's addresses on this node.
 
 use super::GroupRun;
 use super::status::could_lead;
@@ -6,16 +6,16 @@ use crate::control::Caller;
 use hotspare_core::lease::{Input, PhaseName};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What is known of it.
+/// Problems with the group's addresses and their interfaces.
 #[derive(Default)]
 pub struct Places {
     /// Interfaces without a carrier.
     dark: BTreeSet<String>,
-    /// Addresses that cannot be claimed here, and why, as each program says it.
+    /// Addresses that cannot be added, with the cause, by reporting client.
     unclaimed: BTreeMap<Caller, Vec<String>>,
-    /// Addresses that another machine has, too.
+    /// Addresses that another host also uses.
     rivals: BTreeMap<Caller, Vec<String>>,
-    /// How many they were when it was last considered to give the role away for it.
+    /// Number of missing addresses when a failover was last considered.
     considered: usize,
 }
 
@@ -29,7 +29,7 @@ impl Places {
         self.dark.is_empty()
     }
 
-    /// Why this node does not reach its clients.
+    /// Describes why this node cannot reach its clients.
     pub fn why_cut(&self) -> String {
         if self.dark.is_empty() {
             return "nothing of its `uplink` answers".into();
@@ -38,7 +38,7 @@ impl Places {
         format!("{dark} is down or has no carrier (look at its cable and its switch)")
     }
 
-    /// A program repeats what it says over a new connection before it ends the former one.
+    /// Returns the missing addresses without duplicates, which occur while a client reconnects.
     fn unclaimed(&self) -> BTreeSet<&str> {
         self.unclaimed.values().flatten().map(String::as_str).collect()
     }
@@ -58,22 +58,22 @@ impl GroupRun {
         self.places.rivals.insert(caller, rivals);
     }
 
-    /// Whether another node is to try. One that has some of the addresses is left where it is, unless there are fewer than before: the other
-    /// may have no more luck, and they would take turns for ever.
+    /// Fails over if all addresses are missing, or more than before. A stable partial set stays, because the other node
+    /// may do no better and the group would flap.
     pub fn gives_addresses_up(&mut self) -> Option<Input> {
         let unclaimed = self.places.unclaimed();
         let (missing, first) = (unclaimed.len(), unclaimed.first().map(|line| format!("an address ({line})")));
         let status = self.lease.status();
         let another = status.peers.iter().any(|peer| could_lead(&status, peer));
         if status.phase != PhaseName::Held || status.paused || !another {
-            self.places.considered = self.places.considered.min(missing); // it is considered when there is a choice
+            self.places.considered = self.places.considered.min(missing); // reconsider once failover is possible
             return None;
         }
         let fewer = missing > std::mem::replace(&mut self.places.considered, missing);
         self.give_up(first.filter(|_| fewer || missing >= self.config.addresses.len())?)
     }
 
-    /// For `status`: what is not here although it should be.
+    /// Describes address problems for `status`.
     pub(super) fn unclaimed(&self) -> String {
         let missing = self.places.unclaimed().into_iter().map(|line| format!("; an address cannot be here: {line}"));
         let rivals: BTreeSet<&String> = self.places.rivals.values().flatten().collect();

@@ -1,4 +1,4 @@
-//! What this node tells every voter of a group: `hotspare status` on any of them then says the same.
+//! Reports the group's state to every voter, so that `hotspare status` agrees on all of them.
 
 use super::GroupRun;
 use crate::history::{self, History};
@@ -9,33 +9,33 @@ use hotspare_local::moves::Move;
 use hotspare_wire::{CatchingUp, Condition, Failed, Moved, Report};
 use std::time::Duration;
 
-/// Between two looks at what has changed, and between two reports where nothing has.
+/// Intervals for checking for changes and for repeating an unchanged report.
 const LOOK: Duration = Duration::from_millis(100);
 const TELL: Duration = Duration::from_secs(1);
 
-/// What was told, and what happened since this daemon began.
+/// The last report and the events seen since this daemon started.
 #[derive(Default)]
 pub struct Told {
     last: Option<(Condition, bool, bool, u64)>,
     look: u64,
     tell: u64,
-    /// Who led last, when that was looked at, and how old the news was.
+    /// The last known primary, the time of that check, and the age of the observation then.
     led: Option<(NodeId, Stamp, Duration)>,
     moved: Option<(NodeId, Stamp, Duration)>,
-    /// The last tenure here that is in the history.
+    /// The last local epoch recorded in the history.
     kept: Option<Epoch>,
     pub failed: Option<Stamp>,
 }
 
 impl Told {
-    /// A daemon that takes the tenure of its `former` life up again has moved nothing.
+    /// Creates the state. Resuming the `former` epoch after a restart is not a failover.
     pub fn after(former: Option<Epoch>) -> Told {
         Told { kept: former, ..Told::default() }
     }
 }
 
 impl GroupRun {
-    /// What all voters should hear now, if there is anything.
+    /// Returns a report if one is due.
     pub fn report(&mut self, config: &Config, me: &Node, now: Stamp, history: &History) -> Option<Report> {
         if self.config.is_lock() || now.boot < self.told.look {
             return None;
@@ -93,7 +93,7 @@ impl GroupRun {
         })
     }
 
-    /// Everything is up here; the first time in a tenure, that is a move.
+    /// Notes that the role is up, and records a failover once per epoch.
     fn note_leading(&mut self, config: &Config, me: &Node, (now, epoch): (Stamp, Epoch), history: &History) {
         let led = self.told.led.replace((me.id, now, Duration::ZERO));
         if self.told.kept.replace(epoch) == Some(epoch) {

@@ -1,4 +1,4 @@
-//! How the role starts, here and where an operator has moved it: "beta leads" is not yet "the service runs there".
+//! Tracks the startup of the primary role on any node, because holding the lease does not mean that the service is up.
 
 use super::GroupRun;
 use crate::control::Caller;
@@ -11,22 +11,22 @@ use hotspare_wire::{Start, StartState};
 use std::time::Duration;
 use tokio::sync::mpsc::Sender;
 
-/// Between two questions to another node.
+/// Interval between queries to another node.
 const ASK_EVERY: Duration = Duration::from_secs(1);
-/// A node that says nothing for so long does not know the question, or is out of reach.
+/// A node that does not reply within this time is unreachable or runs an older release.
 const SILENT: Duration = Duration::from_secs(5);
-/// What has not started by then counts as failed for whoever waits. It is left to go on: a database may be mending itself.
+/// A longer start is reported as failed. It is not aborted, because a database may be in recovery.
 const NEVER_ENDS: Duration = Duration::from_secs(120);
-/// What fails so soon after everything was up did not start: some services are up for process 1 as soon as there is a process, and of one that
-/// has failed the gate may hear after all the others have started.
+/// A failure this soon after startup counts as a failed start. systemd considers some services started as soon as they
+/// fork, and the gate may learn of a failure late.
 const SETTLED: Duration = Duration::from_secs(1);
 
-/// Somebody who waits for the end of a start.
+/// A client that waits for a start to finish.
 struct Waits {
     caller: Caller,
     answer: Sender<ControlReply>,
     node: NodeId,
-    /// An earlier start than this one is not meant.
+    /// Starts in earlier epochs are ignored.
     epoch: Epoch,
     since: Stamp,
     asked: Option<Stamp>,
@@ -34,17 +34,17 @@ struct Waits {
     told: Option<Start>,
 }
 
-/// The last start here, and who waits for one, here or elsewhere.
+/// The last local start and the clients that wait for a start on any node.
 #[derive(Default)]
 pub struct Starts {
     here: Option<Start>,
-    /// Since when everything is up; unknown where an earlier life of this daemon saw it.
+    /// When the role came up; `None` if that was before this daemon started.
     up: Option<Stamp>,
     waiting: Vec<Waits>,
 }
 
 impl Starts {
-    /// What is published: a new tenure begins with a start, and one that ends before everything was up has failed.
+    /// Tracks the lease: a new term begins a start, and a term that ends early fails it.
     pub fn note_tenure(&mut self, tenure: &Tenure, now: Stamp) {
         let epoch = tenure.value.epoch;
         let begun = self.here.as_ref().is_some_and(|start| start.epoch == epoch);
@@ -60,7 +60,7 @@ impl Starts {
         self.up.get_or_insert(now);
     }
 
-    /// `what` has failed for good.
+    /// Records that `what` failed permanently.
     pub fn has_failed(&mut self, what: &str, now: Stamp) {
         self.settle(now);
         if let Some(start) = self.here.as_mut().filter(|start| start.state == StartState::Starting) {
@@ -77,7 +77,7 @@ impl Starts {
 }
 
 impl GroupRun {
-    /// The last start of the role on this node, if there was one; with what is still starting.
+    /// Returns the last local start, with the units that are still starting.
     pub fn start_here(&mut self, now: Stamp) -> Option<Start> {
         self.starts.settle(now);
         let mut start = self.starts.here.clone()?;
@@ -85,19 +85,19 @@ impl GroupRun {
             let status = self.lease.status();
             let is_up = status.role_up && status.tenure.is_some_and(|value| value.epoch == start.epoch);
             match self.starts.up.is_none() && is_up || self.config.is_lock() {
-                true => start.state = StartState::Up, // before this daemon was restarted; a script says nothing
+                true => start.state = StartState::Up, // started before a daemon restart, or a lock
                 false => start.units = self.starting(),
             }
         }
         Some(start)
     }
 
-    /// Whether everything of the role has been up here for `span`, or since before this daemon began.
+    /// Returns whether the role has been up for `span`, or since before this daemon started.
     pub(super) fn is_up_for(&self, span: Duration) -> bool {
         self.lease.status().role_up && self.starts.up.is_none_or(|up| clock::now().longest_since(up) >= span)
     }
 
-    /// Somebody wants to hear how the role starts on `node`, or where it is now.
+    /// Subscribes a client to the start on `node`, by default the current holder.
     pub fn follow_start(
         &mut self,
         (caller, answer): (Caller, Sender<ControlReply>),
@@ -126,7 +126,7 @@ impl GroupRun {
         self.starts.waiting.retain(|waits| waits.caller != caller);
     }
 
-    /// What `node` says of its last start.
+    /// Handles a start report from `node`.
     pub fn hear_of_start(&mut self, config: &Config, node: NodeId, start: &Start, now: Stamp) {
         self.starts.waiting.retain_mut(|waits| {
             if waits.node != node {
@@ -137,7 +137,7 @@ impl GroupRun {
         });
     }
 
-    /// Tells those who wait for a start here, and says which other nodes have to be asked.
+    /// Updates waiting clients and returns the nodes to query.
     pub fn mind_starts(&mut self, config: &Config, me: &Node, now: Stamp) -> Vec<NodeId> {
         if self.starts.waiting.is_empty() {
             return Vec::new();
@@ -168,7 +168,7 @@ impl GroupRun {
 }
 
 impl Waits {
-    /// Passes `start` on if it is news; whether there is more to wait for.
+    /// Forwards `start` if it changed, and returns whether it is still in progress.
     fn hears(&mut self, config: &Config, start: &Start) -> bool {
         if self.told.as_ref() != Some(start) {
             let state = match start.state {
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_ends_once() {
+    fn start_has_exactly_one_outcome() {
         let mut starts = Starts::default();
         starts.note_tenure(&tenure(1, false), at(0));
         assert_eq!(state(&starts), None, "nothing was held");

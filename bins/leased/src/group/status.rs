@@ -1,4 +1,4 @@
-//! What this node says of a group: on the bus, and to whoever asks for the status.
+//! Builds the group's status for D-Bus and the control socket.
 
 use super::GroupRun;
 use crate::story;
@@ -12,7 +12,7 @@ use hotspare_local::{CandidateLine, GroupStatus, VoterLine};
 use std::time::Duration;
 
 impl GroupRun {
-    /// Who leads, and who could.
+    /// Returns the primary and the eligible candidates, for placement.
     pub fn seen(&self, me: &Node) -> Seen {
         let status = self.lease.status();
         let peers = status.peers.iter().filter(|peer| could_lead(&status, peer)).map(|peer| peer.node);
@@ -35,7 +35,7 @@ impl GroupRun {
         }
     }
 
-    /// What it is doing, and all that is wrong.
+    /// Describes the current state and all problems.
     fn sentence(&self, config: &Config, status: &Status, me: &Node) -> String {
         let state = self.state(config, status, me);
         let stands = ["leads", "stands by"].iter().any(|word| state.starts_with(word));
@@ -44,7 +44,7 @@ impl GroupRun {
         state + &self.unclaimed() + &self.strays() + &unwell
     }
 
-    /// What the role lacks where it is led.
+    /// Describes the units that are not running on the primary.
     fn lacks(&self) -> String {
         match self.stopped().as_slice() {
             [] => String::new(),
@@ -60,7 +60,7 @@ impl GroupRun {
         }
     }
 
-    /// What this node is doing in this group, or what blocks it.
+    /// Describes what this node is doing or what blocks it.
     fn state(&self, config: &Config, status: &Status, me: &Node) -> String {
         let name = |id| config.node_name(id);
         let answering = status.voters.iter().filter(|voter| voter.answering).count();
@@ -109,12 +109,12 @@ impl GroupRun {
         }
     }
 
-    /// The part of `status` that is about this group.
+    /// Returns this group's part of the status reply.
     pub fn status(&self, config: &Config, me: &Node) -> GroupStatus {
         let status = self.lease.status();
         let holder = self.holder(&status, me);
         let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
-        // With a long lease the last input may be seconds ago, and a dead node would seem to speak still.
+        // With a long lease the snapshot can be seconds old, which would make a dead node look reachable.
         let age = hotspare_daemon::clock::now().longest_since(status.at);
         let silent = |span: Duration| ms(span + age);
         let voters = status.voters.iter().map(|voter| VoterLine {
@@ -166,7 +166,7 @@ impl GroupRun {
         }
     }
 
-    /// What keeps this node from standing by.
+    /// Describes why this node is not a standby.
     fn why_off(&self) -> String {
         let unloadable = self.lacking.iter().flat_map(|lacks| &lacks.unloadable).next();
         let inactive = |what: &str| {
@@ -193,7 +193,7 @@ impl GroupRun {
         }
     }
 
-    /// Why this node could not lead for its copy of the data.
+    /// Describes why the local replica cannot be promoted.
     fn unfit(&self, status: &Status, me: &Node) -> String {
         let Some(data) = status.data else { return String::new() };
         let asynchronous = || self.config.volumes.iter().any(|volume| volume.asynchronous.nodes.contains(&me.name));
@@ -267,7 +267,7 @@ pub(super) fn no_interface(interface: &str) -> String {
     format!("there is no interface {interface} for the group's address (`ip link` lists them)")
 }
 
-/// It is ready by its own word, and nobody has gone on without its copy since.
+/// Returns whether the peer reports itself ready and its replica is still in sync.
 pub(super) fn could_lead(status: &Status, peer: &PeerStatus) -> bool {
     let copies = status.data.and_then(|data| data.copies);
     peer.ready && copies.is_none_or(|copies| copies.may_lead(peer.node))

@@ -1,4 +1,4 @@
-//! When what runs without the role has to be dealt with, and who is told.
+//! Decides when to stop and report units that run without the primary role.
 
 use super::{GroupRun, file};
 use crate::pause::state_file;
@@ -8,21 +8,21 @@ use hotspare_daemon::clock;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Whoever was asked may take this long; then it is asked again.
+/// Delay before the cleanup is requested again.
 const AGAIN: Duration = Duration::from_secs(5);
-/// What was found before the role came up is known to be over by then.
+/// Observations from before the role came up have been replaced after this time.
 const LATE: Duration = Duration::from_secs(3);
-/// What was found before the role ended here is known to be over by then.
+/// Observations from before the role stopped have been replaced after this time.
 const ENDED: Duration = Duration::from_secs(1);
 
-/// What is known of them.
+/// The stray units of a group and the state of their cleanup.
 #[derive(Default)]
 pub struct Watch {
     found: Strays,
     asked: Option<(bool, BTreeSet<String>, Stamp)>,
-    /// Since when the gate is closed.
+    /// When the gate closed.
     closed: Option<Stamp>,
-    /// Somebody has led this group, now or before a reboot.
+    /// The group has had a primary at least once. This survives reboots.
     led: bool,
 }
 
@@ -35,7 +35,8 @@ impl Watch {
         self.closed = if open { None } else { self.closed.or(Some(now)) };
     }
 
-    /// Whether the role has ended here just before: what was found may be part of it. Root looks all the same, but nobody is told.
+    /// Returns whether the role stopped so recently that the observed units may belong to it. Cleanup still runs, but
+    /// is not reported.
     fn has_just_ended(&self, now: Stamp) -> bool {
         self.closed.is_none_or(|since| now.longest_since(since) < ENDED)
     }
@@ -49,7 +50,7 @@ impl GroupRun {
         self.strays.found = found;
     }
 
-    /// Until somebody leads for the first time, services go on as they did before there was a cluster.
+    /// Returns whether the group ever had a primary. Until then, existing services keep running.
     fn has_been_led(&mut self) -> bool {
         if !self.strays.led && self.lease.status().epoch.0 > 0 {
             self.strays.led = true;
@@ -61,12 +62,12 @@ impl GroupRun {
         self.strays.led
     }
 
-    /// Whether the gate is open: then the role's units run here, and the question is where.
+    /// Returns whether the gate is open.
     fn is_open(&self) -> bool {
         file(&self.config.name, "open").exists()
     }
 
-    /// Whether root has to deal with something of this group now.
+    /// Returns whether the privileged cleanup must run now.
     pub fn has_strays(&mut self, now: Stamp) -> bool {
         let (led, open) = (self.has_been_led(), self.is_open());
         self.strays.note_gate(open, now);
@@ -90,18 +91,18 @@ impl GroupRun {
         true
     }
 
-    /// Units of the role that are on their way up.
+    /// Lists the units that are starting.
     pub(super) fn starting(&self) -> String {
         list(&self.strays.found.starting)
     }
 
-    /// Units of the role that do not run, although it has been up here for a while: somebody has stopped them, or nothing moves by itself.
+    /// Lists the units that are not running although the role has been up for a while.
     pub(super) fn stopped(&self) -> Vec<String> {
         let found = self.strays.found.stopped.iter().filter(|_| self.is_up_for(LATE));
         found.cloned().collect()
     }
 
-    /// For `status`: what runs here and should not.
+    /// Describes stray units for `status`.
     pub(super) fn strays(&self) -> String {
         let running = &self.strays.found.running;
         if running.is_empty() || self.is_open() || self.strays.has_just_ended(clock::now()) {
@@ -125,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_ran_until_the_role_ended_is_not_told_as_running_without_it() {
+    fn units_of_a_just_stopped_role_are_not_strays() {
         let (mut watch, start) = (Watch::default(), Stamp { boot: 0, raw: 0 });
         let after = |ms| start.plus(Duration::from_millis(ms));
         watch.note_gate(true, start);

@@ -1,19 +1,18 @@
-//! A tenure, followed on its page by whoever must not act past it and is no gate: `vip-claim`, a volume, a script's lock, the
-//! claim of a shared disk. Looked at before each thing that others would notice, since between two looks the machine may have
-//! stood still for longer than the lease (R10).
+//! Lets programs other than the gate follow a lease term on its page. They check it before every externally visible
+//! action, because the machine may have been frozen for longer than the lease (R10).
 
 use super::{PageError, PageReader, path};
 use hotspare_core::lease::Tenure;
 use hotspare_core::{Epoch, Incarnation, Stamp, Timetable};
 use std::time::Duration;
 
-/// Where the tenure is in its timetable.
+/// The state of a lease term relative to its deadlines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaseState {
     Valid,
-    /// 8/12: nothing is begun or completed until it is renewed.
+    /// Past 8/12 of the lease: no operation starts or completes until it is renewed.
     Expiring,
-    /// 9/12, given up, or another one: it is over for good.
+    /// Past 9/12 of the lease, released or superseded.
     Expired,
 }
 
@@ -23,16 +22,16 @@ pub struct LeaseWatch {
 }
 
 impl LeaseWatch {
-    /// The tenure of this node in `group`.
+    /// Watches this node's lease term in `group`.
     ///
     /// # Errors
-    /// If it holds no lease there, or nothing says so.
+    /// Fails if the page is missing or the lease is not held.
     pub fn open(group: &str) -> Result<LeaseWatch, PageError> {
         let page = PageReader::open(&path(group))?;
         LeaseWatch::on(page).ok_or_else(|| PageError::NotHeld { group: group.into() })
     }
 
-    /// The tenure on `page`, if it is held.
+    /// Watches the lease term on `page`, if it is held.
     #[must_use]
     pub fn on(page: PageReader) -> Option<LeaseWatch> {
         let last = page.read().filter(|tenure| tenure.held)?;
@@ -49,13 +48,13 @@ impl LeaseWatch {
         self.last.value.epoch
     }
 
-    /// As it was granted last.
+    /// Returns the timetable of the last grant.
     #[must_use]
     pub fn timetable(&self) -> Timetable {
         Timetable::new(self.last.lease)
     }
 
-    /// Reads the page. One that its writer left half-written says what it said before.
+    /// Reads the page. If it is torn, the previous contents apply.
     pub fn look(&mut self, now: Stamp) -> LeaseState {
         let current = self.page.read().unwrap_or(self.last);
         if !current.held || current.value.incarnation != self.last.value.incarnation {
@@ -70,7 +69,7 @@ impl LeaseWatch {
         }
     }
 
-    /// How long until [`LeaseWatch::look`] may say something else, unless the lease is renewed; `hold`: also that it is time to hold.
+    /// Returns the time until the lease expires without renewal or, with `hold`, until it starts expiring.
     #[must_use]
     pub fn until_step(&self, now: Stamp, hold: bool) -> Duration {
         let steps = [hold.then(|| self.timetable().begin_stop()), Some(self.timetable().kill())];
@@ -96,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_held_until_its_timetable_says_otherwise_or_the_page_does() {
+    fn state_follows_deadlines_and_page() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("x.page");
         let (mut writer, _) = PageWriter::open(&path).unwrap();
