@@ -16,16 +16,16 @@ use std::process::Command;
 use std::time::Duration;
 
 /// Interval for polling the lease page.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time between SIGTERM and SIGKILL.
 const GRACE: Duration = Duration::from_secs(10);
 
 /// Why the lock is released.
-enum Over {
+enum HoldOutcome {
     Ended(i32),
     Lost,
     /// A signal or a switchover requested the release.
-    Asked,
+    ReleaseRequested,
 }
 
 pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exit, Failure> {
@@ -35,31 +35,32 @@ pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exi
     let mine = Incarnation { boot: number(&life.boot)?, nonce: number(&life.nonce)? };
     let page =
         PageReader::open(&hotspare_local::page::path(group)).map_err(|error| Failure::new(Exit::OsErr, error))?;
-    let over = match LeaseWatch::on(page).filter(|tenancy| tenancy.life() == mine) {
-        Some(mut tenancy) => work(&mut tenancy, &client, &signals, (group, epoch), command)?,
-        None => Over::Lost, // lost since the reply; the proof is still sent below
+    let outcome = match LeaseWatch::on(page).filter(|lease| lease.life() == mine) {
+        Some(mut lease) => run_command(&mut lease, &client, &signals, group, epoch, command)?,
+        None => HoldOutcome::Lost, // lost since the reply; the proof is still sent below
     };
-    let how = if matches!(over, Over::Lost) { How::Expired } else { How::Stopped };
+    let how = if matches!(outcome, HoldOutcome::Lost) { How::Expired } else { How::Stopped };
     kill_all();
     let _ = client.send(&ControlRequest::Emptied { group: group.into(), proof: Proof { life, how } });
     let _ = client.patience(Some(Duration::from_secs(1))).and_then(|()| client.receive().map(drop));
-    match over {
-        Over::Ended(0) | Over::Asked => Ok(Exit::Done),
-        Over::Ended(code) => std::process::exit(code),
-        Over::Lost => {
+    match outcome {
+        HoldOutcome::Ended(0) | HoldOutcome::ReleaseRequested => Ok(Exit::Done),
+        HoldOutcome::Ended(code) => std::process::exit(code),
+        HoldOutcome::Lost => {
             Err(Failure::new(Exit::Unavailable, format!("lost the lease of {group}; the command was killed")))
         }
     }
 }
 
 /// Runs the command for as long as the lease is held.
-fn work(
-    tenancy: &mut LeaseWatch,
+fn run_command(
+    lease: &mut LeaseWatch,
     client: &Client,
     signals: &SignalFd,
-    (group, epoch): (&str, u64),
+    group: &str,
+    epoch: u64,
     command: &[String],
-) -> Result<Over, Failure> {
+) -> Result<HoldOutcome, Failure> {
     let child = match command.split_first() {
         Some((program, rest)) => Some(start(group, epoch, program, rest)?),
         None => {
@@ -67,16 +68,16 @@ fn work(
             None
         }
     };
-    let over = watch(tenancy, client, signals, child);
-    if matches!(over, Over::Asked) {
+    let outcome = watch(lease, client, signals, child);
+    if matches!(outcome, HoldOutcome::ReleaseRequested) {
         signal_all(&descendants(), Signal::SIGTERM);
         let end = clock::now().plus(GRACE);
-        while !descendants().is_empty() && !clock::now().any_past(end) && good(tenancy) {
+        while !descendants().is_empty() && !clock::now().any_past(end) && is_valid(lease) {
             reap();
             std::thread::sleep(Duration::from_millis(5));
         }
     }
-    Ok(over)
+    Ok(outcome)
 }
 
 fn number(text: &str) -> Result<u64, Failure> {
@@ -94,7 +95,7 @@ fn signals() -> Result<SignalFd, Failure> {
 /// Requests the lease until it is granted or `timeout` expires, reconnecting if the daemon restarts.
 fn acquire(signals: &SignalFd, group: &str, timeout: Option<u64>) -> Result<(Client, u64, Life), Failure> {
     let end = timeout.map(|seconds| clock::now().plus(Duration::from_secs(seconds)));
-    let mut said = false;
+    let mut warned = false;
     loop {
         match connect(timeout.is_some())? {
             Some(client) => {
@@ -102,9 +103,9 @@ fn acquire(signals: &SignalFd, group: &str, timeout: Option<u64>) -> Result<(Cli
                     return Ok(held);
                 }
             }
-            None if !said => {
+            None if !warned => {
                 eprintln!("hotspare-leased is not running; waiting for it");
-                said = true;
+                warned = true;
             }
             None => {}
         }
@@ -127,7 +128,7 @@ fn connect(patient: bool) -> Result<Option<Client>, Failure> {
 
 /// Waits briefly and returns whether `client` has a reply.
 fn pause(client: Option<&Client>, signals: &SignalFd, group: &str, end: Option<Stamp>) -> Result<bool, Failure> {
-    let longest = if client.is_some() { LOOK * 50 } else { LOOK * 5 };
+    let longest = if client.is_some() { POLL_INTERVAL * 50 } else { POLL_INTERVAL * 5 };
     let left = end.map_or(longest, |end| clock::now().longest_until(end)).min(longest);
     if left.is_zero() {
         let message = format!("the lease of {group} was not free within the time given");
@@ -181,36 +182,36 @@ fn start(group: &str, epoch: u64, program: &str, rest: &[String]) -> Result<Pid,
 }
 
 /// Returns whether the kill deadline is still ahead.
-fn good(tenancy: &mut LeaseWatch) -> bool {
-    tenancy.look(clock::now()) != LeaseState::Expired
+fn is_valid(lease: &mut LeaseWatch) -> bool {
+    lease.look(clock::now()) != LeaseState::Expired
 }
 
-fn watch(tenancy: &mut LeaseWatch, client: &Client, signals: &SignalFd, child: Option<Pid>) -> Over {
+fn watch(lease: &mut LeaseWatch, client: &Client, signals: &SignalFd, child: Option<Pid>) -> HoldOutcome {
     let mut connected = true;
     loop {
-        if !good(tenancy) {
-            return Over::Lost;
+        if !is_valid(lease) {
+            return HoldOutcome::Lost;
         }
         let socket =
             PollFd::new(client.socket().as_fd(), if connected { PollFlags::POLLIN } else { PollFlags::empty() });
         let mut ready = [PollFd::new(signals.as_fd(), PollFlags::POLLIN), socket];
-        let _ = poll(&mut ready, PollTimeout::try_from(LOOK).expect("short"));
+        let _ = poll(&mut ready, PollTimeout::try_from(POLL_INTERVAL).expect("short"));
         if connected && ready[1].any().unwrap_or(false) {
             let mut one = [0; 1];
             // Any message requests a release. End of file only means that the daemon is restarting.
             match std::io::Read::read(&mut client.socket(), &mut one) {
-                Ok(1) => return Over::Asked,
+                Ok(1) => return HoldOutcome::ReleaseRequested,
                 _ => connected = false,
             }
         }
         while let Ok(Some(signal)) = signals.read_signal() {
             if signal.ssi_signo != Signal::SIGCHLD as u32 {
-                return Over::Asked;
+                return HoldOutcome::ReleaseRequested;
             }
         }
         for (pid, code) in reap() {
             if Some(pid) == child {
-                return Over::Ended(code);
+                return HoldOutcome::Ended(code);
             }
         }
     }

@@ -14,11 +14,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 /// Polling interval of `watch`.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the lease client may take to answer.
-const ANSWER: Duration = Duration::from_secs(10);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a handover. The lease client times out slightly earlier and reports the cause.
-const MOVE: Duration = Duration::from_secs(130);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(130);
 
 /// Runs the command.
 #[must_use]
@@ -49,7 +49,7 @@ fn call(ask: &ControlRequest, what: &str, most: Duration) -> Result<ControlReply
 }
 
 fn group_status(group: &str) -> Result<(String, GroupStatus), Failure> {
-    let status = match call(&ControlRequest::Status, "hotspare-leased", ANSWER)? {
+    let status = match call(&ControlRequest::Status, "hotspare-leased", REPLY_TIMEOUT)? {
         ControlReply::Status(status) => status,
         ControlReply::Refused { reason, .. } => return Err(Failure::new(Exit::TempFail, format!("refused: {reason}"))),
         other => return Err(Failure::new(Exit::Protocol, format!("unexpected answer {other:?}"))),
@@ -88,7 +88,7 @@ fn watch(group: &str, json: bool) -> Result<Exit, Failure> {
             }
             last = now;
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -98,7 +98,7 @@ fn release(group: String) -> Result<Exit, Failure> {
         return Err(Failure::new(Exit::No, format!("this node does not hold {group}")));
     }
     let what = format!("{group} to move");
-    match call(&ControlRequest::Switchover { group, to: None }, &what, MOVE)? {
+    match call(&ControlRequest::Switchover { group, to: None }, &what, HANDOVER_TIMEOUT)? {
         ControlReply::Done { text } => {
             say!("{text}");
             Ok(Exit::Done)

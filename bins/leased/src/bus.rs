@@ -1,7 +1,7 @@
 //! The D-Bus task: watches systemd units and publishes group state. While the bus is unavailable, the last known state
 //! remains valid and the task keeps reconnecting.
 
-use crate::standby::Lacks;
+use crate::standby::MissingPrerequisites;
 use crate::strays::Strays;
 use crate::{failures, restarts, standby, strays};
 use hotspare_bus::lease1::{self, Lease1};
@@ -16,25 +16,25 @@ use tokio::sync::mpsc::{Receiver, Sender};
 const RETRY: Duration = Duration::from_millis(500);
 
 /// Units watched per connection. The bus allows a connection 128 pending calls and 512 match rules.
-const ENOUGH: usize = 96;
+const UNITS_PER_CONNECTION: usize = 96;
 
 /// An observation about a group, sent to the main loop by a background task.
-pub enum SystemdEvent {
-    StandbyLacks(Lacks),
+pub enum GroupEvent {
+    Prerequisites(MissingPrerequisites),
     /// These units of the primary role have failed permanently.
     Failed(String),
     /// These units run outside the gate's control.
     Strays(Strays),
     /// These interfaces of the group's addresses have no carrier.
-    Dark(BTreeSet<String>),
+    NoCarrier(BTreeSet<String>),
     /// Client connections to announce to the other candidates.
     Connections(Vec<Stretch>),
     /// The node's worst health problem; empty if it is healthy.
-    Unwell(String),
+    Unhealthy(String),
 }
 
 /// A request from the main loop to the D-Bus task.
-pub enum Errand {
+pub enum BusRequest {
     /// Publish the state of the named group.
     Publish(String, Lease1),
     /// Check whether a unit of the primary role has failed.
@@ -43,7 +43,7 @@ pub enum Errand {
 
 /// The units and interfaces to watch for one group.
 #[derive(Clone)]
-pub struct Watched {
+pub struct WatchedGroup {
     pub group: GroupId,
     pub name: String,
     /// The target of the primary role.
@@ -55,51 +55,55 @@ pub struct Watched {
 
 /// Requests that are retained across reconnections.
 #[derive(Default)]
-struct Known {
+struct PendingState {
     /// The latest state of each group.
     states: BTreeMap<String, Lease1>,
     /// Groups that still need a check for failed units.
-    looks: BTreeSet<GroupId>,
+    pending_checks: BTreeSet<GroupId>,
 }
 
-impl Known {
-    fn note(&mut self, errand: Errand) {
-        match errand {
-            Errand::Publish(name, state) => drop(self.states.insert(name, state)),
-            Errand::LookForFailures(group) => drop(self.looks.insert(group)),
+impl PendingState {
+    fn note(&mut self, request: BusRequest) {
+        match request {
+            BusRequest::Publish(name, state) => drop(self.states.insert(name, state)),
+            BusRequest::LookForFailures(group) => drop(self.pending_checks.insert(group)),
         }
     }
 }
 
 /// Watches units and serves requests until the main loop exits.
-pub async fn run(watched: Vec<Watched>, changes: Sender<(GroupId, SystemdEvent)>, mut errands: Receiver<Errand>) {
-    let mut known = Known::default();
+pub async fn run(
+    watched: Vec<WatchedGroup>,
+    changes: Sender<(GroupId, GroupEvent)>,
+    mut requests: Receiver<BusRequest>,
+) {
+    let mut known = PendingState::default();
     loop {
-        if let Err(error) = connected(&watched, &changes, &mut errands, &mut known).await {
+        if let Err(error) = connected(&watched, &changes, &mut requests, &mut known).await {
             tracing::debug!("no bus: {error}");
         }
         if changes.is_closed() {
             return;
         }
         tokio::time::sleep(RETRY).await;
-        while let Ok(errand) = errands.try_recv() {
-            known.note(errand);
+        while let Ok(request) = requests.try_recv() {
+            known.note(request);
         }
     }
 }
 
 /// Spreads unit watches over several bus connections.
-struct Ways {
+struct ConnectionPool {
     manager: ManagerProxy<'static>,
     left: usize,
 }
 
-impl Ways {
+impl ConnectionPool {
     /// Returns a connection with capacity for `units` more watches.
-    async fn to(&mut self, units: usize) -> zbus::Result<ManagerProxy<'static>> {
+    async fn reserve(&mut self, units: usize) -> zbus::Result<ManagerProxy<'static>> {
         if self.left < units {
             self.manager = ManagerProxy::new(&zbus::Connection::system().await?).await?;
-            self.left = ENOUGH;
+            self.left = UNITS_PER_CONNECTION;
         }
         self.left = self.left.saturating_sub(units);
         Ok(self.manager.clone())
@@ -107,10 +111,10 @@ impl Ways {
 }
 
 async fn connected(
-    watched: &[Watched],
-    changes: &Sender<(GroupId, SystemdEvent)>,
-    errands: &mut Receiver<Errand>,
-    known: &mut Known,
+    watched: &[WatchedGroup],
+    changes: &Sender<(GroupId, GroupEvent)>,
+    requests: &mut Receiver<BusRequest>,
+    known: &mut PendingState,
 ) -> zbus::Result<()> {
     let connection = zbus::Connection::system().await?;
     for item in watched {
@@ -123,34 +127,34 @@ async fn connected(
     tokio::spawn(hotspare_bus::own(connection.clone(), lease1::NAME.into(), refused));
     let manager = ManagerProxy::new(&connection).await?;
     manager.subscribe().await?;
-    let mut ways = Ways { manager: manager.clone(), left: ENOUGH };
+    let mut pool = ConnectionPool { manager: manager.clone(), left: UNITS_PER_CONNECTION };
     let mut followers = tokio::task::JoinSet::new();
     let groups = u32::try_from(watched.len()).expect("few");
     for item in watched {
         if !item.standby.is_empty() {
-            let (manager, item, changes) = (ways.to(item.standby.len()).await?, item.clone(), changes.clone());
+            let (manager, item, changes) = (pool.reserve(item.standby.len()).await?, item.clone(), changes.clone());
             followers.spawn(async move { standby::follow(manager, item, changes).await });
         }
         if !item.units.is_empty() {
-            let (manager, item, changes) = (ways.to(item.units.len()).await?, item.clone(), changes.clone());
-            followers.spawn(async move { strays::follow(manager, (item, groups), changes).await });
+            let (manager, item, changes) = (pool.reserve(item.units.len()).await?, item.clone(), changes.clone());
+            followers.spawn(async move { strays::follow(manager, item, groups, changes).await });
         }
         for service in item.units.iter().filter(|unit| unit.ends_with(".service")) {
-            let (manager, service) = (ways.to(1).await?, service.clone());
-            followers.spawn(async move { restarts::hasten(manager, &service).await });
+            let (manager, service) = (pool.reserve(1).await?, service.clone());
+            followers.spawn(async move { restarts::wake_on_restart(manager, &service).await });
         }
     }
     loop {
-        failures::look(&manager, watched, changes, &mut known.looks).await?;
-        let errand = tokio::select! {
+        failures::check(&manager, watched, changes, &mut known.pending_checks).await?;
+        let request = tokio::select! {
             Some(ended) = followers.join_next() => return ended.unwrap_or(Ok(())), // the connection is gone
-            errand = errands.recv() => errand,
+            request = requests.recv() => request,
         };
-        let Some(errand) = errand else { return Ok(()) };
-        if let Errand::Publish(name, state) = &errand {
+        let Some(request) = request else { return Ok(()) };
+        if let BusRequest::Publish(name, state) = &request {
             let interface = connection.object_server().interface::<_, Lease1>(lease1::path(name)).await?;
             interface.get_mut().await.update(state.clone(), interface.signal_emitter()).await?;
         }
-        known.note(errand);
+        known.note(request);
     }
 }

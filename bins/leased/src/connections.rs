@@ -1,7 +1,7 @@
 //! Tracks TCP connections to a group's addresses. The primary announces them to the other candidates every second, so
 //! that `vip-claim` can reset them after a failover.
 
-use crate::bus::SystemdEvent;
+use crate::bus::GroupEvent;
 use hotspare_config::{Config, Group};
 use hotspare_core::GroupId;
 use hotspare_daemon::clock;
@@ -16,96 +16,100 @@ use std::time::Duration;
 
 /// Minimum scan interval. A scan takes about 2 ms plus 1 ms per thousand connections; the interval grows to keep
 /// scanning below 1 % of a CPU.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const SHARE: u32 = 100;
 /// Maximum number of connections announced per group.
-const MOST: usize = 4096;
+const MAX_CONNECTIONS: usize = 4096;
 /// Maximum number of datagrams per candidate and scan.
 const BURST: usize = 16;
 /// Everything is announced again within this many scans, to recover from packet loss and restarts.
-const AGAIN: usize = 10;
+const REPEAT_SCANS: usize = 10;
 
-const UNTOLD: &str = "clients that wait for an answer when this node dies will not be told";
+const CONSEQUENCE: &str = "clients that wait for an answer when this node dies will not be told";
 
-type News = tokio::sync::mpsc::Sender<(GroupId, SystemdEvent)>;
+type EventSender = tokio::sync::mpsc::Sender<(GroupId, GroupEvent)>;
 
 /// Handle to the thread that scans connections.
-pub struct Looker {
-    led: BTreeSet<GroupId>,
-    tell: Sender<BTreeSet<GroupId>>,
+pub struct ConnectionTracker {
+    primary: BTreeSet<GroupId>,
+    sender: Sender<BTreeSet<GroupId>>,
 }
 
-impl Looker {
+impl ConnectionTracker {
     /// Starts the scanning thread, which exits with the main loop.
-    pub fn start(config: &Config, me: &str, news: News) -> Looker {
+    pub fn start(config: &Config, me: &str, updates: EventSender) -> ConnectionTracker {
         let ips = |group: &Group| group.addresses.iter().map(|address| address.net.ip()).collect();
         let groups = config.groups_of(me).filter(|group| !group.addresses.is_empty() && group.candidates.len() > 1);
         let groups = groups.map(|group| (group.id, ips(group))).collect();
-        let (tell, led) = channel();
-        let mut looks = Looks { groups, told: BTreeMap::new(), news, failed: false };
-        let thread = std::thread::Builder::new().name("connections".into()).spawn(move || looks.go_on(&led));
+        let (sender, primary) = channel();
+        let mut scanner = Scanner { groups, announced: BTreeMap::new(), updates, failed: false };
+        let thread = std::thread::Builder::new().name("connections".into()).spawn(move || scanner.run(&primary));
         if let Err(error) = thread {
-            tracing::warn!("no thread to look for connections: {error}; {UNTOLD}");
+            tracing::warn!("no thread to look for connections: {error}; {CONSEQUENCE}");
         }
-        Looker { led: BTreeSet::new(), tell }
+        ConnectionTracker { primary: BTreeSet::new(), sender }
     }
 
     /// Sets the groups to scan. Groups that are handing over are excluded: if the network has failed, their clients may
     /// not notice connections that close during the stop.
-    pub fn mind(&mut self, led: BTreeSet<GroupId>) {
-        if led != self.led {
-            self.led.clone_from(&led);
-            let _ = self.tell.send(led); // there may be no thread
+    pub fn set_groups(&mut self, primary: BTreeSet<GroupId>) {
+        if primary != self.primary {
+            self.primary.clone_from(&primary);
+            let _ = self.sender.send(primary); // there may be no thread
         }
     }
 }
 
-struct Looks {
+struct Scanner {
     groups: BTreeMap<GroupId, Vec<IpAddr>>,
     /// Announcement state of the groups that are primary here.
-    told: BTreeMap<GroupId, Told>,
-    news: News,
+    announced: BTreeMap<GroupId, AnnouncedConnections>,
+    updates: EventSender,
     failed: bool,
 }
 
-impl Looks {
-    fn go_on(&mut self, led: &Receiver<BTreeSet<GroupId>>) {
-        let mut pause = LOOK;
+impl Scanner {
+    fn run(&mut self, primary: &Receiver<BTreeSet<GroupId>>) {
+        let mut pause = POLL_INTERVAL;
         loop {
-            let change = if self.told.is_empty() { led.recv().map_err(Into::into) } else { led.recv_timeout(pause) };
+            let change = if self.announced.is_empty() {
+                primary.recv().map_err(Into::into)
+            } else {
+                primary.recv_timeout(pause)
+            };
             match change {
-                Ok(led) => {
-                    self.told.retain(|group, _| led.contains(group));
-                    for group in led.into_iter().filter(|group| self.groups.contains_key(group)) {
-                        self.told.entry(group).or_default();
+                Ok(primary) => {
+                    self.announced.retain(|group, _| primary.contains(group));
+                    for group in primary.into_iter().filter(|group| self.groups.contains_key(group)) {
+                        self.announced.entry(group).or_default();
                     }
                 }
                 Err(RecvTimeoutError::Timeout) => {
                     let began = clock::busy();
-                    self.look();
-                    pause = LOOK.max((clock::busy() - began) * SHARE);
+                    self.scan();
+                    pause = POLL_INTERVAL.max((clock::busy() - began) * SHARE);
                 }
                 Err(RecvTimeoutError::Disconnected) => return,
             }
         }
     }
 
-    fn look(&mut self) {
-        let ips: Vec<IpAddr> = self.told.keys().flat_map(|group| &self.groups[group]).copied().collect();
+    fn scan(&mut self) {
+        let ips: Vec<IpAddr> = self.announced.keys().flat_map(|group| &self.groups[group]).copied().collect();
         let found = match hotspare_address::connections(&ips) {
             Ok(found) => found,
             Err(error) => {
                 if !std::mem::replace(&mut self.failed, true) {
-                    tracing::warn!("cannot look for connections: {error}; {UNTOLD}");
+                    tracing::warn!("cannot look for connections: {error}; {CONSEQUENCE}");
                 }
                 return;
             }
         };
-        for (group, told) in &mut self.told {
+        for (group, announced) in &mut self.announced {
             let its_own = |(local, _): &&Connection| self.groups[group].contains(&local.ip());
-            let news = told.news(found.iter().filter(its_own).copied().collect());
-            if !news.is_empty() {
-                let _ = self.news.blocking_send((*group, SystemdEvent::Connections(news)));
+            let updates = announced.updates(found.iter().filter(its_own).copied().collect());
+            if !updates.is_empty() {
+                let _ = self.updates.blocking_send((*group, GroupEvent::Connections(updates)));
             }
         }
     }
@@ -113,47 +117,48 @@ impl Looks {
 
 /// The connections that peers know about, assuming no packet loss.
 #[derive(Default)]
-struct Told {
+struct AnnouncedConnections {
     known: BTreeSet<Connection>,
     /// Index of the range to announce first.
     next: usize,
 }
 
-impl Told {
+impl AnnouncedConnections {
     /// Selects the ranges to announce. Closed connections are withdrawn lazily, because resetting them is harmless.
-    fn news(&mut self, found: BTreeSet<Connection>) -> Vec<Stretch> {
-        let found: Vec<Connection> = found.into_iter().take(MOST).collect();
+    fn updates(&mut self, found: BTreeSet<Connection>) -> Vec<Stretch> {
+        let found: Vec<Connection> = found.into_iter().take(MAX_CONNECTIONS).collect();
         let all = stretches(&found);
-        let mut again = all.len().div_ceil(AGAIN);
-        let (first, mut news) = (self.next % all.len(), Vec::new());
+        let mut again = all.len().div_ceil(REPEAT_SCANS);
+        let (first, mut updates) = (self.next % all.len(), Vec::new());
         for n in 0..all.len() {
             let stretch = &all[(first + n) % all.len()];
             if n < again || stretch.connections.iter().any(|connection| !self.known.contains(connection)) {
-                news.push(stretch.clone());
+                updates.push(stretch.clone());
             }
-            if news.len() == BURST {
+            if updates.len() == BURST {
                 again = n + 1;
                 break;
             }
         }
         self.next = first + again;
-        let told: BTreeSet<Connection> = news.iter().flat_map(|stretch| &stretch.connections).copied().collect();
-        self.known = found.into_iter().filter(|one| self.known.contains(one) || told.contains(one)).collect();
-        news
+        let announced: BTreeSet<Connection> =
+            updates.iter().flat_map(|stretch| &stretch.connections).copied().collect();
+        self.known = found.into_iter().filter(|one| self.known.contains(one) || announced.contains(one)).collect();
+        updates
     }
 }
 
 /// The connections that the primary has announced to this node.
 #[derive(Default)]
-pub struct Heard(BTreeSet<Connection>);
+pub struct PeerConnections(BTreeSet<Connection>);
 
-impl Heard {
-    pub fn hear(&mut self, stretch: Stretch) {
+impl PeerConnections {
+    pub fn update(&mut self, stretch: Stretch) {
         let last = stretch.connections.last().filter(|_| !stretch.is_last);
         let within = (stretch.behind.map_or(Unbounded, Excluded), last.map_or(Unbounded, |last| Included(*last)));
         self.0.retain(|connection| !within.contains(connection));
         self.0.extend(stretch.connections);
-        while self.0.len() > MOST {
+        while self.0.len() > MAX_CONNECTIONS {
             self.0.pop_last();
         }
     }
@@ -174,39 +179,39 @@ mod tests {
 
     #[test]
     fn announces_new_connections_at_once_and_withdraws_closed_ones() {
-        let (mut told, mut heard) = (Told::default(), Heard::default());
-        let mut look = |found: &BTreeSet<Connection>, heard: &mut Heard| {
-            let news = told.news(found.clone());
-            news.iter().cloned().for_each(|stretch| heard.hear(stretch));
-            news.len()
+        let (mut announced, mut heard) = (AnnouncedConnections::default(), PeerConnections::default());
+        let mut scan = |found: &BTreeSet<Connection>, heard: &mut PeerConnections| {
+            let updates = announced.updates(found.clone());
+            updates.iter().cloned().for_each(|stretch| heard.update(stretch));
+            updates.len()
         };
         for few in [of([1, 3]), of([2, 3]), of([])] {
-            assert_eq!((look(&few, &mut heard), &heard.0), (1, &few));
+            assert_eq!((scan(&few, &mut heard), &heard.0), (1, &few));
         }
         let many = of(1..=400);
-        assert_eq!((look(&many, &mut heard), &heard.0), (8, &many));
-        assert_eq!(look(&many, &mut heard), 1, "stretches without news are told in turns");
+        assert_eq!((scan(&many, &mut heard), &heard.0), (8, &many));
+        assert_eq!(scan(&many, &mut heard), 1, "stretches without news are told in turns");
         let more = of((1..=400).chain([500]));
-        assert_eq!((look(&more, &mut heard), &heard.0), (2, &more));
+        assert_eq!((scan(&more, &mut heard), &heard.0), (2, &more));
         // A receiver that lost its state recovers.
-        heard = Heard::default();
-        assert_eq!((0..AGAIN).map(|_| look(&more, &mut heard)).sum::<usize>(), AGAIN);
+        heard = PeerConnections::default();
+        assert_eq!((0..REPEAT_SCANS).map(|_| scan(&more, &mut heard)).sum::<usize>(), REPEAT_SCANS);
         assert_eq!(heard.0, more);
     }
 
     #[test]
     fn announces_large_sets_in_bounded_bursts() {
-        let (mut told, mut heard) = (Told::default(), Heard::default());
+        let (mut announced, mut heard) = (AnnouncedConnections::default(), PeerConnections::default());
         let crowd = of(1..=5000);
-        for look in 1..=5 {
-            let news = told.news(crowd.clone());
-            assert!(news.len() <= BURST);
-            news.into_iter().for_each(|stretch| heard.hear(stretch));
-            assert!(heard.0.len() >= MOST.min(look * 800), "each look tells others");
+        for scan in 1..=5 {
+            let updates = announced.updates(crowd.clone());
+            assert!(updates.len() <= BURST);
+            updates.into_iter().for_each(|stretch| heard.update(stretch));
+            assert!(heard.0.len() >= MAX_CONNECTIONS.min(scan * 800), "each look tells others");
         }
         assert_eq!(heard.0, of(1..=4096));
         let one = of([9999]).pop_first().unwrap();
-        heard.hear(Stretch { behind: heard.0.last().copied(), is_last: true, connections: vec![one] });
-        assert_eq!(heard.0.len(), MOST, "whatever anybody tells");
+        heard.update(Stretch { behind: heard.0.last().copied(), is_last: true, connections: vec![one] });
+        assert_eq!(heard.0.len(), MAX_CONNECTIONS, "whatever anybody tells");
     }
 }

@@ -1,7 +1,7 @@
 //! Detects units that failed while this daemon was down or failover was paused (H9).
 
-use crate::bus::{SystemdEvent, Watched};
-use crate::strays::{brought, failed_members};
+use crate::bus::{GroupEvent, WatchedGroup};
+use crate::strays::{dependencies, failed_members};
 use hotspare_bus::systemd::{self, ManagerProxy, ServiceProxy, UnitProxy};
 use hotspare_core::GroupId;
 use hotspare_daemon::ended::Ended;
@@ -13,31 +13,31 @@ use tokio::sync::mpsc::Sender;
 ///
 /// # Errors
 /// Fails if systemd cannot be queried. Unchecked groups stay pending.
-pub async fn look(
+pub async fn check(
     manager: &ManagerProxy<'_>,
-    watched: &[Watched],
-    changes: &Sender<(GroupId, SystemdEvent)>,
-    looks: &mut BTreeSet<GroupId>,
+    watched: &[WatchedGroup],
+    changes: &Sender<(GroupId, GroupEvent)>,
+    pending_checks: &mut BTreeSet<GroupId>,
 ) -> zbus::Result<()> {
-    while let Some(group) = looks.first().copied() {
+    while let Some(group) = pending_checks.first().copied() {
         let item = watched.iter().find(|item| item.group == group);
         let (name, units) = item.map_or(("", &[][..]), |item| (&item.name, &item.units));
         let mut failed = systemd::failed(manager, units).await?;
         if let Some(item) = item.filter(|_| units.iter().any(|unit| unit.ends_with(".target"))) {
-            failed.extend(failed_members(manager, &brought(manager, item).await?).await?);
+            failed.extend(failed_members(manager, &dependencies(manager, item).await?).await?);
         }
         for unit in failed.clone().iter().filter(|unit| unit.ends_with(".service")) {
             if ended(manager, unit).await?.was_stopped() {
                 failed.retain(|other| other != unit);
             }
         }
-        looks.remove(&group);
+        pending_checks.remove(&group);
         if failed.is_empty() {
             tracing::info!("{name}: no unit of the role has failed meanwhile");
         } else {
             let failed = failed.join(", ");
             tracing::warn!("{name}: {failed} failed, and nobody has started it again");
-            let _ = changes.send((group, SystemdEvent::Failed(failed))).await;
+            let _ = changes.send((group, GroupEvent::Failed(failed))).await;
         }
     }
     Ok(())

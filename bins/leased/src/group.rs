@@ -1,16 +1,16 @@
 //! Connects one group's lease state machine to its lease page, gate and control clients.
 
-mod place;
+mod addresses;
 mod report;
 mod start;
 mod status;
 mod strays;
 
-use crate::connections::Heard;
+use crate::connections::PeerConnections;
 use crate::control::Caller;
-use crate::copies::Followers;
-use crate::standby::Lacks;
-use crate::story::{Words, may_retry};
+use crate::messages::{MessageContext, may_retry};
+use crate::replicas::VolumeClients;
+use crate::standby::MissingPrerequisites;
 use hotspare_config::{Config, Group, Node};
 use hotspare_core::lease::{Command, CopyState, Ended, Input, Lease, LeaseConfig, PhaseName, Request, Status, Tenure};
 use hotspare_core::message::{Fenced, PeerMessage, ToVoter};
@@ -24,10 +24,10 @@ use std::time::Duration;
 use tokio::sync::mpsc::Sender;
 
 /// Number of lease periods to wait for the stop proof of a gate that has exited.
-const PROOF_PATIENCE: u32 = 2;
+const PROOF_TIMEOUT_LEASES: u32 = 2;
 
 /// A client that is waiting for a reply.
-struct Waiting {
+struct PendingReply {
     caller: Caller,
     answer: Sender<ControlReply>,
     /// The client is a gate, and a positive reply hands it the lease term.
@@ -35,14 +35,14 @@ struct Waiting {
 }
 
 /// An action that the main loop performs for a group.
-pub enum Outward {
+pub enum GroupAction {
     ToVoter { to: NodeId, message: ToVoter },
     ToPeer { to: NodeId, message: PeerMessage },
     LookForFailures,
     Fence(Fenced),
 }
 
-pub struct GroupRun {
+pub struct GroupDriver {
     pub config: Group,
     lease: Lease,
     page: PageWriter,
@@ -51,14 +51,14 @@ pub struct GroupRun {
     /// The incarnation whose gate disconnected, and when. Later unit failures are a consequence, and a stop proof is
     /// due.
     gate_gone: Option<(Incarnation, Stamp)>,
-    waiting: BTreeMap<u64, Waiting>,
+    waiting: BTreeMap<u64, PendingReply>,
     next_request: u64,
     /// Description of the last decision.
     why: String,
     /// The service that failed last, if known.
     failed: String,
     /// `None` until systemd has been queried.
-    lacking: Option<Lacks>,
+    missing: Option<MissingPrerequisites>,
     /// systemd has not yet generated the units for the active configuration.
     stale: bool,
     /// The node is out for maintenance.
@@ -68,24 +68,24 @@ pub struct GroupRun {
     /// The latest result of each uplink probe.
     uplinks: BTreeMap<Caller, bool>,
     /// The node's worst health problem; empty if it is healthy.
-    unwell: String,
+    unhealthy: String,
     /// Health was the only reason the last time this node was not ready.
-    only_unwell: bool,
-    pub(crate) copies: Followers,
-    strays: strays::Watch,
-    starts: start::Starts,
-    places: place::Places,
-    told: report::Told,
+    only_unhealthy: bool,
+    pub(crate) replicas: VolumeClients,
+    strays: strays::StrayTracker,
+    starts: start::StartTracker,
+    addresses: addresses::AddressProblems,
+    reported: report::ReportState,
     /// Client connections announced by the primary.
-    pub(crate) connections: Heard,
+    pub(crate) connections: PeerConnections,
 }
 
 /// Converts an incarnation to its JSON form.
-pub fn life_out(incarnation: Incarnation) -> Life {
+pub fn encode_incarnation(incarnation: Incarnation) -> Life {
     Life { boot: incarnation.boot.to_string(), nonce: incarnation.nonce.to_string() }
 }
 
-fn life_in(life: &Life) -> Option<Incarnation> {
+fn decode_incarnation(life: &Life) -> Option<Incarnation> {
     Some(Incarnation { boot: life.boot.parse().ok()?, nonce: life.nonce.parse().ok()? })
 }
 
@@ -102,12 +102,12 @@ fn ended(how: How) -> Ended {
     }
 }
 
-impl GroupRun {
+impl GroupDriver {
     /// Opens the lease page of `group` and resumes any lease that a previous instance of this daemon held.
     ///
     /// # Errors
     /// Fails if the page cannot be opened.
-    pub fn open(config: &Config, me: &Node, group: &Group, boot: u64) -> Result<GroupRun, Failure> {
+    pub fn open(config: &Config, me: &Node, group: &Group, boot: u64) -> Result<GroupDriver, Failure> {
         let path = hotspare_local::page::path(&group.name);
         let (page, former) = PageWriter::open(&path).map_err(|error| Failure::new(Exit::OsErr, error))?;
         let lease = Lease::new(
@@ -130,13 +130,13 @@ impl GroupRun {
                     let abandon = volume.abandon.as_ref()?;
                     Some((abandon.generation, abandon.to == me.name))
                 }),
-                fence: crate::shots::fencing(config, me, group),
+                fence: crate::fencing::fencing(config, me, group),
             },
             clock::now(),
             boot,
             clock::seed(),
         )
-        .with_pause(crate::pause::recall(&group.name));
+        .with_pause(crate::pause::load(&group.name));
         let former = former.filter(|tenure| tenure.value.incarnation.boot == boot);
         let lease = match former {
             // Without a claim file there is no gate, so nothing runs. A gate creates the file before it requests the
@@ -149,7 +149,7 @@ impl GroupRun {
             }
             None => lease,
         };
-        let mut run = GroupRun {
+        let mut run = GroupDriver {
             config: group.clone(),
             lease,
             page,
@@ -160,25 +160,25 @@ impl GroupRun {
             next_request: 1,
             why: String::new(),
             failed: String::new(),
-            lacking: None,
+            missing: None,
             stale: is_stale(&group.name),
             out: !group.is_lock() && Path::new(hotspare_local::OUT_FILE).exists(),
             full: false,
             uplinks: BTreeMap::new(),
-            unwell: String::new(),
-            only_unwell: false,
-            copies: Followers::of(group),
-            strays: strays::Watch::of(&group.name),
-            starts: start::Starts::default(),
-            places: place::Places::default(),
-            told: report::Told::after(former.map(|tenure| tenure.value.epoch)),
-            connections: Heard::default(),
+            unhealthy: String::new(),
+            only_unhealthy: false,
+            replicas: VolumeClients::of(group),
+            strays: strays::StrayTracker::of(&group.name),
+            starts: start::StartTracker::default(),
+            addresses: addresses::AddressProblems::default(),
+            reported: report::ReportState::after(former.map(|tenure| tenure.value.epoch)),
+            connections: PeerConnections::default(),
         };
         if !group.is_lock() {
             // Errors are retried and logged when the trigger is set.
             ["take", "yield"].iter().for_each(|what| drop(Order::new(&group.name, what).prepare()));
         }
-        run.want("take", false);
+        run.set_trigger("take", false);
         Ok(run)
     }
 
@@ -227,12 +227,12 @@ impl GroupRun {
         if self.config.is_lock() && waited > tenure.lease {
             return Some(Input::Emptied { incarnation: tenure.value.incarnation, how: Ended::Died });
         }
-        let patience = if self.config.is_lock() { Duration::ZERO } else { tenure.lease * PROOF_PATIENCE };
+        let patience = if self.config.is_lock() { Duration::ZERO } else { tenure.lease * PROOF_TIMEOUT_LEASES };
         (holds && waited >= patience).then_some(Input::Abandoned)
     }
 
     /// Feeds `input` to the state machine, executes local commands and returns the remaining actions.
-    pub fn handle(&mut self, config: &Config, me: &Node, now: Stamp, input: Input) -> Vec<Outward> {
+    pub fn handle(&mut self, config: &Config, me: &Node, now: Stamp, input: Input) -> Vec<GroupAction> {
         let mut inputs = vec![input];
         if self.lease.phase() == PhaseName::Lost
             && let Some((incarnation, how)) = read_proof(&self.config.name)
@@ -250,62 +250,62 @@ impl GroupRun {
                 inputs.insert(0, self.stands_by());
             }
         }
-        let mut outward = Vec::new();
+        let mut actions = Vec::new();
         for input in inputs {
             for command in self.lease.handle(now, input) {
-                self.carry_out(config, me, command, &mut outward);
+                self.execute(config, me, command, &mut actions);
             }
         }
-        for wanted in self.copies.wanted(&self.lease).into_iter().flatten() {
+        for wanted in self.replicas.wanted(&self.lease).into_iter().flatten() {
             for command in self.lease.handle(now, wanted) {
-                self.carry_out(config, me, command, &mut outward);
+                self.execute(config, me, command, &mut actions);
             }
         }
-        self.copies.tell(config, &self.lease);
-        outward
+        self.replicas.send_updates(config, &self.lease);
+        actions
     }
 
-    fn carry_out(&mut self, config: &Config, me: &Node, command: Command, outward: &mut Vec<Outward>) {
+    fn execute(&mut self, config: &Config, me: &Node, command: Command, actions: &mut Vec<GroupAction>) {
         match command {
             Command::Publish(tenure) => {
                 self.page.publish(&tenure);
                 self.starts.note_tenure(&tenure, clock::now());
                 self.tenure = Some(tenure);
                 if !tenure.held {
-                    self.want("take", false);
+                    self.set_trigger("take", false);
                     if !self.config.is_lock() {
-                        self.call_gate("the lease is over"); // a script would treat this as a release request
+                        self.notify_gate("the lease is over"); // a script would treat this as a release request
                     }
                 }
             }
             // If a gate is already waiting, the target is starting.
             Command::StartPrimary if self.waiting.values().any(|waiting| waiting.gate) => {}
-            Command::StartPrimary | Command::PrestartRole => self.want("take", true),
-            Command::CancelPrestart => self.want("take", false),
+            Command::StartPrimary | Command::PrestartRole => self.set_trigger("take", true),
+            Command::CancelPrestart => self.set_trigger("take", false),
             Command::StartStandby => {
-                self.want("yield", true);
+                self.set_trigger("yield", true);
                 if self.config.is_lock() {
-                    self.call_gate("an operator asked for another node");
+                    self.notify_gate("an operator asked for another node");
                 }
             }
             Command::Answer { request, verdict } => self.answer(config, request, verdict),
-            Command::Keep(pause) => crate::pause::keep(&self.config.name, pause),
+            Command::Keep(pause) => crate::pause::save(&self.config.name, pause),
             Command::Copies(_) => {} // volume daemons are updated after every input
             Command::Journal(event) => {
-                let cut = &self.places.why_cut();
-                let unwell = self.only_unwell.then_some(self.unwell.as_str());
-                self.why =
-                    Words { config, group: &self.config, failed: &self.failed, cut, unwell }.tell(&me.name, event);
+                let cut = &self.addresses.uplink_problem();
+                let unhealthy = self.only_unhealthy.then_some(self.unhealthy.as_str());
+                self.why = MessageContext { config, group: &self.config, failed: &self.failed, cut, unhealthy }
+                    .log(&me.name, event);
             }
-            Command::ToVoter { to, message } => outward.push(Outward::ToVoter { to, message }),
-            Command::ToPeer { to, message } => outward.push(Outward::ToPeer { to, message }),
-            Command::LookForFailures => outward.push(Outward::LookForFailures),
-            Command::Fence(target) => outward.push(Outward::Fence(target)),
+            Command::ToVoter { to, message } => actions.push(GroupAction::ToVoter { to, message }),
+            Command::ToPeer { to, message } => actions.push(GroupAction::ToPeer { to, message }),
+            Command::LookForFailures => actions.push(GroupAction::LookForFailures),
+            Command::Fence(target) => actions.push(GroupAction::Fence(target)),
         }
     }
 
     /// Notifies the gate or script that guards the lease.
-    fn call_gate(&self, reason: &str) {
+    fn notify_gate(&self, reason: &str) {
         if let Some((_, gate)) = &self.gate {
             let _ = gate.try_send(ControlReply::Refused { reason: reason.into(), retry: true });
         }
@@ -313,7 +313,7 @@ impl GroupRun {
 
     /// Sets or clears the trigger file that makes a path unit start a role. `take` is level-triggered. `yield` fires on
     /// every change, so it is never removed.
-    fn want(&mut self, what: &str, on: bool) {
+    fn set_trigger(&mut self, what: &str, on: bool) {
         if self.config.is_lock() {
             return;
         }
@@ -328,13 +328,13 @@ impl GroupRun {
     fn answer(&mut self, config: &Config, request: u64, verdict: hotspare_core::lease::Verdict) {
         use hotspare_core::lease::Verdict;
         let Some(waiting) = self.waiting.remove(&request) else { return };
-        let words = Words { config, group: &self.config, failed: &self.failed, cut: "", unwell: None };
+        let words = MessageContext { config, group: &self.config, failed: &self.failed, cut: "", unhealthy: None };
         let text = words.verdict(verdict);
         let tell = match (verdict, self.tenure) {
             (Verdict::Held(epoch), Some(tenure)) if waiting.gate => {
                 self.gate = Some((waiting.caller, waiting.answer.clone()));
                 self.gate_gone = None;
-                ControlReply::Held { epoch: epoch.0, life: life_out(tenure.value.incarnation) }
+                ControlReply::Held { epoch: epoch.0, life: encode_incarnation(tenure.value.incarnation) }
             }
             (Verdict::Held(_) | Verdict::HandedTo(_), _) => ControlReply::Done { text },
             _ => ControlReply::Refused { reason: text, retry: may_retry(verdict) },
@@ -361,13 +361,14 @@ impl GroupRun {
         let held = self.tenure.filter(|tenure| tenure.held && self.lease.phase() == PhaseName::Held);
         if let Some(tenure) = held {
             let life = tenure.value.incarnation;
-            let told = answer.try_send(ControlReply::Held { epoch: tenure.value.epoch.0, life: life_out(life) });
+            let reported =
+                answer.try_send(ControlReply::Held { epoch: tenure.value.epoch.0, life: encode_incarnation(life) });
             self.gate = Some((caller, answer));
             self.gate_gone = None;
-            self.want("take", false);
-            return if told.is_ok() { vec![Input::Claimed(life)] } else { Vec::new() };
+            self.set_trigger("take", false);
+            return if reported.is_ok() { vec![Input::Claimed(life)] } else { Vec::new() };
         }
-        self.want("take", false);
+        self.set_trigger("take", false);
         if self.stale {
             let reason = "process 1 has yet to make the units of the configuration in force (hotspare-refresh.service): try again";
             return refuse(reason);
@@ -378,7 +379,7 @@ impl GroupRun {
         if self.full {
             return refuse(hotspare_local::FULL);
         }
-        let id = self.request(Waiting { caller, answer, gate: true });
+        let id = self.request(PendingReply { caller, answer, gate: true });
         vec![Input::GateWaiting(true), Input::Request(Request { id, to: None, ask })]
     }
 
@@ -394,11 +395,11 @@ impl GroupRun {
     }
 
     pub fn switchover(&mut self, caller: Caller, answer: Sender<ControlReply>, to: Option<NodeId>) -> Input {
-        let id = self.request(Waiting { caller, answer, gate: false });
+        let id = self.request(PendingReply { caller, answer, gate: false });
         Input::Request(Request { id, to, ask: true })
     }
 
-    fn request(&mut self, waiting: Waiting) -> u64 {
+    fn request(&mut self, waiting: PendingReply) -> u64 {
         // The id is unique across restarts, so that a late reply cannot match another request.
         let id = clock::now().boot ^ (self.next_request << 56);
         self.next_request += 1;
@@ -407,7 +408,7 @@ impl GroupRun {
     }
 
     pub fn emptied(&mut self, proof: &Proof) -> Option<Input> {
-        let incarnation = life_in(&proof.life)?;
+        let incarnation = decode_incarnation(&proof.life)?;
         self.gate = None;
         self.gate_gone = None;
         Some(Input::Emptied { incarnation, how: ended(proof.how) })
@@ -418,14 +419,14 @@ impl GroupRun {
         if !self.is_handing_over() {
             self.starts.has_failed(&what, clock::now());
             self.failed = what; // keep the first failure, not its consequences
-            self.told.failed = Some(clock::now());
+            self.reported.failed = Some(clock::now());
         }
         self.gate_gone().is_none().then_some(Input::GiveUp)
     }
 
     pub fn role_up(&mut self) -> Option<Input> {
         self.starts.is_up(clock::now());
-        self.told.failed = None;
+        self.reported.failed = None;
         self.tenure.map(|tenure| Input::RoleUp(tenure.value.incarnation))
     }
 
@@ -434,8 +435,8 @@ impl GroupRun {
     pub fn hung_up(&mut self, caller: Caller) -> Vec<Input> {
         let gone: Vec<u64> =
             self.waiting.iter().filter(|(_, waiting)| waiting.caller == caller).map(|(id, _)| *id).collect();
-        self.follows_no_more(caller);
-        self.places.hung_up(caller);
+        self.unfollow_start(caller);
+        self.addresses.hung_up(caller);
         let mut inputs = Vec::new();
         for id in gone {
             self.lease.withdraw(id);
@@ -443,7 +444,7 @@ impl GroupRun {
                 inputs.push(Input::GateWaiting(false));
             }
         }
-        inputs.extend(self.copies.hung_up(caller));
+        inputs.extend(self.replicas.hung_up(caller));
         if self.uplinks.remove(&caller).is_some() {
             inputs.push(self.uplink());
         }
@@ -460,18 +461,19 @@ impl GroupRun {
         self.uplink()
     }
 
-    pub fn note_unwell(&mut self, what: String) -> Input {
-        self.unwell = what;
+    pub fn set_health(&mut self, what: String) -> Input {
+        self.unhealthy = what;
         self.uplink()
     }
 
     /// The uplink is good if any probe passes or none reports. Bad health counts as a failed uplink if the group is
     /// configured that way.
     fn uplink(&mut self) -> Input {
-        let reaches = self.places.are_lit() && (self.uplinks.is_empty() || self.uplinks.values().any(|good| *good));
-        let fit = self.unwell.is_empty() || !self.config.health_moves;
+        let reaches =
+            self.addresses.have_carrier() && (self.uplinks.is_empty() || self.uplinks.values().any(|good| *good));
+        let fit = self.unhealthy.is_empty() || !self.config.health_moves;
         if !reaches || !fit {
-            self.only_unwell = reaches;
+            self.only_unhealthy = reaches;
         }
         Input::Uplink(reaches && fit)
     }
@@ -490,12 +492,12 @@ impl GroupRun {
         all.collect::<std::collections::BTreeSet<_>>().into_iter().collect()
     }
 
-    pub fn standby_lacks(&mut self, lacks: Lacks) -> Input {
-        let known = self.lacking.as_ref().map_or(&[][..], |known| &known.interfaces);
+    pub fn set_prerequisites(&mut self, lacks: MissingPrerequisites) -> Input {
+        let known = self.missing.as_ref().map_or(&[][..], |known| &known.interfaces);
         for interface in lacks.interfaces.iter().filter(|interface| !known.contains(interface)) {
             tracing::warn!("{}: {}", self.config.name, status::no_interface(interface));
         }
-        self.lacking = Some(lacks);
+        self.missing = Some(lacks);
         self.stands_by()
     }
 
@@ -512,7 +514,7 @@ impl GroupRun {
         }
         if full && self.lease.phase() == PhaseName::Held {
             tracing::warn!("{}: {}; the role is stopped here", self.config.name, hotspare_local::FULL);
-            self.want("yield", true);
+            self.set_trigger("yield", true);
         }
         Some(self.stands_by())
     }
@@ -527,7 +529,7 @@ impl GroupRun {
     }
 
     fn stands(&self) -> bool {
-        !self.stale && !self.out && self.lacking.as_ref().is_some_and(Lacks::nothing)
+        !self.stale && !self.out && self.missing.as_ref().is_some_and(MissingPrerequisites::is_empty)
     }
 
     fn stands_by(&self) -> Input {
@@ -567,5 +569,5 @@ fn file(group: &str, what: &str) -> PathBuf {
 
 fn read_proof(group: &str) -> Option<(Incarnation, Ended)> {
     let proof: Proof = serde_json::from_slice(&std::fs::read(file(group, "proof")).ok()?).ok()?;
-    Some((life_in(&proof.life)?, ended(proof.how)))
+    Some((decode_incarnation(&proof.life)?, ended(proof.how)))
 }

@@ -1,6 +1,6 @@
 //! Forwards the findings of hotspare-health.service to each group.
 
-use crate::bus::SystemdEvent;
+use crate::bus::GroupEvent;
 use hotspare_core::GroupId;
 use hotspare_local::health::{FOUND, bad_for, read};
 use std::collections::BTreeMap;
@@ -9,10 +9,10 @@ use std::time::Duration;
 use tokio::sync::mpsc::Sender;
 
 /// Polling interval. The file is on tmpfs.
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Reports each group's worst finding whenever it changes.
-pub async fn follow(groups: Vec<(GroupId, String)>, changes: Sender<(GroupId, SystemdEvent)>) {
+pub async fn follow(groups: Vec<(GroupId, String)>, changes: Sender<(GroupId, GroupEvent)>) {
     let mut told: BTreeMap<GroupId, String> = BTreeMap::new();
     loop {
         // Without the health service, the node counts as healthy.
@@ -21,11 +21,11 @@ pub async fn follow(groups: Vec<(GroupId, String)>, changes: Sender<(GroupId, Sy
             let bad = bad_for(name, &found);
             if told.get(id).map_or("", String::as_str) != bad {
                 told.insert(*id, bad.clone());
-                if changes.send((*id, SystemdEvent::Unwell(bad))).await.is_err() {
+                if changes.send((*id, GroupEvent::Unhealthy(bad))).await.is_err() {
                     return;
                 }
             }
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -3,32 +3,32 @@
 //! ```text
 //!  datagram  caller  timer  standby target         one loop, nothing awaited between input and commands
 //!      \        \      |      /
-//!       '--------> GroupRun::handle ---> datagrams out, page, path units, answers, journal
+//!       '--------> GroupDriver::handle ---> datagrams out, page, path units, answers, journal
 //! ```
 
 mod args;
-mod asked;
 mod bus;
 mod connections;
 mod control;
-mod copies;
 mod failures;
+mod fencing;
 mod group;
 mod health;
 mod history;
 mod links;
+mod messages;
 mod pause;
-mod places;
+mod placement;
+mod replicas;
+mod requests;
 mod restarts;
-mod shots;
 mod standby;
-mod story;
 mod strays;
 
 use args::Args;
-use bus::{Errand, SystemdEvent, Watched};
+use bus::{BusRequest, GroupEvent, WatchedGroup};
 use control::Call;
-use group::{GroupRun, Outward};
+use group::{GroupAction, GroupDriver};
 use hotspare_config::{Config, Node};
 use hotspare_core::lease::Input;
 use hotspare_core::{GroupId, NodeId, Stamp};
@@ -46,11 +46,11 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{Sender, channel};
 
 /// Longest sleep of the main loop, in nanoseconds, so that the watchdog is fed.
-const TURN: u64 = 1_000_000_000;
+const MAX_SLEEP_NS: u64 = 1_000_000_000;
 /// Each group beyond this count adds a delay between sweeps over all groups, so that a datagram does not cost hundreds
 /// of checks.
-const FEW: usize = 16;
-const ROUND: Duration = Duration::from_micros(200);
+const UNTHROTTLED_GROUPS: usize = 16;
+const SWEEP_DELAY_PER_GROUP: Duration = Duration::from_micros(200);
 /// How long a handover may delay the daemon's shutdown.
 const LINGER: Duration = Duration::from_secs(2);
 
@@ -70,7 +70,8 @@ pub fn main() -> ExitCode {
         let endpoint = |service| identity::endpoint(&config, &key, service, config.shortest_step());
         let (voters, peers) = (endpoint(Service::Vote), endpoint(Service::Lease));
         let boot = clock::boot_digest().map_err(Exit::OsErr.why("cannot read the boot id"))?;
-        let groups = config.groups_of(&me.name).map(|group| Ok((group.id, GroupRun::open(&config, &me, group, boot)?)));
+        let groups =
+            config.groups_of(&me.name).map(|group| Ok((group.id, GroupDriver::open(&config, &me, group, boot)?)));
         let groups = groups.collect::<Result<BTreeMap<_, _>, Failure>>()?;
         // The gate reads this to identify the active configuration.
         let digest = std::path::Path::new(hotspare_local::page::FOLDER).join("digest");
@@ -78,12 +79,12 @@ pub fn main() -> ExitCode {
             tracing::warn!("cannot write {}: {error}; units may be older than the configuration", digest.display());
         }
         let (to_voters, to_peers) = (routes(&config, &me, Port::Arbiter), routes(&config, &me, Port::Lease));
-        let (bus, errands) = channel(64 + 4 * config.groups.len()); // every group publishes at startup
+        let (bus, requests) = channel(64 + 4 * config.groups.len()); // every group publishes at startup
         let _ = hotspare_local::strays::prepare(); // errors are logged on first use
-        shots::Shots::forget(config.nodes.iter().map(|node| node.name.clone()));
-        let (published, shots) = (BTreeMap::new(), shots::Shots::default());
-        let places = places::Places::of(&config, &me.name);
-        let node = NodeRun {
+        fencing::FenceActions::forget(config.nodes.iter().map(|node| node.name.clone()));
+        let (published, fencing) = (BTreeMap::new(), fencing::FenceActions::default());
+        let placement = placement::Placement::of(&config, &me.name);
+        let node = Daemon {
             config,
             me,
             voters,
@@ -93,36 +94,36 @@ pub fn main() -> ExitCode {
             groups,
             bus,
             published,
-            shots,
-            places,
+            fencing,
+            placement,
             history: history::History::open(),
-            round: 0,
-            news: false,
+            next_sweep: 0,
+            sweep_pending: false,
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        match runtime.map_err(Exit::OsErr.why("cannot start"))?.block_on(serve(node, &args, errands))? {
-            Leave::End => Ok(Exit::Done),
-            Leave::Again => Err(begin_again()),
+        match runtime.map_err(Exit::OsErr.why("cannot start"))?.block_on(serve(node, &args, requests))? {
+            Shutdown::Exit => Ok(Exit::Done),
+            Shutdown::Reexec => Err(reexec()),
         }
     })
 }
 
 /// How the main loop ends.
 #[derive(Clone, Copy)]
-enum Leave {
-    End,
+enum Shutdown {
+    Exit,
     /// Re-execute in the same process, which does not depend on how busy systemd is.
-    Again,
+    Reexec,
 }
 
 /// Handles SIGHUP. An invalid configuration is ignored. A changed key needs a restart, because systemd loads the
 /// credential.
-fn at_reload(args: &Args) -> Option<Leave> {
+fn on_reload(args: &Args) -> Option<Shutdown> {
     let loaded = hotspare_config::load(&args.config).map_err(Failure::from);
     let key = loaded
         .and_then(|config| Ok(identity::key_of(&config, identity::this_node(&config, args.node.as_deref())?).is_ok()));
     match key {
-        Ok(fits) => Some(if fits { Leave::Again } else { Leave::End }),
+        Ok(fits) => Some(if fits { Shutdown::Reexec } else { Shutdown::Exit }),
         Err(failure) => {
             tracing::error!("the configuration in force stays: {}", failure.message);
             None
@@ -131,7 +132,7 @@ fn at_reload(args: &Args) -> Option<Leave> {
 }
 
 /// Re-executes the daemon. Returns only on failure, after which systemd restarts it.
-fn begin_again() -> Failure {
+fn reexec() -> Failure {
     journal::flush();
     let mut words = std::env::args_os();
     let program = words.next().unwrap_or_default();
@@ -139,7 +140,7 @@ fn begin_again() -> Failure {
 }
 
 /// The state of the daemon.
-struct NodeRun {
+struct Daemon {
     config: Config,
     me: Node,
     /// Sessions with the arbiters. `peers` uses the same key for the other lease clients.
@@ -147,18 +148,22 @@ struct NodeRun {
     peers: Endpoint,
     to_voters: BTreeMap<NodeId, Vec<SocketAddr>>,
     to_peers: BTreeMap<NodeId, Vec<SocketAddr>>,
-    groups: BTreeMap<GroupId, GroupRun>,
-    bus: Sender<Errand>,
+    groups: BTreeMap<GroupId, GroupDriver>,
+    bus: Sender<BusRequest>,
     published: BTreeMap<GroupId, hotspare_bus::lease1::Lease1>,
-    shots: shots::Shots,
-    places: places::Places,
+    fencing: fencing::FenceActions,
+    placement: placement::Placement,
     history: history::History,
     /// Earliest time of the next sweep over all groups.
-    round: u64,
-    news: bool,
+    next_sweep: u64,
+    sweep_pending: bool,
 }
 
-async fn serve(mut node: NodeRun, args: &Args, errands: tokio::sync::mpsc::Receiver<Errand>) -> Result<Leave, Failure> {
+async fn serve(
+    mut node: Daemon,
+    args: &Args,
+    requests: tokio::sync::mpsc::Receiver<BusRequest>,
+) -> Result<Shutdown, Failure> {
     let port = Port::Lease.number(&node.config);
     let socket = Datagrams::bind(port, &node.config);
     let mut socket = socket.map_err(Exit::Unavailable.why(format!("cannot listen on UDP port {port}")))?;
@@ -166,28 +171,28 @@ async fn serve(mut node: NodeRun, args: &Args, errands: tokio::sync::mpsc::Recei
     let mut terminate = signal(SignalKind::terminate()).map_err(Exit::OsErr.why("cannot handle signals"))?;
     let mut reload = signal(SignalKind::hangup()).map_err(Exit::OsErr.why("cannot handle signals"))?;
     let mut alarm = Alarm::new().map_err(Exit::OsErr.why("cannot make a timer"))?;
-    let (changes, mut news) = channel(64);
+    let (changes, mut observed) = channel(64);
     for item in node.watched().into_iter().filter(|item| !item.interfaces.is_empty()) {
         tokio::spawn(links::follow(item, changes.clone()));
     }
-    let mut looker = connections::Looker::start(&node.config, &node.me.name, changes.clone());
+    let mut tracker = connections::ConnectionTracker::start(&node.config, &node.me.name, changes.clone());
     let services = node.groups.iter().filter(|(_, run)| !run.config.is_lock());
     let services = services.map(|(id, run)| (*id, run.config.name.clone())).collect();
     tokio::spawn(health::follow(services, changes.clone()));
-    tokio::spawn(bus::run(node.watched(), changes, errands));
+    tokio::spawn(bus::run(node.watched(), changes, requests));
     notify::ready("starting");
-    let mut leaving: Option<(u64, Leave)> = None;
+    let mut leaving: Option<(u64, Shutdown)> = None;
     loop {
         let now = clock::now();
-        if let Some((since, leave)) = leaving {
-            let busy = node.groups.values().any(GroupRun::is_handing_over);
+        if let Some((since, shutdown)) = leaving {
+            let busy = node.groups.values().any(GroupDriver::is_handing_over);
             if !busy || Duration::from_nanos(now.boot - since) > LINGER {
-                return Ok(leave); // the next instance resumes the leases
+                return Ok(shutdown); // the next instance resumes the leases
             }
         }
-        let due = node.groups.values().map(GroupRun::wake_at).min().unwrap_or(u64::MAX);
-        let due = if node.news { due.min(node.round) } else { due };
-        let due = due.min(node.shots_wake_at()).min(now.boot + TURN);
+        let due = node.groups.values().map(GroupDriver::wake_at).min().unwrap_or(u64::MAX);
+        let due = if node.sweep_pending { due.min(node.next_sweep) } else { due };
+        let due = due.min(node.fence_deadline()).min(now.boot + MAX_SLEEP_NS);
         let mut buffer = [0; 2048];
         let event = tokio::select! {
             received = socket.receive(&mut buffer) => {
@@ -196,10 +201,10 @@ async fn serve(mut node: NodeRun, args: &Args, errands: tokio::sync::mpsc::Recei
             }
             rung = alarm.until(due) => rung.map(|()| Event::Timer).map_err(Exit::OsErr.why("the timer failed"))?,
             Some(call) = calls.recv() => Event::Call(call),
-            Some((group, news)) = news.recv() => Event::Systemd(group, news),
-            _ = terminate.recv() => Event::Leave(Leave::End),
-            _ = reload.recv() => match at_reload(args) {
-                Some(leave) => Event::Leave(leave),
+            Some((group, observed)) = observed.recv() => Event::Systemd(group, observed),
+            _ = terminate.recv() => Event::Shutdown(Shutdown::Exit),
+            _ = reload.recv() => match on_reload(args) {
+                Some(shutdown) => Event::Shutdown(shutdown),
                 None => Event::Timer,
             },
         };
@@ -208,30 +213,32 @@ async fn serve(mut node: NodeRun, args: &Args, errands: tokio::sync::mpsc::Recei
             Event::Datagram(length) => node.datagram(&buffer[..length], &mut out),
             Event::Timer => {}
             Event::Call(call) => node.call(call, &mut out),
-            Event::Systemd(group, news) => {
-                let input = match news {
-                    SystemdEvent::StandbyLacks(units) => {
-                        node.groups.get_mut(&group).map(|run| run.standby_lacks(units))
+            Event::Systemd(group, observed) => {
+                let input = match observed {
+                    GroupEvent::Prerequisites(units) => {
+                        node.groups.get_mut(&group).map(|run| run.set_prerequisites(units))
                     }
-                    SystemdEvent::Failed(what) => node.groups.get_mut(&group).and_then(|run| run.give_up(what)),
-                    SystemdEvent::Dark(interfaces) => node.groups.get_mut(&group).map(|run| run.note_dark(interfaces)),
-                    SystemdEvent::Unwell(what) => node.groups.get_mut(&group).map(|run| run.note_unwell(what)),
-                    SystemdEvent::Strays(found) => {
+                    GroupEvent::Failed(what) => node.groups.get_mut(&group).and_then(|run| run.give_up(what)),
+                    GroupEvent::NoCarrier(interfaces) => {
+                        node.groups.get_mut(&group).map(|run| run.set_no_carrier(interfaces))
+                    }
+                    GroupEvent::Unhealthy(what) => node.groups.get_mut(&group).map(|run| run.set_health(what)),
+                    GroupEvent::Strays(found) => {
                         node.groups.get_mut(&group).into_iter().for_each(|run| run.note_strays(found.clone()));
                         None
                     }
-                    SystemdEvent::Connections(news) => {
+                    GroupEvent::Connections(observed) => {
                         let frame = |stretch| Frame { group, body: Body::Connections(stretch) };
-                        out.connections.extend(news.into_iter().map(frame));
+                        out.connections.extend(observed.into_iter().map(frame));
                         None
                     }
                 };
                 input.into_iter().for_each(|input| node.input(group, input, &mut out));
             }
-            Event::Leave(leave) => {
-                let (since, first) = leaving.unwrap_or((now.boot, leave));
+            Event::Shutdown(shutdown) => {
+                let (since, first) = leaving.unwrap_or((now.boot, shutdown));
                 // Termination takes precedence over a reload.
-                leaving = Some((since, if matches!(first, Leave::End) { first } else { leave }));
+                leaving = Some((since, if matches!(first, Shutdown::Exit) { first } else { shutdown }));
                 for run in node.groups.values().filter(|run| run.is_handing_over()) {
                     let (group, most) = (&run.config.name, LINGER.as_secs());
                     tracing::info!("{group}: told to end: stays until the role is handed over, {most} s at most");
@@ -239,7 +246,7 @@ async fn serve(mut node: NodeRun, args: &Args, errands: tokio::sync::mpsc::Recei
             }
         }
         node.tick(&mut out);
-        looker.mind(node.groups.iter().filter(|(_, run)| run.stays()).map(|(id, _)| *id).collect());
+        tracker.set_groups(node.groups.iter().filter(|(_, run)| run.stays()).map(|(id, _)| *id).collect());
         node.send(out, &mut socket);
         notify::alive();
     }
@@ -249,8 +256,8 @@ enum Event {
     Datagram(usize),
     Timer,
     Call(Call),
-    Systemd(GroupId, SystemdEvent),
-    Leave(Leave),
+    Systemd(GroupId, GroupEvent),
+    Shutdown(Shutdown),
 }
 
 /// The output of one loop iteration, batched so that frames for one node share a datagram.
@@ -260,18 +267,18 @@ struct Outgoing {
     peers: BTreeMap<NodeId, Vec<Frame>>,
     raw: Vec<(Vec<u8>, Vec<SocketAddr>)>,
     /// Frames for peers that need their own datagram, because an older release drops the whole datagram.
-    alone: Vec<(NodeId, Frame)>,
+    unbatched: Vec<(NodeId, Frame)>,
     /// Frames for every voter, one datagram each.
     reports: Vec<Frame>,
     /// Frames for the group's other candidates, one datagram each.
     connections: Vec<Frame>,
 }
 
-impl NodeRun {
-    fn watched(&self) -> Vec<Watched> {
-        let watched = |(id, run): (&GroupId, &GroupRun)| {
+impl Daemon {
+    fn watched(&self) -> Vec<WatchedGroup> {
+        let watched = |(id, run): (&GroupId, &GroupDriver)| {
             let (name, standby) = (run.config.name.clone(), run.units_of_standby());
-            Watched {
+            WatchedGroup {
                 group: *id,
                 name,
                 target: run.config.unit_name("cluster-primary", "target"),
@@ -302,12 +309,12 @@ impl NodeRun {
                 Body::FromVoter(message) if from_voter => Input::Voter { from, message },
                 Body::Peer(message) if !from_voter => Input::Peer { from, message },
                 Body::Start(word) if !from_voter => {
-                    self.word_of_start(group, from, &word, out);
+                    self.on_start_message(group, from, &word, out);
                     continue;
                 }
                 Body::Connections(stretch) if !from_voter => {
                     if let Some(run) = self.groups.get_mut(&group) {
-                        run.connections.hear(stretch);
+                        run.connections.update(stretch);
                     }
                     continue;
                 }
@@ -325,15 +332,15 @@ impl NodeRun {
         }
         for command in commands {
             match command {
-                Outward::ToVoter { to, message } => {
+                GroupAction::ToVoter { to, message } => {
                     out.voters.entry(to).or_default().push(Frame { group, body: Body::ToVoter(message) });
                 }
-                Outward::ToPeer { to, message } => {
+                GroupAction::ToPeer { to, message } => {
                     out.peers.entry(to).or_default().push(Frame { group, body: Body::Peer(message) });
                 }
-                Outward::Fence(target) => self.order_shot(target.node),
-                Outward::LookForFailures => {
-                    if self.bus.try_send(Errand::LookForFailures(group)).is_err() {
+                GroupAction::Fence(target) => self.request_fence(target.node),
+                GroupAction::LookForFailures => {
+                    if self.bus.try_send(BusRequest::LookForFailures(group)).is_err() {
                         tracing::warn!("the bus is behind: whether a service has failed is not known");
                     }
                 }
@@ -348,28 +355,28 @@ impl NodeRun {
             self.input(group, Input::Tick, out);
         }
         let stamp = clock::now();
-        self.give_up_shots(stamp, out);
-        self.news = stamp.boot < self.round;
-        if !self.news {
-            self.look_at_all(stamp, out);
-            let many = u32::try_from(self.groups.len()).expect("few").saturating_sub(FEW as u32);
-            self.round = clock::now().plus(ROUND * many).boot;
+        self.expire_fence_requests(stamp, out);
+        self.sweep_pending = stamp.boot < self.next_sweep;
+        if !self.sweep_pending {
+            self.sweep_groups(stamp, out);
+            let many = u32::try_from(self.groups.len()).expect("few").saturating_sub(UNTHROTTLED_GROUPS as u32);
+            self.next_sweep = clock::now().plus(SWEEP_DELAY_PER_GROUP * many).boot;
         }
     }
 
     /// Runs the periodic checks of every group.
-    fn look_at_all(&mut self, stamp: Stamp, out: &mut Outgoing) {
+    fn sweep_groups(&mut self, stamp: Stamp, out: &mut Outgoing) {
         self.groups.values_mut().for_each(|run| run.notice_gate(stamp));
-        self.have_strays_ended(stamp);
-        self.mind_starts(stamp, out);
-        self.mind_places(stamp, out);
+        self.request_stray_cleanup(stamp);
+        self.poll_starts(stamp, out);
+        self.update_placement(stamp, out);
         for (group, run) in &mut self.groups {
             let report = run.report(&self.config, &self.me, stamp, &self.history).map(Box::new);
             out.reports.extend(report.map(|report| Frame { group: *group, body: Body::Report(report) }));
         }
         let overdue = self.groups.iter_mut();
         let overdue =
-            overdue.filter_map(|(id, run)| Some((*id, run.overdue(stamp).or_else(|| run.gives_addresses_up())?)));
+            overdue.filter_map(|(id, run)| Some((*id, run.overdue(stamp).or_else(|| run.fail_over_for_addresses())?)));
         for (group, input) in overdue.collect::<Vec<_>>() {
             self.input(group, input, out);
         }
@@ -377,26 +384,26 @@ impl NodeRun {
     }
 
     /// Handles a peer's query or report about the start of a role.
-    fn word_of_start(&mut self, group: GroupId, from: NodeId, word: &Word, out: &mut Outgoing) {
+    fn on_start_message(&mut self, group: GroupId, from: NodeId, word: &Word, out: &mut Outgoing) {
         let Some(run) = self.groups.get_mut(&group) else { return };
         match word {
-            Word::Tell(start) => run.hear_of_start(&self.config, from, start, clock::now()),
+            Word::Tell(start) => run.on_start_report(&self.config, from, start, clock::now()),
             Word::Ask => {
                 let told =
                     run.start_here(clock::now()).map(|start| Frame { group, body: Body::Start(Word::Tell(start)) });
-                out.alone.extend(told.map(|frame| (from, frame)));
+                out.unbatched.extend(told.map(|frame| (from, frame)));
             }
         }
     }
 
-    fn mind_starts(&mut self, now: Stamp, out: &mut Outgoing) {
+    fn poll_starts(&mut self, now: Stamp, out: &mut Outgoing) {
         for (group, run) in &mut self.groups {
-            let ask = run.mind_starts(&self.config, &self.me, now).into_iter();
-            out.alone.extend(ask.map(|node| (node, Frame { group: *group, body: Body::Start(Word::Ask) })));
+            let ask = run.poll_starts(&self.config, &self.me, now).into_iter();
+            out.unbatched.extend(ask.map(|node| (node, Frame { group: *group, body: Body::Start(Word::Ask) })));
         }
     }
 
-    fn have_strays_ended(&mut self, now: Stamp) {
+    fn request_stray_cleanup(&mut self, now: Stamp) {
         let groups = self.groups.values_mut().filter_map(|run| run.has_strays(now).then(|| run.config.name.clone()));
         let groups: Vec<String> = groups.collect();
         if !groups.is_empty()
@@ -421,7 +428,7 @@ impl NodeRun {
                 }
             }
         }
-        for (node, frame) in out.alone {
+        for (node, frame) in out.unbatched {
             for datagram in self.peers.send(now, node, encode(&[frame])) {
                 socket.send(&datagram, self.to_peers.get(&node).map_or(&[], Vec::as_slice));
             }
@@ -451,7 +458,7 @@ impl NodeRun {
             cluster: self.config.cluster.clone(),
             node: self.me.name.clone(),
             config: format!("{:016x}", self.config.digest),
-            paused: self.groups.values().any(GroupRun::paused),
+            paused: self.groups.values().any(GroupDriver::paused),
             fences: self.fence_lines(),
             // Groups are listed in configuration order.
             groups: (self.config.groups.iter())
@@ -466,7 +473,7 @@ impl NodeRun {
         for (id, run) in &self.groups {
             let state = run.bus_state(&self.config, &self.me);
             if self.published.get(id) != Some(&state)
-                && self.bus.try_send(Errand::Publish(run.config.name.clone(), state.clone())).is_ok()
+                && self.bus.try_send(BusRequest::Publish(run.config.name.clone(), state.clone())).is_ok()
             {
                 self.published.insert(*id, state);
                 changed = true;

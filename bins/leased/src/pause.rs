@@ -7,16 +7,17 @@ use std::sync::{Mutex, PoisonError};
 
 /// Returns the path of the group's pause file.
 pub fn state_file(group: &str) -> PathBuf {
-    let folder = std::env::var_os("STATE_DIRECTORY").map_or_else(|| PathBuf::from("/var/lib/hotspare"), PathBuf::from);
-    folder.join(format!("{group}.pause"))
+    let directory =
+        std::env::var_os("STATE_DIRECTORY").map_or_else(|| PathBuf::from("/var/lib/hotspare"), PathBuf::from);
+    directory.join(format!("{group}.pause"))
 }
 
-pub fn recall(group: &str) -> Pause {
+pub fn load(group: &str) -> Pause {
     read(&state_file(group))
 }
 
 /// Saves the pause flag in the background.
-pub fn keep(group: &str, pause: Pause) {
+pub fn save(group: &str, pause: Pause) {
     let path = state_file(group);
     let write = move || {
         if let Err(error) = write(&path, pause) {
@@ -53,8 +54,8 @@ mod tests {
 
     #[test]
     fn keeps_newest_version_and_ignores_truncated_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("default.pause");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("default.pause");
         assert_eq!(read(&path), Pause::default());
         let (old, new) = (Pause { version: 3, on: true }, Pause { version: 4, on: false });
         write(&path, new).unwrap();

@@ -10,11 +10,11 @@ use zbus::fdo::PeerProxy;
 ///
 /// # Errors
 /// Fails if systemd cannot be queried.
-pub async fn hasten(manager: ManagerProxy<'static>, service: &str) -> zbus::Result<()> {
+pub async fn wake_on_restart(manager: ManagerProxy<'static>, service: &str) -> zbus::Result<()> {
     let (connection, path) = (manager.inner().connection(), manager.load_unit(service).await?);
     let unit = UnitProxy::builder(connection).path(&path).build().await?;
     let service = ServiceProxy::builder(connection).path(&path).build().await?;
-    let process_1 = PeerProxy::new(connection, manager.inner().destination(), manager.inner().path()).await?;
+    let systemd = PeerProxy::new(connection, manager.inner().destination(), manager.inner().path()).await?;
     let mut states = unit.receive_sub_state_changed().await;
     let mut reloads = manager.receive_reloading().await?; // these end with the connection, and the states don't
     loop {
@@ -30,7 +30,7 @@ pub async fn hasten(manager: ManagerProxy<'static>, service: &str) -> zbus::Resu
             && let Ok(wait) = service.restart_usec_next().await
         {
             tokio::time::sleep(Duration::from_micros(wait)).await;
-            let _ = process_1.ping().await; // what it answers does not matter
+            let _ = systemd.ping().await; // what it answers does not matter
         }
     }
 }

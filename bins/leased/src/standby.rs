@@ -1,6 +1,6 @@
 //! Monitors the units and interfaces that a standby needs.
 
-use crate::bus::{SystemdEvent, Watched};
+use crate::bus::{GroupEvent, WatchedGroup};
 use futures_util::StreamExt;
 use futures_util::stream::select_all;
 use hotspare_bus::systemd::{self, ManagerProxy, UnitProxy};
@@ -9,14 +9,14 @@ use std::time::Duration;
 use tokio::sync::mpsc::Sender;
 
 /// Interval for rechecking missing units.
-const AGAIN: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Interval for polling interfaces.
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The standby prerequisites that this node does not meet.
 #[derive(Default)]
-pub struct Lacks {
+pub struct MissingPrerequisites {
     /// Required units that are inactive: the standby target, path units and shared disk checks.
     pub inactive: Vec<String>,
     /// Units of the primary role that systemd cannot load.
@@ -25,14 +25,14 @@ pub struct Lacks {
     pub interfaces: Vec<String>,
 }
 
-impl Lacks {
-    pub fn nothing(&self) -> bool {
+impl MissingPrerequisites {
+    pub fn is_empty(&self) -> bool {
         self.inactive.is_empty() && self.unloadable.is_empty() && self.interfaces.is_empty()
     }
 
     /// Returns whether a problem can clear without a signal. systemd does not signal that a unit became loadable, nor
     /// changes of a unit that it loaded later.
-    fn may_be_over(&self) -> bool {
+    fn needs_polling(&self) -> bool {
         !self.unloadable.is_empty() || self.inactive.iter().any(|unit| unit.ends_with(".path"))
     }
 }
@@ -43,8 +43,8 @@ impl Lacks {
 /// Fails if systemd cannot be queried.
 pub async fn follow(
     manager: ManagerProxy<'static>,
-    item: Watched,
-    changes: Sender<(GroupId, SystemdEvent)>,
+    item: WatchedGroup,
+    changes: Sender<(GroupId, GroupEvent)>,
 ) -> zbus::Result<()> {
     let mut reloads = manager.receive_reloading().await?;
     let mut streams = Vec::new();
@@ -55,20 +55,20 @@ pub async fn follow(
     }
     let mut any = select_all(streams);
     loop {
-        let lacks = Lacks {
+        let lacks = MissingPrerequisites {
             unloadable: systemd::unloadable(&manager, &item.units).await?,
             inactive: systemd::inactive(&manager, &item.standby).await?,
             interfaces: missing(&item.interfaces),
         };
-        let (again, interfaces) = (lacks.may_be_over(), lacks.interfaces.clone());
-        if changes.send((item.group, SystemdEvent::StandbyLacks(lacks))).await.is_err() {
+        let (again, interfaces) = (lacks.needs_polling(), lacks.interfaces.clone());
+        if changes.send((item.group, GroupEvent::Prerequisites(lacks))).await.is_err() {
             return Ok(());
         }
         let goes_on = tokio::select! {
             change = any.next() => change.is_some(),
             reload = reloads.next() => reload.is_some(),
-            () = tokio::time::sleep(AGAIN), if again => true,
-            () = others_than(&interfaces, &item.interfaces) => true,
+            () = tokio::time::sleep(RETRY_INTERVAL), if again => true,
+            () = interfaces_changed(&interfaces, &item.interfaces) => true,
         };
         if !goes_on {
             return Ok(());
@@ -82,9 +82,9 @@ fn missing(interfaces: &[String]) -> Vec<String> {
 }
 
 /// Polls until the set of missing interfaces differs from `before`.
-async fn others_than(before: &[String], all: &[String]) {
+async fn interfaces_changed(before: &[String], all: &[String]) {
     while missing(all) == before {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -99,14 +99,14 @@ mod tests {
     const UNIT: &str = "/org/freedesktop/systemd1/unit/one";
 
     /// A mock systemd with one unit that emits no change signals.
-    struct Process1(Arc<AtomicBool>);
+    struct MockManager(Arc<AtomicBool>);
 
     fn state(active: &AtomicBool) -> String {
         if active.load(Ordering::Relaxed) { "active" } else { "inactive" }.into()
     }
 
     #[interface(name = "org.freedesktop.systemd1.Manager")]
-    impl Process1 {
+    impl MockManager {
         fn load_unit(&self, _name: String) -> OwnedObjectPath {
             OwnedObjectPath::try_from(UNIT).unwrap()
         }
@@ -124,10 +124,10 @@ mod tests {
         }
     }
 
-    struct Silent(Arc<AtomicBool>);
+    struct MockUnit(Arc<AtomicBool>);
 
     #[interface(name = "org.freedesktop.systemd1.Unit")]
-    impl Silent {
+    impl MockUnit {
         #[zbus(property)]
         fn active_state(&self) -> String {
             state(&self.0)
@@ -135,15 +135,15 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_process_1_does_not_tell_is_seen() {
+    async fn polls_for_unsignalled_changes() {
         let (ours, theirs) = std::os::unix::net::UnixStream::pair().unwrap();
         let active = Arc::new(AtomicBool::new(false));
         let server = Builder::unix_stream(theirs).server(zbus::Guid::generate()).p2p();
-        let server = server.serve_at("/org/freedesktop/systemd1", Process1(active.clone()));
-        let server = server.serve_at(UNIT, Silent(active.clone())).build();
+        let server = server.serve_at("/org/freedesktop/systemd1", MockManager(active.clone()));
+        let server = server.serve_at(UNIT, MockUnit(active.clone())).build();
         let (_server, client) = tokio::try_join!(server, Builder::unix_stream(ours).p2p().build()).unwrap();
         let (changes, mut news) = tokio::sync::mpsc::channel(1);
-        let item = Watched {
+        let item = WatchedGroup {
             group: GroupId(1),
             name: "one".into(),
             target: "cluster-primary.target".into(),
@@ -154,15 +154,17 @@ mod tests {
         tokio::spawn(follow(ManagerProxy::new(&client).await.unwrap(), item, changes));
         let mut last = Vec::new();
         // The initial state also arrives as a change.
-        while let Ok(Some((_, SystemdEvent::StandbyLacks(lacks)))) = tokio::time::timeout(AGAIN / 2, news.recv()).await
+        while let Ok(Some((_, GroupEvent::Prerequisites(lacks)))) =
+            tokio::time::timeout(RETRY_INTERVAL / 2, news.recv()).await
         {
             last = lacks.inactive;
         }
         assert_eq!(last, ["cluster-yield.path"]);
         active.store(true, Ordering::Relaxed);
-        let Ok(Some((_, SystemdEvent::StandbyLacks(lacks)))) = tokio::time::timeout(AGAIN, news.recv()).await else {
+        let Ok(Some((_, GroupEvent::Prerequisites(lacks)))) = tokio::time::timeout(RETRY_INTERVAL, news.recv()).await
+        else {
             panic!("it does not look again")
         };
-        assert!(lacks.nothing());
+        assert!(lacks.is_empty());
     }
 }

@@ -1,7 +1,7 @@
 //! Detects units that run outside the gate's control: on a standby, or outside the group's slice on the primary. A
 //! privileged service stops or moves them (`hotspare_local::strays`).
 
-use crate::bus::{SystemdEvent, Watched};
+use crate::bus::{GroupEvent, WatchedGroup};
 use futures_util::StreamExt;
 use futures_util::stream::select_all;
 use hotspare_bus::systemd::{self, ManagerProxy, ServiceProxy, UnitProxy};
@@ -14,10 +14,10 @@ use zbus::proxy::CacheProperties;
 
 /// Idle polling interval, because no signal reports leftover processes. It grows with the number of groups, as each
 /// scan costs systemd about 10 ms.
-const RARELY: Duration = Duration::from_secs(10);
-const SHARE: Duration = Duration::from_millis(200);
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
+const INTERVAL_PER_GROUP: Duration = Duration::from_millis(200);
 /// Delay after a state change and before a confirming scan, because a unit may be stopping.
-const SETTLED: Duration = Duration::from_secs(1);
+const SETTLE_TIME: Duration = Duration::from_secs(1);
 
 /// Unit states confirmed by two consecutive scans.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub struct Strays {
 }
 
 impl Strays {
-    pub fn is_nothing(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.running.is_empty() && self.outside.is_empty()
     }
 
@@ -53,8 +53,9 @@ impl Strays {
 /// Fails if systemd cannot be queried.
 pub async fn follow(
     manager: ManagerProxy<'static>,
-    (item, groups): (Watched, u32),
-    changes: Sender<(GroupId, SystemdEvent)>,
+    item: WatchedGroup,
+    groups: u32,
+    changes: Sender<(GroupId, GroupEvent)>,
 ) -> zbus::Result<()> {
     let mut reloads = manager.receive_reloading().await?;
     let mut streams = Vec::new();
@@ -63,18 +64,18 @@ pub async fn follow(
         let unit = UnitProxy::builder(manager.inner().connection()).path(path).build().await?;
         streams.push(unit.receive_active_state_changed().await);
     }
-    let rarely = RARELY.max(SHARE * groups);
-    let (mut any, mut before, mut told) = (select_all(streams), Strays::default(), Strays::default());
+    let rarely = IDLE_INTERVAL.max(INTERVAL_PER_GROUP * groups);
+    let (mut any, mut before, mut reported) = (select_all(streams), Strays::default(), Strays::default());
     loop {
-        let found = look(&manager, &item).await?;
+        let found = scan(&manager, &item).await?;
         let strays = found.and(&before);
-        if strays != told {
-            told = strays.clone();
-            if changes.send((item.group, SystemdEvent::Strays(strays))).await.is_err() {
+        if strays != reported {
+            reported = strays.clone();
+            if changes.send((item.group, GroupEvent::Strays(strays))).await.is_err() {
                 return Ok(());
             }
         }
-        let again = if found == before { rarely } else { SETTLED };
+        let again = if found == before { rarely } else { SETTLE_TIME };
         before = found;
         let goes_on = tokio::select! {
             change = any.next() => change.is_some(),
@@ -84,12 +85,12 @@ pub async fn follow(
         if !goes_on {
             return Ok(());
         }
-        tokio::time::sleep(SETTLED).await;
+        tokio::time::sleep(SETTLE_TIME).await;
     }
 }
 
 /// Returns the units that stop with the role although the configuration does not list them.
-pub async fn brought(manager: &ManagerProxy<'_>, item: &Watched) -> zbus::Result<Vec<String>> {
+pub async fn dependencies(manager: &ManagerProxy<'_>, item: &WatchedGroup) -> zbus::Result<Vec<String>> {
     let path = manager.load_unit(&item.target).await?;
     let target = UnitProxy::builder(manager.inner().connection()).path(path);
     let mut units = target.cache_properties(CacheProperties::No).build().await?.consists_of().await?;
@@ -98,12 +99,12 @@ pub async fn brought(manager: &ManagerProxy<'_>, item: &Watched) -> zbus::Result
 }
 
 /// Returns the failed dependencies whose generated `OnFailure=` fails the role.
-pub async fn failed_members(manager: &ManagerProxy<'_>, brought: &[String]) -> zbus::Result<Vec<String>> {
+pub async fn failed_members(manager: &ManagerProxy<'_>, dependencies: &[String]) -> zbus::Result<Vec<String>> {
     let mut members = Vec::new();
-    if brought.is_empty() {
+    if dependencies.is_empty() {
         return Ok(members);
     }
-    for name in systemd::failed(manager, brought).await? {
+    for name in systemd::failed(manager, dependencies).await? {
         let unit = UnitProxy::builder(manager.inner().connection()).path(manager.load_unit(&name).await?);
         let then = unit.cache_properties(CacheProperties::No).build().await?.on_failure().await?;
         members.extend(then.iter().any(|unit| unit.starts_with("hotspare-giveup@")).then_some(name));
@@ -111,11 +112,11 @@ pub async fn failed_members(manager: &ManagerProxy<'_>, brought: &[String]) -> z
     Ok(members)
 }
 
-async fn look(manager: &ManagerProxy<'static>, item: &Watched) -> zbus::Result<Strays> {
+async fn scan(manager: &ManagerProxy<'static>, item: &WatchedGroup) -> zbus::Result<Strays> {
     let slice = format!("cluster-{}.slice", item.name);
     let within = cgroup::of_slice(&slice);
-    let brought = brought(manager, item).await?;
-    let all = [item.units.as_slice(), &brought].concat();
+    let dependencies = dependencies(manager, item).await?;
+    let all = [item.units.as_slice(), &dependencies].concat();
     let [running, starting] = systemd::active(manager, &all).await?;
     let mut found = Strays {
         starting,
@@ -123,17 +124,18 @@ async fn look(manager: &ManagerProxy<'static>, item: &Watched) -> zbus::Result<S
         running,
         ..Strays::default()
     };
-    found.stopped.extend(failed_members(manager, &brought).await?);
+    found.stopped.extend(failed_members(manager, &dependencies).await?);
     for name in all.iter().filter(|unit| unit.ends_with(".service")) {
         let path = manager.load_unit(name).await?;
         let service = ServiceProxy::builder(manager.inner().connection()).path(path);
         let service = service.cache_properties(CacheProperties::No).build().await?;
-        let folder = cgroup::of_unit(&service.control_group().await?).filter(|folder| cgroup::populated(folder));
-        let moved = folder.as_ref().is_some_and(|folder| !folder.starts_with(&within));
+        let directory =
+            cgroup::of_unit(&service.control_group().await?).filter(|directory| cgroup::populated(directory));
+        let moved = directory.as_ref().is_some_and(|directory| !directory.starts_with(&within));
         if moved || service.slice().await? != slice {
             found.outside.insert(name.clone());
         }
-        if folder.is_some() {
+        if directory.is_some() {
             found.running.insert(name.clone());
         }
     }

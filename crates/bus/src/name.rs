@@ -5,19 +5,19 @@ use zbus::fdo::{DBusProxy, RequestNameFlags};
 use zbus::{Connection, Error};
 
 /// Initial retry delay, which doubles after each attempt.
-const AGAIN: Duration = Duration::from_secs(1);
-const AGAIN_MAX: Duration = Duration::from_secs(300);
+const RETRY_MIN: Duration = Duration::from_secs(1);
+const RETRY_MAX: Duration = Duration::from_secs(300);
 
 /// Requests `name` until it is granted or the connection closes. Each retry reloads the bus policy, because rules for a
 /// newly created user apply only after a reload. `refused` is called on the first refusal.
 pub async fn own(connection: Connection, name: String, refused: impl Fn(&Error)) {
-    let mut pause = AGAIN;
+    let mut pause = RETRY_MIN;
     loop {
         // Queue for the name, because a previous instance may still own it.
         match connection.request_name_with_flags(name.as_str(), RequestNameFlags::REPLACE_EXISTING).await {
             Ok(_) => return,
-            Err(error @ (Error::FDO(_) | Error::MethodError(..))) if pause < AGAIN_MAX => {
-                if pause == AGAIN {
+            Err(error @ (Error::FDO(_) | Error::MethodError(..))) if pause < RETRY_MAX => {
+                if pause == RETRY_MIN {
                     refused(&error);
                 }
             }
@@ -28,6 +28,6 @@ pub async fn own(connection: Connection, name: String, refused: impl Fn(&Error))
             let _ = bus.reload_config().await;
         }
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(AGAIN_MAX);
+        pause = (pause * 2).min(RETRY_MAX);
     }
 }

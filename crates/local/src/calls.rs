@@ -31,10 +31,10 @@ pub enum Call<Q: Question> {
     HungUp { caller: u64 },
 }
 
-type Passed<Q> = (Weak<UnixStream>, Call<Q>);
+type QueuedCall<Q> = (Weak<UnixStream>, Call<Q>);
 
 /// The main loop's receiver of client events.
-pub struct Calls<Q: Question>(Receiver<Passed<Q>>);
+pub struct Calls<Q: Question>(Receiver<QueuedCall<Q>>);
 
 impl<Q: Question> Calls<Q> {
     /// Receives the next event, skipping requests that were cancelled by a disconnect.
@@ -67,9 +67,9 @@ pub fn listen<Q: Question>(path: &Path, mode: u32) -> Result<Calls<Q>> {
     Ok(Calls(receiver))
 }
 
-async fn serve<Q: Question>(mut guest: Guest, caller: u64, calls: Sender<Passed<Q>>) {
+async fn serve<Q: Question>(mut guest: Guest, caller: u64, calls: Sender<QueuedCall<Q>>) {
     let (answer, mut answers) = channel(ANSWERS_MAX);
-    let heard = hear(&mut guest, caller, &calls, (answer, &mut answers)).await;
+    let heard = read_requests(&mut guest, caller, &calls, answer, &mut answers).await;
     let _ = calls.send((guest.stream(), Call::HungUp { caller })).await;
     if let Err(error) = heard {
         if matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::TimedOut) {
@@ -79,23 +79,24 @@ async fn serve<Q: Question>(mut guest: Guest, caller: u64, calls: Sender<Passed<
     }
     // A client that has shut down its write side may still wait for replies.
     loop {
-        let told = tokio::select! {
+        let reply = tokio::select! {
             answer = answers.recv() => answer,
             () = guest.left() => return,
         };
-        match told {
-            Some(told) if guest.answer(&line(&told)).await.is_ok() => {}
+        match reply {
+            Some(reply) if guest.answer(&line(&reply)).await.is_ok() => {}
             _ => return,
         }
     }
 }
 
 /// Reads requests until end of file.
-async fn hear<Q: Question>(
+async fn read_requests<Q: Question>(
     guest: &mut Guest,
     caller: u64,
-    calls: &Sender<Passed<Q>>,
-    (answer, answers): (Sender<Q::Answer>, &mut Receiver<Q::Answer>),
+    calls: &Sender<QueuedCall<Q>>,
+    answer: Sender<Q::Answer>,
+    answers: &mut Receiver<Q::Answer>,
 ) -> Result<()> {
     let (mut first, mut waits) = (true, false);
     loop {
@@ -104,9 +105,9 @@ async fn hear<Q: Question>(
         let gone = guest.gone();
         let asked = tokio::select! {
             asked = async { if first { guest.first_line().await } else { guest.line().await } }, if hears => asked?,
-            Some(told) = answers.recv() => {
+            Some(reply) = answers.recv() => {
                 waits = false;
-                guest.answer(&line(&told)).await?;
+                guest.answer(&line(&reply)).await?;
                 continue;
             }
             () = gone, if !hears => return Err(ErrorKind::BrokenPipe.into()),
@@ -128,8 +129,8 @@ async fn hear<Q: Question>(
 }
 
 /// Encodes a reply as a JSON line.
-fn line(told: &impl Serialize) -> Vec<u8> {
-    let mut line = serde_json::to_vec(told).expect("answers are plain data");
+fn line(reply: &impl Serialize) -> Vec<u8> {
+    let mut line = serde_json::to_vec(reply).expect("answers are plain data");
     line.push(b'\n');
     line
 }
@@ -148,14 +149,14 @@ mod tests {
         (theirs, Calls(receiver))
     }
 
-    async fn said(stream: &mut UnixStream) -> String {
+    async fn read_all(stream: &mut UnixStream) -> String {
         let mut text = String::new();
         stream.read_to_string(&mut text).await.unwrap();
         text
     }
 
     #[tokio::test]
-    async fn who_has_nothing_more_to_ask_still_gets_the_answer() {
+    async fn half_closed_client_gets_reply() {
         let (mut theirs, mut calls) = call(1000);
         theirs.write_all(b"{\"op\":\"status\"}").await.unwrap();
         theirs.shutdown().await.unwrap();
@@ -165,12 +166,12 @@ mod tests {
         };
         answer.try_send(ControlReply::Done { text: "a".into() }).unwrap();
         drop(answer);
-        assert_eq!(said(&mut theirs).await, "{\"is\":\"done\",\"text\":\"a\"}\n");
+        assert_eq!(read_all(&mut theirs).await, "{\"is\":\"done\",\"text\":\"a\"}\n");
         assert!(matches!(calls.recv().await, Some(Call::HungUp { caller: 7 })));
     }
 
     #[tokio::test]
-    async fn who_leaves_while_waiting_is_noticed() {
+    async fn detects_disconnect_while_waiting() {
         for uid in [0, 1000] {
             let (mut theirs, mut calls) = call(uid);
             theirs.write_all(b"{\"op\":\"status\"}\n").await.unwrap();
@@ -181,7 +182,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_wish_ends_with_its_caller_and_a_fact_does_not() {
+    async fn disconnect_cancels_commands_but_not_notifications() {
         for (line, counts) in [
             (r#"{"op":"switchover","group":"default","to":null}"#, false),
             (r#"{"op":"pause","on":true}"#, false),
@@ -217,18 +218,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_makes_no_sense_or_says_nothing_is_told_so() {
+    async fn invalid_or_missing_request_gets_error() {
         let (mut theirs, mut calls) = call(1000);
         theirs.write_all(b"{}\n").await.unwrap();
         theirs.shutdown().await.unwrap();
-        assert!(said(&mut theirs).await.contains("not understood"));
+        assert!(read_all(&mut theirs).await.contains("not understood"));
         assert!(matches!(calls.recv().await, Some(Call::HungUp { caller: 7 })));
         let (mut silent, _calls) = call(0);
-        assert!(said(&mut silent).await.contains("no request within 100ms"));
+        assert!(read_all(&mut silent).await.contains("no request within 100ms"));
     }
 
     #[tokio::test]
-    async fn who_does_not_take_an_answer_is_hung_up_on() {
+    async fn disconnects_client_that_does_not_read() {
         let (mut theirs, mut calls) = call(0);
         theirs.write_all(b"{\"op\":\"status\"}\n").await.unwrap();
         let Some(Call::Asks { answer, .. }) = calls.recv().await else { panic!() };

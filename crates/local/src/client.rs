@@ -11,9 +11,9 @@ use std::path::Path;
 use std::time::Duration;
 
 /// Timeout for connecting and sending, in seconds.
-const STUCK: i64 = 5;
+const SEND_TIMEOUT_SECS: i64 = 5;
 /// Delay before a waiting notice is shown.
-const LONG: Duration = Duration::from_secs(1);
+const NOTICE_DELAY: Duration = Duration::from_secs(1);
 
 /// An error in communication with a daemon.
 #[derive(Debug, thiserror::Error)]
@@ -22,7 +22,7 @@ pub enum ControlError {
     Absent { daemon: &'static str, path: String, source: io::Error },
     #[error("only root may do this ({path}: {source})")]
     Denied { path: String, source: io::Error },
-    #[error("{daemon} runs, and took no caller for {STUCK} s ({path}): systemctl status {daemon}.service")]
+    #[error("{daemon} runs, and took no caller for {SEND_TIMEOUT_SECS} s ({path}): systemctl status {daemon}.service")]
     Stuck { daemon: &'static str, path: String },
     #[error("no answer within {seconds} s")]
     Slow { seconds: u64 },
@@ -62,7 +62,7 @@ pub struct Client {
 /// Returns `WouldBlock` if the daemon does not accept in time, or any other connection error.
 pub fn reach(path: &Path) -> io::Result<UnixStream> {
     let end = socket(AddressFamily::Unix, SockType::Stream, SockFlag::SOCK_CLOEXEC, None)?;
-    setsockopt(&end, sockopt::SendTimeout, &TimeVal::new(STUCK, 0))?;
+    setsockopt(&end, sockopt::SendTimeout, &TimeVal::new(SEND_TIMEOUT_SECS, 0))?;
     connect(end.as_raw_fd(), &UnixAddr::new(path)?)?;
     Ok(end.into())
 }
@@ -146,7 +146,7 @@ impl Client {
         if self.reader.buffer().is_empty() && !comes(self.socket(), Some(most), waits) {
             return Err(ControlError::Slow { seconds: most.as_secs() });
         }
-        self.patience(Some(LONG)) // the rest of it is on its way
+        self.patience(Some(NOTICE_DELAY)) // the rest of it is on its way
     }
 
     /// Returns the socket, for polling.
@@ -162,9 +162,9 @@ pub fn comes(socket: &UnixStream, most: Option<Duration>, waits: impl FnOnce()) 
         let span = span.map_or(PollTimeout::NONE, |span| PollTimeout::try_from(span).unwrap_or(PollTimeout::MAX));
         poll(&mut [PollFd::new(socket.as_fd(), PollFlags::POLLIN)], span).is_ok_and(|count| count > 0)
     };
-    within(Some(most.map_or(LONG, |most| most.min(LONG)))) || {
+    within(Some(most.map_or(NOTICE_DELAY, |most| most.min(NOTICE_DELAY)))) || {
         waits();
-        within(most.map(|most| most.saturating_sub(LONG)))
+        within(most.map(|most| most.saturating_sub(NOTICE_DELAY)))
     }
 }
 
@@ -188,17 +188,17 @@ mod tests {
 
     #[test]
     fn wait_times_out_without_losing_replies() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("x.sock");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("x.sock");
         let listener = UnixListener::bind(&path).unwrap();
         let mut client = Client::connect(&path, "hotspare-leased").unwrap();
         let (mut daemon, _) = listener.accept().unwrap();
-        let mut told = 0;
-        let error = client.wait(LONG + Duration::from_millis(1), || told += 1).unwrap_err();
-        assert!(error.may_pass() && told == 1, "{error}");
+        let mut reply = 0;
+        let error = client.wait(NOTICE_DELAY + Duration::from_millis(1), || reply += 1).unwrap_err();
+        assert!(error.may_pass() && reply == 1, "{error}");
         daemon.write_all(b"{\"is\":\"done\",\"text\":\"a\"}\n").unwrap();
-        client.wait(LONG, || told += 1).unwrap();
-        assert_eq!((client.receive().unwrap(), told), (ControlReply::Done { text: "a".into() }, 1));
+        client.wait(NOTICE_DELAY, || reply += 1).unwrap();
+        assert_eq!((client.receive().unwrap(), reply), (ControlReply::Done { text: "a".into() }, 1));
         daemon.write_all(b"{\"is\":\"refused\",\"reason\":\"full\",\"retry\":true}\n").unwrap();
         drop(daemon);
         let refused = client.call(&ControlRequest::Status).unwrap();

@@ -30,17 +30,17 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// How many connections each user has.
 #[derive(Clone, Default)]
-struct Places(Arc<Mutex<BTreeMap<u32, usize>>>);
+struct ConnectionQuota(Arc<Mutex<BTreeMap<u32, usize>>>);
 
 /// One connection's share of the quota, released on drop.
-struct Place {
+struct QuotaPermit {
     uid: u32,
-    places: Places,
+    quota: ConnectionQuota,
 }
 
-impl Places {
+impl ConnectionQuota {
     /// Reserves a connection for `uid`, or explains which limit was reached.
-    fn take(&self, uid: u32) -> std::result::Result<Place, String> {
+    fn take(&self, uid: u32) -> std::result::Result<QuotaPermit, String> {
         let mut taken = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let of_user = taken.get(&uid).copied().unwrap_or_default();
         let of_users = taken.iter().filter(|(uid, _)| **uid != 0).map(|(_, count)| count).sum::<usize>();
@@ -51,13 +51,13 @@ impl Places {
             return Err(format!("ordinary users have {of_users} connections here already: try again, or as root"));
         }
         taken.insert(uid, of_user + 1);
-        Ok(Place { uid, places: self.clone() })
+        Ok(QuotaPermit { uid, quota: self.clone() })
     }
 }
 
-impl Drop for Place {
+impl Drop for QuotaPermit {
     fn drop(&mut self) {
-        let mut taken = self.places.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut taken = self.quota.0.lock().unwrap_or_else(PoisonError::into_inner);
         let left = taken.get(&self.uid).map_or(0, |count| count - 1);
         if left == 0 {
             taken.remove(&self.uid);
@@ -70,7 +70,7 @@ impl Drop for Place {
 /// A listening control socket.
 pub struct Door {
     listener: UnixListener,
-    places: Places,
+    quota: ConnectionQuota,
     /// The last `accept` failed and was logged.
     fails: bool,
 }
@@ -82,7 +82,7 @@ impl Door {
         let _ = std::fs::remove_file(path);
         let listener = UnixListener::bind(path)?;
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))?;
-        Ok(Door { listener, places: Places::default(), fails: false })
+        Ok(Door { listener, quota: ConnectionQuota::default(), fails: false })
     }
 
     /// Accepts the next client within the quota. Others receive a reason and are disconnected.
@@ -100,13 +100,13 @@ impl Door {
             };
             self.fails = false;
             let uid = stream.peer_cred().map_or(u32::MAX, |peer| peer.uid());
-            match self.places.take(uid) {
-                Ok(place) => return Guest::new(stream, uid, place),
+            match self.quota.take(uid) {
+                Ok(permit) => return Guest::new(stream, uid, permit),
                 Err(reason) => {
-                    let told = serde_json::to_string(&ControlReply::Refused { reason, retry: true })
+                    let reply = serde_json::to_string(&ControlReply::Refused { reason, retry: true })
                         .expect("plain data")
                         + "\n";
-                    let _ = stream.try_write(told.as_bytes()); // it fits a fresh socket
+                    let _ = stream.try_write(reply.as_bytes()); // it fits a fresh socket
                 }
             }
         }
@@ -118,14 +118,14 @@ pub struct Guest {
     uid: u32,
     stream: Arc<UnixStream>,
     /// Received bytes that have not been consumed.
-    came: Vec<u8>,
+    buffer: Vec<u8>,
     patience: Duration,
-    _place: Place,
+    _permit: QuotaPermit,
 }
 
 impl Guest {
-    fn new(stream: UnixStream, uid: u32, place: Place) -> Guest {
-        Guest { uid, stream: Arc::new(stream), came: Vec::new(), patience: PATIENCE, _place: place }
+    fn new(stream: UnixStream, uid: u32, permit: QuotaPermit) -> Guest {
+        Guest { uid, stream: Arc::new(stream), buffer: Vec::new(), patience: PATIENCE, _permit: permit }
     }
 
     #[must_use]
@@ -146,21 +146,21 @@ impl Guest {
     pub async fn line(&mut self) -> Result<Option<Vec<u8>>> {
         let most = if self.is_root() { LINE_MAX } else { USER_LINE_MAX };
         loop {
-            if let Some(end) = self.came.iter().position(|byte| *byte == b'\n') {
-                let rest = self.came.split_off(end + 1);
-                return Ok(Some(std::mem::replace(&mut self.came, rest)));
+            if let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
+                let rest = self.buffer.split_off(end + 1);
+                return Ok(Some(std::mem::replace(&mut self.buffer, rest)));
             }
-            if self.came.len() >= most {
+            if self.buffer.len() >= most {
                 return Err(Error::new(ErrorKind::InvalidData, format!("a request has {most} bytes at most")));
             }
             self.stream.readable().await?;
             let mut part = [0; 4096];
             match self.stream.try_read(&mut part) {
                 Ok(0) => {
-                    let last = std::mem::take(&mut self.came);
+                    let last = std::mem::take(&mut self.buffer);
                     return Ok((!last.is_empty()).then_some(last));
                 }
-                Ok(length) => self.came.extend(&part[..length]),
+                Ok(length) => self.buffer.extend(&part[..length]),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
                 Err(error) => return Err(error),
             }
@@ -231,8 +231,8 @@ pub fn has_left(stream: &Weak<UnixStream>) -> bool {
 impl Guest {
     /// Creates a connection for `uid` with a short timeout.
     pub(crate) fn as_uid(stream: UnixStream, uid: u32) -> Guest {
-        let place = Places::default().take(uid).expect("the first");
-        Guest { patience: Duration::from_millis(100), ..Guest::new(stream, uid, place) }
+        let permit = ConnectionQuota::default().take(uid).expect("the first");
+        Guest { patience: Duration::from_millis(100), ..Guest::new(stream, uid, permit) }
     }
 }
 
@@ -243,35 +243,36 @@ mod tests {
 
     #[test]
     fn users_cannot_exhaust_the_root_quota() {
-        let places = Places::default();
-        let mut one: Vec<Place> = (0..USER_MAX).map(|_| places.take(1000).unwrap()).collect();
-        assert!(places.take(1000).is_err_and(|why| why.contains("uid 1000 has 32 connections")));
-        let others: Vec<Place> = (0..USERS_MAX - USER_MAX).map(|n| places.take(2000 + n as u32).unwrap()).collect();
-        assert!(places.take(3000).is_err_and(|why| why.contains("as root")));
-        let root: Vec<Place> = (0..ROOT_MAX).map(|_| places.take(0).unwrap()).collect();
-        assert!(places.take(0).is_err());
+        let quota = ConnectionQuota::default();
+        let mut one: Vec<QuotaPermit> = (0..USER_MAX).map(|_| quota.take(1000).unwrap()).collect();
+        assert!(quota.take(1000).is_err_and(|why| why.contains("uid 1000 has 32 connections")));
+        let others: Vec<QuotaPermit> =
+            (0..USERS_MAX - USER_MAX).map(|n| quota.take(2000 + n as u32).unwrap()).collect();
+        assert!(quota.take(3000).is_err_and(|why| why.contains("as root")));
+        let root: Vec<QuotaPermit> = (0..ROOT_MAX).map(|_| quota.take(0).unwrap()).collect();
+        assert!(quota.take(0).is_err());
         one.pop();
-        assert!(places.take(3000).is_ok(), "a place is free once its caller has gone");
+        assert!(quota.take(3000).is_ok(), "a place is free once its caller has gone");
         drop((one, others, root));
-        assert!(places.0.lock().unwrap().is_empty());
+        assert!(quota.0.lock().unwrap().is_empty());
     }
 
     #[tokio::test]
-    async fn whoever_gets_no_place_is_told_why_and_the_door_stays_open() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("x.sock");
+    async fn rejects_clients_over_quota_and_keeps_listening() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("x.sock");
         let mut door = Door::open(&path, 0o666).unwrap();
         let me = nix::unistd::getuid().as_raw();
-        let mut taken: Vec<Place> = std::iter::from_fn(|| door.places.take(me).ok()).collect();
+        let mut taken: Vec<QuotaPermit> = std::iter::from_fn(|| door.quota.take(me).ok()).collect();
         let mut refused = UnixStream::connect(&path).await.unwrap();
-        let mut told = String::new();
+        let mut reply = String::new();
         tokio::select! {
             _ = door.next() => panic!("it has no place"),
-            read = refused.read_to_string(&mut told) => assert!(read.unwrap() > 0),
+            read = refused.read_to_string(&mut reply) => assert!(read.unwrap() > 0),
         }
-        let told: ControlReply = serde_json::from_str(&told).unwrap();
+        let reply: ControlReply = serde_json::from_str(&reply).unwrap();
         assert!(
-            matches!(told, ControlReply::Refused { reason, retry: true } if reason.contains("connections here already"))
+            matches!(reply, ControlReply::Refused { reason, retry: true } if reason.contains("connections here already"))
         );
         taken.pop();
         let (_next, guest) = (UnixStream::connect(&path).await.unwrap(), door.next().await);
@@ -279,21 +280,21 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_line_without_an_end_is_not_kept() {
+    async fn rejects_oversized_line() {
         for (uid, most) in [(1000, USER_LINE_MAX), (0, LINE_MAX)] {
             let (ours, mut theirs) = UnixStream::pair().unwrap();
             let mut guest = Guest::as_uid(ours, uid);
             let endless = tokio::spawn(async move { while theirs.write_all(&[b'a'; 4096]).await.is_ok() {} });
             let error = guest.first_line().await.unwrap_err();
             assert!(error.to_string().contains(&format!("{most} bytes at most")), "{error}");
-            assert!(guest.came.len() < most + 4096);
+            assert!(guest.buffer.len() < most + 4096);
             drop(guest);
             endless.await.unwrap();
         }
     }
 
     #[tokio::test]
-    async fn who_says_nothing_loses_the_place_and_who_only_listens_keeps_it() {
+    async fn idle_client_times_out_but_half_closed_client_stays() {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
         let mut guest = Guest::as_uid(ours, 1000);
         assert_eq!(guest.first_line().await.unwrap_err().kind(), ErrorKind::TimedOut);

@@ -58,8 +58,8 @@ impl Order {
     /// # Errors
     /// Fails if the directory cannot be created.
     pub fn prepare(&self) -> io::Result<()> {
-        let folder = self.0.parent().unwrap_or(&self.0);
-        std::fs::create_dir_all(folder).map_err(|error| said(folder, &error))
+        let directory = self.0.parent().unwrap_or(&self.0);
+        std::fs::create_dir_all(directory).map_err(|error| write_error(directory, &error))
     }
 
     /// Sets the trigger.
@@ -72,7 +72,7 @@ impl Order {
 
     fn give_with(&self, text: &str) -> io::Result<()> {
         self.prepare()?;
-        std::fs::write(&self.0, text).map_err(|error| said(&self.0, &error))
+        std::fs::write(&self.0, text).map_err(|error| write_error(&self.0, &error))
     }
 
     #[must_use]
@@ -86,7 +86,7 @@ impl Order {
     }
 }
 
-fn said(path: &Path, error: &io::Error) -> io::Error {
+fn write_error(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("cannot write {}: {error}", path.display()))
 }
 

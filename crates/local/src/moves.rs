@@ -7,7 +7,7 @@ use std::path::Path;
 /// A JSON object on each line, the oldest first.
 pub const FILE: &str = "/var/lib/hotspare/moves";
 /// Records retained per group.
-const MOST: usize = 100;
+const MAX_PER_GROUP: usize = 100;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
@@ -41,7 +41,7 @@ pub fn text(all: &[Move]) -> String {
 /// Appends a record, evicting the group's oldest at the limit.
 pub fn add(all: &mut Vec<Move>, new: Move) {
     let mut own = all.iter().enumerate().filter(|(_, old)| old.group == new.group).map(|(n, _)| n);
-    if let Some(oldest) = own.next().filter(|_| own.count() + 1 >= MOST) {
+    if let Some(oldest) = own.next().filter(|_| own.count() + 1 >= MAX_PER_GROUP) {
         all.remove(oldest);
     }
     all.push(new);
@@ -53,15 +53,15 @@ mod tests {
 
     #[test]
     fn flapping_group_and_damaged_line_preserve_other_records() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("moves");
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("moves");
         assert_eq!(read(&file).unwrap(), []);
         let line = br#"{"group":"db","epoch":2,"at_ms":7,"from":"alpha","out_ms":900,"to":"beta"}"#;
         std::fs::write(&file, [b"\xff{\n", &line[..]].concat()).unwrap();
         let mut all = read(&file).unwrap();
         let first = all[0].clone();
         (0..150).for_each(|epoch| add(&mut all, Move { group: "web".into(), epoch, ..first.clone() }));
-        assert_eq!((all.len(), all[1].epoch), (1 + MOST, 50));
+        assert_eq!((all.len(), all[1].epoch), (1 + MAX_PER_GROUP, 50));
         assert!(text(&all).as_bytes().starts_with(line));
     }
 }

@@ -5,7 +5,7 @@
 //!
 //! The layout is sixteen 64-bit words. The second is a sequence lock that is odd during a write.
 
-mod tenancy;
+mod watch;
 
 use hotspare_core::lease::Tenure;
 use hotspare_core::{Epoch, Incarnation, NodeId, Stamp, Value};
@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicU64, Ordering, fence};
 use std::time::Duration;
-pub use tenancy::{LeaseState, LeaseWatch};
+pub use watch::{LeaseState, LeaseWatch};
 
 /// The directory of the `GROUP.page` files.
 pub const FOLDER: &str = "/run/hotspare";
@@ -211,8 +211,8 @@ mod tests {
 
     #[test]
     fn reader_never_sees_torn_pages() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("default.page");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("default.page");
         let (mut writer, before) = PageWriter::open(&path).unwrap();
         assert_eq!(before, None);
         let reader = PageReader::open(&path).unwrap();
@@ -237,8 +237,8 @@ mod tests {
 
     #[test]
     fn interrupted_write_is_discarded() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("default.page");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("default.page");
         let (mut writer, _) = PageWriter::open(&path).unwrap();
         writer.publish(&tenure(1));
         writer.0.word(1).fetch_add(1, Ordering::AcqRel);
@@ -252,8 +252,8 @@ mod tests {
 
     #[test]
     fn other_files_are_refused() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("x");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("x");
         std::fs::write(&path, "not a page").unwrap();
         assert!(matches!(PageWriter::open(&path), Err(PageError::Foreign { .. })));
         assert!(matches!(PageReader::open(&path), Err(PageError::Foreign { .. })));

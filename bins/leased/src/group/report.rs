@@ -1,6 +1,6 @@
 //! Reports the group's state to every voter, so that `hotspare status` agrees on all of them.
 
-use super::GroupRun;
+use super::GroupDriver;
 use crate::history::{self, History};
 use hotspare_config::{Config, Node};
 use hotspare_core::lease::{PeerStatus, PhaseName};
@@ -10,37 +10,37 @@ use hotspare_wire::{CatchingUp, Condition, Failed, Moved, Report};
 use std::time::Duration;
 
 /// Intervals for checking for changes and for repeating an unchanged report.
-const LOOK: Duration = Duration::from_millis(100);
-const TELL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The last report and the events seen since this daemon started.
 #[derive(Default)]
-pub struct Told {
+pub struct ReportState {
     last: Option<(Condition, bool, bool, u64)>,
-    look: u64,
-    tell: u64,
+    next_check: u64,
+    next_repeat: u64,
     /// The last known primary, the time of that check, and the age of the observation then.
-    led: Option<(NodeId, Stamp, Duration)>,
+    last_primary: Option<(NodeId, Stamp, Duration)>,
     moved: Option<(NodeId, Stamp, Duration)>,
     /// The last local epoch recorded in the history.
-    kept: Option<Epoch>,
+    recorded_epoch: Option<Epoch>,
     pub failed: Option<Stamp>,
 }
 
-impl Told {
+impl ReportState {
     /// Creates the state. Resuming the `former` epoch after a restart is not a failover.
-    pub fn after(former: Option<Epoch>) -> Told {
-        Told { kept: former, ..Told::default() }
+    pub fn after(former: Option<Epoch>) -> ReportState {
+        ReportState { recorded_epoch: former, ..ReportState::default() }
     }
 }
 
-impl GroupRun {
+impl GroupDriver {
     /// Returns a report if one is due.
     pub fn report(&mut self, config: &Config, me: &Node, now: Stamp, history: &History) -> Option<Report> {
-        if self.config.is_lock() || now.boot < self.told.look {
+        if self.config.is_lock() || now.boot < self.reported.next_check {
             return None;
         }
-        self.told.look = now.plus(LOOK).boot;
+        self.reported.next_check = now.plus(POLL_INTERVAL).boot;
         let holds = |peer: &&PeerStatus| peer.holding.is_some();
         let heard = |peer: &PeerStatus| Some((peer.silent_for?, peer.node));
         let status = self.lease.status();
@@ -52,12 +52,12 @@ impl GroupRun {
             PhaseName::Watching | PhaseName::Bidding if self.ready_here(&status) => Condition::Ready,
             PhaseName::Watching | PhaseName::Bidding => Condition::Unready,
         };
-        if leads(condition) {
-            self.note_leading(config, me, (now, status.epoch), history);
+        if is_primary(condition) {
+            self.record_primary(config, me, now, status.epoch, history);
         } else if let Some((silent, node)) = status.peers.iter().filter(holds).filter_map(heard).min() {
-            let known = self.told.led.map(|(_, at, age)| now.longest_since(at) + age);
+            let known = self.reported.last_primary.map(|(_, at, age)| now.longest_since(at) + age);
             if known.is_none_or(|known| silent < known) {
-                self.told.led = Some((node, now, silent));
+                self.reported.last_primary = Some((node, now, silent));
             }
         }
         let answering =
@@ -67,16 +67,16 @@ impl GroupRun {
         let voters = answering.fold(0, |bits, (n, _)| bits | 1 << n);
         let abstains = status.abstains_for.is_some();
         let new = (condition, status.paused, abstains, voters);
-        if self.told.last == Some(new) && now.boot < self.told.tell {
+        if self.reported.last == Some(new) && now.boot < self.reported.next_repeat {
             return None;
         }
-        (self.told.last, self.told.tell) = (Some(new), now.plus(TELL).boot);
-        let failed = self.told.failed.zip(status.abstains_for).map(|(at, retry)| Failed {
+        (self.reported.last, self.reported.next_repeat) = (Some(new), now.plus(REPEAT_INTERVAL).boot);
+        let failed = self.reported.failed.zip(status.abstains_for).map(|(at, retry)| Failed {
             what: self.failed.clone(),
             ago: now.longest_since(at),
             retry,
         });
-        let moved = self.told.moved.map(|(from, at, out)| Moved { from, ago: now.longest_since(at), out });
+        let moved = self.reported.moved.map(|(from, at, out)| Moved { from, ago: now.longest_since(at), out });
         let moved = moved.or_else(|| recalled(history.recall(&self.config.name, status.epoch.0)?));
         Some(Report {
             condition,
@@ -84,8 +84,8 @@ impl GroupRun {
             voters,
             state: self.status(config, me).state,
             failed,
-            moved: moved.filter(|_| leads(condition)),
-            catching_up: self.copies.catching_up().map(|copy| CatchingUp {
+            moved: moved.filter(|_| is_primary(condition)),
+            catching_up: self.replicas.catching_up().map(|copy| CatchingUp {
                 node: NodeId::of(&copy.node),
                 percent: copy.percent,
                 left: copy.seconds_left.map(|seconds| Duration::from_secs(seconds.into())),
@@ -94,14 +94,15 @@ impl GroupRun {
     }
 
     /// Notes that the role is up, and records a failover once per epoch.
-    fn note_leading(&mut self, config: &Config, me: &Node, (now, epoch): (Stamp, Epoch), history: &History) {
-        let led = self.told.led.replace((me.id, now, Duration::ZERO));
-        if self.told.kept.replace(epoch) == Some(epoch) {
+    fn record_primary(&mut self, config: &Config, me: &Node, now: Stamp, epoch: Epoch, history: &History) {
+        let last_primary = self.reported.last_primary.replace((me.id, now, Duration::ZERO));
+        if self.reported.recorded_epoch.replace(epoch) == Some(epoch) {
             return;
         }
-        let came =
-            led.filter(|(from, ..)| *from != me.id).map(|(from, at, age)| (from, now, now.longest_since(at) + age));
-        self.told.moved = came.or(self.told.moved);
+        let came = last_primary
+            .filter(|(from, ..)| *from != me.id)
+            .map(|(from, at, age)| (from, now, now.longest_since(at) + age));
+        self.reported.moved = came.or(self.reported.moved);
         let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         history.keep(Move {
             group: self.config.name.clone(),
@@ -119,6 +120,6 @@ fn recalled(last: &Move) -> Option<Moved> {
     Some(Moved { from: NodeId::of(last.from.as_ref()?), ago, out: Duration::from_millis(last.out_ms?) })
 }
 
-fn leads(condition: Condition) -> bool {
+fn is_primary(condition: Condition) -> bool {
     matches!(condition, Condition::Leads | Condition::Lacks)
 }

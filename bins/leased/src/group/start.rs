@@ -1,6 +1,6 @@
 //! Tracks the startup of the primary role on any node, because holding the lease does not mean that the service is up.
 
-use super::GroupRun;
+use super::GroupDriver;
 use crate::control::Caller;
 use hotspare_config::{Config, Node};
 use hotspare_core::lease::Tenure;
@@ -12,17 +12,17 @@ use std::time::Duration;
 use tokio::sync::mpsc::Sender;
 
 /// Interval between queries to another node.
-const ASK_EVERY: Duration = Duration::from_secs(1);
+const QUERY_INTERVAL: Duration = Duration::from_secs(1);
 /// A node that does not reply within this time is unreachable or runs an older release.
-const SILENT: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// A longer start is reported as failed. It is not aborted, because a database may be in recovery.
-const NEVER_ENDS: Duration = Duration::from_secs(120);
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// A failure this soon after startup counts as a failed start. systemd considers some services started as soon as they
 /// fork, and the gate may learn of a failure late.
-const SETTLED: Duration = Duration::from_secs(1);
+const SETTLE_TIME: Duration = Duration::from_secs(1);
 
 /// A client that waits for a start to finish.
-struct Waits {
+struct StartWaiter {
     caller: Caller,
     answer: Sender<ControlReply>,
     node: NodeId,
@@ -31,19 +31,19 @@ struct Waits {
     since: Stamp,
     asked: Option<Stamp>,
     heard: Stamp,
-    told: Option<Start>,
+    last_sent: Option<Start>,
 }
 
 /// The last local start and the clients that wait for a start on any node.
 #[derive(Default)]
-pub struct Starts {
+pub struct StartTracker {
     here: Option<Start>,
     /// When the role came up; `None` if that was before this daemon started.
     up: Option<Stamp>,
-    waiting: Vec<Waits>,
+    waiting: Vec<StartWaiter>,
 }
 
-impl Starts {
+impl StartTracker {
     /// Tracks the lease: a new term begins a start, and a term that ends early fails it.
     pub fn note_tenure(&mut self, tenure: &Tenure, now: Stamp) {
         let epoch = tenure.value.epoch;
@@ -69,14 +69,14 @@ impl Starts {
     }
 
     fn settle(&mut self, now: Stamp) {
-        let settled = self.up.is_some_and(|up| now.longest_since(up) >= SETTLED);
+        let settled = self.up.is_some_and(|up| now.longest_since(up) >= SETTLE_TIME);
         if let Some(start) = self.here.as_mut().filter(|start| settled && start.state == StartState::Starting) {
             start.state = StartState::Up;
         }
     }
 }
 
-impl GroupRun {
+impl GroupDriver {
     /// Returns the last local start, with the units that are still starting.
     pub fn start_here(&mut self, now: Stamp) -> Option<Start> {
         self.starts.settle(now);
@@ -100,7 +100,8 @@ impl GroupRun {
     /// Subscribes a client to the start on `node`, by default the current holder.
     pub fn follow_start(
         &mut self,
-        (caller, answer): (Caller, Sender<ControlReply>),
+        caller: Caller,
+        answer: Sender<ControlReply>,
         node: Option<NodeId>,
         me: &Node,
         now: Stamp,
@@ -110,7 +111,7 @@ impl GroupRun {
             status.tenure.map(|value| (me.id, value.epoch)).or(status.live.map(|live| (live.holder, live.epoch)));
         let node = node.or(holder.map(|(node, _)| node)).unwrap_or(me.id);
         let epoch = holder.filter(|(holder, _)| *holder == node).map_or(status.epoch, |(_, epoch)| epoch);
-        self.starts.waiting.push(Waits {
+        self.starts.waiting.push(StartWaiter {
             caller,
             answer,
             node,
@@ -118,48 +119,49 @@ impl GroupRun {
             since: now,
             asked: None,
             heard: now,
-            told: None,
+            last_sent: None,
         });
     }
 
-    pub fn follows_no_more(&mut self, caller: Caller) {
-        self.starts.waiting.retain(|waits| waits.caller != caller);
+    pub fn unfollow_start(&mut self, caller: Caller) {
+        self.starts.waiting.retain(|waiter| waiter.caller != caller);
     }
 
     /// Handles a start report from `node`.
-    pub fn hear_of_start(&mut self, config: &Config, node: NodeId, start: &Start, now: Stamp) {
-        self.starts.waiting.retain_mut(|waits| {
-            if waits.node != node {
+    pub fn on_start_report(&mut self, config: &Config, node: NodeId, start: &Start, now: Stamp) {
+        self.starts.waiting.retain_mut(|waiter| {
+            if waiter.node != node {
                 return true;
             }
-            waits.heard = now;
-            start.epoch < waits.epoch || waits.hears(config, start)
+            waiter.heard = now;
+            start.epoch < waiter.epoch || waiter.forward(config, start)
         });
     }
 
     /// Updates waiting clients and returns the nodes to query.
-    pub fn mind_starts(&mut self, config: &Config, me: &Node, now: Stamp) -> Vec<NodeId> {
+    pub fn poll_starts(&mut self, config: &Config, me: &Node, now: Stamp) -> Vec<NodeId> {
         if self.starts.waiting.is_empty() {
             return Vec::new();
         }
         if let Some(start) = self.start_here(now) {
-            self.hear_of_start(config, me.id, &start, now);
+            self.on_start_report(config, me.id, &start, now);
         }
         let mut ask = Vec::new();
-        self.starts.waiting.retain_mut(|waits| {
-            if now.longest_since(waits.since) > NEVER_ENDS {
-                let units = waits.told.as_ref().map(|start| start.units.as_str()).filter(|units| !units.is_empty());
-                let late = format!("{}: no end after {} s", units.unwrap_or("the start"), NEVER_ENDS.as_secs());
-                waits.tell(config, waits.epoch, ("failed", &late));
+        self.starts.waiting.retain_mut(|waiter| {
+            if now.longest_since(waiter.since) > START_TIMEOUT {
+                let units =
+                    waiter.last_sent.as_ref().map(|start| start.units.as_str()).filter(|units| !units.is_empty());
+                let late = format!("{}: no end after {} s", units.unwrap_or("the start"), START_TIMEOUT.as_secs());
+                waiter.reply(config, waiter.epoch, "failed", &late);
                 return false;
             }
-            if waits.node != me.id && now.longest_since(waits.heard) > SILENT {
-                waits.tell(config, waits.epoch, ("unknown", ""));
+            if waiter.node != me.id && now.longest_since(waiter.heard) > REPLY_TIMEOUT {
+                waiter.reply(config, waiter.epoch, "unknown", "");
                 return false;
             }
-            if waits.node != me.id && waits.asked.is_none_or(|at| now.longest_since(at) >= ASK_EVERY) {
-                waits.asked = Some(now);
-                ask.push(waits.node);
+            if waiter.node != me.id && waiter.asked.is_none_or(|at| now.longest_since(at) >= QUERY_INTERVAL) {
+                waiter.asked = Some(now);
+                ask.push(waiter.node);
             }
             true
         });
@@ -167,22 +169,22 @@ impl GroupRun {
     }
 }
 
-impl Waits {
+impl StartWaiter {
     /// Forwards `start` if it changed, and returns whether it is still in progress.
-    fn hears(&mut self, config: &Config, start: &Start) -> bool {
-        if self.told.as_ref() != Some(start) {
+    fn forward(&mut self, config: &Config, start: &Start) -> bool {
+        if self.last_sent.as_ref() != Some(start) {
             let state = match start.state {
                 StartState::Up => "up",
                 StartState::Failed => "failed",
                 StartState::Starting => "starting",
             };
-            self.tell(config, start.epoch, (state, &start.units));
-            self.told = Some(start.clone());
+            self.reply(config, start.epoch, state, &start.units);
+            self.last_sent = Some(start.clone());
         }
         start.state == StartState::Starting
     }
 
-    fn tell(&self, config: &Config, epoch: Epoch, (state, units): (&str, &str)) {
+    fn reply(&self, config: &Config, epoch: Epoch, state: &str, units: &str) {
         let node = config.node_name(self.node).to_owned();
         let _ = self.answer.try_send(ControlReply::Start {
             node,
@@ -203,7 +205,7 @@ mod tests {
         Tenure { value, sent: Stamp::default(), lease: Duration::from_secs(2), held }
     }
 
-    fn state(starts: &Starts) -> Option<(u64, StartState, &str)> {
+    fn state(starts: &StartTracker) -> Option<(u64, StartState, &str)> {
         starts.here.as_ref().map(|start| (start.epoch.0, start.state, start.units.as_str()))
     }
 
@@ -213,7 +215,7 @@ mod tests {
 
     #[test]
     fn start_has_exactly_one_outcome() {
-        let mut starts = Starts::default();
+        let mut starts = StartTracker::default();
         starts.note_tenure(&tenure(1, false), at(0));
         assert_eq!(state(&starts), None, "nothing was held");
         starts.note_tenure(&tenure(2, true), at(1));

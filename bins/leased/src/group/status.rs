@@ -1,7 +1,7 @@
 //! Builds the group's status for D-Bus and the control socket.
 
-use super::GroupRun;
-use crate::story;
+use super::GroupDriver;
+use crate::messages;
 use hotspare_bus::lease1::Lease1;
 use hotspare_config::{Config, Group, Node};
 use hotspare_core::lease::{PeerStatus, PhaseName, Status};
@@ -11,11 +11,11 @@ use hotspare_local::health::NOT_WELL;
 use hotspare_local::{CandidateLine, GroupStatus, VoterLine};
 use std::time::Duration;
 
-impl GroupRun {
+impl GroupDriver {
     /// Returns the primary and the eligible candidates, for placement.
     pub fn seen(&self, me: &Node) -> Seen {
         let status = self.lease.status();
-        let peers = status.peers.iter().filter(|peer| could_lead(&status, peer)).map(|peer| peer.node);
+        let peers = status.peers.iter().filter(|peer| is_peer_ready(&status, peer)).map(|peer| peer.node);
         let here = self.ready_here(&status) || self.lacks_only_room(&status);
         let leader = match status.phase {
             PhaseName::Watching | PhaseName::Bidding => status.live.map(|live| live.holder),
@@ -39,9 +39,9 @@ impl GroupRun {
     fn sentence(&self, config: &Config, status: &Status, me: &Node) -> String {
         let state = self.state(config, status, me);
         let stands = ["leads", "stands by"].iter().any(|word| state.starts_with(word));
-        let unwell =
-            if stands && !self.unwell.is_empty() { format!("{NOT_WELL}{}", self.unwell) } else { String::new() };
-        state + &self.unclaimed() + &self.strays() + &unwell
+        let unhealthy =
+            if stands && !self.unhealthy.is_empty() { format!("{NOT_WELL}{}", self.unhealthy) } else { String::new() };
+        state + &self.unclaimed() + &self.strays() + &unhealthy
     }
 
     /// Describes the units that are not running on the primary.
@@ -67,8 +67,8 @@ impl GroupRun {
         match status.phase {
             PhaseName::Held if !status.quorum => "holds the lease; too few voters answer to renew it".into(),
             PhaseName::Held if self.config.is_lock() => "held by a script".into(),
-            PhaseName::Held if status.role_up && !status.uplink && !self.only_unwell => {
-                format!("leads; it does not reach its clients, and no other candidate that does is ready: {}", self.places.why_cut())
+            PhaseName::Held if status.role_up && !status.uplink && !self.only_unhealthy => {
+                format!("leads; it does not reach its clients, and no other candidate that does is ready: {}", self.addresses.uplink_problem())
             }
             PhaseName::Held if status.role_up => format!("leads{}", self.lacks()),
             PhaseName::Held => "holds the lease; the role is starting".into(),
@@ -96,11 +96,11 @@ impl GroupRun {
             }
             _ if self.out => hotspare_local::OUT.into(),
             _ if self.full => hotspare_local::FULL.into(),
-            _ if !status.standby => self.why_off(),
+            _ if !status.standby => self.standby_problem(),
             _ => match (status.abstains_for, status.live) {
-                (Some(left), _) => format!("abstains for another {}", story::span(left)),
-                (None, Some(live)) if !status.uplink && !self.only_unwell => {
-                    format!("stands by for {}; it does not reach its clients: {}", name(live.holder), self.places.why_cut())
+                (Some(left), _) => format!("abstains for another {}", messages::span(left)),
+                (None, Some(live)) if !status.uplink && !self.only_unhealthy => {
+                    format!("stands by for {}; it does not reach its clients: {}", name(live.holder), self.addresses.uplink_problem())
                 }
                 (None, Some(live)) => format!("stands by for {}{}", name(live.holder), self.unfit(status, me)),
                 (None, None) if status.elsewhere.is_some() => hotspare_local::OTHER_VOTERS.into(),
@@ -131,7 +131,7 @@ impl GroupRun {
                 ready: if id == me.id {
                     self.ready_here(&status)
                 } else {
-                    peer.is_some_and(|peer| could_lead(&status, peer))
+                    peer.is_some_and(|peer| is_peer_ready(&status, peer))
                 },
                 holder: holder == Some(id),
                 silent_ms: peer.and_then(|peer| peer.silent_for).map(silent),
@@ -167,13 +167,13 @@ impl GroupRun {
     }
 
     /// Describes why this node is not a standby.
-    fn why_off(&self) -> String {
-        let unloadable = self.lacking.iter().flat_map(|lacks| &lacks.unloadable).next();
+    fn standby_problem(&self) -> String {
+        let unloadable = self.missing.iter().flat_map(|lacks| &lacks.unloadable).next();
         let inactive = |what: &str| {
-            let units = self.lacking.iter().flat_map(|lacks| &lacks.inactive);
+            let units = self.missing.iter().flat_map(|lacks| &lacks.inactive);
             units.into_iter().find(|unit| unit.contains(what))
         };
-        if let Some(interface) = self.lacking.iter().flat_map(|lacks| &lacks.interfaces).next() {
+        if let Some(interface) = self.missing.iter().flat_map(|lacks| &lacks.interfaces).next() {
             return no_interface(interface);
         }
         match (inactive(".path"), inactive(".target"), unloadable, inactive("cluster-disk-free-")) {
@@ -205,7 +205,7 @@ impl GroupRun {
             (true, false) if data.copies.is_none() => format!(
                 "; cannot lead: no data has begun in this group, and none begins with the copy here (where it shall begin: hotspare-replicate \
                  create {} --first --again)",
-                self.copies.first()
+                self.replicas.first()
             ),
             (true, false) => {
                 "; cannot lead: its copy of the data does not count (it misses what was written last)".into()
@@ -213,11 +213,11 @@ impl GroupRun {
             (false, _) if data.copies.is_none() => format!(
                 "; cannot lead: its copy of the data is empty or not served, and no other one has ever led (hotspare-replicate status {0}; \
                  where the data is or shall begin: hotspare-replicate create {0} --first --again)",
-                self.copies.unfit().unwrap_or_default()
+                self.replicas.unfit().unwrap_or_default()
             ),
             (false, _) => format!(
                 "; cannot lead: its copy of the data cannot be used (hotspare-replicate status {0}; journalctl -u hotspare-replicate@{0})",
-                self.copies.unfit().unwrap_or_default()
+                self.replicas.unfit().unwrap_or_default()
             ),
         }
     }
@@ -235,9 +235,9 @@ impl GroupRun {
     fn what_if(&self, config: &Config, me: &Node, status: &Status, holder: Option<NodeId>) -> String {
         let left = status.voters.iter().filter(|voter| voter.answering && voter.node != me.id).count();
         let quorate = left >= hotspare_core::majority(status.voters.len());
-        let within = story::span(self.config.outage_budget);
+        let within = messages::span(self.config.outage_budget);
         let successor =
-            status.peers.iter().find(|peer| could_lead(status, peer)).map(|peer| config.node_name(peer.node));
+            status.peers.iter().find(|peer| is_peer_ready(status, peer)).map(|peer| config.node_name(peer.node));
         if config.fence_votes() {
             return match (holder, successor) {
                 (Some(id), Some(name)) if id == me.id => {
@@ -268,7 +268,7 @@ pub(super) fn no_interface(interface: &str) -> String {
 }
 
 /// Returns whether the peer reports itself ready and its replica is still in sync.
-pub(super) fn could_lead(status: &Status, peer: &PeerStatus) -> bool {
+pub(super) fn is_peer_ready(status: &Status, peer: &PeerStatus) -> bool {
     let copies = status.data.and_then(|data| data.copies);
     peer.ready && copies.is_none_or(|copies| copies.may_lead(peer.node))
 }

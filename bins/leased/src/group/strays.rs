@@ -1,6 +1,6 @@
 //! Decides when to stop and report units that run without the primary role.
 
-use super::{GroupRun, file};
+use super::{GroupDriver, file};
 use crate::pause::state_file;
 use crate::strays::Strays;
 use hotspare_core::Stamp;
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Delay before the cleanup is requested again.
-const AGAIN: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Observations from before the role came up have been replaced after this time.
 const LATE: Duration = Duration::from_secs(3);
 /// Observations from before the role stopped have been replaced after this time.
@@ -17,7 +17,7 @@ const ENDED: Duration = Duration::from_secs(1);
 
 /// The stray units of a group and the state of their cleanup.
 #[derive(Default)]
-pub struct Watch {
+pub struct StrayTracker {
     found: Strays,
     asked: Option<(bool, BTreeSet<String>, Stamp)>,
     /// When the gate closed.
@@ -26,9 +26,9 @@ pub struct Watch {
     led: bool,
 }
 
-impl Watch {
-    pub fn of(group: &str) -> Watch {
-        Watch { led: state_file(group).with_extension("led").exists(), ..Watch::default() }
+impl StrayTracker {
+    pub fn of(group: &str) -> StrayTracker {
+        StrayTracker { led: state_file(group).with_extension("led").exists(), ..StrayTracker::default() }
     }
 
     fn note_gate(&mut self, open: bool, now: Stamp) {
@@ -42,16 +42,16 @@ impl Watch {
     }
 }
 
-impl GroupRun {
+impl GroupDriver {
     pub fn note_strays(&mut self, found: Strays) {
-        if found.is_nothing() {
+        if found.is_empty() {
             self.strays.asked = None; // whatever comes next is something new
         }
         self.strays.found = found;
     }
 
     /// Returns whether the group ever had a primary. Until then, existing services keep running.
-    fn has_been_led(&mut self) -> bool {
+    fn ever_had_primary(&mut self) -> bool {
         if !self.strays.led && self.lease.status().epoch.0 > 0 {
             self.strays.led = true;
             let path = state_file(&self.config.name).with_extension("led");
@@ -69,9 +69,9 @@ impl GroupRun {
 
     /// Returns whether the privileged cleanup must run now.
     pub fn has_strays(&mut self, now: Stamp) -> bool {
-        let (led, open) = (self.has_been_led(), self.is_open());
+        let (led, open) = (self.ever_had_primary(), self.is_open());
         self.strays.note_gate(open, now);
-        if self.strays.found.is_nothing() {
+        if self.strays.found.is_empty() {
             return false;
         }
         let found = &self.strays.found;
@@ -80,7 +80,7 @@ impl GroupRun {
             return false;
         }
         let known = open && file(&self.config.name, "outside").exists(); // the gate knows: there is nothing more to do
-        let waits = |at: Stamp| known || now.longest_since(at) < AGAIN;
+        let waits = |at: Stamp| known || now.longest_since(at) < RETRY_INTERVAL;
         if self.strays.asked.as_ref().is_some_and(|(o, u, at)| *o == open && *u == units && waits(*at)) {
             return false;
         }
@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn units_of_a_just_stopped_role_are_not_strays() {
-        let (mut watch, start) = (Watch::default(), Stamp { boot: 0, raw: 0 });
+        let (mut watch, start) = (StrayTracker::default(), Stamp { boot: 0, raw: 0 });
         let after = |ms| start.plus(Duration::from_millis(ms));
         watch.note_gate(true, start);
         watch.note_gate(false, after(100));

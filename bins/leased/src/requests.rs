@@ -1,8 +1,8 @@
 //! Dispatches control socket requests to the node or to one of its groups.
 
 use crate::control::{Call, Caller};
-use crate::group::GroupRun;
-use crate::{NodeRun, Outgoing};
+use crate::group::GroupDriver;
+use crate::{Daemon, Outgoing};
 use hotspare_config::{Node, Proof};
 use hotspare_core::lease::{CopyState, Input};
 use hotspare_core::{Epoch, GroupId, NodeId, Noted};
@@ -14,7 +14,7 @@ use tokio::sync::mpsc::Sender;
 const LOCKS_MAX: usize = 384;
 
 /// A request addressed to one group.
-enum OfGroup {
+enum GroupRequest {
     Attach { ask: bool, wait: bool },
     Up,
     Emptied { proof: hotspare_local::Proof },
@@ -23,17 +23,17 @@ enum OfGroup {
     Unclaimed { what: Vec<String>, rivals: Vec<String> },
     Connections,
     Volume { volume: String, state: CopyState },
-    InSync { volume: String, wish: (Epoch, u64, Noted), set: Vec<String> },
+    InSync { volume: String, epoch: Epoch, sequence: u64, noted: Noted, set: Vec<String> },
     CatchingUp { volume: String, copy: Option<CatchingUp> },
     Start { node: Option<String> },
     Switchover { to: Option<String> },
 }
 
-impl NodeRun {
+impl Daemon {
     pub fn call(&mut self, call: Call, out: &mut Outgoing) {
         match call {
             Call::HungUp { caller } => {
-                self.shot_ended(caller, None, out);
+                self.on_fence_finished(caller, None, out);
                 for group in self.groups.keys().copied().collect::<Vec<_>>() {
                     let inputs = self.groups.get_mut(&group).expect("its own key").hung_up(caller);
                     inputs.into_iter().for_each(|input| self.input(group, input, out));
@@ -68,12 +68,12 @@ impl NodeRun {
                 return done(&answer, if on { "out" } else { "back: this node stands by again" });
             }
             ControlRequest::Fence { node } => {
-                let begun = self.shot_begins(caller, &node, out);
+                let begun = self.on_fence_started(caller, &node, out);
                 let _ = answer.try_send(begun.map_or_else(error, |text| ControlReply::Done { text }));
                 return;
             }
             ControlRequest::Fenced { proof } => {
-                let refused = self.shot_ended(caller, proof.as_deref().and_then(Proof::of), out);
+                let refused = self.on_fence_finished(caller, proof.as_deref().and_then(Proof::of), out);
                 return done(&answer, &if refused.is_empty() { "noted".into() } else { refused.join("; ") });
             }
             ControlRequest::Listen => {
@@ -81,37 +81,37 @@ impl NodeRun {
                 let _ = answer.try_send(error(reason));
                 return;
             }
-            ControlRequest::Attach { group, ask, wait } => (group, OfGroup::Attach { ask, wait }),
-            ControlRequest::Up { group } => (group, OfGroup::Up),
-            ControlRequest::Emptied { group, proof } => (group, OfGroup::Emptied { proof }),
-            ControlRequest::GiveUp { group, what } => (group, OfGroup::GiveUp { what }),
-            ControlRequest::Uplink { group, good } => (group, OfGroup::Uplink { good }),
-            ControlRequest::Unclaimed { group, what, rivals } => (group, OfGroup::Unclaimed { what, rivals }),
-            ControlRequest::Connections { group } => (group, OfGroup::Connections),
+            ControlRequest::Attach { group, ask, wait } => (group, GroupRequest::Attach { ask, wait }),
+            ControlRequest::Up { group } => (group, GroupRequest::Up),
+            ControlRequest::Emptied { group, proof } => (group, GroupRequest::Emptied { proof }),
+            ControlRequest::GiveUp { group, what } => (group, GroupRequest::GiveUp { what }),
+            ControlRequest::Uplink { group, good } => (group, GroupRequest::Uplink { good }),
+            ControlRequest::Unclaimed { group, what, rivals } => (group, GroupRequest::Unclaimed { what, rivals }),
+            ControlRequest::Connections { group } => (group, GroupRequest::Connections),
             ControlRequest::Volume { group, volume, born, fit } => {
-                (group, OfGroup::Volume { volume, state: CopyState { born_here: born, fit } })
+                (group, GroupRequest::Volume { volume, state: CopyState { born_here: born, fit } })
             }
             ControlRequest::InSync { group, volume, epoch, wish, set, noted } => {
                 let noted = noted.map(Noted::of_word).unwrap_or_default();
-                (group, OfGroup::InSync { volume, wish: (Epoch(epoch), wish, noted), set })
+                (group, GroupRequest::InSync { volume, epoch: Epoch(epoch), sequence: wish, noted, set })
             }
-            ControlRequest::CatchingUp { group, volume, copy } => (group, OfGroup::CatchingUp { volume, copy }),
-            ControlRequest::Start { group, node } => (group, OfGroup::Start { node }),
-            ControlRequest::Switchover { group, to } => (group, OfGroup::Switchover { to }),
+            ControlRequest::CatchingUp { group, volume, copy } => (group, GroupRequest::CatchingUp { volume, copy }),
+            ControlRequest::Start { group, node } => (group, GroupRequest::Start { node }),
+            ControlRequest::Switchover { group, to } => (group, GroupRequest::Switchover { to }),
         };
         let id = GroupId::of(&group);
-        let locks: usize = self.groups.values().map(GroupRun::locks).sum();
+        let locks: usize = self.groups.values().map(GroupDriver::locks).sum();
         let known: Vec<_> = self.groups.values().map(|run| run.config.name.as_str()).collect();
         let known = known.join(", ");
         let inputs = match self.groups.get_mut(&id) {
             None => Err(error(format!("this node is no candidate of a group \"{group}\" (it is of: {known})"))),
-            Some(_) if locks >= LOCKS_MAX && matches!(asked, OfGroup::Attach { wait: true, .. }) => {
+            Some(_) if locks >= LOCKS_MAX && matches!(asked, GroupRequest::Attach { wait: true, .. }) => {
                 let reason = format!(
                     "{locks} commands hold or wait for locks on this node already: try again when some have ended"
                 );
                 Err(ControlReply::Refused { reason, retry: true })
             }
-            Some(run) => run.ask(asked, &self.me, (caller, &answer)),
+            Some(run) => run.ask(asked, &self.me, caller, &answer),
         };
         match inputs {
             Ok(inputs) => inputs.into_iter().for_each(|input| self.input(id, input, out)),
@@ -120,62 +120,63 @@ impl NodeRun {
     }
 }
 
-impl GroupRun {
+impl GroupDriver {
     /// Translates a request into inputs for the lease state machine, or into an error reply.
     fn ask(
         &mut self,
-        asked: OfGroup,
+        asked: GroupRequest,
         me: &Node,
-        (caller, answer): (Caller, &Sender<ControlReply>),
+        caller: Caller,
+        answer: &Sender<ControlReply>,
     ) -> Result<Vec<Input>, ControlReply> {
         let error = |reason: String| ControlReply::Error { reason, denied: false };
         Ok(match asked {
-            OfGroup::Attach { ask, wait } => self.attach(caller, answer.clone(), ask, wait),
-            OfGroup::Up => {
+            GroupRequest::Attach { ask, wait } => self.attach(caller, answer.clone(), ask, wait),
+            GroupRequest::Up => {
                 done(answer, "noted");
                 self.role_up().into_iter().collect()
             }
-            OfGroup::Emptied { proof } => {
+            GroupRequest::Emptied { proof } => {
                 done(answer, "noted");
                 self.emptied(&proof).into_iter().collect()
             }
-            OfGroup::GiveUp { what } => {
+            GroupRequest::GiveUp { what } => {
                 done(answer, "noted");
                 self.give_up(what).into_iter().collect()
             }
-            OfGroup::Uplink { good } => {
+            GroupRequest::Uplink { good } => {
                 done(answer, "noted");
                 vec![self.note_uplink(caller, good)]
             }
-            OfGroup::Unclaimed { what, rivals } => {
+            GroupRequest::Unclaimed { what, rivals } => {
                 done(answer, "noted");
                 self.note_unclaimed(caller, what, rivals);
                 Vec::new()
             }
-            OfGroup::Connections => {
+            GroupRequest::Connections => {
                 let _ = answer.try_send(ControlReply::Connections { all: self.connections.all() });
                 Vec::new()
             }
-            OfGroup::Volume { volume, state } => {
-                let input = self.copies.attach(&volume, (caller, answer.clone()), state);
+            GroupRequest::Volume { volume, state } => {
+                let input = self.replicas.attach(&volume, caller, answer.clone(), state);
                 let name = &self.config.name;
                 let unknown = || format!("the group {name} has no volume \"{volume}\" in this node's configuration");
                 vec![input.ok_or_else(|| error(unknown()))?]
             }
-            OfGroup::InSync { volume, wish, set } => {
-                self.copies.wish(caller, &volume, wish, &set);
+            GroupRequest::InSync { volume, epoch, sequence, noted, set } => {
+                self.replicas.request_set(caller, &volume, epoch, sequence, noted, &set);
                 vec![Input::Tick] // every input re-evaluates the requested set
             }
-            OfGroup::CatchingUp { volume, copy } => {
-                self.copies.note_catching_up(caller, &volume, copy);
+            GroupRequest::CatchingUp { volume, copy } => {
+                self.replicas.note_catching_up(caller, &volume, copy);
                 Vec::new()
             }
-            OfGroup::Start { node } => {
+            GroupRequest::Start { node } => {
                 let node = node.map(|node| NodeId::of(&node));
-                self.follow_start((caller, answer.clone()), node, me, clock::now());
+                self.follow_start(caller, answer.clone(), node, me, clock::now());
                 Vec::new()
             }
-            OfGroup::Switchover { to } => {
+            GroupRequest::Switchover { to } => {
                 let (name, candidates) = (&self.config.name, &self.config.candidates);
                 if let Some(to) = to.as_ref().filter(|to| !candidates.contains(to)) {
                     let these = candidates.join(", ");

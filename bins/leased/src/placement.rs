@@ -1,6 +1,6 @@
 //! Applies `hotspare_core::placement` to the groups of this node.
 
-use crate::{NodeRun, Outgoing};
+use crate::{Daemon, Outgoing};
 use hotspare_config::Config;
 use hotspare_core::lease::Input;
 use hotspare_core::placement::{Plan, Seen, Wish};
@@ -8,78 +8,78 @@ use hotspare_core::{GroupId, NodeId, Stamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Lease periods that a group without room waits before it preempts another, multiplied by this node's rank.
-const PATIENCE: u32 = 2;
+const PREEMPT_AFTER_LEASES: u32 = 2;
 
 /// The placement rules and the last observed state.
 #[derive(Default)]
-pub struct Places {
-    wishes: BTreeMap<GroupId, Wish>,
+pub struct Placement {
+    rules: BTreeMap<GroupId, Wish>,
     rooms: BTreeMap<NodeId, usize>,
     seen: Vec<(GroupId, Wish, Seen)>,
     /// Since when each group has been down for lack of room.
     waits: BTreeMap<GroupId, Stamp>,
-    squeezed: Vec<GroupId>,
-    look: u64,
+    preempting: Vec<GroupId>,
+    next_check: u64,
 }
 
-impl Places {
+impl Placement {
     /// Collects the rules. The result is empty if candidate order alone decides.
-    pub fn of(config: &Config, me: &str) -> Places {
+    pub fn of(config: &Config, me: &str) -> Placement {
         let rooms = config.rooms();
         let groups = || config.groups_of(me).filter(|group| !group.is_lock());
-        let wishes = groups().any(|group| group.follows.is_some() || group.apart.is_some()) || !rooms.is_empty();
-        let wishes = groups().filter(|_| wishes).map(|group| (group.id, group.wish())).collect();
-        Places { wishes, rooms, ..Places::default() }
+        let rules = groups().any(|group| group.follows.is_some() || group.apart.is_some()) || !rooms.is_empty();
+        let rules = groups().filter(|_| rules).map(|group| (group.id, group.wish())).collect();
+        Placement { rules, rooms, ..Placement::default() }
     }
 }
 
-impl NodeRun {
+impl Daemon {
     /// Recomputes the placement and passes changes to each group.
-    pub fn mind_places(&mut self, now: Stamp, out: &mut Outgoing) {
-        if self.places.wishes.is_empty() || now.boot < self.places.look {
+    pub fn update_placement(&mut self, now: Stamp, out: &mut Outgoing) {
+        if self.placement.rules.is_empty() || now.boot < self.placement.next_check {
             return;
         }
-        self.places.look = now.plus(LOOK).boot;
+        self.placement.next_check = now.plus(POLL_INTERVAL).boot;
         // Changes during a pause are picked up after it.
         if self.groups.values().any(|run| run.paused()) {
             return;
         }
         // Keep configuration order.
         let known = self.config.groups.iter().filter_map(|group| {
-            let wish = self.places.wishes.get(&group.id)?.clone();
+            let wish = self.placement.rules.get(&group.id)?.clone();
             Some((group.id, wish, self.groups.get(&group.id)?.seen(&self.me)))
         });
         let seen: Vec<(GroupId, Wish, Seen)> = known.collect();
-        let squeezed = self.squeezed(&seen, now);
-        if seen == self.places.seen && squeezed == self.places.squeezed {
+        let preempting = self.preempting(&seen, now);
+        if seen == self.placement.seen && preempting == self.placement.preempting {
             return;
         }
-        let plan = Plan::new(&seen, &self.places.rooms);
-        let (places, fits) = (plan.places(), plan.with_room(self.me.id, &squeezed));
+        let plan = Plan::new(&seen, &self.placement.rooms);
+        let (places, fits) = (plan.places(), plan.with_room(self.me.id, &preempting));
         for (group, place) in places {
             self.input(group, Input::Place(place), out);
             let run = self.groups.get_mut(&group).expect("it was seen");
             let full = run.set_full(!fits.contains(&group));
             full.into_iter().for_each(|input| self.input(group, input, out));
         }
-        (self.places.seen, self.places.squeezed) = (seen, squeezed);
+        (self.placement.seen, self.placement.preempting) = (seen, preempting);
     }
 
     /// Returns the groups that are down for lack of room and may now preempt others on this node.
-    fn squeezed(&mut self, seen: &[(GroupId, Wish, Seen)], now: Stamp) -> Vec<GroupId> {
+    fn preempting(&mut self, seen: &[(GroupId, Wish, Seen)], now: Stamp) -> Vec<GroupId> {
         let me = self.me.id;
         let down = |(id, _, seen): &&(GroupId, Wish, Seen)| {
             seen.leader.is_none() && seen.ready == [me] && self.groups[id].is_full()
         };
         let down: Vec<_> = seen.iter().filter(down).collect();
-        self.places.waits.retain(|id, _| down.iter().any(|(other, ..)| other == id));
+        self.placement.waits.retain(|id, _| down.iter().any(|(other, ..)| other == id));
         let mut due = Vec::new();
         for (id, wish, _) in down {
-            let since = *self.places.waits.entry(*id).or_insert(now);
+            let since = *self.placement.waits.entry(*id).or_insert(now);
             let before = wish.candidates.iter().take_while(|node| **node != me).count();
-            let turns = PATIENCE * (1 + u32::try_from(before).expect("few candidates"));
+            let turns = PREEMPT_AFTER_LEASES * (1 + u32::try_from(before).expect("few candidates"));
             let patience = self.groups[id].config.timetable.lease * turns;
             due.extend((now.longest_since(since) >= patience).then_some(*id));
         }

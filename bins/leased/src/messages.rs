@@ -6,7 +6,7 @@ use hotspare_core::{Epoch, NodeId};
 use hotspare_daemon::{Priority, message_id, record};
 use std::time::Duration;
 
-fn parts(event: Event) -> (Option<Epoch>, Option<NodeId>, Option<Why>, Option<Duration>) {
+fn journal_fields(event: Event) -> (Option<Epoch>, Option<NodeId>, Option<Why>, Option<Duration>) {
     match event {
         Event::Acquired { epoch, from, took } => (Some(epoch), from, None, Some(took)),
         Event::Suspects { holder, epoch, .. } => (Some(epoch), Some(holder), None, None),
@@ -33,7 +33,7 @@ fn parts(event: Event) -> (Option<Epoch>, Option<NodeId>, Option<Why>, Option<Du
 }
 
 /// The context needed to format a group's messages.
-pub struct Words<'a> {
+pub struct MessageContext<'a> {
     pub config: &'a Config,
     pub group: &'a Group,
     /// The service that failed last, if known.
@@ -41,30 +41,30 @@ pub struct Words<'a> {
     /// Why this node cannot reach its clients.
     pub cut: &'a str,
     /// The health problem, if it is the only reason that this node is not ready.
-    pub unwell: Option<&'a str>,
+    pub unhealthy: Option<&'a str>,
 }
 
-impl Words<'_> {
+impl MessageContext<'_> {
     /// Logs `event` to the journal and returns the message.
-    pub fn tell(&self, me: &str, event: Event) -> String {
-        let (id, priority, sentence) = self.sentence(event);
+    pub fn log(&self, me: &str, event: Event) -> String {
+        let (id, priority, describe) = self.describe(event);
         let mut fields = vec![("GROUP", self.group.name.clone()), ("NODE", me.to_owned())];
-        let (epoch, peer, reason, span) = parts(event);
+        let (epoch, peer, reason, span) = journal_fields(event);
         fields.extend(epoch.map(|epoch| ("EPOCH", epoch.to_string())));
         fields.extend(peer.map(|peer| ("PEER", self.name(peer).to_owned())));
         fields.extend(reason.map(|why| ("REASON", self.why(why))));
-        let unwell = self.unwell.filter(|_| event == Event::UplinkLost);
-        fields.extend(unwell.map(|what| ("REASON", what.to_owned())));
+        let unhealthy = self.unhealthy.filter(|_| event == Event::UplinkLost);
+        fields.extend(unhealthy.map(|what| ("REASON", what.to_owned())));
         fields.extend(span.map(|span| ("TOOK_USEC", span.as_micros().to_string())));
-        record(id, priority, format!("{}: {sentence}", self.group.name), &fields);
-        sentence
+        record(id, priority, format!("{}: {describe}", self.group.name), &fields);
+        describe
     }
 
     fn name(&self, node: NodeId) -> &str {
         self.config.node_name(node)
     }
 
-    fn sentence(&self, event: Event) -> (&'static str, Priority, String) {
+    fn describe(&self, event: Event) -> (&'static str, Priority, String) {
         use Priority::{Info, Notice, Warning};
         match event {
             Event::BidStarted { .. } => (message_id::BID_STARTED, Info, "nobody holds the lease: asking for it".into()),
@@ -167,7 +167,7 @@ impl Words<'_> {
                 "paused on all candidates: nothing moves by itself until `hotspare resume`".into(),
             ),
             Event::Resumed => (message_id::RESUMED, Notice, "resumed".into()),
-            Event::UplinkLost if let Some(what) = self.unwell => (
+            Event::UplinkLost if let Some(what) = self.unhealthy => (
                 message_id::UNWELL,
                 Warning,
                 format!("this node is not ready for the role while it is not well: {what}"),
@@ -177,7 +177,7 @@ impl Words<'_> {
                 Warning,
                 format!("this node does not reach its clients any more: {}", self.cut),
             ),
-            Event::UplinkBack if self.unwell.is_some() => {
+            Event::UplinkBack if self.unhealthy.is_some() => {
                 (message_id::WELL_AGAIN, Notice, "this node is well again, and ready for the role".into())
             }
             Event::UplinkBack => (message_id::UPLINK_BACK, Notice, "this node reaches its clients again".into()),
@@ -222,7 +222,7 @@ impl Words<'_> {
                     self.name(to)
                 )
             }
-            Why::UplinkLost { to } if let Some(what) = self.unwell => {
+            Why::UplinkLost { to } if let Some(what) = self.unhealthy => {
                 format!("this node is not well ({what}), and {} is", self.name(to))
             }
             Why::UplinkLost { to } => {

@@ -5,10 +5,10 @@
 //! incarnation that the proof will cover and removes the file. `ControlRequest::Fenced` reports the result; a
 //! disconnect counts as failure.
 
-use crate::NodeRun;
+use crate::Daemon;
 use crate::Outgoing;
 use crate::control::Caller;
-use crate::group::GroupRun;
+use crate::group::GroupDriver;
 use hotspare_config::{Config, Group, Node, Proof};
 use hotspare_core::lease::{FenceConfig, Input};
 use hotspare_core::message::Fenced;
@@ -20,19 +20,19 @@ use std::path::Path;
 use std::time::Duration;
 
 /// A requested fence action fails if it has not started within this time.
-const PATIENCE: Duration = Duration::from_secs(15);
+const START_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A fence action in progress.
-struct Shot {
+struct FenceAction {
     caller: Caller,
     targets: Vec<(GroupId, Fenced)>,
 }
 
 #[derive(Default)]
-pub struct Shots {
+pub struct FenceActions {
     /// Start deadlines of requested actions.
-    orders: BTreeMap<NodeId, Stamp>,
-    under_way: Vec<Shot>,
+    requested: BTreeMap<NodeId, Stamp>,
+    running: Vec<FenceAction>,
 }
 
 /// Computes which nodes this one may fence and when: after half a lease without contact (a quarter in a fence pair),
@@ -49,42 +49,42 @@ pub fn fencing(config: &Config, me: &Node, group: &Group) -> Option<FenceConfig>
     Some(FenceConfig { silence, delay, votes, devices })
 }
 
-impl Shots {
+impl FenceActions {
     /// Clears requests left by a previous instance of this daemon.
     pub fn forget(names: impl Iterator<Item = String>) {
         names.for_each(|name| Order::new(&name, "fence").take_back());
     }
 }
 
-impl NodeRun {
+impl Daemon {
     /// Requests that `node` be fenced.
-    pub fn order_shot(&mut self, node: NodeId) {
+    pub fn request_fence(&mut self, node: NodeId) {
         if let Err(error) = Order::new(self.config.node_name(node), "fence").give() {
             tracing::error!("{error}; nobody is switched off");
         }
-        self.shots.orders.insert(node, clock::now().plus(PATIENCE));
+        self.fencing.requested.insert(node, clock::now().plus(START_TIMEOUT));
     }
 
     /// Records the start of a fence action against `name`, and describes the groups it affects.
-    pub fn shot_begins(&mut self, caller: Caller, name: &str, out: &mut Outgoing) -> Result<String, String> {
+    pub fn on_fence_started(&mut self, caller: Caller, name: &str, out: &mut Outgoing) -> Result<String, String> {
         let node = NodeId::of(name);
         if self.config.node(name).is_none() {
             return Err(format!("the configuration in force has no node \"{name}\""));
         }
-        self.shots.orders.remove(&node);
+        self.fencing.requested.remove(&node);
         Order::new(name, "fence").take_back();
-        let mut shot = Shot { caller, targets: Vec::new() };
+        let mut action = FenceAction { caller, targets: Vec::new() };
         let mut names = Vec::new();
         for group in self.groups.keys().copied().collect::<Vec<_>>() {
             self.input(group, Input::FenceBegins { node }, out);
             let run = &self.groups[&group];
             if let Some(target) = run.fence_target().filter(|target| target.node == node) {
-                shot.targets.push((group, target));
+                action.targets.push((group, target));
                 names.push(run.config.name.clone());
             }
         }
-        self.shots.under_way.retain(|other| other.caller != caller);
-        self.shots.under_way.push(shot);
+        self.fencing.running.retain(|other| other.caller != caller);
+        self.fencing.running.push(action);
         Ok(match names.is_empty() {
             true => format!("no group waits for {name} here"),
             false => format!("a proof counts for {}", names.join(", ")),
@@ -92,11 +92,11 @@ impl NodeRun {
     }
 
     /// Records the result of a fence action. Returns a message for each group that does not accept this kind of proof.
-    pub fn shot_ended(&mut self, caller: Caller, proof: Option<Proof>, out: &mut Outgoing) -> Vec<String> {
+    pub fn on_fence_finished(&mut self, caller: Caller, proof: Option<Proof>, out: &mut Outgoing) -> Vec<String> {
         let mut refused = Vec::new();
-        let place = self.shots.under_way.iter().position(|shot| shot.caller == caller);
+        let place = self.fencing.running.iter().position(|action| action.caller == caller);
         let Some(place) = place else { return refused };
-        for (group, target) in self.shots.under_way.remove(place).targets {
+        for (group, target) in self.fencing.running.remove(place).targets {
             let config = &self.groups[&group].config;
             let proven = proof.is_some_and(|proof| config.proofs.contains(&proof));
             if let Some(proof) = proof.filter(|_| !proven) {
@@ -110,15 +110,15 @@ impl NodeRun {
     }
 
     /// Fails the requests that did not start in time.
-    pub fn give_up_shots(&mut self, now: Stamp, out: &mut Outgoing) {
+    pub fn expire_fence_requests(&mut self, now: Stamp, out: &mut Outgoing) {
         let late: Vec<NodeId> =
-            self.shots.orders.iter().filter(|(_, until)| now.any_past(**until)).map(|(node, _)| *node).collect();
+            self.fencing.requested.iter().filter(|(_, until)| now.any_past(**until)).map(|(node, _)| *node).collect();
         for node in late {
-            self.shots.orders.remove(&node);
+            self.fencing.requested.remove(&node);
             let name = self.config.node_name(node).to_owned();
             Order::new(&name, "fence").take_back();
             tracing::error!(
-                "hotspare-fence@{name}.service did not begin within {PATIENCE:?}: is hotspare-fence@{name}.path active?"
+                "hotspare-fence@{name}.service did not begin within {START_TIMEOUT:?}: is hotspare-fence@{name}.path active?"
             );
             for group in self.groups.keys().copied().collect::<Vec<_>>() {
                 if let Some(target) = self.groups[&group].fence_target().filter(|target| target.node == node) {
@@ -135,7 +135,8 @@ impl NodeRun {
             node.id != self.me.id && self.groups.values().any(|run| run.config.candidates.contains(&node.name))
         };
         let line = |node: &Node| {
-            let shooting = self.groups.values().filter_map(GroupRun::fence_target).any(|target| target.node == node.id);
+            let shooting =
+                self.groups.values().filter_map(GroupDriver::fence_target).any(|target| target.node == node.id);
             let test = std::fs::read(Path::new(FENCE_TESTS).join(&node.name)).ok();
             let test: Option<FenceTest> = test.and_then(|text| serde_json::from_slice(&text).ok());
             let tried_s = test.as_ref().map(|test| now.saturating_sub(test.at_s));
@@ -150,7 +151,7 @@ impl NodeRun {
     }
 
     /// Returns the boot-clock time at which the next request times out.
-    pub fn shots_wake_at(&self) -> u64 {
-        self.shots.orders.values().map(|until| until.boot).min().unwrap_or(u64::MAX)
+    pub fn fence_deadline(&self) -> u64 {
+        self.fencing.requested.values().map(|until| until.boot).min().unwrap_or(u64::MAX)
     }
 }

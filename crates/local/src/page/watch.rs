@@ -96,28 +96,28 @@ mod tests {
 
     #[test]
     fn state_follows_deadlines_and_page() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("x.page");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("x.page");
         let (mut writer, _) = PageWriter::open(&path).unwrap();
         let follow = || LeaseWatch::on(PageReader::open(&path).unwrap());
         assert!(follow().is_none(), "nothing is on it yet");
         writer.publish(&tenure(1, 1000));
-        let mut tenancy = follow().unwrap();
-        let mut standing = |now| tenancy.look(at(now));
+        let mut watch = follow().unwrap();
+        let mut standing = |now| watch.look(at(now));
         assert_eq!(standing(1799), LeaseState::Valid);
         assert_eq!(standing(1800), LeaseState::Expiring);
         assert_eq!(standing(1900), LeaseState::Expired);
         writer.publish(&tenure(1, 1850));
         assert_eq!(standing(1900), LeaseState::Valid, "renewed in time");
-        assert_eq!(tenancy.until_step(at(1900), true), Duration::from_millis(750));
-        assert_eq!(tenancy.until_step(at(1900), false), Duration::from_millis(850));
+        assert_eq!(watch.until_step(at(1900), true), Duration::from_millis(750));
+        assert_eq!(watch.until_step(at(1900), false), Duration::from_millis(850));
         assert_eq!(
-            tenancy.look(Stamp { boot: at(9000).boot, raw: at(1900).raw }),
+            watch.look(Stamp { boot: at(9000).boot, raw: at(1900).raw }),
             LeaseState::Expired,
             "a suspend counts"
         );
         writer.publish(&tenure(2, 1900));
-        assert_eq!(tenancy.look(at(1950)), LeaseState::Expired, "another tenure is not this one");
+        assert_eq!(watch.look(at(1950)), LeaseState::Expired, "another tenure is not this one");
         writer.publish(&Tenure { held: false, ..tenure(2, 1900) });
         assert!(follow().is_none());
     }

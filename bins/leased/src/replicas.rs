@@ -10,26 +10,26 @@ use std::collections::BTreeMap;
 use tokio::sync::mpsc::Sender;
 
 /// A connected volume daemon and the last update sent to it.
-struct Follower {
+struct VolumeClient {
     caller: Caller,
     answer: Sender<ControlReply>,
-    told: Option<ControlReply>,
+    last_sent: Option<ControlReply>,
     catching_up: Option<CatchingUp>,
 }
 
 /// The volume daemons of one group.
-pub struct Followers {
-    wishes: InSyncRequests,
-    there: BTreeMap<String, Follower>,
+pub struct VolumeClients {
+    requests: InSyncRequests,
+    connected: BTreeMap<String, VolumeClient>,
     /// The last in-sync request passed to the lease state machine.
     asked: Option<(Epoch, NodeSet, Noted)>,
     again: bool,
 }
 
-impl Followers {
-    pub fn of(group: &Group) -> Followers {
-        let wishes = InSyncRequests::of(group.volumes.iter().map(|volume| volume.name.as_str()));
-        Followers { wishes, there: BTreeMap::new(), asked: None, again: false }
+impl VolumeClients {
+    pub fn of(group: &Group) -> VolumeClients {
+        let requests = InSyncRequests::of(group.volumes.iter().map(|volume| volume.name.as_str()));
+        VolumeClients { requests, connected: BTreeMap::new(), asked: None, again: false }
     }
 
     /// Records the replica state of `volume` and subscribes its daemon to the in-sync set. Returns `None` for an
@@ -37,68 +37,81 @@ impl Followers {
     pub fn attach(
         &mut self,
         volume: &str,
-        (caller, answer): (Caller, Sender<ControlReply>),
+        caller: Caller,
+        answer: Sender<ControlReply>,
         data: CopyState,
     ) -> Option<Input> {
-        let known =
-            if self.is(caller, volume) { self.wishes.worth(volume, data) } else { self.wishes.attach(volume, data) };
+        let known = if self.is_current(caller, volume) {
+            self.requests.worth(volume, data)
+        } else {
+            self.requests.attach(volume, data)
+        };
         if known {
-            self.there.insert(volume.to_owned(), Follower { caller, answer, told: None, catching_up: None });
+            self.connected
+                .insert(volume.to_owned(), VolumeClient { caller, answer, last_sent: None, catching_up: None });
         }
-        known.then(|| Input::Data(self.wishes.data()))
+        known.then(|| Input::Data(self.requests.data()))
     }
 
     /// Records a requested in-sync set. Requests from a superseded connection are ignored.
-    pub fn wish(&mut self, caller: Caller, volume: &str, (epoch, wish, noted): (Epoch, u64, Noted), set: &[String]) {
+    pub fn request_set(
+        &mut self,
+        caller: Caller,
+        volume: &str,
+        epoch: Epoch,
+        sequence: u64,
+        noted: Noted,
+        set: &[String],
+    ) {
         let set = NodeSet::of(set.iter().map(|name| NodeId::of(name)));
-        if let (Some(set), true) = (set, self.is(caller, volume)) {
-            self.wishes.wish(volume, epoch, wish, set);
-            self.wishes.note(volume, epoch, noted);
+        if let (Some(set), true) = (set, self.is_current(caller, volume)) {
+            self.requests.wish(volume, epoch, sequence, set);
+            self.requests.note(volume, epoch, noted);
             self.again = true;
         }
     }
 
     pub fn note_catching_up(&mut self, caller: Caller, volume: &str, copy: Option<CatchingUp>) {
-        if let Some(follower) = self.there.get_mut(volume).filter(|follower| follower.caller == caller) {
-            follower.catching_up = copy;
+        if let Some(client) = self.connected.get_mut(volume).filter(|client| client.caller == caller) {
+            client.catching_up = copy;
         }
     }
 
     /// Returns the slowest resync, because a node is in sync only when all its replicas are.
     pub fn catching_up(&self) -> Option<&CatchingUp> {
-        let all = self.there.values().filter_map(|follower| follower.catching_up.as_ref());
+        let all = self.connected.values().filter_map(|client| client.catching_up.as_ref());
         all.max_by_key(|copy| copy.seconds_left.unwrap_or(u32::MAX))
     }
 
-    fn is(&self, caller: Caller, volume: &str) -> bool {
-        self.there.get(volume).is_some_and(|follower| follower.caller == caller)
+    fn is_current(&self, caller: Caller, volume: &str) -> bool {
+        self.connected.get(volume).is_some_and(|client| client.caller == caller)
     }
 
     /// Handles a disconnect: that daemon's replica can no longer be promoted.
     pub fn hung_up(&mut self, caller: Caller) -> Option<Input> {
-        let gone = self.there.extract_if(.., |_, follower| follower.caller == caller);
+        let gone = self.connected.extract_if(.., |_, client| client.caller == caller);
         let gone: Vec<String> = gone.map(|(volume, _)| volume).collect();
-        gone.iter().for_each(|volume| self.wishes.gone(volume));
-        (!gone.is_empty()).then(|| Input::Data(self.wishes.data()))
+        gone.iter().for_each(|volume| self.requests.gone(volume));
+        (!gone.is_empty()).then(|| Input::Data(self.requests.data()))
     }
 
     /// Returns the change to propose to the voters, if it is new or was requested again.
     pub fn wanted(&mut self, lease: &Lease) -> Option<[Input; 2]> {
         let (chosen, epoch) = (lease.copies()?.insync, lease.status().tenure?.epoch);
-        let wanted = (epoch, self.wishes.wanted(epoch, chosen)?, self.wishes.noted(epoch));
+        let wanted = (epoch, self.requests.wanted(epoch, chosen)?, self.requests.noted(epoch));
         let due = std::mem::take(&mut self.again) || self.asked != Some(wanted);
         self.asked = Some(wanted);
         due.then_some([Input::Noted(wanted.2), Input::InSync(wanted.1)])
     }
 
     /// Sends the current in-sync set to each daemon that does not have it yet.
-    pub fn tell(&mut self, config: &Config, lease: &Lease) {
+    pub fn send_updates(&mut self, config: &Config, lease: &Lease) {
         let (Some(copies), Some(acks)) = (lease.copies(), lease.ack_set()) else { return };
         let Some(tenure) = lease.status().tenure else { return };
         let names = |set: &NodeSet| set.iter().map(|node| config.node_name(node).to_owned()).collect();
-        for (volume, follower) in &mut self.there {
-            let (wish, acks) = self.wishes.answer(volume, tenure.epoch, acks);
-            let tell = ControlReply::Copies {
+        for (volume, client) in &mut self.connected {
+            let (wish, acks) = self.requests.answer(volume, tenure.epoch, acks);
+            let update = ControlReply::Copies {
                 epoch: tenure.epoch.0,
                 wish,
                 generation: copies.generation.to_string(),
@@ -106,19 +119,19 @@ impl Followers {
                 chosen: names(&copies.insync),
                 noted: Some(copies.noted().word()),
             };
-            if follower.told.as_ref() != Some(&tell) && follower.answer.try_send(tell.clone()).is_ok() {
-                follower.told = Some(tell);
+            if client.last_sent.as_ref() != Some(&update) && client.answer.try_send(update.clone()).is_ok() {
+                client.last_sent = Some(update);
             }
         }
     }
 
     /// Returns the name of the first connected volume.
     pub fn first(&self) -> &str {
-        self.there.keys().next().map_or("", String::as_str)
+        self.connected.keys().next().map_or("", String::as_str)
     }
 
     /// Returns the first volume whose local replica is unusable.
     pub fn unfit(&self) -> Option<&str> {
-        self.wishes.unfit()
+        self.requests.unfit()
     }
 }

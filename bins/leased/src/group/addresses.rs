@@ -1,16 +1,16 @@
 //! Tracks problems with the group's addresses on this node.
 
-use super::GroupRun;
-use super::status::could_lead;
+use super::GroupDriver;
+use super::status::is_peer_ready;
 use crate::control::Caller;
 use hotspare_core::lease::{Input, PhaseName};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Problems with the group's addresses and their interfaces.
 #[derive(Default)]
-pub struct Places {
+pub struct AddressProblems {
     /// Interfaces without a carrier.
-    dark: BTreeSet<String>,
+    no_carrier: BTreeSet<String>,
     /// Addresses that cannot be added, with the cause, by reporting client.
     unclaimed: BTreeMap<Caller, Vec<String>>,
     /// Addresses that another host also uses.
@@ -19,23 +19,23 @@ pub struct Places {
     considered: usize,
 }
 
-impl Places {
+impl AddressProblems {
     pub fn hung_up(&mut self, caller: Caller) {
         self.unclaimed.remove(&caller);
         self.rivals.remove(&caller);
     }
 
-    pub fn are_lit(&self) -> bool {
-        self.dark.is_empty()
+    pub fn have_carrier(&self) -> bool {
+        self.no_carrier.is_empty()
     }
 
     /// Describes why this node cannot reach its clients.
-    pub fn why_cut(&self) -> String {
-        if self.dark.is_empty() {
+    pub fn uplink_problem(&self) -> String {
+        if self.no_carrier.is_empty() {
             return "nothing of its `uplink` answers".into();
         }
-        let dark = self.dark.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-        format!("{dark} is down or has no carrier (look at its cable and its switch)")
+        let no_carrier = self.no_carrier.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
+        format!("{no_carrier} is down or has no carrier (look at its cable and its switch)")
     }
 
     /// Returns the missing addresses without duplicates, which occur while a client reconnects.
@@ -44,39 +44,39 @@ impl Places {
     }
 }
 
-impl GroupRun {
-    pub fn note_dark(&mut self, interfaces: BTreeSet<String>) -> Input {
-        self.places.dark = interfaces;
+impl GroupDriver {
+    pub fn set_no_carrier(&mut self, interfaces: BTreeSet<String>) -> Input {
+        self.addresses.no_carrier = interfaces;
         self.uplink()
     }
 
     pub fn note_unclaimed(&mut self, caller: Caller, what: Vec<String>, rivals: Vec<String>) {
-        for line in what.iter().filter(|line| !self.places.unclaimed().contains(line.as_str())) {
+        for line in what.iter().filter(|line| !self.addresses.unclaimed().contains(line.as_str())) {
             tracing::warn!("{}: an address cannot be here: {line}", self.config.name);
         }
-        self.places.unclaimed.insert(caller, what);
-        self.places.rivals.insert(caller, rivals);
+        self.addresses.unclaimed.insert(caller, what);
+        self.addresses.rivals.insert(caller, rivals);
     }
 
     /// Fails over if all addresses are missing, or more than before. A stable partial set stays, because the other node
     /// may do no better and the group would flap.
-    pub fn gives_addresses_up(&mut self) -> Option<Input> {
-        let unclaimed = self.places.unclaimed();
+    pub fn fail_over_for_addresses(&mut self) -> Option<Input> {
+        let unclaimed = self.addresses.unclaimed();
         let (missing, first) = (unclaimed.len(), unclaimed.first().map(|line| format!("an address ({line})")));
         let status = self.lease.status();
-        let another = status.peers.iter().any(|peer| could_lead(&status, peer));
+        let another = status.peers.iter().any(|peer| is_peer_ready(&status, peer));
         if status.phase != PhaseName::Held || status.paused || !another {
-            self.places.considered = self.places.considered.min(missing); // reconsider once failover is possible
+            self.addresses.considered = self.addresses.considered.min(missing); // reconsider once failover is possible
             return None;
         }
-        let fewer = missing > std::mem::replace(&mut self.places.considered, missing);
+        let fewer = missing > std::mem::replace(&mut self.addresses.considered, missing);
         self.give_up(first.filter(|_| fewer || missing >= self.config.addresses.len())?)
     }
 
     /// Describes address problems for `status`.
     pub(super) fn unclaimed(&self) -> String {
-        let missing = self.places.unclaimed().into_iter().map(|line| format!("; an address cannot be here: {line}"));
-        let rivals: BTreeSet<&String> = self.places.rivals.values().flatten().collect();
+        let missing = self.addresses.unclaimed().into_iter().map(|line| format!("; an address cannot be here: {line}"));
+        let rivals: BTreeSet<&String> = self.addresses.rivals.values().flatten().collect();
         missing
             .chain(rivals.into_iter().map(|line| format!("; another machine has an address of the group: {line}")))
             .collect()
