@@ -66,7 +66,7 @@ def story(lab: Cluster, shell: str | None) -> int:
     [boot.join() for boot in boots]
     alpha.wait_for_unit("cluster-primary.target")
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'beta (ready)'")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'beta would lead'")
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'beta would take over'")
     run_shown(alpha, "hotspare status")
 
     headline("A client asks http://vip/who every 2 ms, all the while.")

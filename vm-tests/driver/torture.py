@@ -181,7 +181,7 @@ class Round:
                 if group["role"] == "primary" and self.by_hand:
                     # What somebody stopped by hand, somebody starts again.
                     node.execute("systemctl start --no-block nginx.service")
-                if "abstains" in group["state"] and "primary" not in roles.values() and time.monotonic() > deadline - 80:
+                if "backing off" in group["state"] and "primary" not in roles.values() and time.monotonic() > deadline - 80:
                     node.execute("timeout 5 hotspare switchover")
             code, who = self.client.execute("curl -sf --max-time 1 http://vip/who", timeout=20)
             if sorted(roles.values()) == ["primary", "standby"] and code == 0:

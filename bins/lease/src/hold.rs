@@ -81,7 +81,7 @@ fn run_command(
 }
 
 fn number(text: &str) -> Result<u64, Failure> {
-    text.parse().map_err(Exit::Protocol.why("the daemon's answer is not understood"))
+    text.parse().map_err(Exit::Protocol.why("cannot parse the daemon's reply"))
 }
 
 fn signals() -> Result<SignalFd, Failure> {
@@ -131,7 +131,7 @@ fn pause(client: Option<&Client>, signals: &SignalFd, group: &str, end: Option<S
     let longest = if client.is_some() { POLL_INTERVAL * 50 } else { POLL_INTERVAL * 5 };
     let left = end.map_or(longest, |end| clock::now().longest_until(end)).min(longest);
     if left.is_zero() {
-        let message = format!("the lease of {group} was not free within the time given");
+        let message = format!("timed out waiting for the lease of {group}");
         return Err(Failure::new(Exit::TempFail, message));
     }
     let mut ready = vec![PollFd::new(signals.as_fd(), PollFlags::POLLIN)];

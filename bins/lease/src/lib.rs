@@ -57,7 +57,7 @@ fn group_status(group: &str) -> Result<(String, GroupStatus), Failure> {
     let known: Vec<_> = status.groups.iter().map(|group| group.name.clone()).collect();
     match status.groups.into_iter().find(|known| known.name == group) {
         Some(found) => Ok((status.node, found)),
-        None => Err(Failure::new(Exit::Usage, format!("no group \"{group}\" here (there is: {})", known.join(", ")))),
+        None => Err(Failure::new(Exit::Usage, format!("no group \"{group}\" here (available: {})", known.join(", ")))),
     }
 }
 

@@ -123,7 +123,7 @@ async fn connected(
             .at(lease1::path(&item.name), known.states.get(&item.name).cloned().unwrap_or_default())
             .await?;
     }
-    let refused = |error: &zbus::Error| tracing::warn!("not published as {} on the bus yet: {error}", lease1::NAME);
+    let refused = |error: &zbus::Error| tracing::warn!("cannot acquire the D-Bus name {} yet: {error}", lease1::NAME);
     tokio::spawn(hotspare_bus::own(connection.clone(), lease1::NAME.into(), refused));
     let manager = ManagerProxy::new(&connection).await?;
     manager.subscribe().await?;

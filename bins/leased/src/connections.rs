@@ -25,7 +25,7 @@ const BURST: usize = 16;
 /// Everything is announced again within this many scans, to recover from packet loss and restarts.
 const REPEAT_SCANS: usize = 10;
 
-const CONSEQUENCE: &str = "clients that wait for an answer when this node dies will not be told";
+const CONSEQUENCE: &str = "client connections will not be reset after a failover";
 
 type EventSender = tokio::sync::mpsc::Sender<(GroupId, GroupEvent)>;
 
@@ -45,7 +45,7 @@ impl ConnectionTracker {
         let mut scanner = Scanner { groups, announced: BTreeMap::new(), updates, failed: false };
         let thread = std::thread::Builder::new().name("connections".into()).spawn(move || scanner.run(&primary));
         if let Err(error) = thread {
-            tracing::warn!("no thread to look for connections: {error}; {CONSEQUENCE}");
+            tracing::warn!("cannot start the connection tracking thread: {error}; {CONSEQUENCE}");
         }
         ConnectionTracker { primary: BTreeSet::new(), sender }
     }
@@ -100,7 +100,7 @@ impl Scanner {
             Ok(found) => found,
             Err(error) => {
                 if !std::mem::replace(&mut self.failed, true) {
-                    tracing::warn!("cannot look for connections: {error}; {CONSEQUENCE}");
+                    tracing::warn!("cannot list TCP connections: {error}; {CONSEQUENCE}");
                 }
                 return;
             }

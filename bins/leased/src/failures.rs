@@ -36,7 +36,7 @@ pub async fn check(
             tracing::info!("{name}: no unit of the role has failed meanwhile");
         } else {
             let failed = failed.join(", ");
-            tracing::warn!("{name}: {failed} failed, and nobody has started it again");
+            tracing::warn!("{name}: {failed} failed and has not been restarted");
             let _ = changes.send((group, GroupEvent::Failed(failed))).await;
         }
     }

@@ -60,7 +60,7 @@ impl Daemon {
     /// Requests that `node` be fenced.
     pub fn request_fence(&mut self, node: NodeId) {
         if let Err(error) = Order::new(self.config.node_name(node), "fence").give() {
-            tracing::error!("{error}; nobody is switched off");
+            tracing::error!("{error}; the fence action cannot start");
         }
         self.fencing.requested.insert(node, clock::now().plus(START_TIMEOUT));
     }
@@ -69,7 +69,7 @@ impl Daemon {
     pub fn on_fence_started(&mut self, caller: Caller, name: &str, out: &mut Outgoing) -> Result<String, String> {
         let node = NodeId::of(name);
         if self.config.node(name).is_none() {
-            return Err(format!("the configuration in force has no node \"{name}\""));
+            return Err(format!("the active configuration has no node \"{name}\""));
         }
         self.fencing.requested.remove(&node);
         Order::new(name, "fence").take_back();
@@ -87,7 +87,7 @@ impl Daemon {
         self.fencing.running.push(action);
         Ok(match names.is_empty() {
             true => format!("no group waits for {name} here"),
-            false => format!("a proof counts for {}", names.join(", ")),
+            false => format!("fencing applies to {}", names.join(", ")),
         })
     }
 
@@ -101,7 +101,10 @@ impl Daemon {
             let proven = proof.is_some_and(|proof| config.proofs.contains(&proof));
             if let Some(proof) = proof.filter(|_| !proven) {
                 let (name, word) = (self.config.node_name(target.node), proof.word());
-                refused.push(format!("{}: that {name} is off by {word} is not proof enough (`proof`)", config.name));
+                refused.push(format!(
+                    "{}: fencing {name} by {word} is not accepted by the group's `proof` setting",
+                    config.name
+                ));
             }
             self.input(group, Input::FenceEnded { target, proven }, out);
         }
@@ -118,7 +121,7 @@ impl Daemon {
             let name = self.config.node_name(node).to_owned();
             Order::new(&name, "fence").take_back();
             tracing::error!(
-                "hotspare-fence@{name}.service did not begin within {START_TIMEOUT:?}: is hotspare-fence@{name}.path active?"
+                "hotspare-fence@{name}.service did not start within {START_TIMEOUT:?}: is hotspare-fence@{name}.path active?"
             );
             for group in self.groups.keys().copied().collect::<Vec<_>>() {
                 if let Some(target) = self.groups[&group].fence_target().filter(|target| target.node == node) {

@@ -274,7 +274,7 @@ impl GroupDriver {
                 if !tenure.held {
                     self.set_trigger("take", false);
                     if !self.config.is_lock() {
-                        self.notify_gate("the lease is over"); // a script would treat this as a release request
+                        self.notify_gate("the lease has ended"); // a script would treat this as a release request
                     }
                 }
             }
@@ -285,7 +285,7 @@ impl GroupDriver {
             Command::StartStandby => {
                 self.set_trigger("yield", true);
                 if self.config.is_lock() {
-                    self.notify_gate("an operator asked for another node");
+                    self.notify_gate("an operator requested a switchover");
                 }
             }
             Command::Answer { request, verdict } => self.answer(config, request, verdict),
@@ -352,7 +352,7 @@ impl GroupDriver {
             return refuse(if hold {
                 "this group is driven by its units: use `systemctl start` on its primary target, or `hotspare switchover`"
             } else {
-                "this group has no units; `hotspare-lease hold` takes it"
+                "this group is a lock without units; acquire it with `hotspare-lease hold`"
             });
         }
         if self.gate.is_some() || self.lease.is_claimed() {
@@ -370,7 +370,7 @@ impl GroupDriver {
         }
         self.set_trigger("take", false);
         if self.stale {
-            let reason = "process 1 has yet to make the units of the configuration in force (hotspare-refresh.service): try again";
+            let reason = "systemd has not yet generated the units for the active configuration (hotspare-refresh.service): try again";
             return refuse(reason);
         }
         if self.out {

@@ -27,10 +27,12 @@ impl History {
                 let _ = recalled.set(all.iter().map(|one| (one.group.clone(), one.clone())).collect());
                 write(all, &news);
             }
-            Err(error) => tracing::warn!("cannot read {}: {error}; moves are in the journal alone", moves::FILE),
+            Err(error) => {
+                tracing::warn!("cannot read {}: {error}; failovers are recorded only in the journal", moves::FILE)
+            }
         };
         if let Err(error) = std::thread::Builder::new().name("history".into()).spawn(run) {
-            tracing::warn!("no thread to write down moves: {error}");
+            tracing::warn!("cannot start the failover history thread: {error}");
         }
         History { writer, former }
     }
@@ -55,7 +57,7 @@ fn write(mut all: Vec<Move>, news: &Receiver<Move>) {
     while let Ok(first) = news.recv() {
         std::iter::once(first).chain(news.try_iter()).for_each(|new| moves::add(&mut all, new));
         if let Err(error) = whole::write(Path::new(moves::FILE), moves::text(&all).as_bytes(), 0o644) {
-            tracing::warn!("cannot write {}: {error}; the last move is in the journal alone", moves::FILE);
+            tracing::warn!("cannot write {}: {error}; the last failover is recorded only in the journal", moves::FILE);
         }
     }
 }

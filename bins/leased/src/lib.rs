@@ -125,7 +125,7 @@ fn on_reload(args: &Args) -> Option<Shutdown> {
     match key {
         Ok(fits) => Some(if fits { Shutdown::Reexec } else { Shutdown::Exit }),
         Err(failure) => {
-            tracing::error!("the configuration in force stays: {}", failure.message);
+            tracing::error!("reload failed, keeping the active configuration: {}", failure.message);
             None
         }
     }
@@ -136,7 +136,7 @@ fn reexec() -> Failure {
     journal::flush();
     let mut words = std::env::args_os();
     let program = words.next().unwrap_or_default();
-    Exit::OsErr.why("cannot begin again")(std::process::Command::new(program).args(words).exec())
+    Exit::OsErr.why("cannot re-execute the daemon")(std::process::Command::new(program).args(words).exec())
 }
 
 /// The state of the daemon.
@@ -167,10 +167,10 @@ async fn serve(
     let port = Port::Lease.number(&node.config);
     let socket = Datagrams::bind(port, &node.config);
     let mut socket = socket.map_err(Exit::Unavailable.why(format!("cannot listen on UDP port {port}")))?;
-    let mut calls = control::listen().map_err(Exit::CantCreate.why("cannot make the control socket"))?;
+    let mut calls = control::listen().map_err(Exit::CantCreate.why("cannot create the control socket"))?;
     let mut terminate = signal(SignalKind::terminate()).map_err(Exit::OsErr.why("cannot handle signals"))?;
     let mut reload = signal(SignalKind::hangup()).map_err(Exit::OsErr.why("cannot handle signals"))?;
-    let mut alarm = Alarm::new().map_err(Exit::OsErr.why("cannot make a timer"))?;
+    let mut alarm = Alarm::new().map_err(Exit::OsErr.why("cannot create a timer"))?;
     let (changes, mut observed) = channel(64);
     for item in node.watched().into_iter().filter(|item| !item.interfaces.is_empty()) {
         tokio::spawn(links::follow(item, changes.clone()));
@@ -241,7 +241,7 @@ async fn serve(
                 leaving = Some((since, if matches!(first, Shutdown::Exit) { first } else { shutdown }));
                 for run in node.groups.values().filter(|run| run.is_handing_over()) {
                     let (group, most) = (&run.config.name, LINGER.as_secs());
-                    tracing::info!("{group}: told to end: stays until the role is handed over, {most} s at most");
+                    tracing::info!("{group}: delaying shutdown for up to {most} s to finish the handover");
                 }
             }
         }
@@ -341,7 +341,7 @@ impl Daemon {
                 GroupAction::Fence(target) => self.request_fence(target.node),
                 GroupAction::LookForFailures => {
                     if self.bus.try_send(BusRequest::LookForFailures(group)).is_err() {
-                        tracing::warn!("the bus is behind: whether a service has failed is not known");
+                        tracing::warn!("cannot check for failed services: the D-Bus queue is full");
                     }
                 }
             }
@@ -409,7 +409,7 @@ impl Daemon {
         if !groups.is_empty()
             && let Err(error) = hotspare_local::strays::name(&groups)
         {
-            tracing::error!("{error}; what runs without its role here is not stopped");
+            tracing::error!("{error}; cannot stop units that run without the primary role");
         }
     }
 

@@ -67,14 +67,18 @@ impl MessageContext<'_> {
     fn describe(&self, event: Event) -> (&'static str, Priority, String) {
         use Priority::{Info, Notice, Warning};
         match event {
-            Event::BidStarted { .. } => (message_id::BID_STARTED, Info, "nobody holds the lease: asking for it".into()),
+            Event::BidStarted { .. } => (message_id::BID_STARTED, Info, "the lease is free, requesting it".into()),
             Event::BidLost { wait } => {
-                (message_id::BID_LOST, Info, format!("did not get the lease, next try in {}", span(wait)))
+                (message_id::BID_LOST, Info, format!("failed to acquire the lease, retrying in {}", span(wait)))
             }
             Event::Suspects { holder, left, .. } => (
                 message_id::SUSPECTS,
                 Warning,
-                format!("suspects {}: it does not renew its lease, which ends in {}", self.name(holder), span(left)),
+                format!(
+                    "suspects {}: it stopped renewing its lease, which expires in {}",
+                    self.name(holder),
+                    span(left)
+                ),
             ),
             Event::Acquired { epoch, took, .. } => (
                 message_id::ACQUIRED,
@@ -82,19 +86,19 @@ impl MessageContext<'_> {
                 format!("holds the lease, epoch {epoch}, granted by a majority after {}", span(took)),
             ),
             Event::Readopted { epoch } => {
-                (message_id::READOPTED, Notice, format!("restarted, and took up the lease of epoch {epoch} again"))
+                (message_id::READOPTED, Notice, format!("resumed the lease of epoch {epoch} after a restart"))
             }
             Event::Lost { epoch, why } => (
                 message_id::LOST,
                 Warning,
-                format!("lost the lease of epoch {epoch}: {}; everything stops now", self.why(why)),
+                format!("lost the lease of epoch {epoch}: {}; stopping all services", self.why(why)),
             ),
             Event::Yielding { epoch, to, why } => {
-                let to = to.map_or("whoever is ready".into(), |node| self.name(node).to_owned());
+                let to = to.map_or("any eligible node".into(), |node| self.name(node).to_owned());
                 (
                     message_id::YIELDING,
                     Notice,
-                    format!("stops the role of epoch {epoch} to hand over to {to}: {}", self.why(why)),
+                    format!("stopping the primary role of epoch {epoch} to hand over to {to}: {}", self.why(why)),
                 )
             }
             Event::HandedOver { epoch, to, why } => {
@@ -102,22 +106,19 @@ impl MessageContext<'_> {
                 (
                     message_id::HANDED_OVER,
                     Notice,
-                    format!("handed over to {to}, which leads in epoch {epoch}: {}", self.why(why)),
+                    format!("handed over to {to}, which is primary in epoch {epoch}: {}", self.why(why)),
                 )
             }
             Event::Released { epoch, why } => {
-                (message_id::RELEASED, Notice, format!("gave the lease of epoch {epoch} back: {}", self.why(why)))
+                (message_id::RELEASED, Notice, format!("released the lease of epoch {epoch}: {}", self.why(why)))
             }
             Event::Abstains { span: time } => {
-                (message_id::ABSTAINS, Warning, format!("will not take the role by itself for {}", span(time)))
+                (message_id::ABSTAINS, Warning, format!("backing off: no automatic takeover for {}", span(time)))
             }
             Event::StandsIn { heir } => (
                 message_id::STANDS_IN,
                 Warning,
-                format!(
-                    "{} led since a service failed here, and is gone: would take the role all the same",
-                    self.name(heir)
-                ),
+                format!("ending the backoff early: {} took over and is now unreachable", self.name(heir)),
             ),
             Event::VoterSilent { voter, answering, voters } => {
                 let (name, enough) = (self.name(voter), answering * 2 > voters);
@@ -125,15 +126,15 @@ impl MessageContext<'_> {
                 (
                     message_id::VOTER_SILENT,
                     Warning,
-                    format!("voter {name} does not answer; {answering} of {voters} do, {so}"),
+                    format!("voter {name} is unreachable; {answering} of {voters} are reachable, {so}"),
                 )
             }
             Event::VoterBack { voter, answering, voters } => {
                 let name = self.name(voter);
-                (message_id::VOTER_BACK, Info, format!("voter {name} answers; {answering} of {voters} do"))
+                (message_id::VOTER_BACK, Info, format!("voter {name} is reachable again ({answering} of {voters})"))
             }
             Event::Refreshed { epoch } => {
-                (message_id::REFRESHED, Info, format!("brought a voter back in line with epoch {epoch}"))
+                (message_id::REFRESHED, Info, format!("updated a lagging voter to epoch {epoch}"))
             }
             Event::WishRefused { verdict } => {
                 (message_id::WISH_REFUSED, Warning, format!("refused: {}", self.verdict(verdict)))
@@ -146,7 +147,7 @@ impl MessageContext<'_> {
             Event::TooManyMoves { moves } => (
                 message_id::TOO_MANY_MOVES,
                 Warning,
-                format!("took the role {moves} times within an hour without being asked: waits to be asked now"),
+                format!("took over {moves} times within an hour: automatic failover to this node is suspended"),
             ),
             Event::NobodyLeft { epoch } => (
                 message_id::NOBODY_LEFT,
@@ -159,42 +160,38 @@ impl MessageContext<'_> {
             Event::FailedWhilePaused { epoch } => (
                 message_id::FAILED_WHILE_PAUSED,
                 Priority::Error,
-                format!("{} in epoch {epoch}; moves are paused, so it stays down", self.why(Why::ServiceFailed)),
+                format!("{} in epoch {epoch}; failover is paused, so it stays down", self.why(Why::ServiceFailed)),
             ),
             Event::Paused => (
                 message_id::PAUSED,
                 Notice,
-                "paused on all candidates: nothing moves by itself until `hotspare resume`".into(),
+                "automatic failover is paused on all candidates until `hotspare resume`".into(),
             ),
-            Event::Resumed => (message_id::RESUMED, Notice, "resumed".into()),
-            Event::UplinkLost if let Some(what) = self.unhealthy => (
-                message_id::UNWELL,
-                Warning,
-                format!("this node is not ready for the role while it is not well: {what}"),
-            ),
-            Event::UplinkLost => (
-                message_id::UPLINK_LOST,
-                Warning,
-                format!("this node does not reach its clients any more: {}", self.cut),
-            ),
+            Event::Resumed => (message_id::RESUMED, Notice, "automatic failover resumed".into()),
+            Event::UplinkLost if let Some(what) = self.unhealthy => {
+                (message_id::UNWELL, Warning, format!("this node is not eligible while it is unhealthy: {what}"))
+            }
+            Event::UplinkLost => {
+                (message_id::UPLINK_LOST, Warning, format!("this node cannot reach its clients: {}", self.cut))
+            }
             Event::UplinkBack if self.unhealthy.is_some() => {
-                (message_id::WELL_AGAIN, Notice, "this node is well again, and ready for the role".into())
+                (message_id::WELL_AGAIN, Notice, "this node is healthy and eligible again".into())
             }
             Event::UplinkBack => (message_id::UPLINK_BACK, Notice, "this node reaches its clients again".into()),
             Event::Shoots { node, silent, left } => {
                 let (name, silent) = (self.name(node), span(silent));
                 let why = match left {
                     Some(left) => format!("its lease would run for another {}", span(left)),
-                    None => "it votes, and there is no majority without it".into(),
+                    None => "there is no quorum without its vote".into(),
                 };
-                (message_id::SHOOTS, Warning, format!("{name} is to be switched off: silent for {silent}, and {why}"))
+                (message_id::SHOOTS, Warning, format!("fencing {name}: unreachable for {silent}, and {why}"))
             }
             Event::Fenced { node, left } => {
                 let so = match left {
-                    Some(left) => format!("its lease is over, {} early", span(left)),
-                    None => "nobody waits for it any more".into(),
+                    Some(left) => format!("its lease ends {} early", span(left)),
+                    None => "continuing without it".into(),
                 };
-                (message_id::SHOT, Warning, format!("{} is proven to be off: {so}", self.name(node)))
+                (message_id::SHOT, Warning, format!("{} is fenced: {so}", self.name(node)))
             }
         }
     }
@@ -204,31 +201,28 @@ impl MessageContext<'_> {
     pub fn why(&self, why: Why) -> String {
         match why {
             Why::NoMajority { answering, voters } => {
-                format!("no majority of the voters renewed it in time ({answering} of {voters} were heard)")
+                format!("no majority of the voters renewed it in time ({answering} of {voters} were reachable)")
             }
             Why::Deposed { by } => format!("{} holds a later epoch", self.name(by)),
-            Why::Asked { to } => format!("an operator asked for {}", self.name(to)),
+            Why::Asked { to } => format!("an operator requested a switchover to {}", self.name(to)),
             Why::Stopped => "the role was stopped here".into(),
             Why::GateDied => "the gate died".into(),
-            Why::GateExpired => "the gate found the lease at its end".into(),
+            Why::GateExpired => "the lease expired at the gate".into(),
             Why::Unclaimed => "the role did not start".into(),
             Why::ServiceFailed => {
-                format!("{} failed for good", if self.failed.is_empty() { "a service" } else { self.failed })
+                format!("{} failed permanently", if self.failed.is_empty() { "a service" } else { self.failed })
             }
             Why::Failback { to } => format!("{} is preferred and has been ready for a while", self.name(to)),
             Why::BetterPlace { to } => {
-                format!(
-                    "{} is the better place, as the other groups are, and has been ready for a while",
-                    self.name(to)
-                )
+                format!("{} satisfies the placement rules better and has been ready for a while", self.name(to))
             }
             Why::UplinkLost { to } if let Some(what) = self.unhealthy => {
-                format!("this node is not well ({what}), and {} is", self.name(to))
+                format!("this node is unhealthy ({what}), and {} is eligible", self.name(to))
             }
             Why::UplinkLost { to } => {
-                format!("this node does not reach its clients any more, and {} does", self.name(to))
+                format!("this node cannot reach its clients, but {} can", self.name(to))
             }
-            Why::Unwilling => "this node was named as successor but does not stand by any more".into(),
+            Why::Unwilling => "this node was named as successor but is no longer a standby".into(),
         }
     }
 
@@ -240,8 +234,8 @@ impl MessageContext<'_> {
             name => format!("systemctl start cluster-standby@{name}.target"),
         };
         match verdict {
-            Verdict::Held(epoch) => format!("this node leads in epoch {epoch}"),
-            Verdict::HandedTo(node) => format!("{} leads now", self.name(node)),
+            Verdict::Held(epoch) => format!("this node is primary in epoch {epoch}"),
+            Verdict::HandedTo(node) => format!("{} is now primary", self.name(node)),
             Verdict::NoQuorum { answering, voters } => {
                 format!("no quorum: only {answering} of {voters} voters answer this node")
             }
@@ -252,15 +246,15 @@ impl MessageContext<'_> {
                     self.name(node)
                 )
             }
-            Verdict::NotReady(node) => format!("{} does not stand by (see `hotspare status` there)", self.name(node)),
-            Verdict::NotStandby => format!("this node does not stand by; `{me_standby}` makes it"),
-            Verdict::NoSuccessor => "no other candidate stands by".into(),
-            Verdict::Stopping => "the role of a former tenure is still being stopped here; try again".into(),
-            Verdict::Superseded => "another request took the place of this one".into(),
+            Verdict::NotReady(node) => format!("{} is not eligible (see `hotspare status` there)", self.name(node)),
+            Verdict::NotStandby => format!("this node is not a standby; run `{me_standby}`"),
+            Verdict::NoSuccessor => "no other candidate is eligible".into(),
+            Verdict::Stopping => "the services of the previous lease term are still stopping here; try again".into(),
+            Verdict::Superseded => "superseded by another request".into(),
             Verdict::OtherVoters(node) => {
-                format!("{} leads already; {}", self.name(node), hotspare_local::OTHER_VOTERS)
+                format!("{} is already primary; {}", self.name(node), hotspare_local::OTHER_VOTERS)
             }
-            Verdict::Lost => "the holder lost its lease on the way; the group moves by itself now".into(),
+            Verdict::Lost => "the primary lost its lease during the switchover; automatic failover follows".into(),
             Verdict::TimedOut => "the holder did not finish stopping its services in time".into(),
         }
     }

@@ -28,7 +28,7 @@ pub fn save(group: &str, pause: Pause) {
         }
     };
     if let Err(error) = std::thread::Builder::new().name("pause".into()).spawn(write) {
-        tracing::error!("no thread to write down whether {group} is paused: {error}");
+        tracing::error!("cannot start a thread to save the pause state of {group}: {error}");
     }
 }
 

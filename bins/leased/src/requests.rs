@@ -65,7 +65,7 @@ impl Daemon {
                     let input = self.groups.get_mut(&group).expect("its own key").set_out(on);
                     self.input(group, input, out);
                 }
-                return done(&answer, if on { "out" } else { "back: this node stands by again" });
+                return done(&answer, if on { "out" } else { "maintenance ended: this node is a standby again" });
             }
             ControlRequest::Fence { node } => {
                 let begun = self.on_fence_started(caller, &node, out);
@@ -104,7 +104,7 @@ impl Daemon {
         let known: Vec<_> = self.groups.values().map(|run| run.config.name.as_str()).collect();
         let known = known.join(", ");
         let inputs = match self.groups.get_mut(&id) {
-            None => Err(error(format!("this node is no candidate of a group \"{group}\" (it is of: {known})"))),
+            None => Err(error(format!("this node is not a candidate of group \"{group}\" (its groups: {known})"))),
             Some(_) if locks >= LOCKS_MAX && matches!(asked, GroupRequest::Attach { wait: true, .. }) => {
                 let reason = format!(
                     "{locks} commands hold or wait for locks on this node already: try again when some have ended"
@@ -180,7 +180,7 @@ impl GroupDriver {
                 let (name, candidates) = (&self.config.name, &self.config.candidates);
                 if let Some(to) = to.as_ref().filter(|to| !candidates.contains(to)) {
                     let these = candidates.join(", ");
-                    return Err(error(format!("\"{to}\" is no candidate of {name} (these are: {these})")));
+                    return Err(error(format!("\"{to}\" is not a candidate of {name} (candidates: {these})")));
                 }
                 vec![self.switchover(caller, answer.clone(), to.map(|to| NodeId::of(&to)))]
             }

@@ -43,7 +43,7 @@ impl<Q: Question> Calls<Q> {
             let (stream, call) = self.0.recv().await?;
             match &call {
                 Call::Asks { ask, answer, .. } if ask.is_wish() && has_left(&stream) => {
-                    let _ = answer.try_send(Q::complaint("its caller has left".into())); // the failed write ends the connection task
+                    let _ = answer.try_send(Q::complaint("the client disconnected".into())); // the failed write ends the connection task
                 }
                 _ => return Some(call),
             }
@@ -121,7 +121,7 @@ async fn read_requests<Q: Question>(
                 calls.send((guest.stream(), call)).await.map_err(|_| ErrorKind::BrokenPipe)?;
             }
             Err(error) => {
-                let reason = format!("this request is not understood: {error}");
+                let reason = format!("invalid request: {error}");
                 guest.answer(&line(&Q::complaint(reason))).await?;
             }
         }
@@ -222,7 +222,7 @@ mod tests {
         let (mut theirs, mut calls) = call(1000);
         theirs.write_all(b"{}\n").await.unwrap();
         theirs.shutdown().await.unwrap();
-        assert!(read_all(&mut theirs).await.contains("not understood"));
+        assert!(read_all(&mut theirs).await.contains("invalid request"));
         assert!(matches!(calls.recv().await, Some(Call::HungUp { caller: 7 })));
         let (mut silent, _calls) = call(0);
         assert!(read_all(&mut silent).await.contains("no request within 100ms"));

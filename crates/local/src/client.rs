@@ -22,15 +22,17 @@ pub enum ControlError {
     Absent { daemon: &'static str, path: String, source: io::Error },
     #[error("only root may do this ({path}: {source})")]
     Denied { path: String, source: io::Error },
-    #[error("{daemon} runs, and took no caller for {SEND_TIMEOUT_SECS} s ({path}): systemctl status {daemon}.service")]
+    #[error(
+        "{daemon} is running but accepted no connection for {SEND_TIMEOUT_SECS} s ({path}): systemctl status {daemon}.service"
+    )]
     Stuck { daemon: &'static str, path: String },
     #[error("no answer within {seconds} s")]
     Slow { seconds: u64 },
     #[error("lost the connection to the daemon: {0}")]
     Lost(#[from] io::Error),
-    #[error("the daemon hung up")]
+    #[error("the daemon closed the connection")]
     HungUp,
-    #[error("the daemon's answer is not understood, it may be of another version: {0}")]
+    #[error("cannot parse the daemon's reply (it may be a different version): {0}")]
     Garbled(#[from] serde_json::Error),
 }
 

@@ -45,10 +45,10 @@ impl ConnectionQuota {
         let of_user = taken.get(&uid).copied().unwrap_or_default();
         let of_users = taken.iter().filter(|(uid, _)| **uid != 0).map(|(_, count)| count).sum::<usize>();
         if of_user >= if uid == 0 { ROOT_MAX } else { USER_MAX } {
-            return Err(format!("uid {uid} has {of_user} connections here already: end some of them"));
+            return Err(format!("uid {uid} has {of_user} connections here already: close some of them"));
         }
         if uid != 0 && of_users >= USERS_MAX {
-            return Err(format!("ordinary users have {of_users} connections here already: try again, or as root"));
+            return Err(format!("unprivileged users have {of_users} connections here already: retry later or as root"));
         }
         taken.insert(uid, of_user + 1);
         Ok(QuotaPermit { uid, quota: self.clone() })
@@ -92,7 +92,7 @@ impl Door {
                 Ok((stream, _)) => stream,
                 Err(error) => {
                     if !std::mem::replace(&mut self.fails, true) {
-                        tracing::warn!("cannot take in who asks for the state: {error}; tried again");
+                        tracing::warn!("cannot accept a control connection: {error}; retrying");
                     }
                     sleep(PAUSE).await;
                     continue;
@@ -151,7 +151,7 @@ impl Guest {
                 return Ok(Some(std::mem::replace(&mut self.buffer, rest)));
             }
             if self.buffer.len() >= most {
-                return Err(Error::new(ErrorKind::InvalidData, format!("a request has {most} bytes at most")));
+                return Err(Error::new(ErrorKind::InvalidData, format!("request too long: {most} bytes at most")));
             }
             self.stream.readable().await?;
             let mut part = [0; 4096];

@@ -37,8 +37,8 @@ pub const FENCE_TESTS: &str = "/run/hotspare-fence";
 /// wakes up for every new file in a directory that it watches (docs/design.md).
 pub const STALE: &str = "/run/hotspare-stale";
 /// The error for a configuration whose voter list differs from the registers (V5).
-pub const OTHER_VOTERS: &str = "other voters: this node's /etc/hotspare/cluster.kdl names other voters than the cluster goes by, so it can neither \
-     lead nor vote. Copy the file from a node that works and run `hotspare apply` here (for a real change: hotspare-arbiter(8), OTHER VOTERS)";
+pub const OTHER_VOTERS: &str = "other voters: this node's /etc/hotspare/cluster.kdl lists different voters than the cluster uses, so it can neither \
+     become primary nor vote. Copy the configuration from a working node and run `hotspare apply` here (to change the voters, see hotspare-arbiter(8), OTHER VOTERS)";
 /// Maximum line length in bytes. Unprivileged users are limited to [`door::USER_LINE_MAX`].
 pub const LINE_MAX: usize = 256 * 1024;
 

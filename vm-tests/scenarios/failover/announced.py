@@ -22,7 +22,7 @@ def announced(one, other):
     """`one` stops, and takes its time; the gate of `other` waits."""
     one.succeed("systemd-run -q hotspare switchover")
     other.wait_until_succeeds("systemctl show -P ActiveState cluster-lease.service | grep -x activating")
-    other.wait_until_succeeds("(hotspare status -v || true) | grep 'is about to take over'")
+    other.wait_until_succeeds("(hotspare status -v || true) | grep 'about to take over'")
 
 
 leads(alpha, beta)

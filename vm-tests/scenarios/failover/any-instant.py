@@ -62,7 +62,7 @@ for moment in ("nothing happens", "it is letting go"):
                 letting_go(leader)
             pid = int(main_pid(leader, unit + ".service"))
             if pid > 0:  # the address has gone first
-                told = "journalctl -o cat -u hotspare-leased | grep -c 'default: told to end: stays until the role is handed over' || true"
+                told = "journalctl -o cat -u hotspare-leased | grep -c 'default: delaying shutdown' || true"
                 before = int(leader.succeed(told))
                 leader.execute(f"kill -TERM {pid}")
                 if unit == "hotspare-leased" and moment == "it is letting go":

@@ -12,7 +12,7 @@ for lost, other in ((alpha, beta), (beta, alpha)):
         lost.unblock()
 
 with subtest("the second one is one too many"):
-    alpha.wait_until_succeeds(f"journalctl -o cat --no-pager {TOO_MANY} HOTSPARE_GROUP=default | grep 'took the role 2 times within an hour'")
+    alpha.wait_until_succeeds(f"journalctl -o cat --no-pager {TOO_MANY} HOTSPARE_GROUP=default | grep 'took over 2 times within an hour'")
     beta.fail(f"journalctl -o cat --no-pager {TOO_MANY} | grep .")
 
 with subtest("it goes to beta, and from there nowhere: the group stays where it is lost rather than bounce"):
@@ -21,7 +21,7 @@ with subtest("it goes to beta, and from there nowhere: the group stays where it 
     beta.wait_for_unit("cluster-primary.target")
     alpha.wait_for_unit("cluster-standby.target")
     alpha.unblock()
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'took the role too often within an hour: waits to be asked'")
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'reached the hourly failover limit; waiting for an operator'")
     beta.block()
     alpha.wait_until_succeeds("(hotspare status -v || true) | sed -n '/^default /,/^$/p' | grep 'leads       nobody'")
     alpha.require_unit_state("cluster-standby.target")

@@ -20,7 +20,7 @@ def leads(node, other):
 with subtest("leased killed on the primary: it takes its lease up again and nothing moves"):
     pid = alpha.get_unit_property("nginx.service", "MainPID")
     alpha.succeed("systemctl kill -s KILL hotspare-leased.service")
-    alpha.wait_until_succeeds("journalctl -o cat _SYSTEMD_UNIT=hotspare-leased.service | grep 'took up the lease of epoch 1 again'")
+    alpha.wait_until_succeeds("journalctl -o cat _SYSTEMD_UNIT=hotspare-leased.service | grep 'resumed the lease of epoch 1'")
     alpha.wait_until_succeeds("hotspare status --json | grep '\"role\": \"primary\"'")
     t.assertEqual(alpha.get_unit_property("nginx.service", "MainPID"), pid)
     assert "leads       alpha (epoch 1" in alpha.wait_until_succeeds("hotspare status -v || true")

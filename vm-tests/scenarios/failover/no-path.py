@@ -14,8 +14,8 @@ with subtest("where it cannot stand the node is not ready, and says why; nothing
     beta.succeed("systemctl mask --runtime --now cluster-take.path")
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'off: cluster-take.path is not active, so no role could be started here'")
     alpha.wait_until_succeeds("(hotspare status -v || true) | sed -n '/^default /,/^$/p' | grep 'beta (not ready)'")
-    assert "nobody could lead" in alpha.succeed("hotspare status -v || true")
-    assert "no other candidate stands by" in alpha.fail("hotspare switchover 2>&1")
+    assert "no failover" in alpha.succeed("hotspare status -v || true")
+    assert "no other candidate is eligible" in alpha.fail("hotspare switchover 2>&1")
     alpha.require_unit_state("cluster-primary.target", "active")
     assert "cluster-take.path is not active, and the role cannot be started or stopped here" in beta.fail("hotspare doctor")
 

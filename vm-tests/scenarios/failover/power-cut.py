@@ -20,7 +20,7 @@ with subtest("power returns: nothing moves"):
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'alpha (ready)'")
     beta.require_unit_state("cluster-primary.target")
     alpha.fail("systemctl is-active nginx.service cluster-lease.service")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'stands by for beta'")
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'standby for beta'")
     assert "leads       beta (epoch 2" in alpha.succeed("hotspare status -v || true")
 
 with subtest("what the client saw: one node, then the other, and never both"):
@@ -32,4 +32,4 @@ with subtest("what the client saw: one node, then the other, and never both"):
 with subtest("the journal says why, in fields"):
     record = beta.succeed("hotspare events --json | grep '\"HOTSPARE_EPOCH\":\"2\"' | grep HOTSPARE_TOOK_USEC | head -n 1")
     t.assertEqual(json.loads(record)["HOTSPARE_GROUP"], "default")
-    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'alpha would lead within'")
+    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'alpha would take over within'")

@@ -18,7 +18,7 @@ with subtest("full: nothing moves, and each voter goes on writing down what it o
 with subtest("given back: handed over as ever, since what the gate kept makes room for its proof"):
     alpha.succeed("systemctl --no-block start cluster-standby.target")
     beta.wait_for_unit("cluster-up.service")
-    alpha.wait_until_succeeds("journalctl -o cat --no-pager -u hotspare-leased | grep 'handed over to beta, which leads in epoch 2'")
+    alpha.wait_until_succeeds("journalctl -o cat --no-pager -u hotspare-leased | grep 'handed over to beta, which is primary in epoch 2'")
     alpha.fail("systemctl is-active nginx.service cluster-lease.service")
 
 with subtest("a lease client that cannot have its page says so, and is not killed by the kernel"):

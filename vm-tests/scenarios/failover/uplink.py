@@ -4,7 +4,7 @@ import json
 
 ROUTER = "ip addr replace 192.0.2.250/24 dev eth1"
 DEAF = "nft 'add table inet lab; add chain inet lab in { type filter hook input priority 0; }; add rule inet lab in ip saddr 192.0.2.250 drop'"
-CUT = "does not reach its clients"
+CUT = "cannot reach its clients"
 client.start()
 client.succeed(ROUTER)
 start_all()
@@ -19,8 +19,8 @@ client.succeed("systemd-run -q --unit=watcher -p Type=notify lab-client 192.0.2.
 with subtest("the primary does not reach the router, the standby does: handed over, for that reason"):
     alpha.succeed(DEAF)
     beta.wait_for_unit("cluster-up.service")
-    assert "this node does not reach its clients any more, and beta does" in alpha.succeed("hotspare events")
-    alpha.wait_until_succeeds(f"(hotspare status -v || true) | grep 'stands by for beta; it {CUT}'")
+    assert "this node cannot reach its clients, but beta can" in alpha.succeed("hotspare events")
+    alpha.wait_until_succeeds(f"(hotspare status -v || true) | grep 'standby for beta; it {CUT}'")
     beta.wait_until_succeeds("(hotspare status -v || true) | sed -n '/^default /,/^$/p' | grep 'alpha (not ready)'")
 
 with subtest("it comes back: ready, and nothing moves"):
@@ -40,7 +40,7 @@ with subtest("the lease client is restarted: it is told again"):
 with subtest("the router dies: nobody reaches it, and nothing moves"):
     epoch = beta.succeed("hotspare status --json | jq .groups[0].epoch")
     client.succeed(ROUTER.replace("replace", "del"))
-    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'leads; it does not reach its clients'")
+    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'leads; it cannot reach its clients'")
     beta.wait_until_succeeds("(hotspare status -v || true) | sed -n '/^default /,/^$/p' | grep 'alpha (not ready)'")
 
 with subtest("and who is left leads all the same"):

@@ -52,7 +52,7 @@ with subtest("the holder is cut off: it takes the pill, resets itself, and its n
     alpha.wait_for_shutdown(timeout=60)
     alpha.start()
     beta.wait_until_succeeds("journalctl -o cat | grep 'alpha is off, proven by reset (level 1'", timeout=60)
-    beta.wait_until_succeeds("journalctl -o cat | grep 'alpha is proven to be off: its lease is over, .* early'")
+    beta.wait_until_succeeds("journalctl -o cat | grep 'alpha is fenced: its lease ends .* early'")
     # It is back in a second or two, and on the network: whoever asks first leads.
     leader = client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who", timeout=60).strip()
     leader, other = (alpha, beta) if leader == "alpha" else (beta, alpha)
@@ -65,10 +65,10 @@ with subtest("one that hangs takes nothing, and a word is not taken for a proof 
     cursor = other.succeed("journalctl -n 0 --show-cursor | sed -n 's/^-- cursor: //p'").strip()
     told = f"journalctl -o cat --after-cursor='{cursor}' | grep"
     leader.freeze()
-    other.wait_until_succeeds(f"{told} '{leader.name} is to be switched off'", timeout=60)
+    other.wait_until_succeeds(f"{told} 'fencing {leader.name}: unreachable'", timeout=60)
     other.succeed(f"hotspare-fence confirm {leader.name} --reason 'somebody told me'")
-    other.succeed(f"{told} 'that {leader.name} is off by human is not proof enough'")
+    other.succeed(f"{told} 'fencing {leader.name} by human is not accepted'")
     other.wait_until_succeeds(f"{told} '{leader.name} is not proven to be off: .*it writes nothing to the disk'", timeout=90)
     other.wait_for_unit("cluster-up.service", timeout=60)
-    other.fail(f"{told} 'its lease is over'")
+    other.fail(f"{told} 'its lease ends'")
     leader.thaw()

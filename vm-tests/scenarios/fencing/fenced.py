@@ -34,10 +34,10 @@ with Power(alpha, beta) as power:
 
     with subtest("an operator's shot ends the lease as well"):
         said = alpha.succeed("hotspare-fence off beta 2>&1")
-        assert "a proof counts for default" in said, said
+        assert "fencing applies to default" in said, said
         alpha.wait_for_unit("cluster-up.service", timeout=60)
-        alpha.succeed("journalctl -o cat | grep 'beta is proven to be off: its lease is over, .* early'")
-        alpha.fail("journalctl -o cat | grep 'beta is to be switched off'")
+        alpha.succeed("journalctl -o cat | grep 'beta is fenced: its lease ends .* early'")
+        alpha.fail("journalctl -o cat | grep 'fencing beta: unreachable'")
         t.assertIsNone(beta.process, "it stays off until somebody switches it on")
         alpha.succeed("hotspare-fence on beta")
         alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'beta (ready)'", timeout=60)

@@ -9,7 +9,7 @@ BETWEEN = "nft 'add table inet lab; add chain inet lab in { type filter hook inp
 
 
 def ready(node, other) -> None:
-    other.wait_until_succeeds(f"(hotspare status -v || true) | grep 'stands by for {node.name}'", timeout=90)
+    other.wait_until_succeeds(f"(hotspare status -v || true) | grep 'standby for {node.name}'", timeout=90)
     node.wait_until_succeeds(f"(hotspare status -v || true) | grep '{other.name} (ready)'", timeout=90)
 
 
@@ -34,7 +34,7 @@ with Power(alpha, beta) as power:
     alpha.wait_for_unit("cluster-up.service", timeout=60)
     ready(alpha, beta)
     assert "proven to be off" in alpha.succeed("hotspare check")
-    assert "beta would lead once alpha is proven to be off" in alpha.succeed("hotspare status -v || true")
+    assert "beta would take over once alpha is fenced" in alpha.succeed("hotspare status -v || true")
     client.succeed("systemd-run -q --unit=watcher -p Type=notify lab-client 192.0.2.100:80 --out /tmp/seen")
 
     with subtest("the standby hangs: it is switched off and on, and nothing of the role restarts"):
@@ -91,6 +91,6 @@ with Power(alpha, beta) as power:
         t.assertFalse(leads(alpha))
         beta.start()
         for node, other in ((alpha, beta), (beta, alpha)):
-            node.wait_until_succeeds(f"(hotspare status -v || true) | grep -E 'primary: leads|stands by for {other.name}'", timeout=90)
+            node.wait_until_succeeds(f"(hotspare status -v || true) | grep -E 'primary: leads|standby for {other.name}'", timeout=90)
         t.assertNotEqual(leads(alpha), leads(beta))
         assert int(alpha.succeed("hotspare status --json | jq .groups[0].epoch")) > epoch

@@ -54,7 +54,7 @@ with subtest("without power, and back with the full disk: it stands by, and lead
 with subtest("its service has to write there: it fails, and is up on the other node"):
     alpha.succeed("echo /var/note > /run/notes")
     beta.wait_for_unit("cluster-up.service", timeout=SLOW)
-    alpha.wait_until_succeeds("hotspare events | grep 'to hand over to beta: notes.service (exit-code) failed for good'")
+    alpha.wait_until_succeeds("hotspare events | grep 'to hand over to beta: notes.service (exit-code) failed permanently'")
 
 with subtest("clients had answers from one at a time"):
     t.assertEqual(turns(client, beta), ["alpha", "beta", "alpha", "beta", "alpha", "beta"])

@@ -38,7 +38,7 @@ with subtest("a file system that is full: the group leaves, and every node says 
     alpha.succeed("mkdir /var/lib/shop; mount -t tmpfs -o size=4m tmpfs /var/lib/shop; head -c 4M /dev/zero > /var/lib/shop/log || true")
     beta.wait_for_unit("cluster-up.service")
     status(beta, "no spare", "alpha: ", "/var/lib/shop: 100 % full", "hotspare health on alpha")
-    assert "this node is not well (/var/lib/shop: 100 % full" in alpha.succeed("hotspare events")
+    assert "this node is unhealthy (/var/lib/shop: 100 % full" in alpha.succeed("hotspare events")
     assert json.loads(alpha.execute("hotspare health --json")[1])[0]["grade"] == "bad"
 
 with subtest("it is mended: ready, and nothing moves"):

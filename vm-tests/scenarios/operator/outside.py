@@ -36,8 +36,8 @@ with subtest("the examples of docs/interfaces.md run"):
 
 with subtest("wrong arguments"):
     for command, words in (
-        ("hotspare", "Usage"), ("hotspare stats", "status"), ("hotspare switchover nope", 'no candidate of a group "nope"'),
-        ("hotspare switchover --to nope", '"nope" is no candidate'), ("hotspare-lease hold", "Usage"), ("vip-claim", "Usage"),
+        ("hotspare", "Usage"), ("hotspare stats", "status"), ("hotspare switchover nope", 'not a candidate of group "nope"'),
+        ("hotspare switchover --to nope", '"nope" is not a candidate'), ("hotspare-lease hold", "Usage"), ("vip-claim", "Usage"),
         ("vip-claim 192.0.2.1 --interface eth1", "prefix length"), ("hotspare-probe tcp nowhere", "for example 127.0.0.1:5432"), ("hotspare-gate", "Usage"),
         ("hotspare-arbiter --nope", "Usage"), ("hotspare-leased --nope", "Usage"), ("hotspare-heartbeat nope", "Usage"),
     ):

@@ -12,7 +12,7 @@ with subtest("paused, and moved away by an operator at once, while the service t
     beta.wait_until_succeeds("(hotspare status -v || true) | grep '^paused: nothing moves by itself'")
     alpha.succeed(f"echo > /run/go; rm {slow}")
     beta.wait_for_unit("cluster-up.service")
-    alpha.wait_until_succeeds("journalctl -o cat --no-pager -u moves | grep 'beta leads'")
+    alpha.wait_until_succeeds("journalctl -o cat --no-pager -u moves | grep 'beta is now primary'")
 
 with subtest("and back, long after the pause"):
     alpha.wait_for_unit("cluster-standby.target")
@@ -37,7 +37,7 @@ with subtest("a restarted daemon and a rebooted standby remember"):
 with subtest("an operator stops the role: it is told as that, and not as a service that ran without it"):
     alpha.wait_until_succeeds("hotspare status --json | jq -e 'all(.groups[0].voters[]; .answering and .silent_ms < 400)'")  # or beta's return is the last news
     alpha.succeed("systemctl start cluster-standby.target")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'standby: paused: takes nothing by itself (hotspare resume)$'")
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'standby: automatic failover is paused (hotspare resume)$'")
     alpha.succeed("(hotspare status -v || true) | grep 'last .*: the role was stopped here$'")
     alpha.succeed("hotspare switchover --to alpha")
     alpha.wait_for_unit("cluster-up.service")
@@ -68,9 +68,9 @@ with subtest("a service fails for good while paused: it stays down, and nobody f
     beta.wait_until_succeeds("hotspare status --json | grep '\"ready\": true'")
     alpha.succeed("hotspare pause; mkdir -p /run/systemd/system/nginx.service.d; printf '[Service]\\nRestart=no\\n' > /run/systemd/system/nginx.service.d/no.conf; systemctl daemon-reload")
     alpha.succeed("systemctl kill -s KILL nginx.service")
-    alpha.wait_until_succeeds("hotspare events | grep 'moves are paused, so it stays down'")
+    alpha.wait_until_succeeds("hotspare events | grep 'failover is paused, so it stays down'")
     alpha.succeed("systemctl restart hotspare-leased")
-    alpha.wait_until_succeeds("hotspare events | grep -c 'moves are paused, so it stays down' | grep -x 2")
+    alpha.wait_until_succeeds("hotspare events | grep -c 'failover is paused, so it stays down' | grep -x 2")
     alpha.require_unit_state("cluster-primary.target")
     beta.require_unit_state("cluster-standby.target")
 

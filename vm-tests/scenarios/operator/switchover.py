@@ -92,7 +92,7 @@ with subtest("it ends when the service is up on the other node, and tells what i
     drop_in(alpha, "ExecStartPre=sleep 8")
     said = beta.succeed("hotspare switchover 2>&1")
     alpha.succeed("systemctl is-active nginx.service cluster-up.service")
-    assert "waiting for nginx.service on alpha" in said and said.endswith("alpha leads now\n"), said
+    assert "waiting for nginx.service on alpha" in said and said.endswith("alpha is now primary\n"), said
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'beta (ready)'")
 
 
@@ -101,14 +101,14 @@ def fails(asked, moved):
     t.assertEqual(status, 1, said)
     assert re.search(f"{moved}, but default has not come up there: nginx.service .exit-code. .`journalctl -u nginx.service` on beta", said), said
     alpha.wait_until_succeeds("hotspare status --json | grep '\"role\": \"primary\"'")
-    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'standby: abstains for another'")
+    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'standby: backing off for another'")
 
 
 with subtest("where the service does not start it fails, and names the unit and the node, whichever node is asked"):
     drop_in(beta, "ExecStartPre=false")
-    fails(alpha, "beta leads now")
-    fails(beta, "this node leads in epoch [0-9]+")
+    fails(alpha, "beta is now primary")
+    fails(beta, "this node is primary in epoch [0-9]+")
 
 with subtest("also where process 1 takes it for started, as it does with a program that ends at once"):
     drop_in(beta, "Type=simple\\nPIDFile=\\nExecStartPre=\\nExecStart=\\nExecStart=false")
-    fails(beta, "this node leads in epoch [0-9]+")
+    fails(beta, "this node is primary in epoch [0-9]+")

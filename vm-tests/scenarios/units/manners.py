@@ -72,7 +72,7 @@ for node in (alpha, beta):
 
 with subtest("a lease client that is told to read a broken file stays as it is, and says so"):
     alpha.succeed("cp /etc/hotspare/cluster.kdl /run/whole.kdl; echo nonsense >> /etc/hotspare/cluster.kdl; systemctl kill -s HUP hotspare-leased")
-    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-leased | grep 'the configuration in force stays'")
+    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-leased | grep 'reload failed, keeping the active configuration'")
     alpha.succeed("cp /run/whole.kdl /etc/hotspare/cluster.kdl")
     nothing_moved()
 
@@ -136,8 +136,8 @@ with subtest("a role does not come back with the units of the older configuratio
     # It begins when somebody writes there.
     beta.succeed("mkfifo /run/wait; mkdir -p /run/systemd/system/hotspare-refresh.service.d; printf '[Service]\nExecStartPre=cat /run/wait\n' > /run/systemd/system/hotspare-refresh.service.d/wait.conf; systemctl daemon-reload")
     beta.succeed("systemctl start cluster-standby.target")
-    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'process 1 has yet to make the units of the configuration in force'")
-    assert "does not stand by" in beta.fail("hotspare switchover 2>&1")
+    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'systemd has not yet generated the units for the active configuration'")
+    assert "is not a standby" in beta.fail("hotspare switchover 2>&1")
     beta.fail("systemctl start cluster-primary.target")
     beta.succeed("systemctl start cluster-standby.target; echo > /run/wait")
     beta.wait_for_unit("cluster-up.service")

@@ -39,13 +39,13 @@ with subtest("the service hangs: the probe notices, the other node leads, and th
     said = alpha.succeed("journalctl -o cat --no-pager MESSAGE_ID=45d48b356a234918af6cc15555a42bb9 HOTSPARE_GROUP=default")
     assert "http http://127.0.0.1/who failed 3 times in a row" in said, said
     alpha.wait_for_unit("cluster-standby.target")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'abstains for another'")
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'backing off for another'")
 
 with subtest("it never turns good elsewhere: the role stays down, loudly, until it is mended"):
     beta.succeed("touch /run/sick")
     beta.wait_until_succeeds("journalctl -o cat --no-pager MESSAGE_ID=c5d31d8b7a6c4cf39eff514a7cc2b6ff | grep .")  # NOBODY_LEFT
     beta.succeed("rm /run/sick")
-    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'standby: abstains for another'")
+    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'standby: backing off for another'")
     beta.succeed("hotspare switchover")
     beta.wait_for_unit("cluster-primary.target")
 

@@ -31,14 +31,14 @@ with subtest("it fails for good: the other node leads, and this one abstains, wi
     beta.wait_for_unit("cluster-primary.target")
     t.assertEqual(client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who").strip(), "beta")
     alpha.wait_for_unit("cluster-standby.target")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'abstains for another'")
-    assert "nginx.service (exit-code) failed for good" in record(alpha, "d6e9763a997aade6c241ccbb80547ed6")  # YIELDING
-    assert "will not take the role by itself for 60 s" in record(alpha, "722bdb91a804d5f455e69f55f374a536")  # ABSTAINS
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'backing off for another'")
+    assert "nginx.service (exit-code) failed permanently" in record(alpha, "d6e9763a997aade6c241ccbb80547ed6")  # YIELDING
+    assert "backing off: no automatic takeover for 60 s" in record(alpha, "722bdb91a804d5f455e69f55f374a536")  # ABSTAINS
 
 with subtest("and on the last candidate: the group stays down, loudly"):
     beta.succeed("touch /run/broken; systemctl kill -s KILL --kill-whom=main nginx.service")
     beta.wait_until_succeeds("journalctl -o cat --no-pager MESSAGE_ID=c5d31d8b7a6c4cf39eff514a7cc2b6ff | grep .")  # NOBODY_LEFT
-    t.assertEqual(record(beta, "c5d31d8b7a6c4cf39eff514a7cc2b6ff").count("failed for good in epoch 2 and no other candidate is ready: the group stays down"), 1)
+    t.assertEqual(record(beta, "c5d31d8b7a6c4cf39eff514a7cc2b6ff").count("failed permanently in epoch 2 and no other candidate is ready: the group stays down"), 1)
     beta.wait_until_succeeds("(hotspare status -v || true) | sed -n '/^default /,/^$/p' | grep 'leads       nobody'")
     client.fail("curl -sf --max-time 1 http://vip/who")
 
@@ -49,8 +49,8 @@ with subtest("mended, an operator brings it back at once"):
 
 with subtest("the node that leads is gone: the other one does not wait for the end of its time, since there is nobody to leave the role to"):
     beta.succeed("rm /run/broken; systemctl reset-failed nginx.service")
-    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'abstains for another'")
+    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'backing off for another'")
     alpha.wait_for_unit("cluster-up.service")
     alpha.crash()
     t.assertEqual(client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who").strip(), "beta")
-    assert "alpha led since a service failed here, and is gone" in record(beta, "d5367874888b495a9bc3db435dc4b0f4")  # STANDS_IN
+    assert "alpha took over and is now unreachable" in record(beta, "d5367874888b495a9bc3db435dc4b0f4")  # STANDS_IN

@@ -14,7 +14,7 @@ def is_not_ready(after: str) -> None:
 
 with subtest("masked, and not any more"):
     is_not_ready("systemctl mask nginx")
-    assert "no other candidate stands by" in alpha.fail("hotspare switchover 2>&1")
+    assert "no other candidate is eligible" in alpha.fail("hotspare switchover 2>&1")
     beta.succeed("systemctl unmask nginx")
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'beta (ready)'")
 

@@ -91,7 +91,7 @@ with subtest("the role is handed over: it follows the new primary, and is not as
     wait_writes(beta)  # nothing is sent before
     wait_follows(beta)
     witness.succeed("hotspare-replicate status data | grep 'the copy that is written to was heard 0 s ago'")
-    witness.succeed("(hotspare status -v || true) | grep 'stands by for beta; cannot lead: its copy of the data does not count (it is asynchronous: nobody waits for it)'")
+    witness.succeed("(hotspare status -v || true) | grep 'standby for beta; not eligible: its replica is not in sync (it is asynchronous)'")
     wait_writes(beta)
 
 with subtest("the site of the two burns down under load, disks and all: what is left does not lead by itself"):
@@ -104,7 +104,7 @@ with subtest("the site of the two burns down under load, disks and all: what is 
 
 with subtest("an operator goes on with it: it is a past of the data, and everything that was flushed before its newest record is there"):
     witness.succeed("hotspare force --lost alpha --lost beta --reason 'the site of the two has burned down'")
-    witness.wait_until_succeeds("(hotspare status -v || true) | grep 'its copy of the data does not count'", timeout=60)
+    witness.wait_until_succeeds("(hotspare status -v || true) | grep 'its replica is not in sync'", timeout=60)
     witness.succeed("hotspare force --volume data --reason 'the site of the two has burned down, with its disks'")
     witness.wait_for_unit("cluster-up.service", timeout=120)
     newest = int(witness.succeed("lab-volume check /var/lib/acknowledged 1"))

@@ -24,7 +24,7 @@ with subtest("the standby is away, the primary goes on, and burns down with its 
 
 with subtest("what is left does not lead by itself"):
     beta.start()
-    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'nobody leads; cannot lead: its copy of the data does not count'", timeout=60)
+    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'there is no primary; not eligible: its replica is not in sync'", timeout=60)
     assert "says too little" in beta.fail("hotspare force --volume data --reason fire 2>&1")
 
 with subtest("an operator takes it for the data, with a reason"):

@@ -29,7 +29,7 @@ with subtest("the other copy is away: nothing is compared, and nobody would lead
     alpha.wait_until_succeeds("hotspare status --json | jq -e '.groups[0].copies == [\"alpha\"]'")
     status, said = alpha.execute("hotspare volume verify data 2>&1")
     assert status == 75 and "nothing was compared" in said, said
-    assert "beta would lead" not in alpha.execute("hotspare status -v")[1]
+    assert "beta would take over" not in alpha.execute("hotspare status -v")[1]
 
 with subtest("the only copy that counts goes back to its first day: it doesn't lead, and overwrites nothing"):
     alpha.succeed("systemctl stop cluster-primary.target cluster-standby.target hotspare-replicate@data")

@@ -45,14 +45,14 @@ with subtest("one copy of the standby is away: the node does not count, its othe
     beta.succeed("systemctl stop hotspare-replicate@log")
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'these copies count: alpha$'")
     alpha.succeed("hotspare-replicate status data --json | jq -e '.copies[] | select(.node == \"beta\" and .joined and (.counts | not))'")
-    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'cannot lead: its copy of the data cannot be used (hotspare-replicate status log;'")
+    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'not eligible: its replica is unusable (hotspare-replicate status log;'")
     before = more(alpha)
     log.info(alpha.fail("hotspare switchover 2>&1").strip())
 
 with subtest("the primary loses its power then: the other one does not lead, and says why"):
     alpha.crash()
     beta.succeed("systemctl start hotspare-replicate@log")
-    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'nobody leads; cannot lead: its copy of the data does not count (it misses what was written last)'", timeout=60)
+    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'there is no primary; not eligible: its replica is not in sync (it lacks the latest writes)'", timeout=60)
     alpha.start()
     alpha.wait_for_unit("cluster-up.service")
     there(alpha, before)
@@ -69,7 +69,7 @@ with subtest("both copies that count are gone for good: an operator takes the ot
     beta.crash()
     alpha.start()
     witness.fail("hotspare force --volume log --reason 'there is no copy here at all' 2>&1")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'nobody leads; cannot lead: its copy of the data does not count'", timeout=60)
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'there is no primary; not eligible: its replica is not in sync'", timeout=60)
     said = alpha.succeed("hotspare force --volume log --reason 'beta has burned down with its disks'")
     assert "data, log: the copy on alpha is the data from now on" in said, said
     witness.copy_text("/etc/hotspare/cluster.kdl", alpha.succeed("cat /etc/hotspare/cluster.kdl"))

@@ -96,7 +96,7 @@ with subtest("the standby is gone: the primary goes on alone, and then nobody el
     beta.start()
     beta.wait_for_unit("hotspare-replicate@data.service")
     beta.wait_until_succeeds("hotspare status --json | jq -e '.groups[0].quorum'")
-    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'nobody leads; cannot lead: its copy of the data does not count'")
+    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'there is no primary; not eligible: its replica is not in sync'")
     beta.fail("systemctl is-active cluster-lease.service cluster-primary.target")
     alpha.start()
     alpha.wait_for_unit("cluster-up.service", timeout=60)

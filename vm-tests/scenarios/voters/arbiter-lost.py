@@ -11,12 +11,12 @@ pid = alpha.get_unit_property("nginx.service", "MainPID")
 with subtest("the arbiter loses its power: a warning, and nothing moves"):
     since = alpha.succeed("journalctl -n 0 --show-cursor | sed -n 's/^-- cursor: //p'").strip()  # at the start it was not there yet
     witness.crash()
-    alpha.wait_until_succeeds(f"journalctl -o cat --no-pager --after-cursor='{since}' MESSAGE_ID=df8bb0fc8efa5771650d3e7e41abf66f PRIORITY=4 | grep 'voter witness does not answer; 2 of 3 do'")
+    alpha.wait_until_succeeds(f"journalctl -o cat --no-pager --after-cursor='{since}' MESSAGE_ID=df8bb0fc8efa5771650d3e7e41abf66f PRIORITY=4 | grep 'voter witness is unreachable; 2 of 3 are'")
     for node in (alpha, beta):
         node.wait_until_succeeds("(hotspare status -v || true) | grep 'witness (silent for'")
     t.assertEqual(alpha.get_unit_property("nginx.service", "MainPID"), pid)
     assert "leads       alpha (epoch 1" in alpha.succeed("hotspare status -v || true")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'if this node died now: nobody could lead'")  # its groups notice one by one
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'if this node died now: no failover'")  # its groups notice one by one
 
 with subtest("its voter is restarted, and so is that of the primary: nothing moves"):
     alpha.succeed("systemctl restart hotspare-arbiter")

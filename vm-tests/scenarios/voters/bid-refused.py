@@ -7,7 +7,7 @@ alpha.wait_until_succeeds("hotspare status --json | jq -e '.groups[] | select(.n
 
 with subtest("a majority refuses its bids"):
     alpha.succeed("systemd-run -q --unit=job hotspare-lease hold nightly --timeout 60 -- touch /run/ran")
-    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-leased | grep 'nightly: did not get the lease'", timeout=20)
+    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-leased | grep 'nightly: failed to acquire the lease'", timeout=20)
     alpha.succeed("systemctl stop job; test ! -e /run/ran")
 
 with subtest("the real candidate gets it"):

@@ -32,10 +32,10 @@ impl AddressProblems {
     /// Describes why this node cannot reach its clients.
     pub fn uplink_problem(&self) -> String {
         if self.no_carrier.is_empty() {
-            return "nothing of its `uplink` answers".into();
+            return "all `uplink` checks fail".into();
         }
         let no_carrier = self.no_carrier.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-        format!("{no_carrier} is down or has no carrier (look at its cable and its switch)")
+        format!("{no_carrier} is down or has no carrier (check the cable and the switch port)")
     }
 
     /// Returns the missing addresses without duplicates, which occur while a client reconnects.
@@ -52,7 +52,7 @@ impl GroupDriver {
 
     pub fn note_unclaimed(&mut self, caller: Caller, what: Vec<String>, rivals: Vec<String>) {
         for line in what.iter().filter(|line| !self.addresses.unclaimed().contains(line.as_str())) {
-            tracing::warn!("{}: an address cannot be here: {line}", self.config.name);
+            tracing::warn!("{}: cannot add an address: {line}", self.config.name);
         }
         self.addresses.unclaimed.insert(caller, what);
         self.addresses.rivals.insert(caller, rivals);
@@ -75,10 +75,8 @@ impl GroupDriver {
 
     /// Describes address problems for `status`.
     pub(super) fn unclaimed(&self) -> String {
-        let missing = self.addresses.unclaimed().into_iter().map(|line| format!("; an address cannot be here: {line}"));
+        let missing = self.addresses.unclaimed().into_iter().map(|line| format!("; cannot add an address: {line}"));
         let rivals: BTreeSet<&String> = self.addresses.rivals.values().flatten().collect();
-        missing
-            .chain(rivals.into_iter().map(|line| format!("; another machine has an address of the group: {line}")))
-            .collect()
+        missing.chain(rivals.into_iter().map(|line| format!("; address conflict with another host: {line}"))).collect()
     }
 }

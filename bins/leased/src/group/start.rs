@@ -151,7 +151,8 @@ impl GroupDriver {
             if now.longest_since(waiter.since) > START_TIMEOUT {
                 let units =
                     waiter.last_sent.as_ref().map(|start| start.units.as_str()).filter(|units| !units.is_empty());
-                let late = format!("{}: no end after {} s", units.unwrap_or("the start"), START_TIMEOUT.as_secs());
+                let late =
+                    format!("{}: not finished after {} s", units.unwrap_or("the start"), START_TIMEOUT.as_secs());
                 waiter.reply(config, waiter.epoch, "failed", &late);
                 return false;
             }

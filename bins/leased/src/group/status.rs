@@ -38,7 +38,7 @@ impl GroupDriver {
     /// Describes the current state and all problems.
     fn sentence(&self, config: &Config, status: &Status, me: &Node) -> String {
         let state = self.state(config, status, me);
-        let stands = ["leads", "stands by"].iter().any(|word| state.starts_with(word));
+        let stands = ["leads", "standby"].iter().any(|word| state.starts_with(word));
         let unhealthy =
             if stands && !self.unhealthy.is_empty() { format!("{NOT_WELL}{}", self.unhealthy) } else { String::new() };
         state + &self.unclaimed() + &self.strays() + &unhealthy
@@ -48,8 +48,8 @@ impl GroupDriver {
     fn lacks(&self) -> String {
         match self.stopped().as_slice() {
             [] => String::new(),
-            [unit] => format!("; {unit} does not run (systemctl start {unit})"),
-            units => format!("; {} do not run (systemctl start {})", units.join(", "), units.join(" ")),
+            [unit] => format!("; {unit} is not running (systemctl start {unit})"),
+            units => format!("; {} are not running (systemctl start {})", units.join(", "), units.join(" ")),
         }
     }
 
@@ -68,14 +68,14 @@ impl GroupDriver {
             PhaseName::Held if !status.quorum => "holds the lease; too few voters answer to renew it".into(),
             PhaseName::Held if self.config.is_lock() => "held by a script".into(),
             PhaseName::Held if status.role_up && !status.uplink && !self.only_unhealthy => {
-                format!("leads; it does not reach its clients, and no other candidate that does is ready: {}", self.addresses.uplink_problem())
+                format!("leads; it cannot reach its clients, and no other candidate is eligible: {}", self.addresses.uplink_problem())
             }
             PhaseName::Held if status.role_up => format!("leads{}", self.lacks()),
             PhaseName::Held => "holds the lease; the role is starting".into(),
-            PhaseName::Yielding => "the role is stopping, to hand over".into(),
+            PhaseName::Yielding => "stopping services for a handover".into(),
             PhaseName::HandingOver => "handing over".into(),
             PhaseName::Lost => format!(
-                "lost the lease; waiting for the proof that nothing of it runs here (systemctl start {} gives it)",
+                "lost the lease; waiting for the proof that its services have stopped (systemctl start {})",
                 if self.config.name == "default" {
                     "cluster-prove.service".into()
                 } else {
@@ -85,26 +85,26 @@ impl GroupDriver {
             _ if !status.quorum && status.voters.iter().any(|voter| voter.refuses) => hotspare_local::OTHER_VOTERS.into(),
             _ if !status.quorum => format!("no quorum: {answering} of {} voters answer", status.voters.len()),
             PhaseName::Confirming => "named as successor; confirming".into(),
-            _ if status.paused => "paused: takes nothing by itself (hotspare resume)".into(),
+            _ if status.paused => "automatic failover is paused (hotspare resume)".into(),
             _ if status.too_many_moves => {
-                "took the role too often within an hour: waits to be asked (hotspare switchover)".into()
+                "reached the hourly failover limit; waiting for an operator (hotspare switchover)".into()
             }
             _ if self.config.is_lock() => "free, or held elsewhere".into(),
-            _ if status.expects => "is about to take over: waits until the other has stopped, or its lease is over".into(),
+            _ if status.expects => "about to take over; waiting for the primary to stop or its lease to expire".into(),
             _ if self.stale => {
-                "process 1 has yet to make the units of the configuration in force (systemctl start hotspare-refresh.service)".into()
+                "systemd has not yet generated the units for the active configuration (systemctl start hotspare-refresh.service)".into()
             }
             _ if self.out => hotspare_local::OUT.into(),
             _ if self.full => hotspare_local::FULL.into(),
             _ if !status.standby => self.standby_problem(),
             _ => match (status.abstains_for, status.live) {
-                (Some(left), _) => format!("abstains for another {}", messages::span(left)),
+                (Some(left), _) => format!("backing off for another {}", messages::span(left)),
                 (None, Some(live)) if !status.uplink && !self.only_unhealthy => {
-                    format!("stands by for {}; it does not reach its clients: {}", name(live.holder), self.addresses.uplink_problem())
+                    format!("standby for {}; it cannot reach its clients: {}", name(live.holder), self.addresses.uplink_problem())
                 }
-                (None, Some(live)) => format!("stands by for {}{}", name(live.holder), self.unfit(status, me)),
+                (None, Some(live)) => format!("standby for {}{}", name(live.holder), self.unfit(status, me)),
                 (None, None) if status.elsewhere.is_some() => hotspare_local::OTHER_VOTERS.into(),
-                (None, None) => format!("stands by; nobody leads{}", self.unfit(status, me)),
+                (None, None) => format!("standby; there is no primary{}", self.unfit(status, me)),
             },
         }
     }
@@ -181,10 +181,10 @@ impl GroupDriver {
                 format!("{unit} is not active, so no role could be started here (systemctl start {unit})")
             }
             (None, None, Some(unit), _) => format!(
-                "{unit} could not be started here: it is not installed, masked, empty or has a mistake (systemctl status {unit})"
+                "{unit} could not be started here: it is not installed, masked, empty or invalid (systemctl status {unit})"
             ),
             (None, None, None, Some(unit)) => {
-                format!("a shared disk is not there, or still in use here: journalctl -b -u {unit}")
+                format!("a shared disk is missing or still in use here: journalctl -b -u {unit}")
             }
             _ => {
                 let standby = self.config.unit_name("cluster-standby", "target");
@@ -199,24 +199,20 @@ impl GroupDriver {
         let asynchronous = || self.config.volumes.iter().any(|volume| volume.asynchronous.nodes.contains(&me.name));
         match (data.fit, data.counts) {
             (true, true) => String::new(),
-            (true, false) if asynchronous() => {
-                "; cannot lead: its copy of the data does not count (it is asynchronous: nobody waits for it)".into()
-            }
+            (true, false) if asynchronous() => "; not eligible: its replica is not in sync (it is asynchronous)".into(),
             (true, false) if data.copies.is_none() => format!(
-                "; cannot lead: no data has begun in this group, and none begins with the copy here (where it shall begin: hotspare-replicate \
+                "; not eligible: the volume has no initial replica (on the node that should provide it: hotspare-replicate \
                  create {} --first --again)",
                 self.replicas.first()
             ),
-            (true, false) => {
-                "; cannot lead: its copy of the data does not count (it misses what was written last)".into()
-            }
+            (true, false) => "; not eligible: its replica is not in sync (it lacks the latest writes)".into(),
             (false, _) if data.copies.is_none() => format!(
-                "; cannot lead: its copy of the data is empty or not served, and no other one has ever led (hotspare-replicate status {0}; \
-                 where the data is or shall begin: hotspare-replicate create {0} --first --again)",
+                "; not eligible: its replica is empty or offline, and the volume never had a primary (hotspare-replicate status {0}; \
+                 on the node with the initial data: hotspare-replicate create {0} --first --again)",
                 self.replicas.unfit().unwrap_or_default()
             ),
             (false, _) => format!(
-                "; cannot lead: its copy of the data cannot be used (hotspare-replicate status {0}; journalctl -u hotspare-replicate@{0})",
+                "; not eligible: its replica is unusable (hotspare-replicate status {0}; journalctl -u hotspare-replicate@{0})",
                 self.replicas.unfit().unwrap_or_default()
             ),
         }
@@ -241,24 +237,22 @@ impl GroupDriver {
         if config.fence_votes() {
             return match (holder, successor) {
                 (Some(id), Some(name)) if id == me.id => {
-                    format!("{name} would lead once {} is proven to be off", me.name)
+                    format!("{name} would take over once {} is fenced", me.name)
                 }
                 (Some(id), _) if id != me.id => {
-                    format!("{} would go on once {} is proven to be off", config.node_name(id), me.name)
+                    format!("{} would stay primary once {} is fenced", config.node_name(id), me.name)
                 }
-                (Some(_), _) => "nobody could lead: no other candidate is ready".into(),
-                (None, _) => "nobody leads now".into(),
+                (Some(_), _) => "no failover: no other candidate is eligible".into(),
+                (None, _) => "there is no primary".into(),
             };
         }
         match (holder, successor, quorate) {
-            (Some(id), Some(name), true) if id == me.id => format!("{name} would lead within {within}"),
-            (Some(id), Some(_), false) if id == me.id => {
-                "nobody could lead: no majority of the voters would be left".into()
-            }
-            (Some(id), None, _) if id == me.id => "nobody could lead: no other candidate is ready".into(),
-            (Some(id), _, true) => format!("{} would go on, without this standby", config.node_name(id)),
-            (Some(id), _, false) => format!("{} would lose its majority and stop", config.node_name(id)),
-            (None, ..) => "nobody leads now".into(),
+            (Some(id), Some(name), true) if id == me.id => format!("{name} would take over within {within}"),
+            (Some(id), Some(_), false) if id == me.id => "no failover: quorum would be lost".into(),
+            (Some(id), None, _) if id == me.id => "no failover: no other candidate is eligible".into(),
+            (Some(id), _, true) => format!("{} would stay primary, without this standby", config.node_name(id)),
+            (Some(id), _, false) => format!("{} would lose quorum and stop", config.node_name(id)),
+            (None, ..) => "there is no primary".into(),
         }
     }
 }

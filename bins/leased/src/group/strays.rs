@@ -109,9 +109,9 @@ impl GroupDriver {
             return String::new();
         }
         let so = if self.strays.led {
-            "although this node does not lead, and is being stopped"
+            "although this node is not primary, and is being stopped"
         } else {
-            "until somebody leads, as it did before"
+            "until the group has its first primary"
         };
         format!("; {} runs here {so}", list(running))
     }
