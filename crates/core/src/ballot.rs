@@ -17,7 +17,7 @@ pub struct Ballot {
 }
 
 impl Default for NodeId {
-    /// No node: names never hash to it (checked by `hotspare check`), so [`Ballot::default`] is below all others.
+    /// The null id. `hotspare check` rejects names that hash to it, so [`Ballot::default`] sorts below all ballots.
     fn default() -> NodeId {
         NodeId(0)
     }
@@ -30,20 +30,20 @@ pub struct Value {
     pub epoch: Epoch,
     /// The node that may act.
     pub holder: NodeId,
-    /// The life of that node that may act.
+    /// The incarnation of that node that may act.
     pub incarnation: Incarnation,
-    /// Where the data is.
+    /// The in-sync set of the group's volumes.
     pub copies: Copies,
 }
 
 impl Value {
-    /// The same tenure, whatever has become of the copies in it.
+    /// Returns whether both values belong to the same lease term, ignoring the in-sync set.
     #[must_use]
     pub fn is_of(&self, other: &Value) -> bool {
         (self.epoch, self.holder, self.incarnation) == (other.epoch, other.holder, other.incarnation)
     }
 
-    /// The tenure of `holder` that this epoch and this life name; of its copies nothing is said.
+    /// Creates the value of a lease term without replica information.
     #[must_use]
     pub fn tenure(epoch: Epoch, holder: NodeId, incarnation: Incarnation) -> Value {
         Value { epoch, holder, incarnation, copies: Copies::default() }

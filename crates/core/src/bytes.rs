@@ -1,6 +1,6 @@
-//! What messages and registers are made of, as bytes: fixed layouts, big-endian, every length checked before anything is built.
+//! Binary encoding for messages and registers: fixed big-endian layouts, with all lengths checked.
 
-#![allow(clippy::missing_errors_doc, clippy::must_use_candidate)] // each reads the next thing, or says why it can't
+#![allow(clippy::missing_errors_doc, clippy::must_use_candidate)] // all readers fail the same way
 
 use crate::copies::COPIES_MAX;
 use crate::message::{Fenced, LiveLease};
@@ -8,20 +8,20 @@ use crate::{Ballot, Copies, Epoch, Incarnation, NodeId, NodeSet, Stamp, Value};
 use std::fmt;
 use std::time::Duration;
 
-/// Why bytes could not be read. They came from an authenticated peer, so this means another version or a bug.
+/// A decoding error. Peers are authenticated, so it indicates a version mismatch or a bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Malformed {
-    /// So many bytes are missing.
+    /// The number of missing bytes.
     Short(usize),
     Unknown {
         what: &'static str,
         value: u8,
     },
-    /// So many bytes are left.
+    /// The number of unread bytes.
     Trailing(usize),
-    /// It says that it is so long.
+    /// The declared length exceeds the limit.
     TooLong(u64),
-    /// Of its data.
+    /// The payload checksum does not match.
     Sum,
     Text,
 }
@@ -32,9 +32,9 @@ impl fmt::Display for Malformed {
             Malformed::Short(bytes) => write!(f, "the message ends {bytes} bytes early"),
             Malformed::Unknown { what, value } => write!(f, "unknown {what} {value}"),
             Malformed::Trailing(bytes) => write!(f, "{bytes} bytes left over at the end"),
-            Malformed::TooLong(length) => write!(f, "it says that it is {length} long, which is more than can be"),
+            Malformed::TooLong(length) => write!(f, "declared length {length} exceeds the limit"),
             Malformed::Text => write!(f, "its text is not UTF-8"),
-            Malformed::Sum => write!(f, "its data is not what was sent: a checksum is wrong"),
+            Malformed::Sum => write!(f, "payload checksum mismatch"),
         }
     }
 }
@@ -53,7 +53,7 @@ impl Writer {
     pub fn bool(&mut self, value: bool) {
         self.u8(u8::from(value));
     }
-    /// At most `max` bytes of it, and 255.
+    /// Writes `text`, truncated to `max` bytes and at most 255.
     pub fn text(&mut self, text: &str, max: usize) {
         let cut = &text[..text.floor_char_boundary(max.min(255))];
         self.u8(u8::try_from(cut.len()).expect("cut"));
@@ -81,7 +81,7 @@ impl Writer {
         self.incarnation(value.incarnation);
         self.copies(value.copies);
     }
-    /// A generation of zero is a group without data, and then nothing follows.
+    /// Writes the in-sync set. Generation zero means a group without data and has no further fields.
     pub fn copies(&mut self, value: Copies) {
         self.u64(value.generation);
         if value.generation != 0 {
@@ -172,7 +172,7 @@ impl Reader<'_> {
             return Err(wrong);
         }
         let nodes = (0..count).map(|_| self.node()).collect::<Result<Vec<_>, _>>()?;
-        // In order, nothing twice, nobody: one set has one way to be written.
+        // Require the canonical encoding: sorted, unique and non-null.
         let insync = NodeSet::of(nodes.iter().copied()).filter(|set| set.iter().eq(nodes)).ok_or(wrong)?;
         Ok(Copies { generation, rev, insync })
     }

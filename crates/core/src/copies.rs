@@ -1,15 +1,15 @@
-//! Where the data of a group is: which nodes have every acknowledged write (docs/protocol.md). A part of the value that the
-//! voters agree on, so that it needs no clock: whoever leads next was in the set that was chosen last.
+//! The in-sync set: the nodes that have every acknowledged write (docs/protocol.md). It is part of the value that the
+//! voters agree on, so it does not depend on clocks.
 //!
-//! The rules, and where they are: D0 [`Copies::may_lead`] of a group without data; D1 to D4 [`crate::lease::copies`]; D5 the
-//! bid and the hand-over ask [`Copies::may_lead`]; D8 [`Copies::next_tenure`]. D6 and D7 are the replicas' business.
+//! [`Copies::may_lead`] implements D0 and D5, `lease::copies` D1 to D4, and [`Copies::next_tenure`] D8. The replicas
+//! enforce D6 and D7.
 
 use crate::id::{Epoch, NodeId};
 
-/// How many nodes may have a copy: as many as a group may have candidates.
+/// The maximum number of replicas.
 pub const COPIES_MAX: usize = 7;
 
-/// A set of nodes, in order; the rest is zeros.
+/// A sorted set of nodes, padded with null ids.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeSet([NodeId; COPIES_MAX]);
 
@@ -42,7 +42,7 @@ impl NodeSet {
         self.0.iter().copied().filter(|node| *node != NodeId::default())
     }
 
-    /// The nodes of both.
+    /// Returns the union of both sets.
     #[must_use]
     pub fn union(&self, other: &NodeSet) -> NodeSet {
         NodeSet::of(self.iter().chain(other.iter())).expect("both are of one group's candidates")
@@ -55,31 +55,31 @@ impl std::fmt::Debug for NodeSet {
     }
 }
 
-/// How far the copies were that count: in which tenure, and after how many steps of it. Each of them has this on its disk before the voters
-/// hear of it, so one that counts and has less has got an older disk than it had.
+/// A replication checkpoint: an epoch and a step count. Every in-sync replica stores it before the voters record it, so
+/// an in-sync replica with an older checkpoint has been rolled back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Noted(u64);
 
 impl Noted {
-    /// Bits of a revision below the note: they count changes of the set.
+    /// The low bits of a revision, which count changes of the set.
     const BELOW: u32 = 16;
     const STEPS: u32 = 28;
     const EPOCHS: u32 = 64 - Noted::BELOW - Noted::STEPS;
 
-    /// What does not fit stays at the greatest that does: nothing shows any more then, and nobody is refused for it.
+    /// Creates a checkpoint. Values saturate, which disables rollback detection but never rejects a replica.
     #[must_use]
     pub fn at(epoch: Epoch, steps: u64) -> Noted {
         let epoch = epoch.0.min((1 << Noted::EPOCHS) - 1);
         Noted(epoch << Noted::STEPS | steps.min((1 << Noted::STEPS) - 1))
     }
 
-    /// The latest of a tenure.
+    /// Returns the highest checkpoint of `epoch`.
     #[must_use]
     pub fn last_of(epoch: Epoch) -> Noted {
         Noted::at(epoch, u64::MAX)
     }
 
-    /// How many steps of `epoch` it is after; none in an earlier one.
+    /// Returns the step count within `epoch`; zero for a checkpoint of an earlier epoch.
     #[must_use]
     pub fn steps_in(self, epoch: Epoch) -> u64 {
         self.0.saturating_sub(Noted::at(epoch, 0).0)
@@ -96,32 +96,32 @@ impl Noted {
     }
 }
 
-/// Which copies of a group's data are whole. The default is a group without data, which any candidate may lead (D0).
+/// The recorded in-sync set of a group. The default is a group without data, where any candidate may be primary (D0).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Copies {
-    /// Names the data since its birth, or since an operator gave some of it up; 0: there is none.
+    /// Identifies the data since its creation or the last forced discard; 0 if there is none.
     pub generation: u64,
-    /// Grows with every change under one holder. Its upper 48 bits are what is [`Copies::noted`]: programs that know of no notes carry
-    /// them along, and begin a tenure without any.
+    /// Increases with every change under one holder. The upper 48 bits hold [`Copies::noted`]; releases without
+    /// checkpoints preserve them within a lease term and reset them for the next.
     pub rev: u64,
     /// These nodes have every write that was acknowledged.
     pub insync: NodeSet,
 }
 
 impl Copies {
-    /// The data is born on this node; `generation` is random.
+    /// Creates the initial set with one node. `generation` is random.
     #[must_use]
     pub fn born(generation: u64, on: NodeId) -> Copies {
         Copies { generation: generation.max(1), rev: 0, insync: NodeSet::only(on) }
     }
 
-    /// How far those that count were known to be last.
+    /// Returns the recorded checkpoint.
     #[must_use]
     pub fn noted(&self) -> Noted {
         Noted(self.rev >> Noted::BELOW)
     }
 
-    /// The same under the same holder, with this set, and a note that is newer or counts for nothing.
+    /// Returns the next revision with this set. The checkpoint is used only if it is newer.
     #[must_use]
     pub fn changed(&self, insync: NodeSet, noted: Noted) -> Copies {
         let rev = match (noted > self.noted(), insync != self.insync) {
@@ -131,15 +131,14 @@ impl Copies {
         Copies { rev, insync, ..*self }
     }
 
-    /// D0, D5: whether `node` has all that was acknowledged.
+    /// Returns whether `node` has every acknowledged write (D0, D5).
     #[must_use]
     pub fn may_lead(&self, node: NodeId) -> bool {
         self.generation == 0 || self.insync.contains(node)
     }
 
-    /// D8, H5: what the next tenure begins with, whether it was handed over or taken. The set stays: every node in it has all that
-    /// was acknowledged so far, and nothing more is acknowledged without all of it until the voters have agreed on less. (A node
-    /// that takes over and cannot start must not shut out the others.)
+    /// Returns the initial state of the next lease term (D8, H5). The set is unchanged, so that a node that takes over
+    /// and fails to start does not exclude the others.
     #[must_use]
     pub fn next_tenure(&self) -> Copies {
         Copies { rev: self.noted().0 << Noted::BELOW, ..*self }
@@ -161,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_whole_copy_leads_and_a_new_tenure_begins_with_the_same_set() {
+    fn only_in_sync_replicas_are_eligible_and_new_term_keeps_the_set() {
         let [a, b] = [NodeId(1), NodeId(2)];
         assert!(Copies::default().may_lead(a), "no data, no rule");
         let both = Copies { generation: 9, rev: 4, insync: NodeSet::of([a, b]).unwrap() };
@@ -171,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn notes_and_changes_make_a_revision_grow_and_a_new_tenure_keeps_the_note() {
+    fn revision_increases_and_new_term_keeps_the_checkpoint() {
         let [a, b] = [NodeId(1), NodeId(2)];
         let [one, both] = [NodeSet::only(a), NodeSet::of([a, b]).unwrap()];
         let (born, noted) = (Copies::born(9, a), Noted::at(Epoch(7), 5));

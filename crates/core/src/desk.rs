@@ -1,5 +1,5 @@
-//! Candidates and voters on one desk, in virtual time: messages arrive at once, nothing is lost unless a node is cut off, and a gate that does its
-//! work at once stands behind each candidate. For tests, and for `hotspare what-if`, which asks the very rules that the daemons decide by.
+//! An in-memory cluster in virtual time, for tests and `hotspare what-if`. Messages arrive instantly unless a node is
+//! partitioned, and gates act without delay.
 
 use crate::NodeId;
 use crate::lease::{Command, Ended, Event, Input, Lease, LeaseConfig, PhaseName, Status, Verdict};
@@ -9,7 +9,7 @@ use crate::voter::{Voter, VoterCommand};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-/// When a desk is set up, in milliseconds of all clocks: at a turn of everything that is done in turns.
+/// The initial time in milliseconds, aligned with all periodic timers.
 pub const START: u64 = 1200;
 
 #[must_use]
@@ -21,24 +21,24 @@ pub struct Desk {
     pub now: Stamp,
     pub leases: BTreeMap<NodeId, Lease>,
     pub voters: BTreeMap<NodeId, Voter>,
-    /// Nobody hears these, and they hear nobody.
+    /// Nodes that are partitioned from all others.
     pub cut: BTreeSet<NodeId>,
-    /// No candidate hears another.
+    /// Drop all messages between candidates.
     pub deaf: bool,
-    /// What voters have accepted is never heard of.
+    /// Drop all `Accepted` replies.
     pub accepted_is_lost: bool,
     /// Whether roles start and stop at once, with the proof.
     pub gates: bool,
-    /// What was decided, by whom, at which millisecond.
+    /// Logged events, with node and time in milliseconds.
     pub events: Vec<(NodeId, u64, Event)>,
     pub answers: Vec<(NodeId, u64, Verdict)>,
-    /// Everything else that was commanded.
+    /// All commands issued.
     pub commands: Vec<(NodeId, u64, Command)>,
     queue: VecDeque<(NodeId, Command)>,
 }
 
 impl Desk {
-    /// With these voters, and a candidate for each of `configs` that does not stand by yet.
+    /// Creates a cluster whose candidates are not yet standbys.
     #[must_use]
     pub fn on(voters: BTreeMap<NodeId, Voter>, configs: Vec<LeaseConfig>) -> Desk {
         let now = at(START);
@@ -104,13 +104,13 @@ impl Desk {
         self.commands.push((from, ms, command));
     }
 
-    /// What happens on the node itself, cut off or not.
+    /// Delivers a local input, even to a partitioned node.
     pub fn own(&mut self, node: NodeId, input: Input) {
         let commands = self.leases.get_mut(&node).expect("is up").handle(self.now, input);
         self.queue.extend(commands.into_iter().map(|command| (node, command)));
     }
 
-    /// The role of `node` has ended, and that is proven.
+    /// Stops the role on `node` and delivers the stop proof.
     pub fn stop(&mut self, node: NodeId, how: Ended) {
         let Some(tenure) = self.status(node).tenure else { return };
         self.own(node, Input::Standby(true));
@@ -166,12 +166,12 @@ impl Desk {
         self.status(node).phase
     }
 
-    /// Who holds, if anybody does.
+    /// Returns the lease holder, if any.
     pub fn leader(&self) -> Option<NodeId> {
         self.leases.keys().copied().find(|node| self.phase(*node) == PhaseName::Held)
     }
 
-    /// When `node` was last given the role.
+    /// Returns when `node` last acquired the lease.
     pub fn acquired(&self, node: NodeId) -> Option<u64> {
         let mut all = self.events.iter().rev();
         all.find(|(who, _, event)| *who == node && matches!(event, Event::Acquired { .. })).map(|(_, ms, _)| *ms)

@@ -1,13 +1,13 @@
-//! Rules that can be taken out, one at a time, to see whether the simulator notices (`make faults`).
+//! Fault injection: disables one protocol rule at a time to verify that the simulator detects it (`make faults`).
 //!
-//! Exists only with the feature `faults`, which no program is built with: without it [`taken_out`] is a constant.
+//! It needs the `faults` feature, which no shipped program uses. Without it, [`taken_out`] is constant.
 
-/// A rule that can be taken out. `docs/protocol.md` says which promise each one breaks.
+/// A rule that can be disabled. `docs/protocol.md` lists the invariant that each one protects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
     /// V1: a prepare is refused while another node's lease is live.
     PrepareIgnoresLease,
-    /// V1a: a release counts for the tenure it names, and for no other.
+    /// V1a: a release applies only to the lease term that it names.
     ReleaseOfAnything,
     /// V2: a restarted voter waits out what it may have forgotten.
     NoQuarantine,
@@ -17,21 +17,21 @@ pub enum Fault {
     AcceptBelowPromise,
     /// V3: accepting a value starts the lease of its holder.
     AcceptGrantsNothing,
-    /// V4: a renewal is for the recorded holder, life and epoch.
+    /// V4: a renewal must match the recorded holder, incarnation and epoch.
     RenewAnyHolder,
     /// V4: a renewal is refused once another node was promised a higher ballot.
     RenewDespitePromise,
-    /// A tenure that was released is never granted again.
+    /// A released lease term is never granted again.
     ReleasedIsRenewed,
-    /// A late copy of an accept revives nothing.
+    /// A delayed accept does not revive a released lease term.
     AcceptRevivesReleased,
     /// V5: votes count under the list of voters that the registers name.
     AnyVoters,
     /// V7: a voter counts with whichever clock ran slower.
     VoterCountsFast,
-    /// V7: a promise to one life is never shortened, whatever lease is configured by now.
+    /// V7: a promise to an incarnation is never shortened, even if the configured lease is.
     PromiseShrinks,
-    /// Only the proposer itself speaks for its ballot.
+    /// Only the proposer may use its ballot.
     AnybodysBallot,
     /// H0: only a node that stands by, or waits at the gate, bids.
     IneligibleBids,
@@ -39,11 +39,11 @@ pub enum Fault {
     OldestValueWins,
     /// H1: a ballot is above every counter that was seen.
     CounterNotRaised,
-    /// H1: every bid has a life of its own.
+    /// H1: every bid has a fresh incarnation.
     LifeUsedTwice,
     /// V8: a voter that lost its register waits before it joins again.
     JoinWithoutWaiting,
-    /// V8: it hears enough fellows first.
+    /// V8: it first queries enough peer voters.
     JoinOnOneWord,
     /// V8: it takes over the newest value that they accepted.
     JoinForgetsValue,
@@ -63,53 +63,53 @@ pub enum Fault {
     OwnLeaseCounts,
     /// H3: a holder counts with whichever clock ran faster.
     HolderCountsSlow,
-    /// H5: a successor renews before it believes.
+    /// H5: a successor renews before it acts.
     HandedIsHeld,
-    /// H5: the lease is given back with a proof only.
+    /// H5: a release needs a stop proof.
     ReleaseWithoutProof,
-    /// H6: whoever hears of a later epoch stops.
+    /// H6: a holder stops when it learns of a later epoch.
     LaterEpochIgnored,
-    /// H8: a voter that was promised to another is brought back in line.
+    /// H8: the holder refreshes a voter that promised another node.
     NoRefresh,
     /// H9: a bid never asks a live holder.
     BidAsksHolder,
-    /// A tenure that no gate takes charge of is given back.
+    /// A lease term that no gate claims is released.
     NoClaimTimeout,
-    /// A tenure is not taken up again after its teardown.
+    /// A lease term is not resumed after its teardown.
     ReadoptAfterTeardown,
-    /// A tenure is not taken up again when its time is over.
+    /// An expired lease term is not resumed.
     ReadoptTooLate,
-    /// A gate that is gone without a proof is not renewed for.
+    /// Renewal stops when the gate exits without a proof.
     AbandonedIsRenewed,
-    /// A node that was told to pause takes nothing by itself.
+    /// A paused node does not take over automatically.
     PauseIgnored,
-    /// A node whose service failed for good abstains.
+    /// A node backs off after a permanent service failure.
     NoAbstention,
-    /// The holder's own ending is told to nobody else before the proof.
+    /// A handover waits for the stop proof.
     HandoverBeforeProof,
-    /// F1: a proof of fencing is for the life that it names.
+    /// F1: a fence proof covers only the incarnation that it names.
     ProofForAnyLife,
-    /// F1: a proof is for what was known when the shot began, and not for what has been learned since.
+    /// F1: a fence proof covers what was known when the action started.
     ProofForWhatCameLater,
-    /// F1: what a fence agent could not prove is no proof.
+    /// F1: an unconfirmed fence action is not a proof.
     UnprovenCounts,
-    /// F2: only a node that may lead, and would, shoots.
+    /// F2: only an eligible node fences.
     IneligibleShoots,
-    /// F3: a proof that a voter is off is for the boot that it was heard in last.
+    /// F3: a fence proof for a voter applies to the boot in which it was last seen.
     CreditForAnyBoot,
-    /// F4: a voter that is back is asked again.
+    /// F4: the vote of a returning voter is required again.
     CreditOutlivesReturn,
-    /// D1: what may be chosen counts like what is chosen.
+    /// D1: writes also wait for sets that may have been chosen.
     OnlyChosenCounts,
-    /// D3: a copy is waited for until the voters have agreed to do without it.
+    /// D3: writes wait for a replica until the voters have dropped it.
     DropsAtOnce,
-    /// D5: a copy that is not whole does not lead.
+    /// D5: an out-of-sync replica does not become primary.
     AnyCopyLeads,
-    /// D5, H5: nor is it handed the role.
+    /// D5, H5: an out-of-sync replica does not receive a handover.
     HandedToAnyCopy,
 }
 
-/// Makes `taken_out` and, with the feature `faults` of the calling crate, `take_out` for a set of rules.
+/// Defines `taken_out` and, with the calling crate's `faults` feature, `take_out` for a set of rules.
 #[macro_export]
 macro_rules! rules_can_be_taken_out {
     ($fault:ident) => {
@@ -122,7 +122,7 @@ macro_rules! rules_can_be_taken_out {
                 static OUT: Cell<Option<$fault>> = const { Cell::new(None) };
             }
 
-            /// Takes `fault`'s rule out on this thread, until another call.
+            /// Disables the rule on this thread until the next call.
             pub fn take_out(fault: Option<$fault>) {
                 OUT.set(fault);
             }

@@ -1,16 +1,16 @@
-//! The failure detector: what one peer's beats over one link say of it. A hint, never the judge.
+//! The failure detector for one link to one peer. It is advisory; leases do not depend on it.
 //!
 //! ```text
 //!  Unknown --beat--> Alive --late--> Late --3 late--> Suspect --dead--> Dead
 //!     '-- boot grace over ----------------------------------------------^
 //! ```
-//! Time in which this process itself was not scheduled does not count against the peer: a
-//! listener that slept must not declare the speaker dead.
+//!
+//! Time during which this process was not scheduled does not count against the peer.
 
 use crate::time::Stamp;
 use std::time::Duration;
 
-/// Every time of the heartbeat, in one place.
+/// The heartbeat interval and timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeartbeatTimes {
     /// Time between two beats.
@@ -23,7 +23,7 @@ pub struct HeartbeatTimes {
     pub boot_grace: Duration,
 }
 
-/// What is believed of a link to a peer, or of a peer over all its links.
+/// The state of a link, or of a peer across all its links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Health {
     Alive,
@@ -36,14 +36,14 @@ pub enum Health {
     Dead,
 }
 
-/// A beat as it came in.
+/// A received heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Beat {
-    /// Counts up by one with every beat of a daemon's life.
+    /// Increases by one per heartbeat until the sender restarts.
     pub sequence: u64,
     /// The peer hears us on this link.
     pub hears_us: bool,
-    /// Our own beat that the peer heard last, and how long it had it when it sent this.
+    /// The timestamp of our last heartbeat that the peer received, and how long the peer held it.
     pub echo: Option<(Stamp, Duration)>,
 }
 
@@ -54,7 +54,7 @@ pub struct Detector {
     started: Stamp,
     last_tick: Stamp,
     heard: Option<Stamp>,
-    /// Our own gaps since then.
+    /// Local scheduling gaps since the last heartbeat.
     slept: Duration,
     sequence: u64,
     /// One bit per expected beat, newest in the lowest bit: 1 = it came.
@@ -91,13 +91,13 @@ impl Detector {
         self.health
     }
 
-    /// Silence so far, this process's own gaps taken out.
+    /// Returns the time since the last heartbeat, excluding local scheduling gaps.
     #[must_use]
     pub fn silence(&self, now: Stamp) -> Option<Duration> {
         self.heard_ago(now).map(|ago| ago.saturating_sub(self.slept))
     }
 
-    /// How long ago the last beat was taken in.
+    /// Returns the time since the last heartbeat.
     #[must_use]
     pub fn heard_ago(&self, now: Stamp) -> Option<Duration> {
         self.heard.map(|heard| now.longest_since(heard))
@@ -113,7 +113,7 @@ impl Detector {
         (counted - self.window.count_ones().min(counted)) * 100 / counted
     }
 
-    /// Takes a beat in. An old or repeated one changes nothing. Returns the new health if it changed.
+    /// Processes a heartbeat, ignoring old and duplicate ones. Returns the health if it changed.
     pub fn on_beat(&mut self, now: Stamp, beat: Beat) -> Option<Health> {
         let restarted = beat.sequence + 1000 < self.sequence;
         if beat.sequence <= self.sequence && !restarted && self.heard.is_some() {
@@ -137,8 +137,8 @@ impl Detector {
     pub fn tick(&mut self, now: Stamp) -> Option<Health> {
         let gap = now.longest_since(self.last_tick).saturating_sub(self.times.interval);
         if gap > self.times.interval {
-            // We were not running: what the peer sent meanwhile may lie unread in the socket.
-            // What was taken in since then is no older for it.
+            // This process was stalled, so heartbeats may be queued in the socket. Only the part of the gap after the
+            // last heartbeat is discounted.
             self.slept = (self.slept + gap).min(self.heard_ago(now).unwrap_or_default());
             self.started = self.started.plus(gap);
         }
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repeated_beat_is_no_sign_of_life() {
+    fn a_repeated_beat_is_no_sign_of_incarnation() {
         let mut detector = Detector::new(TIMES, at(0));
         detector.on_beat(at(0), beat(5));
         tick(&mut detector, 100, 400);
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn beats_that_are_missing_are_counted_and_a_restarted_peer_begins_anew() {
+    fn counts_lost_beats_and_detects_restart() {
         let mut detector = Detector::new(TIMES, at(0));
         assert_eq!(detector.loss_percent(), 0);
         for sequence in [2000, 2001, 2004] {
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_peer_hears_and_the_smooth_round_trip() {
+    fn tracks_reverse_path_and_smoothed_round_trip() {
         let mut detector = Detector::new(TIMES, at(0));
         detector.on_beat(at(100), Beat { sequence: 1, hears_us: false, echo: Some((at(20), Duration::ZERO)) });
         assert!(!detector.hears_us);
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_of_ours_counts_from_two_intervals_on() {
+    fn local_stall_counts_from_two_intervals() {
         let mut detector = Detector::new(TIMES, at(0));
         detector.on_beat(at(0), beat(1));
         tick(&mut detector, 100, 100);
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn round_trip_leaves_out_the_time_the_peer_sat_on_it() {
+    fn round_trip_excludes_peer_hold_time() {
         let mut detector = Detector::new(TIMES, at(0));
         let echo = Some((at(100), Duration::from_millis(80)));
         detector.on_beat(at(190), Beat { sequence: 1, hears_us: true, echo });

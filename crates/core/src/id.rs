@@ -1,4 +1,4 @@
-//! Names made into numbers: nodes, groups, epochs, incarnations, and the size of a majority.
+//! Identifiers for nodes, groups, epochs and incarnations.
 
 use std::fmt;
 
@@ -38,7 +38,7 @@ impl fmt::Debug for GroupId {
     }
 }
 
-/// The number of a holder's tenure: the fencing token. It only grows and is never reused.
+/// The number of a lease term, used as the fencing token. It only increases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Epoch(pub u64);
 
@@ -56,7 +56,7 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// Which life of a node a lease belongs to: a boot of the host and one acquisition in it (docs/protocol.md).
+/// Identifies the owner of a lease: one boot of the host and one acquisition in it (docs/protocol.md).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation {
     /// A digest of the host's boot id.
@@ -65,7 +65,7 @@ pub struct Incarnation {
     pub nonce: u64,
 }
 
-/// The smallest number of `voters` that any two sets of that size share a member of.
+/// Returns the smallest size at which any two subsets of `voters` intersect.
 #[must_use]
 pub fn majority(voters: usize) -> usize {
     assert!(voters > 0, "a cluster without voters decides nothing");

@@ -1,16 +1,16 @@
-//! How a voter comes by its register: at the founding of a cluster, or again after its disk was lost (V8).
+//! Initializes a voter's register when a cluster is founded, or recovers it after disk loss (V8).
 //!
 //! ```text
-//!            all fellows are fresh or ready            all are ready, or one has joined
+//!            all peers are fresh or ready            all are ready, or one has joined
 //!  Fresh ------------------------------------> Ready ----------------------------------> Joined: it votes
-//!     '------ quarantine over, and then so many joined fellows told what they know ------^
+//!     '------ quarantine over, and then enough joined peers sent their registers -- ------^
 //! ```
-//! A voter that forgot what it promised must not vote from an empty register: a majority that counted on it and one that
-//! counts on it now could choose two values. It waits until nobody counts any answer of its former life any more (H10:
-//! promises count for one lease), and then takes over the highest promise and the newest value of so many fellows that
-//! every majority it ever was in has one of them. With `n` voters and majorities of `m` these are `n - m + 1`.
-//! (Recovery of replicas without their disk: Liskov and Cowling, Viewstamped Replication Revisited, 4.3; Michael et al.,
-//! Recovering Shared Objects Without Stable Storage, DISC 2017. Here leases bound the life of every answer.)
+//!
+//! A voter that lost its promises must not vote from an empty register, or two majorities could choose different
+//! values. It waits until its earlier replies have expired (H10), then adopts the highest promise and newest value of
+//! `n - m + 1` peers (`n` voters, majority `m`), which intersect every majority that it was part of. See Liskov and
+//! Cowling, Viewstamped Replication Revisited, 4.3, and Michael et al., Recovering Shared Objects Without Stable
+//! Storage, DISC 2017. Here, leases bound the validity of every reply.
 
 use crate::fault::{Fault, taken_out};
 use crate::id::NodeId;
@@ -20,30 +20,30 @@ use crate::voter::Register;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Between two questions to the fellows.
+/// Interval between queries to the peer voters.
 pub const ASK_AGAIN: Duration = Duration::from_millis(100);
 
-/// How far a voter has come; only one that has joined votes.
+/// A voter's progress in joining. Only a joined voter votes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum JoinStage {
-    /// Its register was made just now: it knows nothing, and may have known something.
+    /// The register is new; an earlier one may have been lost.
     #[default]
     Fresh,
-    /// All fellows were fresh or ready when it was fresh: nothing has ever been promised.
+    /// All peers were fresh or ready too, so nothing has ever been promised.
     Ready,
     Joined,
-    /// It has its register, and was off: where a fenced voter counts as granted, the others may have gone on without it (F4).
+    /// The voter has its register but was down, and its fence pair partner may have continued alone (F4).
     Returning,
 }
 
-/// What the shell must do.
+/// An action for the daemon to perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JoinCommand {
     Send {
         to: NodeId,
         message: VoterMessage,
     },
-    /// Keep the stage and the register, durably. With [`JoinStage::Joined`] the voter votes from now on.
+    /// Persist the stage and the register. With [`JoinStage::Joined`], start voting.
     Keep(JoinStage, Register),
 }
 
@@ -51,25 +51,25 @@ pub enum JoinCommand {
 #[derive(Clone, Debug)]
 pub struct VoterJoin {
     fellows: Vec<NodeId>,
-    /// How many of them have to tell what they know.
+    /// The number of peer replies needed for recovery.
     enough: usize,
     stage: JoinStage,
-    /// Before both clocks are here, answers of a former life may still count.
+    /// Replies sent before the register was lost may be valid until both clocks pass this.
     quarantine: Stamp,
-    /// Names the questions whose answers count.
+    /// Identifies the current round of queries.
     round: u64,
     waited: bool,
     next_ask: Stamp,
     answers: BTreeMap<NodeId, (JoinStage, Register, u64)>,
-    /// Names the boot of this machine.
+    /// Identifies this boot.
     boot: u64,
-    /// F4: this voter waits for all others, and what they know is added to this.
+    /// In a fence pair, the local register to merge with those of all peers (F4).
     own: Option<Register>,
 }
 
 impl VoterJoin {
-    /// The voter `me`, which is one of `voters` or will be, at `stage`, started at `now`. `quarantine` is the longest that any node may count on
-    /// what a former life of this voter said; `nonce` is random per start.
+    /// Starts joining as `me`. `quarantine` is the longest validity of an earlier reply, and `nonce` is random per
+    /// start.
     #[must_use]
     pub fn new(
         me: NodeId,
@@ -96,8 +96,8 @@ impl VoterJoin {
         }
     }
 
-    /// F4: a fenced voter counts as granted here, so the others may have chosen without this one while it was off. With its register
-    /// whole it is back as soon as all of them have told what they know, and each of them knows by then that it is.
+    /// Enables fence pair mode (F4), where peers may have chosen values while this voter was down. With an intact
+    /// register it rejoins once all peers have replied, at which point they know that it is back.
     #[must_use]
     pub fn waits_for_all(mut self, register: Option<Register>) -> VoterJoin {
         if register.is_some() {
@@ -107,13 +107,13 @@ impl VoterJoin {
         self
     }
 
-    /// The boot of a fellow, as it told last.
+    /// Returns the boot id that a peer last reported.
     #[must_use]
     pub fn boot_of(&self, fellow: NodeId) -> Option<u64> {
         self.answers.get(&fellow).map(|(.., boot)| *boot)
     }
 
-    /// What a voter, joined or not, says to a fellow that asks.
+    /// Builds the reply to a peer's query.
     #[must_use]
     pub fn answer(
         (stage, register): (JoinStage, Register),
@@ -126,7 +126,7 @@ impl VoterJoin {
         }
     }
 
-    /// What it can say of itself to a fellow that asks.
+    /// Returns the stage and register to report to peers.
     #[must_use]
     pub fn known(&self) -> (JoinStage, Register) {
         (self.stage, self.own.unwrap_or_default())
@@ -137,7 +137,7 @@ impl VoterJoin {
         self.stage
     }
 
-    /// The fellows that have not answered, for `status`.
+    /// Returns the peers that have not replied.
     pub fn silent(&self) -> impl Iterator<Item = NodeId> {
         self.fellows.iter().copied().filter(|fellow| !self.answers.contains_key(fellow))
     }
@@ -148,10 +148,10 @@ impl VoterJoin {
         self.next_ask.boot
     }
 
-    /// Asks the fellows when it is time to.
+    /// Queries the peers when due.
     pub fn tick(&mut self, now: Stamp) -> Vec<JoinCommand> {
         if !self.waited && now.both_past(self.quarantine) {
-            // What was said before may have been said too early.
+            // Replies received during the quarantine may be outdated.
             self.waited = true;
             self.round = self.round.wrapping_add(1);
             self.answers.clear();
@@ -167,7 +167,7 @@ impl VoterJoin {
         self.fellows.iter().map(|to| JoinCommand::Send { to: *to, message }).collect()
     }
 
-    /// Takes in the answer of a fellow.
+    /// Handles a peer's reply.
     pub fn on_recalled(
         &mut self,
         from: NodeId,
@@ -211,7 +211,7 @@ impl VoterJoin {
         Some(newest(&known))
     }
 
-    /// F4: what all of them know, this one among them.
+    /// Merges the registers of all voters, including this one (F4).
     fn merged(&self) -> JoinCommand {
         let told = self.answers.values().map(|(_, register, _)| *register);
         newest(&told.chain(self.own).collect::<Vec<_>>())

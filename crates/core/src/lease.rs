@@ -1,4 +1,4 @@
-//! The lease client of one node and one group: reads, bids, renews, hands over, lets go.
+//! The lease state machine for one group on one node.
 //!
 //! ```text
 //!            parked bid / free lease               Accept chosen
@@ -11,8 +11,8 @@
 //!     '<---release---- (proof) ----------------------------------------------'
 //! ```
 //!
-//! The rules H0 to H9 (docs/protocol.md) are in: [`bid`] (H0, H1, H7), [`hold`] (H2, H3, H8), [`handover`] (H5, H9),
-//! [`request`] (an operator's wish). No tenure ends without [`Input::Emptied`], except one that no gate ever claimed.
+//! The rules of docs/protocol.md are in [`bid`] (H0, H1, H7), [`hold`] (H2, H3, H8), [`handover`] (H5, H9) and
+//! [`request`] (operator requests). A lease term that a gate has claimed ends only with [`Input::Emptied`].
 
 mod bid;
 mod copies;
@@ -51,17 +51,17 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use view::{PeerView, VoterView};
 
-/// A gate that does not claim a granted tenure within this time is taken for one that cannot start.
+/// Time for a gate to claim a granted lease before its start counts as failed.
 pub const CLAIM_TIMEOUT: Duration = Duration::from_secs(15);
-/// While the role is being stopped, this is asked for again and again: a job of somebody else's can undo the stop.
+/// Interval for repeating a stop request, because another systemd job can cancel it.
 pub const YIELD_AGAIN: Duration = Duration::from_secs(2);
 const HOUR: Duration = Duration::from_secs(3600);
-/// The first abstention after a service failed for good; doubles up to [`ABSTAIN_MAX`].
+/// The initial backoff after a permanent service failure. It doubles up to [`ABSTAIN_MAX`].
 pub const ABSTAIN_MIN: Duration = Duration::from_secs(60);
-/// The longest abstention.
+/// The maximum backoff.
 pub const ABSTAIN_MAX: Duration = Duration::from_secs(3600);
 
-/// What the configuration says of a group, as far as the lease cares.
+/// The group settings that the state machine needs.
 #[derive(Clone, Debug)]
 pub struct LeaseConfig {
     pub me: NodeId,
@@ -69,48 +69,48 @@ pub struct LeaseConfig {
     pub candidates: Vec<NodeId>,
     pub voters: Vec<NodeId>,
     pub timetable: Timetable,
-    /// How long a lesser candidate waits, after its own start, for a preferred one that it has not seen ready.
+    /// How long a candidate waits after startup for a preferred one to become ready.
     pub boot_grace: Duration,
-    /// How long a node stays away after it was told to let go; also the age a tenure needs before it fails back.
+    /// The backoff after a manual stop, and the minimum age of a lease term before failback.
     pub hold_down: Duration,
-    /// How much later than this node another one may notice that an uplink of both is gone.
+    /// How much later another node may detect the loss of a shared uplink.
     pub uplink_lag: Duration,
     /// Hand over to a preferred candidate once that one has been ready for `hold_down`.
     pub failback: bool,
     /// Bid without being asked. False for a group that is a pure lock (`hotspare-lease hold`).
     pub automatic: bool,
-    /// A gate may wait here before the lease comes. False where something runs as long as the node stands by: a copy that
-    /// a user's own programs keep up to date has to see the last write.
+    /// Allow starting the gate before the lease arrives. False with standby units, because application-level
+    /// replication must run until the last write.
     pub prepares: bool,
     /// Epochs are above this one (`hotspare force`).
     pub epoch_floor: Epoch,
-    /// How often within an hour this node takes the role without being asked; 0: as often as it comes.
+    /// The limit on automatic takeovers per hour; 0 disables it.
     pub moves_per_hour: usize,
-    /// The group has data, of which not every candidate need have all.
+    /// The local replica state, if the group has volumes.
     pub data: Option<CopyState>,
-    /// The group's data of this generation was given up by an operator; true: in favour of the copy on this node.
+    /// A data generation that an operator discarded, and whether the local replica replaces it.
     pub abandoned: Option<(u64, bool)>,
-    /// This node may shoot a holder that is gone.
+    /// Settings for fencing an unreachable holder.
     pub fence: Option<FenceConfig>,
 }
 
-/// What the configuration says of a group's data.
+/// The state of the local replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CopyState {
-    /// It was created on this node: the first to lead is the one that has it (D0).
+    /// This is the initial replica, so this node must be the first primary (D0).
     pub born_here: bool,
-    /// The copy on this node could be promoted, as far as it knows itself (H0, R3): its program runs, it is whole.
+    /// The replica is online and consistent, so it can be promoted (H0, R3).
     pub fit: bool,
 }
 
 impl CopyState {
-    /// Data that is to begin can begin with this copy (D0).
+    /// Returns whether a new data generation can start from this replica (D0).
     fn begins(self) -> bool {
         self.born_here && self.fit
     }
 }
 
-/// What happened.
+/// An input to the state machine.
 #[derive(Clone, Debug)]
 pub enum Input {
     Tick,
@@ -126,45 +126,45 @@ pub enum Input {
     Standby(bool),
     /// Whether a gate (or `hotspare-lease hold`) waits for the lease.
     GateWaiting(bool),
-    /// A gate took charge of the tenure: from now on it ends only with a proof.
+    /// A gate claimed the lease term, which now ends only with a stop proof.
     Claimed(Incarnation),
-    /// Everything of the role is up.
+    /// All units of the primary role have started.
     RoleUp(Incarnation),
-    /// The proof: nothing of that tenure runs here, its addresses are gone.
+    /// The stop proof: no process or address of that lease term remains.
     Emptied {
         incarnation: Incarnation,
         how: Ended,
     },
     /// The gate is gone and has left no proof: stop renewing, and wait for one.
     Abandoned,
-    /// A service of the role failed for good.
+    /// A service of the role failed permanently.
     GiveUp,
     Request(Request),
-    /// Stop all moves that nobody asked for, or allow them again.
+    /// Pause or resume automatic failover.
     Pause(bool),
-    /// What the volume says of the copy on this node.
+    /// The state of the local replicas changed.
     Data(CopyState),
-    /// The volume wants these nodes to have every write before it is acknowledged, and no others (D3, D4).
+    /// The volume requests this in-sync set (D3, D4).
     InSync(NodeSet),
-    /// How far the copies are that count, for the voters to remember.
+    /// A checkpoint of the in-sync replicas for the voters to record.
     Noted(Noted),
-    /// Whether this node reaches what its clients come from.
+    /// Whether this node can reach its clients.
     Uplink(bool),
-    /// The candidates in another order, and where the group would be better off: it goes there by itself.
+    /// A new candidate order, and the nodes that the group should move to.
     Place(Place),
-    /// Somebody begins to switch this node off: the shell that was told [`Command::Fence`], or an operator. What a proof will be
-    /// for, [`Lease::fence_target`] says.
+    /// A fence action starts, after [`Command::Fence`] or by an operator. [`Lease::fence_target`] returns what its
+    /// proof will cover.
     FenceBegins {
         node: NodeId,
     },
-    /// What became of it: proven, or not.
+    /// The result of a fence action.
     FenceEnded {
         target: Fenced,
         proven: bool,
     },
 }
 
-/// What the shell must do.
+/// An action for the daemon to perform.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Command {
     ToVoter {
@@ -181,26 +181,26 @@ pub enum Command {
     StartPrimary,
     /// Queue the start of the primary role: the lease is about to be handed to this node, or nearly over, and a gate should wait for it.
     PrestartRole,
-    /// That start is not wanted any more.
+    /// Cancel that early start.
     CancelPrestart,
-    /// Queue the start of the standby role: it is time to let go.
+    /// Queue the start of the standby role, which stops the primary role.
     StartStandby,
     Answer {
         request: u64,
         verdict: Verdict,
     },
-    /// Look whether a unit of the role has failed and stays so, and say [`Input::GiveUp`] if one has.
+    /// Check for failed units and report them with [`Input::GiveUp`].
     LookForFailures,
-    /// Keep this across restarts and reboots.
+    /// Persist the pause flag.
     Keep(Pause),
-    /// These copies are whole, the voters agree; [`Lease::ack_set`] may be smaller now.
+    /// The voters recorded this in-sync set; [`Lease::ack_set`] may have shrunk.
     Copies(Copies),
-    /// Shoot this life of that node, and say [`Input::FenceEnded`].
+    /// Fence this incarnation and report [`Input::FenceEnded`].
     Fence(Fenced),
     Journal(Event),
 }
 
-/// What the gate needs to know, and what a restarted daemon re-adopts from.
+/// A lease term and its deadline, as published for the gate and for a restarted daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tenure {
     pub value: Value,
@@ -208,7 +208,7 @@ pub struct Tenure {
     pub sent: Stamp,
     /// The lease that this majority granted.
     pub lease: Duration,
-    /// False from the moment that this node no longer acts in this tenure.
+    /// False once this node has stopped acting in this term.
     pub held: bool,
 }
 
@@ -220,7 +220,7 @@ enum Phase {
     Confirming(Confirm),
     Held(Held),
     HandingOver(Handing),
-    /// Over, and something of it may still run here.
+    /// The lease has ended, but its services may still be running.
     Lost(Value),
 }
 
@@ -236,41 +236,41 @@ pub struct Lease {
     nonce: u64,
     /// The highest ballot counter seen anywhere.
     counter: u64,
-    /// The life that the next tenure will have, if a predecessor names this node.
+    /// The incarnation that a predecessor may name in a handover.
     life: Incarnation,
     phase: Phase,
     standby: bool,
     gate_waiting: bool,
-    /// This node reaches what its clients come from, as far as anybody has said.
+    /// This node can reach its clients, as far as is known.
     uplink: bool,
     uplink_since: Stamp,
-    /// Where the group would be better off, as other groups are.
+    /// The nodes that satisfy the placement rules better.
     better: Vec<NodeId>,
     pause: Pause,
-    /// When this node took the role without being asked, within the last hour.
+    /// The times of recent automatic takeovers.
     moves: VecDeque<Stamp>,
     abstention: Option<Abstention>,
     failures: u32,
     wish: Option<PendingRequest>,
     expected: Option<Prestart>,
-    /// The holder that stops its role for this node, or would, and when it said so last.
+    /// The holder that last announced a handover to this node, and when.
     called_by: Option<(NodeId, Stamp)>,
     /// The last epoch for whose end a gate was started here.
     prepared: Epoch,
-    /// Not because it was announced, but because its holder does not renew.
+    /// The early start was caused by missed renewals instead of an announced handover.
     prepared_for_the_end: bool,
-    /// The journal was told that the holder does not renew.
+    /// The holder's missed renewals have been logged.
     suspects: bool,
     voters: BTreeMap<NodeId, VoterView>,
     peers: BTreeMap<NodeId, PeerView>,
-    /// Somebody has held this group since this daemon started: the cold start is over.
+    /// A holder has been seen since startup, so this is not a cold start.
     seen_holder: bool,
     free_since: Option<Stamp>,
     bid_not_before: Stamp,
     fencing: Fencing,
     next_read: Stamp,
     next_hello: Stamp,
-    /// Messages worth a second copy: a lost release or hand-over costs a whole lease.
+    /// Scheduled retransmissions. A lost release or handover message would cost a whole lease period.
     echoes: Vec<(Stamp, Command)>,
     out: Vec<Command>,
 }
@@ -321,15 +321,15 @@ impl Lease {
         }
     }
 
-    /// What was kept of [`Command::Keep`].
+    /// Restores the flag saved by [`Command::Keep`].
     #[must_use]
     pub fn with_pause(mut self, pause: Pause) -> Lease {
         self.pause = pause;
         self
     }
 
-    /// Takes up the tenure that a former life of this daemon published in this boot. `emptied`: its gate has left a
-    /// proof that nothing runs any more.
+    /// Resumes the lease term that a previous daemon instance published in this boot. `emptied` means that its gate has
+    /// left a stop proof.
     #[must_use]
     pub fn readopt(mut self, tenure: Tenure, emptied: bool) -> Lease {
         assert_eq!(tenure.value.incarnation.boot, self.boot, "a lease belongs to one boot");
@@ -339,7 +339,7 @@ impl Lease {
         let in_time = !late;
         let emptied = emptied && !taken_out(Fault::ReadoptAfterTeardown);
         if emptied || !in_time {
-            // First of all the page must stop saying that this node holds: a new gate would believe it.
+            // Invalidate the page first, or a new gate would trust it.
             self.out.push(Command::Publish(Tenure { held: false, ..tenure }));
         }
         if emptied {
@@ -347,14 +347,14 @@ impl Lease {
         } else if tenure.held && in_time {
             self.phase = Phase::Held(Held::readopted(tenure));
             self.journal(Event::Readopted { epoch: tenure.value.epoch });
-            self.out.push(Command::LookForFailures); // nobody was there to be told
+            self.out.push(Command::LookForFailures); // failures may have been missed
         } else {
             self.phase = Phase::Lost(tenure.value);
         }
         self
     }
 
-    /// Moves time to `now`, takes `input` in, and returns what must be done, in order.
+    /// Advances time to `now`, processes `input` and returns the commands to execute in order.
     pub fn handle(&mut self, now: Stamp, input: Input) -> Vec<Command> {
         assert!(now.boot >= self.now.boot && now.raw >= self.now.raw, "a clock went backwards");
         self.now = now;
@@ -391,7 +391,7 @@ impl Lease {
         std::mem::take(&mut self.out)
     }
 
-    /// Everything that time alone brings about.
+    /// Runs all time-driven transitions.
     fn step(&mut self) {
         self.watch_voters();
         self.read_voters();
@@ -470,7 +470,7 @@ impl Lease {
             self.drop_bid();
         }
         if !pause.on {
-            self.out.push(Command::LookForFailures); // what failed meanwhile may have been mended by hand
+            self.out.push(Command::LookForFailures); // an operator may have fixed a failed unit
         }
     }
 
@@ -480,7 +480,7 @@ impl Lease {
         idle && (self.standby || self.gate_waiting || self.awaits_gate() || taken_out(Fault::IneligibleBids))
     }
 
-    /// Somebody wants this node to lead.
+    /// Returns whether an operator has requested this node as primary.
     fn wished_here(&self) -> bool {
         self.wish.as_ref().is_some_and(|wish| wish.to == self.config.me && !wish.expected)
     }
@@ -489,28 +489,29 @@ impl Lease {
         self.abstention.is_some_and(|it| !self.now.any_past(it.until)) && !taken_out(Fault::NoAbstention)
     }
 
-    /// Whether this node wants the role: able, with a whole copy of the data (D5), and asked to or free to want it by itself (H0).
+    /// Returns whether this node may bid: it can start the role, is in sync (D5), and was requested or may take over
+    /// automatically (H0).
     fn willing(&self) -> bool {
         let paused = self.pause.on && !taken_out(Fault::PauseIgnored);
         self.would_lead() && (self.wished_here() || !paused)
     }
 
-    /// The same, but for a pause, which keeps nobody from being handed the role.
+    /// Like [`Lease::willing`], but ignores a pause, which does not prevent handovers.
     fn would_lead(&self) -> bool {
         let free = self.config.automatic && !self.abstains() && !self.moved_too_often();
         self.able() && self.is_whole() && (self.wished_here() || free)
     }
 
-    /// Roles that bounce help nobody: after so many moves within an hour this node waits to be asked.
+    /// Returns whether the hourly limit against flapping has been reached.
     fn moved_too_often(&self) -> bool {
         let recent = self.moves.iter().filter(|at| !self.now.any_past(at.plus(HOUR))).count();
         self.config.moves_per_hour > 0 && recent >= self.config.moves_per_hour
     }
 
-    /// Notes that this node takes the role; `asked`: somebody wanted it to.
+    /// Records a takeover. A requested one resets the hourly count.
     fn note_move(&mut self, asked: bool) {
         if asked {
-            self.moves.clear(); // somebody is looking after it
+            self.moves.clear(); // an operator has intervened
             return;
         }
         self.moves.push_back(self.now);
@@ -543,7 +544,7 @@ impl Lease {
         }
     }
 
-    /// Tells the voters that `value`'s tenure is over, and prepares for another. The proof is in.
+    /// Releases the lease term at the voters. The caller must have the stop proof.
     fn release(&mut self, value: Value) {
         let message = ToVoter::Release { epoch: value.epoch, incarnation: value.incarnation };
         self.tell_voters(message);
@@ -582,7 +583,7 @@ impl Lease {
             Phase::HandingOver(handing) => handing.wake_at(),
             Phase::Lost(_) => u64::MAX,
         };
-        // A timer that is already due is served at once, yet never without time passing at all.
+        // An overdue timer fires immediately, but time must advance.
         wake.min(phase).max(self.now.boot + 1_000)
     }
 

@@ -1,5 +1,4 @@
-//! What travels between a candidate and a voter, and between two candidates. One group each; sealing, batching and
-//! addresses are the business of `crates/wire`.
+//! Per-group messages between candidates and voters. `crates/wire` handles encryption, batching and addressing.
 
 use crate::ballot::{Ballot, Value};
 use crate::fault::{Fault, taken_out};
@@ -8,24 +7,24 @@ use crate::joining::JoinStage;
 use crate::voter::Register;
 use std::time::Duration;
 
-/// A candidate asks a voter.
+/// A request from a candidate to a voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ToVoter {
-    /// What do you know? Answered with [`FromVoter::State`].
+    /// Queries the voter. The reply is [`FromVoter::State`].
     Read,
-    /// Phase 1. With `park`, a refusal for a live lease is kept and answered when that lease ends. A proof that its holder's
-    /// life is over ends it now.
+    /// Phase 1. With `park`, a request blocked by a live lease is answered when that lease ends. A fence proof for the
+    /// holder ends it immediately.
     Prepare { ballot: Ballot, park: bool, fenced: Option<Fenced> },
     /// Phase 2; also starts the lease of `value.holder`.
     Accept { ballot: Ballot, value: Value },
     /// Prolongs the lease of the recorded holder. Never durable.
     Renew { epoch: Epoch, incarnation: Incarnation, round: u64 },
-    /// Ends the lease of that tenure. Sent only with a proof that nothing runs.
+    /// Ends that lease term. Sent only after the stop proof.
     Release { epoch: Epoch, incarnation: Incarnation },
 }
 
-/// The proof that a life of a node is over: its power was seen to be off, its way to the data was seen to be shut (F1). It says
-/// nothing of any other life of that node, and it was asked for when this life was known to be the one that leads.
+/// Proof that one incarnation of a node was powered off or cut off from storage (F1). It was known to be the holder
+/// when fencing started; other incarnations are not covered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Fenced {
     pub node: NodeId,
@@ -33,18 +32,17 @@ pub struct Fenced {
 }
 
 impl Fenced {
-    /// Whether the lease of `holder`'s life is over by this proof.
+    /// Returns whether this proof ends the lease of that incarnation.
     #[must_use]
     pub fn ends(&self, holder: NodeId, incarnation: Incarnation) -> bool {
         self.node == holder && (self.incarnation == incarnation || taken_out(Fault::ProofForAnyLife))
     }
 }
 
-/// A voter answers. `credit`: its fellow, the only other voter, is proven to be off, and this answer counts for both (F3).
+/// A voter's reply. With `credit`, it also counts for the fenced peer in a fence pair (F3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FromVoter {
-    /// The answer to a read. `fellow`: the boot in which the other one of two voters was heard last, where a proof that it is over counts
-    /// as its vote (F3).
+    /// The reply to a read. In a fence pair, it includes the boot in which the peer voter was last seen (F3).
     State { promised: Ballot, accepted: Option<(Ballot, Value)>, live: Option<LiveLease>, fellow: Option<u64> },
     /// Phase 1 granted.
     Promise { ballot: Ballot, accepted: Option<(Ballot, Value)>, credit: bool },
@@ -62,43 +60,43 @@ pub enum FromVoter {
 pub struct LiveLease {
     pub holder: NodeId,
     pub epoch: Epoch,
-    /// How much longer, by the voter's clocks.
+    /// The remaining time, by the voter's clocks.
     pub left: Duration,
 }
 
-/// Why a voter said no.
+/// Why a voter refused a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     /// Another node's lease is live (V1).
     LeaseLive,
     /// The same, and the request is kept until it ends.
     Parked,
-    /// It was kept, and another node's took its place.
+    /// Another node's request replaced the parked one.
     Evicted,
-    /// The voter restarted and does not know yet what it owes (V2).
+    /// The voter restarted and may have forgotten a grant (V2).
     Quarantine,
     /// A higher ballot was promised (V3).
     HigherBallot,
-    /// The sender is no candidate of this group, or speaks for somebody else.
+    /// The sender is not a candidate, or used another node's ballot.
     NotCandidate,
-    /// The sender goes by another list of voters, or this voter's own file does (V5).
+    /// The voter list of the sender or of this voter differs from the register (V5).
     OtherVoters,
 }
 
-/// What two voters say to each other: only about joining (V8).
+/// A message between voters, used only for joining (V8).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VoterMessage {
-    /// What do you know? The answer names the round. Whoever asks is back, in this boot.
+    /// Queries a peer's register and announces that the sender is back in this boot.
     Recall { round: u64, boot: u64 },
     /// A voter's stage, and what it has promised and accepted.
     Recalled { round: u64, stage: JoinStage, register: Register, boot: u64 },
 }
 
-/// A candidate tells another.
+/// A message between candidates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerMessage {
-    /// Soft state, repeated. `ready` names the life that may be handed the role; `yielding`, for whom the role that this node
-    /// holds is being stopped.
+    /// Periodic soft state. `ready` is the incarnation that can receive a handover, and `yielding` the successor for
+    /// which the sender is stopping.
     Hello {
         ready: Option<Incarnation>,
         holding: Option<Epoch>,
@@ -106,7 +104,7 @@ pub enum PeerMessage {
         pause: Pause,
         sent: Sent,
     },
-    /// An operator's wish that `to` take over. Answered with [`PeerMessage::Answer`] under the same number.
+    /// An operator's request for a switchover to `to`. The reply is [`PeerMessage::Answer`] with the same id.
     Ask {
         request: u64,
         to: NodeId,
@@ -122,7 +120,7 @@ pub enum PeerMessage {
     },
 }
 
-/// When something was said, by its sender's boot clock: what overtakes it on the way is newer.
+/// A send time on the sender's boot clock, used to detect reordering.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sent {
     /// A digest of the sender's boot id: times of two boots cannot be compared.
@@ -132,30 +130,29 @@ pub struct Sent {
 }
 
 impl Sent {
-    /// Whether `other` was said before this, as far as can be said.
+    /// Returns whether this is not older than `other`. A different boot counts as newer.
     #[must_use]
     pub fn is_after(&self, other: &Sent) -> bool {
         self.boot != other.boot || self.at >= other.at
     }
 }
 
-/// Whether moves that nobody asked for are stopped. One for the whole group: the candidates tell each other, and the
-/// latest word of an operator counts.
+/// Whether automatic failover is paused for the group. Candidates gossip it, and the highest version wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pause {
-    /// Grows with every word.
+    /// Increases with every change.
     pub version: u64,
     pub on: bool,
 }
 
-/// What the holder says to an operator's wish.
+/// The holder's reply to a switchover request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// It is stopping now and will hand over.
     Granted,
     /// Not now: a role change is under way.
     Busy,
-    /// It holds nothing.
+    /// The receiver of the request does not hold the lease.
     NotHolder,
     /// The node asked for is not ready.
     NotReady,

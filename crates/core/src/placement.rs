@@ -1,58 +1,58 @@
-//! Where several groups go: beside each other, apart, the important ones first. Every node works it out from what it sees, and nobody's safety
-//! rests on it: nodes that see different things only wait for each other a little longer (H7).
+//! Places groups by colocation, anti-colocation and priority. Each node computes the plan from its own view. Safety
+//! does not depend on it: differing views only delay a takeover (H7).
 
 use crate::id::{GroupId, NodeId};
 use std::collections::BTreeMap;
 
-/// What the configuration says of a group's place.
+/// The placement rules of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Wish {
     /// In order of preference.
     pub candidates: Vec<NodeId>,
-    /// It goes where this one runs.
+    /// The group to colocate with.
     pub follows: Option<GroupId>,
-    /// It avoids these, or all if none is named; and they avoid it.
+    /// The groups to avoid, or all if empty. The rule is symmetric.
     pub apart: Option<Vec<GroupId>>,
     pub priority: i32,
 }
 
-/// What a node sees of a group now.
+/// The observed state of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Seen {
     pub leader: Option<NodeId>,
-    /// Who could take it over.
+    /// The eligible candidates.
     pub ready: Vec<NodeId>,
-    /// Whether its units are up, as far as its leader knows: nobody else asks.
+    /// Whether its units are up. Only the primary uses this.
     pub up: bool,
 }
 
-/// What follows for a group.
+/// The computed placement of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Place {
-    /// Its candidates in the order in which they should take it once whoever leads now is gone.
+    /// The candidates in failover order.
     pub order: Vec<NodeId>,
-    /// Where it would be better off than where it is.
+    /// The nodes that satisfy the rules better than the primary.
     pub better: Vec<NodeId>,
 }
 
-/// All groups that a node knows of, the important ones first.
+/// All known groups in priority order.
 pub struct Plan<'a> {
     groups: Vec<(GroupId, &'a Wish, &'a Seen)>,
-    /// Where each of them is in that list.
+    /// Each group's index in that list.
     rank: BTreeMap<GroupId, usize>,
-    /// How many groups a node may lead at a time; who is not here, any number.
+    /// The capacity of each node that has a limit.
     rooms: &'a BTreeMap<NodeId, usize>,
 }
 
-/// Less is better: misses whom it follows, has no room, is beside so many that it avoids.
+/// Lower is better: violates `follows`, exceeds `room`, number of `apart` violations.
 type Cost = (bool, bool, usize);
 
 impl<'a> Plan<'a> {
-    /// `groups` in the order of the file.
+    /// Creates a plan from `groups` in configuration order.
     #[must_use]
     pub fn new(groups: &'a [(GroupId, Wish, Seen)], rooms: &'a BTreeMap<NodeId, usize>) -> Plan<'a> {
         let mut groups: Vec<_> = groups.iter().map(|(id, wish, seen)| (*id, wish, seen)).collect();
-        // Whoever is followed goes first.
+        // Followed groups are placed first.
         groups.sort_by_key(|(_, wish, _)| (wish.follows.is_some(), -i64::from(wish.priority)));
         let rank = groups.iter().enumerate().map(|(n, (id, ..))| (*id, n)).collect();
         Plan { groups, rank, rooms }
@@ -63,7 +63,7 @@ impl<'a> Plan<'a> {
         let names = |wish: &Wish, other: &GroupId| {
             wish.apart.as_ref().is_some_and(|apart| apart.is_empty() || apart.contains(other))
         };
-        // Whoever is followed doesn't run away.
+        // Colocated groups never repel each other.
         let strange = |other: &GroupId| {
             *other != id && wish.follows != Some(*other) && self.groups[self.rank[other]].1.follows != Some(id)
         };
@@ -74,7 +74,7 @@ impl<'a> Plan<'a> {
         (misses, full, beside.iter().filter(avoids).count())
     }
 
-    /// Who leads what, but for the groups of `gone`.
+    /// Returns each group's primary, omitting groups on `gone`.
     fn led(&self, gone: Option<NodeId>) -> BTreeMap<GroupId, NodeId> {
         let led = self.groups.iter().filter_map(|(id, _, seen)| Some((*id, seen.leader?)));
         led.filter(|(_, leader)| Some(*leader) != gone).collect()
@@ -84,7 +84,8 @@ impl<'a> Plan<'a> {
         self.rooms.get(&node).is_some_and(|room| led.values().filter(|there| **there == node).count() >= *room)
     }
 
-    /// Orders for the groups that nobody would lead without `gone`, each as if those before it had found their place. Returns who leads what then.
+    /// Orders the candidates of the groups on `gone`, assuming that earlier groups have been placed. Returns the
+    /// resulting primaries.
     fn deal(&self, gone: Option<NodeId>, places: &mut BTreeMap<GroupId, Place>) -> BTreeMap<GroupId, NodeId> {
         let mut led = self.led(gone);
         for (id, wish, seen) in self.groups.iter().filter(|(_, _, seen)| seen.leader == gone) {
@@ -99,7 +100,7 @@ impl<'a> Plan<'a> {
         led
     }
 
-    /// The place of each group.
+    /// Computes the placement of every group.
     #[must_use]
     pub fn places(&self) -> BTreeMap<GroupId, Place> {
         let mut places = BTreeMap::new();
@@ -107,11 +108,11 @@ impl<'a> Plan<'a> {
         leaders.sort_unstable();
         leaders.dedup();
         leaders.into_iter().for_each(|leader| drop(self.deal(leader, &mut places)));
-        // Whoever is more important chooses first, and the others see where it goes.
+        // Higher priorities choose first, and later groups see the result.
         let mut led = self.led(None);
         for (n, (id, wish, seen)) in self.groups.iter().enumerate() {
             let Some(here) = seen.leader else { continue };
-            // One that follows another doesn't leave for this one's sake.
+            // A follower does not move to make way for this group.
             let stays = |other: &GroupId| self.rank[other] < n || self.groups[self.rank[other]].1.follows.is_some();
             let before = led.iter().filter(|(other, there)| **there != here || stays(other));
             let before = before.map(|(other, there)| (*other, *there)).collect();
@@ -126,7 +127,7 @@ impl<'a> Plan<'a> {
         places
     }
 
-    /// Who leads what in the end, once everybody has found a place and the important ones have been made room for.
+    /// Returns each group's final primary after failover and preemption.
     #[must_use]
     pub fn settled(&self) -> BTreeMap<GroupId, NodeId> {
         let mut places = BTreeMap::new();
@@ -138,7 +139,7 @@ impl<'a> Plan<'a> {
             let there = |node: &NodeId, groups: &[(GroupId, &Wish, &Seen)]| -> Vec<GroupId> {
                 groups.iter().map(|(other, ..)| *other).filter(|other| led.get(other) == Some(node)).collect()
             };
-            // Those that have to go, if it has a place there at all.
+            // The groups to preempt, if that makes enough room.
             let lesser = |node: &NodeId| {
                 let left = self.rooms.get(node)?.checked_sub(there(node, &self.groups[..n]).len() + 1)?;
                 Some((*node, there(node, &self.groups[n + 1..]).into_iter().skip(left).collect::<Vec<_>>()))
@@ -158,8 +159,8 @@ impl<'a> Plan<'a> {
         led
     }
 
-    /// Which groups have room on `me`. `squeezed`: nobody can lead these for want of room, and what is less important makes some here. What
-    /// is up stays beyond the room until then: a limit that was lowered ends nothing for its own sake.
+    /// Returns the groups that fit on `me`. `squeezed` groups are down for lack of room and preempt lower priorities.
+    /// Otherwise running groups stay, so lowering a limit stops nothing.
     #[must_use]
     pub fn with_room(&self, me: NodeId, squeezed: &[GroupId]) -> Vec<GroupId> {
         let all = self.groups.iter().map(|(id, ..)| *id);
@@ -199,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn without_wishes_the_order_of_the_file_counts() {
+    fn configuration_order_applies_without_rules() {
         let all = places(&[group(1, Some(A), |_| ()), group(2, Some(A), |_| ()), group(3, None, |_| ())]);
         assert_eq!(all[0], Place { order: vec![B, C, A], better: vec![] });
         assert_eq!(all[1], all[0]);
@@ -223,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn one_word_is_enough_for_both() {
+    fn apart_is_symmetric() {
         let all = places(&[group(1, Some(A), |wish| wish.apart = Some(vec![GroupId(2)])), group(2, Some(B), |_| ())]);
         assert_eq!((all[0].order[0], all[1].order[0]), (C, C));
     }
@@ -238,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_important_has_room() {
+    fn higher_priority_gets_capacity() {
         let rooms = BTreeMap::from([(A, 1), (B, 1)]);
         let important = |wish: &mut Wish| wish.priority = 5;
         let only = |node: NodeId| {
@@ -264,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_up_stays_beyond_the_room_until_another_needs_the_place() {
+    fn running_groups_exceed_capacity_until_preempted() {
         let rooms = BTreeMap::from([(A, 1)]);
         let with = |priority| move |wish: &mut Wish| (wish.priority, wish.candidates) = (priority, vec![A]);
         let up = |mut group: (GroupId, Wish, Seen)| {
@@ -284,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn room_is_made_for_what_is_important() {
+    fn higher_priority_preempts() {
         let rooms = BTreeMap::from([(C, 1)]);
         let important = |wish: &mut Wish| (wish.priority, wish.candidates) = (5, vec![B, C]);
         let mut groups = [group(1, Some(C), |_| ()), group(2, None, important)];
@@ -295,9 +296,9 @@ mod tests {
         assert_eq!(Plan::new(&groups, &rooms).settled(), BTreeMap::from([(GroupId(2), C)]), "the other one stops");
     }
 
-    /// Whatever is seen, every group gets each of its candidates once, and no group is sent from one node to another and back.
+    /// Every order is a permutation of the candidates, and placement never oscillates.
     #[test]
-    fn plans_come_to_rest() {
+    fn plans_converge() {
         let mut rng = crate::rng::Rng::new(7);
         let mut pick = |n: u64| rng.bits() % n;
         for _ in 0..2000 {

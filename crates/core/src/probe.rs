@@ -1,16 +1,15 @@
-//! What single answers of a probe add up to: `rise` good ones in a row make it good, `fall` bad ones in a row make it bad
-//! (the words of keepalived and HAProxy).
+//! Debounces probe results with `rise` and `fall` counts, as in keepalived and HAProxy.
 
-/// What a probe has come to say.
+/// A change of a probe's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Good for the first time.
+    /// The probe passed `rise` times in a row.
     Up,
-    /// It was good, and has failed so often in a row.
+    /// The probe was up and failed `fall` times in a row.
     Down,
 }
 
-/// Counts answers.
+/// Counts consecutive probe results.
 #[derive(Clone, Copy, Debug)]
 pub struct Tally {
     rise: u32,
@@ -30,7 +29,7 @@ impl Tally {
         Tally { rise, fall, row: 0, good: false, up: false }
     }
 
-    /// Takes an answer; a verdict when it changes.
+    /// Records a result and returns the new state if it changed.
     pub fn note(&mut self, good: bool) -> Option<Verdict> {
         self.row = if good == self.good { self.row.saturating_add(1) } else { 1 };
         self.good = good;
@@ -47,7 +46,7 @@ impl Tally {
         }
     }
 
-    /// How many bad answers in a row there have been.
+    /// Returns the number of consecutive failures.
     #[must_use]
     pub fn bad_in_a_row(&self) -> u32 {
         if self.good { 0 } else { self.row }

@@ -23,8 +23,8 @@ impl Stamp {
         Stamp { boot: self.boot.saturating_add(ns), raw: self.raw.saturating_add(ns) }
     }
 
-    /// The next turn of what is done `every` so often: when the boot clock shows a multiple of it. All groups of a node with the same
-    /// lease have their turns together, so that one wake-up and one datagram do for all of them (docs/design.md).
+    /// Returns the next multiple of `every` on the boot clock. Groups with equal leases thereby share wakeups and
+    /// datagrams (docs/design.md).
     #[must_use]
     pub fn next_turn(self, every: Duration) -> Stamp {
         let every = nanos(every);
@@ -43,7 +43,7 @@ impl Stamp {
         self.boot >= deadline.boot && self.raw >= deadline.raw
     }
 
-    /// The stamp that both clocks have reached once they have reached both of these.
+    /// Returns the later reading of each clock.
     #[must_use]
     pub fn later(self, other: Stamp) -> Stamp {
         Stamp { boot: self.boot.max(other.boot), raw: self.raw.max(other.raw) }
@@ -69,8 +69,8 @@ impl Stamp {
         self.boot.saturating_add(nanos(self.longest_until(deadline)))
     }
 
-    /// The boot-clock instant (nanoseconds) at which the *first* clock will have reached `deadline`, were they undisturbed:
-    /// when a holder has to look again. A boot clock that is being slewed would wake it late.
+    /// Returns the boot-clock time at which the *first* clock will reach `deadline`. A holder wakes then, because a
+    /// slewed boot clock alone could be late.
     #[must_use]
     pub fn wake_before(self, deadline: Stamp) -> u64 {
         let left = deadline.boot.saturating_sub(self.boot).min(deadline.raw.saturating_sub(self.raw));
@@ -78,7 +78,7 @@ impl Stamp {
     }
 }
 
-/// Whole nanoseconds of `span`; five centuries are enough for anybody.
+/// Converts `span` to nanoseconds, saturating after five centuries.
 #[must_use]
 pub fn nanos(span: Duration) -> u64 {
     u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn turns_of_the_same_length_come_together_whenever_they_were_asked_for() {
+    fn equal_periods_are_aligned() {
         let ms = Duration::from_millis;
         let next = |boot, every| Stamp { boot, raw: 7 * boot }.next_turn(ms(every)).boot / 1_000_000;
         assert_eq!([1, 199_999_999, 200_000_000].map(|boot| next(boot, 200)), [200, 200, 400]);

@@ -1,4 +1,4 @@
-//! One number in, every time out: the grid of twelfths (docs/protocol.md).
+//! Derives all deadlines from the lease duration, in twelfths (docs/protocol.md).
 //!
 //! ```text
 //!  0        4/12  5  6  7     8/12       9/12     10/12    U=0.905      12/12
@@ -10,14 +10,14 @@ use std::time::Duration;
 
 /// The bound on how far two clocks may run apart, in percent (docs/protocol.md, what this does not cover).
 pub const RHO_PERCENT: u32 = 5;
-/// The shortest lease on offer.
+/// The shortest supported lease.
 pub const LEASE_MIN: Duration = Duration::from_millis(500);
-/// The longest lease on offer.
+/// The longest supported lease.
 pub const LEASE_MAX: Duration = Duration::from_secs(60);
-/// What a group gets that says nothing: a power cut costs at most this, plus the start of the service.
+/// The default outage budget, which excludes the start of the service.
 pub const BUDGET_DEFAULT: Duration = Duration::from_secs(2);
 
-/// Every time of a group, derived from its lease.
+/// The deadlines and intervals of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timetable {
     /// L: how long a voter promises.
@@ -32,15 +32,15 @@ impl Timetable {
         Timetable { lease }
     }
 
-    /// The timetable whose worst power cut fits `budget`: one lease and a tenth of it for the vote and the jobs.
-    /// `None` when the lease that follows is not on offer.
+    /// Returns the timetable that fits `budget`: one lease plus a tenth for the vote and systemd jobs. Returns `None`
+    /// if that lease is out of range.
     #[must_use]
     pub fn for_budget(budget: Duration) -> Option<Timetable> {
         let lease = Duration::from_millis(u64::try_from(budget.as_millis()).ok()? * 10 / 11);
         (LEASE_MIN..=LEASE_MAX).contains(&lease).then(|| Timetable::new(lease))
     }
 
-    /// Whole multiples of the same step: what is done half as often is done at every other turn, for ever.
+    /// Returns an exact multiple of the step, so that periods stay aligned.
     fn twelfths(self, n: u32) -> Duration {
         self.lease / 12 * n
     }
@@ -51,9 +51,9 @@ impl Timetable {
         self.twelfths(1)
     }
 
-    /// When, after the last good round was sent, attempt `n` (0 = the renewal, 1.. = retries) goes out: on the grid, and
-    /// four times as often in the step in which the addresses are off already, so that a cut that ends there restarts
-    /// nothing. `None`: there are no more.
+    /// Returns the offset of attempt `n` (0 is the renewal) from the last granted round, or `None` after the last.
+    /// Retries are four times as frequent once addresses are withdrawn, so that a partition that ends then restarts
+    /// nothing.
     #[must_use]
     pub fn attempt(self, n: u32) -> Option<Duration> {
         match n {
@@ -75,13 +75,13 @@ impl Timetable {
         self.twelfths(9)
     }
 
-    /// The last step: something is left, the machine reboots.
+    /// The last step: the machine reboots if processes remain.
     #[must_use]
     pub fn self_fence(self) -> Duration {
         self.twelfths(10)
     }
 
-    /// How much is left of a lease, by a voter's clock, when its holder has killed what it ran and had its last try to renew.
+    /// The remaining lease at a voter once the holder is past its kill deadline and last retry.
     #[must_use]
     pub fn nearly_over(self) -> Duration {
         self.step() * 5 / 2
@@ -105,13 +105,13 @@ impl Timetable {
         self.twelfths(2)
     }
 
-    /// How often candidates tell each other whether they are ready: as often as a holder renews, so that one wake-up does for both.
+    /// The interval of hello messages. It equals the renewal interval, so that both share a wakeup.
     #[must_use]
     pub fn hello_every(self) -> Duration {
         self.twelfths(4)
     }
 
-    /// Whole seconds that the kernel keeps an address that nobody renews: a backstop, not the rule.
+    /// The kernel lifetime of an address in whole seconds, as a backstop.
     #[must_use]
     pub fn address_lifetime(self) -> Duration {
         Duration::from_secs(self.lease.as_secs() + u64::from(self.lease.subsec_nanos() > 0) + 1)
@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "outside")]
-    fn a_lease_that_is_not_on_offer() {
+    fn rejects_lease_out_of_range() {
         let _ = Timetable::new(Duration::from_millis(499));
     }
 

@@ -1,8 +1,7 @@
-//! The voter of one group: a durable register, a volatile grant, one parked request (docs/protocol.md).
+//! The voter of one group: a durable register, a volatile grant and one parked request (docs/protocol.md).
 //!
-//! The shell carries the commands out in order and does not send a reply before the persist in front of it is on
-//! disk. That order is the whole durability argument: `promised` before a promise, the value before `Accepted`,
-//! nothing for a renewal.
+//! The daemon executes commands in order and sends a reply only after the preceding write is durable. Promises and
+//! accepted values are persisted; renewals are not.
 
 use crate::ballot::{Ballot, Value};
 use crate::fault::{Fault, taken_out};
@@ -11,7 +10,7 @@ use crate::message::{Fenced, FromVoter, LiveLease, Refusal, ToVoter};
 use crate::time::Stamp;
 use crate::timetable::Timetable;
 
-/// What survives a power cut.
+/// The voter's durable state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Register {
     /// The highest ballot this voter has promised.
@@ -20,23 +19,21 @@ pub struct Register {
     pub accepted: Option<(Ballot, Value)>,
 }
 
-/// What survives a restart of the daemon within one boot: kept in /run, never synced.
+/// State that survives a daemon restart but not a reboot. It is stored in /run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Memory {
-    /// The lease this voter owes.
+    /// The lease that this voter has granted.
     pub grant: Option<Grant>,
-    /// The tenure that was released last: a late datagram must not revive it. Not its epoch alone, because a
-    /// value that was never chosen may carry a higher epoch than one that is chosen after it.
+    /// The last released lease term, which a delayed datagram must not revive. The epoch alone is not enough, because
+    /// an unchosen value can have a higher epoch than a later chosen one.
     pub released: Option<Value>,
-    /// Until both clocks are here, leases of a former life may still be running: a second restart must not forget that
-    /// the first one was waiting.
+    /// Forgotten grants may be valid until both clocks pass this. It is stored so that a second restart keeps waiting.
     pub quarantine: Option<Stamp>,
-    /// Until both clocks are here, leases may still be running that this voter had no part in: an operator said that a
-    /// majority is gone for good, and that majority may have granted one (docs/protocol.md).
+    /// After `hotspare force`, grants of the lost majority may be valid until both clocks pass this (docs/protocol.md).
     pub forced: Option<Stamp>,
-    /// F3: the only other voter is proven to be off, and counts as granted.
+    /// The peer voter is fenced and counts as having granted its vote (F3).
     pub credit: bool,
-    /// The boot in which that one was heard last: a proof is for a boot.
+    /// The boot in which the peer was last seen, which a fence proof must match.
     pub fellow_boot: u64,
 }
 
@@ -49,7 +46,7 @@ pub struct Grant {
     pub until: Stamp,
 }
 
-/// What the shell must do, in this order.
+/// An action for the daemon to perform, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VoterCommand {
     /// Write the register and wait until it is durable.
@@ -76,13 +73,12 @@ pub struct Voter {
     register: Register,
     memory: Memory,
     parked: Option<Parked>,
-    /// Where a fenced voter counts as granted: the other one of the two.
+    /// The other voter of a fence pair.
     fellow: Option<NodeId>,
 }
 
 impl Voter {
-    /// A voter as it stands after a start. `quarantine` is the stamp before which it may owe a lease that it does not
-    /// remember; `None` when `memory` is exact.
+    /// Restores a voter. Forgotten grants may be valid until `quarantine`, which is `None` if `memory` is complete.
     #[must_use]
     pub fn new(
         candidates: Vec<NodeId>,
@@ -96,8 +92,7 @@ impl Voter {
         Voter { candidates, timetable, register, memory, parked: None, fellow: None }
     }
 
-    /// F3, F4: one of two voters, where the other counts as granted once it is proven to be off; `boot`: the one in which it was
-    /// heard last, if that was just now.
+    /// Enables fence pair mode (F3, F4). `boot` is the peer's boot id if it was just observed.
     #[must_use]
     pub fn with_fence_vote(mut self, fellow: NodeId, boot: Option<u64>) -> Voter {
         self.fellow = Some(fellow);
@@ -105,7 +100,7 @@ impl Voter {
         self
     }
 
-    /// F4: the fellow is back, in this boot. From before it is answered on, its own voice is needed again.
+    /// Requires the returning peer's own vote again, before its query is answered (F4).
     pub fn fellow_returned(&mut self, boot: u64) -> Vec<VoterCommand> {
         if self.fellow.is_none() || taken_out(Fault::CreditOutlivesReturn) {
             return Vec::new();
@@ -114,12 +109,12 @@ impl Voter {
         vec![VoterCommand::Remember(self.memory)]
     }
 
-    /// Whether an answer to `from` counts for the fellow too: not if it is that one which asks.
+    /// Returns whether a reply to `from` also counts for the fenced peer.
     fn credit(&self, from: NodeId) -> bool {
         self.memory.credit && Some(from) != self.fellow
     }
 
-    /// F3: takes a proof that the fellow is off for its vote; of the boot that it was heard in last, and of no other.
+    /// Accepts a fence proof as the peer's vote, if it matches the boot in which the peer was last seen (F3).
     fn note_proof(&mut self, fenced: Option<Fenced>) -> Option<VoterCommand> {
         let proof = fenced.filter(|proof| Some(proof.node) == self.fellow && !self.memory.credit)?;
         if proof.incarnation.boot != self.memory.fellow_boot && !taken_out(Fault::CreditForAnyBoot) {
@@ -129,7 +124,7 @@ impl Voter {
         Some(VoterCommand::Remember(self.memory))
     }
 
-    /// What a restart within this boot has to find.
+    /// Returns the state to restore after a daemon restart.
     #[must_use]
     pub fn memory(&self) -> &Memory {
         &self.memory
@@ -153,8 +148,8 @@ impl Voter {
         self.memory.grant.filter(|grant| !over(grant.until))
     }
 
-    /// Whether this voter may owe a lease that is longer than what it grants now: one that it has forgotten, or one of a former
-    /// configuration. A register that says how long to wait after a power cut goes on saying the longer time.
+    /// Returns whether a forgotten or earlier grant may outlast a new one. The register must then keep the longer
+    /// quarantine time.
     #[must_use]
     pub fn owes_longer(&self, now: Stamp) -> bool {
         let granted = now.plus(self.timetable.lease);
@@ -176,7 +171,7 @@ impl Voter {
         grant.max(quarantine).max(forced).or(Some(now.boot))
     }
 
-    /// Answers what was parked if nothing stands in its way any more.
+    /// Answers the parked request once it is no longer blocked.
     pub fn tick(&mut self, now: Stamp) -> Vec<VoterCommand> {
         self.memory.quarantine.take_if(|end| now.both_past(*end));
         self.memory.forced.take_if(|end| now.both_past(*end));
@@ -207,8 +202,8 @@ impl Voter {
         }
     }
 
-    /// Why `from` may not be promised anything now (V1, V2). What a proof of fencing ends stands in nobody's way; a lease that
-    /// this voter may have forgotten is that of the life it has recorded.
+    /// Returns why `from` cannot get a promise now (V1, V2). A fenced lease does not block, and a forgotten grant can
+    /// only belong to the recorded incarnation.
     fn gate(&self, now: Stamp, from: NodeId, fenced: Option<Fenced>) -> Option<Refusal> {
         let ended = |holder, incarnation| fenced.is_some_and(|proof| proof.ends(holder, incarnation));
         let recorded = self
@@ -276,7 +271,7 @@ impl Voter {
             self.register = Register { promised: ballot, accepted: Some((ballot, value)) };
             commands.push(VoterCommand::Persist(self.register));
         }
-        // A late copy of an Accept whose tenure is over already, under whatever ballot, is acknowledged and revives nothing.
+        // A delayed Accept for a released term is acknowledged but grants nothing.
         let over = self.is_released(&value) && !taken_out(Fault::AcceptRevivesReleased);
         if !over && !taken_out(Fault::AcceptGrantsNothing) {
             commands.push(self.start_lease(now, value));
@@ -286,8 +281,8 @@ impl Voter {
         commands
     }
 
-    /// A promise to one life is never shortened, also where the configuration has a shorter lease by now: whoever counted on
-    /// it before, a gate that sleeps, still may (V7).
+    /// Grants the lease. A grant is never shortened, even if the configured lease is, because a gate may sleep until
+    /// the old deadline (V7).
     fn start_lease(&mut self, now: Stamp, value: Value) -> VoterCommand {
         let Value { holder, incarnation, epoch, .. } = value;
         let same = |grant: &Grant| grant.holder == holder && grant.incarnation == incarnation;
@@ -329,7 +324,7 @@ impl Voter {
         {
             return Vec::new();
         }
-        // What this voter might have forgotten was this lease, and it is over.
+        // Any forgotten grant was this lease, which has now ended.
         self.memory = Memory { grant: None, released: Some(tenure), quarantine: None, ..self.memory };
         let mut commands = vec![VoterCommand::Remember(self.memory)];
         commands.extend(self.tick(now));

@@ -1,19 +1,16 @@
-//! V5, the list of voters: every vote counts under one list, and the register says which.
+//! Binds every vote to one voter list, which the register records (V5).
 //!
-//! Two majorities share a voter only if they are majorities of the same voters. A node with another list in its file could find a
-//! "majority" that the others know nothing of, and lead beside them. So a voter writes down the list that it votes under, and
+//! Majorities of different lists need not intersect, so a node with another list could become a second primary. A voter
+//! therefore changes its list only when the cluster is founded, after `hotspare force`, or when an operator readmits
+//! one lost voter, in which case old and new majorities intersect.
 //!
-//! - votes under another one only after a founding (its register is new), after `hotspare force` (which begins a new era), or if one voter
-//!   more votes that an operator had declared lost and lets vote again: any majority of those before has a member in any majority of those
-//!   after;
-//! - answers only lease clients that go by the same list, or by the one without that voter: the nodes get their files one after the other.
-//!
-//! What a program of the first release says names no list. It is answered as before, until it is upgraded.
+//! It answers lease clients that use the same list, or the list without the readmitted voter, because nodes are updated
+//! one at a time. Clients of the first release send no list and are always answered.
 
 use crate::fault::{Fault, taken_out};
 use crate::id::{NodeId, fnv1a};
 
-/// A list of voters, as far as the rule needs it: which it is, and which ones it may follow.
+/// The digest of a voter list and those of its valid predecessors.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VoterList {
     digest: u64,
@@ -21,7 +18,7 @@ pub struct VoterList {
 }
 
 impl VoterList {
-    /// The list `voters`. `again`: those who were lost and vote again by an operator's word.
+    /// Creates the list. `again` names lost voters that an operator has readmitted.
     #[must_use]
     pub fn new(voters: &[NodeId], again: &[NodeId]) -> VoterList {
         let without = |left_out: &NodeId| {
@@ -32,20 +29,20 @@ impl VoterList {
         VoterList { digest: digest(voters), before }
     }
 
-    /// Names this list, on disk and between nodes. Never 0.
+    /// Identifies this list on disk and on the wire. Never 0.
     #[must_use]
     pub fn digest(&self) -> u64 {
         self.digest
     }
 
-    /// Whether this list is `other`, or may follow it. `None`: whoever says so does not know of lists yet.
+    /// Returns whether this list equals or may succeed `other`. `None` comes from releases without lists.
     #[must_use]
     pub fn goes_with(&self, other: Option<u64>) -> bool {
         other.is_none_or(|other| other == self.digest || self.before.contains(&other)) || taken_out(Fault::AnyVoters)
     }
 }
 
-/// The order in which a file names the voters does not matter.
+/// Hashes the voters regardless of their order.
 fn digest(voters: &[NodeId]) -> u64 {
     let mut voters = voters.to_vec();
     voters.sort_unstable();
@@ -62,7 +59,7 @@ mod tests {
     const W: NodeId = NodeId(4);
 
     #[test]
-    fn one_list_has_one_name_which_is_on_disks() {
+    fn digest_is_stable_and_order_independent() {
         let list = VoterList::new(&[A, B, W], &[]);
         assert_eq!(list, VoterList::new(&[W, A, B], &[]));
         assert_eq!(list.digest(), 0x0c26_4d23_6a2d_f9a0);

@@ -47,7 +47,7 @@ fn one_that_was_ready_at_the_founding_joins_when_another_has() {
 }
 
 #[test]
-fn one_that_lost_its_register_waits_and_hears_enough_fellows() {
+fn one_that_lost_its_register_waits_and_hears_enough_peers() {
     let mut joining = fresh();
     assert_eq!(hear(&mut joining, 2, JoinStage::Joined, knows(9, Some(4))), None);
     assert_eq!(hear(&mut joining, 3, JoinStage::Joined, knows(5, Some(5))), None, "too early");
@@ -93,7 +93,7 @@ fn strangers_and_old_rounds_are_not_heard() {
 }
 
 #[test]
-fn it_asks_all_fellows_again_and_again() {
+fn it_asks_all_peers_again_and_again() {
     let mut joining = fresh();
     assert_eq!(joining.tick(at(0)).len(), 2);
     assert_eq!(joining.tick(at(50)), []);
@@ -113,7 +113,7 @@ fn one_of_two(register: Option<Register>) -> VoterJoin {
 }
 
 #[test]
-fn f4_one_of_two_that_was_off_hears_the_other_first_and_takes_over_what_that_one_chose_alone() {
+fn f4_returning_voter_adopts_peer_value() {
     let mut joining = one_of_two(Some(knows(4, Some(4))));
     assert_eq!(joining.stage(), JoinStage::Returning);
     assert!(
@@ -127,7 +127,7 @@ fn f4_one_of_two_that_was_off_hears_the_other_first_and_takes_over_what_that_one
 }
 
 #[test]
-fn f4_two_that_were_off_know_together_what_there_is_to_know() {
+fn f4_two_returning_voters_merge_registers() {
     let mut joining = one_of_two(Some(knows(9, Some(3))));
     let Register { promised, .. } = knows(9, None);
     let accepted = knows(9, Some(5)).accepted;
@@ -145,7 +145,7 @@ fn f4_one_that_was_ready_at_the_founding_takes_over_what_the_other_chose_alone()
 }
 
 #[test]
-fn one_that_returns_is_not_heard_as_one_that_knows() {
+fn returning_voter_does_not_count_for_recovery() {
     let mut joining = fresh();
     joining.tick(at(80_000));
     assert_eq!(hear(&mut joining, 2, JoinStage::Returning, knows(9, Some(4))), None);
@@ -153,7 +153,7 @@ fn one_that_returns_is_not_heard_as_one_that_knows() {
 }
 
 #[test]
-fn f4_with_a_register_or_without_it_waits_for_every_fellow_not_for_one_that_votes() {
+fn f4_with_a_register_or_without_it_waits_for_every_peer_not_for_one_that_votes() {
     for own in [None, Some(knows(4, Some(4)))] {
         let stage = if own.is_some() { JoinStage::Fresh } else { JoinStage::Ready };
         let mut joining = VoterJoin::new(VOTERS[0], &VOTERS, stage, (at(0), WAIT), (1, 7)).waits_for_all(own);

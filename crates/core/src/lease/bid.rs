@@ -1,4 +1,4 @@
-//! Getting the lease: a bid of one's own, or confirming what a predecessor handed over (H0, H1, H7).
+//! Acquires the lease by bidding or by confirming a handover (H0, H1, H7).
 
 use super::hold::{Held, Round};
 use super::proposal::Proposal;
@@ -15,8 +15,8 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub(super) struct Bid {
     pub proposal: Proposal,
-    /// The life that it proposes: of this bid alone. Not the one that this node has published, which a predecessor may name
-    /// in a ballot of its own: one value under two ballots could be taken for chosen without being so.
+    /// A fresh incarnation for this bid. A predecessor may propose the advertised one, and one value under two ballots
+    /// could be mistaken for chosen.
     life: Incarnation,
 }
 
@@ -75,16 +75,16 @@ impl Lease {
         }
     }
 
-    /// Only the preferred one of those who are ready parks a bid behind a live holder: a voter keeps one.
+    /// Returns whether this is the preferred ready standby. Only that one parks a bid, because a voter keeps just one.
     fn is_first_in_line(&self, holder: NodeId) -> bool {
         let others = self.config.candidates.iter().filter(|node| **node != holder);
         others.take_while(|node| **node != self.config.me).all(|node| self.ready_peer(*node).is_none())
     }
 
-    /// When this node may take a free lease: at once if it is preferred, later the less it is.
+    /// Returns when this node may take a free lease. Less preferred candidates wait longer.
     fn free_turn(&self) -> Stamp {
         let free = self.free_since.unwrap_or(self.now);
-        // At a cold start somebody may lead by other voters: time to hear of it.
+        // At a cold start, allow time to discover a primary that uses a different voter list.
         let others = self.config.candidates.iter().filter(|node| **node != self.config.me);
         let heard = self.seen_holder || others.into_iter().all(|node| self.peers.contains_key(node));
         let known = if heard { free } else { self.started.plus(self.config.timetable.lease * 3 / 4) };
@@ -97,10 +97,10 @@ impl Lease {
         if ready < better.len() && !self.seen_holder {
             return self.started.plus(self.config.boot_grace); // cold start: the preferred one may still be booting
         }
-        // One that reaches the clients goes first.
+        // A candidate that can reach its clients goes first.
         let cut = !self.uplink && self.best_peer().is_some();
         let ahead = u32::try_from(ready).expect("few candidates") + u32::from(cut);
-        // Where nobody has led yet nobody misses the service, and the voters are still finding each other: time for a second bid.
+        // At a cold start no service is interrupted and voters are still connecting, so allow time for a second bid.
         let share = if self.seen_holder { 4 } else { 1 };
         since.plus(self.config.timetable.lease * ahead / share)
     }
@@ -171,7 +171,7 @@ impl Lease {
                 bid.proposal.on_promise(from, accepted, credit);
                 let Some(current) = bid.proposal.promised_by(majority, now, lease) else { return };
                 if let Some(named) = current.filter(|value| value.holder == me && value.incarnation == life) {
-                    return self.confirm(named); // a predecessor was faster: it handed over to this very life
+                    return self.confirm(named); // a predecessor was faster: it handed over to this incarnation
                 }
                 if self.led_elsewhere(current).is_some() {
                     self.drop_bid();
@@ -195,7 +195,7 @@ impl Lease {
 
     pub(super) fn on_refused(&mut self, from: NodeId, ballot: Ballot, why: Refusal) {
         let (voters, majority) = (self.config.voters.len(), self.majority());
-        // Everything else is "not yet": the ballot stays good (H1: do not abandon at the first no).
+        // Other refusals are temporary and leave the ballot valid (H1).
         let for_good = matches!(why, Refusal::HigherBallot | Refusal::NotCandidate);
         match &mut self.phase {
             Phase::Bidding(bid) if bid.proposal.ballot == ballot && for_good => {
@@ -209,7 +209,7 @@ impl Lease {
         }
     }
 
-    /// What a parked bid waits for may be over: it is asked for again now.
+    /// Resends a parked bid immediately.
     pub(super) fn ask_at_once(&mut self) {
         if let Phase::Bidding(bid) = &mut self.phase {
             bid.proposal.next_send = self.now;
@@ -265,10 +265,10 @@ impl Lease {
         }
     }
 
-    /// A majority stands behind `tenure`: from here on this node acts.
+    /// Starts acting on a lease that a majority has granted.
     fn hold(&mut self, tenure: Tenure, took: Duration) {
         if self.now.any_past(tenure.sent.plus(Timetable::new(tenure.lease).begin_stop())) {
-            self.confirm(tenure.value); // granted, but the news is old: ask for a fresh round first
+            self.confirm(tenure.value); // granted, but too long ago: renew first
             return;
         }
         self.free_since = None;
@@ -286,7 +286,7 @@ impl Lease {
         self.fulfil_wish(tenure.value.epoch);
     }
 
-    /// A majority of fresh views may say that a predecessor named this node.
+    /// Checks whether the voters' replies name this node as successor.
     pub(super) fn notice_succession(&mut self) {
         let mine = |value: &Value| value.holder == self.config.me && value.incarnation == self.life;
         let named = self.voters.values().filter_map(|view| view.accepted).map(|(_, value)| value).filter(mine);

@@ -1,9 +1,9 @@
-//! Who has the data: the holder changes the set of whole copies through the voters (D1 to D4), one change at a time.
+//! Changes the in-sync set through the voters, one step at a time (D1 to D4).
 //!
-//! The volume asks with [`super::Input::InSync`] and acknowledges a write when every node of [`Lease::ack_set`] has it. A copy that is
-//! asked to go is waited for until the voters have agreed; one that is asked to come is waited for from the question on. A
-//! change that fails or whose fate is unknown is asked for again under a higher ballot, after a new phase 1: what may have been
-//! chosen stays in the set until something newer is.
+//! The volume requests a set with [`super::Input::InSync`] and acknowledges a write once all of [`Lease::ack_set`] have
+//! it. Writes wait for a leaving replica until the voters agree, and for a joining one from the request onwards. A
+//! failed or undecided change is retried under a higher ballot; sets that may have been chosen count until a newer one
+//! is.
 
 use super::hold::Held;
 use super::{Command, CopyState, Lease, Phase};
@@ -11,29 +11,28 @@ use crate::ballot::Value;
 use crate::copies::{Copies, NodeSet, Noted};
 use crate::fault::{Fault, taken_out};
 
-/// What is wanted of the set, and what of it may be so already.
+/// The requested in-sync set and the progress of recording it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Wanted {
-    /// What the volume asked for last.
+    /// The set that the volume requested last.
     set: Option<NodeSet>,
-    /// How far all copies that count are, as it said last.
+    /// The latest checkpoint of the in-sync replicas.
     noted: Noted,
-    /// Everything that was proposed since something was known to be chosen.
+    /// The union of all sets proposed since the last known decision.
     maybe: NodeSet,
-    /// A change was proposed and its fate is not known: it may stand at the voters.
+    /// The outcome of a proposal is unknown.
     unsure: bool,
-    /// The voters have said what they know in this life.
+    /// The recorded value has been read from the voters since startup.
     heard: bool,
 }
 
 impl Held {
-    /// The copies that were chosen last, as far as this daemon knows; after a restart, or when a predecessor named this node,
-    /// it has to ask first.
+    /// Returns the recorded set. It is unknown after a restart or handover until the voters have been queried.
     fn known(&self) -> Option<Copies> {
         Some(self.tenure.value.copies).filter(|copies| copies.generation != 0)
     }
 
-    /// Whether the voters have to be asked: for what they know, or for a change. `data`: that of the group, if it has some.
+    /// Returns whether the recorded set must be read or changed.
     pub(super) fn set_is_due(&self, data: Option<CopyState>) -> bool {
         let Some(data) = data else { return false };
         let due = match self.known() {
@@ -45,7 +44,7 @@ impl Held {
         self.wanted.unsure || due
     }
 
-    /// What to propose, given what a majority has promised to know nothing newer than. `born`: what begins here if that is no data yet.
+    /// Builds the next proposal from `base`, the newest value of a majority. `born` starts a new data generation.
     pub(super) fn next_value(&mut self, base: Value, born: Option<Copies>) -> Value {
         let born = born.map(|born| Copies { rev: base.copies.rev + 1, ..born });
         let base = Value { copies: born.unwrap_or(base.copies), ..base };
@@ -55,7 +54,7 @@ impl Held {
         Value { copies, ..base }
     }
 
-    /// `value` is chosen, and with that nothing older can be any more.
+    /// Records that `value` was chosen, which supersedes all earlier proposals.
     pub(super) fn set_is_chosen(&mut self, value: Value) {
         self.tenure.value = value;
         (self.wanted.maybe, self.wanted.unsure, self.wanted.heard) = (value.copies.insync, false, true);
@@ -63,7 +62,7 @@ impl Held {
 }
 
 impl Lease {
-    /// What is known of the copy on this node has changed; only of a group that has data.
+    /// Updates the local replica state of a group with volumes.
     pub(super) fn on_data(&mut self, data: CopyState) {
         if self.config.data.is_some_and(|known| known != data) {
             self.config.data = Some(data);
@@ -71,7 +70,7 @@ impl Lease {
         }
     }
 
-    /// The volume wants these nodes, and no others, to be waited for.
+    /// Records the in-sync set that the volume requests.
     pub(super) fn on_in_sync(&mut self, set: NodeSet) {
         let sane = set.contains(self.config.me) && set.iter().all(|node| self.config.candidates.contains(&node));
         if let (Phase::Held(held), true) = (&mut self.phase, sane && self.config.data.is_some()) {
@@ -80,7 +79,7 @@ impl Lease {
         }
     }
 
-    /// Every copy that counts, or may, is so far, on its disk.
+    /// Records a checkpoint that every current or proposed member has stored.
     pub(super) fn on_noted(&mut self, noted: Noted) {
         if let (Phase::Held(held), true) = (&mut self.phase, self.config.data.is_some()) {
             held.wanted.noted = held.wanted.noted.max(noted);
@@ -103,7 +102,7 @@ impl Lease {
         Some(chosen.union(&wanted).union(&held.wanted.maybe))
     }
 
-    /// The copies that the voters agreed on last, while this node holds and has heard of it.
+    /// Returns the recorded in-sync set, if this node holds the lease and knows it.
     #[must_use]
     pub fn copies(&self) -> Option<Copies> {
         let Phase::Held(held) = &self.phase else { return None };
@@ -116,23 +115,23 @@ impl Lease {
         heard.max_by_key(|(ballot, _)| *ballot).map(|(_, value)| *value)
     }
 
-    /// D0: the group has led without data until now, and some is to begin.
+    /// Returns whether volumes were added to a group that has no recorded data yet (D0).
     pub(super) fn lacks_data(&self, copies: Copies) -> bool {
         copies.generation == 0 && self.config.data.is_some()
     }
 
-    /// Whether an operator has given up what `copies` names, and if so, whether this node's copy takes its place.
+    /// If an operator discarded this generation, returns whether the local replica replaces it.
     fn abandoned(&self, copies: Copies) -> Option<bool> {
         let (generation, here) = self.config.abandoned?;
         (copies.generation == generation).then_some(here && self.config.data.is_some_and(|data| data.born_here))
     }
 
-    /// D5, as far as an operator has not said otherwise.
+    /// Applies D5, unless an operator has overridden it.
     pub(super) fn counts(&self, copies: Copies) -> bool {
         self.abandoned(copies).unwrap_or_else(|| copies.may_lead(self.config.me)) || taken_out(Fault::AnyCopyLeads)
     }
 
-    /// D5, H0: whether this node has a whole copy, by what the voters said last, and one that can be promoted, by what it says itself.
+    /// Returns whether the local replica is recorded as in sync and can be promoted (D5, H0).
     pub(super) fn is_whole(&self) -> bool {
         if self.config.data.is_some_and(|data| !data.fit) {
             return false;
@@ -142,7 +141,7 @@ impl Lease {
         known.map_or(born_here || taken_out(Fault::AnyCopyLeads), |value| self.counts(value.copies))
     }
 
-    /// What a bid proposes for the copies, given the newest value there is; `None`: this node may not lead (D0, D5, D8).
+    /// Returns the in-sync set to bid with, or `None` if this node must not become primary (D0, D5, D8).
     pub(super) fn copies_to_bid(&mut self, current: Option<Value>) -> Option<Copies> {
         let me = self.config.me;
         match (current.filter(|value| !self.lacks_data(value.copies)), self.config.data) {
@@ -157,7 +156,7 @@ impl Lease {
         }
     }
 
-    /// Tells the volume what is chosen.
+    /// Notifies the volumes of the recorded set.
     pub(super) fn tell_copies(&mut self) {
         self.out.extend(self.copies().map(Command::Copies));
     }

@@ -1,4 +1,4 @@
-//! What is worth a record in the journal: one decision, one event, with its reason.
+//! Events for the journal: one per decision, with its reason.
 
 use crate::id::{Epoch, NodeId};
 use std::time::Duration;
@@ -6,15 +6,15 @@ use std::time::Duration;
 /// A decision or an observation an operator would want to know of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// This node asks for the lease; `free` for how long nobody has had it, as far as it knows.
+    /// This node requests the lease; `free` if it appears to have no holder.
     BidStarted {
         free: bool,
     },
-    /// The bid came to nothing; another follows after `wait`.
+    /// The bid failed and is retried after `wait`.
     BidLost {
         wait: Duration,
     },
-    /// The holder has not renewed for so long that nothing of its role runs any more; its lease ends in `left`.
+    /// The holder has missed its kill deadline; its lease expires in `left`.
     Suspects {
         holder: NodeId,
         epoch: Epoch,
@@ -26,7 +26,7 @@ pub enum Event {
         from: Option<NodeId>,
         took: Duration,
     },
-    /// The daemon restarted and took its lease up again.
+    /// The daemon restarted and resumed its lease.
     Readopted {
         epoch: Epoch,
     },
@@ -35,7 +35,7 @@ pub enum Event {
         epoch: Epoch,
         why: Why,
     },
-    /// The role is being stopped in order to let go.
+    /// The role is stopping for a handover or release.
     Yielding {
         epoch: Epoch,
         to: Option<NodeId>,
@@ -47,7 +47,7 @@ pub enum Event {
         to: NodeId,
         why: Why,
     },
-    /// The lease was given back; anybody may take it.
+    /// The lease was released.
     Released {
         epoch: Epoch,
         why: Why,
@@ -56,7 +56,7 @@ pub enum Event {
     Abstains {
         span: Duration,
     },
-    /// It bids again before that: whoever led since its service failed is gone, and nobody else is ready.
+    /// The backoff ends early, because the successor is gone and no other node is ready.
     StandsIn {
         heir: NodeId,
     },
@@ -71,50 +71,50 @@ pub enum Event {
         answering: usize,
         voters: usize,
     },
-    /// A part of the register's holders had to be brought back in line (H8).
+    /// Lagging voters were updated (H8).
     Refreshed {
         epoch: Epoch,
     },
-    /// An operator's wish was refused.
+    /// An operator's request was refused.
     WishRefused {
         verdict: super::Verdict,
     },
-    /// Everything of the role is up.
+    /// All units of the primary role have started.
     RoleUp {
         epoch: Epoch,
         took: Duration,
     },
-    /// The role has come here by itself as often as is allowed within an hour.
+    /// The hourly limit on automatic takeovers was reached.
     TooManyMoves {
         moves: usize,
     },
-    /// A service failed for good here, and no other candidate is ready: the group stays down.
+    /// A service failed permanently and no other candidate is ready, so the group stays down.
     NobodyLeft {
         epoch: Epoch,
     },
-    /// A service failed for good, and stays down: moves are paused.
+    /// A service failed permanently and stays down, because failover is paused.
     FailedWhilePaused {
         epoch: Epoch,
     },
     Paused,
     Resumed,
-    /// This node does not reach its clients any more, or does again.
+    /// This node can no longer reach its clients.
     UplinkLost,
     UplinkBack,
-    /// Another node is to be switched off: it has been silent, and its lease would run for so much longer.
+    /// Fencing starts for a node that has been unreachable for `silent`, with `left` remaining on its lease.
     Shoots {
         node: NodeId,
         silent: Duration,
         left: Option<Duration>,
     },
-    /// It is proven to be off: its lease, which would run for so much longer, is over.
+    /// Fencing is confirmed and ends the node's lease `left` early.
     Fenced {
         node: NodeId,
         left: Option<Duration>,
     },
 }
 
-/// Why a tenure ends.
+/// Why a lease term ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Why {
     /// No majority of the voters confirmed it in time.
@@ -127,15 +127,15 @@ pub enum Why {
     Stopped,
     /// The gate died.
     GateDied,
-    /// The gate found the lease at its end.
+    /// The lease expired at the gate.
     GateExpired,
-    /// No gate took charge of the tenure.
+    /// No gate claimed the lease.
     Unclaimed,
-    /// A service failed for good.
+    /// A service failed permanently.
     ServiceFailed,
     /// A preferred node is back and the group fails back by itself.
     Failback { to: NodeId },
-    /// Other groups make that node the better place.
+    /// That node satisfies the placement rules better.
     BetterPlace { to: NodeId },
     /// This node does not reach its clients, and that one does.
     UplinkLost { to: NodeId },
@@ -146,10 +146,10 @@ pub enum Why {
 /// How a gate ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// By a job: somebody stopped the role.
+    /// A systemd job stopped the role.
     Stopped,
     /// By a signal or a watchdog.
     Died,
-    /// By the timetable.
+    /// The lease deadline passed.
     Expired,
 }

@@ -1,25 +1,24 @@
-//! A lease that is about to come: a hand-over is announced, or the holder has not renewed for so long that nothing of its role runs any more.
-//! The successor starts its gate then, so that nobody waits for that. The lease goes by the proof as ever (H5), or by its end (H1);
-//! what is expected is not promised.
+//! Starts the successor's gate early, when a handover is announced or the holder has missed its kill deadline. This
+//! only saves time: the lease still needs the stop proof (H5) or its expiry (H1).
 
 use super::view::Outlook;
 use super::{CLAIM_TIMEOUT, Command, Event, Lease, Phase};
 use crate::id::{Epoch, NodeId};
 use crate::time::Stamp;
 
-/// The holder of `epoch` is stopping, for this node to take over, or is taken to be gone.
+/// An early start of the gate, for the end of `epoch`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Prestart {
     pub epoch: Epoch,
-    /// A gate that does not come by then will not come.
+    /// The deadline for the gate to attach.
     until: Stamp,
-    /// It leads on, or another does: the gate that is on its way has nothing to wait for, and is nobody's wish.
+    /// The handover is off, so the starting gate must not be treated as an operator's request.
     pub withdrawn: bool,
 }
 
 impl Lease {
-    /// For whom the role is being stopped here: by this node itself, or by somebody who has started the standby target beside it.
-    /// That one may still think better of it.
+    /// Returns the intended successor while the role is stopping, including a stop that an operator began by starting
+    /// the standby target and may still cancel.
     #[must_use]
     pub fn yielding(&self) -> Option<NodeId> {
         let Phase::Held(held) = &self.phase else { return None };
@@ -30,7 +29,7 @@ impl Lease {
         named.map(|(node, _)| node).or(self.calls()).filter(|_| self.config.automatic)
     }
 
-    /// Whom an operator wants to lead although everything is paused: it does not say that it is ready unless it is called.
+    /// Returns the switchover target during a pause. It advertises readiness only when invited.
     fn calls(&self) -> Option<NodeId> {
         self.wish.as_ref().filter(|wish| self.pause.on && wish.to != self.config.me).map(|wish| wish.to)
     }
@@ -46,13 +45,13 @@ impl Lease {
         }
     }
 
-    /// Whether a holder wants to hand its role to this node, and would find it ready but for a pause.
+    /// Returns whether the holder has invited this node and only a pause would prevent the handover.
     pub(super) fn is_called(&self) -> bool {
         let lately = |(_, at): (NodeId, Stamp)| self.now.longest_since(at) <= self.config.timetable.lease;
         self.called_by.is_some_and(lately) && self.would_lead()
     }
 
-    /// What the holder of `epoch` says. Believed only of whoever the voters say holds that very epoch.
+    /// Handles a handover announcement. It is trusted only from the node that the voters report as holder of `epoch`.
     pub(super) fn note_yielding(&mut self, from: NodeId, epoch: Epoch, to: Option<NodeId>) {
         if to == Some(self.config.me) {
             self.prepare(from, epoch);
@@ -62,8 +61,8 @@ impl Lease {
         self.note_unkept(epoch, to);
     }
 
-    /// The holder is past its kill step (9/12) by what the voters say, and its last try to renew: it cannot come back to its role. Only whoever
-    /// has parked a bid is meant. Where it has renewed after all, and the news was late, the gate goes again.
+    /// Starts the gate of a parked bidder once the holder is past its kill deadline (9/12) and last renewal attempt.
+    /// Cancels the start if the holder turns out to have renewed.
     fn expect_the_end(&mut self) {
         let Outlook::Live(live) = self.outlook() else { return };
         if live.left <= self.config.timetable.nearly_over() {
@@ -80,7 +79,7 @@ impl Lease {
         }
     }
 
-    /// Tells the journal of that, once. It decides nothing.
+    /// Logs the holder's missed renewals once.
     fn suspect(&mut self) {
         let Outlook::Live(live) = self.outlook() else { return };
         let waits = self.config.automatic && matches!(self.phase, Phase::Bidding(_)) && live.holder != self.config.me;
@@ -92,14 +91,14 @@ impl Lease {
         }
     }
 
-    /// When that has to be looked at; not again while it is so.
+    /// Returns when the holder's lease will be nearly over, unless it already is.
     pub(super) fn expect_wake(&self) -> u64 {
         let (Phase::Bidding(_), Outlook::Live(live)) = (&self.phase, self.outlook()) else { return u64::MAX };
         let early = live.left.saturating_sub(self.config.timetable.nearly_over());
         if early.is_zero() { u64::MAX } else { self.now.plus(early).boot }
     }
 
-    /// Has the role started before its lease is here. False: not now.
+    /// Starts the role ahead of the lease if possible, and returns whether it did.
     fn prepare(&mut self, from: NodeId, epoch: Epoch) -> bool {
         let idle = match &self.phase {
             Phase::Watching => true,
@@ -125,7 +124,7 @@ impl Lease {
         }
     }
 
-    /// No gate came, or somebody else leads already.
+    /// Cancels the early start if no gate attached or another node took over.
     pub(super) fn step_expected(&mut self) {
         self.suspect();
         self.expect_the_end();
@@ -137,17 +136,17 @@ impl Lease {
         self.expected.take_if(|_| over);
     }
 
-    /// It stands by again: the gate that was started for nothing has come and gone.
+    /// Forgets a cancelled early start once the node is a standby again.
     pub(super) fn on_standby(&mut self) {
         self.expected.take_if(|expected| self.standby && expected.withdrawn);
     }
 
-    /// A gate is on its way here, for a lease that is expected still.
+    /// Returns whether a gate is starting for an expected lease.
     pub(super) fn awaits_gate(&self) -> bool {
         self.expected.is_some_and(|expected| !expected.withdrawn)
     }
 
-    /// Whether a gate is on its way here, or waits, for a lease that is expected.
+    /// Returns whether a gate is starting or waiting for an expected lease.
     pub fn expects(&self) -> bool {
         self.awaits_gate() || self.wish.as_ref().is_some_and(|wish| wish.expected)
     }

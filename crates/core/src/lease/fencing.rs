@@ -1,9 +1,8 @@
-//! Shooting a holder that is gone, so that nobody has to wait for the end of its lease (F1, F2, F6). The lease runs on
-//! meanwhile, and what is over first decides.
+//! Fences an unreachable holder to end its lease early (F1, F2, F6). Whichever comes first, proof or expiry, allows the
+//! takeover.
 //!
-//! Nobody is shot who renews: a holder that this node alone does not hear is the voters' business. And nobody shoots who may not
-//! lead: it would shoot the only whole copy again and again (found by the first simulator of this protocol; that a bid which is parked hears nothing of the
-//! copies was found by the second).
+//! A holder that renews is never fenced, even if this node cannot reach it. An ineligible node never fences, or it
+//! would repeatedly power off the only in-sync replica.
 
 use super::view::Outlook;
 use super::{Command, Event, Lease, Phase};
@@ -14,22 +13,22 @@ use crate::message::{Fenced, LiveLease};
 use crate::time::Stamp;
 use std::time::Duration;
 
-/// When this node may shoot.
+/// When this node may fence another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FenceConfig {
-    /// After so long without a word of the holder.
+    /// The time without contact before fencing.
     pub silence: Duration,
-    /// And so much later: the less a node is preferred the more, so that two that cannot hear each other do not shoot at once.
+    /// An extra delay on less preferred nodes, which prevents mutual fencing.
     pub delay: Duration,
-    /// F3: there are two voters, and one that is proven to be off counts as granted.
+    /// This is a fence pair: a fenced voter counts as having granted its vote (F3).
     pub votes: bool,
-    /// Who can be shot at all.
+    /// The nodes that have fence devices.
     pub devices: NodeSet,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Fencing {
-    /// The shell is at it.
+    /// The target of the action in progress.
     asked: Option<Fenced>,
     proof: Option<Fenced>,
     not_before: Stamp,
@@ -40,7 +39,7 @@ impl Lease {
         self.config.fence.is_some_and(|config| config.votes)
     }
 
-    /// Whether somebody is to be shot now.
+    /// Starts a fence action if one is due.
     pub(super) fn consider_fence(&mut self) {
         let Some(config) = self.config.fence else { return };
         if self.fencing.asked.is_some() || !self.now.any_past(self.fencing.not_before) {
@@ -68,8 +67,7 @@ impl Lease {
         }
     }
 
-    /// Somebody begins to shoot at `node`: this client's own order is carried out, or an operator does it. What is known of that
-    /// node now is what a proof will be for, and nothing that is learned later (F1).
+    /// Fixes the target of a starting fence action. Its proof covers only the incarnation known now (F1).
     pub(super) fn on_fence_begins(&mut self, node: NodeId) {
         let Some(config) = self.config.fence else { return };
         let known = match self.outlook() {
@@ -80,13 +78,13 @@ impl Lease {
         self.fencing.asked = known.or(self.fencing.asked);
     }
 
-    /// What is being shot at, and a proof would be for.
+    /// Returns the incarnation that is being fenced.
     #[must_use]
     pub fn fence_target(&self) -> Option<Fenced> {
         self.fencing.asked
     }
 
-    /// A voter that is missing is known by its boot, and a proof of any life in it will do.
+    /// Returns whether `target` is already fenced. For a voter, any proof for the same boot suffices.
     fn is_proven(&self, target: Fenced) -> bool {
         let of_boot = |proof: Fenced| (proof.node, proof.incarnation.boot) == (target.node, target.incarnation.boot);
         self.fencing.proof.is_some_and(|proof| proof == target || (target.incarnation.nonce == 0 && of_boot(proof)))
@@ -95,38 +93,38 @@ impl Lease {
     fn is_silent(&self, node: NodeId, config: FenceConfig) -> bool {
         let heard = self.peers.get(&node).map_or(self.started, |peer| peer.heard);
         let long_ago = |stamp: Stamp| self.now.longest_since(stamp) > config.silence + config.delay;
-        // One of two that has just come back was heard by this node's voter first; and a machine whose voter answers is alive.
+        // The local voter sees a returning peer first, and a node whose voter replies is alive.
         let back = self.voters.get(&self.config.me).and_then(|view| view.fellow_since);
         let voted = self.voters.get(&node).and_then(|view| view.heard);
         long_ago(heard) && back.is_none_or(long_ago) && voted.is_none_or(long_ago)
     }
 
-    /// The holder, if it neither renews nor speaks, and this node may and would lead (F2).
+    /// Returns the holder if it is unreachable and not renewing, and this node is eligible (F2).
     fn gone_holder(&self, config: FenceConfig) -> Option<Fenced> {
         let eligible = (self.willing() && self.was_told()) || taken_out(Fault::IneligibleShoots);
         let target = match self.outlook() {
             Outlook::Live(live) if live.left <= self.config.timetable.lease / 2 => self.life_of(live),
-            // Nobody leads, and the other one of two voters is missing.
+            // There is no holder, and the peer voter is missing.
             Outlook::Free if config.votes => self.missing_voter(),
             Outlook::Live(_) | Outlook::Free | Outlook::Unknown => None,
         };
         target.filter(|target| eligible && self.is_silent(target.node, config))
     }
 
-    /// F3: a holder needs the other one of two voters, or the proof that it is off, before its lease is over.
+    /// Returns the peer voter if the holder must fence it to renew in time (F3).
     fn silent_voter(&self, config: FenceConfig) -> Option<Fenced> {
         let Phase::Held(held) = &self.phase else { return None };
         let late = self.now.any_past(held.tenure.sent.plus(held.timetable().lease * 5 / 12));
         self.missing_voter().filter(|target| late && held.ending.is_none() && self.is_silent(target.node, config))
     }
 
-    /// The other one of two voters, unless this node's own knows already that it is off, and speaks for it.
+    /// Returns the peer voter, unless the local voter already votes on its behalf.
     fn missing_voter(&self) -> Option<Fenced> {
         self.other_voter().filter(|_| !self.voters.values().any(|view| view.credit))
     }
 
-    /// The other one of two voters, in the boot in which this node's voter heard it last, which is the one that a proof has to name; the life that led in that boot, if one is recorded: a voter
-    /// that was off may have forgotten its lease.
+    /// Identifies the peer voter by the boot in which it was last seen. If it held the lease in that boot, the recorded
+    /// incarnation is used, because a restarted voter may have forgotten the grant.
     fn other_voter(&self) -> Option<Fenced> {
         let node = self.config.voters.iter().copied().find(|voter| *voter != self.config.me)?;
         let told = self.voters.get(&self.config.me).and_then(|view| view.fellow);
@@ -137,14 +135,14 @@ impl Lease {
         Some(Fenced { node, incarnation: led.unwrap_or(Incarnation { boot, nonce: 0 }) })
     }
 
-    /// The life that a majority says holds a lease.
+    /// Returns the recorded incarnation of a live lease.
     fn life_of(&self, live: LiveLease) -> Option<Fenced> {
         let recorded = self.voters.values().filter_map(|view| view.accepted).map(|(_, value)| value);
         let mut lives = recorded.filter(|value| value.holder == live.holder && value.epoch == live.epoch);
         lives.next().map(|value| Fenced { node: value.holder, incarnation: value.incarnation })
     }
 
-    /// What became of [`Command::Fence`].
+    /// Handles the result of [`Command::Fence`].
     pub(super) fn on_fence_ended(&mut self, target: Fenced, proven: bool) {
         if self.fencing.asked != Some(target) {
             return;
@@ -164,7 +162,7 @@ impl Lease {
         }
     }
 
-    /// The proof that goes with a bid: the voters compare it with the life they have recorded.
+    /// Returns the proof to send with a bid. Voters compare it with the recorded incarnation.
     pub(super) fn proof(&self) -> Option<Fenced> {
         self.fencing.proof
     }
@@ -175,7 +173,7 @@ impl Lease {
         self.fencing.proof.is_some_and(|proof| life.is_some_and(|life| proof.ends(holder, life)))
     }
 
-    /// F1: no proof outlives what it was for.
+    /// Discards a proof after use (F1).
     pub(super) fn forget_proof(&mut self) {
         self.fencing.proof = None;
     }

@@ -1,4 +1,4 @@
-//! Letting go: of one's own accord, on request, or because the role ended. Never without the proof (H5, H9).
+//! Hands over or releases the lease, always after the stop proof (H5, H9).
 
 use super::proposal::Proposal;
 use super::view::PeerView;
@@ -12,16 +12,16 @@ use crate::time::Stamp;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// This node leaves the role to others for a while.
+/// A period in which this node does not bid.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Abstention {
     pub until: Stamp,
-    /// Because a service did here, for good; and who has led since.
+    /// The cause was a permanent service failure.
     failed: bool,
     pub heir: Option<NodeId>,
 }
 
-/// The role is being stopped; this says what for.
+/// The reason and successor for a stop in progress.
 #[derive(Clone, Debug)]
 pub(super) struct Ending {
     pub why: Why,
@@ -30,10 +30,10 @@ pub(super) struct Ending {
     pub asked_by: Option<(NodeId, u64)>,
 }
 
-/// The proof is in; the voters are asked to put the successor's name into the register.
+/// A proposal that names the successor, made after the stop proof.
 #[derive(Clone, Debug)]
 pub(super) struct Handing {
-    /// Our own tenure, over already.
+    /// The lease term that has ended.
     pub value: Value,
     pub successor: (NodeId, Incarnation),
     pub why: Why,
@@ -48,7 +48,7 @@ impl Handing {
 }
 
 impl Lease {
-    /// Begins to let go of a held lease: the role stops, the lease stays until the proof comes in.
+    /// Starts stopping the role. The lease is renewed until the stop proof arrives.
     pub(super) fn begin_ending(&mut self, ending: Ending) {
         let Phase::Held(held) = &mut self.phase else { return };
         assert!(held.ending.is_none(), "one ending at a time");
@@ -86,8 +86,8 @@ impl Lease {
         self.out.push(Command::Publish(Tenure { held: false, ..tenure }));
         let why = ending.as_ref().map_or(why_ended(how), |ending| ending.why);
         let named = ending.as_ref().and_then(|ending| ending.successor);
-        // A successor is named by the life it published last; if that is no longer true, whoever else is ready.
-        // One that went quiet because of a pause is there still: what an operator has begun is ended.
+        // If the named successor's incarnation is outdated, choose another ready node. A successor that stopped
+        // advertising only because of a pause still receives the handover.
         let true_still = |(node, life): &(NodeId, Incarnation)| match self.ready_peer(*node) {
             Some(ready) => ready == *life,
             None => self.pause.on && self.hears(*node),
@@ -188,7 +188,7 @@ impl Lease {
         self.forget_tenure();
     }
 
-    /// The voter `from` grants the successor `lease`. Whoever hands over would else take the lease for free until it has read anew.
+    /// Records that a voter granted the successor's lease, which would otherwise look free until the next read.
     fn note_successor(&mut self, from: NodeId, value: Value, lease: Duration) {
         let live = LiveLease { holder: value.holder, epoch: value.epoch, left: lease };
         if let Some(view) = self.voters.get_mut(&from) {
@@ -196,7 +196,7 @@ impl Lease {
         }
     }
 
-    /// A peer's operator wants `to` to take over (H9: only an operator's token asks).
+    /// Handles a switchover request forwarded by a peer (H9).
     pub(super) fn on_ask(&mut self, from: NodeId, request: u64, to: NodeId) {
         let verdict = self.judge_ask(from, request, to);
         self.out.push(Command::ToPeer { to: from, message: PeerMessage::Answer { request, verdict } });
@@ -225,10 +225,9 @@ impl Lease {
         self.refuse_wish(Verdict::Lost);
     }
 
-    /// A service failed for good: stop the role here and let another node try.
+    /// Stops the role after a permanent service failure, so that another node can try.
     pub(super) fn on_give_up(&mut self) {
-        // What dies because the lease is over has not failed.
-        // What failed before any gate was open was only refused.
+        // Failures after the lease ended or before the gate opened are not the service's fault.
         let Phase::Held(held) = &mut self.phase else { return };
         if self.pause.on && held.ending.is_none() && held.claimed {
             let epoch = held.tenure.value.epoch;
@@ -236,7 +235,7 @@ impl Lease {
         }
         if held.ending.is_none() && held.claimed {
             if held.role_up && self.now.any_past(held.up_since.plus(ABSTAIN_MIN)) {
-                self.failures = 0; // it did run; this is a new trouble
+                self.failures = 0; // it ran long enough to reset the backoff
             }
             self.abstain_after_failure();
             let successor = self.best_peer();
@@ -256,7 +255,7 @@ impl Lease {
         self.abstention = Some(Abstention { until: self.now.plus(span), failed, heir: None });
     }
 
-    /// Nobody leads. A node on which a service failed leaves that to others; where the one that led since is gone, there is nobody to leave it to.
+    /// Ends a failure backoff early if the successor is gone and no other node can take over.
     pub(super) fn stand_in(&mut self) {
         let Some(Abstention { failed: true, heir: Some(heir), .. }) = self.abstention else { return };
         let (now, lease) = (self.now, self.config.timetable.lease);
@@ -272,14 +271,14 @@ impl Lease {
         }
     }
 
-    /// Whether the role is here, has been for a while, and nothing forbids that it leaves without being asked.
+    /// Returns whether the role has been here for the hold-down time and may move automatically.
     pub(super) fn may_move_by_itself(&self) -> bool {
         let Phase::Held(held) = &self.phase else { return false };
         let settled = held.role_up && self.now.any_past(held.since.plus(self.config.hold_down));
         settled && !self.pause.on && held.ending.is_none()
     }
 
-    /// An order is a wish, and no rule rests on it; only who may lead at all is not its business.
+    /// Applies a new candidate order. Safety does not depend on the order, but the set must stay the same.
     pub(super) fn on_place(&mut self, Place { order, better }: Place) {
         let same = |order: &[NodeId]| order.iter().copied().collect::<BTreeSet<_>>();
         if order.len() == self.config.candidates.len() && same(&order) == same(&self.config.candidates) {
@@ -288,7 +287,7 @@ impl Lease {
         self.better = better;
     }
 
-    /// Failback, where it is configured, or where other groups make another node the better place: to a candidate that has been ready for a while.
+    /// Hands over for failback or placement, to a candidate that has been ready for the hold-down time.
     pub(super) fn consider_failback(&mut self) {
         if !self.may_move_by_itself() {
             return;

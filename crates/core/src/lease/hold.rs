@@ -1,4 +1,4 @@
-//! Holding: renew on the grid, mend voters that fell behind, and stop believing in time (H2, H3, H6, H8).
+//! Renews the lease, refreshes lagging voters and stops acting before expiry (H2, H3, H6, H8).
 
 use super::copies::Wanted;
 use super::handover::Ending;
@@ -27,7 +27,7 @@ impl Round {
         Round { number: now.boot, sent: now, acks: BTreeMap::new() }
     }
 
-    /// Counts an answer; the shortest lease among the majority once it is complete, once.
+    /// Counts a reply. Returns the shortest granted lease when this reply completes a majority.
     pub fn on_ack(
         &mut self,
         from: NodeId,
@@ -52,7 +52,7 @@ pub(super) struct Held {
     pub since: Stamp,
     pub claimed: bool,
     pub role_up: bool,
-    /// Since when, if it is.
+    /// When the role came up.
     pub up_since: Stamp,
     round: Option<Round>,
     attempts: u32,
@@ -62,12 +62,12 @@ pub(super) struct Held {
     pub(super) refresh_not_before: Stamp,
     pub wanted: Wanted,
     pub ending: Option<Ending>,
-    /// When the end of the role is asked for again.
+    /// When to repeat the stop request.
     pub yield_again: Stamp,
 }
 
 impl Held {
-    /// A start is left alone, until it has taken so long that it may never end: then an operator can have the role elsewhere.
+    /// Returns whether a start is too recent to interrupt. A start that hangs can be switched over later.
     pub fn has_just_begun(&self, now: Stamp) -> bool {
         !(self.role_up || self.claimed && now.any_past(self.since.plus(CLAIM_TIMEOUT)))
     }
@@ -90,7 +90,7 @@ impl Held {
         }
     }
 
-    /// As [`Held::new`], but a gate has charge of it already.
+    /// Like [`Held::new`], for a term that a gate has already claimed.
     pub fn readopted(tenure: Tenure) -> Held {
         Held { claimed: true, role_up: true, ..Held::new(tenure, tenure.sent) }
     }
@@ -99,8 +99,8 @@ impl Held {
         Timetable::new(self.tenure.lease)
     }
 
-    /// The renewal goes out in its turn, the retries on the grid, all by the clock that is there first. Where NTP trims the boot clock the raw
-    /// one is early by some microseconds: whoever was just before a turn has had it.
+    /// Returns the time of the next renewal or retry. NTP slewing can fire a timer microseconds early, so a renewal
+    /// sent just before a period boundary counts for that boundary.
     fn next_attempt(&self) -> Option<Stamp> {
         let (sent, table) = (self.tenure.sent, self.timetable());
         match self.attempts {
@@ -116,7 +116,7 @@ impl Held {
         self.tenure.sent.plus(self.timetable().kill())
     }
 
-    /// `data`: that of the group, if it has some.
+    /// Returns the boot-clock time of the next timer.
     pub fn wake_at(&self, now: Stamp, data: Option<CopyState>) -> u64 {
         let claim = if self.claimed { u64::MAX } else { now.wake_before(self.since.plus(CLAIM_TIMEOUT)) };
         let attempt = self.next_attempt().map_or(u64::MAX, |at| now.wake_before(at));
@@ -129,7 +129,7 @@ impl Held {
         attempt.min(now.wake_before(self.kill_at())).min(refresh).min(claim)
     }
 
-    /// H8 was refused: give up once no majority is left, and try again later with a higher ballot.
+    /// Handles a refused refresh (H8). Once no majority is possible, it is retried later with a higher ballot.
     pub fn on_refused(&mut self, from: NodeId, ballot: Ballot, for_good: bool, blocking: usize) {
         let Some(refresh) = self.refresh.as_mut().filter(|refresh| refresh.ballot == ballot && for_good) else {
             return;
@@ -139,8 +139,8 @@ impl Held {
         }
     }
 
-    /// The value that stands under the new ballot at a majority, once it does. Whoever accepts it grants its lease from then on (V3), so
-    /// it renews as well, from when it was sent first (H2).
+    /// Returns the value once a majority has accepted it. Accepting grants a lease (V3), so this also renews from the
+    /// first send time (H2).
     pub fn on_accepted(
         &mut self,
         now: Stamp,
@@ -159,8 +159,8 @@ impl Held {
         Some(accept.value)
     }
 
-    /// A majority has granted what was sent at `sent`. Where a shorter lease has come into force, and the answers were slow, that
-    /// may be over before it begins: what was granted before still stands (V7), and the next attempt is soon.
+    /// Applies a grant for the round sent at `sent`. After the lease was shortened, a slow grant may already be
+    /// expired; the earlier grant then still applies (V7).
     pub fn renewed(&mut self, now: Stamp, sent: Stamp, lease: Duration) {
         let late = |sent: Stamp, lease| now.any_past(sent.plus(Timetable::new(lease).begin_stop()));
         let ends = |sent: Stamp, lease| sent.plus(Timetable::new(lease).kill());
@@ -204,7 +204,7 @@ impl Lease {
         }
     }
 
-    /// H6: somebody else acts in a later epoch.
+    /// Stops because another node holds a later epoch (H6).
     pub(super) fn depose(&mut self, by: NodeId) {
         self.lose(Why::Deposed { by });
     }
@@ -245,7 +245,7 @@ impl Lease {
             return;
         }
         if held.next_attempt().is_some_and(|at| now.any_past(at)) {
-            // Late attempts are not made up for: one round, and the next on the grid.
+            // Skip missed attempts and send a single round.
             while held.next_attempt().is_some_and(|at| now.any_past(at)) {
                 held.attempts += 1;
             }
@@ -261,7 +261,7 @@ impl Lease {
         self.consider_uplink();
     }
 
-    /// A stop that somebody's job has undone is asked for anew.
+    /// Repeats the stop request in case another job cancelled it.
     fn yield_again(&mut self) {
         let Phase::Held(held) = &mut self.phase else { return };
         if held.ending.is_some() && self.now.any_past(held.yield_again) {
@@ -286,8 +286,8 @@ impl Lease {
         self.out.push(Command::Publish(tenure));
     }
 
-    /// H8: a voter that was promised to another, or missed our value, is lost for renewals until the value is
-    /// proposed again under a higher ballot. The holder is exempt from the gate, so this may run at any time.
+    /// Proposes the value again under a higher ballot, for voters that missed it or promised another node (H8). V1 does
+    /// not block the holder, so this can run at any time.
     fn consider_refresh(&mut self) {
         let (now, majority, step) = (self.now, self.majority(), self.config.timetable.step());
         let proof = self.proof();

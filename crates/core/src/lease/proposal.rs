@@ -1,4 +1,4 @@
-//! One ballot on its way through the voters: promises first, then one value.
+//! One Paxos ballot: collects promises, then proposes a value.
 
 use crate::ballot::{Ballot, Value};
 use crate::fault::{Fault, taken_out};
@@ -7,7 +7,8 @@ use crate::time::Stamp;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// F3: how many voters `answers` stand for. Only one of two voters ever votes for the other, too, so that one live answer meets every earlier majority.
+/// Counts votes (F3). Only one voter of a fence pair ever votes for both, so its reply intersects every earlier
+/// majority.
 pub(super) fn votes(answers: usize, credit: bool) -> usize {
     if answers == 1 && credit { 2 } else { answers }
 }
@@ -44,14 +45,13 @@ impl Proposal {
         self.promises.insert(from, accepted);
     }
 
-    /// True once so many voters refused for good that no majority is left.
+    /// Records a final refusal and returns whether a majority has become impossible.
     pub fn on_refused(&mut self, from: NodeId, voters: usize, majority: usize) -> bool {
         self.refused.insert(from);
         voters - self.refused.len() < majority
     }
 
-    /// H10: promises count for one lease from the first question on. A voter that loses its register counts on that
-    /// when it joins again (V8).
+    /// Returns whether the promises are older than one lease (H10). Register recovery relies on this limit (V8).
     pub fn is_stale(&self, now: Stamp, lease: Duration) -> bool {
         self.accept.is_none() && now.any_past(self.began.plus(lease)) && !taken_out(Fault::PromisesCountForEver)
     }
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_value_is_built_on_and_the_shortest_lease_counts_once_a_majority_is_there() {
+    fn adopts_newest_value_and_shortest_lease_of_a_majority() {
         let life = crate::Incarnation { boot: 1, nonce: 1 };
         let value = |epoch| Value::tenure(crate::Epoch(epoch), NodeId(1), life);
         let ballot = |counter| Ballot { counter, node: NodeId(1), nonce: 0 };

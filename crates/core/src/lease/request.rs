@@ -1,4 +1,4 @@
-//! An operator's wish: one at a time, answered exactly once.
+//! Operator requests. One is pending at a time, and each is answered exactly once.
 
 use super::handover::Ending;
 use super::view::Outlook;
@@ -8,13 +8,13 @@ use crate::message::{Answer, PeerMessage};
 use crate::time::Stamp;
 use std::time::Duration;
 
-/// How long a granted wish may take: the services of the holder have to stop first.
+/// Timeout for a request, including the stop of the holder's services.
 pub const WISH_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// An operator wants the group to be led by `to` (by default: by this node, or by the best other if this one leads).
+/// A request to make `to` primary. The default is this node or, on the primary, the best standby.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// Names the answer.
+    /// Correlates the reply.
     pub id: u64,
     pub to: Option<NodeId>,
     /// Ask a live holder to hand over. False: wait until the lease is free (`hotspare-lease hold`).
@@ -28,7 +28,7 @@ pub enum Verdict {
     Held(Epoch),
     /// The node asked for holds, or was handed the lease.
     HandedTo(NodeId),
-    /// That one leads by other voters than those of this node.
+    /// That node is primary under a different voter list.
     OtherVoters(NodeId),
     /// Too few voters answer.
     NoQuorum { answering: usize, voters: usize },
@@ -36,17 +36,17 @@ pub enum Verdict {
     HolderBusy(NodeId),
     /// The holder does not answer, and its lease still runs.
     HolderSilent(NodeId),
-    /// The node asked for does not stand by.
+    /// The requested node is not eligible.
     NotReady(NodeId),
     /// This node neither stands by nor waits at the gate.
     NotStandby,
-    /// There is nobody to hand over to.
+    /// No other candidate is eligible.
     NoSuccessor,
-    /// What runs here from a former tenure has to end first.
+    /// The services of the previous lease term are still stopping.
     Stopping,
-    /// Another wish took its place.
+    /// Another request replaced this one.
     Superseded,
-    /// The lease was lost on the way.
+    /// The lease was lost during the request.
     Lost,
     /// It took too long.
     TimedOut,
@@ -55,14 +55,14 @@ pub enum Verdict {
 #[derive(Clone, Debug)]
 pub(super) struct PendingRequest {
     request: Request,
-    /// The gate that was started for this wish when the hand-over was announced.
+    /// The request of the gate that was started early for this handover.
     gate: Option<Request>,
     pub to: NodeId,
     since: Stamp,
     next_ask: Stamp,
     /// The holder of this epoch has agreed.
     granted: Option<Epoch>,
-    /// Nobody's wish: the gate was started because a hand-over was announced.
+    /// The request comes from an early gate start, not from an operator.
     pub expected: bool,
 }
 
@@ -73,7 +73,7 @@ impl Lease {
         let expected = self.expected.take_if(|_| self.gate_waiting && request.to.is_none());
         if expected.is_some_and(|expected| expected.withdrawn) {
             self.gate_waiting = false;
-            return self.answer(request, Verdict::Lost); // started for a hand-over that is not to be: nobody's wish
+            return self.answer(request, Verdict::Lost); // started for a cancelled handover
         }
         if self.joins(request, expected.is_some()) {
             return;
@@ -117,7 +117,7 @@ impl Lease {
         }
     }
 
-    /// The holder of `epoch` stops its role for `to`, or for nobody: whoever was told otherwise asks again.
+    /// Revokes a granted request if the holder of `epoch` now announces a different successor or none.
     pub(super) fn note_unkept(&mut self, epoch: Epoch, to: Option<NodeId>) {
         let told = |wish: &&mut PendingRequest| wish.granted == Some(epoch) && to != Some(wish.to);
         let Some(wish) = self.wish.as_mut().filter(told) else { return };
@@ -127,7 +127,7 @@ impl Lease {
         }
     }
 
-    /// A gate that was started for a wish, or an operator who asks for what is under way: two wait for one answer.
+    /// Merges the requests of an operator and an early gate for the same handover.
     fn joins(&mut self, request: Request, is_gate: bool) -> bool {
         let (me, for_me) = (self.config.me, request.to.is_none_or(|to| to == self.config.me));
         let Some(wish) = self.wish.as_mut().filter(|wish| wish.to == me && for_me) else { return false };
@@ -142,7 +142,7 @@ impl Lease {
         is_gate
     }
 
-    /// Nobody says that it is ready while everything is paused.
+    /// Chooses a target during a pause, when no node advertises readiness.
     fn whom_to_call(&self) -> Option<NodeId> {
         self.config.candidates.iter().copied().find(|node| self.pause.on && self.hears(*node))
     }
@@ -157,7 +157,7 @@ impl Lease {
             let since = self.wish.as_ref().map_or(self.now, |wish| wish.since);
             if self.pause.on && self.hears(to) && self.now.longest_since(since) <= self.config.timetable.lease {
                 if since == self.now {
-                    self.next_hello = self.now; // which calls it
+                    self.next_hello = self.now; // invites the target
                 }
                 return;
             }
@@ -169,7 +169,7 @@ impl Lease {
         self.begin_ending(Ending { why: Why::Asked { to }, successor: Some((to, life)), asked_by: None });
     }
 
-    /// Asks the holder, again and again, and gives up when that leads nowhere.
+    /// Resends the request to the holder, and fails it when it cannot succeed.
     pub(super) fn step_wish(&mut self) {
         let Some(wish) = &self.wish else { return };
         let (now, lease, wish) = (self.now, self.config.timetable.lease, wish.clone());
@@ -189,12 +189,12 @@ impl Lease {
         let outlook = self.outlook();
         let verdict = match outlook {
             _ if waited > WISH_TIMEOUT => Some(Verdict::TimedOut),
-            // It let go, and not the one that was asked for took over: nobody is going to keep that word.
+            // A node other than the requested one took over.
             Outlook::Live(live) if live.holder != wish.to && wish.granted.is_some_and(|epoch| live.epoch > epoch) => {
                 Some(Verdict::Lost)
             }
             Outlook::Free if wish.expected && !self.willing() => Some(Verdict::Lost),
-            // It was let go, and nobody takes it: the node asked for is gone, or does not want it.
+            // The lease was released, but the requested node did not take it.
             Outlook::Free if wish.to != self.config.me && self.is_left_free() => Some(Verdict::NotReady(wish.to)),
             Outlook::Free if waited > lease && self.led_elsewhere(self.newest_heard()).is_some() => {
                 self.led_elsewhere(self.newest_heard()).map(Verdict::OtherVoters)
@@ -211,7 +211,7 @@ impl Lease {
             return self.refuse_wish(verdict);
         }
         if let (Outlook::Live(live), true) = (outlook, now.boot >= wish.next_ask.boot && wish.granted.is_none()) {
-            self.say_hello(); // the holder must know our life before it can name it
+            self.say_hello(); // the holder must know our incarnation before it can name it
             let message = PeerMessage::Ask { request: wish.request.id, to: wish.to };
             self.out.push(Command::ToPeer { to: live.holder, message });
             if let Some(wish) = &mut self.wish {
@@ -263,7 +263,7 @@ impl Lease {
         }
     }
 
-    /// Withdraws a wish, for example because its caller is gone.
+    /// Cancels a request, for example because its client disconnected.
     pub fn withdraw(&mut self, id: u64) {
         let Some(wish) = &mut self.wish else { return };
         let gate = wish.gate.take_if(|gate| wish.request.id == id || gate.id == id);

@@ -1,4 +1,4 @@
-//! What `status` shows: a copy, taken at an instant.
+//! Snapshots of the lease state machine.
 
 use super::view::Outlook;
 use super::{Lease, Phase};
@@ -8,7 +8,7 @@ use crate::id::{Epoch, NodeId};
 use crate::message::LiveLease;
 use std::time::Duration;
 
-/// Where the lease client stands.
+/// The phase of the state machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PhaseName {
     Watching,
@@ -23,19 +23,19 @@ pub enum PhaseName {
 /// A snapshot of a [`Lease`].
 #[derive(Clone, Debug)]
 pub struct Status {
-    /// When the last input came: all spans are counted to or from then.
+    /// The time of the last input. All durations are relative to it.
     pub at: crate::Stamp,
     pub phase: PhaseName,
-    /// The tenure of this node, if it has one.
+    /// This node's lease term, if any.
     pub tenure: Option<Value>,
     /// How much longer this node may act.
     pub left: Option<Duration>,
-    /// A gate has charge of the tenure.
+    /// A gate has claimed the lease term.
     pub claimed: bool,
     pub role_up: bool,
     /// The lease that a majority of the voters reports to be live, of another node.
     pub live: Option<LiveLease>,
-    /// A candidate that leads, and not by what the voters of this node have recorded: it goes by others.
+    /// A candidate that is primary under a different voter list.
     pub elsewhere: Option<NodeId>,
     pub quorum: bool,
     pub standby: bool,
@@ -43,7 +43,7 @@ pub struct Status {
     pub expects: bool,
     pub uplink: bool,
     pub paused: bool,
-    /// It took the role too often within an hour.
+    /// The hourly limit on automatic takeovers is reached.
     pub too_many_moves: bool,
     pub abstains_for: Option<Duration>,
     /// What is known of the group's data, if it has any.
@@ -57,11 +57,11 @@ pub struct Status {
 /// What is known of a group's data.
 #[derive(Clone, Copy, Debug)]
 pub struct DataStatus {
-    /// The copies that count, by what was heard of the voters last.
+    /// The last known in-sync set.
     pub copies: Option<Copies>,
-    /// Whether this node's copy counts, as far as that is known.
+    /// Whether the local replica is in that set.
     pub counts: bool,
-    /// Whether it could be promoted, by its own word.
+    /// Whether the local replica reports that it can be promoted.
     pub fit: bool,
 }
 
@@ -72,7 +72,7 @@ pub struct VoterStatus {
     /// Time since its last answer.
     pub silent_for: Option<Duration>,
     pub answering: bool,
-    /// It goes by another list of voters than this node, and does not vote for it (V5).
+    /// It rejects this node because their voter lists differ (V5).
     pub refuses: bool,
 }
 
@@ -86,7 +86,7 @@ pub struct PeerStatus {
 }
 
 impl Lease {
-    /// Where the lease client stands.
+    /// Returns the current phase.
     #[must_use]
     pub fn phase(&self) -> PhaseName {
         match &self.phase {
@@ -100,13 +100,13 @@ impl Lease {
         }
     }
 
-    /// Whether a gate has charge of the tenure.
+    /// Returns whether a gate has claimed the lease term.
     #[must_use]
     pub fn is_claimed(&self) -> bool {
         matches!(&self.phase, Phase::Held(held) if held.claimed)
     }
 
-    /// Where this group stands, as this node sees it.
+    /// Returns a snapshot of the group as this node sees it.
     #[must_use]
     pub fn status(&self) -> Status {
         let (tenure, left) = match &self.phase {
@@ -120,7 +120,7 @@ impl Lease {
         };
         let outlook = self.outlook();
         let holds = matches!(self.phase, Phase::Held(_));
-        // Whoever parks a bid hears what is granted, and not what is recorded.
+        // Replies to a parked bid carry the grant but not the register.
         let granted = self.voters.values().filter_map(|view| view.live).map(|(lease, _)| lease.epoch);
         let recorded = self.voters.values().filter_map(|view| view.accepted).map(|(_, value)| value.epoch);
         let epoch = tenure.map(|value| value.epoch).into_iter().chain(granted).chain(recorded).max();

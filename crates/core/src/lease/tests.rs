@@ -1,5 +1,4 @@
-//! The lease client, rule by rule, on a perfect network: one thing happens, and what follows is exactly this, then.
-//! Everything that goes wrong at the same time is the simulator's business.
+//! Tests of individual lease rules on a perfect network. The simulator covers combined faults.
 
 mod copies;
 mod desk;

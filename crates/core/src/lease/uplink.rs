@@ -1,5 +1,5 @@
-//! A node that does not reach its clients any more gives the role to one that does. A hint and never the judge: what everybody
-//! has lost (a router died) moves nothing and keeps nobody from leading (docs/design.md).
+//! Hands over when this node cannot reach its clients and another can. A failure on all nodes, such as a dead router,
+//! neither causes nor prevents a failover (docs/design.md).
 
 use super::handover::Ending;
 use super::{Event, Lease, Why};
@@ -15,13 +15,12 @@ impl Lease {
         self.journal(if there { Event::UplinkBack } else { Event::UplinkLost });
     }
 
-    /// Until when a candidate that calls itself ready may have lost the uplink too, and not know; `None` after that.
+    /// Returns the time until which a ready peer may not yet have detected the same failure.
     pub(super) fn others_notice(&self) -> Option<Stamp> {
         Some(self.uplink_since.plus(self.config.uplink_lag)).filter(|at| !self.uplink && !self.now.any_past(*at))
     }
 
-    /// Hands over to a candidate that is ready, which it is not without its uplink. The role has been here and that one ready for a
-    /// while: two that lose theirs in turns do not play ball.
+    /// Hands over to a ready candidate. The hold-down time applies to both nodes, which prevents flapping.
     pub(super) fn consider_uplink(&mut self) {
         if self.uplink || self.others_notice().is_some() || !self.may_move_by_itself() {
             return;

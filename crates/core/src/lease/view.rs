@@ -13,18 +13,18 @@ pub(super) struct VoterView {
     pub heard: Option<Stamp>,
     /// When it last answered with its state or a live lease.
     pub read: Option<Stamp>,
-    /// When it last said what it has accepted.
+    /// When it last reported its accepted value.
     pub told: Option<Stamp>,
     pub accepted: Option<(Ballot, Value)>,
     pub live: Option<(LiveLease, Stamp)>,
-    /// F3: it speaks for its fellow as well.
+    /// It also votes for its fenced peer (F3).
     pub credit: bool,
-    /// F3: the boot in which it heard its fellow last.
+    /// The boot in which it last saw its peer (F3).
     pub fellow: Option<u64>,
-    /// When that was another one.
+    /// When that boot id changed.
     pub fellow_since: Option<Stamp>,
     pub silent: bool,
-    /// When it said last that it goes by another list of voters (V5).
+    /// When it last reported a different voter list (V5).
     pub other_voters: Option<Stamp>,
 }
 
@@ -37,7 +37,7 @@ pub(super) struct PeerView {
     pub sent: Sent,
 }
 
-/// What a fresh majority of the voters says of the lease.
+/// The state of the lease according to recent replies from a majority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outlook {
     /// Too few voters answer to say anything.
@@ -47,7 +47,7 @@ pub(super) enum Outlook {
 }
 
 impl Lease {
-    /// Takes in what any answer says on the side. False: the sender is no voter, or none under this list of voters (V5).
+    /// Updates the view from a reply. Returns false if the sender is not a voter under this list (V5).
     pub(super) fn note_voter(&mut self, from: NodeId, message: &FromVoter) -> bool {
         let now = self.now;
         let Some(view) = self.voters.get_mut(&from) else { return false };
@@ -89,7 +89,7 @@ impl Lease {
         true
     }
 
-    /// Takes in what a peer says of itself. False: it has been overtaken by a later word.
+    /// Updates the view from a hello. Returns false if the hello arrived out of order.
     pub(super) fn note_peer(
         &mut self,
         from: NodeId,
@@ -104,7 +104,7 @@ impl Lease {
         let known = self.peers.get(&from).filter(|peer| peer.ready.is_some() && ready.is_some());
         let ready_since = known.map_or(now, |peer| peer.ready_since);
         self.peers.insert(from, PeerView { heard: now, ready, ready_since, holding, sent });
-        // Two tenures of one epoch are of two registers: one of them ends, always the same.
+        // Two holders of one epoch use different registers; the node id breaks the tie.
         let twin = holding.is_some() && holding == self.epoch_of_phase() && from > self.config.me;
         if (twin || holding.is_some() && holding > self.epoch_of_phase()) && !taken_out(Fault::LaterEpochIgnored) {
             self.seen_holder = true;
@@ -113,8 +113,8 @@ impl Lease {
         true
     }
 
-    /// A peer that leads, and not by what these voters have `recorded`: there are others, which go by another list, and this node must not
-    /// lead by its own (H6).
+    /// Returns a peer that is primary without being `recorded` by these voters. It uses another voter list, so this
+    /// node must not bid (H6).
     pub(super) fn led_elsewhere(&self, recorded: Option<Value>) -> Option<NodeId> {
         let known = recorded.map(|value| (value.epoch, value.holder));
         let unknown =
@@ -125,7 +125,7 @@ impl Lease {
             .map(|(peer, _)| peer)
     }
 
-    /// The life of `peer`, if it said lately that it is ready to take over.
+    /// Returns the incarnation of `peer` if it recently advertised readiness.
     pub(super) fn ready_peer(&self, peer: NodeId) -> Option<Incarnation> {
         let view = self.peers.get(&peer)?;
         let fresh = self.now.longest_since(view.heard) <= self.config.timetable.lease;
@@ -136,7 +136,7 @@ impl Lease {
         self.peers.get(&peer).is_some_and(|view| self.now.longest_since(view.heard) <= self.config.timetable.lease)
     }
 
-    /// Whether `peer` has been ready for as long as a role has to stay where it is.
+    /// Returns whether `peer` has been ready for the hold-down time.
     pub(super) fn is_steady(&self, peer: NodeId) -> bool {
         let since = self.peers.get(&peer).map(|peer| peer.ready_since.plus(self.config.hold_down));
         since.is_some_and(|steady| self.now.any_past(steady))
@@ -152,7 +152,7 @@ impl Lease {
             view.read.is_some_and(|read| self.now.longest_since(read) <= self.config.timetable.lease / 2)
         };
         let views = || self.voters.values().filter(fresh);
-        // F2: one of two voters knows what is recorded, or it would not answer (F4); whether anything is granted is another matter.
+        // In a fence pair, a voter replies only when its register is current (F2, F4).
         let enough = if self.fence_votes() { 1 } else { self.majority() };
         if views().count() < enough {
             return Outlook::Unknown;
@@ -165,8 +165,7 @@ impl Lease {
         }
     }
 
-    /// Too few voters know of this new lease yet, and its holder doesn't say that it has it. A bid that is meant to wait behind it would get the
-    /// promises of the others, and win.
+    /// Returns whether a new lease has not reached a majority yet. A bid parked now could win the remaining voters.
     pub(super) fn is_being_granted(&self, lease: LiveLease) -> bool {
         let same = |(known, _): &(LiveLease, Stamp)| (known.holder, known.epoch) == (lease.holder, lease.epoch);
         let granted = self.voters.values().filter_map(|view| view.live).filter(same).count() >= self.majority();
@@ -174,7 +173,7 @@ impl Lease {
         bids && !granted && lease.left > self.config.timetable.lease / 2
     }
 
-    /// Whether a majority has lately said what it has accepted.
+    /// Returns whether a majority has recently reported its accepted value.
     pub(super) fn was_told(&self) -> bool {
         let lately = |told: Stamp| self.now.longest_since(told) <= self.config.timetable.lease / 2;
         let enough = if self.fence_votes() { 1 } else { self.majority() };
@@ -185,13 +184,13 @@ impl Lease {
         self.voters.values().filter(|view| view.heard.is_some() && !view.silent).count()
     }
 
-    /// Whether those who answer are a majority, with the one that is proven to be off (F3).
+    /// Returns whether the reachable voters, plus a fenced peer, form a majority (F3).
     pub(super) fn has_quorum(&self) -> bool {
         let answering = self.voters.values().filter(|view| view.heard.is_some() && !view.silent);
         answering.map(|view| 1 + usize::from(view.credit)).sum::<usize>() >= self.majority()
     }
 
-    /// Notices voters that fall silent or come back.
+    /// Logs voters that become unreachable or return.
     pub(super) fn watch_voters(&mut self) {
         let (now, started, lease) = (self.now, self.started, self.config.timetable.lease);
         let mut changed = Vec::new();
@@ -212,16 +211,16 @@ impl Lease {
         }
     }
 
-    /// Asks the voters regularly what they know.
+    /// Polls the voters.
     pub(super) fn read_voters(&mut self) {
         if self.now.boot < self.next_read.boot {
             return;
         }
         let timetable = self.config.timetable;
-        // Just often enough to notice a voter that falls silent, and not one whose answer was lost.
+        // Poll often enough that one lost reply does not make a voter look unreachable.
         let every = if self.idles() { timetable.hello_every() } else { timetable.read_every() };
         self.next_read = self.now.next_turn(every);
-        // What is parked is repeated as often, and its refusals say the same, but for what is recorded: who shoots has to know.
+        // Replies to a parked bid replace polling, except that fencing needs the recorded value.
         let parks = matches!(&self.phase, Phase::Bidding(bid) if bid.proposal.accept.is_none());
         let parks = parks && self.config.fence.is_none();
         if self.reads() && !parks {
@@ -229,12 +228,12 @@ impl Lease {
         }
     }
 
-    /// A holder learns enough from its renewals; one of two has to know in which boot the other one is, to shoot it.
+    /// Returns whether polling is needed. A holder needs it only in a fence pair, to learn the peer's boot id.
     pub(super) fn reads(&self) -> bool {
         !matches!(self.phase, Phase::Held(_)) || self.fence_votes()
     }
 
-    /// A lock that nobody here wants.
+    /// Returns whether this is a lock without a local request.
     fn idles(&self) -> bool {
         !self.config.automatic && self.wish.is_none() && matches!(self.phase, Phase::Watching)
     }

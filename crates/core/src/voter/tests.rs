@@ -84,7 +84,7 @@ fn v1_parked_is_forgotten_when_its_sender_stops_repeating_it() {
 }
 
 #[test]
-fn v1_who_is_parked_makes_room_for_another_and_is_told_and_a_repetition_is_none() {
+fn v1_parked_request_is_evicted_only_by_another_node() {
     let mut voter = held_by_a();
     let bid = |counter, node| ToVoter::Prepare { ballot: ballot(counter, node), park: true, fenced: None };
     voter.handle(at(100), B, bid(2, B));
@@ -182,7 +182,7 @@ fn v4_a_promise_to_another_node_ends_renewals_and_one_to_the_holder_does_not() {
 }
 
 #[test]
-fn v4_only_the_recorded_life_renews() {
+fn v4_only_the_recorded_incarnation_renews() {
     let mut voter = held_by_a();
     assert!(!renewed(&mut voter, at(10), B, 1));
     assert!(!renewed(&mut voter, at(10), A, 2));
@@ -201,7 +201,7 @@ fn a_released_lease_is_not_revived_by_a_late_datagram() {
 }
 
 #[test]
-fn nobody_speaks_for_another_and_strangers_are_no_candidates() {
+fn rejects_foreign_ballots_and_non_candidates() {
     let mut voter = fresh();
     let forged = voter.handle(at(0), B, ToVoter::Prepare { ballot: ballot(1, A), park: false, fenced: None });
     assert_eq!(refusal(&forged), Refusal::NotCandidate);
@@ -246,7 +246,7 @@ fn fenced_bid(incarnation: Incarnation, park: bool) -> ToVoter {
 }
 
 #[test]
-fn f1_a_proof_ends_the_lease_of_the_life_that_it_names_and_no_other() {
+fn f1_a_proof_ends_the_lease_of_the_incarnation_that_it_names_and_no_other() {
     let mut voter = held_by_a();
     let other = Incarnation { boot: 8, nonce: 7 };
     assert_eq!(refusal(&voter.handle(at(100), B, fenced_bid(other, false))), Refusal::LeaseLive);
@@ -256,7 +256,7 @@ fn f1_a_proof_ends_the_lease_of_the_life_that_it_names_and_no_other() {
 }
 
 #[test]
-fn f1_a_proof_ends_what_a_restarted_voter_may_have_forgotten_of_that_life() {
+fn f1_a_proof_ends_what_a_restarted_voter_may_have_forgotten_of_that_incarnation() {
     let register = *held_by_a().register();
     let table = Timetable::new(Duration::from_secs(1));
     let forgetful = || Voter::new(vec![A, B], table, (register, Memory::default()), Some(at(5000)));
@@ -279,7 +279,7 @@ fn a_proof_that_is_parked_is_kept_with_the_bid() {
 }
 
 #[test]
-fn a_change_of_the_copies_is_the_same_tenure() {
+fn a_change_of_the_replicas_is_the_same_term() {
     let mut voter = held_by_a();
     let copies = crate::Copies { generation: 1, rev: 1, insync: crate::NodeSet::only(A) };
     voter.handle(at(100), A, ToVoter::Prepare { ballot: ballot(2, A), park: false, fenced: None });
@@ -305,7 +305,7 @@ fn credit(commands: &[VoterCommand]) -> bool {
 }
 
 #[test]
-fn f3_a_proof_of_the_fellows_boot_counts_for_its_vote_until_it_is_back() {
+fn f3_a_proof_of_the_peers_boot_counts_for_its_vote_until_it_is_back() {
     let mut voter = one_of_two();
     let promise = voter.handle(at(100), B, fenced_bid(LIFE, false));
     assert!(credit(&promise));
@@ -332,7 +332,7 @@ fn f3_nobody_else_counts_as_granted() {
 }
 
 #[test]
-fn a_release_says_what_a_restarted_voter_did_not_know_any_more() {
+fn release_ends_quarantine() {
     let register = *held_by_a().register();
     let table = Timetable::new(Duration::from_secs(1));
     let mut voter = Voter::new(vec![A, B], table, (register, Memory::default()), Some(at(5000)));

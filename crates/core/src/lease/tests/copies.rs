@@ -1,4 +1,4 @@
-//! Who has the data: the set in the register, and who may lead by it (D0 to D5, D8).
+//! Tests of the in-sync set and its effect on eligibility (D0 to D5, D8).
 
 use super::desk::*;
 use crate::lease::{Command, CopyState, Input, LeaseConfig, PhaseName, Verdict};
@@ -31,7 +31,7 @@ fn ack_set(desk: &Desk, node: NodeId) -> Option<NodeSet> {
 }
 
 #[test]
-fn d0_data_is_born_where_it_was_created_and_nowhere_else() {
+fn d0_first_primary_has_the_initial_replica() {
     let mut desk = Desk::new(&[A, B], &[B], with_data);
     desk.run(20_000);
     assert_eq!(desk.leader(), None, "B has nothing");
@@ -50,7 +50,7 @@ fn gets_data(desk: &mut Desk, node: NodeId, born_here: bool) {
 }
 
 #[test]
-fn d0_data_begins_in_a_group_that_has_led_without() {
+fn d0_volume_added_to_running_group() {
     let mut desk = Desk::led_by_a();
     gets_data(&mut desk, A, true);
     gets_data(&mut desk, B, false);
@@ -64,7 +64,7 @@ fn d0_data_begins_in_a_group_that_has_led_without() {
 }
 
 #[test]
-fn d0_data_begins_at_another_node_than_the_one_that_leads() {
+fn d0_initial_replica_on_standby() {
     let mut desk = Desk::led_by_a();
     gets_data(&mut desk, A, false);
     gets_data(&mut desk, B, true);
@@ -80,7 +80,7 @@ fn d0_data_begins_at_another_node_than_the_one_that_leads() {
 }
 
 #[test]
-fn h0_a_copy_that_cannot_be_promoted_does_not_lead() {
+fn h0_a_replica_that_cannot_be_promoted_does_not_lead() {
     let mut desk =
         Desk::new(&[A, B], &[A, B], |config| config.data = Some(CopyState { born_here: config.me == A, fit: false }));
     desk.run(20_000);
@@ -97,7 +97,7 @@ fn h0_a_copy_that_cannot_be_promoted_does_not_lead() {
 }
 
 #[test]
-fn d4_a_copy_that_comes_is_waited_for_before_the_voters_agree() {
+fn d4_writes_wait_for_joining_replica_before_vote() {
     let mut desk = led_by_a();
     desk.cut.extend(VOTERS);
     desk.input(A, Input::InSync(set(&[A, B])));
@@ -110,7 +110,7 @@ fn d4_a_copy_that_comes_is_waited_for_before_the_voters_agree() {
 }
 
 #[test]
-fn d3_a_copy_that_goes_is_waited_for_until_the_voters_agree() {
+fn d3_writes_wait_for_leaving_replica_until_vote() {
     let mut desk = led_by_a();
     desk.input(A, Input::InSync(set(&[A, B])));
     desk.run(300);
@@ -141,8 +141,8 @@ fn d1_a_change_whose_fate_is_unknown_counts() {
 }
 
 #[test]
-fn a_change_that_was_chosen_unheard_and_is_wanted_no_more_is_changed_back() {
-    // At whatever moment of its being asked for, given up and asked for again B is back.
+fn unacknowledged_obsolete_change_is_reverted() {
+    // B returns at every stage of the request, its timeout and its retry.
     for after in (0..1600).step_by(5) {
         let mut desk = led_by_a();
         desk.input(A, Input::InSync(set(&[A, B])));
@@ -160,7 +160,7 @@ fn a_change_that_was_chosen_unheard_and_is_wanted_no_more_is_changed_back() {
 }
 
 #[test]
-fn d5_only_a_whole_copy_takes_over_and_d8_the_set_stays_as_it_was() {
+fn d5_d8_only_in_sync_replica_takes_over_and_keeps_the_set() {
     let mut desk = led_by_a();
     desk.cut.insert(A);
     desk.gates = false;
@@ -181,9 +181,9 @@ fn d5_only_a_whole_copy_takes_over_and_d8_the_set_stays_as_it_was() {
     assert_eq!((recorded(&desk).rev, ack_set(&desk, B)), (1, Some(set(&[B]))));
 }
 
-/// Whoever leads next has to have that (`hotspare_volume`, notes).
+/// The next primary must have reached the recorded checkpoint.
 #[test]
-fn the_voters_remember_what_the_copies_have_noted_and_the_next_tenure_begins_with_it() {
+fn checkpoint_carries_over_to_next_term() {
     let mut desk = led_by_a();
     let noted = Noted::at(Epoch(1), 7);
     desk.input(A, Input::Noted(noted));
@@ -200,7 +200,7 @@ fn the_voters_remember_what_the_copies_have_noted_and_the_next_tenure_begins_wit
 }
 
 #[test]
-fn a_handover_keeps_the_set_and_goes_to_a_whole_copy_only() {
+fn handover_keeps_the_set_and_needs_in_sync_replica() {
     let mut desk = led_by_a();
     assert_eq!(desk.ask(A, Some(B)), [Verdict::NotReady(B)]);
     desk.input(A, Input::InSync(set(&[A, B])));
@@ -214,7 +214,7 @@ fn a_handover_keeps_the_set_and_goes_to_a_whole_copy_only() {
 }
 
 #[test]
-fn what_is_no_set_of_this_group_is_not_asked_for() {
+fn invalid_set_is_not_proposed() {
     let mut desk = led_by_a();
     for wrong in [set(&[B]), set(&[A, NodeId(77)]), NodeSet::default()] {
         desk.input(A, Input::InSync(wrong));
@@ -248,9 +248,9 @@ fn d5_a_successor_that_falls_behind_while_the_role_is_handed_over_does_not_get_i
     assert_eq!(recorded(&desk).insync, set(&[A]));
 }
 
-/// The copy that counted is gone, and an operator has said whose takes its place.
+/// The only in-sync replica is lost, and an operator has chosen a replacement.
 #[test]
-fn what_an_operator_gave_up_is_led_by_the_copy_that_was_chosen_and_by_nobody_else() {
+fn only_the_forced_replica_replaces_discarded_data() {
     let mut desk = led_by_a();
     let old = recorded(&desk);
     desk.cut.insert(A);
@@ -280,7 +280,7 @@ fn what_an_operator_gave_up_is_led_by_the_copy_that_was_chosen_and_by_nobody_els
     let new = recorded(&desk);
     assert_ne!(new.generation, old.generation);
     assert_eq!((new.insync, new.rev), (set(&[B]), 0));
-    // From here on the word says nothing any more: the set decides again.
+    // The override no longer applies to the new generation.
     desk.input(B, Input::InSync(set(&[A, B])));
     desk.run(1000);
     assert_eq!((recorded(&desk).generation, recorded(&desk).insync), (new.generation, set(&[A, B])));

@@ -1,4 +1,4 @@
-//! The desk as most tests want it: a few candidates and three voters, and what they ask of it.
+//! Test fixtures: a virtual cluster with a few candidates and three voters.
 
 pub use crate::desk::{Desk, START, at};
 
@@ -42,7 +42,7 @@ impl Desk {
         Desk::set_up(true, candidates, up, change)
     }
 
-    /// The same, and a test does what gates do.
+    /// Like `new`, but the test acts as the gates.
     pub fn without_gates(candidates: &[NodeId]) -> Desk {
         Desk::set_up(false, candidates, candidates, |_| {})
     }
@@ -77,12 +77,12 @@ impl Desk {
         self.events.iter().filter(|(who, ..)| *who == node).map(|(.., event)| *event).collect()
     }
 
-    /// When `node` first told of something like that.
+    /// Returns when `node` first logged a matching event.
     pub fn when(&self, node: NodeId, like: impl Fn(&Event) -> bool) -> Option<u64> {
         self.events.iter().find(|(who, _, event)| *who == node && like(event)).map(|(_, ms, _)| *ms)
     }
 
-    /// When `node` sent something like that to the first voter.
+    /// Returns when `node` sent matching messages to the first voter.
     pub fn sent(&self, node: NodeId, like: impl Fn(&ToVoter) -> bool) -> Vec<u64> {
         let sent = self.commands.iter().filter_map(|(who, ms, command)| match command {
             Command::ToVoter { to, message } if *who == node && *to == VOTERS[0] && like(message) => Some(*ms),

@@ -1,4 +1,4 @@
-//! Letting go, and what a node does afterwards: abstain, come back, stay where it is (H5, H9).
+//! Tests of handover, release and backoff (H5, H9).
 
 use super::desk::*;
 use crate::lease::{ABSTAIN_MAX, Command, Ended, Event, Input, PhaseName, Verdict, Why};
@@ -11,7 +11,7 @@ fn releases(desk: &Desk) -> Vec<u64> {
 }
 
 #[test]
-fn a_role_that_stops_goes_to_who_is_ready_or_is_given_back_three_times_over() {
+fn stopped_role_is_handed_over_or_released_with_retransmission() {
     let mut desk = Desk::led_by_a();
     desk.stop(A, Ended::Stopped);
     desk.run(10);
@@ -28,7 +28,7 @@ fn a_role_that_stops_goes_to_who_is_ready_or_is_given_back_three_times_over() {
 }
 
 #[test]
-fn who_stopped_by_itself_stays_away_for_the_hold_down() {
+fn manual_stop_backs_off_for_hold_down() {
     let mut desk = Desk::led_by_a();
     desk.stop(A, Ended::Stopped);
     desk.run(1000);
@@ -40,7 +40,7 @@ fn who_stopped_by_itself_stays_away_for_the_hold_down() {
 }
 
 #[test]
-fn a_service_that_fails_for_good_sends_the_role_away_for_longer_each_time() {
+fn permanent_failures_back_off_exponentially() {
     let mut desk = Desk::led_by_a();
     for span in [60, 120, 240, 480, 960, 1920, 3600, 3600] {
         let before = desk.events.len();
@@ -62,7 +62,7 @@ fn a_service_that_fails_for_good_sends_the_role_away_for_longer_each_time() {
 }
 
 #[test]
-fn an_abstention_ends_by_itself() {
+fn backoff_expires() {
     let mut desk = Desk::led_by_a();
     desk.input(A, Input::GiveUp);
     desk.run(59_000);
@@ -83,7 +83,7 @@ fn with_nobody_left_the_group_stays_down_and_says_so() {
 }
 
 #[test]
-fn what_fails_before_a_gate_is_there_or_while_it_ends_is_no_failure() {
+fn failures_before_claim_or_during_stop_are_ignored() {
     let mut desk = Desk::without_gates(&[A, B]);
     desk.run(100);
     desk.input(A, Input::GiveUp);
@@ -122,7 +122,7 @@ fn failback_waits_until_the_preferred_one_has_been_ready_for_the_hold_down() {
 }
 
 #[test]
-fn after_so_many_moves_within_an_hour_it_waits_to_be_asked() {
+fn hourly_limit_suspends_automatic_takeover() {
     let mut desk = Desk::new(&[A, B], &[A, B], |config| config.moves_per_hour = 2);
     let leave = |desk: &mut Desk, node| {
         desk.cut.insert(node);
@@ -149,7 +149,7 @@ fn after_so_many_moves_within_an_hour_it_waits_to_be_asked() {
 }
 
 #[test]
-fn a_pause_is_everybodys_and_nothing_moves() {
+fn pause_propagates_and_prevents_failover() {
     let mut desk = Desk::led_by_a();
     desk.input(B, Input::Pause(true));
     desk.run(500);
@@ -206,7 +206,7 @@ fn a_hand_over_that_no_majority_hears_of_ends_with_the_lease() {
 }
 
 #[test]
-fn promises_of_another_ballot_are_none_for_a_hand_over() {
+fn handover_ignores_promises_for_other_ballots() {
     let mut desk = Desk::led_by_a();
     let value = desk.status(A).tenure.unwrap();
     desk.cut.extend(VOTERS);
@@ -249,7 +249,7 @@ fn a_successor_asks_once_a_step_and_for_one_lease() {
 }
 
 #[test]
-fn a_successor_that_cannot_any_more_gives_it_back() {
+fn ineligible_successor_releases_the_lease() {
     let (mut desk, value) = named_and_alone();
     desk.cut.clear();
     desk.own(B, Input::Standby(false));
@@ -278,7 +278,7 @@ fn phase_one_runs_while_the_services_stop_and_the_hand_over_is_one_round() {
 }
 
 #[test]
-fn the_proof_of_another_life_releases_nothing() {
+fn the_proof_of_another_incarnation_releases_nothing() {
     let mut desk = Desk::led_by_a();
     desk.gates = false;
     let life = desk.status(A).tenure.unwrap().incarnation;
@@ -291,7 +291,7 @@ fn the_proof_of_another_life_releases_nothing() {
 }
 
 #[test]
-fn a_pause_drops_a_bid_and_not_a_wish() {
+fn a_pause_drops_a_bid_and_not_a_request() {
     let mut desk = Desk::led_by_a();
     assert_eq!(desk.phase(B), PhaseName::Bidding);
     desk.input(B, Input::Pause(true));
@@ -305,7 +305,7 @@ fn a_pause_drops_a_bid_and_not_a_wish() {
 }
 
 #[test]
-fn a_proof_of_another_life_ends_nothing() {
+fn a_proof_of_another_incarnation_ends_nothing() {
     let mut desk = Desk::led_by_a();
     let stranger = crate::Incarnation { boot: A.0, nonce: 1 };
     desk.input(A, Input::Emptied { incarnation: stranger, how: Ended::Died });
@@ -323,7 +323,7 @@ fn without_failback_nothing_moves_back() {
 }
 
 #[test]
-fn whoever_failed_stands_in_for_the_one_that_led_since_and_is_gone() {
+fn backoff_ends_when_successor_dies() {
     let mut desk = Desk::led_by_a();
     desk.input(A, Input::GiveUp);
     desk.run(2000);
@@ -338,7 +338,7 @@ fn whoever_failed_stands_in_for_the_one_that_led_since_and_is_gone() {
 }
 
 #[test]
-fn whoever_failed_does_not_stand_in_for_one_that_is_there_and_failed_as_well() {
+fn backoff_continues_when_successor_also_failed() {
     let mut desk = Desk::led_by_a();
     desk.input(A, Input::GiveUp);
     desk.run(2000);
@@ -349,7 +349,7 @@ fn whoever_failed_does_not_stand_in_for_one_that_is_there_and_failed_as_well() {
 }
 
 #[test]
-fn whoever_failed_does_not_stand_in_where_somebody_else_is_ready() {
+fn backoff_continues_while_another_node_is_ready() {
     let mut desk = Desk::new(&[A, B, C], &[A, B, C], |_| {});
     desk.run(2000);
     desk.input(A, Input::GiveUp);
@@ -387,7 +387,7 @@ fn a_pause_does_not_keep_an_operator_from_moving_the_role_away() {
 }
 
 #[test]
-fn whoever_is_called_in_a_pause_and_gone_leaves_an_answer() {
+fn paused_switchover_to_dead_node_is_answered() {
     let mut desk = paused_in_mid_move(300);
     desk.cut.insert(B);
     desk.run(2000);

@@ -1,4 +1,4 @@
-//! A hand-over that is announced, or a holder that is gone: a gate waits at the successor before the lease comes, and nothing is given away for it.
+//! Tests of starting the successor's gate before the lease arrives.
 
 use super::desk::*;
 use crate::ballot::Ballot;
@@ -33,7 +33,7 @@ fn forgotten(desk: &Desk, node: NodeId) -> bool {
     desk.commands.iter().any(|(who, _, command)| *who == node && *command == Command::CancelPrestart)
 }
 
-/// As process 1 and the gate do: the standby role ends, and then a gate asks.
+/// Acts as systemd and the gate: stops the standby role, then requests the lease.
 fn gate_comes(desk: &mut Desk, node: NodeId) {
     desk.input(node, Input::Standby(false));
     desk.input(node, Input::GateWaiting(true));
@@ -65,7 +65,7 @@ fn has_asked(desk: &Desk) -> bool {
 }
 
 #[test]
-fn a_holder_that_leads_on_is_asked_for_nothing() {
+fn cancelled_handover_sends_no_request() {
     for gate_is_there in [true, false] {
         let mut desk = slow_to_stop();
         says(&mut desk, A, 1, Some(B));
@@ -88,7 +88,7 @@ fn a_holder_that_leads_on_is_asked_for_nothing() {
 }
 
 #[test]
-fn an_announcement_of_another_epoch_or_of_somebody_else_is_none() {
+fn ignores_announcement_of_other_epoch_or_node() {
     let mut desk = Desk::new(&[A, B, C], &[A, B, C], |_| {});
     desk.run(2000);
     desk.gates = false;
@@ -132,7 +132,7 @@ fn an_announced_gate_goes_when_a_third_leads() {
 }
 
 #[test]
-fn a_holder_that_dies_on_the_way_is_followed_as_ever() {
+fn holder_death_during_handover_fails_over() {
     for paused in [false, true] {
         let mut desk = slow_to_stop();
         desk.ask(A, Some(B));
@@ -148,7 +148,7 @@ fn a_holder_that_dies_on_the_way_is_followed_as_ever() {
 }
 
 #[test]
-fn a_wish_and_the_gate_that_is_started_for_it_get_one_answer() {
+fn a_request_and_the_gate_that_is_started_for_it_get_one_answer() {
     let mut desk = slow_to_stop();
     desk.ask(B, None);
     assert_eq!(prepared(&desk, B), 1);
@@ -169,7 +169,7 @@ fn a_wish_and_the_gate_that_is_started_for_it_get_one_answer() {
 }
 
 #[test]
-fn whoever_withdraws_takes_along_what_is_his() {
+fn withdrawal_cancels_only_that_request() {
     let mut desk = slow_to_stop();
     desk.ask(B, None);
     gate_comes(&mut desk, B);
@@ -212,7 +212,7 @@ fn an_operator_who_waits_for_a_stop_that_is_undone_asks_the_holder() {
 }
 
 #[test]
-fn whoever_has_handed_over_does_not_take_the_lease_for_free() {
+fn predecessor_does_not_see_lease_as_free() {
     let mut desk = Desk::new(&[A, B], &[A, B], |_| {});
     desk.run(100); // what it read before it led is not old yet
     desk.events.clear();
@@ -258,7 +258,7 @@ fn the_gate_waits_when_the_lease_of_a_dead_holder_ends() {
 }
 
 #[test]
-fn a_voter_that_owes_nothing_says_as_much_of_the_lease_as_one_that_does() {
+fn promise_counts_as_a_read() {
     let mut desk = slow_to_stop();
     // One has just come back, and the holder dies before it has brought it in line: it promises where the other refuses.
     desk.voters.insert(VOTERS[2], Voter::new(vec![A, B], Timetable::new(LEASE), Default::default(), None));
@@ -310,7 +310,7 @@ fn an_operators_gate_is_there_already_when_the_lease_of_a_dead_holder_ends() {
 }
 
 #[test]
-fn a_holder_that_does_not_renew_is_told_of_once_and_one_that_does_never() {
+fn missed_renewals_are_logged_once() {
     for prepares in [true, false] {
         let mut desk = Desk::new(&[A, B], &[A, B], |config| config.prepares = prepares);
         desk.run(30_000);

@@ -1,4 +1,4 @@
-//! Shooting: whom, when, and what a proof is good for (F1, F2, F6).
+//! Tests of fencing targets, timing and proofs (F1, F2, F6).
 
 use super::desk::*;
 use crate::NodeId;
@@ -23,7 +23,7 @@ fn led_by_a() -> Desk {
     desk
 }
 
-/// Who was shot at, and when.
+/// Returns the fence actions and their times.
 fn shots(desk: &Desk) -> Vec<(u64, Fenced)> {
     let all = desk.commands.iter().filter_map(|(_, ms, command)| match command {
         Command::Fence(target) => Some((*ms, *target)),
@@ -59,7 +59,7 @@ fn f1_a_proof_ends_the_wait_for_the_lease() {
 }
 
 #[test]
-fn a_failed_shot_proves_nothing_and_is_repeated_a_lease_later() {
+fn failed_fence_action_is_retried_after_one_lease() {
     let mut desk = led_by_a();
     let life = power_cut(&mut desk);
     desk.run(850);
@@ -76,7 +76,7 @@ fn a_failed_shot_proves_nothing_and_is_repeated_a_lease_later() {
 }
 
 #[test]
-fn nobody_is_shot_who_renews_though_this_node_does_not_hear_it() {
+fn renewing_holder_is_never_fenced() {
     let mut desk = led_by_a();
     desk.commands.clear();
     let peers: Vec<_> = desk.leases.keys().copied().collect();
@@ -87,7 +87,7 @@ fn nobody_is_shot_who_renews_though_this_node_does_not_hear_it() {
 }
 
 #[test]
-fn f2_whoever_may_not_lead_does_not_shoot() {
+fn f2_ineligible_node_does_not_fence() {
     for forbid in [Input::Standby(false), Input::Pause(true)] {
         let mut desk = led_by_a();
         desk.input(B, forbid.clone());
@@ -106,7 +106,7 @@ fn f2_whoever_may_not_lead_does_not_shoot() {
 }
 
 #[test]
-fn f2_nobody_is_shot_who_has_no_device() {
+fn f2_node_without_device_is_not_fenced() {
     let mut desk = Desk::new(&[A, B], &[A, B], |config| {
         armed(config);
         config.fence.as_mut().unwrap().devices = NodeSet::only(B);
@@ -119,7 +119,7 @@ fn f2_nobody_is_shot_who_has_no_device() {
 
 /// An operator switches the holder off by hand, before anybody has missed it.
 #[test]
-fn f1_a_proof_is_for_what_was_known_when_the_shot_began() {
+fn f1_proof_covers_incarnation_known_at_start() {
     let mut desk = led_by_a();
     let life = desk.status(A).tenure.map(|value| Fenced { node: A, incarnation: value.incarnation }).unwrap();
     desk.input(B, Input::FenceBegins { node: A });
@@ -129,13 +129,13 @@ fn f1_a_proof_is_for_what_was_known_when_the_shot_began() {
     desk.input(B, Input::FenceEnded { target: life, proven: true });
     desk.run(20);
     assert_eq!((desk.leader(), shots(&desk).len()), (Some(B), 0), "most of the lease would have run still");
-    // Nobody holds here of whom it is said: nothing to prove.
+    // The target is not the holder, so there is nothing to prove.
     desk.input(B, Input::FenceBegins { node: C });
     assert_eq!(desk.leases[&B].fence_target(), None);
 }
 
 #[test]
-fn f2_nobody_is_shot_for_a_lease_that_was_given_back() {
+fn f2_released_lease_needs_no_fencing() {
     let mut desk = Desk::new(&[A, B], &[A, B], |config| {
         armed(config);
         config.voters = vec![A, B, VOTERS[0]];
@@ -198,7 +198,7 @@ fn f3_one_of_two_leads_alone_when_the_other_is_proven_to_be_off_and_not_before()
 }
 
 #[test]
-fn f3_nobody_is_shot_whom_a_voter_knows_to_be_off_and_one_that_was_back_is() {
+fn f3_fenced_peer_is_fenced_again_only_after_returning() {
     let mut desk = two();
     lose(&mut desk, B);
     desk.run(600);
@@ -259,7 +259,7 @@ fn f3_a_proof_ends_what_a_voter_that_was_off_may_owe() {
 }
 
 #[test]
-fn f3_a_holder_shoots_the_voter_that_it_needs_before_its_lease_is_over() {
+fn f3_holder_fences_peer_voter_before_expiry() {
     for proven in [true, false] {
         let mut desk = two();
         lose(&mut desk, B);
@@ -277,7 +277,7 @@ fn f3_a_holder_shoots_the_voter_that_it_needs_before_its_lease_is_over() {
 }
 
 #[test]
-fn f3_where_nobody_leads_the_missing_one_of_two_is_shot() {
+fn f3_missing_peer_is_fenced_without_a_holder() {
     let mut desk = two();
     lose(&mut desk, B);
     desk.run(600);

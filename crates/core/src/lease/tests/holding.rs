@@ -1,4 +1,4 @@
-//! Renewing, and not believing for too long (H2, H3, H6, H8); what a restarted client takes up.
+//! Tests of renewal, expiry and resuming after a restart (H2, H3, H6, H8).
 
 use super::desk::*;
 use crate::lease::hold::Held;
@@ -120,7 +120,7 @@ fn an_answer_of_another_round_or_of_one_voter_twice_counts_for_nothing() {
 }
 
 #[test]
-fn a_tenure_that_no_gate_claims_is_given_back_in_time() {
+fn a_term_that_no_gate_claims_is_given_back_in_time() {
     let mut desk = Desk::without_gates(&[A, B]);
     desk.run(14_990);
     assert_eq!(desk.leader(), Some(A));
@@ -132,7 +132,7 @@ fn a_tenure_that_no_gate_claims_is_given_back_in_time() {
 }
 
 #[test]
-fn a_claim_of_another_life_is_none_and_a_role_is_up_once() {
+fn ignores_foreign_claim_and_repeated_role_up() {
     let mut desk = Desk::without_gates(&[A]);
     desk.run(100);
     let life = desk.status(A).tenure.unwrap().incarnation;
@@ -184,7 +184,7 @@ fn a_later_epoch_anywhere_ends_it_and_an_earlier_one_does_not() {
 
 /// B has a list of voters of its own, with an empty register: by that nobody leads.
 #[test]
-fn who_hears_a_holder_by_other_voters_does_not_lead_by_its_own() {
+fn does_not_bid_against_primary_with_other_voters() {
     let own = |config: &mut LeaseConfig| {
         if config.me == B {
             (config.voters, config.boot_grace) = (vec![B], Duration::ZERO);
@@ -205,7 +205,7 @@ fn who_hears_a_holder_by_other_voters_does_not_lead_by_its_own() {
 
 /// The same, and B starts while A leads: it waits for A's word.
 #[test]
-fn who_starts_hears_the_others_before_it_leads() {
+fn waits_for_hellos_at_startup() {
     let mut desk = Desk::new(&[B, A], &[A], |config| config.boot_grace = Duration::ZERO);
     desk.run(5_000);
     assert_eq!(desk.phase(A), PhaseName::Held);
@@ -234,7 +234,7 @@ fn a_voter_that_was_promised_to_another_is_brought_back() {
 }
 
 #[test]
-fn voters_that_fall_silent_are_told_of_once_and_when_they_are_back() {
+fn voter_loss_and_return_are_logged_once() {
     let mut desk = Desk::led_by_a();
     desk.cut.insert(VOTERS[2]);
     desk.run(2000);
@@ -261,7 +261,7 @@ fn restarted(tenure: Tenure, ms: u64, emptied: bool) -> (Lease, Vec<Command>) {
 }
 
 #[test]
-fn a_restarted_client_takes_up_what_still_runs_and_nothing_else() {
+fn restart_resumes_only_a_running_term() {
     let tenure = Desk::led_by_a().published(A).unwrap();
     let (lease, commands) = restarted(tenure, START + 2899, false);
     assert_eq!(lease.status().phase, PhaseName::Held);
@@ -283,7 +283,7 @@ fn a_restarted_client_takes_up_what_still_runs_and_nothing_else() {
 }
 
 #[test]
-fn an_abandoned_tenure_is_not_renewed() {
+fn an_abandoned_term_is_not_renewed() {
     let mut desk = Desk::led_by_a();
     desk.gates = false;
     desk.input(A, Input::Abandoned);

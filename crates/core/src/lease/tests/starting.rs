@@ -16,7 +16,7 @@ fn the_preferred_candidate_takes_it_at_once_and_the_other_parks_behind_it() {
 }
 
 #[test]
-fn a_lesser_one_waits_for_the_boot_grace_where_the_preferred_is_not_seen() {
+fn waits_boot_grace_for_unseen_preferred_candidate() {
     let mut desk = Desk::new(&[A, B], &[B], |config| config.boot_grace = Duration::from_millis(5050));
     desk.run(5040);
     assert_eq!(desk.leader(), None);
@@ -25,7 +25,7 @@ fn a_lesser_one_waits_for_the_boot_grace_where_the_preferred_is_not_seen() {
 }
 
 #[test]
-fn at_a_cold_start_a_lesser_one_gives_a_ready_better_one_time_for_a_second_bid() {
+fn cold_start_allows_preferred_candidate_a_second_bid() {
     let mut desk = Desk::new(&[A, B], &[B], |_| {});
     let hello = PeerMessage::Hello {
         ready: Some(Incarnation::default()),
@@ -43,7 +43,7 @@ fn at_a_cold_start_a_lesser_one_gives_a_ready_better_one_time_for_a_second_bid()
 }
 
 #[test]
-fn who_has_seen_a_holder_waits_a_quarter_of_a_lease_for_each_ready_better_one() {
+fn waits_quarter_lease_per_ready_preferred_candidate() {
     let mut desk = Desk::new(&[A, B, C], &[B, C], |config| {
         if config.me == B {
             config.boot_grace = Duration::ZERO;
@@ -84,7 +84,7 @@ fn of_two_only_the_first_in_line_parks() {
 }
 
 #[test]
-fn who_does_not_stand_by_does_not_bid_and_a_waiting_gate_is_as_good() {
+fn bidding_needs_standby_or_waiting_gate() {
     let mut desk = Desk::new(&[A], &[A], |_| {});
     desk.run(100);
     desk.gates = false;
@@ -105,7 +105,7 @@ fn epochs_begin_above_the_floor() {
 }
 
 #[test]
-fn a_lock_is_taken_only_by_who_wants_it() {
+fn lock_is_acquired_only_on_request() {
     let mut desk = Desk::new(&[A, B], &[A, B], |config| config.automatic = false);
     desk.run(20_000);
     assert_eq!(desk.leader(), None);
@@ -167,7 +167,7 @@ fn an_acknowledgement_of_another_ballot_makes_no_holder() {
 }
 
 #[test]
-fn who_has_parked_knows_the_epoch_of_the_holder_though_it_never_read_what_is_recorded() {
+fn parked_bidder_knows_the_epoch() {
     let mut desk = Desk::led_by_a();
     desk.leases.remove(&B);
     desk.leases.insert(B, Lease::new(config(B, &[A, B]), desk.now, 5, 5));

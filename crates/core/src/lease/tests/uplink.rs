@@ -1,4 +1,4 @@
-//! A node that does not reach its clients: when the role moves because of it, and when it does not.
+//! Tests of failover after uplink loss.
 
 use super::desk::*;
 use crate::NodeId;
@@ -25,7 +25,7 @@ fn the_role_goes_to_one_that_reaches_its_clients_and_stays_there() {
 }
 
 #[test]
-fn what_everybody_has_lost_moves_nothing_and_keeps_nobody_from_leading() {
+fn shared_uplink_loss_neither_causes_nor_prevents_failover() {
     for (first, later, second) in [(B, 100, A), (A, 200, B)] {
         let mut desk = led_by_a();
         desk.run(3000);

@@ -1,4 +1,4 @@
-//! An operator's wish: granted in order, or refused with the reason, once (H9).
+//! Tests of operator requests (H9).
 
 use super::desk::*;
 use crate::lease::{Ended, Event, Input, PhaseName, Request, Verdict, Why};
@@ -26,7 +26,7 @@ fn the_holder_hands_over_to_the_best_other_and_nothing_waits_for_an_expiry() {
 }
 
 #[test]
-fn whoever_is_asked_asks_the_holder() {
+fn request_is_forwarded_to_holder() {
     let mut desk = Desk::new(&[A, B, C], &[A, B, C], |_| {});
     desk.run(1000);
     assert_eq!(desk.ask(C, Some(B)), [], "a bystander may ask for another, and hears of it from that one");
@@ -67,7 +67,7 @@ fn a_holder_in_the_middle_of_something_is_busy() {
 }
 
 #[test]
-fn who_asks_for_the_same_twice_is_granted_twice_and_for_another_is_told_to_wait() {
+fn repeated_request_is_granted_and_conflicting_one_is_busy() {
     let mut desk = Desk::new(&[A, B, C], &[A, B, C], |_| {});
     desk.run(1000);
     desk.gates = false;
@@ -95,7 +95,7 @@ fn who_asks_for_the_same_twice_is_granted_twice_and_for_another_is_told_to_wait(
     assert!(desk.commands[before..].iter().any(|(_, _, command)| *command == refused));
 }
 
-/// What the wish of B, made when `prepare` has happened, is answered, and after how many milliseconds.
+/// Runs `prepare`, makes a request on B and returns the verdict and its delay.
 fn answered(prepare: impl Fn(&mut Desk), ms: u64) -> Option<(u64, Verdict)> {
     let mut desk = Desk::led_by_a();
     prepare(&mut desk);
@@ -106,7 +106,7 @@ fn answered(prepare: impl Fn(&mut Desk), ms: u64) -> Option<(u64, Verdict)> {
 }
 
 #[test]
-fn a_wish_that_leads_nowhere_is_given_up_in_time() {
+fn stalled_request_times_out() {
     let alone = answered(|desk| desk.cut.extend([A, VOTERS[0], VOTERS[1], VOTERS[2]]), 5000).unwrap();
     assert_eq!(alone.1, Verdict::NoQuorum { answering: 0, voters: 3 });
     assert!((1200..1500).contains(&alone.0), "a lease after it was made: {} ms", alone.0);
@@ -124,7 +124,7 @@ fn a_wish_that_leads_nowhere_is_given_up_in_time() {
 }
 
 #[test]
-fn for_another_that_is_not_there_a_free_lease_is_no_answer() {
+fn free_lease_does_not_satisfy_request_for_absent_node() {
     let mut desk = Desk::new(&[A, B], &[A], |config| config.automatic = false);
     desk.run(1000);
     desk.ask(A, Some(B));
@@ -135,7 +135,7 @@ fn for_another_that_is_not_there_a_free_lease_is_no_answer() {
 }
 
 #[test]
-fn who_waits_without_asking_gets_it_when_it_is_free_and_may_withdraw() {
+fn passive_request_waits_for_free_lease_and_can_be_withdrawn() {
     let mut desk = Desk::led_by_a();
     desk.input(B, Input::Request(Request { id: 3, to: None, ask: false }));
     desk.run(200_000);
@@ -151,7 +151,7 @@ fn who_waits_without_asking_gets_it_when_it_is_free_and_may_withdraw() {
 }
 
 #[test]
-fn a_wish_ends_an_abstention() {
+fn request_ends_backoff() {
     let mut desk = Desk::led_by_a();
     desk.input(A, Input::GiveUp);
     desk.run(1000);
@@ -163,7 +163,7 @@ fn a_wish_ends_an_abstention() {
 }
 
 #[test]
-fn the_lease_that_is_lost_on_the_way_is_said_to_be_lost() {
+fn lease_loss_during_request_is_reported() {
     let mut desk = Desk::led_by_a();
     desk.gates = false;
     desk.ask(B, None);
@@ -173,7 +173,7 @@ fn the_lease_that_is_lost_on_the_way_is_said_to_be_lost() {
 }
 
 #[test]
-fn a_granted_wish_is_lost_when_a_third_takes_over_and_one_that_was_not_granted_goes_on() {
+fn a_granted_request_is_lost_when_a_third_takes_over_and_one_that_was_not_granted_goes_on() {
     let mut desk = Desk::new(&[A, B, C], &[A, B, C], |_| {});
     desk.run(1000);
     desk.gates = false;
@@ -200,7 +200,7 @@ fn a_granted_wish_is_lost_when_a_third_takes_over_and_one_that_was_not_granted_g
 }
 
 #[test]
-fn what_was_said_earlier_and_comes_later_is_not_believed() {
+fn reordered_hello_is_ignored() {
     use crate::message::{PeerMessage, Sent};
     let mut desk = Desk::led_by_a();
     let ready = |desk: &Desk| desk.status(A).peers[0].ready;
