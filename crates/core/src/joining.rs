@@ -50,7 +50,7 @@ pub enum JoinCommand {
 /// A voter that does not vote yet.
 #[derive(Clone, Debug)]
 pub struct VoterJoin {
-    fellows: Vec<NodeId>,
+    peers: Vec<NodeId>,
     /// The number of peer replies needed for recovery.
     enough: usize,
     stage: JoinStage,
@@ -79,11 +79,11 @@ impl VoterJoin {
         (boot, nonce): (u64, u64),
     ) -> VoterJoin {
         assert!(matches!(stage, JoinStage::Fresh | JoinStage::Ready));
-        let fellows: Vec<NodeId> = voters.iter().copied().filter(|voter| *voter != me).collect();
+        let peers: Vec<NodeId> = voters.iter().copied().filter(|voter| *voter != me).collect();
         let enough = voters.len() - crate::id::majority(voters.len()) + 1;
         let enough = if taken_out(Fault::JoinOnOneWord) { 1 } else { enough };
         VoterJoin {
-            fellows,
+            peers,
             enough,
             stage,
             quarantine: now.plus(quarantine),
@@ -109,8 +109,8 @@ impl VoterJoin {
 
     /// Returns the boot id that a peer last reported.
     #[must_use]
-    pub fn boot_of(&self, fellow: NodeId) -> Option<u64> {
-        self.answers.get(&fellow).map(|(.., boot)| *boot)
+    pub fn boot_of(&self, peer: NodeId) -> Option<u64> {
+        self.answers.get(&peer).map(|(.., boot)| *boot)
     }
 
     /// Builds the reply to a peer's query.
@@ -139,7 +139,7 @@ impl VoterJoin {
 
     /// Returns the peers that have not replied.
     pub fn silent(&self) -> impl Iterator<Item = NodeId> {
-        self.fellows.iter().copied().filter(|fellow| !self.answers.contains_key(fellow))
+        self.peers.iter().copied().filter(|peer| !self.answers.contains_key(peer))
     }
 
     /// Boot-clock time of the next [`VoterJoin::tick`].
@@ -156,7 +156,7 @@ impl VoterJoin {
             self.round = self.round.wrapping_add(1);
             self.answers.clear();
         }
-        if self.fellows.is_empty() {
+        if self.peers.is_empty() {
             return vec![JoinCommand::Keep(JoinStage::Joined, Register::default())]; // the only voter there is
         }
         if !now.any_past(self.next_ask) {
@@ -164,7 +164,7 @@ impl VoterJoin {
         }
         self.next_ask = now.plus(ASK_AGAIN);
         let message = VoterMessage::Recall { round: self.round, boot: self.boot };
-        self.fellows.iter().map(|to| JoinCommand::Send { to: *to, message }).collect()
+        self.peers.iter().map(|to| JoinCommand::Send { to: *to, message }).collect()
     }
 
     /// Handles a peer's reply.
@@ -175,13 +175,13 @@ impl VoterJoin {
         (stage, register): (JoinStage, Register),
         boot: u64,
     ) -> Option<JoinCommand> {
-        if round != self.round || !self.fellows.contains(&from) {
+        if round != self.round || !self.peers.contains(&from) {
             return None;
         }
         self.answers.insert(from, (stage, register, boot));
         let all = |wanted: fn(JoinStage) -> bool| {
-            let told = self.fellows.iter().filter_map(|fellow| self.answers.get(fellow));
-            told.filter(|(stage, ..)| wanted(*stage)).count() == self.fellows.len()
+            let told = self.peers.iter().filter_map(|peer| self.answers.get(peer));
+            told.filter(|(stage, ..)| wanted(*stage)).count() == self.peers.len()
         };
         match self.stage {
             JoinStage::Returning if all(|stage| matches!(stage, JoinStage::Joined | JoinStage::Returning)) => {

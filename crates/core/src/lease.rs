@@ -17,10 +17,10 @@
 mod bid;
 mod copies;
 mod event;
-mod expect;
 mod fencing;
 mod handover;
 mod hold;
+mod prestart;
 mod proposal;
 mod request;
 mod status;
@@ -42,10 +42,10 @@ use crate::rng::Rng;
 use crate::time::Stamp;
 use crate::timetable::Timetable;
 use bid::{Bid, Confirm};
-use expect::Prestart;
 use fencing::Fencing;
-use handover::{Abstention, Handing};
+use handover::{Backoff, Handover};
 use hold::Held;
+use prestart::Prestart;
 use request::PendingRequest;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -219,7 +219,7 @@ enum Phase {
     Bidding(Bid),
     Confirming(Confirm),
     Held(Held),
-    HandingOver(Handing),
+    HandingOver(Handover),
     /// The lease has ended, but its services may still be running.
     Lost(Value),
 }
@@ -237,7 +237,7 @@ pub struct Lease {
     /// The highest ballot counter seen anywhere.
     counter: u64,
     /// The incarnation that a predecessor may name in a handover.
-    life: Incarnation,
+    incarnation: Incarnation,
     phase: Phase,
     standby: bool,
     gate_waiting: bool,
@@ -249,16 +249,16 @@ pub struct Lease {
     pause: Pause,
     /// The times of recent automatic takeovers.
     moves: VecDeque<Stamp>,
-    abstention: Option<Abstention>,
+    backoff: Option<Backoff>,
     failures: u32,
-    wish: Option<PendingRequest>,
+    pending: Option<PendingRequest>,
     expected: Option<Prestart>,
     /// The holder that last announced a handover to this node, and when.
     called_by: Option<(NodeId, Stamp)>,
     /// The last epoch for whose end a gate was started here.
     prepared: Epoch,
     /// The early start was caused by missed renewals instead of an announced handover.
-    prepared_for_the_end: bool,
+    prestarted_for_expiry: bool,
     /// The holder's missed renewals have been logged.
     suspects: bool,
     voters: BTreeMap<NodeId, VoterView>,
@@ -271,7 +271,7 @@ pub struct Lease {
     next_read: Stamp,
     next_hello: Stamp,
     /// Scheduled retransmissions. A lost release or handover message would cost a whole lease period.
-    echoes: Vec<(Stamp, Command)>,
+    retransmissions: Vec<(Stamp, Command)>,
     out: Vec<Command>,
 }
 
@@ -281,7 +281,7 @@ impl Lease {
     pub fn new(config: LeaseConfig, now: Stamp, boot: u64, seed: u64) -> Lease {
         assert!(config.candidates.contains(&config.me), "only candidates run a lease client");
         let mut rng = Rng::new(seed);
-        let (nonce, life) = (rng.bits(), Incarnation { boot, nonce: rng.bits() });
+        let (nonce, incarnation) = (rng.bits(), Incarnation { boot, nonce: rng.bits() });
         let voters = config.voters.iter().map(|voter| (*voter, VoterView::default())).collect();
         Lease {
             config,
@@ -291,7 +291,7 @@ impl Lease {
             boot,
             nonce,
             counter: 0,
-            life,
+            incarnation,
             phase: Phase::Watching,
             standby: false,
             gate_waiting: false,
@@ -300,13 +300,13 @@ impl Lease {
             better: Vec::new(),
             pause: Pause::default(),
             moves: VecDeque::new(),
-            abstention: None,
+            backoff: None,
             failures: 0,
-            wish: None,
+            pending: None,
             expected: None,
             called_by: None,
             prepared: Epoch(0),
-            prepared_for_the_end: false,
+            prestarted_for_expiry: false,
             suspects: false,
             voters,
             peers: BTreeMap::new(),
@@ -316,7 +316,7 @@ impl Lease {
             fencing: Fencing::default(),
             next_read: now,
             next_hello: now,
-            echoes: Vec::new(),
+            retransmissions: Vec::new(),
             out: Vec::new(),
         }
     }
@@ -395,7 +395,7 @@ impl Lease {
     fn step(&mut self) {
         self.watch_voters();
         self.read_voters();
-        self.step_wish();
+        self.step_request();
         self.step_expected();
         self.consider_fence();
         match &self.phase {
@@ -403,12 +403,12 @@ impl Lease {
             Phase::Bidding(_) => self.step_bid(),
             Phase::Confirming(_) => self.step_confirm(),
             Phase::Held(_) => self.step_held(),
-            Phase::HandingOver(_) => self.step_handing(),
+            Phase::HandingOver(_) => self.step_handover(),
             Phase::Lost(_) => {}
         }
-        self.say_hello();
-        let (due, later) = self.echoes.drain(..).partition(|(at, _)| self.now.boot >= at.boot);
-        self.echoes = later;
+        self.send_hello();
+        let (due, later) = self.retransmissions.drain(..).partition(|(at, _)| self.now.boot >= at.boot);
+        self.retransmissions = later;
         self.out.extend(Vec::into_iter(due).map(|(_, command)| command));
     }
 
@@ -418,11 +418,11 @@ impl Lease {
         }
         match message {
             FromVoter::State { .. } => self.notice_succession(),
-            FromVoter::Promise { ballot, accepted, credit } => self.on_promise(from, ballot, (accepted, credit)),
+            FromVoter::Promise { ballot, accepted, credit } => self.on_promise(from, ballot, accepted, credit),
             FromVoter::Refused { ballot, why, .. } => self.on_refused(from, ballot, why),
-            FromVoter::Accepted { ballot, lease, credit } => self.on_accepted(from, ballot, (lease, credit)),
+            FromVoter::Accepted { ballot, lease, credit } => self.on_accepted(from, ballot, lease, credit),
             FromVoter::Renewed { round, lease, granted, credit, .. } => {
-                self.on_renewed(from, (round, credit), granted.then_some(lease));
+                self.on_renewed(from, round, credit, granted.then_some(lease));
             }
         }
     }
@@ -466,7 +466,7 @@ impl Lease {
             return;
         }
         self.journal(if pause.on { Event::Paused } else { Event::Resumed });
-        if pause.on && !self.wished_here() {
+        if pause.on && !self.is_requested_here() {
             self.drop_bid();
         }
         if !pause.on {
@@ -475,31 +475,31 @@ impl Lease {
     }
 
     /// Whether this node could start the role: it stands by, or a gate already waits or is on its way.
-    fn able(&self) -> bool {
+    fn can_start(&self) -> bool {
         let idle = matches!(self.phase, Phase::Watching | Phase::Bidding(_) | Phase::Confirming(_));
         idle && (self.standby || self.gate_waiting || self.awaits_gate() || taken_out(Fault::IneligibleBids))
     }
 
     /// Returns whether an operator has requested this node as primary.
-    fn wished_here(&self) -> bool {
-        self.wish.as_ref().is_some_and(|wish| wish.to == self.config.me && !wish.expected)
+    fn is_requested_here(&self) -> bool {
+        self.pending.as_ref().is_some_and(|pending| pending.to == self.config.me && !pending.expected)
     }
 
-    fn abstains(&self) -> bool {
-        self.abstention.is_some_and(|it| !self.now.any_past(it.until)) && !taken_out(Fault::NoAbstention)
+    fn is_backing_off(&self) -> bool {
+        self.backoff.is_some_and(|it| !self.now.any_past(it.until)) && !taken_out(Fault::NoAbstention)
     }
 
     /// Returns whether this node may bid: it can start the role, is in sync (D5), and was requested or may take over
     /// automatically (H0).
-    fn willing(&self) -> bool {
+    fn may_bid(&self) -> bool {
         let paused = self.pause.on && !taken_out(Fault::PauseIgnored);
-        self.would_lead() && (self.wished_here() || !paused)
+        self.may_take_over() && (self.is_requested_here() || !paused)
     }
 
-    /// Like [`Lease::willing`], but ignores a pause, which does not prevent handovers.
-    fn would_lead(&self) -> bool {
-        let free = self.config.automatic && !self.abstains() && !self.moved_too_often();
-        self.able() && self.is_whole() && (self.wished_here() || free)
+    /// Like [`Lease::may_bid`], but ignores a pause, which does not prevent handovers.
+    fn may_take_over(&self) -> bool {
+        let free = self.config.automatic && !self.is_backing_off() && !self.moved_too_often();
+        self.can_start() && self.is_in_sync() && (self.is_requested_here() || free)
     }
 
     /// Returns whether the hourly limit against flapping has been reached.
@@ -527,7 +527,7 @@ impl Lease {
         crate::id::majority(self.config.voters.len()) - usize::from(taken_out(Fault::HalfIsEnough))
     }
 
-    fn tell_voters(&mut self, message: ToVoter) {
+    fn send_to_voters(&mut self, message: ToVoter) {
         for voter in &self.config.voters {
             self.out.push(Command::ToVoter { to: *voter, message });
         }
@@ -538,24 +538,24 @@ impl Lease {
     }
 
     /// Sends `command` again one and two steps from now.
-    fn echo(&mut self, command: &Command) {
+    fn retransmit(&mut self, command: &Command) {
         for n in 1..=2 {
-            self.echoes.push((self.now.plus(self.config.timetable.step() * n), command.clone()));
+            self.retransmissions.push((self.now.plus(self.config.timetable.step() * n), command.clone()));
         }
     }
 
     /// Releases the lease term at the voters. The caller must have the stop proof.
     fn release(&mut self, value: Value) {
         let message = ToVoter::Release { epoch: value.epoch, incarnation: value.incarnation };
-        self.tell_voters(message);
+        self.send_to_voters(message);
         for voter in self.config.voters.clone() {
-            self.echo(&Command::ToVoter { to: voter, message });
+            self.retransmit(&Command::ToVoter { to: voter, message });
         }
         self.forget_tenure();
     }
 
     fn forget_tenure(&mut self) {
-        self.life = Incarnation { boot: self.boot, nonce: self.rng.bits() };
+        self.incarnation = Incarnation { boot: self.boot, nonce: self.rng.bits() };
         self.phase = Phase::Watching;
         self.free_since = None;
         self.next_read = self.now;
@@ -573,14 +573,14 @@ impl Lease {
     #[must_use]
     pub fn wake_at(&self) -> u64 {
         let mut wake = if self.reads() { self.next_read.boot.min(self.next_hello.boot) } else { self.next_hello.boot };
-        wake = self.others_notice().map_or(wake, |at| wake.min(at.boot));
-        wake = self.echoes.iter().map(|(at, _)| at.boot).fold(wake, u64::min);
+        wake = self.peer_detection_deadline().map_or(wake, |at| wake.min(at.boot));
+        wake = self.retransmissions.iter().map(|(at, _)| at.boot).fold(wake, u64::min);
         let phase = match &self.phase {
             Phase::Watching => self.bid_wake(),
             Phase::Bidding(bid) => bid.wake_at().min(self.expect_wake()),
             Phase::Confirming(confirm) => confirm.wake_at(),
             Phase::Held(held) => held.wake_at(self.now, self.config.data),
-            Phase::HandingOver(handing) => handing.wake_at(),
+            Phase::HandingOver(handover) => handover.wake_at(),
             Phase::Lost(_) => u64::MAX,
         };
         // An overdue timer fires immediately, but time must advance.
@@ -590,7 +590,7 @@ impl Lease {
     fn epoch_of_phase(&self) -> Option<Epoch> {
         match &self.phase {
             Phase::Held(held) => Some(held.tenure.value.epoch),
-            Phase::HandingOver(handing) => Some(handing.value.epoch),
+            Phase::HandingOver(handover) => Some(handover.value.epoch),
             Phase::Lost(value) => Some(value.epoch),
             Phase::Watching | Phase::Bidding(_) | Phase::Confirming(_) => None,
         }

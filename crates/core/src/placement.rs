@@ -51,53 +51,56 @@ impl<'a> Plan<'a> {
     /// Creates a plan from `groups` in configuration order.
     #[must_use]
     pub fn new(groups: &'a [(GroupId, Wish, Seen)], rooms: &'a BTreeMap<NodeId, usize>) -> Plan<'a> {
-        let mut groups: Vec<_> = groups.iter().map(|(id, wish, seen)| (*id, wish, seen)).collect();
+        let mut groups: Vec<_> = groups.iter().map(|(id, rules, seen)| (*id, rules, seen)).collect();
         // Followed groups are placed first.
-        groups.sort_by_key(|(_, wish, _)| (wish.follows.is_some(), -i64::from(wish.priority)));
+        groups.sort_by_key(|(_, rules, _)| (rules.follows.is_some(), -i64::from(rules.priority)));
         let rank = groups.iter().enumerate().map(|(n, (id, ..))| (*id, n)).collect();
         Plan { groups, rank, rooms }
     }
 
-    fn cost(&self, (id, wish): (GroupId, &Wish), node: NodeId, led: &BTreeMap<GroupId, NodeId>) -> Cost {
-        let misses = wish.follows.and_then(|other| led.get(&other)).is_some_and(|there| *there != node);
-        let names = |wish: &Wish, other: &GroupId| {
-            wish.apart.as_ref().is_some_and(|apart| apart.is_empty() || apart.contains(other))
+    fn cost(&self, (id, rules): (GroupId, &Wish), node: NodeId, primaries: &BTreeMap<GroupId, NodeId>) -> Cost {
+        let misses = rules.follows.and_then(|other| primaries.get(&other)).is_some_and(|there| *there != node);
+        let names = |rules: &Wish, other: &GroupId| {
+            rules.apart.as_ref().is_some_and(|apart| apart.is_empty() || apart.contains(other))
         };
         // Colocated groups never repel each other.
-        let strange = |other: &GroupId| {
-            *other != id && wish.follows != Some(*other) && self.groups[self.rank[other]].1.follows != Some(id)
+        let unrelated = |other: &GroupId| {
+            *other != id && rules.follows != Some(*other) && self.groups[self.rank[other]].1.follows != Some(id)
         };
-        let beside: Vec<GroupId> =
-            led.iter().filter(|(other, there)| **there == node && strange(other)).map(|(other, _)| *other).collect();
-        let avoids = |other: &&GroupId| names(wish, other) || names(self.groups[self.rank[*other]].1, &id);
+        let beside: Vec<GroupId> = primaries
+            .iter()
+            .filter(|(other, there)| **there == node && unrelated(other))
+            .map(|(other, _)| *other)
+            .collect();
+        let avoids = |other: &&GroupId| names(rules, other) || names(self.groups[self.rank[*other]].1, &id);
         let full = self.rooms.get(&node).is_some_and(|room| beside.len() >= *room);
         (misses, full, beside.iter().filter(avoids).count())
     }
 
     /// Returns each group's primary, omitting groups on `gone`.
-    fn led(&self, gone: Option<NodeId>) -> BTreeMap<GroupId, NodeId> {
-        let led = self.groups.iter().filter_map(|(id, _, seen)| Some((*id, seen.leader?)));
-        led.filter(|(_, leader)| Some(*leader) != gone).collect()
+    fn primaries(&self, gone: Option<NodeId>) -> BTreeMap<GroupId, NodeId> {
+        let primaries = self.groups.iter().filter_map(|(id, _, seen)| Some((*id, seen.leader?)));
+        primaries.filter(|(_, leader)| Some(*leader) != gone).collect()
     }
 
-    fn is_full(&self, node: NodeId, led: &BTreeMap<GroupId, NodeId>) -> bool {
-        self.rooms.get(&node).is_some_and(|room| led.values().filter(|there| **there == node).count() >= *room)
+    fn is_full(&self, node: NodeId, primaries: &BTreeMap<GroupId, NodeId>) -> bool {
+        self.rooms.get(&node).is_some_and(|room| primaries.values().filter(|there| **there == node).count() >= *room)
     }
 
     /// Orders the candidates of the groups on `gone`, assuming that earlier groups have been placed. Returns the
     /// resulting primaries.
-    fn deal(&self, gone: Option<NodeId>, places: &mut BTreeMap<GroupId, Place>) -> BTreeMap<GroupId, NodeId> {
-        let mut led = self.led(gone);
-        for (id, wish, seen) in self.groups.iter().filter(|(_, _, seen)| seen.leader == gone) {
-            let mut order = wish.candidates.clone();
-            order.sort_by_cached_key(|node| (Some(*node) == gone, self.cost((*id, wish), *node, &led)));
+    fn assign(&self, gone: Option<NodeId>, places: &mut BTreeMap<GroupId, Place>) -> BTreeMap<GroupId, NodeId> {
+        let mut primaries = self.primaries(gone);
+        for (id, rules, seen) in self.groups.iter().filter(|(_, _, seen)| seen.leader == gone) {
+            let mut order = rules.candidates.clone();
+            order.sort_by_cached_key(|node| (Some(*node) == gone, self.cost((*id, rules), *node, &primaries)));
             let able =
-                |node: &&NodeId| seen.ready.contains(node) && Some(**node) != gone && !self.is_full(**node, &led);
+                |node: &&NodeId| seen.ready.contains(node) && Some(**node) != gone && !self.is_full(**node, &primaries);
             let next = order.iter().find(able).copied();
-            led.extend(next.map(|next| (*id, next)));
+            primaries.extend(next.map(|next| (*id, next)));
             places.entry(*id).or_default().order = order;
         }
-        led
+        primaries
     }
 
     /// Computes the placement of every group.
@@ -107,20 +110,20 @@ impl<'a> Plan<'a> {
         let mut leaders: Vec<Option<NodeId>> = self.groups.iter().map(|(_, _, seen)| seen.leader).collect();
         leaders.sort_unstable();
         leaders.dedup();
-        leaders.into_iter().for_each(|leader| drop(self.deal(leader, &mut places)));
+        leaders.into_iter().for_each(|leader| drop(self.assign(leader, &mut places)));
         // Higher priorities choose first, and later groups see the result.
-        let mut led = self.led(None);
-        for (n, (id, wish, seen)) in self.groups.iter().enumerate() {
+        let mut primaries = self.primaries(None);
+        for (n, (id, rules, seen)) in self.groups.iter().enumerate() {
             let Some(here) = seen.leader else { continue };
             // A follower does not move to make way for this group.
             let stays = |other: &GroupId| self.rank[other] < n || self.groups[self.rank[other]].1.follows.is_some();
-            let before = led.iter().filter(|(other, there)| **there != here || stays(other));
+            let before = primaries.iter().filter(|(other, there)| **there != here || stays(other));
             let before = before.map(|(other, there)| (*other, *there)).collect();
-            let cost = self.cost((*id, wish), here, &before);
-            let better = |node: &&NodeId| **node != here && self.cost((*id, wish), **node, &led) < cost;
-            let better: Vec<NodeId> = wish.candidates.iter().filter(better).copied().collect();
+            let cost = self.cost((*id, rules), here, &before);
+            let better = |node: &&NodeId| **node != here && self.cost((*id, rules), **node, &primaries) < cost;
+            let better: Vec<NodeId> = rules.candidates.iter().filter(better).copied().collect();
             if let Some(next) = better.iter().find(|node| seen.ready.contains(node)) {
-                led.insert(*id, *next);
+                primaries.insert(*id, *next);
             }
             places.get_mut(id).expect("it was dealt").better = better;
         }
@@ -131,13 +134,13 @@ impl<'a> Plan<'a> {
     #[must_use]
     pub fn settled(&self) -> BTreeMap<GroupId, NodeId> {
         let mut places = BTreeMap::new();
-        let mut led = self.deal(None, &mut places);
+        let mut primaries = self.assign(None, &mut places);
         for (n, (id, _, seen)) in self.groups.iter().enumerate().filter(|(_, (.., seen))| seen.leader.is_none()) {
-            if led.contains_key(id) {
+            if primaries.contains_key(id) {
                 continue;
             }
             let there = |node: &NodeId, groups: &[(GroupId, &Wish, &Seen)]| -> Vec<GroupId> {
-                groups.iter().map(|(other, ..)| *other).filter(|other| led.get(other) == Some(node)).collect()
+                groups.iter().map(|(other, ..)| *other).filter(|other| primaries.get(other) == Some(node)).collect()
             };
             // The groups to preempt, if that makes enough room.
             let lesser = |node: &NodeId| {
@@ -146,17 +149,18 @@ impl<'a> Plan<'a> {
             };
             let able = places[id].order.iter().filter(|node| seen.ready.contains(node));
             let Some((node, others)) = able.filter_map(lesser).next() else { continue };
-            led.insert(*id, node);
-            led.retain(|other, _| !others.contains(other));
+            primaries.insert(*id, node);
+            primaries.retain(|other, _| !others.contains(other));
             for other in others {
-                let (_, wish, theirs) = self.groups[self.rank[&other]];
-                let mut order = wish.candidates.clone();
-                order.sort_by_cached_key(|node| self.cost((other, wish), *node, &led));
-                let next = order.into_iter().find(|there| theirs.ready.contains(there) && !self.is_full(*there, &led));
-                led.extend(next.map(|next| (other, next)));
+                let (_, rules, theirs) = self.groups[self.rank[&other]];
+                let mut order = rules.candidates.clone();
+                order.sort_by_cached_key(|node| self.cost((other, rules), *node, &primaries));
+                let next =
+                    order.into_iter().find(|there| theirs.ready.contains(there) && !self.is_full(*there, &primaries));
+                primaries.extend(next.map(|next| (other, next)));
             }
         }
-        led
+        primaries
     }
 
     /// Returns the groups that fit on `me`. `squeezed` groups are down for lack of room and preempt lower priorities.
@@ -168,12 +172,12 @@ impl<'a> Plan<'a> {
         let here = |seen: &Seen| seen.leader == Some(me);
         let stay = self.groups.iter().filter(|(id, _, seen)| here(seen) || squeezed.contains(id));
         let stay: Vec<GroupId> = stay.map(|(id, ..)| *id).take(*room).collect();
-        let led = self.deal(None, &mut BTreeMap::new());
+        let primaries = self.assign(None, &mut BTreeMap::new());
         let gives_way =
             |id: &GroupId| squeezed.iter().any(|other| stay.contains(other) && self.rank[other] < self.rank[id]);
         let fits = |(id, _, seen): &&(GroupId, &Wish, &Seen)| match here(seen) {
             true => stay.contains(id) || seen.up && !gives_way(id),
-            false => led.get(id) == Some(&me) || !self.is_full(me, &led),
+            false => primaries.get(id) == Some(&me) || !self.is_full(me, &primaries),
         };
         self.groups.iter().filter(fits).map(|(id, ..)| *id).collect()
     }
@@ -188,10 +192,10 @@ mod tests {
     const C: NodeId = NodeId(3);
 
     fn group(n: u64, leader: Option<NodeId>, change: impl Fn(&mut Wish)) -> (GroupId, Wish, Seen) {
-        let mut wish = Wish { candidates: vec![A, B, C], ..Wish::default() };
-        change(&mut wish);
-        let ready = wish.candidates.iter().filter(|node| Some(**node) != leader).copied().collect();
-        (GroupId(n), wish, Seen { leader, ready, up: false })
+        let mut rules = Wish { candidates: vec![A, B, C], ..Wish::default() };
+        change(&mut rules);
+        let ready = rules.candidates.iter().filter(|node| Some(**node) != leader).copied().collect();
+        (GroupId(n), rules, Seen { leader, ready, up: false })
     }
 
     fn places(groups: &[(GroupId, Wish, Seen)]) -> Vec<Place> {
@@ -210,7 +214,7 @@ mod tests {
     #[test]
     fn groups_that_keep_apart_spread_when_their_node_dies() {
         let apart =
-            |of: &'static [u64]| move |wish: &mut Wish| wish.apart = Some(of.iter().map(|n| GroupId(*n)).collect());
+            |of: &'static [u64]| move |rules: &mut Wish| rules.apart = Some(of.iter().map(|n| GroupId(*n)).collect());
         let all = places(&[
             group(1, Some(A), apart(&[2, 3])),
             group(2, Some(A), apart(&[])),
@@ -225,23 +229,23 @@ mod tests {
 
     #[test]
     fn apart_is_symmetric() {
-        let all = places(&[group(1, Some(A), |wish| wish.apart = Some(vec![GroupId(2)])), group(2, Some(B), |_| ())]);
+        let all = places(&[group(1, Some(A), |rules| rules.apart = Some(vec![GroupId(2)])), group(2, Some(B), |_| ())]);
         assert_eq!((all[0].order[0], all[1].order[0]), (C, C));
     }
 
     #[test]
     fn a_group_follows_another() {
-        let follows = |wish: &mut Wish| wish.follows = Some(GroupId(2));
+        let follows = |rules: &mut Wish| rules.follows = Some(GroupId(2));
         let all = places(&[group(1, Some(A), follows), group(2, Some(C), |_| ())]);
         assert_eq!((all[0].order[0], &all[0].better), (C, &vec![C]));
-        let all = places(&[group(1, Some(A), follows), group(2, Some(A), |wish| wish.candidates = vec![A, C, B])]);
+        let all = places(&[group(1, Some(A), follows), group(2, Some(A), |rules| rules.candidates = vec![A, C, B])]);
         assert_eq!((all[0].order[0], all[1].order[0], all[0].better.len()), (C, C, 0), "they go together");
     }
 
     #[test]
     fn higher_priority_gets_capacity() {
         let rooms = BTreeMap::from([(A, 1), (B, 1)]);
-        let important = |wish: &mut Wish| wish.priority = 5;
+        let important = |rules: &mut Wish| rules.priority = 5;
         let only = |node: NodeId| {
             move |mut group: (GroupId, Wish, Seen)| {
                 group.2.ready = vec![node];
@@ -267,7 +271,7 @@ mod tests {
     #[test]
     fn running_groups_exceed_capacity_until_preempted() {
         let rooms = BTreeMap::from([(A, 1)]);
-        let with = |priority| move |wish: &mut Wish| (wish.priority, wish.candidates) = (priority, vec![A]);
+        let with = |priority| move |rules: &mut Wish| (rules.priority, rules.candidates) = (priority, vec![A]);
         let up = |mut group: (GroupId, Wish, Seen)| {
             group.2.up = true;
             group
@@ -287,7 +291,7 @@ mod tests {
     #[test]
     fn higher_priority_preempts() {
         let rooms = BTreeMap::from([(C, 1)]);
-        let important = |wish: &mut Wish| (wish.priority, wish.candidates) = (5, vec![B, C]);
+        let important = |rules: &mut Wish| (rules.priority, rules.candidates) = (5, vec![B, C]);
         let mut groups = [group(1, Some(C), |_| ()), group(2, None, important)];
         (groups[0].2.ready, groups[1].2.ready) = (vec![A], vec![C]);
         let settled = Plan::new(&groups, &rooms).settled();
@@ -312,16 +316,16 @@ mod tests {
                     let apart = (pick(3) > 0).then_some(apart);
                     let follows = (n > 0 && pick(4) == 0).then_some(GroupId(0));
                     let leader = Some(candidates[0]);
-                    let wish = Wish { candidates, follows, apart, priority: i32::try_from(pick(3)).unwrap() };
-                    (GroupId(n), wish, Seen { leader, ready: nodes.clone(), up: true })
+                    let rules = Wish { candidates, follows, apart, priority: i32::try_from(pick(3)).unwrap() };
+                    (GroupId(n), rules, Seen { leader, ready: nodes.clone(), up: true })
                 })
                 .collect();
             let rooms = nodes.iter().filter(|_| pick(3) == 0).map(|node| (*node, 2)).collect();
             for step in 0.. {
                 assert!(step < 50, "it goes on for ever: {groups:?}");
                 let places = Plan::new(&groups, &rooms).places();
-                for (id, wish, _) in &groups {
-                    let (mut order, mut all) = (places[id].order.clone(), wish.candidates.clone());
+                for (id, rules, _) in &groups {
+                    let (mut order, mut all) = (places[id].order.clone(), rules.candidates.clone());
                     order.sort_unstable();
                     all.sort_unstable();
                     assert_eq!(order, all);

@@ -184,7 +184,7 @@ impl Voter {
             return Vec::new();
         }
         self.parked = None;
-        self.prepare(now, parked.from, parked.ballot, (false, parked.fenced))
+        self.prepare(now, parked.from, parked.ballot, false, parked.fenced)
     }
 
     /// Handles `message`, which the session layer has proven to come from `from`.
@@ -195,10 +195,10 @@ impl Voter {
                 let fellow = self.fellow.map(|_| self.memory.fellow_boot);
                 vec![reply(from, FromVoter::State { promised, accepted, live: self.live(now), fellow })]
             }
-            ToVoter::Prepare { ballot, park, fenced } => self.prepare(now, from, ballot, (park, fenced)),
+            ToVoter::Prepare { ballot, park, fenced } => self.prepare(now, from, ballot, park, fenced),
             ToVoter::Accept { ballot, value } => self.accept(now, from, ballot, value),
-            ToVoter::Renew { epoch, incarnation, round } => self.renew(now, from, (epoch, incarnation), round),
-            ToVoter::Release { epoch, incarnation } => self.release(now, from, (epoch, incarnation)),
+            ToVoter::Renew { epoch, incarnation, round } => self.renew(now, from, epoch, incarnation, round),
+            ToVoter::Release { epoch, incarnation } => self.release(now, from, epoch, incarnation),
         }
     }
 
@@ -230,7 +230,8 @@ impl Voter {
         now: Stamp,
         from: NodeId,
         ballot: Ballot,
-        (park, fenced): (bool, Option<Fenced>),
+        park: bool,
+        fenced: Option<Fenced>,
     ) -> Vec<VoterCommand> {
         if !self.speaks_for_itself(from, ballot) {
             return vec![self.refuse(now, from, ballot, Refusal::NotCandidate)];
@@ -293,8 +294,15 @@ impl Voter {
         VoterCommand::Remember(self.memory)
     }
 
-    fn renew(&mut self, now: Stamp, from: NodeId, tenure: (Epoch, Incarnation), round: u64) -> Vec<VoterCommand> {
-        let granted = self.may_renew(from, tenure);
+    fn renew(
+        &mut self,
+        now: Stamp,
+        from: NodeId,
+        epoch: Epoch,
+        incarnation: Incarnation,
+        round: u64,
+    ) -> Vec<VoterCommand> {
+        let granted = self.may_renew(from, epoch, incarnation);
         let mut commands = Vec::new();
         if let (true, Some((_, value))) = (granted, self.register.accepted) {
             commands.push(self.start_lease(now, value));
@@ -306,7 +314,7 @@ impl Voter {
     }
 
     /// V4, with the second case: a promise to the holder itself does not end its lease.
-    fn may_renew(&self, from: NodeId, (epoch, incarnation): (Epoch, Incarnation)) -> bool {
+    fn may_renew(&self, from: NodeId, epoch: Epoch, incarnation: Incarnation) -> bool {
         let Some((ballot, value)) = self.register.accepted else { return false };
         let promised = self.register.promised;
         (value.is_of(&Value::tenure(epoch, from, incarnation)) || taken_out(Fault::RenewAnyHolder))
@@ -318,7 +326,7 @@ impl Voter {
         self.memory.released.is_some_and(|released| released.is_of(value))
     }
 
-    fn release(&mut self, now: Stamp, from: NodeId, (epoch, incarnation): (Epoch, Incarnation)) -> Vec<VoterCommand> {
+    fn release(&mut self, now: Stamp, from: NodeId, epoch: Epoch, incarnation: Incarnation) -> Vec<VoterCommand> {
         let tenure = Value::tenure(epoch, from, incarnation);
         if self.register.accepted.is_none_or(|(_, value)| !value.is_of(&tenure)) && !taken_out(Fault::ReleaseOfAnything)
         {

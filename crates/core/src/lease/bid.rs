@@ -2,7 +2,7 @@
 
 use super::hold::{Held, Round};
 use super::proposal::Proposal;
-use super::view::Outlook;
+use super::view::LeaseView;
 use super::{Command, Event, Lease, Phase, Tenure, Why};
 use crate::ballot::{Ballot, Value};
 use crate::fault::{Fault, taken_out};
@@ -44,34 +44,34 @@ impl Confirm {
 impl Lease {
     /// Whether it is this node's turn to bid now (H0, H7), and starts the bid if so.
     pub(super) fn consider_bid(&mut self) {
-        let outlook = self.outlook();
-        if outlook == Outlook::Free {
+        let lease_view = self.lease_view();
+        if lease_view == LeaseView::Free {
             self.free_since.get_or_insert(self.now);
-            self.stand_in();
+            self.end_backoff_if_alone();
         } else {
             self.free_since = None;
         }
-        if let (Outlook::Live(lease), Some(abstention)) = (outlook, &mut self.abstention) {
-            abstention.heir = Some(lease.holder);
+        if let (LeaseView::Live(lease), Some(backoff)) = (lease_view, &mut self.backoff) {
+            backoff.heir = Some(lease.holder);
         }
-        if !self.willing() || !self.now.any_past(self.bid_not_before) {
+        if !self.may_bid() || !self.now.any_past(self.bid_not_before) {
             return;
         }
-        let turn = match outlook {
-            Outlook::Unknown => false,
-            Outlook::Free if self.led_elsewhere(self.newest_heard()).is_some() => false,
-            Outlook::Free => self.now.any_past(self.free_turn()),
-            Outlook::Live(lease) => {
+        let turn = match lease_view {
+            LeaseView::Unknown => false,
+            LeaseView::Free if self.foreign_primary(self.newest_accepted()).is_some() => false,
+            LeaseView::Free => self.now.any_past(self.free_turn()),
+            LeaseView::Live(lease) => {
                 self.is_first_in_line(lease.holder) && !self.is_being_granted(lease)
                     || self.is_fenced(lease.holder, lease)
             }
         };
-        if let (true, Outlook::Live(lease)) = (taken_out(Fault::BidAsksHolder) && turn, outlook) {
+        if let (true, LeaseView::Live(lease)) = (taken_out(Fault::BidAsksHolder) && turn, lease_view) {
             let message = crate::message::PeerMessage::Ask { request: self.now.boot, to: self.config.me };
             self.out.push(Command::ToPeer { to: lease.holder, message });
         }
         if turn {
-            self.start_bid(outlook == Outlook::Free);
+            self.start_bid(lease_view == LeaseView::Free);
         }
     }
 
@@ -89,7 +89,7 @@ impl Lease {
         let heard = self.seen_holder || others.into_iter().all(|node| self.peers.contains_key(node));
         let known = if heard { free } else { self.started.plus(self.config.timetable.lease * 3 / 4) };
         let since = free.later(known);
-        if self.wished_here() {
+        if self.is_requested_here() {
             return since;
         }
         let better: Vec<_> = self.config.candidates.iter().take_while(|node| **node != self.config.me).collect();
@@ -106,7 +106,7 @@ impl Lease {
     }
 
     pub(super) fn bid_wake(&self) -> u64 {
-        if !self.willing() {
+        if !self.may_bid() {
             return u64::MAX;
         }
         let turn = if self.free_since.is_some() { self.free_turn().boot } else { u64::MAX };
@@ -116,7 +116,7 @@ impl Lease {
 
     fn start_bid(&mut self, free: bool) {
         let ballot = self.new_ballot();
-        let nonce = if taken_out(Fault::LifeUsedTwice) { self.life.nonce } else { self.rng.bits() };
+        let nonce = if taken_out(Fault::LifeUsedTwice) { self.incarnation.nonce } else { self.rng.bits() };
         let life = Incarnation { boot: self.boot, nonce };
         self.phase = Phase::Bidding(Bid { proposal: Proposal::new(ballot, self.now), life });
         if free {
@@ -126,7 +126,7 @@ impl Lease {
     }
 
     pub(super) fn step_bid(&mut self) {
-        if !self.willing() {
+        if !self.may_bid() {
             return self.drop_bid(); // what is parked is forgotten when it is not repeated
         }
         let (now, timetable, proof) = (self.now, self.config.timetable, self.proof());
@@ -155,16 +155,11 @@ impl Lease {
             self.abandon_bid();
             return;
         }
-        self.tell_voters(message);
+        self.send_to_voters(message);
     }
 
-    pub(super) fn on_promise(
-        &mut self,
-        from: NodeId,
-        ballot: Ballot,
-        (accepted, credit): (Option<(Ballot, Value)>, bool),
-    ) {
-        let (majority, now, me, life) = (self.majority(), self.now, self.config.me, self.life);
+    pub(super) fn on_promise(&mut self, from: NodeId, ballot: Ballot, accepted: Option<(Ballot, Value)>, credit: bool) {
+        let (majority, now, me, life) = (self.majority(), self.now, self.config.me, self.incarnation);
         let lease = self.config.timetable.lease;
         match &mut self.phase {
             Phase::Bidding(bid) if bid.proposal.ballot == ballot && bid.proposal.accept.is_none() => {
@@ -173,7 +168,7 @@ impl Lease {
                 if let Some(named) = current.filter(|value| value.holder == me && value.incarnation == life) {
                     return self.confirm(named); // a predecessor was faster: it handed over to this incarnation
                 }
-                if self.led_elsewhere(current).is_some() {
+                if self.foreign_primary(current).is_some() {
                     self.drop_bid();
                     self.bid_not_before = now.plus(lease); // a promise costs the voters a write
                     return;
@@ -185,9 +180,9 @@ impl Lease {
                 let Phase::Bidding(bid) = &mut self.phase else { return };
                 bid.proposal.propose(Value { epoch, holder: me, incarnation, copies }, now);
             }
-            Phase::Held(_) => self.on_promise_held(from, ballot, (accepted, credit)),
-            Phase::HandingOver(handing) if handing.proposal.ballot == ballot => {
-                handing.proposal.on_promise(from, accepted, credit)
+            Phase::Held(_) => self.on_promise_held(from, ballot, accepted, credit),
+            Phase::HandingOver(handover) if handover.proposal.ballot == ballot => {
+                handover.proposal.on_promise(from, accepted, credit)
             }
             _ => {}
         }
@@ -196,21 +191,21 @@ impl Lease {
     pub(super) fn on_refused(&mut self, from: NodeId, ballot: Ballot, why: Refusal) {
         let (voters, majority) = (self.config.voters.len(), self.majority());
         // Other refusals are temporary and leave the ballot valid (H1).
-        let for_good = matches!(why, Refusal::HigherBallot | Refusal::NotCandidate);
+        let is_final = matches!(why, Refusal::HigherBallot | Refusal::NotCandidate);
         match &mut self.phase {
-            Phase::Bidding(bid) if bid.proposal.ballot == ballot && for_good => {
+            Phase::Bidding(bid) if bid.proposal.ballot == ballot && is_final => {
                 let hopeless = bid.proposal.on_refused(from, voters, majority);
                 if hopeless {
                     self.abandon_bid();
                 }
             }
-            Phase::Held(held) => held.on_refused(from, ballot, for_good, voters - majority + 1),
+            Phase::Held(held) => held.on_refused(from, ballot, is_final, voters - majority + 1),
             _ => {}
         }
     }
 
     /// Resends a parked bid immediately.
-    pub(super) fn ask_at_once(&mut self) {
+    pub(super) fn resend_bid(&mut self) {
         if let Phase::Bidding(bid) = &mut self.phase {
             bid.proposal.next_send = self.now;
         }
@@ -233,7 +228,7 @@ impl Lease {
         }
     }
 
-    pub(super) fn on_accepted(&mut self, from: NodeId, ballot: Ballot, (lease, credit): (Duration, bool)) {
+    pub(super) fn on_accepted(&mut self, from: NodeId, ballot: Ballot, lease: Duration, credit: bool) {
         let majority = self.majority();
         match &mut self.phase {
             Phase::Bidding(bid) if bid.proposal.ballot == ballot => {
@@ -245,7 +240,7 @@ impl Lease {
             }
             Phase::Held(held) => {
                 let before = held.tenure.sent;
-                let chosen = held.on_accepted(self.now, (from, ballot), (lease, credit), majority);
+                let chosen = held.on_accepted(self.now, from, ballot, lease, credit, majority);
                 let Some(chosen) = chosen else { return };
                 let changed = held.tenure.value.copies != chosen.copies;
                 held.set_is_chosen(chosen);
@@ -255,12 +250,12 @@ impl Lease {
                 }
                 self.forget_proof();
                 if changed {
-                    self.tell_copies();
+                    self.publish_in_sync_set();
                 } else {
                     self.journal(Event::Refreshed { epoch: chosen.epoch });
                 }
             }
-            Phase::HandingOver(_) => self.on_accepted_handing(from, ballot, (lease, credit)),
+            Phase::HandingOver(_) => self.on_accepted_handover(from, ballot, lease, credit),
             Phase::Watching | Phase::Bidding(_) | Phase::Confirming(_) | Phase::Lost(_) => {}
         }
     }
@@ -274,21 +269,21 @@ impl Lease {
         self.free_since = None;
         self.expected = None;
         self.seen_holder = true;
-        let asked = self.wished_here() || matches!(self.phase, Phase::Confirming(_)) || !self.config.automatic;
+        let asked = self.is_requested_here() || matches!(self.phase, Phase::Confirming(_)) || !self.config.automatic;
         self.note_move(asked);
         self.phase = Phase::Held(Held::new(tenure, self.now));
         self.next_hello = self.now;
         self.out.push(Command::Publish(tenure));
         self.out.push(Command::StartPrimary);
         self.forget_proof();
-        self.tell_copies();
+        self.publish_in_sync_set();
         self.journal(Event::Acquired { epoch: tenure.value.epoch, from: None, took });
-        self.fulfil_wish(tenure.value.epoch);
+        self.complete_request(tenure.value.epoch);
     }
 
     /// Checks whether the voters' replies name this node as successor.
     pub(super) fn notice_succession(&mut self) {
-        let mine = |value: &Value| value.holder == self.config.me && value.incarnation == self.life;
+        let mine = |value: &Value| value.holder == self.config.me && value.incarnation == self.incarnation;
         let named = self.voters.values().filter_map(|view| view.accepted).map(|(_, value)| value).filter(mine);
         let newest = named.max_by_key(|value| value.epoch);
         if let Some(value) = newest {
@@ -302,7 +297,7 @@ impl Lease {
             Phase::Bidding(bid) => bid.proposal.accept.is_none(),
             _ => false,
         };
-        if idle && value.holder == self.config.me && value.incarnation == self.life {
+        if idle && value.holder == self.config.me && value.incarnation == self.incarnation {
             if taken_out(Fault::HandedIsHeld) {
                 let (sent, lease) = (self.now, self.config.timetable.lease);
                 return self.hold(Tenure { value, sent, lease, held: true }, Duration::ZERO);
@@ -319,7 +314,7 @@ impl Lease {
 
     pub(super) fn step_confirm(&mut self) {
         let (now, timetable) = (self.now, self.config.timetable);
-        let able = self.able();
+        let able = self.can_start();
         let Phase::Confirming(confirm) = &mut self.phase else { return };
         let value = confirm.value;
         if !able {
@@ -338,21 +333,21 @@ impl Lease {
         confirm.next_send = now.plus(timetable.step());
         let Value { epoch, incarnation, .. } = value;
         let round = confirm.round.number;
-        self.tell_voters(ToVoter::Renew { epoch, incarnation, round });
+        self.send_to_voters(ToVoter::Renew { epoch, incarnation, round });
     }
 
-    pub(super) fn on_renewed(&mut self, from: NodeId, round: (u64, bool), granted: Option<Duration>) {
+    pub(super) fn on_renewed(&mut self, from: NodeId, round: u64, credit: bool, granted: Option<Duration>) {
         let majority = self.majority();
         match &mut self.phase {
             Phase::Confirming(confirm) => {
-                let Some(lease) = confirm.round.on_ack(from, round, granted, majority) else { return };
+                let Some(lease) = confirm.round.on_ack(from, round, credit, granted, majority) else { return };
                 let (value, mut sent, since) = (confirm.value, confirm.round.sent, confirm.since);
                 if taken_out(Fault::CountFromAnswer) {
                     sent = self.now;
                 }
                 self.hold(Tenure { value, sent, lease, held: true }, self.now.longest_since(since));
             }
-            Phase::Held(_) => self.on_renewed_held(from, round, granted),
+            Phase::Held(_) => self.on_renewed_held(from, round, credit, granted),
             Phase::Watching | Phase::Bidding(_) | Phase::HandingOver(_) | Phase::Lost(_) => {}
         }
     }

@@ -13,7 +13,7 @@ use crate::fault::{Fault, taken_out};
 
 /// The requested in-sync set and the progress of recording it.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Wanted {
+pub(super) struct RequestedSet {
     /// The set that the volume requested last.
     set: Option<NodeSet>,
     /// The latest checkpoint of the in-sync replicas.
@@ -110,7 +110,7 @@ impl Lease {
     }
 
     /// The newest value that any voter is known to have accepted.
-    pub(super) fn newest_heard(&self) -> Option<Value> {
+    pub(super) fn newest_accepted(&self) -> Option<Value> {
         let heard = self.voters.values().filter_map(|view| view.accepted.as_ref());
         heard.max_by_key(|(ballot, _)| *ballot).map(|(_, value)| *value)
     }
@@ -132,12 +132,12 @@ impl Lease {
     }
 
     /// Returns whether the local replica is recorded as in sync and can be promoted (D5, H0).
-    pub(super) fn is_whole(&self) -> bool {
+    pub(super) fn is_in_sync(&self) -> bool {
         if self.config.data.is_some_and(|data| !data.fit) {
             return false;
         }
         let born_here = self.config.data.is_none_or(|data| data.born_here);
-        let known = self.newest_heard().filter(|value| !self.lacks_data(value.copies));
+        let known = self.newest_accepted().filter(|value| !self.lacks_data(value.copies));
         known.map_or(born_here || taken_out(Fault::AnyCopyLeads), |value| self.counts(value.copies))
     }
 
@@ -157,7 +157,7 @@ impl Lease {
     }
 
     /// Notifies the volumes of the recorded set.
-    pub(super) fn tell_copies(&mut self) {
+    pub(super) fn publish_in_sync_set(&mut self) {
         self.out.extend(self.copies().map(Command::Copies));
     }
 }

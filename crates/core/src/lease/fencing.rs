@@ -4,7 +4,7 @@
 //! A holder that renews is never fenced, even if this node cannot reach it. An ineligible node never fences, or it
 //! would repeatedly power off the only in-sync replica.
 
-use super::view::Outlook;
+use super::view::LeaseView;
 use super::{Command, Event, Lease, Phase};
 use crate::copies::NodeSet;
 use crate::fault::{Fault, taken_out};
@@ -61,8 +61,8 @@ impl Lease {
 
     /// How much longer the lease of `node` runs, if it has one.
     fn left_of(&self, node: NodeId) -> Option<Duration> {
-        match self.outlook() {
-            Outlook::Live(live) if live.holder == node => Some(live.left),
+        match self.lease_view() {
+            LeaseView::Live(live) if live.holder == node => Some(live.left),
             _ => None,
         }
     }
@@ -70,8 +70,8 @@ impl Lease {
     /// Fixes the target of a starting fence action. Its proof covers only the incarnation known now (F1).
     pub(super) fn on_fence_begins(&mut self, node: NodeId) {
         let Some(config) = self.config.fence else { return };
-        let known = match self.outlook() {
-            Outlook::Live(live) if live.holder == node => self.life_of(live),
+        let known = match self.lease_view() {
+            LeaseView::Live(live) if live.holder == node => self.incarnation_of(live),
             _ if config.votes => self.other_voter().filter(|target| target.node == node),
             _ => None,
         };
@@ -94,19 +94,19 @@ impl Lease {
         let heard = self.peers.get(&node).map_or(self.started, |peer| peer.heard);
         let long_ago = |stamp: Stamp| self.now.longest_since(stamp) > config.silence + config.delay;
         // The local voter sees a returning peer first, and a node whose voter replies is alive.
-        let back = self.voters.get(&self.config.me).and_then(|view| view.fellow_since);
+        let back = self.voters.get(&self.config.me).and_then(|view| view.peer_boot_changed);
         let voted = self.voters.get(&node).and_then(|view| view.heard);
         long_ago(heard) && back.is_none_or(long_ago) && voted.is_none_or(long_ago)
     }
 
     /// Returns the holder if it is unreachable and not renewing, and this node is eligible (F2).
     fn gone_holder(&self, config: FenceConfig) -> Option<Fenced> {
-        let eligible = (self.willing() && self.was_told()) || taken_out(Fault::IneligibleShoots);
-        let target = match self.outlook() {
-            Outlook::Live(live) if live.left <= self.config.timetable.lease / 2 => self.life_of(live),
+        let eligible = (self.may_bid() && self.knows_recorded_value()) || taken_out(Fault::IneligibleShoots);
+        let target = match self.lease_view() {
+            LeaseView::Live(live) if live.left <= self.config.timetable.lease / 2 => self.incarnation_of(live),
             // There is no holder, and the peer voter is missing.
-            Outlook::Free if config.votes => self.missing_voter(),
-            Outlook::Live(_) | Outlook::Free | Outlook::Unknown => None,
+            LeaseView::Free if config.votes => self.missing_voter(),
+            LeaseView::Live(_) | LeaseView::Free | LeaseView::Unknown => None,
         };
         target.filter(|target| eligible && self.is_silent(target.node, config))
     }
@@ -136,7 +136,7 @@ impl Lease {
     }
 
     /// Returns the recorded incarnation of a live lease.
-    fn life_of(&self, live: LiveLease) -> Option<Fenced> {
+    fn incarnation_of(&self, live: LiveLease) -> Option<Fenced> {
         let recorded = self.voters.values().filter_map(|view| view.accepted).map(|(_, value)| value);
         let mut lives = recorded.filter(|value| value.holder == live.holder && value.epoch == live.epoch);
         lives.next().map(|value| Fenced { node: value.holder, incarnation: value.incarnation })
@@ -156,7 +156,7 @@ impl Lease {
             self.journal(Event::Fenced { node: target.node, left: self.left_of(target.node) });
             self.fencing.proof = Some(target);
             self.bid_not_before = self.now;
-            self.ask_at_once();
+            self.resend_bid();
         } else {
             self.fencing.not_before = self.now.plus(self.config.timetable.lease);
         }
@@ -169,7 +169,7 @@ impl Lease {
 
     /// Whether the lease that the voters report is one that a proof has ended.
     pub(super) fn is_fenced(&self, holder: NodeId, live: LiveLease) -> bool {
-        let life: Option<Incarnation> = self.life_of(live).map(|target| target.incarnation);
+        let life: Option<Incarnation> = self.incarnation_of(live).map(|target| target.incarnation);
         self.fencing.proof.is_some_and(|proof| life.is_some_and(|life| proof.ends(holder, life)))
     }
 

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// A period in which this node does not bid.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Abstention {
+pub(super) struct Backoff {
     pub until: Stamp,
     /// The cause was a permanent service failure.
     failed: bool,
@@ -23,7 +23,7 @@ pub(super) struct Abstention {
 
 /// The reason and successor for a stop in progress.
 #[derive(Clone, Debug)]
-pub(super) struct Ending {
+pub(super) struct PendingStop {
     pub why: Why,
     pub successor: Option<(NodeId, Incarnation)>,
     /// The peer and request that asked for it.
@@ -32,7 +32,7 @@ pub(super) struct Ending {
 
 /// A proposal that names the successor, made after the stop proof.
 #[derive(Clone, Debug)]
-pub(super) struct Handing {
+pub(super) struct Handover {
     /// The lease term that has ended.
     pub value: Value,
     pub successor: (NodeId, Incarnation),
@@ -41,7 +41,7 @@ pub(super) struct Handing {
     since: Stamp,
 }
 
-impl Handing {
+impl Handover {
     pub fn wake_at(&self) -> u64 {
         self.proposal.next_send.boot
     }
@@ -49,7 +49,7 @@ impl Handing {
 
 impl Lease {
     /// Starts stopping the role. The lease is renewed until the stop proof arrives.
-    pub(super) fn begin_ending(&mut self, ending: Ending) {
+    pub(super) fn begin_ending(&mut self, ending: PendingStop) {
         let Phase::Held(held) = &mut self.phase else { return };
         assert!(held.ending.is_none(), "one ending at a time");
         let (epoch, to, why) = (held.tenure.value.epoch, ending.successor.map(|(node, _)| node), ending.why);
@@ -90,13 +90,13 @@ impl Lease {
         // advertising only because of a pause still receives the handover.
         let true_still = |(node, life): &(NodeId, Incarnation)| match self.ready_peer(*node) {
             Some(ready) => ready == *life,
-            None => self.pause.on && self.hears(*node),
+            None => self.pause.on && self.is_reachable(*node),
         };
         let successor = named.filter(true_still).or_else(|| self.best_peer());
         match (&ending, how) {
             _ if !self.config.automatic => {}
-            (None, Ended::Stopped) if !role_up => self.abstain_after_failure(),
-            (None, Ended::Stopped) => self.abstain(self.config.hold_down, false),
+            (None, Ended::Stopped) if !role_up => self.back_off_after_failure(),
+            (None, Ended::Stopped) => self.back_off(self.config.hold_down, false),
             _ => {}
         }
         let Some(successor) = successor else {
@@ -112,16 +112,16 @@ impl Lease {
             None => Proposal::new(self.new_ballot(), self.now),
         };
         let value = tenure.value;
-        self.phase = Phase::HandingOver(Handing { value, successor, why, proposal, since: self.now });
-        self.step_handing();
+        self.phase = Phase::HandingOver(Handover { value, successor, why, proposal, since: self.now });
+        self.step_handover();
     }
 
-    pub(super) fn step_handing(&mut self) {
+    pub(super) fn step_handover(&mut self) {
         let (now, timetable, majority) = (self.now, self.config.timetable, self.majority());
-        let Phase::HandingOver(handing) = &mut self.phase else { return };
-        let value = handing.value;
-        if now.any_past(handing.since.plus(timetable.lease)) {
-            let (why, asked) = (handing.why, handing.proposal.accept.is_some());
+        let Phase::HandingOver(handover) = &mut self.phase else { return };
+        let value = handover.value;
+        if now.any_past(handover.since.plus(timetable.lease)) {
+            let (why, asked) = (handover.why, handover.proposal.accept.is_some());
             self.journal(Event::Released { epoch: value.epoch, why });
             if asked {
                 self.forget_tenure(); // the successor may hold already: our own lease is over by now anyway
@@ -130,13 +130,13 @@ impl Lease {
             }
             return;
         }
-        if handing.proposal.is_stale(now, timetable.lease) {
+        if handover.proposal.is_stale(now, timetable.lease) {
             let ballot = self.new_ballot();
-            let Phase::HandingOver(handing) = &mut self.phase else { return };
-            handing.proposal = Proposal::new(ballot, now);
+            let Phase::HandingOver(handover) = &mut self.phase else { return };
+            handover.proposal = Proposal::new(ballot, now);
         }
-        let Phase::HandingOver(handing) = &mut self.phase else { return };
-        let proposal = &mut handing.proposal;
+        let Phase::HandingOver(handover) = &mut self.phase else { return };
+        let proposal = &mut handover.proposal;
         if proposal.accept.is_none()
             && let Some(current) = proposal.promised_by(majority, now, timetable.lease)
         {
@@ -144,10 +144,10 @@ impl Lease {
                 self.forget_tenure(); // deposed meanwhile: nothing left to hand over
                 return;
             };
-            let (holder, incarnation) = handing.successor;
+            let (holder, incarnation) = handover.successor;
             let copies = current.copies.next_tenure();
             if !copies.may_lead(holder) && !taken_out(Fault::HandedToAnyCopy) {
-                let why = handing.why;
+                let why = handover.why;
                 self.journal(Event::Released { epoch: value.epoch, why });
                 return self.release(value); // it has fallen behind meanwhile (D5)
             }
@@ -162,18 +162,18 @@ impl Lease {
             None => ToVoter::Prepare { ballot, park: false, fenced: None },
             Some(accept) => ToVoter::Accept { ballot, value: accept.value },
         };
-        self.tell_voters(message);
+        self.send_to_voters(message);
     }
 
-    pub(super) fn on_accepted_handing(&mut self, from: NodeId, ballot: Ballot, (lease, credit): (Duration, bool)) {
+    pub(super) fn on_accepted_handover(&mut self, from: NodeId, ballot: Ballot, lease: Duration, credit: bool) {
         let majority = self.majority();
-        let Phase::HandingOver(handing) = &mut self.phase else { return };
-        let proposal = &mut handing.proposal;
+        let Phase::HandingOver(handover) = &mut self.phase else { return };
+        let proposal = &mut handover.proposal;
         if proposal.ballot != ballot {
             return;
         }
         let chosen = proposal.on_accepted(from, lease, credit, majority).is_some();
-        let (accept, why) = (proposal.accept.as_ref(), handing.why);
+        let (accept, why) = (proposal.accept.as_ref(), handover.why);
         let Some(value) = accept.map(|accept| accept.value) else { return };
         self.note_successor(from, value, lease);
         if !chosen {
@@ -181,7 +181,7 @@ impl Lease {
         }
         let message = PeerMessage::Handed { epoch: value.epoch, incarnation: value.incarnation };
         let handed = Command::ToPeer { to: value.holder, message };
-        self.echo(&handed);
+        self.retransmit(&handed);
         self.out.push(handed);
         self.journal(Event::HandedOver { epoch: value.epoch, to: value.holder, why });
         self.fulfil_handover(value.holder);
@@ -198,11 +198,11 @@ impl Lease {
 
     /// Handles a switchover request forwarded by a peer (H9).
     pub(super) fn on_ask(&mut self, from: NodeId, request: u64, to: NodeId) {
-        let verdict = self.judge_ask(from, request, to);
+        let verdict = self.decide_request(from, request, to);
         self.out.push(Command::ToPeer { to: from, message: PeerMessage::Answer { request, verdict } });
     }
 
-    fn judge_ask(&mut self, from: NodeId, request: u64, to: NodeId) -> Answer {
+    fn decide_request(&mut self, from: NodeId, request: u64, to: NodeId) -> Answer {
         let ready = self.ready_peer(to);
         let Phase::Held(held) = &self.phase else { return Answer::NotHolder };
         if let Some(ending) = &held.ending {
@@ -214,15 +214,15 @@ impl Lease {
         }
         let Some(life) = ready else { return Answer::NotReady };
         let asked_by = Some((from, request));
-        self.begin_ending(Ending { why: Why::Asked { to }, successor: Some((to, life)), asked_by });
+        self.begin_ending(PendingStop { why: Why::Asked { to }, successor: Some((to, life)), asked_by });
         Answer::Granted
     }
 
-    pub(super) fn refuse_ask(&mut self, ending: &Ending) {
+    pub(super) fn refuse_ask(&mut self, ending: &PendingStop) {
         if let Some((to, request)) = ending.asked_by {
             self.out.push(Command::ToPeer { to, message: PeerMessage::Answer { request, verdict: Answer::NotHolder } });
         }
-        self.refuse_wish(Verdict::Lost);
+        self.refuse_request(Verdict::Lost);
     }
 
     /// Stops the role after a permanent service failure, so that another node can try.
@@ -237,42 +237,42 @@ impl Lease {
             if held.role_up && self.now.any_past(held.up_since.plus(ABSTAIN_MIN)) {
                 self.failures = 0; // it ran long enough to reset the backoff
             }
-            self.abstain_after_failure();
+            self.back_off_after_failure();
             let successor = self.best_peer();
-            self.begin_ending(Ending { why: Why::ServiceFailed, successor, asked_by: None });
+            self.begin_ending(PendingStop { why: Why::ServiceFailed, successor, asked_by: None });
         }
     }
 
-    pub(super) fn abstain_after_failure(&mut self) {
+    pub(super) fn back_off_after_failure(&mut self) {
         let span = (ABSTAIN_MIN * 2_u32.saturating_pow(self.failures.min(6))).min(ABSTAIN_MAX);
         self.failures = self.failures.saturating_add(1);
-        self.abstain(span, true);
+        self.back_off(span, true);
         self.next_hello = self.now;
         self.journal(Event::Abstains { span });
     }
 
-    fn abstain(&mut self, span: Duration, failed: bool) {
-        self.abstention = Some(Abstention { until: self.now.plus(span), failed, heir: None });
+    fn back_off(&mut self, span: Duration, failed: bool) {
+        self.backoff = Some(Backoff { until: self.now.plus(span), failed, heir: None });
     }
 
     /// Ends a failure backoff early if the successor is gone and no other node can take over.
-    pub(super) fn stand_in(&mut self) {
-        let Some(Abstention { failed: true, heir: Some(heir), .. }) = self.abstention else { return };
+    pub(super) fn end_backoff_if_alone(&mut self) {
+        let Some(Backoff { failed: true, heir: Some(heir), .. }) = self.backoff else { return };
         let (now, lease) = (self.now, self.config.timetable.lease);
         let is_there = |(node, peer): (&NodeId, &PeerView)| {
             let able = peer.ready.is_some() || peer.holding.is_some();
             let since = now.longest_since(peer.heard);
             if *node == heir { since <= lease / 2 } else { since <= lease && able }
         };
-        if self.abstains() && !self.peers.iter().any(is_there) {
-            self.abstention = None;
+        if self.is_backing_off() && !self.peers.iter().any(is_there) {
+            self.backoff = None;
             self.next_hello = self.now;
             self.journal(Event::StandsIn { heir });
         }
     }
 
     /// Returns whether the role has been here for the hold-down time and may move automatically.
-    pub(super) fn may_move_by_itself(&self) -> bool {
+    pub(super) fn may_move_automatically(&self) -> bool {
         let Phase::Held(held) = &self.phase else { return false };
         let settled = held.role_up && self.now.any_past(held.since.plus(self.config.hold_down));
         settled && !self.pause.on && held.ending.is_none()
@@ -289,7 +289,7 @@ impl Lease {
 
     /// Hands over for failback or placement, to a candidate that has been ready for the hold-down time.
     pub(super) fn consider_failback(&mut self) {
-        if !self.may_move_by_itself() {
+        if !self.may_move_automatically() {
             return;
         }
         let preferred = self.config.candidates.iter().take_while(|node| **node != self.config.me);
@@ -298,7 +298,7 @@ impl Lease {
         let found = steady.filter_map(|node| Some((*node, self.ready_peer(*node)?))).next();
         if let Some((to, life)) = found {
             let why = if self.better.contains(&to) { Why::BetterPlace { to } } else { Why::Failback { to } };
-            self.begin_ending(Ending { why, successor: Some((to, life)), asked_by: None });
+            self.begin_ending(PendingStop { why, successor: Some((to, life)), asked_by: None });
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Renews the lease, refreshes lagging voters and stops acting before expiry (H2, H3, H6, H8).
 
-use super::copies::Wanted;
-use super::handover::Ending;
+use super::copies::RequestedSet;
+use super::handover::PendingStop;
 use super::proposal::{Proposal, votes};
 use super::{CLAIM_TIMEOUT, Command, CopyState, Event, Lease, Phase, Tenure, Why, YIELD_AGAIN};
 use crate::ballot::{Ballot, Value};
@@ -31,7 +31,8 @@ impl Round {
     pub fn on_ack(
         &mut self,
         from: NodeId,
-        (round, credit): (u64, bool),
+        round: u64,
+        credit: bool,
         granted: Option<Duration>,
         majority: usize,
     ) -> Option<Duration> {
@@ -60,8 +61,8 @@ pub(super) struct Held {
     stale: BTreeSet<NodeId>,
     pub refresh: Option<Proposal>,
     pub(super) refresh_not_before: Stamp,
-    pub wanted: Wanted,
-    pub ending: Option<Ending>,
+    pub wanted: RequestedSet,
+    pub ending: Option<PendingStop>,
     /// When to repeat the stop request.
     pub yield_again: Stamp,
 }
@@ -84,7 +85,7 @@ impl Held {
             stale: BTreeSet::new(),
             refresh: None,
             refresh_not_before: now,
-            wanted: Wanted::default(),
+            wanted: RequestedSet::default(),
             ending: None,
             yield_again: now,
         }
@@ -130,8 +131,8 @@ impl Held {
     }
 
     /// Handles a refused refresh (H8). Once no majority is possible, it is retried later with a higher ballot.
-    pub fn on_refused(&mut self, from: NodeId, ballot: Ballot, for_good: bool, blocking: usize) {
-        let Some(refresh) = self.refresh.as_mut().filter(|refresh| refresh.ballot == ballot && for_good) else {
+    pub fn on_refused(&mut self, from: NodeId, ballot: Ballot, is_final: bool, blocking: usize) {
+        let Some(refresh) = self.refresh.as_mut().filter(|refresh| refresh.ballot == ballot && is_final) else {
             return;
         };
         if refresh.on_refused(from, blocking, 1) {
@@ -144,8 +145,10 @@ impl Held {
     pub fn on_accepted(
         &mut self,
         now: Stamp,
-        (from, ballot): (NodeId, Ballot),
-        (lease, credit): (Duration, bool),
+        from: NodeId,
+        ballot: Ballot,
+        lease: Duration,
+        credit: bool,
         majority: usize,
     ) -> Option<Value> {
         self.stale.remove(&from); // also the last one, which comes when a majority is complete
@@ -240,7 +243,7 @@ impl Lease {
             let tenure = held.tenure;
             self.out.push(Command::Publish(Tenure { held: false, ..tenure }));
             self.journal(Event::Released { epoch: tenure.value.epoch, why: Why::Unclaimed });
-            self.abstain_after_failure();
+            self.back_off_after_failure();
             self.release(tenure.value);
             return;
         }
@@ -253,7 +256,7 @@ impl Lease {
             let Value { epoch, incarnation, .. } = held.tenure.value;
             let message = ToVoter::Renew { epoch, incarnation, round: round.number };
             held.round = Some(round);
-            self.tell_voters(message);
+            self.send_to_voters(message);
         }
         self.yield_again();
         self.consider_refresh();
@@ -270,7 +273,7 @@ impl Lease {
         }
     }
 
-    pub(super) fn on_renewed_held(&mut self, from: NodeId, round: (u64, bool), granted: Option<Duration>) {
+    pub(super) fn on_renewed_held(&mut self, from: NodeId, round: u64, credit: bool, granted: Option<Duration>) {
         let (majority, now) = (self.majority(), self.now);
         let Phase::Held(held) = &mut self.phase else { return };
         if granted.is_none() {
@@ -279,7 +282,7 @@ impl Lease {
             held.stale.remove(&from);
         }
         let Some(current) = &mut held.round else { return };
-        let Some(lease) = current.on_ack(from, round, granted, majority) else { return };
+        let Some(lease) = current.on_ack(from, round, credit, granted, majority) else { return };
         let sent = if taken_out(Fault::CountFromAnswer) { now } else { current.sent };
         held.renewed(now, sent, lease);
         let tenure = held.tenure;
@@ -341,7 +344,7 @@ impl Lease {
             None => ToVoter::Prepare { ballot, park: false, fenced: proof },
             Some(accept) => ToVoter::Accept { ballot, value: accept.value },
         };
-        self.tell_voters(message);
+        self.send_to_voters(message);
     }
 
     pub(super) fn begin_refresh(&mut self) {
@@ -356,7 +359,8 @@ impl Lease {
         &mut self,
         from: NodeId,
         ballot: Ballot,
-        (accepted, credit): (Option<(Ballot, Value)>, bool),
+        accepted: Option<(Ballot, Value)>,
+        credit: bool,
     ) {
         if let Phase::Held(held) = &mut self.phase
             && let Some(refresh) = held.refresh.as_mut().filter(|refresh| refresh.ballot == ballot)

@@ -1,7 +1,7 @@
 //! Operator requests. One is pending at a time, and each is answered exactly once.
 
-use super::handover::Ending;
-use super::view::Outlook;
+use super::handover::PendingStop;
+use super::view::LeaseView;
 use super::{Command, Event, Lease, Phase, Why};
 use crate::id::{Epoch, NodeId};
 use crate::message::{Answer, PeerMessage};
@@ -9,7 +9,7 @@ use crate::time::Stamp;
 use std::time::Duration;
 
 /// Timeout for a request, including the stop of the holder's services.
-pub const WISH_TIMEOUT: Duration = Duration::from_secs(120);
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A request to make `to` primary. The default is this node or, on the primary, the best standby.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,12 +78,12 @@ impl Lease {
         if self.joins(request, expected.is_some()) {
             return;
         }
-        self.refuse_wish(Verdict::Superseded);
+        self.refuse_request(Verdict::Superseded);
         let holding = matches!(self.phase, Phase::Held(_));
         let to = match request.to {
             Some(to) => to,
             None if !holding => me,
-            None => match self.best_peer().map(|(to, _)| to).or_else(|| self.whom_to_call()) {
+            None => match self.best_peer().map(|(to, _)| to).or_else(|| self.target_while_paused()) {
                 Some(to) => to,
                 None => return self.answer(request, Verdict::NoSuccessor),
             },
@@ -92,18 +92,18 @@ impl Lease {
             let verdict = if holding { Verdict::Held(epoch) } else { Verdict::Stopping };
             return self.answer(request, verdict);
         }
-        if to == me && !self.able() {
+        if to == me && !self.can_start() {
             return self.answer(request, Verdict::NotStandby);
         }
-        if to == me && !self.is_whole() {
+        if to == me && !self.is_in_sync() {
             return self.answer(request, Verdict::NotReady(me));
         }
         if to == me && expected.is_none() {
-            self.abstention = None;
+            self.backoff = None;
             self.next_hello = self.now;
         }
         let granted = expected.map(|expected| expected.epoch);
-        self.wish = Some(PendingRequest {
+        self.pending = Some(PendingRequest {
             request,
             gate: None,
             to,
@@ -113,109 +113,119 @@ impl Lease {
             expected: expected.is_some(),
         });
         if holding {
-            self.ask_myself(to);
+            self.request_locally(to);
         }
     }
 
     /// Revokes a granted request if the holder of `epoch` now announces a different successor or none.
-    pub(super) fn note_unkept(&mut self, epoch: Epoch, to: Option<NodeId>) {
-        let told = |wish: &&mut PendingRequest| wish.granted == Some(epoch) && to != Some(wish.to);
-        let Some(wish) = self.wish.as_mut().filter(told) else { return };
-        wish.granted = None;
-        if wish.expected {
-            self.refuse_wish(Verdict::Lost);
+    pub(super) fn revoke_grant(&mut self, epoch: Epoch, to: Option<NodeId>) {
+        let told = |pending: &&mut PendingRequest| pending.granted == Some(epoch) && to != Some(pending.to);
+        let Some(pending) = self.pending.as_mut().filter(told) else { return };
+        pending.granted = None;
+        if pending.expected {
+            self.refuse_request(Verdict::Lost);
         }
     }
 
     /// Merges the requests of an operator and an early gate for the same handover.
     fn joins(&mut self, request: Request, is_gate: bool) -> bool {
         let (me, for_me) = (self.config.me, request.to.is_none_or(|to| to == self.config.me));
-        let Some(wish) = self.wish.as_mut().filter(|wish| wish.to == me && for_me) else { return false };
-        if wish.expected {
-            wish.gate = Some(std::mem::replace(&mut wish.request, request));
-            wish.expected = false;
+        let Some(pending) = self.pending.as_mut().filter(|pending| pending.to == me && for_me) else { return false };
+        if pending.expected {
+            pending.gate = Some(std::mem::replace(&mut pending.request, request));
+            pending.expected = false;
             return true;
         }
         if is_gate {
-            wish.gate = Some(request);
+            pending.gate = Some(request);
         }
         is_gate
     }
 
     /// Chooses a target during a pause, when no node advertises readiness.
-    fn whom_to_call(&self) -> Option<NodeId> {
-        self.config.candidates.iter().copied().find(|node| self.pause.on && self.hears(*node))
+    fn target_while_paused(&self) -> Option<NodeId> {
+        self.config.candidates.iter().copied().find(|node| self.pause.on && self.is_reachable(*node))
     }
 
-    fn ask_myself(&mut self, to: NodeId) {
+    fn request_locally(&mut self, to: NodeId) {
         let Phase::Held(held) = &self.phase else { return };
         if held.ending.is_some() || held.has_just_begun(self.now) {
-            return self.refuse_wish(Verdict::HolderBusy(self.config.me));
+            return self.refuse_request(Verdict::HolderBusy(self.config.me));
         }
         let epoch = held.tenure.value.epoch;
         let Some(life) = self.ready_peer(to) else {
-            let since = self.wish.as_ref().map_or(self.now, |wish| wish.since);
-            if self.pause.on && self.hears(to) && self.now.longest_since(since) <= self.config.timetable.lease {
+            let since = self.pending.as_ref().map_or(self.now, |pending| pending.since);
+            if self.pause.on && self.is_reachable(to) && self.now.longest_since(since) <= self.config.timetable.lease {
                 if since == self.now {
                     self.next_hello = self.now; // invites the target
                 }
                 return;
             }
-            return self.refuse_wish(Verdict::NotReady(to));
+            return self.refuse_request(Verdict::NotReady(to));
         };
-        if let Some(wish) = &mut self.wish {
-            wish.granted = Some(epoch);
+        if let Some(pending) = &mut self.pending {
+            pending.granted = Some(epoch);
         }
-        self.begin_ending(Ending { why: Why::Asked { to }, successor: Some((to, life)), asked_by: None });
+        self.begin_ending(PendingStop { why: Why::Asked { to }, successor: Some((to, life)), asked_by: None });
     }
 
     /// Resends the request to the holder, and fails it when it cannot succeed.
-    pub(super) fn step_wish(&mut self) {
-        let Some(wish) = &self.wish else { return };
-        let (now, lease, wish) = (self.now, self.config.timetable.lease, wish.clone());
-        let waited = now.longest_since(wish.since);
-        if self.peers.get(&wish.to).is_some_and(|peer| peer.holding.is_some() && peer.heard.boot > wish.since.boot) {
-            return self.fulfil_handover(wish.to);
+    pub(super) fn step_request(&mut self) {
+        let Some(pending) = &self.pending else { return };
+        let (now, lease, pending) = (self.now, self.config.timetable.lease, pending.clone());
+        let waited = now.longest_since(pending.since);
+        if self
+            .peers
+            .get(&pending.to)
+            .is_some_and(|peer| peer.holding.is_some() && peer.heard.boot > pending.since.boot)
+        {
+            return self.fulfil_handover(pending.to);
         }
-        if wish.to == self.config.me && !self.able() {
-            return self.refuse_wish(Verdict::NotStandby);
+        if pending.to == self.config.me && !self.can_start() {
+            return self.refuse_request(Verdict::NotStandby);
         }
-        if matches!(self.phase, Phase::Held(_)) && wish.granted.is_none() {
-            return self.ask_myself(wish.to);
+        if matches!(self.phase, Phase::Held(_)) && pending.granted.is_none() {
+            return self.request_locally(pending.to);
         }
-        if matches!(self.phase, Phase::Held(_)) || !wish.request.ask {
+        if matches!(self.phase, Phase::Held(_)) || !pending.request.ask {
             return;
         }
-        let outlook = self.outlook();
-        let verdict = match outlook {
-            _ if waited > WISH_TIMEOUT => Some(Verdict::TimedOut),
+        let lease_view = self.lease_view();
+        let verdict = match lease_view {
+            _ if waited > REQUEST_TIMEOUT => Some(Verdict::TimedOut),
             // A node other than the requested one took over.
-            Outlook::Live(live) if live.holder != wish.to && wish.granted.is_some_and(|epoch| live.epoch > epoch) => {
+            LeaseView::Live(live)
+                if live.holder != pending.to && pending.granted.is_some_and(|epoch| live.epoch > epoch) =>
+            {
                 Some(Verdict::Lost)
             }
-            Outlook::Free if wish.expected && !self.willing() => Some(Verdict::Lost),
+            LeaseView::Free if pending.expected && !self.may_bid() => Some(Verdict::Lost),
             // The lease was released, but the requested node did not take it.
-            Outlook::Free if wish.to != self.config.me && self.is_left_free() => Some(Verdict::NotReady(wish.to)),
-            Outlook::Free if waited > lease && self.led_elsewhere(self.newest_heard()).is_some() => {
-                self.led_elsewhere(self.newest_heard()).map(Verdict::OtherVoters)
+            LeaseView::Free if pending.to != self.config.me && self.is_left_free() => {
+                Some(Verdict::NotReady(pending.to))
             }
-            _ if wish.granted.is_some() => None,
-            Outlook::Unknown if waited > lease => {
+            LeaseView::Free if waited > lease && self.foreign_primary(self.newest_accepted()).is_some() => {
+                self.foreign_primary(self.newest_accepted()).map(Verdict::OtherVoters)
+            }
+            _ if pending.granted.is_some() => None,
+            LeaseView::Unknown if waited > lease => {
                 Some(Verdict::NoQuorum { answering: self.answering(), voters: self.config.voters.len() })
             }
-            Outlook::Live(live) if waited > lease * 2 => Some(Verdict::HolderSilent(live.holder)),
-            Outlook::Free if wish.to != self.config.me && waited > lease => Some(Verdict::NotReady(wish.to)),
-            Outlook::Unknown | Outlook::Live(_) | Outlook::Free => None,
+            LeaseView::Live(live) if waited > lease * 2 => Some(Verdict::HolderSilent(live.holder)),
+            LeaseView::Free if pending.to != self.config.me && waited > lease => Some(Verdict::NotReady(pending.to)),
+            LeaseView::Unknown | LeaseView::Live(_) | LeaseView::Free => None,
         };
         if let Some(verdict) = verdict {
-            return self.refuse_wish(verdict);
+            return self.refuse_request(verdict);
         }
-        if let (Outlook::Live(live), true) = (outlook, now.boot >= wish.next_ask.boot && wish.granted.is_none()) {
-            self.say_hello(); // the holder must know our incarnation before it can name it
-            let message = PeerMessage::Ask { request: wish.request.id, to: wish.to };
+        if let (LeaseView::Live(live), true) =
+            (lease_view, now.boot >= pending.next_ask.boot && pending.granted.is_none())
+        {
+            self.send_hello(); // the holder must know our incarnation before it can name it
+            let message = PeerMessage::Ask { request: pending.request.id, to: pending.to };
             self.out.push(Command::ToPeer { to: live.holder, message });
-            if let Some(wish) = &mut self.wish {
-                wish.next_ask = now.plus(self.config.timetable.hello_every());
+            if let Some(pending) = &mut self.pending {
+                pending.next_ask = now.plus(self.config.timetable.hello_every());
             }
         }
     }
@@ -225,58 +235,58 @@ impl Lease {
     }
 
     pub(super) fn on_answer(&mut self, request: u64, answer: Answer) {
-        let Some(wish) = self.wish.as_mut().filter(|wish| wish.request.id == request) else { return };
-        let to = wish.to;
+        let Some(pending) = self.pending.as_mut().filter(|pending| pending.request.id == request) else { return };
+        let to = pending.to;
         let newest =
             self.voters.values().filter_map(|view| view.live).map(|(live, _)| live).max_by_key(|live| live.epoch);
         let holder = newest.map(|live| live.holder);
         match answer {
-            Answer::Granted => wish.granted = Some(newest.map_or(Epoch(0), |live| live.epoch)),
-            Answer::NotHolder if wish.granted.is_none() => {} // it changed meanwhile: ask whoever holds now
-            Answer::NotHolder => self.refuse_wish(Verdict::Lost),
-            Answer::Busy => self.refuse_wish(Verdict::HolderBusy(holder.unwrap_or(to))),
-            Answer::NotReady => self.refuse_wish(Verdict::NotReady(to)),
+            Answer::Granted => pending.granted = Some(newest.map_or(Epoch(0), |live| live.epoch)),
+            Answer::NotHolder if pending.granted.is_none() => {} // it changed meanwhile: ask whoever holds now
+            Answer::NotHolder => self.refuse_request(Verdict::Lost),
+            Answer::Busy => self.refuse_request(Verdict::HolderBusy(holder.unwrap_or(to))),
+            Answer::NotReady => self.refuse_request(Verdict::NotReady(to)),
         }
     }
 
-    pub(super) fn fulfil_wish(&mut self, epoch: Epoch) {
-        if let Some(wish) = self.wish.take_if(|wish| wish.to == self.config.me) {
-            self.answer_wish(&wish, Verdict::Held(epoch));
+    pub(super) fn complete_request(&mut self, epoch: Epoch) {
+        if let Some(pending) = self.pending.take_if(|pending| pending.to == self.config.me) {
+            self.answer_pending(&pending, Verdict::Held(epoch));
         }
     }
 
     pub(super) fn fulfil_handover(&mut self, to: NodeId) {
-        if let Some(wish) = self.wish.take_if(|wish| wish.to == to) {
-            self.answer_wish(&wish, Verdict::HandedTo(to));
+        if let Some(pending) = self.pending.take_if(|pending| pending.to == to) {
+            self.answer_pending(&pending, Verdict::HandedTo(to));
         }
     }
 
-    pub(super) fn refuse_wish(&mut self, verdict: Verdict) {
-        if let Some(wish) = self.wish.take() {
-            if wish.to == self.config.me {
+    pub(super) fn refuse_request(&mut self, verdict: Verdict) {
+        if let Some(pending) = self.pending.take() {
+            if pending.to == self.config.me {
                 self.gate_waiting = false; // a gate that waited for it goes
             }
-            if !wish.expected {
+            if !pending.expected {
                 self.journal(Event::WishRefused { verdict });
             }
-            self.answer_wish(&wish, verdict);
+            self.answer_pending(&pending, verdict);
         }
     }
 
     /// Cancels a request, for example because its client disconnected.
     pub fn withdraw(&mut self, id: u64) {
-        let Some(wish) = &mut self.wish else { return };
-        let gate = wish.gate.take_if(|gate| wish.request.id == id || gate.id == id);
-        if wish.request.id == id {
+        let Some(pending) = &mut self.pending else { return };
+        let gate = pending.gate.take_if(|gate| pending.request.id == id || gate.id == id);
+        if pending.request.id == id {
             match gate {
-                Some(gate) => (wish.request, wish.expected) = (gate, true),
-                None => self.wish = None,
+                Some(gate) => (pending.request, pending.expected) = (gate, true),
+                None => self.pending = None,
             }
         }
     }
 
-    fn answer_wish(&mut self, wish: &PendingRequest, verdict: Verdict) {
-        for request in [Some(wish.request), wish.gate].into_iter().flatten() {
+    fn answer_pending(&mut self, pending: &PendingRequest, verdict: Verdict) {
+        for request in [Some(pending.request), pending.gate].into_iter().flatten() {
             self.answer(request, verdict);
         }
     }

@@ -1,6 +1,6 @@
 //! Snapshots of the lease state machine.
 
-use super::view::Outlook;
+use super::view::LeaseView;
 use super::{Lease, Phase};
 use crate::ballot::Value;
 use crate::copies::Copies;
@@ -114,11 +114,11 @@ impl Lease {
                 let end = held.tenure.sent.plus(held.timetable().believed());
                 (Some(held.tenure.value), Some(self.now.longest_until(end)))
             }
-            Phase::HandingOver(handing) => (Some(handing.value), None),
+            Phase::HandingOver(handover) => (Some(handover.value), None),
             Phase::Lost(value) => (Some(*value), None),
             Phase::Watching | Phase::Bidding(_) | Phase::Confirming(_) => (None, None),
         };
-        let outlook = self.outlook();
+        let lease_view = self.lease_view();
         let holds = matches!(self.phase, Phase::Held(_));
         // Replies to a parked bid carry the grant but not the register.
         let granted = self.voters.values().filter_map(|view| view.live).map(|(lease, _)| lease.epoch);
@@ -131,20 +131,20 @@ impl Lease {
             left,
             claimed: self.is_claimed(),
             role_up: matches!(&self.phase, Phase::Held(held) if held.role_up),
-            live: match outlook {
-                Outlook::Live(live) if !holds => Some(live),
+            live: match lease_view {
+                LeaseView::Live(live) if !holds => Some(live),
                 _ => None,
             },
-            elsewhere: if holds { None } else { self.led_elsewhere(self.newest_heard()) },
+            elsewhere: if holds { None } else { self.foreign_primary(self.newest_accepted()) },
             quorum: self.has_quorum(),
             standby: self.standby,
             expects: self.expects(),
             uplink: self.uplink,
             paused: self.pause.on,
             too_many_moves: self.moved_too_often(),
-            abstains_for: self.abstention.filter(|_| self.abstains()).map(|it| self.now.longest_until(it.until)),
+            abstains_for: self.backoff.filter(|_| self.is_backing_off()).map(|it| self.now.longest_until(it.until)),
             data: self.config.data.map(|data| {
-                let heard = self.newest_heard().map(|value| value.copies).filter(|copies| copies.generation != 0);
+                let heard = self.newest_accepted().map(|value| value.copies).filter(|copies| copies.generation != 0);
                 let copies = self.copies().or(heard);
                 let counts = copies.map_or(data.born_here, |copies| self.counts(copies));
                 DataStatus { copies, counts, fit: data.fit }

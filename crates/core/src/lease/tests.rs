@@ -3,9 +3,9 @@
 mod copies;
 mod desk;
 mod ending;
-mod expecting;
 mod fencing;
 mod holding;
+mod prestart;
+mod requests;
 mod starting;
 mod uplink;
-mod wishes;

@@ -22,7 +22,7 @@ pub(super) struct VoterView {
     /// The boot in which it last saw its peer (F3).
     pub fellow: Option<u64>,
     /// When that boot id changed.
-    pub fellow_since: Option<Stamp>,
+    pub peer_boot_changed: Option<Stamp>,
     pub silent: bool,
     /// When it last reported a different voter list (V5).
     pub other_voters: Option<Stamp>,
@@ -39,7 +39,7 @@ pub(super) struct PeerView {
 
 /// The state of the lease according to recent replies from a majority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Outlook {
+pub(super) enum LeaseView {
     /// Too few voters answer to say anything.
     Unknown,
     Live(LiveLease),
@@ -59,7 +59,7 @@ impl Lease {
         let (counter, live) = match *message {
             FromVoter::State { promised, accepted, live, fellow } => {
                 if fellow != view.fellow {
-                    (view.credit, view.fellow_since) = (false, Some(now)); // it is back, in another boot
+                    (view.credit, view.peer_boot_changed) = (false, Some(now)); // it is back, in another boot
                 }
                 (view.accepted, view.told, view.fellow) = (accepted, Some(now), fellow);
                 (promised.counter, Some(live))
@@ -115,11 +115,11 @@ impl Lease {
 
     /// Returns a peer that is primary without being `recorded` by these voters. It uses another voter list, so this
     /// node must not bid (H6).
-    pub(super) fn led_elsewhere(&self, recorded: Option<Value>) -> Option<NodeId> {
+    pub(super) fn foreign_primary(&self, recorded: Option<Value>) -> Option<NodeId> {
         let known = recorded.map(|value| (value.epoch, value.holder));
         let unknown =
             |peer: NodeId, epoch| known.is_none_or(|(last, holder)| epoch > last || epoch == last && peer != holder);
-        let held = self.peers.iter().filter(|(peer, _)| self.hears(**peer));
+        let held = self.peers.iter().filter(|(peer, _)| self.is_reachable(**peer));
         held.filter_map(|(peer, view)| Some((*peer, view.holding?)))
             .find(|(peer, epoch)| unknown(*peer, *epoch))
             .map(|(peer, _)| peer)
@@ -132,7 +132,7 @@ impl Lease {
         view.ready.filter(|_| fresh)
     }
 
-    pub(super) fn hears(&self, peer: NodeId) -> bool {
+    pub(super) fn is_reachable(&self, peer: NodeId) -> bool {
         self.peers.get(&peer).is_some_and(|view| self.now.longest_since(view.heard) <= self.config.timetable.lease)
     }
 
@@ -147,7 +147,7 @@ impl Lease {
         self.config.candidates.iter().find_map(|node| Some((*node, self.ready_peer(*node)?)))
     }
 
-    pub(super) fn outlook(&self) -> Outlook {
+    pub(super) fn lease_view(&self) -> LeaseView {
         let fresh = |view: &&VoterView| {
             view.read.is_some_and(|read| self.now.longest_since(read) <= self.config.timetable.lease / 2)
         };
@@ -155,13 +155,13 @@ impl Lease {
         // In a fence pair, a voter replies only when its register is current (F2, F4).
         let enough = if self.fence_votes() { 1 } else { self.majority() };
         if views().count() < enough {
-            return Outlook::Unknown;
+            return LeaseView::Unknown;
         }
         let live = views().filter_map(|view| view.live);
         let running = live.filter(|(lease, until)| !self.now.both_past(*until) && lease.holder != self.config.me);
         match running.max_by_key(|(lease, until)| (lease.epoch, until.boot)) {
-            Some((lease, until)) => Outlook::Live(LiveLease { left: self.now.longest_until(until), ..lease }),
-            None => Outlook::Free,
+            Some((lease, until)) => LeaseView::Live(LiveLease { left: self.now.longest_until(until), ..lease }),
+            None => LeaseView::Free,
         }
     }
 
@@ -174,7 +174,7 @@ impl Lease {
     }
 
     /// Returns whether a majority has recently reported its accepted value.
-    pub(super) fn was_told(&self) -> bool {
+    pub(super) fn knows_recorded_value(&self) -> bool {
         let lately = |told: Stamp| self.now.longest_since(told) <= self.config.timetable.lease / 2;
         let enough = if self.fence_votes() { 1 } else { self.majority() };
         self.voters.values().filter(|view| view.told.is_some_and(lately)).count() >= enough
@@ -224,7 +224,7 @@ impl Lease {
         let parks = matches!(&self.phase, Phase::Bidding(bid) if bid.proposal.accept.is_none());
         let parks = parks && self.config.fence.is_none();
         if self.reads() && !parks {
-            self.tell_voters(ToVoter::Read);
+            self.send_to_voters(ToVoter::Read);
         }
     }
 
@@ -235,17 +235,17 @@ impl Lease {
 
     /// Returns whether this is a lock without a local request.
     fn idles(&self) -> bool {
-        !self.config.automatic && self.wish.is_none() && matches!(self.phase, Phase::Watching)
+        !self.config.automatic && self.pending.is_none() && matches!(self.phase, Phase::Watching)
     }
 
-    pub(super) fn say_hello(&mut self) {
+    pub(super) fn send_hello(&mut self) {
         let timetable = self.config.timetable;
         let every = timetable.hello_every() * if self.idles() { 3 } else { 1 };
         if self.now.boot < self.next_hello.boot {
             return;
         }
         self.next_hello = self.now.next_turn(every);
-        let ready = ((self.willing() || self.is_called()) && self.uplink).then_some(self.life);
+        let ready = ((self.may_bid() || self.is_called()) && self.uplink).then_some(self.incarnation);
         let holding = match &self.phase {
             Phase::Held(held) => Some(held.tenure.value.epoch),
             _ => None,

@@ -24,7 +24,7 @@ fn led_by_a() -> Desk {
 }
 
 /// Returns the fence actions and their times.
-fn shots(desk: &Desk) -> Vec<(u64, Fenced)> {
+fn fence_actions(desk: &Desk) -> Vec<(u64, Fenced)> {
     let all = desk.commands.iter().filter_map(|(_, ms, command)| match command {
         Command::Fence(target) => Some((*ms, *target)),
         _ => None,
@@ -49,7 +49,7 @@ fn f1_a_proof_ends_the_wait_for_the_lease() {
     let mut desk = led_by_a();
     let life = power_cut(&mut desk);
     desk.run(850);
-    let fired = shots(&desk);
+    let fired = fence_actions(&desk);
     assert_eq!(fired.iter().map(|(_, target)| *target).collect::<Vec<_>>(), [life], "once");
     assert!((2600..2850).contains(&fired[0].0), "after its silence and half a lease: {fired:?}");
     assert_eq!(desk.leader(), None);
@@ -63,13 +63,13 @@ fn failed_fence_action_is_retried_after_one_lease() {
     let mut desk = led_by_a();
     let life = power_cut(&mut desk);
     desk.run(850);
-    assert_eq!(shots(&desk).len(), 1);
+    assert_eq!(fence_actions(&desk).len(), 1);
     desk.input(B, Input::FenceEnded { target: life, proven: false });
     desk.run(100);
     assert_eq!(desk.leader(), None);
     desk.run(600);
     assert_eq!(desk.leader(), Some(B), "by the end of the lease, as ever");
-    assert_eq!(shots(&desk).len(), 1, "nobody is left to shoot");
+    assert_eq!(fence_actions(&desk).len(), 1, "nobody is left to shoot");
     desk.input(B, Input::FenceEnded { target: life, proven: true }); // nobody asked
     desk.run(100);
     assert_eq!(desk.leader(), Some(B));
@@ -83,7 +83,7 @@ fn renewing_holder_is_never_fenced() {
     assert_eq!(peers, [A, B]);
     desk.deaf = true; // the candidates hear the voters only
     desk.run(10_000);
-    assert_eq!((shots(&desk), desk.leader()), (Vec::new(), Some(A)));
+    assert_eq!((fence_actions(&desk), desk.leader()), (Vec::new(), Some(A)));
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn f2_ineligible_node_does_not_fence() {
         desk.input(B, forbid.clone());
         power_cut(&mut desk);
         desk.run(5000);
-        assert_eq!(shots(&desk), [], "{forbid:?}");
+        assert_eq!(fence_actions(&desk), [], "{forbid:?}");
     }
     let mut desk = Desk::new(&[A, B], &[A, B], |config| {
         armed(config);
@@ -102,7 +102,7 @@ fn f2_ineligible_node_does_not_fence() {
     desk.run(2000);
     power_cut(&mut desk);
     desk.run(5000);
-    assert_eq!((shots(&desk), desk.leader()), (Vec::new(), None), "B has no whole copy");
+    assert_eq!((fence_actions(&desk), desk.leader()), (Vec::new(), None), "B has no whole copy");
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn f2_node_without_device_is_not_fenced() {
     desk.run(2000);
     power_cut(&mut desk);
     desk.run(5000);
-    assert_eq!((shots(&desk), desk.leader()), (Vec::new(), Some(B)), "by the end of its lease");
+    assert_eq!((fence_actions(&desk), desk.leader()), (Vec::new(), Some(B)), "by the end of its lease");
 }
 
 /// An operator switches the holder off by hand, before anybody has missed it.
@@ -128,7 +128,7 @@ fn f1_proof_covers_incarnation_known_at_start() {
     desk.run(100);
     desk.input(B, Input::FenceEnded { target: life, proven: true });
     desk.run(20);
-    assert_eq!((desk.leader(), shots(&desk).len()), (Some(B), 0), "most of the lease would have run still");
+    assert_eq!((desk.leader(), fence_actions(&desk).len()), (Some(B), 0), "most of the lease would have run still");
     // The target is not the holder, so there is nothing to prove.
     desk.input(B, Input::FenceBegins { node: C });
     assert_eq!(desk.leases[&B].fence_target(), None);
@@ -147,7 +147,7 @@ fn f2_released_lease_needs_no_fencing() {
     desk.run(3000);
     desk.input(B, Input::Standby(true));
     desk.run(100);
-    assert_eq!((shots(&desk), desk.leader()), (Vec::new(), Some(B)));
+    assert_eq!((fence_actions(&desk), desk.leader()), (Vec::new(), Some(B)));
 }
 
 #[test]
@@ -164,7 +164,7 @@ fn f6_the_less_preferred_waits_longer() {
     let times: Vec<_> = all.map(|(who, ms, _)| (*who, *ms)).collect();
     assert!(matches!(times[..], [(B, first), (C, second)] if second >= first + 100), "{times:?}");
     // The one that has the proof takes over, and need not be the first in line.
-    let target = shots(&desk)[0].1;
+    let target = fence_actions(&desk)[0].1;
     desk.input(C, Input::FenceEnded { target, proven: true });
     desk.run(20);
     assert_eq!(desk.leader(), Some(C));
@@ -188,11 +188,11 @@ fn f3_one_of_two_leads_alone_when_the_other_is_proven_to_be_off_and_not_before()
     let life = power_cut(&mut desk);
     desk.run(10_000);
     assert_eq!(desk.leader(), None, "one vote of two");
-    assert_eq!(shots(&desk).first().map(|(_, target)| *target), Some(life));
+    assert_eq!(fence_actions(&desk).first().map(|(_, target)| *target), Some(life));
     desk.input(B, Input::FenceEnded { target: life, proven: true });
     desk.run(10_000);
     assert_eq!(desk.leader(), Some(B), "and it renews");
-    assert_eq!(shots(&desk).len(), 1);
+    assert_eq!(fence_actions(&desk).len(), 1);
     assert!(desk.voters[&B].memory().credit);
     assert!(desk.leases[&B].status().quorum, "what a voter says counts for both");
 }
@@ -202,16 +202,16 @@ fn f3_fenced_peer_is_fenced_again_only_after_returning() {
     let mut desk = two();
     lose(&mut desk, B);
     desk.run(600);
-    let target = shots(&desk)[0].1;
+    let target = fence_actions(&desk)[0].1;
     desk.gates = false;
     desk.input(A, Input::FenceEnded { target, proven: true });
     desk.stop(A, crate::lease::Ended::Stopped); // in the very moment
     desk.gates = true;
     desk.run(6000);
-    assert_eq!((desk.leader(), shots(&desk).len()), (Some(A), 1), "its voter speaks for both");
+    assert_eq!((desk.leader(), fence_actions(&desk).len()), (Some(A), 1), "its voter speaks for both");
     desk.voters.get_mut(&A).unwrap().fellow_returned(77);
     desk.run(3000);
-    let again = shots(&desk);
+    let again = fence_actions(&desk);
     assert_eq!((again.len(), again[1].1.incarnation.boot), (2, 77), "it voted again, and is gone again");
 }
 
@@ -222,7 +222,7 @@ fn f3_what_is_agreed_on_with_a_proof_renews_the_lease() {
     lose(&mut desk, B);
     desk.run(520);
     let before = desk.published(A).unwrap().sent;
-    desk.input(A, Input::FenceEnded { target: shots(&desk)[0].1, proven: true });
+    desk.input(A, Input::FenceEnded { target: fence_actions(&desk)[0].1, proven: true });
     assert!(desk.published(A).unwrap().sent.any_past(before.plus(LEASE / 3)), "and not only with the next round");
 }
 
@@ -232,11 +232,11 @@ fn f3_one_that_has_just_come_back_is_given_time_to_speak() {
     let mut desk = two();
     lose(&mut desk, B);
     desk.run(520);
-    let target = shots(&desk)[0].1;
+    let target = fence_actions(&desk)[0].1;
     desk.input(A, Input::FenceEnded { target, proven: true });
     desk.voters.get_mut(&A).unwrap().fellow_returned(77);
     desk.run(190);
-    assert_eq!(shots(&desk).len(), 1, "its voter has been heard");
+    assert_eq!(fence_actions(&desk).len(), 1, "its voter has been heard");
 }
 
 /// What the voter that is left may have forgotten is a lease of that very machine.
@@ -249,9 +249,9 @@ fn f3_a_proof_ends_what_a_voter_that_was_off_may_owe() {
     let voter = crate::voter::Voter::new(vec![A, B], table, (register, crate::voter::Memory::default()), Some(until));
     desk.voters.insert(B, voter.with_fence_vote(A, Some(A.0)));
     desk.run(700);
-    desk.input(B, Input::FenceEnded { target: shots(&desk)[0].1, proven: false });
+    desk.input(B, Input::FenceEnded { target: fence_actions(&desk)[0].1, proven: false });
     desk.run(1500); // by now nobody says that A leads
-    let target = shots(&desk)[1].1;
+    let target = fence_actions(&desk)[1].1;
     assert_eq!(target, life);
     desk.input(B, Input::FenceEnded { target, proven: true });
     desk.run(20);
@@ -264,7 +264,7 @@ fn f3_holder_fences_peer_voter_before_expiry() {
         let mut desk = two();
         lose(&mut desk, B);
         desk.run(600);
-        let fired = shots(&desk);
+        let fired = fence_actions(&desk);
         let [(when, target)] = fired[..] else { panic!("{fired:?}") };
         assert!((2500..2600).contains(&when), "at 5/12 of its lease: {when}");
         assert_eq!((target.node, target.incarnation.boot), (B, B.0));
@@ -272,7 +272,7 @@ fn f3_holder_fences_peer_voter_before_expiry() {
         desk.input(A, Input::FenceEnded { target, proven });
         desk.run(5000);
         assert_eq!(desk.leader(), Some(A).filter(|_| proven));
-        assert!(!proven || shots(&desk).len() == 1, "it is off: {:?}", shots(&desk));
+        assert!(!proven || fence_actions(&desk).len() == 1, "it is off: {:?}", fence_actions(&desk));
     }
 }
 
@@ -281,7 +281,7 @@ fn f3_missing_peer_is_fenced_without_a_holder() {
     let mut desk = two();
     lose(&mut desk, B);
     desk.run(600);
-    let target = shots(&desk)[0].1;
+    let target = fence_actions(&desk)[0].1;
     desk.gates = false;
     desk.input(A, Input::FenceEnded { target, proven: false });
     desk.run(600);
@@ -289,11 +289,11 @@ fn f3_missing_peer_is_fenced_without_a_holder() {
     desk.gates = true;
     desk.run(3000);
     assert_eq!(desk.leader(), None);
-    let again = shots(&desk);
+    let again = fence_actions(&desk);
     assert_eq!(again.iter().map(|(_, shot)| *shot).collect::<Vec<_>>(), [target, target]);
     desk.input(A, Input::FenceEnded { target, proven: true });
     desk.run(5000);
-    assert_eq!((desk.leader(), shots(&desk).len()), (Some(A), 2));
+    assert_eq!((desk.leader(), fence_actions(&desk).len()), (Some(A), 2));
 }
 
 /// Two nodes were off; they vote again, and the one that leads dies before the other has heard a word of its lease client.
@@ -307,7 +307,7 @@ fn f3_the_boot_that_a_proof_names_is_known_by_the_voter() {
     });
     desk.cut.insert(A);
     desk.run(2000);
-    let target = shots(&desk)[0].1;
+    let target = fence_actions(&desk)[0].1;
     assert_eq!((target.node, target.incarnation.boot), (A, A.0), "A's lease client never spoke");
     desk.input(B, Input::FenceEnded { target, proven: true });
     desk.run(100);

@@ -1,7 +1,7 @@
 //! Starts the successor's gate early, when a handover is announced or the holder has missed its kill deadline. This
 //! only saves time: the lease still needs the stop proof (H5) or its expiry (H1).
 
-use super::view::Outlook;
+use super::view::LeaseView;
 use super::{CLAIM_TIMEOUT, Command, Event, Lease, Phase};
 use crate::id::{Epoch, NodeId};
 use crate::time::Stamp;
@@ -31,7 +31,7 @@ impl Lease {
 
     /// Returns the switchover target during a pause. It advertises readiness only when invited.
     fn calls(&self) -> Option<NodeId> {
-        self.wish.as_ref().filter(|wish| self.pause.on && wish.to != self.config.me).map(|wish| wish.to)
+        self.pending.as_ref().filter(|pending| self.pause.on && pending.to != self.config.me).map(|pending| pending.to)
     }
 
     pub(super) fn note_call(&mut self, from: NodeId, to: Option<NodeId>) {
@@ -48,7 +48,7 @@ impl Lease {
     /// Returns whether the holder has invited this node and only a pause would prevent the handover.
     pub(super) fn is_called(&self) -> bool {
         let lately = |(_, at): (NodeId, Stamp)| self.now.longest_since(at) <= self.config.timetable.lease;
-        self.called_by.is_some_and(lately) && self.would_lead()
+        self.called_by.is_some_and(lately) && self.may_take_over()
     }
 
     /// Handles a handover announcement. It is trusted only from the node that the voters report as holder of `epoch`.
@@ -58,30 +58,30 @@ impl Lease {
         } else if self.expected.is_some_and(|expected| expected.epoch == epoch) {
             self.withdraw_expected();
         }
-        self.note_unkept(epoch, to);
+        self.revoke_grant(epoch, to);
     }
 
     /// Starts the gate of a parked bidder once the holder is past its kill deadline (9/12) and last renewal attempt.
     /// Cancels the start if the holder turns out to have renewed.
-    fn expect_the_end(&mut self) {
-        let Outlook::Live(live) = self.outlook() else { return };
+    fn prestart_before_expiry(&mut self) {
+        let LeaseView::Live(live) = self.lease_view() else { return };
         if live.left <= self.config.timetable.nearly_over() {
             if matches!(self.phase, Phase::Bidding(_)) && self.prepare(live.holder, live.epoch) {
-                self.prepared_for_the_end = true;
+                self.prestarted_for_expiry = true;
             }
-        } else if self.prepared_for_the_end
+        } else if self.prestarted_for_expiry
             && live.epoch == self.prepared
             && live.left > self.config.timetable.lease / 3
         {
-            self.prepared_for_the_end = false;
+            self.prestarted_for_expiry = false;
             self.withdraw_expected();
-            self.note_unkept(live.epoch, None);
+            self.revoke_grant(live.epoch, None);
         }
     }
 
     /// Logs the holder's missed renewals once.
     fn suspect(&mut self) {
-        let Outlook::Live(live) = self.outlook() else { return };
+        let LeaseView::Live(live) = self.lease_view() else { return };
         let waits = self.config.automatic && matches!(self.phase, Phase::Bidding(_)) && live.holder != self.config.me;
         if live.left > self.config.timetable.lease / 3 {
             self.suspects = false;
@@ -93,7 +93,7 @@ impl Lease {
 
     /// Returns when the holder's lease will be nearly over, unless it already is.
     pub(super) fn expect_wake(&self) -> u64 {
-        let (Phase::Bidding(_), Outlook::Live(live)) = (&self.phase, self.outlook()) else { return u64::MAX };
+        let (Phase::Bidding(_), LeaseView::Live(live)) = (&self.phase, self.lease_view()) else { return u64::MAX };
         let early = live.left.saturating_sub(self.config.timetable.nearly_over());
         if early.is_zero() { u64::MAX } else { self.now.plus(early).boot }
     }
@@ -105,12 +105,12 @@ impl Lease {
             Phase::Bidding(bid) => bid.proposal.accept.is_none(),
             _ => false,
         };
-        let holds = matches!(self.outlook(), Outlook::Live(live) if live.holder == from && live.epoch == epoch);
+        let holds = matches!(self.lease_view(), LeaseView::Live(live) if live.holder == from && live.epoch == epoch);
         let once = self.expected.is_none() && self.prepared != epoch;
-        let may = self.config.prepares && once && idle && holds && !self.gate_waiting && self.standby && self.willing();
+        let may = self.config.prepares && once && idle && holds && !self.gate_waiting && self.standby && self.may_bid();
         if may {
             self.prepared = epoch; // a gate that cannot be started is not started again and again
-            self.prepared_for_the_end = false;
+            self.prestarted_for_expiry = false;
             self.expected = Some(Prestart { epoch, until: self.now.plus(CLAIM_TIMEOUT), withdrawn: false });
             self.out.push(Command::PrestartRole);
         }
@@ -127,10 +127,10 @@ impl Lease {
     /// Cancels the early start if no gate attached or another node took over.
     pub(super) fn step_expected(&mut self) {
         self.suspect();
-        self.expect_the_end();
+        self.prestart_before_expiry();
         let Some(Prestart { epoch, until, .. }) = self.expected else { return };
         let over = self.now.any_past(until);
-        if over || matches!(self.outlook(), Outlook::Live(live) if live.epoch > epoch) {
+        if over || matches!(self.lease_view(), LeaseView::Live(live) if live.epoch > epoch) {
             self.withdraw_expected();
         }
         self.expected.take_if(|_| over);
@@ -148,6 +148,6 @@ impl Lease {
 
     /// Returns whether a gate is starting or waiting for an expected lease.
     pub fn expects(&self) -> bool {
-        self.awaits_gate() || self.wish.as_ref().is_some_and(|wish| wish.expected)
+        self.awaits_gate() || self.pending.as_ref().is_some_and(|pending| pending.expected)
     }
 }

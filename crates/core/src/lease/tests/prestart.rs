@@ -2,7 +2,7 @@
 
 use super::desk::*;
 use crate::ballot::Ballot;
-use crate::lease::view::Outlook;
+use crate::lease::view::LeaseView;
 use crate::lease::{CLAIM_TIMEOUT, Command, Ended, Event, Input, PhaseName, Request, Verdict};
 use crate::message::{FromVoter, LiveLease, Pause, PeerMessage, Sent};
 use crate::timetable::Timetable;
@@ -176,13 +176,13 @@ fn withdrawal_cancels_only_that_request() {
     desk.leases.get_mut(&B).unwrap().withdraw(7);
     assert!(desk.status(B).expects, "the caller is gone, the gate waits on");
     desk.leases.get_mut(&B).unwrap().withdraw(40);
-    assert!(!desk.status(B).expects && desk.leases[&B].wish.is_none());
+    assert!(!desk.status(B).expects && desk.leases[&B].pending.is_none());
 
     let mut desk = slow_to_stop();
     desk.ask(B, None);
     gate_comes(&mut desk, B);
     desk.leases.get_mut(&B).unwrap().withdraw(40);
-    assert!(desk.leases[&B].wish.is_some(), "the gate is gone, the wish stands");
+    assert!(desk.leases[&B].pending.is_some(), "the gate is gone, the wish stands");
 }
 
 #[test]
@@ -234,8 +234,8 @@ fn until_prepared(desk: &mut Desk, node: NodeId) {
 }
 
 fn left(desk: &Desk, node: NodeId) -> Duration {
-    match desk.leases[&node].outlook() {
-        Outlook::Live(live) => live.left,
+    match desk.leases[&node].lease_view() {
+        LeaseView::Live(live) => live.left,
         other => panic!("{other:?}"),
     }
 }

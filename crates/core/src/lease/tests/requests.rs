@@ -145,9 +145,9 @@ fn passive_request_waits_for_free_lease_and_can_be_withdrawn() {
     assert_eq!(desk.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((B, Verdict::Held(Epoch(2)))));
     desk.input(A, Input::Request(Request { id: 4, to: None, ask: false }));
     desk.leases.get_mut(&A).unwrap().withdraw(3);
-    assert!(desk.leases[&A].wish.is_some(), "that was another's");
+    assert!(desk.leases[&A].pending.is_some(), "that was another's");
     desk.leases.get_mut(&A).unwrap().withdraw(4);
-    assert!(desk.leases[&A].wish.is_none());
+    assert!(desk.leases[&A].pending.is_none());
 }
 
 #[test]
@@ -190,10 +190,10 @@ fn a_granted_request_is_lost_when_a_third_takes_over_and_one_that_was_not_grante
     desk.input(C, Input::Request(Request { id: 9, to: None, ask: true }));
     let answer = PeerMessage::Answer { request: 9, verdict: Answer::NotHolder };
     desk.input(C, Input::Peer { from: A, message: answer });
-    assert!(desk.leases[&C].wish.is_some(), "it asks whoever holds now");
+    assert!(desk.leases[&C].pending.is_some(), "it asks whoever holds now");
     let stranger = PeerMessage::Answer { request: 8, verdict: Answer::Busy };
     desk.input(C, Input::Peer { from: A, message: stranger });
-    assert!(desk.leases[&C].wish.is_some(), "the answer to another wish");
+    assert!(desk.leases[&C].pending.is_some(), "the answer to another wish");
     let busy = PeerMessage::Answer { request: 9, verdict: Answer::Busy };
     desk.input(C, Input::Peer { from: B, message: busy });
     assert_eq!(desk.last_answer().map(|(.., verdict)| verdict), Some(Verdict::HolderBusy(B)));
