@@ -20,6 +20,7 @@ mod event;
 mod fencing;
 mod handover;
 mod hold;
+mod io;
 mod prestart;
 mod proposal;
 mod request;
@@ -29,15 +30,14 @@ mod view;
 
 pub use event::{Ended, Event, Why};
 pub use fencing::FenceConfig;
+pub use io::{Command, Input};
 pub use request::{Request, Verdict};
 pub use status::{DataStatus, PeerStatus, PhaseName, Status, VoterStatus};
 
 use crate::ballot::{Ballot, Value};
-use crate::copies::{Copies, NodeSet, Noted};
 use crate::fault::{Fault, taken_out};
 use crate::id::{Epoch, Incarnation, NodeId};
-use crate::message::{Fenced, FromVoter, Pause, PeerMessage, ToVoter};
-use crate::placement::Place;
+use crate::message::{FromVoter, Pause, PeerMessage, ToVoter};
 use crate::rng::Rng;
 use crate::time::Stamp;
 use crate::timetable::Timetable;
@@ -108,96 +108,6 @@ impl CopyState {
     fn begins(self) -> bool {
         self.born_here && self.fit
     }
-}
-
-/// An input to the state machine.
-#[derive(Clone, Debug)]
-pub enum Input {
-    Tick,
-    Voter {
-        from: NodeId,
-        message: FromVoter,
-    },
-    Peer {
-        from: NodeId,
-        message: PeerMessage,
-    },
-    /// Whether this node stands by: its standby target is active.
-    Standby(bool),
-    /// Whether a gate (or `hotspare-lease hold`) waits for the lease.
-    GateWaiting(bool),
-    /// A gate claimed the lease term, which now ends only with a stop proof.
-    Claimed(Incarnation),
-    /// All units of the primary role have started.
-    RoleUp(Incarnation),
-    /// The stop proof: no process or address of that lease term remains.
-    Emptied {
-        incarnation: Incarnation,
-        how: Ended,
-    },
-    /// The gate is gone and has left no proof: stop renewing, and wait for one.
-    Abandoned,
-    /// A service of the role failed permanently.
-    GiveUp,
-    Request(Request),
-    /// Pause or resume automatic failover.
-    Pause(bool),
-    /// The state of the local replicas changed.
-    Data(CopyState),
-    /// The volume requests this in-sync set (D3, D4).
-    InSync(NodeSet),
-    /// A checkpoint of the in-sync replicas for the voters to record.
-    Noted(Noted),
-    /// Whether this node can reach its clients.
-    Uplink(bool),
-    /// A new candidate order, and the nodes that the group should move to.
-    Place(Place),
-    /// A fence action starts, after [`Command::Fence`] or by an operator. [`Lease::fence_target`] returns what its
-    /// proof will cover.
-    FenceBegins {
-        node: NodeId,
-    },
-    /// The result of a fence action.
-    FenceEnded {
-        target: Fenced,
-        proven: bool,
-    },
-}
-
-/// An action for the daemon to perform.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Command {
-    ToVoter {
-        to: NodeId,
-        message: ToVoter,
-    },
-    ToPeer {
-        to: NodeId,
-        message: PeerMessage,
-    },
-    /// Put this on the page that the gate reads, before anything else is done.
-    Publish(Tenure),
-    /// Queue the start of the primary role: the lease is held.
-    StartPrimary,
-    /// Queue the start of the primary role: the lease is about to be handed to this node, or nearly over, and a gate should wait for it.
-    PrestartRole,
-    /// Cancel that early start.
-    CancelPrestart,
-    /// Queue the start of the standby role, which stops the primary role.
-    StartStandby,
-    Answer {
-        request: u64,
-        verdict: Verdict,
-    },
-    /// Check for failed units and report them with [`Input::GiveUp`].
-    LookForFailures,
-    /// Persist the pause flag.
-    Keep(Pause),
-    /// The voters recorded this in-sync set; [`Lease::ack_set`] may have shrunk.
-    Copies(Copies),
-    /// Fence this incarnation and report [`Input::FenceEnded`].
-    Fence(Fenced),
-    Journal(Event),
 }
 
 /// A lease term and its deadline, as published for the gate and for a restarted daemon.
