@@ -1,40 +1,41 @@
 use clap::{Parser, Subcommand};
 use std::path::PathBuf;
 
-/// Tells the other nodes that this one lives, over every link, and knows which of them do.
+/// Exchange heartbeats with the other nodes over every link.
 ///
-/// A hint, never the judge: no role moves because of it. Without a subcommand it is the daemon.
+/// Heartbeats are informational: a missed heartbeat never causes a failover. Without a subcommand, run the daemon.
 #[derive(Debug, Parser)]
 #[command(name = "hotspare-heartbeat", version)]
 pub struct Args {
     #[command(subcommand)]
     pub command: Option<Command>,
-    /// The configuration.
+    /// Path of the configuration file.
     #[arg(long, value_name = "FILE", default_value = "/etc/hotspare/cluster.kdl")]
     pub config: PathBuf,
-    /// The node of the configuration that this machine is [default: the host name].
+    /// Name of this node in the configuration [default: the host name].
     #[arg(long, value_name = "NAME")]
     pub node: Option<String>,
-    /// Check configuration and key, and exit.
+    /// Validate the configuration and the key, then exit.
     #[arg(long)]
     pub check: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Print what the daemon hears: the state of every link first, then each change as it happens.
+    /// Print the state of every link, then follow changes.
     Listen {
-        /// One JSON object per line.
+        /// Print one JSON object per line.
         #[arg(long)]
         json: bool,
-        /// End after the state of every link.
+        /// Exit after printing the current state.
         #[arg(long)]
         once: bool,
     },
-    /// Make places for the nodes of the configuration on the disk that it names for heartbeats. Once, on one node, as root; and again when
-    /// there is another node.
+    /// Initialise the heartbeat disk with one slot per node.
+    ///
+    /// Run this once, as root, on one node. Run it with --again after adding a node.
     Format {
-        /// Also where something is on it already.
+        /// Overwrite the disk even if it contains data.
         #[arg(long)]
         again: bool,
     },

@@ -1,7 +1,7 @@
-//! The disk that all nodes write their beats to: in a thread of its own, since a disk may take as long as it likes.
+//! Heartbeats over a shared disk. The I/O runs in its own thread because a disk can block indefinitely.
 //!
 //! ```text
-//!  loop --own beat--> [thread: write it, flush, read everybody's] --what was read--> loop
+//!  event loop --own heartbeat--> [thread: write, flush, read all slots] --DiskRound--> event loop
 //! ```
 
 use hotspare_config::Config;
@@ -20,7 +20,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::{Receiver, channel};
 
-/// The disk, as this node uses it.
+/// The heartbeat disk and this node's slot on it.
 pub struct Disk {
     disk: SharedDisk,
     cluster: u64,
@@ -28,39 +28,41 @@ pub struct Disk {
     me: usize,
 }
 
-/// What was read in one turn.
+/// The result of one write-and-read round.
 #[derive(Debug, Default)]
 pub struct Read {
     pub beats: Vec<DiskBeat>,
-    /// Somebody wants this very node to reset itself.
+    /// A poison pill addressed to the current boot of this node.
     pub pill: Option<Pill>,
-    /// How long the turn took.
+    /// Duration of the round.
     pub took: Duration,
-    /// Why there is nothing, if the disk does not do what it should.
+    /// The I/O error, if the round failed.
     pub failed: Option<String>,
 }
 
 impl Disk {
-    /// What process 1 has opened for this daemon (`OpenFile=`).
+    /// Takes the disk that systemd opened for this daemon (`OpenFile=`).
     ///
     /// # Errors
-    /// If it is not there, or has no place for this node, in words.
+    /// Fails if the disk is missing or has no slot for this node.
     pub fn passed(config: &Config, me: NodeId) -> Result<Disk, String> {
         let shown = config.disk.as_deref().unwrap_or(Path::new("?")).display();
         let disk = SharedDisk::passed("disk");
         let disk = disk.ok_or_else(|| {
-            format!("{shown} could not be opened; it is taken when it appears (or now: systemctl restart hotspare-heartbeat)")
+            format!("cannot open {shown}; it will be used when it appears\nTo retry now: systemctl restart hotspare-heartbeat")
         })?;
         let cluster = config.disk_id();
         let first = disk.read(0).map_err(|error| format!("{shown}: {error}"))?;
         let help = "hotspare-heartbeat format";
-        let places = decode_places(cluster, &first).map_err(|why| format!("{shown}: {why} ({help})"))?;
+        let places =
+            decode_places(cluster, &first).map_err(|why| format!("{shown}: {why}\nInitialise it with: {help}"))?;
         let mine = places.iter().position(|node| *node == me);
-        let me = mine.ok_or_else(|| format!("{shown} has no place for this node ({help} --again)"))?;
+        let me =
+            mine.ok_or_else(|| format!("{shown} has no slot for this node\nReinitialise it with: {help} --again"))?;
         Ok(Disk { disk, cluster, places, me })
     }
 
-    /// Writes the own beat and reads all others.
+    /// Writes this node's heartbeat and reads those of the other nodes.
     fn turn(&self, own: &DiskBeat) -> io::Result<Read> {
         self.disk.write(beat_block(self.me), &encode_disk_beat(self.cluster, own))?;
         let mut found = Read::default();
@@ -71,14 +73,14 @@ impl Disk {
                 found.pill = decode_pill(self.cluster, &page).ok().filter(meant);
                 continue;
             }
-            // One that is torn is read again the next time.
+            // A torn block is skipped and read again in the next round.
             let page = self.disk.read(beat_block(place))?;
             found.beats.extend(decode_disk_beat(self.cluster, &page).ok().filter(|beat| beat.node == *node));
         }
         Ok(found)
     }
 
-    /// A turn for each beat that comes in. One at a time: while the disk takes its time, beats are left out.
+    /// Starts the I/O thread, which runs one round per heartbeat. Heartbeats are dropped while a round is in progress.
     pub fn serve(self) -> (SyncSender<DiskBeat>, Receiver<Read>) {
         let (asks, asked) = sync_channel::<DiskBeat>(0);
         let (answers, read) = channel(1);
@@ -97,39 +99,46 @@ impl Disk {
     }
 }
 
-/// `hotspare-heartbeat format`.
+/// Implements `hotspare-heartbeat format`.
 ///
 /// # Errors
-/// If there is no such disk, or something is on it.
+/// Fails if the disk is missing, or contains data and `again` is not set.
 pub fn format(config: &Config, again: bool) -> Result<Exit, Failure> {
     let Some(path) = &config.disk else {
         let help = "heartbeat { disk \"/dev/disk/by-id/...\"; }";
-        return Err(Failure::new(Exit::Config, format!("the configuration has no disk for heartbeats: {help}")));
+        return Err(Failure::new(
+            Exit::Config,
+            format!("no heartbeat disk is configured\nAdd this to the configuration: {help}"),
+        ));
     };
     let shown = path.display();
     let failed = |what: &str| Exit::IoErr.why(format!("cannot {what} {shown}"));
-    // Not where something on this machine has it for itself, as a mount does.
-    let alone = File::options().read(true).custom_flags(nix::libc::O_EXCL).open(path).map_err(failed("have"))?;
+    // O_EXCL fails if the device is in use on this machine, for example by a mount.
+    let exclusive = File::options()
+        .read(true)
+        .custom_flags(nix::libc::O_EXCL)
+        .open(path)
+        .map_err(failed("get exclusive access to"))?;
     let disk = SharedDisk::open(path).map_err(failed("open"))?;
     let first = disk.read(0).map_err(failed("read"))?;
     let refused = |what: String| {
-        Failure::new(Exit::No, format!("{shown}: {what}; nothing was written (--again writes all the same)"))
+        Failure::new(
+            Exit::No,
+            format!("cannot format {shown}: {what}; nothing was written\nUse --again to overwrite it."),
+        )
     };
     if !again {
         match decode_places(config.disk_id(), &first) {
             Err(Unread::Blank) => {}
             Ok(places) => {
-                return Err(refused(format!("it has places for {} nodes of this cluster already", places.len())));
+                return Err(refused(format!("it already has slots for {} nodes of this cluster", places.len())));
             }
-            Err(why) => return Err(refused(format!("there is something on it: {why}"))),
+            Err(why) => return Err(refused(format!("it is not empty: {why}"))),
         }
-        // Many file systems leave the first blocks alone.
+        // Many file systems leave the first blocks unused.
         for block in 1..BLOCKS {
             if disk.read(block).map_err(failed("read"))?.iter().any(|byte| *byte != 0) {
-                return Err(refused(format!(
-                    "there is something on it, {} bytes from its beginning",
-                    block * BLOCK as u64
-                )));
+                return Err(refused(format!("it contains data at byte offset {}", block * BLOCK as u64)));
             }
         }
     }
@@ -139,8 +148,8 @@ pub fn format(config: &Config, again: bool) -> Result<Exit, Failure> {
         disk.write(block, &[0; BLOCK]).map_err(failed("write"))?;
     }
     disk.write(0, &encode_places(config.disk_id(), &nodes)).map_err(failed("write"))?;
-    say!("{shown}: {} places; now: systemctl restart hotspare-heartbeat, on each node", nodes.len());
-    drop(alone);
+    say!("Formatted {shown} with {} slots. Run on each node: systemctl restart hotspare-heartbeat", nodes.len());
+    drop(exclusive);
     Ok(Exit::Done)
 }
 
@@ -149,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_made_once_and_on_nothing() {
+    fn format_refuses_a_disk_that_is_not_blank() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(BLOCKS * BLOCK as u64).unwrap();
         let text = include_str!("../../../kdl-examples/shared-disk.kdl");
@@ -158,12 +167,12 @@ mod tests {
         let disk = SharedDisk::open(file.path()).unwrap();
         disk.write(16, &[1; BLOCK]).unwrap(); // where btrfs has its superblock
         let said = format(&config, false).unwrap_err().message;
-        assert!(said.contains("65536 bytes from its beginning"), "{said}");
+        assert!(said.contains("at byte offset 65536"), "{said}");
         assert_eq!(disk.read(16).unwrap(), [1; BLOCK]);
         format(&config, true).unwrap();
         assert_eq!(disk.read(16).unwrap(), [0; BLOCK]);
         assert_eq!(decode_places(config.disk_id(), &disk.read(0).unwrap()).unwrap().len(), 3);
         let said = format(&config, false).unwrap_err().message;
-        assert!(said.contains("3 nodes of this cluster already"), "{said}");
+        assert!(said.contains("already has slots for 3 nodes"), "{said}");
     }
 }

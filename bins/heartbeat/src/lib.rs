@@ -1,4 +1,4 @@
-//! hotspare-heartbeat: socket, clock, bus and listeners around `hotspare_core::heartbeat`. Decides nothing.
+//! hotspare-heartbeat: the I/O around `hotspare_core::heartbeat`. It reports link state and makes no decisions.
 
 #[macro_use]
 extern crate hotspare_daemon;
@@ -30,13 +30,13 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::broadcast;
 use tokio::sync::mpsc::{Receiver, channel};
 
-/// Events that a slow listener may fall behind; after that it is told how many it missed.
+/// Number of events buffered for a slow listener. Beyond that, the listener receives a count of missed events.
 const BACKLOG: usize = 256;
 const LISTENERS_MAX: usize = 32;
 /// How long `listen --once` waits for the daemon.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// The program.
+/// Runs `hotspare-heartbeat`.
 #[must_use]
 pub fn main() -> ExitCode {
     run(|args: Args| {
@@ -57,7 +57,7 @@ pub fn main() -> ExitCode {
         journal::init();
         let endpoint = identity::endpoint(&config, &key, Service::Heartbeat, config.heartbeat.interval * 2);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        runtime.map_err(Exit::OsErr.why("cannot start"))?.block_on(serve(&config, &me, endpoint))
+        runtime.map_err(Exit::OsErr.why("cannot start the async runtime"))?.block_on(serve(&config, &me, endpoint))
     })
 }
 
@@ -70,11 +70,11 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
     let mut peers = Peers::new(config, me, shared.thread.is_some(), clock::now());
     let (events, _) = broadcast::channel::<String>(BACKLOG);
     let mut asks = accept();
-    let boot = clock::boot_digest().map_err(Exit::OsErr.why("cannot read the boot's id"))?;
+    let boot = clock::boot_digest().map_err(Exit::OsErr.why("cannot read the boot ID"))?;
     let (bus, updates) = channel(16);
     tokio::spawn(publish(peers.published(), updates));
     let mut terminate = signal(SignalKind::terminate()).map_err(Exit::OsErr.why("cannot handle signals"))?;
-    let mut alarm = Alarm::new().map_err(Exit::OsErr.why("cannot make a timer"))?;
+    let mut alarm = Alarm::new().map_err(Exit::OsErr.why("cannot create a timer"))?;
     let mut next_beat = clock::now();
     notify::ready("listening");
     loop {
@@ -92,7 +92,7 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
                 if let Some((from, bytes)) = received.message {
                     match decode_beat(&bytes) {
                         Ok(beat) => changed = peers.on_beat(now, from, &beat),
-                        Err(error) => tracing::warn!("cannot read a beat of {}: {error}", config.node_name(from)),
+                        Err(error) => tracing::warn!("cannot decode a heartbeat from {}: {error}", config.node_name(from)),
                     }
                 }
             }
@@ -116,12 +116,12 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
                     pill::swallow(config, pill);
                 }
             }
-            Some((once, guest)) = asks.recv() => answer(guest, once, peers.snapshot(clock::now()), events.subscribe()),
+            Some((once, guest)) = asks.recv() => stream_events(guest, once, peers.snapshot(clock::now()), events.subscribe()),
             _ = terminate.recv() => return Ok(Exit::Done),
         }
         if !changed.is_empty() {
             for event in changed {
-                let _ = events.send(event.to_string()); // nobody listens: nobody is told
+                let _ = events.send(event.to_string()); // Fails only if there are no listeners.
             }
             notify::status(&peers.summary());
             let _ = bus.try_send(peers.published());
@@ -129,13 +129,13 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
     }
 }
 
-/// The disk of all nodes, if there is one, and how well it does.
+/// The optional heartbeat disk, as seen from the event loop.
 struct Shared {
     thread: Option<(SyncSender<DiskBeat>, Receiver<disk::Read>)>,
     late: Duration,
-    /// When the thread took the beat that it has not come back from.
+    /// Start of the round in progress.
     since: Option<Stamp>,
-    /// That it is slow or fails has been said.
+    /// Whether the disk has been logged as slow or failing.
     told: bool,
 }
 
@@ -143,17 +143,20 @@ impl Shared {
     fn open(config: &Config, me: &Node) -> Shared {
         let disk = config.disk.as_ref().map(|_| disk::Disk::passed(config, me.id));
         let disk =
-            disk.and_then(|disk| disk.inspect_err(|why| tracing::warn!("no heartbeats over the disk: {why}")).ok());
+            disk.and_then(|disk| disk.inspect_err(|why| tracing::warn!("disk heartbeats are disabled: {why}")).ok());
         Shared { thread: disk.map(disk::Disk::serve), late: config.heartbeat.late, since: None, told: false }
     }
 
-    /// Hands the thread a beat, if it waits for one.
+    /// Passes a heartbeat to the I/O thread if it is idle.
     fn beat(&mut self, beat: impl FnOnce() -> DiskBeat, now: Stamp) {
         let Some((asks, _)) = &self.thread else { return };
         let waits = self.since.map(|since| now.longest_since(since));
         if let Some(waits) = waits.filter(|waits| *waits > self.late / 2 && !self.told) {
             self.told = true;
-            tracing::warn!("the disk for heartbeats takes its time: {waits:?}; a beat is late after {:?}", self.late);
+            tracing::warn!(
+                "the heartbeat disk is slow: I/O pending for {waits:?}; a heartbeat is late after {:?}",
+                self.late
+            );
         }
         if self.since.is_none() && asks.try_send(beat()).is_ok() {
             self.since = Some(now);
@@ -167,12 +170,12 @@ impl Shared {
         }
     }
 
-    /// What this node was told to do, if anything.
+    /// Records a completed round and returns the poison pill it found, if any.
     fn take(&mut self, found: disk::Read) -> Option<Pill> {
         self.since = None;
         match &found.failed {
-            Some(why) if !self.told => tracing::warn!("the disk for heartbeats fails: {why}"),
-            None if self.told && found.took < self.late / 2 => tracing::info!("the disk for heartbeats is well again"),
+            Some(why) if !self.told => tracing::warn!("I/O error on the heartbeat disk: {why}"),
+            None if self.told && found.took < self.late / 2 => tracing::info!("the heartbeat disk has recovered"),
             _ => {}
         }
         self.told = found.failed.is_some() || found.took >= self.late / 2;
@@ -180,14 +183,14 @@ impl Shared {
     }
 }
 
-/// Takes callers in; the loop gets those that asked something sensible. `true`: the state only.
+/// Accepts control connections and yields those with a valid request. The flag is true for a one-off status request.
 fn accept() -> Receiver<(bool, Guest)> {
     let (sender, receiver) = channel(LISTENERS_MAX);
     let path = Path::new(HEARTBEAT);
     let mut door = match Door::open(path, 0o666) {
         Ok(door) => door,
         Err(error) => {
-            tracing::warn!("nobody can listen: {}: {error}", path.display());
+            tracing::warn!("cannot open the control socket {}: {error}", path.display());
             return receiver;
         }
     };
@@ -200,7 +203,9 @@ fn accept() -> Receiver<(bool, Guest)> {
                     Ok(Some(line)) => match serde_json::from_slice(&line) {
                         Ok(ControlRequest::Status) => Ok(true),
                         Ok(ControlRequest::Listen) => Ok(false),
-                        Ok(_) => Err("the heartbeat answers \"status\" and \"listen\" alone".to_owned()),
+                        Ok(_) => {
+                            Err("hotspare-heartbeat supports only the \"status\" and \"listen\" requests".to_owned())
+                        }
                         Err(error) => Err(format!("not a request: {error}")),
                     },
                     Err(error) => Err(error.to_string()),
@@ -208,9 +213,9 @@ fn accept() -> Receiver<(bool, Guest)> {
                 match once {
                     Ok(once) => drop(sender.send((once, guest)).await),
                     Err(reason) => {
-                        let told =
+                        let reply =
                             serde_json::to_string(&ControlReply::Error { reason, denied: false }).expect("plain data");
-                        let _ = guest.answer(format!("{told}\n").as_bytes()).await;
+                        let _ = guest.answer(format!("{reply}\n").as_bytes()).await;
                     }
                 }
             });
@@ -219,11 +224,11 @@ fn accept() -> Receiver<(bool, Guest)> {
     receiver
 }
 
-fn answer(mut guest: Guest, once: bool, state: Vec<Json>, mut events: broadcast::Receiver<String>) {
+fn stream_events(mut guest: Guest, once: bool, state: Vec<Json>, mut events: broadcast::Receiver<String>) {
     tokio::spawn(async move {
         let mut text: String = state.iter().map(|line| format!("{line}\n")).collect();
         loop {
-            // A listener may take its time: what it misses is counted.
+            // Writes have no timeout. A slow listener receives a count of the events it missed.
             if guest.tell(text.as_bytes()).await.is_err() || once {
                 return;
             }
@@ -242,11 +247,11 @@ fn answer(mut guest: Guest, once: bool, state: Vec<Json>, mut events: broadcast:
 
 type Published = Vec<(String, Heartbeat1)>;
 
-/// Keeps the bus up to date, for ever; a bus that is gone is tried again.
+/// Publishes peer state on D-Bus and reconnects whenever the bus goes away.
 async fn publish(mut state: Published, mut updates: Receiver<Published>) {
     loop {
         if let Err(error) = publish_once(&mut state, &mut updates).await {
-            tracing::debug!("no bus: {error}");
+            tracing::debug!("cannot publish on D-Bus: {error}");
         }
         if updates.is_closed() && updates.is_empty() {
             return;
@@ -263,7 +268,8 @@ async fn publish_once(state: &mut Published, updates: &mut Receiver<Published>) 
     for (name, peer) in state.iter() {
         connection.object_server().at(heartbeat1::path(name), peer.clone()).await?;
     }
-    let refused = |error: &zbus::Error| tracing::warn!("not published as {} on the bus yet: {error}", heartbeat1::NAME);
+    let refused =
+        |error: &zbus::Error| tracing::warn!("cannot acquire the D-Bus name {} yet: {error}", heartbeat1::NAME);
     tokio::spawn(hotspare_bus::own(connection.clone(), heartbeat1::NAME.into(), refused));
     while let Some(newer) = updates.recv().await {
         for (name, peer) in &newer {
@@ -275,7 +281,7 @@ async fn publish_once(state: &mut Published, updates: &mut Receiver<Published>) 
     Ok(())
 }
 
-/// `hotspare-heartbeat listen`: for people and shell scripts.
+/// Implements `hotspare-heartbeat listen`.
 fn listen(json: bool, once: bool) -> Result<Exit, Failure> {
     let failed = |error: ControlError| match &error {
         ControlError::Denied { .. } => Failure::new(Exit::NoPerm, error),
@@ -286,9 +292,7 @@ fn listen(json: bool, once: bool) -> Result<Exit, Failure> {
     let sent = client.send(if once { &ControlRequest::Status } else { &ControlRequest::Listen });
     if once {
         client
-            .wait(PATIENCE, || {
-                eprintln!("hotspare-heartbeat: waiting for the daemon, {} s at most", PATIENCE.as_secs())
-            })
+            .wait(PATIENCE, || eprintln!("hotspare-heartbeat: waiting up to {} s for the daemon", PATIENCE.as_secs()))
             .map_err(failed)?;
     }
     loop {
@@ -302,7 +306,7 @@ fn listen(json: bool, once: bool) -> Result<Exit, Failure> {
         }
         let shown = if json { line } else { words(&line) };
         if !try_print(&shown)? {
-            return Ok(Exit::Done); // the reader of the pipe has seen enough
+            return Ok(Exit::Done); // The reader closed the pipe.
         }
     }
 }
@@ -314,7 +318,8 @@ fn words(line: &str) -> String {
     }
     let text = |key: &str| event[key].as_str().unwrap_or("-").to_owned();
     let rtt = event["round_trip_usec"].as_u64().map_or("-".into(), |usec| format!("{usec} us"));
-    let heard = if event["hears_us"].as_bool() == Some(true) { "hears us" } else { "does not hear us" };
+    let heard =
+        if event["hears_us"].as_bool() == Some(true) { "receives our heartbeats" } else { "misses our heartbeats" };
     let was = event["was"].as_str().map(|was| format!(" (was {was})")).unwrap_or_default();
     let loss = event["loss_percent"].as_u64().unwrap_or(0);
     format!("{} {} {}{was}, {heard}, round trip {rtt}, loss {loss} %\n", text("peer"), text("link"), text("state"))

@@ -1,4 +1,4 @@
-//! Every link to every peer: what was heard, what is believed, what to say of it.
+//! Tracks and reports the state of every link to every peer.
 
 use hotspare_config::{Config, Node};
 use hotspare_core::heartbeat::{Beat as Sign, Detector, Health};
@@ -11,14 +11,14 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// What the link over the disk is called.
+/// Name of the link over the shared disk.
 const DISK: &str = "disk";
 
 struct Link {
-    /// Where beats go; `None`: to the disk, for all at once.
+    /// Destination of heartbeats, or `None` for the shared disk.
     address: Option<IpAddr>,
     detector: Detector,
-    /// The peer's clock in its last beat, and when that came in.
+    /// The peer's timestamp in its last heartbeat, and the local time of receipt.
     last: Option<(Stamp, Stamp)>,
 }
 
@@ -40,11 +40,11 @@ pub struct Peers {
     peers: BTreeMap<NodeId, Peer>,
     interval: Duration,
     digest: u64,
-    /// Of the beats on the disk.
+    /// Sequence number of the last disk heartbeat.
     sequence: u64,
 }
 
-/// The state of a link in words.
+/// Returns the name of a link state, as used in JSON, on D-Bus and in the journal.
 pub fn word(health: Health) -> &'static str {
     match health {
         Health::Alive => "alive",
@@ -67,7 +67,7 @@ impl Peers {
         Peers { peers: peers.collect(), interval, digest, sequence: now.boot / 1000 }
     }
 
-    /// The beats to send now: to whom, at which address.
+    /// Returns the heartbeats to send now, each with its destination.
     pub fn beats(&mut self, now: Stamp) -> Vec<(NodeId, IpAddr, Beat)> {
         let mut beats = Vec::new();
         for (id, peer) in &mut self.peers {
@@ -88,7 +88,7 @@ impl Peers {
         beats
     }
 
-    /// Takes a beat in; what changed, as JSON events.
+    /// Processes a received heartbeat and returns state changes as JSON events.
     pub fn on_beat(&mut self, now: Stamp, from: NodeId, beat: &Beat) -> Vec<Json> {
         let Some(peer) = self.peers.get_mut(&from) else { return Vec::new() };
         peer.config = Some(beat.config);
@@ -102,7 +102,7 @@ impl Peers {
         if changed { vec![tell(&peer.name, link, was.0, now)] } else { Vec::new() }
     }
 
-    /// What this node writes to the disk now.
+    /// Returns the next heartbeat to write to the disk.
     pub fn disk_beat(&mut self, node: NodeId, boot: u64) -> DiskBeat {
         self.sequence += 1;
         let heard = |peer: &Peer| peer.links.iter().any(|link| link.address.is_none() && alive(link));
@@ -110,7 +110,7 @@ impl Peers {
         DiskBeat { node, boot, sequence: self.sequence, config: self.digest, hears }
     }
 
-    /// Takes in what was read of the disk, in a turn that took so long; what changed.
+    /// Processes the heartbeats read in one disk round and returns state changes.
     pub fn on_disk(&mut self, now: Stamp, me: NodeId, beats: &[DiskBeat], took: Duration) -> Vec<Json> {
         let mut events = Vec::new();
         for beat in beats {
@@ -129,7 +129,7 @@ impl Peers {
         events
     }
 
-    /// Moves time on; what changed.
+    /// Applies timeouts and returns state changes.
     pub fn tick(&mut self, now: Stamp) -> Vec<Json> {
         let mut events = Vec::new();
         for peer in self.peers.values_mut() {
@@ -147,18 +147,18 @@ impl Peers {
         self.interval
     }
 
-    /// The state of every link.
+    /// Returns the state of every link.
     pub fn snapshot(&self, now: Stamp) -> Vec<Json> {
         let one = |peer: &Peer, link: &Link| {
             let mut line = describe(&peer.name, link, None, now);
-            // Whether all nodes have the same file; doctor compares.
+            // `hotspare doctor` compares the digests to detect configuration drift.
             line["config"] = peer.config.map_or(Json::Null, |digest| format!("{digest:016x}").into());
             line
         };
         self.peers.values().flat_map(|peer| peer.links.iter().map(move |link| one(peer, link))).collect()
     }
 
-    /// What is published on the bus of each peer.
+    /// Returns the D-Bus object of each peer.
     pub fn published(&self) -> Vec<(String, hotspare_bus::heartbeat1::Heartbeat1)> {
         let usec = |span: Option<Duration>| span.map_or(0, |span| u64::try_from(span.as_micros()).unwrap_or(u64::MAX));
         let one = |peer: &Peer| {
@@ -176,12 +176,12 @@ impl Peers {
         self.peers.values().map(one).collect()
     }
 
-    /// One line for `systemctl status`.
+    /// Returns the status line for `systemctl status`.
     pub fn summary(&self) -> String {
         let one = |peer: &Peer| {
             let alive = peer.links.iter().filter(|link| alive(link)).count();
             let drift =
-                if peer.config.is_some_and(|digest| digest != self.digest) { ", other configuration" } else { "" };
+                if peer.config.is_some_and(|digest| digest != self.digest) { ", different configuration" } else { "" };
             format!("{} {alive}/{} links{drift}", peer.name, peer.links.len())
         };
         self.peers.values().map(one).collect::<Vec<_>>().join("; ")
@@ -219,13 +219,14 @@ fn tell(peer: &str, link: &Link, was: Health, now: Stamp) -> Json {
         Health::Late | Health::Suspect | Health::Unknown => (message_id::PEER_LATE, Priority::Info),
         Health::Dead => (message_id::PEER_DEAD, Priority::Notice),
     };
-    let one_way = if health == Health::Alive && !link.detector.hears_us { ", but does not hear this node" } else { "" };
+    let one_way =
+        if health == Health::Alive && !link.detector.hears_us { ", but it misses our heartbeats" } else { "" };
     let message = format!("{peer} over {}: {} (was {}){one_way}", link.name(), word(health), word(was));
     let fields = [
         ("PEER", peer.to_owned()),
         ("LINK", link.name()),
         ("STATE", word(health).to_owned()),
-        ("REASON", format!("silent for {:?}", link.detector.silence(now).unwrap_or_default())),
+        ("REASON", format!("no heartbeat for {:?}", link.detector.silence(now).unwrap_or_default())),
     ];
     record(id, priority, message, &fields);
     describe(peer, link, Some(was), now)

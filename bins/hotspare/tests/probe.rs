@@ -1,4 +1,4 @@
-//! The program from outside: what it asks, how it ends.
+//! Black-box tests of the check types and exit statuses of hotspare-probe.
 
 use assert_cmd::Command;
 use std::io::{Read, Write};
@@ -12,7 +12,7 @@ fn probe(arguments: &[&str]) -> (i32, String) {
     (output.status.code().unwrap_or(-1), String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
-/// A server that answers each connection with the next of `answers`, then goes away.
+/// Starts a server that replies to each connection with the next of `answers`, then exits.
 fn server(answers: &'static [&'static str]) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -28,7 +28,7 @@ fn server(answers: &'static [&'static str]) -> String {
 }
 
 #[test]
-fn http_is_good_from_200_to_399() {
+fn http_accepts_status_200_to_399() {
     for (answer, code) in [("200 OK", 0), ("302 Found", 0), ("404 Not Found", 1), ("503 Busy", 1)] {
         let url = format!("http://{}/health", server(Box::leak(Box::new([answer]))));
         let (status, text) = probe(&["--once", "http", &url]);
@@ -40,7 +40,7 @@ fn http_is_good_from_200_to_399() {
 }
 
 #[test]
-fn tcp_is_good_if_somebody_listens() {
+fn tcp_requires_a_listener() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     assert_eq!(probe(&["--once", "tcp", &address]).0, 0);
@@ -51,23 +51,23 @@ fn tcp_is_good_if_somebody_listens() {
 }
 
 #[test]
-fn exec_is_good_if_it_exits_with_0_in_time() {
+fn exec_requires_status_0_within_the_timeout() {
     assert_eq!(probe(&["--once", "exec", "/bin/sh", "-c", "exit 0"]).0, 0);
     let (status, text) = probe(&["--once", "exec", "/bin/sh", "-c", "exit 3"]);
     assert!(status == 1 && text.contains("exit status: 3"), "{text}");
     let began = Instant::now();
     let (status, text) = probe(&["--once", "--timeout", "200ms", "exec", "/bin/sh", "-c", "sleep 60 & sleep 60"]);
-    assert!(status == 1 && text.contains("no end after 200 ms"), "{text}");
+    assert!(status == 1 && text.contains("timed out after 200 ms"), "{text}");
     assert!(began.elapsed() < Duration::from_secs(10));
     let (status, text) = probe(&["--once", "exec", "/no/such/program"]);
-    assert!(status == 1 && text.contains("cannot run it"), "{text}");
+    assert!(status == 1 && text.contains("cannot run the program"), "{text}");
 }
 
 #[test]
-fn it_ends_when_so_many_in_a_row_are_bad_and_says_why() {
+fn exits_with_the_reason_after_consecutive_failures() {
     let folder = tempfile::tempdir().unwrap();
     let count = folder.path().join("count");
-    // Good twice, bad once, good once, then bad for ever.
+    // Succeeds twice, fails once, succeeds once, then always fails.
     let script = format!("echo >> {0}; n=$(wc -l < {0}); test $n -le 2 -o $n -eq 4", count.display());
     let (status, text) = probe(&["--interval", "10ms", "--rise", "2", "--fall", "3", "exec", "/bin/sh", "-c", &script]);
     assert_eq!(status, 1, "{text}");
@@ -76,7 +76,7 @@ fn it_ends_when_so_many_in_a_row_are_bad_and_says_why() {
 }
 
 #[test]
-fn wrong_arguments_are_named() {
+fn invalid_arguments_are_usage_errors() {
     for arguments in [
         &["tcp", "localhost"][..],
         &["--rise", "0", "tcp", "127.0.0.1:1"],

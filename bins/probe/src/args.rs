@@ -3,58 +3,58 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Asks a service whether it answers as it should, again and again.
+/// Run a periodic health check.
 ///
-/// Says that it is ready (sd_notify) after so many good answers in a row, and exits with 1 when so many in a row were bad after
-/// that. As a unit of the primary role, made from `probe` in the configuration, its end makes the node give the role up. As a unit of every
-/// candidate, made from `uplink`, it tells the lease client whether the node reaches its clients.
+/// Signals readiness (sd_notify) after --rise consecutive successes, then exits with status 1 after --fall consecutive
+/// failures. For a `probe` in the configuration it runs on the primary, and its exit causes a failover. For an `uplink`
+/// it runs on every candidate and reports the result to hotspare-leased.
 #[derive(Debug, Parser)]
 #[command(name = "hotspare-probe", version)]
 pub struct Args {
-    /// From the beginning of one question to that of the next.
+    /// Time between the starts of two checks.
     #[arg(long, value_name = "SPAN", default_value = "2s", value_parser = span)]
     pub interval: Duration,
-    /// An answer that takes longer is bad.
+    /// Time after which a check counts as failed.
     #[arg(long, value_name = "SPAN", default_value = "1s", value_parser = span)]
     pub timeout: Duration,
-    /// So many good answers in a row make it good.
+    /// Consecutive successes required to become healthy.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub rise: u32,
-    /// So many bad answers in a row make it bad.
+    /// Consecutive failures required to become unhealthy.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub fall: u32,
-    /// The group to name in the journal.
+    /// Group that the check belongs to.
     #[arg(long, value_name = "GROUP", default_value = "default")]
     pub group: String,
-    /// Asked on every candidate, whether it reaches its clients: tell the lease client of this node what is known, and go on.
+    /// Run as an uplink check: report the result to hotspare-leased instead of exiting on failure.
     #[arg(long, conflicts_with = "once")]
     pub uplink: bool,
-    /// Ask once: exit with 0 if the answer is good, with 1 if it is not.
+    /// Check once, and exit with status 0 on success or 1 on failure.
     #[arg(long)]
     pub once: bool,
     #[command(subcommand)]
     pub kind: Kind,
 }
 
-/// What is asked.
+/// The type and target of a check.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Kind {
-    /// Send an ICMP echo request; good if it is answered. Needs CAP_NET_RAW.
+    /// Send an ICMP echo request and expect a reply (requires CAP_NET_RAW).
     Ping {
         #[arg(value_name = "ADDRESS")]
         address: std::net::IpAddr,
     },
-    /// GET an http:// address; good if the status is 200 to 399. Redirections are not followed.
+    /// Send a GET request and expect a status from 200 to 399. Redirects are not followed.
     Http {
         #[arg(value_name = "URL")]
         url: String,
     },
-    /// Connect to an address and port; good if somebody listens.
+    /// Open a TCP connection.
     Tcp {
         #[arg(value_name = "ADDRESS:PORT", value_parser = place)]
         address: SocketAddr,
     },
-    /// Run a program; good if it exits with 0. It is killed, with all its children, when its time is up.
+    /// Run a program and expect exit status 0. On timeout, it is killed along with its children.
     Exec {
         #[arg(value_name = "PROGRAM")]
         program: PathBuf,
@@ -64,10 +64,10 @@ pub enum Kind {
 }
 
 fn place(text: &str) -> Result<SocketAddr, String> {
-    text.parse().map_err(|_| "an address and a port, for example 127.0.0.1:5432 or [::1]:80".into())
+    text.parse().map_err(|_| "expected an address and a port, for example 127.0.0.1:5432 or [::1]:80".into())
 }
 
 fn span(text: &str) -> Result<Duration, String> {
     let span = hotspare_config::parse_span(text).filter(|span| !span.is_zero());
-    span.ok_or_else(|| "a number and a unit, for example 500ms, 2s or 1min".into())
+    span.ok_or_else(|| "expected a number and a unit, for example 500ms, 2s or 1min".into())
 }

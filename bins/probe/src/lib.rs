@@ -1,4 +1,4 @@
-//! hotspare-probe: one question, again and again. The counting is `hotspare_core::probe`.
+//! hotspare-probe: periodic health checks. The rise and fall logic is in `hotspare_core::probe`.
 
 mod args;
 mod ping;
@@ -14,10 +14,10 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
-/// Until it is good for the first time it is asked this often: a role that is up should not wait for the next turn.
+/// Check interval until the service is first healthy, so that a failover does not wait for a full interval.
 const EAGER: Duration = Duration::from_millis(100);
 
-/// The program.
+/// Runs `hotspare-probe`.
 #[must_use]
 pub fn main() -> ExitCode {
     run(|args: Args| {
@@ -48,12 +48,12 @@ fn watch(args: &Args) -> Result<Exit, Failure> {
         if let (Err(why), true) = (&answer, up) {
             let (bad, fall) = (tally.bad_in_a_row(), args.fall);
             tracing::warn!("{}: {} failed ({bad} of {fall} in a row): {why}", args.group, name(&args.kind));
-            notify::status(&format!("{bad} of {fall} bad in a row: {why}"));
+            notify::status(&format!("{bad} of {fall} consecutive failures: {why}"));
         }
         match verdict {
             Some(Verdict::Up) => {
                 up = true;
-                notify::ready("good");
+                notify::ready("healthy");
             }
             Some(Verdict::Down) => {
                 let why = answer.err().unwrap_or_default();
@@ -63,7 +63,7 @@ fn watch(args: &Args) -> Result<Exit, Failure> {
                 record(message_id::PROBE_FAILED, Priority::Error, message.clone(), &fields);
                 return Err(Failure::new(Exit::No, message));
             }
-            None if up && answer.is_ok() => notify::status("good"),
+            None if up && answer.is_ok() => notify::status("healthy"),
             None => {}
         }
         let pause = if up { args.interval } else { args.interval.min(EAGER) };
@@ -71,7 +71,7 @@ fn watch(args: &Args) -> Result<Exit, Failure> {
     }
 }
 
-/// The probe in few words.
+/// Describes the check for log messages.
 fn name(kind: &Kind) -> String {
     match kind {
         Kind::Ping { address } => format!("ping {address}"),
@@ -81,10 +81,10 @@ fn name(kind: &Kind) -> String {
     }
 }
 
-/// One question.
+/// Runs one check.
 ///
 /// # Errors
-/// What is bad about the answer, in words.
+/// Returns the reason why the check failed.
 pub fn ask(kind: &Kind, timeout: Duration) -> Result<(), String> {
     match kind {
         Kind::Ping { address } => ping::ping(*address, timeout),
@@ -105,11 +105,11 @@ pub fn ask(kind: &Kind, timeout: Duration) -> Result<(), String> {
 }
 
 fn exec(command: &mut Command, timeout: Duration) -> Result<(), String> {
-    let mut child = command.spawn().map_err(|error| format!("cannot run it: {error}"))?;
+    let mut child = command.spawn().map_err(|error| format!("cannot run the program: {error}"))?;
     match wait_within(&mut child, timeout) {
         Ok(Some(status)) if status.success() => Ok(()),
         Ok(Some(status)) => Err(status.to_string()),
-        Ok(None) => Err(format!("no end after {} ms", timeout.as_millis())),
-        Err(error) => Err(format!("cannot wait for it: {error}")),
+        Ok(None) => Err(format!("timed out after {} ms", timeout.as_millis())),
+        Err(error) => Err(format!("cannot wait for the program: {error}")),
     }
 }

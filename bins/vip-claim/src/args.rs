@@ -3,44 +3,45 @@ use hotspare_address::Placed;
 use ipnetwork::IpNetwork;
 use std::path::PathBuf;
 
-/// Claims an IP address on an interface for as long as it runs.
+/// Hold a floating IP address on an interface.
 ///
-/// Asks the neighbours first (unless a held lease has proven the address unique), adds the address with a finite
-/// lifetime that only this program prolongs, announces it, puts it back when somebody removes it, announces it again
-/// when a rival is heard, and removes it on the way out, with a reset for whoever is connected to it. For a group it also
-/// resets what clients have left of their connections to the node that led before. If this program is killed, the kernel
-/// removes the address. `ip addr` shows it with /32 or /128, and an IPv6 address as deprecated: as one of several in its
-/// subnet it could become the one that the machine itself speaks by.
+/// Checks that the address is unused (unless a lease guarantees that), adds it with a short lifetime that is renewed
+/// continuously, and announces it. The address is restored if it is removed, and announced again if another host claims
+/// it. On exit, the address is removed and its connections are reset. If vip-claim is killed, the kernel removes the
+/// address when its lifetime expires. With --group, clients' stale connections to the previous primary are reset too.
+///
+/// `ip addr` shows the address as /32 or /128, and an IPv6 address as deprecated. This keeps the kernel from choosing
+/// it as the source address of outgoing connections.
 #[derive(Debug, Parser)]
 #[command(name = "vip-claim", version)]
 pub struct Args {
     /// The address and its prefix length, for example 192.0.2.10/24 or 2001:db8::10/64.
     #[arg(value_parser = parse_net)]
     pub address: IpNetwork,
-    /// The interface to put it on.
+    /// Interface to add the address to.
     #[arg(long, short, value_name = "NAME")]
     pub interface: String,
-    /// One more address for the same program, as ADDRESS/PREFIX@INTERFACE; with UNIT= before it, the journal has what is said of it under that unit.
+    /// Additional address, as ADDRESS/PREFIX@INTERFACE. With a UNIT= prefix, its messages are logged under that unit.
     #[arg(long, value_name = "PLACE")]
     pub also: Vec<Also>,
-    /// Hold the address only while this node holds the lease of GROUP; without this, as long as the program runs.
+    /// Hold the address only while this node holds the lease of GROUP.
     #[arg(long, value_name = "GROUP")]
     pub group: Option<String>,
-    /// Seconds until the kernel removes the address by itself [default: 3, or what the lease asks for].
+    /// Lifetime of the address in the kernel [default: 3, or derived from the lease].
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub lifetime: Option<u64>,
-    /// Be ready, and wait until FILE is there.
+    /// Prepare, then wait for FILE to exist before adding the address.
     #[arg(long, value_name = "FILE")]
     pub when: Option<PathBuf>,
-    /// Take the address without asking the neighbours first.
+    /// Skip duplicate address detection.
     #[arg(long)]
     pub no_probe: bool,
-    /// Add, announce and exit at once; the kernel removes the address when its lifetime is over.
+    /// Add and announce the address, then exit. The kernel removes it when its lifetime expires.
     #[arg(long)]
     pub once: bool,
 }
 
-/// An address besides the first one.
+/// An address given with `--also`.
 #[derive(Clone, Debug)]
 pub struct Also {
     pub unit: Option<String>,
@@ -60,7 +61,7 @@ impl std::str::FromStr for Also {
 fn parse_net(text: &str) -> Result<IpNetwork, String> {
     let help = "an address with its prefix length, for example 192.0.2.10/24";
     if !text.contains('/') {
-        return Err(format!("the prefix length is missing; give {help}"));
+        return Err(format!("the prefix length is missing; expected {help}"));
     }
-    text.parse().map_err(|_| format!("not an address; give {help}"))
+    text.parse().map_err(|_| format!("expected {help}"))
 }

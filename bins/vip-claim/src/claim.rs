@@ -1,4 +1,4 @@
-//! One address: where it is, when it has to be prolonged and announced, and what keeps it away.
+//! The life cycle of one floating address: adding, renewing, announcing and defending it.
 
 use crate::permit::Permit;
 use hotspare_address::announce::{Announcer, Rival};
@@ -13,47 +13,47 @@ use std::net::IpAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
-/// Announcements after each claim: five in the first second, for switches that just woke up; then paced.
+/// Announcement times after a claim, in milliseconds. The burst covers switch ports that have just come up.
 const BURST: [u64; 5] = [0, 20, 100, 300, 1000];
 const PACE: Duration = Duration::from_secs(30);
-/// Between two answers to the same rival, and between two lines about it.
+/// Minimum time between two announcements in response to an address conflict.
 const RIVAL_PAUSE: Duration = Duration::from_secs(1);
 const RIVAL_SAID: Duration = Duration::from_secs(600);
-/// A machine that has our address says so when it is asked, which is seldom.
+/// How long a conflict is remembered. The other host only reveals itself when probed, which is infrequent.
 const RIVAL_LATELY: Duration = Duration::from_secs(120);
-/// While the address is missing, the permit is looked at this often.
+/// Interval for polling the lease while it does not permit the address.
 const MISSING: Duration = Duration::from_millis(10);
-/// Between two tries where the address cannot be.
+/// Interval between attempts to add an address after an error.
 const RETRY: Duration = Duration::from_millis(200);
-/// An address that is removed again within this time after it was put back stays away for the rest of it: whoever empties an interface
-/// (`ip addr flush`) goes on until it is empty, and gives up if it never is.
+/// Minimum time between two restorations of a removed address. `ip addr flush` loops until the interface is empty and
+/// fails if it never is.
 const INSISTS: Duration = Duration::from_millis(100);
-/// Who has nobody to answer for so long is not listened to any more.
+/// How long to watch for the first response to a client.
 const ANSWERED: Duration = Duration::from_secs(60);
 const PROBES: u32 = 3;
 const PROBE_PAUSE: Duration = Duration::from_millis(70);
 
-/// What all addresses of this program have in common.
+/// State shared by all addresses of this process.
 pub struct Shared {
     pub netlink: Netlink,
     pub permit: Permit,
     pub group: Option<String>,
-    /// As asked for; else what the lease makes of it, which a new configuration may shorten.
+    /// The `--lifetime` override. Otherwise the lifetime follows the lease, which a new configuration may shorten.
     pub lifetime: Option<Duration>,
 }
 
-/// What has happened since the last turn.
+/// Events since the last iteration of the event loop.
 #[derive(Clone, Copy)]
 pub struct News {
     /// An address of this machine was removed.
     pub removed: bool,
     /// An interface of this machine has changed.
     pub changed: bool,
-    /// A neighbour spoke.
+    /// A packet socket is readable.
     pub heard: bool,
 }
 
-/// Why an address is not here, and since when.
+/// Why an address cannot be added, and since when.
 pub struct Trouble {
     pub since: u64,
     pub failure: Failure,
@@ -61,15 +61,15 @@ pub struct Trouble {
 
 pub struct Claim {
     pub place: Placed,
-    /// Whose address it is, if that is not the unit that this program is.
+    /// The unit to log under, if it is not this process's own.
     unit: Option<String>,
-    /// The number of its interface, and who speaks there.
+    /// The interface index and the announcer bound to it.
     here: Option<(u32, Announcer)>,
-    /// What goes out there, until somebody was answered or this time is over.
+    /// The watch for the first response to a client, and its deadline.
     answers: Option<(Answers, u64)>,
     pub trouble: Option<Trouble>,
     pub present: bool,
-    /// It has been said that it is here.
+    /// Whether the claim has been logged.
     told: bool,
     /// Boot-clock times, in nanoseconds.
     renew_at: u64,
@@ -112,12 +112,12 @@ impl Claim {
         self.place.net.ip()
     }
 
-    /// When there is something to do, whatever happens.
+    /// Returns the time of the next renewal or announcement.
     pub fn due(&self) -> u64 {
         self.announce_at.first().copied().unwrap_or(u64::MAX).min(self.renew_at)
     }
 
-    /// What tells that a neighbour claims the address, or that somebody was answered.
+    /// Returns the sockets that signal an address conflict or the first response to a client.
     pub fn ears(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
         let answers = self.answers.iter().map(|(answers, _)| answers.as_fd());
         self.here.iter().map(|(_, announcer)| announcer.as_fd()).chain(answers)
@@ -131,23 +131,23 @@ impl Claim {
         record(id, priority, format!("{net} on {interface}: {what}"), &fields);
     }
 
-    /// Does `what`. For a group whatever goes wrong with an address is tried again, and no other one suffers from it.
+    /// Runs `step`. With a group, a failure is recorded and retried later, so that it does not affect other addresses.
     ///
     /// # Errors
-    /// Without a group, if it cannot be done.
+    /// Without a group, returns the error of `step`.
     pub fn attempt(
         &mut self,
         shared: &mut Shared,
-        what: fn(&mut Claim, &mut Shared) -> Result<(), Failure>,
+        step: fn(&mut Claim, &mut Shared) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let Err(failure) = what(self, shared) else { return Ok(()) };
+        let Err(failure) = step(self, shared) else { return Ok(()) };
         if shared.group.is_none() {
             return Err(failure);
         }
         let now = clock::now().boot;
         let former = self.trouble.take();
         if former.as_ref().is_none_or(|former| former.failure.message != failure.message) {
-            eprintln!("{} cannot be here: {}", self.place, failure.message);
+            eprintln!("cannot add {}: {}", self.place, failure.message);
         }
         self.trouble = Some(Trouble { since: former.map_or(now, |former| former.since), failure });
         if self.here.take().is_some() {
@@ -159,23 +159,23 @@ impl Claim {
         Ok(())
     }
 
-    /// What process 1 calls the socket that it holds.
+    /// Returns the name of the packet socket in systemd's file descriptor store.
     fn stored(&self) -> String {
         format!("packets-{}", self.ip()).replace(':', ".")
     }
 
-    /// Makes everything ready, and removes what a former life left, on any interface.
+    /// Opens the announcer and removes leftovers of the address from every interface.
     pub fn prepare(&mut self, shared: &mut Shared) -> Result<(), Failure> {
         let interface = &self.place.interface;
         let index = interface_index(interface).map_err(failed)?;
         let announcer = Announcer::new(index, self.ip()).map_err(|error| {
             let exit = if error.raw_os_error() == Some(1) { Exit::NoPerm } else { Exit::OsErr };
-            Failure::new(exit, format!("cannot speak on {interface} (CAP_NET_RAW is needed): {error}"))
+            Failure::new(exit, format!("cannot open a packet socket on {interface} (requires CAP_NET_RAW): {error}"))
         })?;
         notify::leave_closing(&self.stored(), announcer.as_fd());
         self.here = Some((index, announcer));
         for (index, prefix) in shared.netlink.find(self.ip()).map_err(failed)? {
-            // What the gate has put there, services are binding to.
+            // Keep the gate's loopback copy, which services are binding to.
             if shared.group.is_none() || index != LOOPBACK {
                 let net = IpNetwork::new(self.ip(), prefix).expect("the kernel's own prefix");
                 shared.netlink.delete(index, net).map_err(failed)?;
@@ -184,7 +184,7 @@ impl Claim {
         Ok(())
     }
 
-    /// Asks the neighbours whether anybody has the address.
+    /// Runs duplicate address detection.
     pub fn probe(&mut self) -> Result<(), Failure> {
         let Some((_, announcer)) = &self.here else { return Ok(()) };
         for _ in 0..PROBES {
@@ -192,14 +192,14 @@ impl Claim {
             let timeout = PollTimeout::try_from(PROBE_PAUSE).expect("short");
             let _ = poll(&mut [PollFd::new(announcer.as_fd(), PollFlags::POLLIN)], timeout);
             if let Some(rival) = announcer.overheard() {
-                let message = format!("{} is in use by {rival}; --no-probe takes it all the same", self.ip());
+                let message = format!("{} is in use by {rival}\nUse --no-probe to claim it anyway.", self.ip());
                 return Err(Failure::new(Exit::TempFail, message));
             }
         }
         Ok(())
     }
 
-    /// Adds or prolongs the address if it may be here; leaves its removal to the gate.
+    /// Adds or renews the address if the lease permits it. Otherwise the gate removes it.
     pub fn keep(&mut self, shared: &mut Shared) -> Result<(), Failure> {
         let now = clock::now();
         if !shared.permit.allows(now) {
@@ -215,9 +215,10 @@ impl Claim {
         let lifetime = shared.lifetime.unwrap_or_else(|| shared.permit.lifetime());
         shared.netlink.add(index, self.place.net, Some(lifetime)).map_err(|error| self.refused(error))?;
         if !self.told && self.answers.is_none() && shared.group.is_some() {
-            // Before the neighbours know where it is, and not before it is: services may speak by it already, to this machine.
+            // Start after adding the address, to ignore earlier local traffic, but before announcing it.
             let answers = Answers::of(index, self.ip());
-            let answers = answers.map_err(|error| eprintln!("{}: the first answer won't be told: {error}", self.place));
+            let answers =
+                answers.map_err(|error| eprintln!("{}: cannot watch for the first response: {error}", self.place));
             self.answers = answers.ok().map(|answers| (answers, now.boot + nanos(ANSWERED)));
         }
         self.renew_at = now.boot + nanos(lifetime / 3);
@@ -227,7 +228,7 @@ impl Claim {
                     shared,
                     message_id::ADDRESS_READDED,
                     Priority::Notice,
-                    "was removed by somebody else; put back",
+                    "restored after another program removed it",
                 );
                 self.put_back = now.boot;
             }
@@ -250,8 +251,9 @@ impl Claim {
         let mut failure = failed(error);
         let switch = format!("/proc/sys/net/ipv6/conf/{interface}/disable_ipv6");
         if self.ip().is_ipv6() && std::fs::read(switch).is_ok_and(|set| set != b"0\n") {
-            failure.message =
-                format!("IPv6 is switched off on {interface} (sysctl net.ipv6.conf.{interface}.disable_ipv6=0)");
+            failure.message = format!(
+                "IPv6 is disabled on {interface} (enable it with `sysctl net.ipv6.conf.{interface}.disable_ipv6=0`)"
+            );
         }
         failure
     }
@@ -266,8 +268,8 @@ impl Claim {
         self.announce_at = BURST.iter().map(|ms| now.boot + ms * 1_000_000).collect();
     }
 
-    /// Tells the neighbours, when that is due. Not if this program stood still past its lease and wakes up before the gate does:
-    /// they would send to a machine that must not answer.
+    /// Sends an announcement if one is due. The lease is checked again, because this process may resume from a stall
+    /// before the gate does and must not attract traffic then.
     fn announce(&mut self, shared: &mut Shared) {
         let now = clock::now();
         if self.announce_at.first().is_none_or(|at| *at > now.boot) {
@@ -279,36 +281,36 @@ impl Claim {
             self.announce_at.push(now.boot + nanos(PACE));
         }
         if let Some((_, announcer)) = self.here.as_mut().filter(|_| shared.permit.allows(now)) {
-            // An interface that is down now may be up at the next one; the address itself stays.
+            // If the interface is down, the next announcement retries.
             let _ = announcer.announce();
             if settled {
-                // Only now, when it costs no client any time: a machine that has the address as well answers.
+                // Probe for duplicates only after the burst, when it no longer delays clients.
                 let _ = announcer.probe();
             }
         }
     }
 
-    /// The kernel takes 10 ms and more to close it.
+    /// Closes the response watch in the background, because closing a packet socket takes 10 ms or more.
     pub fn hear_no_more(&mut self) {
         let Some(answers) = self.answers.take() else { return };
-        let _ = std::thread::Builder::new().spawn(move || drop(answers)); // without a thread it is closed here
+        let _ = std::thread::Builder::new().spawn(move || drop(answers)); // Closes inline if the spawn fails.
     }
 
     fn notice_answer(&mut self, shared: &Shared) {
         let Some((answers, until)) = &self.answers else { return };
         let heard = answers.heard();
         if heard {
-            self.tell(shared, message_id::ADDRESS_ANSWERS, Priority::Info, "the first client has an answer");
+            self.tell(shared, message_id::ADDRESS_ANSWERS, Priority::Info, "first response sent to a client");
         }
         if heard || clock::now().boot > *until {
             self.hear_no_more();
         }
     }
 
-    /// Does what has become due, or follows from `news`.
+    /// Handles `events` and expired timers.
     ///
     /// # Errors
-    /// As [`Claim::attempt`].
+    /// See [`Claim::attempt`].
     pub fn turn(&mut self, shared: &mut Shared, news: News) -> Result<(), Failure> {
         if news.heard
             && let Some(rival) = self.here.as_ref().and_then(|(_, announcer)| announcer.overheard())
@@ -331,7 +333,7 @@ impl Claim {
         Ok(())
     }
 
-    /// What is new to the neighbours they are told at once; and the kernel has dropped the way to them if the interface was down.
+    /// Announces at once after a link change, and renews to restore the subnet route that a link-down removes.
     fn look_at_interface(&mut self) {
         let Some((_, announcer)) = &mut self.here else { return };
         let moved = announcer.has_moved();
@@ -343,13 +345,13 @@ impl Claim {
         }
     }
 
-    /// Who claimed this address lately, besides this program.
+    /// Returns the other host that recently claimed this address, if any.
     pub fn rival(&self) -> Option<Rival> {
         let lately = clock::now().boot.saturating_sub(self.rival_heard) < nanos(RIVAL_LATELY);
         self.rival.filter(|_| lately).map(|(rival, _)| rival)
     }
 
-    /// A rival claims our address: whoever holds the lease is right, so say so again.
+    /// Defends the address against a conflicting host. The lease holder is its rightful owner.
     fn answer(&mut self, shared: &mut Shared, rival: Rival) {
         let now = clock::now();
         self.rival_heard = now.boot;
@@ -359,15 +361,18 @@ impl Claim {
         self.quiet_until = now.boot + nanos(RIVAL_PAUSE);
         if self.rival.is_none_or(|(known, said)| known != rival || now.boot - said > nanos(RIVAL_SAID)) {
             self.rival = Some((rival, now.boot));
-            let what =
-                format!("also claimed by {rival}; announcing again (if it stays there, take it off that machine)");
+            let what = format!(
+                "also claimed by {rival}; announcing again. If this persists, remove the address from that host"
+            );
             self.tell(shared, message_id::ADDRESS_RIVAL, Priority::Warning, &what);
         }
         self.announce_at.insert(0, now.boot);
     }
 
+    /// Removes the address from its interface.
+    ///
     /// # Errors
-    /// If the kernel refuses.
+    /// Fails if the kernel rejects the request.
     pub fn remove(&self, shared: &mut Shared) -> Result<(), Failure> {
         let Some((index, _)) = self.here else { return Ok(()) };
         shared.netlink.delete(index, self.place.net).map(drop).map_err(failed)

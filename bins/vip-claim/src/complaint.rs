@@ -1,4 +1,4 @@
-//! Tells the lease client of addresses that cannot be here, as another node may have more luck with them, and of those that another machine has, too.
+//! Reports address conflicts and addresses that cannot be added to the lease client, so that another node can try.
 
 use crate::claim::{Claim, Trouble};
 use hotspare_core::time::nanos;
@@ -6,21 +6,21 @@ use hotspare_daemon::clock;
 use hotspare_local::{Client, ControlRequest};
 use std::time::Duration;
 
-/// An interface that is made anew, as some changes of the network do it, comes back within that.
+/// Grace period for an interface that is recreated by a network reconfiguration.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// It may have been restarted meanwhile.
+/// The report is repeated in case the lease client has restarted.
 const AGAIN: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub struct Complaint {
-    /// It counts for as long as this is open.
+    /// The report is valid while this connection is open.
     connection: Option<Client>,
     again_at: u64,
     made: bool,
 }
 
 impl Complaint {
-    /// Says what there is to be said, or takes it back.
+    /// Sends, repeats or withdraws the report.
     pub fn mind(&mut self, group: Option<&str>, claims: &[Claim]) {
         let now = clock::now().boot;
         let lasts = |trouble: &&Trouble| now - trouble.since >= nanos(PATIENCE);
@@ -35,12 +35,12 @@ impl Complaint {
         } else if let Some(group) = group.filter(|_| now >= self.again_at) {
             self.again_at = now + nanos(AGAIN);
             let ask = ControlRequest::Unclaimed { group: group.into(), what, rivals };
-            // Nobody waits for the answer: there is none that would change anything here.
+            // The reply is not needed, so do not block on it.
             self.connection = Client::leased().and_then(|mut leased| leased.send(&ask).map(|()| leased)).ok();
         }
     }
 
-    /// Something was to be said: whoever waits for all addresses waits in vain.
+    /// Returns whether an address has ever failed for longer than the grace period.
     pub fn is_made(&self) -> bool {
         self.made
     }

@@ -1,6 +1,6 @@
-//! vip-claim: addresses for as long as the program runs, and not a moment longer than their lease.
+//! vip-claim: holds floating addresses while it runs, and never beyond their lease.
 //!
-//! One loop around four things that can happen: a signal, the network of this machine changed, a neighbour spoke, time passed.
+//! A single event loop handles signals, netlink notifications, packets from neighbours and timers.
 
 #[macro_use]
 extern crate hotspare_daemon;
@@ -26,16 +26,16 @@ use std::os::fd::AsFd;
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// The loop turns at least this often, to feed the watchdog: where the lease is long the address needs nothing for longer than that.
+/// Longest sleep of the event loop. With a long lease, renewals alone are too rare to feed the watchdog.
 const TURN: Duration = Duration::from_secs(3);
 
-/// The program.
+/// Runs `vip-claim`.
 #[must_use]
 pub fn main() -> ExitCode {
     run(|args: Args| claim(&args))
 }
 
-/// Everything that is to be here.
+/// All addresses that this process holds.
 struct Claims {
     all: Vec<Claim>,
     shared: Shared,
@@ -83,20 +83,20 @@ fn claim(args: &Args) -> Result<Exit, Failure> {
         return trouble.map_or(Ok(Exit::Done), |trouble| Err(trouble.failure));
     }
     if let Some(group) = &args.group {
-        orphans::tell(group, claims.all.iter().map(Claim::ip).collect());
+        orphans::reset(group, claims.all.iter().map(Claim::ip).collect());
     }
-    claims.watch(&signals, (&removals, &links))
+    claims.watch(&signals, &removals, &links)
 }
 
 impl Claims {
-    /// Says that everything that can be here is.
+    /// Signals readiness to systemd, listing the addresses that are present.
     fn are_ready(&self) {
         let here = self.all.iter().filter(|claim| claim.present).map(|claim| &claim.place);
         let here: Vec<String> = here.map(|place| format!("{} on {}", place.net, place.interface)).collect();
         notify::ready(&here.join(", "));
     }
 
-    fn watch(&mut self, signals: &SignalFd, (removals, links): (&Watch, &Watch)) -> Result<Exit, Failure> {
+    fn watch(&mut self, signals: &SignalFd, removals: &Watch, links: &Watch) -> Result<Exit, Failure> {
         let mut ready = false;
         loop {
             if !ready && (self.all.iter().all(|claim| claim.present) || self.complaint.is_made()) {
@@ -132,23 +132,23 @@ impl Claims {
         self.all.iter_mut().for_each(Claim::hear_no_more);
         let ended = self.hang_up();
         let removed = self.all.iter().map(|claim| claim.remove(&mut self.shared)).fold(Ok(()), Result::and);
-        let late = self.hang_up(); // what came in between
+        let late = self.hang_up(); // Connections accepted in the meantime.
         removed?;
         for ((claim, ended), late) in self.all.iter().zip(ended).zip(late) {
             let what = match ended + late {
                 0 => "released".to_owned(),
-                ended => format!("released; {ended} connections ended"),
+                ended => format!("released; {ended} connections reset"),
             };
             claim.tell(&self.shared, message_id::ADDRESS_RELEASED, Priority::Info, &what);
         }
         Ok(Exit::Done)
     }
 
-    /// Whoever is connected hears now that an address moves, and no service waits in vain for an answer over it.
+    /// Resets all connections, so that neither clients nor services wait on an address that is gone.
     fn hang_up(&self) -> Vec<usize> {
         let ips: Vec<IpAddr> = self.all.iter().map(Claim::ip).collect();
         hotspare_address::hang_up(&ips).unwrap_or_else(|error| {
-            eprintln!("connections of {ips:?} are left to themselves: {error}");
+            eprintln!("cannot reset the connections to {ips:?}: {error}");
             vec![0; ips.len()]
         })
     }

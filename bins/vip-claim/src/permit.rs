@@ -1,4 +1,4 @@
-//! Whether the address may be here now: always without a group, else only while the lease is safely held.
+//! Decides whether an address may be configured: always without a group, otherwise only under a valid lease.
 
 use hotspare_core::Stamp;
 use hotspare_daemon::{Exit, Failure};
@@ -11,10 +11,10 @@ pub enum Permit {
 }
 
 impl Permit {
-    /// A permit that follows the lease of `group`, or none.
+    /// Creates a permit that follows the lease of `group`, or an unconditional one.
     ///
     /// # Errors
-    /// If this node does not hold the lease.
+    /// Fails if this node does not hold the lease.
     pub fn new(group: Option<&str>) -> Result<Permit, Failure> {
         let Some(group) = group else { return Ok(Permit::Always) };
         LeaseWatch::open(group).map(Permit::Leased).map_err(|error| {
@@ -23,7 +23,7 @@ impl Permit {
         })
     }
 
-    /// True until the first step of the stop timetable: from there on the gate takes the address off.
+    /// Returns true until the first stop deadline, after which the gate removes the address.
     pub fn allows(&mut self, now: Stamp) -> bool {
         match self {
             Permit::Always => true,
@@ -31,7 +31,7 @@ impl Permit {
         }
     }
 
-    /// How long the kernel keeps an address that nobody prolongs.
+    /// Returns how long the kernel keeps the address without a renewal.
     #[must_use]
     pub fn lifetime(&self) -> Duration {
         match self {

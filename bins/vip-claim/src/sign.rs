@@ -1,4 +1,4 @@
-//! A file that says: now. Everything else is ready by then.
+//! Waits for the trigger file of `--when`.
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
@@ -7,10 +7,10 @@ use std::io;
 use std::os::fd::AsFd;
 use std::path::Path;
 
-/// Waits until `file` is there. False: a signal came first.
+/// Waits until `file` exists. Returns false if a signal arrives first.
 ///
 /// # Errors
-/// If its folder cannot be watched, or made.
+/// Fails if the parent directory cannot be created or watched.
 pub fn comes(file: &Path, signals: &SignalFd) -> io::Result<bool> {
     let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     std::fs::create_dir_all(folder)?;
@@ -18,7 +18,7 @@ pub fn comes(file: &Path, signals: &SignalFd) -> io::Result<bool> {
     watch.add_watch(folder, AddWatchFlags::IN_CREATE | AddWatchFlags::IN_MOVED_TO)?;
     loop {
         if file.exists() {
-            // Which waits for a grace period of the kernel's; here, if there is no thread to be had.
+            // Closing an inotify descriptor waits for an RCU grace period, so do it in the background if possible.
             let _ = std::thread::Builder::new().spawn(|| drop(watch));
             return Ok(true);
         }
@@ -27,7 +27,7 @@ pub fn comes(file: &Path, signals: &SignalFd) -> io::Result<bool> {
         if matches!(signals.read_signal(), Ok(Some(_))) {
             return Ok(false);
         }
-        let _ = watch.read_events(); // others come into that folder, too
+        let _ = watch.read_events(); // The events may concern other files.
     }
 }
 
@@ -38,7 +38,7 @@ mod tests {
     use nix::sys::signalfd::SfdFlags;
 
     #[test]
-    fn it_waits_for_its_own_file_or_for_a_signal() {
+    fn waits_for_the_named_file_or_a_signal() {
         let mut set = SigSet::empty();
         set.add(Signal::SIGTERM);
         set.thread_block().unwrap();

@@ -1,5 +1,4 @@
-//! Telling the neighbours: gratuitous ARP (RFC 5227) and unsolicited neighbour advertisements (RFC 4861), and asking
-//! them first: an ARP probe.
+//! Address announcements and duplicate detection with ARP (RFC 5227) and neighbour discovery (RFC 4861).
 
 use crate::Link;
 use crate::bpf::{BYTE, HALF, WORD, only_if};
@@ -18,7 +17,7 @@ pub(crate) const BROADCAST: [u8; 6] = [0xff; 6];
 const ROUTER: u8 = 0x80;
 const OVERRIDE: u8 = 0x20;
 
-/// What was overheard.
+/// Another host that claims the same address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rival {
     pub mac: [u8; 6],
@@ -30,7 +29,7 @@ impl std::fmt::Display for Rival {
     }
 }
 
-/// Speaks and listens for one address on one interface.
+/// Announces one address on one interface and listens for conflicts.
 pub struct Announcer {
     socket: OwnedFd,
     index: u32,
@@ -43,11 +42,11 @@ impl Announcer {
     /// Opens a packet socket on the interface; needs CAP_NET_RAW.
     ///
     /// # Errors
-    /// If the kernel refuses, or the interface has no Ethernet address.
+    /// Fails if the socket cannot be opened or the interface has no Ethernet address.
     pub fn new(index: u32, ip: IpAddr) -> io::Result<Announcer> {
         let link = link_of(index)?;
         let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
-        // Of no protocol before it is bound: changing one costs a grace period of the kernel, some 10 ms.
+        // Set the protocol only when binding: changing it later costs an RCU grace period, about 10 ms.
         let socket = socket(AddressFamily::Packet, SockType::Raw, flags, None)?;
         let announcer = Announcer { socket, index, link, mac: mac_of(link)?, ip };
         SockRef::from(&announcer.socket).attach_filter(&filter(ip))?;
@@ -56,10 +55,10 @@ impl Announcer {
         Ok(announcer)
     }
 
-    /// Looks at the interface; whether its neighbours have to be told anew: it has another hardware address, or was out of their reach.
+    /// Re-reads the link state. Returns true if a new MAC address or restored carrier requires an announcement.
     ///
     /// # Errors
-    /// If it is gone.
+    /// Fails if the interface no longer exists.
     pub fn has_moved(&mut self) -> io::Result<bool> {
         let before = std::mem::replace(&mut self.link, link_of(self.index)?);
         self.mac = mac_of(self.link)?;
@@ -71,15 +70,15 @@ impl Announcer {
         Ok(())
     }
 
-    /// Tells all neighbours that the address is here now.
+    /// Sends a gratuitous ARP or an unsolicited neighbour advertisement.
     ///
     /// # Errors
-    /// If the interface is down or gone.
+    /// Fails if the interface is down or no longer exists.
     pub fn announce(&mut self) -> io::Result<()> {
         self.mac = mac_of(link_of(self.index)?)?;
         match self.ip {
             IpAddr::V4(ip) => {
-                // As a request and as a reply: some stacks heed only one of the two.
+                // Send both a request and a reply, because some stacks honour only one of them.
                 self.send(&arp(1, self.mac, ip, [0; 6], ip), BROADCAST, ETH_ARP)?;
                 self.send(&arp(2, self.mac, ip, BROADCAST, ip), BROADCAST, ETH_ARP)
             }
@@ -90,10 +89,10 @@ impl Announcer {
         }
     }
 
-    /// Asks whether anybody has the address, without claiming it (IPv4; IPv6 asks by a neighbour solicitation).
+    /// Sends an ARP probe or a neighbour solicitation, neither of which claims the address.
     ///
     /// # Errors
-    /// If the interface is down or gone.
+    /// Fails if the interface is down or no longer exists.
     pub fn probe(&self) -> io::Result<()> {
         match self.ip {
             IpAddr::V4(ip) => self.send(&arp(1, self.mac, Ipv4Addr::UNSPECIFIED, [0; 6], ip), BROADCAST, ETH_ARP),
@@ -104,7 +103,7 @@ impl Announcer {
         }
     }
 
-    /// Reads what has come in; the last neighbour that claims our address, if one does.
+    /// Drains the socket and returns the last other host that claimed the address, if any.
     pub fn overheard(&self) -> Option<Rival> {
         let mut frame = [0; 1514];
         let mut rival = None;
@@ -122,8 +121,7 @@ impl AsFd for Announcer {
     }
 }
 
-/// Lets through what may be a claim of `ip` ([`claim`] looks closer): everything else that comes in over a busy interface must
-/// not wake this program.
+/// Builds a filter for frames that may claim `ip`, so that other traffic causes no wake-ups.
 fn filter(ip: IpAddr) -> Vec<SockFilter> {
     let wanted: Vec<(u16, u32, u32)> = match ip {
         IpAddr::V4(ip) => vec![(HALF, 12, ETH_ARP.into()), (WORD, 28, ip.to_bits())],
@@ -135,7 +133,7 @@ fn filter(ip: IpAddr) -> Vec<SockFilter> {
     only_if(&wanted)
 }
 
-/// Of several names an interface is looked up by one only.
+/// Returns the primary name of an interface.
 fn name_of(index: u32) -> io::Result<String> {
     let name = nix::net::if_::if_indextoname(index)?;
     name.into_string().map_err(|_| io::ErrorKind::InvalidData.into())
@@ -150,19 +148,19 @@ fn mac_of(link: Link) -> io::Result<[u8; 6]> {
     link.mac.ok_or_else(none)
 }
 
-/// Another interface of this machine may be in the same network, and the kernel answers by each of them.
+/// Returns whether `mac` is local. The kernel answers ARP on every interface attached to the same network.
 fn is_ours(mac: [u8; 6]) -> bool {
     let own = |known: nix::ifaddrs::InterfaceAddress| known.address?.as_link_addr()?.addr();
     nix::ifaddrs::getifaddrs().is_ok_and(|all| all.filter_map(own).any(|known| known == mac))
 }
 
-/// Whether the kernel forwards what comes in over the interface: then it says of itself that it is a router.
+/// Returns whether IPv6 forwarding is enabled, in which case the kernel advertises itself as a router.
 fn is_router(index: u32) -> bool {
     let switch = name_of(index).map(|name| format!("/proc/sys/net/ipv6/conf/{name}/forwarding"));
     switch.and_then(std::fs::read).is_ok_and(|set| set != b"0\n")
 }
 
-/// A link-layer socket address. `nix` can only read them, so the bytes of `struct sockaddr_ll` are laid out here.
+/// Builds a link-layer socket address. `nix` has no constructor, so `struct sockaddr_ll` is laid out here.
 pub(crate) fn to_link(index: u32, protocol: u16, to: [u8; 6]) -> LinkAddr {
     let mut raw = [0_u8; 20];
     raw[0..2].copy_from_slice(&(AddressFamily::Packet as u16).to_ne_bytes());
@@ -185,8 +183,8 @@ fn arp(operation: u8, mac: [u8; 6], sender: Ipv4Addr, target_mac: [u8; 6], targe
     frame
 }
 
-/// Of a message in a packet of that protocol, with what the packet says of both ends (RFC 1071).
-pub(crate) fn checksum((from, to): (IpAddr, IpAddr), protocol: u8, message: &[u8]) -> [u8; 2] {
+/// Computes the Internet checksum of `message` and its pseudo-header (RFC 1071).
+pub(crate) fn checksum(from: IpAddr, to: IpAddr, protocol: u8, message: &[u8]) -> [u8; 2] {
     let words = |bytes: &[u8]| -> u32 {
         bytes.chunks(2).map(|pair| u32::from(u16::from_be_bytes([pair[0], *pair.get(1).unwrap_or(&0)]))).sum()
     };
@@ -202,9 +200,9 @@ pub(crate) fn checksum((from, to): (IpAddr, IpAddr), protocol: u8, message: &[u8
     (!u16::try_from(sum).expect("folded")).to_be_bytes()
 }
 
-fn ipv6(mac: [u8; 6], to_mac: [u8; 6], (from, to): (Ipv6Addr, Ipv6Addr), icmp: &mut [u8]) -> Vec<u8> {
+fn ipv6(mac: [u8; 6], to_mac: [u8; 6], from: Ipv6Addr, to: Ipv6Addr, icmp: &mut [u8]) -> Vec<u8> {
     let length = u16::try_from(icmp.len()).expect("short");
-    let check = checksum((from.into(), to.into()), 58, icmp);
+    let check = checksum(from.into(), to.into(), 58, icmp);
     icmp[2..4].copy_from_slice(&check);
     let mut frame = [to_mac.as_slice(), &mac, &ETH_IPV6.to_be_bytes(), &[0x60, 0, 0, 0]].concat();
     frame.extend(length.to_be_bytes());
@@ -215,8 +213,8 @@ fn ipv6(mac: [u8; 6], to_mac: [u8; 6], (from, to): (Ipv6Addr, Ipv6Addr), icmp: &
     frame
 }
 
-/// An unsolicited neighbour advertisement with the override flag, to all nodes. They take whoever is no router by it out of their list of
-/// routers (RFC 4861, 7.2.5).
+/// Builds an unsolicited neighbour advertisement with the override flag. Without the router flag, neighbours remove the
+/// sender from their default router list (RFC 4861, 7.2.5).
 fn advertisement(mac: [u8; 6], ip: Ipv6Addr, is_router: bool) -> Vec<u8> {
     let flags = if is_router { ROUTER | OVERRIDE } else { OVERRIDE };
     let mut icmp = vec![136, 0, 0, 0, flags, 0, 0, 0];
@@ -224,20 +222,20 @@ fn advertisement(mac: [u8; 6], ip: Ipv6Addr, is_router: bool) -> Vec<u8> {
     icmp.extend([2, 1]);
     icmp.extend(mac);
     let all = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
-    ipv6(mac, [0x33, 0x33, 0, 0, 0, 1], (ip, all), &mut icmp)
+    ipv6(mac, [0x33, 0x33, 0, 0, 0, 1], ip, all, &mut icmp)
 }
 
-/// A neighbour solicitation from the unspecified address: duplicate address detection (RFC 4862).
+/// Builds a neighbour solicitation for duplicate address detection (RFC 4862).
 fn solicitation(mac: [u8; 6], ip: Ipv6Addr) -> Vec<u8> {
     let mut icmp = vec![135, 0, 0, 0, 0, 0, 0, 0];
     icmp.extend(ip.octets());
     let o = ip.octets();
     let low = u16::from(o[13]);
     let to = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 1, 0xff00 | low, u16::from_be_bytes([o[14], o[15]]));
-    ipv6(mac, [0x33, 0x33, 0xff, o[13], o[14], o[15]], (Ipv6Addr::UNSPECIFIED, to), &mut icmp)
+    ipv6(mac, [0x33, 0x33, 0xff, o[13], o[14], o[15]], Ipv6Addr::UNSPECIFIED, to, &mut icmp)
 }
 
-/// The hardware address that claims `ip` in `frame`, if the frame is such a claim.
+/// Returns the sender's MAC address if `frame` claims `ip`.
 fn claim(frame: &[u8], ip: IpAddr) -> Option<[u8; 6]> {
     let kind = u16::from_be_bytes(frame.get(12..14)?.try_into().ok()?);
     let source: [u8; 6] = frame.get(6..12)?.try_into().ok()?;
@@ -270,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn an_advertisement_is_a_claim_with_a_true_checksum() {
+    fn an_advertisement_is_a_claim_with_a_valid_checksum() {
         let ip: Ipv6Addr = "2001:db8::10".parse().unwrap();
         let frame = advertisement(MAC, ip, false);
         assert_eq!(claim(&frame, ip.into()), Some(MAC));
@@ -285,9 +283,9 @@ mod tests {
         assert_eq!(sum, 0xffff);
     }
 
-    /// Two ends of a cable, in a network namespace of this thread's own.
+    /// Uses a veth pair in a private network namespace.
     #[test]
-    fn neighbours_hear_of_the_hardware_address_of_now_and_of_a_router_that_it_is_one() {
+    fn announcements_carry_the_current_mac_and_router_flag() {
         if nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).is_err() {
             return assert!(!nix::unistd::geteuid().is_root());
         }
@@ -318,19 +316,19 @@ mod tests {
         assert_eq!(heard(), (2, ROUTER | OVERRIDE));
         here.probe().unwrap();
         std::thread::sleep(std::time::Duration::from_millis(50));
-        assert_eq!(here.overheard(), None, "nobody has it");
+        assert_eq!(here.overheard(), None, "the address is unused");
         run("addr add 2001:db8::9/64 dev other nodad");
         here_comes(&here);
         assert_eq!(here.overheard(), None, "an interface of this machine has it");
         run("link set other down");
-        assert!(!until_carrier(&mut here, false), "there is nobody to be told");
+        assert!(!until_carrier(&mut here, false), "losing carrier needs no announcement");
         run("link set other up");
         assert!(until_carrier(&mut here, true));
         run("link del one");
         assert!(here.has_moved().is_err());
     }
 
-    /// The kernel takes its time; whether the neighbours had to be told.
+    /// Waits for the given carrier state and returns whether an announcement became necessary.
     fn until_carrier(announcer: &mut Announcer, there: bool) -> bool {
         let began = std::time::Instant::now();
         let mut moved = false;
@@ -342,7 +340,7 @@ mod tests {
         moved
     }
 
-    /// The kernel listens for the questions to a new address a moment after it has it, and `vip-claim` asks more than once, too.
+    /// Probes until a frame arrives. The kernel joins the multicast group of a new address after a short delay.
     fn here_comes(announcer: &Announcer) {
         let began = std::time::Instant::now();
         let mut ready = [nix::poll::PollFd::new(announcer.as_fd(), nix::poll::PollFlags::POLLIN)];

@@ -1,4 +1,4 @@
-//! The first answer that goes out from an address: from then on somebody is served.
+//! Detects the first response sent from an address, which marks the end of an outage.
 
 use crate::announce::{BROADCAST, to_link};
 use crate::bpf::{BYTE, HALF, WORD, only_answers};
@@ -8,21 +8,21 @@ use std::io;
 use std::net::IpAddr;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 
-/// What goes out is shown only to those who want all protocols (`ETH_P_ALL`).
+/// Only sockets bound to all protocols see outgoing packets.
 const ALL: u16 = 3;
-/// What the kernel knows of a packet besides its bytes (`SKF_AD_PROTOCOL`, `SKF_AD_PKTTYPE`), and "it goes out" (`PACKET_OUTGOING`).
+/// Offsets of packet metadata in a socket filter.
 const KIND: u32 = 0xffff_f000;
 const WAY: u32 = 0xffff_f004;
 const OUT: u32 = 4;
 
-/// Hears it. Meanwhile the kernel shows it every packet of the interface, so it isn't kept for long.
+/// A watch for outgoing responses. Its filter runs on every packet of the interface, so keep it short-lived.
 pub struct Answers(OwnedFd);
 
 impl Answers {
     /// Opens a packet socket on the interface; needs CAP_NET_RAW.
     ///
     /// # Errors
-    /// If the kernel refuses.
+    /// Fails if the socket cannot be opened.
     pub fn of(index: u32, ip: IpAddr) -> io::Result<Answers> {
         let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
         let socket = socket(AddressFamily::Packet, SockType::Datagram, flags, None)?;
@@ -31,7 +31,7 @@ impl Answers {
         Ok(Answers(socket))
     }
 
-    /// Whether somebody got one.
+    /// Returns whether a response has been sent.
     #[must_use]
     pub fn heard(&self) -> bool {
         recv(self.0.as_raw_fd(), &mut [0], MsgFlags::empty()).is_ok()
@@ -44,7 +44,7 @@ impl AsFd for Answers {
     }
 }
 
-/// Offsets in a packet without options, as the kernel makes them.
+/// Builds the filter. The offsets assume an IP header without options, as the kernel generates it.
 fn filter(ip: IpAddr) -> Vec<SockFilter> {
     let out = (BYTE, WAY, OUT);
     match ip {
@@ -64,9 +64,9 @@ mod tests {
     use std::io::{Read, Write};
     use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 
-    /// In a network namespace of this thread's own.
+    /// Runs in a private network namespace.
     #[test]
-    fn an_answer_is_heard_and_a_question_is_not() {
+    fn detects_responses_and_ignores_requests() {
         if nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).is_err() {
             return assert!(!nix::unistd::geteuid().is_root());
         }
@@ -78,7 +78,7 @@ mod tests {
         for (server, client) in [("127.77.0.1", "127.0.0.1"), ("::2", "::1")] {
             let hears = || Answers::of(loopback, server.parse().unwrap()).unwrap();
             let (answers, listener) = (hears(), TcpListener::bind((server, 0)).unwrap());
-            // Or the kernel takes the server's own address.
+            // Without a bind, the kernel would use the server's address as the source.
             let asks = Socket::new(Domain::for_address(listener.local_addr().unwrap()), Type::STREAM, None).unwrap();
             asks.bind(&SocketAddr::new(client.parse().unwrap(), 0).into()).unwrap();
             asks.connect(&listener.local_addr().unwrap().into()).unwrap();
@@ -86,7 +86,7 @@ mod tests {
             asks.write_all(b"?").unwrap();
             let mut serves = listener.accept().unwrap().0;
             serves.read_exact(&mut [0]).unwrap();
-            assert!(!answers.heard(), "{server}: connected and asked is not answered");
+            assert!(!answers.heard(), "{server}: a handshake is not a response");
             serves.write_all(b"!").unwrap();
             asks.read_exact(&mut [0]).unwrap();
             assert!(answers.heard(), "{server}: answered");
@@ -95,11 +95,11 @@ mod tests {
             asks.send_to(b"?", serves.local_addr().unwrap()).unwrap();
             let (_, from) = serves.recv_from(&mut [0]).unwrap();
             UdpSocket::bind((server, 0)).unwrap().send_to(b"?", asks.local_addr().unwrap()).unwrap();
-            assert!(!answers.heard(), "{server}: a datagram came, and somebody there asked something");
+            assert!(!answers.heard(), "{server}: UDP requests are not responses");
             asks.recv(&mut [0]).unwrap();
             serves.send_to(b"!", from).unwrap();
             asks.recv(&mut [0]).unwrap();
-            assert!(answers.heard(), "{server}: a datagram went");
+            assert!(answers.heard(), "{server}: a UDP response was sent");
         }
     }
 }

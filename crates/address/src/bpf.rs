@@ -1,8 +1,8 @@
-//! Programs for the kernel (classic BPF, socket(7) `SO_ATTACH_FILTER`) that say which packets a program is woken for.
+//! Classic BPF socket filters (socket(7), `SO_ATTACH_FILTER`), which avoid wake-ups for irrelevant packets.
 
 use socket2::SockFilter;
 
-/// How much of a packet is looked at: in network order.
+/// Load opcodes by operand size. Loads use network byte order.
 pub const BYTE: u16 = 0x30;
 pub const HALF: u16 = 0x28;
 pub const WORD: u16 = 0x20;
@@ -11,12 +11,12 @@ const IF_AT_LEAST: u16 = 0x35;
 const IF_SET: u16 = 0x45;
 const RETURN: u16 = 0x06;
 
-/// Lets through what has all of these values at these offsets: each comparison that fails goes to the last line.
+/// Builds a filter that accepts packets matching every `(size, offset, value)` condition.
 pub fn only_if(wanted: &[(u16, u32, u32)]) -> Vec<SockFilter> {
     only_if_and(wanted, Vec::new())
 }
 
-/// The same, if `more` goes on to its end, too: one line behind that is the last.
+/// Appends `more` to the conditions. It accepts by falling through and rejects by jumping one instruction further.
 fn only_if_and(wanted: &[(u16, u32, u32)], more: Vec<SockFilter>) -> Vec<SockFilter> {
     let mut lines = Vec::new();
     for (n, (size, offset, value)) in wanted.iter().enumerate() {
@@ -29,8 +29,8 @@ fn only_if_and(wanted: &[(u16, u32, u32)], more: Vec<SockFilter>) -> Vec<SockFil
     lines
 }
 
-/// Lets through what answers somebody: the end of what a program has written (TCP, `PSH`), or a datagram from a port that only services have
-/// (UDP). The packet says its `protocol` there, and its ports behind a header of the length `ports`.
+/// Builds a filter for responses: TCP segments with `PSH`, and UDP datagrams from a privileged port. `protocol` and
+/// `ports` are the offsets of the protocol field and the transport header.
 pub fn only_answers(wanted: &[(u16, u32, u32)], protocol: u32, ports: u32) -> Vec<SockFilter> {
     let more = vec![
         SockFilter::new(BYTE, 0, 0, protocol),

@@ -1,13 +1,13 @@
-//! TCP connections of an address (sock_diag(7)). When it goes away the kernel is asked to end them (`SOCK_DESTROY`), so that both
-//! ends hear of it now. Otherwise a client waits for an answer that has no way back, and a server that stops
-//! gracefully waits for the client: nginx five seconds, others minutes.
+//! Lists and resets the TCP connections of an address (sock_diag(7), `SOCK_DESTROY`). Without a reset, clients wait for
+//! responses that cannot arrive, and a server that stops gracefully waits for its clients: five seconds for nginx,
+//! minutes for others.
 
 use netlink_sys::{Socket, protocols::NETLINK_SOCK_DIAG};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-/// The older question, which is for all families at once: each question makes the kernel walk through all buckets of its table of
-/// connections, 2 ms where there are 256 thousand of them, while clients wait.
+/// The legacy request, which covers all address families at once. Each dump walks the kernel's whole connection table
+/// (2 ms for 256,000 buckets) while clients wait.
 const TCPDIAG_GETSOCK: u16 = 18;
 const SOCK_DESTROY: u16 = 21;
 const NLMSG_ERROR: u16 = 2;
@@ -16,16 +16,16 @@ const REQUEST: u16 = 1;
 const ACK: u16 = 4;
 const DUMP: u16 = 0x300;
 const TCP: u8 = 6;
-/// `struct nlmsghdr`; behind it `struct inet_diag_req`, `struct inet_diag_req_v2` or `struct inet_diag_msg`.
+/// Size of `struct nlmsghdr`, which precedes `inet_diag_req`, `inet_diag_req_v2` or `inet_diag_msg`.
 const HEADER: usize = 16;
-/// Where `struct inet_diag_sockid` lies in a request to end a connection (`struct inet_diag_req_v2`) and in an answer, behind the header.
+/// Position of `struct inet_diag_sockid` in the body of a destroy request and of a reply.
 const ID: std::ops::Range<usize> = 8..56;
 const ID_ANSWER: std::ops::Range<usize> = 4..52;
-/// Where the states lie in `struct inet_diag_req`, and how long it is.
+/// Position of the state mask in `struct inet_diag_req`.
 const STATES: std::ops::Range<usize> = 52..56;
 const QUESTION: usize = 60;
 const AF_INET: u8 = 2;
-/// All states of a connection; a listener (10), a closed one (7) and what only waits for time to pass (6) are none.
+/// All TCP states except LISTEN (10), CLOSE (7) and TIME-WAIT (6).
 const CONNECTED: u32 = 0xfff & !(1 << 10) & !(1 << 7) & !(1 << 6);
 
 fn request(kind: u16, flags: u16, body: &[u8]) -> Vec<u8> {
@@ -38,14 +38,14 @@ fn request(kind: u16, flags: u16, body: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Which connections there are.
+/// Builds a request that lists all connections.
 fn question() -> Vec<u8> {
     let mut body = [0; QUESTION];
     body[STATES].copy_from_slice(&CONNECTED.to_ne_bytes());
     request(TCPDIAG_GETSOCK, DUMP, &body)
 }
 
-/// End this one.
+/// Builds a request that resets one connection.
 fn order(family: u8, id: &[u8]) -> Vec<u8> {
     let mut body = [0; ID.end];
     (body[0], body[1]) = (family, TCP);
@@ -54,7 +54,7 @@ fn order(family: u8, id: &[u8]) -> Vec<u8> {
     request(SOCK_DESTROY, ACK, &body)
 }
 
-/// One end of a connection, from its port and its address, which are in network order.
+/// Decodes a socket address from a port and an IP address in network byte order.
 fn end(family: u8, port: &[u8], ip: &[u8]) -> SocketAddr {
     let bytes: [u8; 16] = ip.try_into().expect("sixteen");
     let ip = match family {
@@ -64,7 +64,7 @@ fn end(family: u8, port: &[u8], ip: &[u8]) -> SocketAddr {
     (ip, u16::from_be_bytes([port[0], port[1]])).into()
 }
 
-/// Calls `each` for the kind and the body of every message in the answer until it says that this was the last.
+/// Calls `each` with the type and body of every reply message until it returns true.
 fn read(socket: &Socket, mut each: impl FnMut(u16, &[u8]) -> io::Result<bool>) -> io::Result<()> {
     loop {
         let (buffer, _) = socket.recv_from_full()?;
@@ -81,7 +81,7 @@ fn read(socket: &Socket, mut each: impl FnMut(u16, &[u8]) -> io::Result<bool>) -
     }
 }
 
-/// The kernel's answer to a request, as an error or none.
+/// Converts the body of an `NLMSG_ERROR` message to a result.
 fn verdict(body: &[u8]) -> io::Result<()> {
     let code = body.first_chunk().map_or(0, |bytes| i32::from_ne_bytes(*bytes));
     if code == 0 { Ok(()) } else { Err(io::Error::from_raw_os_error(-code)) }
@@ -94,7 +94,7 @@ fn open() -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// A connection of one of the addresses: which of them, its family, and how the kernel names it (`struct inet_diag_sockid`).
+/// A connection: the index of its local address, its family and its `struct inet_diag_sockid`.
 type Found = (usize, u8, Vec<u8>);
 
 fn find(socket: &Socket, ips: &[IpAddr]) -> io::Result<Vec<Found>> {
@@ -114,20 +114,20 @@ fn find(socket: &Socket, ips: &[IpAddr]) -> io::Result<Vec<Found>> {
     Ok(found)
 }
 
-/// Every TCP connection whose local address is one of `ips`: that end, and the other.
+/// Returns `(local, remote)` for every TCP connection whose local address is in `ips`.
 ///
 /// # Errors
-/// If the kernel does not tell.
+/// Fails if the connections cannot be listed.
 pub fn connections(ips: &[IpAddr]) -> io::Result<Vec<(SocketAddr, SocketAddr)>> {
     let found = find(&open()?, ips)?.into_iter();
     Ok(found.map(|(_, family, id)| (end(family, &id[0..2], &id[4..20]), end(family, &id[2..4], &id[20..36]))).collect())
 }
 
-/// Ends every TCP connection whose local address is one of `ips`, with a reset for its other end; how many each of them had. Call it while
-/// the addresses are still there, or the resets have no way out.
+/// Resets every TCP connection whose local address is in `ips`, and returns the count per address. Call this before
+/// removing the addresses, or the RST segments cannot be sent.
 ///
 /// # Errors
-/// If the kernel has no such function (`CONFIG_INET_DIAG_DESTROY`), or does not allow it (`CAP_NET_ADMIN`).
+/// Fails without `CONFIG_INET_DIAG_DESTROY` or `CAP_NET_ADMIN`.
 pub fn hang_up(ips: &[IpAddr]) -> io::Result<Vec<usize>> {
     let socket = open()?;
     let mut ended = vec![0; ips.len()];
@@ -135,7 +135,7 @@ pub fn hang_up(ips: &[IpAddr]) -> io::Result<Vec<usize>> {
         socket.send(&order(family, &id), 0)?;
         read(&socket, |kind, body| if kind == NLMSG_ERROR { verdict(body).map(|()| true) } else { Ok(false) })
             .map(|()| ended[whose] += 1)
-            .or_else(|error| if error.raw_os_error() == Some(2) { Ok(()) } else { Err(error) })?; // gone by itself
+            .or_else(|error| if error.raw_os_error() == Some(2) { Ok(()) } else { Err(error) })?; // Already closed.
     }
     Ok(ended)
 }
@@ -146,9 +146,9 @@ mod tests {
     use std::io::Read;
     use std::net::{TcpListener, TcpStream};
 
-    /// As root the connection ends on both sides and others do not; without rights the kernel says so.
+    /// As root, both ends see the reset. Without privileges, the kernel returns EPERM.
     #[test]
-    fn connections_of_one_address_end_and_others_do_not() {
+    fn resets_only_connections_of_the_given_addresses() {
         let pair = |ip: &str| {
             let listener = TcpListener::bind((ip, 0)).unwrap();
             let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
@@ -175,6 +175,6 @@ mod tests {
         assert_eq!(kind(mapped.read(&mut byte)), io::ErrorKind::ConnectionReset);
         other.set_nonblocking(true).unwrap();
         assert_eq!(kind(other.read(&mut byte)), io::ErrorKind::WouldBlock);
-        assert!(TcpStream::connect(listener.local_addr().unwrap()).is_ok(), "the listener is none of its business");
+        assert!(TcpStream::connect(listener.local_addr().unwrap()).is_ok(), "the listener is unaffected");
     }
 }

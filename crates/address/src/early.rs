@@ -1,24 +1,24 @@
-//! Most services are told to listen on the address that their clients know, and the addresses of a role come last: the services have to be able
-//! to bind to them before.
+//! Lets services bind to a floating address before it is added. Addresses are added last, but most services are
+//! configured to listen on them.
 
 use crate::{AddressError, Netlink, Placed};
 use ipnetwork::IpNetwork;
 use std::path::{Path, PathBuf};
 
-/// The kernel's number of the loopback interface, in every network namespace.
+/// The index of the loopback interface in every network namespace.
 pub const LOOPBACK: u32 = 1;
 
-/// Lets programs bind to `addresses`, while nothing from outside comes in by them.
+/// Lets programs bind to `addresses` without attracting traffic for them.
 ///
 /// # Errors
-/// If the kernel allows neither of the two ways.
+/// Fails if neither `ip_nonlocal_bind` nor a loopback address can be set.
 pub fn let_programs_bind(addresses: &[Placed]) -> Result<(), AddressError> {
     let mut done = Ok(());
     for address in addresses {
         let family = if address.net.is_ipv4() { "ipv4" } else { "ipv6" };
         let switch = PathBuf::from(format!("/proc/sys/net/{family}/ip_nonlocal_bind"));
         if !turn_on(&switch) {
-            // In a container that has no say in this. Neighbours who ask for the address are answered a moment early there.
+            // The sysctl is read-only in some containers. With this fallback, ARP requests are answered slightly early.
             let added = Netlink::new().and_then(|mut netlink| netlink.add(LOOPBACK, alone(address.net), None));
             done = done.and(added.map(drop));
         }
@@ -30,7 +30,7 @@ fn turn_on(switch: &Path) -> bool {
     std::fs::read(switch).is_ok_and(|now| now == b"1\n") || std::fs::write(switch, "1\n").is_ok()
 }
 
-/// An address as the loopback interface has it.
+/// Returns the address with a host prefix (/32 or /128).
 #[must_use]
 pub fn alone(net: IpNetwork) -> IpNetwork {
     IpNetwork::from(net.ip())

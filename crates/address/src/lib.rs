@@ -1,4 +1,4 @@
-//! IP addresses on interfaces, by netlink: add with a finite lifetime, remove, list, watch, announce, hang up, hear that they answer.
+//! Floating IP addresses: adding, removing, watching and announcing them, and resetting their connections.
 
 pub mod announce;
 mod answer;

@@ -1,4 +1,4 @@
-//! What an interface is like at the moment (netdevice(7)): a bond changes its hardware address, and cables are pulled.
+//! The current state of an interface (netdevice(7)). Both the carrier and a bond's MAC address can change.
 
 use nix::libc::{self, c_char};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};
@@ -6,27 +6,27 @@ use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::Path;
 
-/// What it is now.
+/// The MAC address and carrier state of an interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Link {
-    /// Its Ethernet address, if it has one.
+    /// The MAC address, if this is an Ethernet interface.
     pub mac: Option<[u8; 6]>,
-    /// It is up, and so is the other end of its cable. A bridge without ports has no cable to be pulled.
+    /// Whether the interface is up and has carrier. A bridge without ports only needs to be up.
     pub carrier: bool,
 }
 
 impl Link {
-    /// The interface of that name, which may be an alternative one of at most 15 letters.
+    /// Queries an interface by its name or an alternative name.
     ///
     /// # Errors
-    /// If there is none.
+    /// Fails if the interface does not exist.
     pub fn of(interface: &str) -> io::Result<Link> {
         let interface = &crate::netlink::kernel_name(interface);
         let socket = socket(AddressFamily::Inet, SockType::Datagram, SockFlag::SOCK_CLOEXEC, None)?;
         let (mut flags, mut address) = (request(interface)?, request(interface)?);
         ask(&socket, libc::SIOCGIFFLAGS, &mut flags)?;
         ask(&socket, libc::SIOCGIFHWADDR, &mut address)?;
-        // SAFETY: the kernel has filled in the member that belongs to each question.
+        // SAFETY: each ioctl has initialised the union member that is read here.
         #[allow(unsafe_code)]
         let (flags, address) = unsafe { (flags.ifr_ifru.ifru_flags, address.ifr_ifru.ifru_hwaddr) };
         let mut mac = [0; 6];
@@ -39,7 +39,7 @@ impl Link {
 }
 
 fn request(interface: &str) -> io::Result<libc::ifreq> {
-    // SAFETY: plain data, for which zeros are a value.
+    // SAFETY: `ifreq` is plain data, and all zeros is a valid value.
     #[allow(unsafe_code)]
     let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
     if interface.len() >= request.ifr_name.len() {
@@ -52,13 +52,13 @@ fn request(interface: &str) -> io::Result<libc::ifreq> {
 }
 
 fn ask(socket: &OwnedFd, question: libc::Ioctl, request: &mut libc::ifreq) -> io::Result<()> {
-    // SAFETY: both questions take a `struct ifreq` with a name that ends, and write into it.
+    // SAFETY: both ioctls take a writable `struct ifreq` with a NUL-terminated name.
     #[allow(unsafe_code)]
     let answer = unsafe { libc::ioctl(socket.as_raw_fd(), question as _, std::ptr::from_mut(request)) };
     if answer < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
-/// It is a bridge, for what this machine itself will run.
+/// Returns whether the interface is an empty bridge, such as one for local guests that have not started.
 fn has_no_ports(interface: &str) -> bool {
     let ports = std::fs::read_dir(Path::new("/sys/class/net").join(interface).join("brif"));
     ports.is_ok_and(|mut ports| ports.next().is_none())

@@ -1,4 +1,4 @@
-//! rtnetlink, synchronously: a request, its answer.
+//! A synchronous rtnetlink client.
 
 use crate::bpf::{HALF, only_if};
 use crate::early::alone;
@@ -21,37 +21,37 @@ use std::time::Duration;
 const RTMGRP_LINK: u32 = 1;
 const RTMGRP_IPV4_IFADDR: u32 = 0x10;
 const RTMGRP_IPV6_IFADDR: u32 = 0x100;
-/// Of the way to the neighbours of an address: any that the machine has by an address of its own goes first.
+/// Metric of the subnet route of a floating address. The routes of the host's own addresses take precedence.
 const LAST_RESORT: u32 = 4242;
 
-/// A lifetime without an end.
+/// An infinite address lifetime.
 const FOR_EVER: u32 = u32::MAX;
-/// For how long an address may be one that the machine itself speaks by.
+/// A preferred lifetime of zero, which excludes the address from source address selection.
 const DEPRECATED: u32 = 0;
 
-/// What the kernel, or its absence, says.
+/// An error from an address operation.
 #[derive(Debug, thiserror::Error)]
 pub enum AddressError {
-    #[error("there is no interface {0}; `ip link` lists them")]
+    #[error("interface {0} does not exist (list interfaces with `ip link`)")]
     NoInterface(String),
     #[error("netlink: {0}")]
     Socket(#[from] io::Error),
     #[error("the kernel refused to {what} {net}: {source}")]
     Refused { what: &'static str, net: IpNetwork, source: io::Error },
-    #[error("the kernel's answer was not understood: {0}")]
+    #[error("cannot decode the netlink reply: {0}")]
     Garbled(String),
 }
 
-/// The kernel's number of the interface called `name`, which may be one of its alternative names.
+/// Returns the index of the interface `name`, which may be an alternative name.
 ///
 /// # Errors
-/// If there is none.
+/// Fails if the interface does not exist.
 pub fn interface_index(name: &str) -> Result<u32, AddressError> {
     let none = || AddressError::NoInterface(name.to_owned());
     nix::net::if_::if_nametoindex(name).ok().or_else(|| Some(by_long_name(name)?.header.index)).ok_or_else(none)
 }
 
-/// What the kernel itself calls the interface `name`; the same, where it cannot say.
+/// Resolves a long alternative name to the primary name. Other names are returned unchanged.
 #[must_use]
 pub fn kernel_name(name: &str) -> String {
     let own = |link: LinkMessage| {
@@ -64,7 +64,7 @@ pub fn kernel_name(name: &str) -> String {
     (!short).then(|| by_long_name(name).and_then(own)).flatten().unwrap_or_else(|| name.to_owned())
 }
 
-/// An alternative name has room for more letters than the usual call.
+/// Looks up an alternative name, which may be too long for `if_nametoindex`.
 fn by_long_name(name: &str) -> Option<LinkMessage> {
     const IFLA_ALT_IFNAME: u16 = 53;
     let mut query = LinkMessage::default();
@@ -93,8 +93,8 @@ fn message(index: u32, net: IpNetwork) -> AddressMessage {
     message
 }
 
-/// An address may be there with another prefix length than ours: an earlier version's, or one of somebody's hand. One of IPv4 is found by itself,
-/// however long its prefix is, and there may be several: whoever removes asks until none is left.
+/// Builds the requests that remove `net`. An earlier release or an operator may have added it with another prefix
+/// length. The IPv4 request matches any prefix length, so callers repeat it until no match is left.
 fn removals(index: u32, net: IpNetwork) -> Vec<RouteNetlinkMessage> {
     let with = |net| {
         let mut message = message(index, net);
@@ -107,7 +107,8 @@ fn removals(index: u32, net: IpNetwork) -> Vec<RouteNetlinkMessage> {
     std::iter::once(with(alone(net))).chain(other).collect()
 }
 
-/// The way to the neighbours of `net`. One of IPv4 is by that address, and goes with it; the kernel lets one of IPv6 stay, so that it has an end.
+/// Builds the subnet route of `net`. The kernel removes an IPv4 route with its source address; an IPv6 route needs its
+/// own expiry.
 fn way(index: u32, net: IpNetwork, seconds: u32) -> RouteNetlinkMessage {
     let mut message = RouteMessage::default();
     message.header = RouteHeader {
@@ -145,10 +146,10 @@ fn bytes(payload: RouteNetlinkMessage, flags: u16, sequence: u32) -> Vec<u8> {
 }
 
 impl Netlink {
-    /// A new socket.
+    /// Opens a socket.
     ///
     /// # Errors
-    /// If the kernel gives none.
+    /// Fails if the socket cannot be opened.
     pub fn new() -> Result<Netlink, AddressError> {
         let mut socket = Socket::new(NETLINK_ROUTE)?;
         socket.bind_auto()?;
@@ -156,7 +157,7 @@ impl Netlink {
         Ok(Netlink { socket, sequence: 0 })
     }
 
-    /// Sends a request; the messages that answer it.
+    /// Sends a request and returns its replies.
     pub(crate) fn ask(
         &mut self,
         payload: RouteNetlinkMessage,
@@ -174,7 +175,7 @@ impl Netlink {
                 let length = usize::try_from(answer.header.length).unwrap_or(usize::MAX).next_multiple_of(4);
                 rest = rest.get(length..).unwrap_or_default();
                 if answer.header.sequence_number != self.sequence {
-                    continue; // the answer to a request that was given up
+                    continue; // A reply to an abandoned request.
                 }
                 match answer.payload {
                     NetlinkPayload::InnerMessage(inner) => answers.push(inner),
@@ -187,18 +188,18 @@ impl Netlink {
         }
     }
 
-    /// Puts `net` on the interface, or prolongs it there. The kernel removes it after `lifetime` (whole seconds) unless
-    /// this is called again; `None` lasts for ever. An IPv6 address skips duplicate address detection: the lease, or
-    /// our own probe, has proven it unique already.
+    /// Adds `net` to the interface or renews it. The kernel removes it after `lifetime` (whole seconds), or never for
+    /// `None`. IPv6 duplicate address detection is skipped, because the lease or our own probe has established
+    /// uniqueness.
     ///
-    /// It stands alone (/32, /128). As a second one of its subnet an IPv4 address would become the first when somebody takes the machine's own
-    /// away for a moment, as a restart of the network does: the machine would speak to all neighbours by it from then on, and its own
-    /// would go with it. Of IPv6 the machine would take the one that came last, unless that is deprecated (RFC 6724), which matters to nobody
-    /// who comes in by it; and the way of the other to the neighbours would end with this one's lifetime.
-    /// Where the machine has no address of its own there, the way to the neighbours is by this one.
+    /// The address gets a host prefix (/32, /128). As a secondary IPv4 address it would be promoted when a network
+    /// restart briefly removes the host's own address. It would then become the source address, and removing it would
+    /// remove the host's address too. For IPv6 the kernel prefers the newest source address unless it is deprecated
+    /// (RFC 6724), which does not affect incoming connections, and a shared prefix route would expire with this
+    /// address. A low-priority subnet route serves hosts that have no address of their own in the subnet.
     ///
     /// # Errors
-    /// If the kernel refuses.
+    /// Fails if the kernel rejects the address.
     pub fn add(&mut self, index: u32, net: IpNetwork, lifetime: Option<Duration>) -> Result<(), AddressError> {
         let mut message = message(index, alone(net));
         let seconds = lifetime.map_or(FOR_EVER, |span| u32::try_from(span.as_secs()).unwrap_or(FOR_EVER - 1).max(1));
@@ -215,17 +216,18 @@ impl Netlink {
             Err(other) => return Err(other),
         }
         if net != alone(net) {
-            // It is there already, which prolongs one that has an end, or the interface is down: whoever prolongs the address tries again.
+            // An error means that the route exists, which renews its expiry, or that the interface is down. The next
+            // renewal retries.
             let alike = if net.is_ipv4() { NLM_F_EXCL } else { 0 };
             let _ = self.ask(way(index, net, seconds), NLM_F_ACK | NLM_F_CREATE | alike);
         }
         Ok(())
     }
 
-    /// Takes `net` off the interface. False: it was not there.
+    /// Removes `net` from the interface and returns whether it was present.
     ///
     /// # Errors
-    /// If the kernel refuses.
+    /// Fails if the kernel rejects the request.
     pub fn delete(&mut self, index: u32, net: IpNetwork) -> Result<bool, AddressError> {
         let mut was_there = false;
         for removal in removals(index, net) {
@@ -245,17 +247,13 @@ impl Netlink {
                 Err(other) => return Err(other),
             }
         }
-        Err(AddressError::Refused {
-            what: "remove",
-            net,
-            source: io::Error::other("somebody puts it back all the time"),
-        })
+        Err(AddressError::Refused { what: "remove", net, source: io::Error::other("another program keeps adding it") })
     }
 
-    /// Where `ip` is on this machine: interfaces and prefix lengths.
+    /// Returns the interface index and prefix length of every local instance of `ip`.
     ///
     /// # Errors
-    /// If the kernel does not say.
+    /// Fails if the addresses cannot be listed.
     pub fn find(&mut self, ip: IpAddr) -> Result<Vec<(u32, u8)>, AddressError> {
         let mut query = AddressMessage::default();
         query.header.family = if ip.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
@@ -281,16 +279,16 @@ fn ip_of(message: &AddressMessage) -> Option<IpAddr> {
     })
 }
 
-/// More than one address can have, so that removing ends.
+/// The number of possible IPv4 prefix lengths, which bounds the removal loop.
 const PREFIX_LENGTHS: usize = 33;
 
-/// Whether the kernel's error says that there is no such address, or no such interface.
+/// Returns whether the errno means that the address or the interface does not exist.
 fn is_gone(error: i32) -> bool {
     use nix::libc::{EADDRNOTAVAIL, ENODEV};
     matches!(error, EADDRNOTAVAIL | ENODEV)
 }
 
-/// A removal, made ready beforehand so that carrying it out allocates nothing.
+/// An address removal that is prepared in advance, so that executing it does not allocate.
 pub struct Delete {
     requests: Vec<Vec<u8>>,
     answer: Vec<u8>,
@@ -303,7 +301,7 @@ impl Delete {
         Delete { requests: requests.collect(), answer: vec![0; 4096] }
     }
 
-    /// Removes the address. True: it is gone, or was not there.
+    /// Removes the address and returns whether it is now absent.
     pub fn carry_out(&mut self, netlink: &Netlink) -> bool {
         let mut gone = true;
         for request in 0..self.requests.len() {
@@ -322,7 +320,7 @@ impl Delete {
         false
     }
 
-    /// The kernel's answer to one request: an error, or 0.
+    /// Sends one request and returns its errno, or 0 on success.
     fn once(&mut self, netlink: &Netlink, request: usize) -> Option<i32> {
         netlink.socket.send(&self.requests[request], 0).ok()?;
         let mut room = self.answer.as_mut_slice();
@@ -333,27 +331,27 @@ impl Delete {
     }
 }
 
-/// `struct nlmsghdr`: where its type is; the types of a removal, and of an interface that has changed.
+/// Offset of the message type in `struct nlmsghdr`.
 const TYPE: u32 = 4;
 const RTM_DELADDR: u16 = 21;
 const RTM_NEWLINK: u16 = 16;
 
-/// Tells when something of this machine's network changes.
+/// A subscription to address or link notifications.
 pub struct Watch(Socket);
 
 impl Watch {
-    /// Tells when an address is removed. Not when one comes: whoever prolongs an address would wake itself up each time.
+    /// Subscribes to address removals. Additions are filtered out, because every renewal would cause a wake-up.
     ///
     /// # Errors
-    /// If the kernel gives no socket.
+    /// Fails if the socket cannot be opened.
     pub fn removals() -> Result<Watch, AddressError> {
         Watch::open(RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR, RTM_DELADDR)
     }
 
-    /// Tells when an interface gets another hardware address, when its cable is pulled or put in, when it comes.
+    /// Subscribes to new interfaces and to changes of MAC address or carrier.
     ///
     /// # Errors
-    /// If the kernel gives no socket.
+    /// Fails if the socket cannot be opened.
     pub fn links() -> Result<Watch, AddressError> {
         Watch::open(RTMGRP_LINK, RTM_NEWLINK)
     }
@@ -363,13 +361,13 @@ impl Watch {
         socket.bind(&SocketAddr::new(0, groups))?;
         socket.set_non_blocking(true)?;
         let watch = Watch(socket);
-        // Classic BPF reads in network order, and the kernel writes its own.
+        // Classic BPF loads in network byte order, but netlink uses host byte order.
         let kind = u16::from_be_bytes(kind.to_ne_bytes());
         SockRef::from(&watch).attach_filter(&only_if(&[(HALF, TYPE, kind.into())]))?;
         Ok(watch)
     }
 
-    /// Forgets what has come in so far.
+    /// Discards pending notifications.
     pub fn drain(&self) {
         let mut buffer = [0_u8; 4096];
         while self.0.recv(&mut buffer.as_mut_slice(), 0).is_ok() {}
@@ -397,9 +395,9 @@ mod tests {
         woken
     }
 
-    /// The kernel tells before it answers the request, so that nothing has to be waited for. In a network namespace of this thread's own.
+    /// Runs in a private network namespace. The kernel notifies before it acknowledges, so no waiting is needed.
     #[test]
-    fn a_removal_wakes_and_an_address_that_comes_or_is_prolonged_does_not() {
+    fn only_removals_wake_the_watch() {
         if nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).is_err() {
             return assert!(!nix::unistd::geteuid().is_root());
         }
@@ -409,13 +407,13 @@ mod tests {
             netlink.add(index, net, Some(Duration::from_secs(60))).unwrap();
             netlink.add(index, net, Some(Duration::from_secs(90))).unwrap();
             assert_eq!(netlink.find(net.ip()).unwrap(), [(index, alone(net).prefix())]);
-            assert!(!woken(&watch), "{net} came");
+            assert!(!woken(&watch), "{net} was added");
             netlink.delete(index, net).unwrap();
-            assert!(woken(&watch), "{net} went");
+            assert!(woken(&watch), "{net} was removed");
         }
     }
 
-    /// What `ip` says of the namespace of this thread.
+    /// Runs `ip` in this thread's namespace and returns its output.
     fn ip(words: &str) -> String {
         let done = std::process::Command::new("ip").args(words.split(' ')).output().unwrap();
         assert!(done.status.success(), "ip {words}: {}", String::from_utf8_lossy(&done.stderr));
@@ -432,10 +430,9 @@ mod tests {
         Delete::prepare(index, net).carry_out(netlink)
     }
 
-    /// Where the machine has learnt its own address from a router, the way to its neighbours has an end, which whoever has another address of the
-    /// subnet must not move.
+    /// The prefix route of an autoconfigured address has an expiry, which a floating address must not change.
     #[test]
-    fn the_machine_does_not_speak_by_an_ipv6_address_of_a_role_and_keeps_its_way_to_the_neighbours() {
+    fn floating_ipv6_address_changes_neither_source_address_nor_prefix_route() {
         if nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).is_err() {
             return assert!(!nix::unistd::geteuid().is_root());
         }
@@ -445,10 +442,7 @@ mod tests {
         let (mut netlink, index) = (Netlink::new().unwrap(), interface_index("one").unwrap());
         let net: IpNetwork = "2001:db8::9/64".parse().unwrap();
         netlink.add(index, net, Some(Duration::from_secs(60))).unwrap();
-        assert!(
-            ip("-6 route get 2001:db8::77").contains("dev one"),
-            "the way to the neighbours, where there is no other"
-        );
+        assert!(ip("-6 route get 2001:db8::77").contains("dev one"), "the fallback subnet route exists");
         netlink.delete(index, net).unwrap();
         ip("addr add 2001:db8::1/64 dev one nodad valid_lft 3000 preferred_lft 3000");
         for _ in 0..2 {
@@ -466,14 +460,14 @@ mod tests {
                 ip("addr add 2001:db8::9/64 dev one nodad");
             }
             assert!(removed(&mut netlink, index, net));
-            assert_eq!(ip("-o addr show to 2001:db8::9"), "", "with one of an earlier version, or of somebody's hand");
+            assert_eq!(ip("-o addr show to 2001:db8::9"), "", "every prefix length is removed");
         }
         assert!(!netlink.delete(index, net).unwrap(), "it was not there");
         assert!(ip("-o addr show to 2001:db8::1").contains("2001:db8::1/64"));
     }
 
     #[test]
-    fn the_machine_keeps_its_own_address_and_speaks_by_it_whatever_a_restart_of_its_network_does() {
+    fn host_address_stays_the_source_across_a_network_restart() {
         if nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).is_err() {
             return assert!(!nix::unistd::geteuid().is_root());
         }
@@ -483,10 +477,7 @@ mod tests {
         let (mut netlink, index) = (Netlink::new().unwrap(), interface_index("one").unwrap());
         let net: IpNetwork = "192.0.2.9/24".parse().unwrap();
         netlink.add(index, net, Some(Duration::from_secs(60))).unwrap();
-        assert!(
-            ip("route get 192.0.2.77").contains("dev one src 192.0.2.9"),
-            "the way to the neighbours, where there is no other"
-        );
+        assert!(ip("route get 192.0.2.77").contains("dev one src 192.0.2.9"), "the fallback subnet route exists");
         for _ in 0..2 {
             ip("addr add 192.0.2.1/24 dev one");
             assert!(ip("route get 192.0.2.77").contains("dev one src 192.0.2.1"));
@@ -495,13 +486,13 @@ mod tests {
         }
         ip("addr add 192.0.2.1/24 dev one");
         netlink.delete(index, net).unwrap();
-        assert_eq!(ip("route").lines().count(), 1, "its way goes with it");
+        assert_eq!(ip("route").lines().count(), 1, "the route is removed with the address");
         assert!(ip("-o addr show to 192.0.2.1").contains("192.0.2.1/24"));
         for removed in [netlink_removes, gate_removes] {
             netlink.add(index, net, None).unwrap();
             ip("addr add 192.0.2.9/24 dev one");
             assert!(removed(&mut netlink, index, net));
-            assert_eq!(ip("-o addr show to 192.0.2.9"), "", "with one of an earlier version, or of somebody's hand");
+            assert_eq!(ip("-o addr show to 192.0.2.9"), "", "every prefix length is removed");
         }
         assert!(!netlink.delete(index, net).unwrap(), "it was not there");
     }

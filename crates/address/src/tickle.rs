@@ -1,6 +1,7 @@
-//! Connections that ended without a word, with the machine that had their address before. Whoever only waits for an answer there hears
-//! of it by what is called a tickle: this machine sends him an acknowledgement that can't be right. He answers with the numbers that are,
-//! and the kernel here, which has no such connection, resets it by them. A connection that lives takes no notice.
+//! Tickle ACKs, which reset clients' connections to the previous owner of an address.
+//!
+//! This host sends an ACK with invalid sequence numbers. The client replies with the correct ones, and the local
+//! kernel, which has no such connection, responds with a valid RST. Live connections are unaffected.
 
 use crate::announce::checksum;
 use socket2::{Domain, Protocol, Socket, Type};
@@ -8,15 +9,15 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 
 const TCP: u8 = 6;
-/// The kernel adds no header to what goes out by this protocol (raw(7), `IPPROTO_RAW`).
+/// With this protocol the caller supplies the IP header (raw(7)).
 const WITH_HEADER: i32 = 255;
 const HALF: u32 = 1 << 31;
 
-/// Tickles the far end of each of `connections`, which are in order: this machine's end, and the other. `guess`: another one each time, as it
-/// might be right once.
+/// Sends tickle ACKs for `connections`, a sorted list of `(local, remote)` pairs. Vary `guess` between calls, because
+/// it may happen to be a valid sequence number.
 ///
 /// # Errors
-/// The last one, if some could not be sent: an address is not here, or this program may not send for it (`CAP_NET_RAW`).
+/// Fails if a packet cannot be sent, because its source address is not local or `CAP_NET_RAW` is missing.
 pub fn tickle(connections: &[(SocketAddr, SocketAddr)], guess: u32) -> io::Result<()> {
     let mut done = Ok(());
     for of_one in connections.chunk_by(|one, next| one.0.ip() == next.0.ip()) {
@@ -28,26 +29,27 @@ pub fn tickle(connections: &[(SocketAddr, SocketAddr)], guess: u32) -> io::Resul
 fn tickle_from(ip: IpAddr, connections: &[(SocketAddr, SocketAddr)], guess: u32) -> io::Result<()> {
     let domain = if ip.is_ipv4() { Domain::IPV4 } else { Domain::IPV6 };
     let socket = Socket::new(domain, Type::RAW, Some(Protocol::from(WITH_HEADER)))?;
-    socket.bind(&SocketAddr::new(ip, 0).into())?; // the way may depend on it
+    socket.bind(&SocketAddr::new(ip, 0).into())?; // Routing may depend on the source address.
     let mut done = Ok(());
     for (local, client) in connections {
-        // Firewalls that follow connections let through what seems late, and drop what seems early: one of these is late by both numbers.
+        // Stateful firewalls pass old segments and drop those ahead of the window. One combination is old in both
+        // numbers.
         for (sequence, acknowledged) in [(0, 0), (0, HALF), (HALF, 0), (HALF, HALF)] {
-            let numbers = (guess.wrapping_add(sequence), guess.wrapping_add(acknowledged));
-            let sent = socket.send_to(&packet(*local, *client, numbers), &SocketAddr::new(client.ip(), 0).into());
+            let ack = packet(*local, *client, guess.wrapping_add(sequence), guess.wrapping_add(acknowledged));
+            let sent = socket.send_to(&ack, &SocketAddr::new(client.ip(), 0).into());
             done = done.and(sent.map(drop));
         }
     }
     done
 }
 
-/// An acknowledgement without data (RFC 9293), in a packet.
-fn packet(from: SocketAddr, to: SocketAddr, (sequence, acknowledged): (u32, u32)) -> Vec<u8> {
+/// Builds an IP packet containing a bare ACK (RFC 9293).
+fn packet(from: SocketAddr, to: SocketAddr, sequence: u32, acknowledged: u32) -> Vec<u8> {
     let mut tcp = [from.port().to_be_bytes(), to.port().to_be_bytes()].concat();
     tcp.extend(sequence.to_be_bytes());
     tcp.extend(acknowledged.to_be_bytes());
     tcp.extend([0x50, 0x10, 4, 0, 0, 0, 0, 0]);
-    let sum = checksum((from.ip(), to.ip()), TCP, &tcp);
+    let sum = checksum(from.ip(), to.ip(), TCP, &tcp);
     tcp[16..18].copy_from_slice(&sum);
     let header = match (from.ip(), to.ip()) {
         // The kernel fills in length and checksum.
@@ -57,7 +59,7 @@ fn packet(from: SocketAddr, to: SocketAddr, (sequence, acknowledged): (u32, u32)
         (IpAddr::V6(from), IpAddr::V6(to)) => {
             [&[0x60, 0, 0, 0, 0, 20, TCP, 64][..], &from.octets(), &to.octets()].concat()
         }
-        _ => Vec::new(), // there is no such connection, and the kernel refuses this
+        _ => Vec::new(), // Mixed families cannot occur, and the kernel would reject the packet.
     };
     [header, tcp].concat()
 }
@@ -70,9 +72,9 @@ mod tests {
     use std::net::{TcpListener, TcpStream};
     use std::time::Duration;
 
-    /// In a network namespace of this thread's own, where servers die without a word.
+    /// Runs in a private network namespace. `TCP_REPAIR` closes the server side without sending anything.
     #[test]
-    fn who_waits_for_a_dead_server_hears_of_it_and_a_connection_that_lives_goes_on() {
+    fn resets_orphaned_connections_and_spares_live_ones() {
         if nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).is_err() {
             return assert!(!nix::unistd::geteuid().is_root());
         }
@@ -97,6 +99,6 @@ mod tests {
             assert_eq!(served.read(&mut [0]).unwrap(), 1);
         }
         let elsewhere = ["192.0.2.1:80", "192.0.2.2:4000"].map(|end| end.parse().unwrap());
-        assert!(tickle(&[elsewhere.into()], 0).is_err(), "its address is not here");
+        assert!(tickle(&[elsewhere.into()], 0).is_err(), "the source address is not local");
     }
 }
