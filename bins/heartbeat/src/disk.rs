@@ -21,31 +21,31 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc::{Receiver, channel};
 
 /// The heartbeat disk and this node's slot on it.
-pub struct Disk {
+pub struct HeartbeatDisk {
     disk: SharedDisk,
     cluster: u64,
-    places: Vec<NodeId>,
+    slots: Vec<NodeId>,
     me: usize,
 }
 
 /// The result of one write-and-read round.
 #[derive(Debug, Default)]
-pub struct Read {
+pub struct DiskRound {
     pub beats: Vec<DiskBeat>,
     /// A poison pill addressed to the current boot of this node.
     pub pill: Option<Pill>,
     /// Duration of the round.
-    pub took: Duration,
+    pub elapsed: Duration,
     /// The I/O error, if the round failed.
     pub failed: Option<String>,
 }
 
-impl Disk {
+impl HeartbeatDisk {
     /// Takes the disk that systemd opened for this daemon (`OpenFile=`).
     ///
     /// # Errors
     /// Fails if the disk is missing or has no slot for this node.
-    pub fn passed(config: &Config, me: NodeId) -> Result<Disk, String> {
+    pub fn from_systemd(config: &Config, me: NodeId) -> Result<HeartbeatDisk, String> {
         let shown = config.disk.as_deref().unwrap_or(Path::new("?")).display();
         let disk = SharedDisk::passed("disk");
         let disk = disk.ok_or_else(|| {
@@ -54,48 +54,49 @@ impl Disk {
         let cluster = config.disk_id();
         let first = disk.read(0).map_err(|error| format!("{shown}: {error}"))?;
         let help = "hotspare-heartbeat format";
-        let places =
+        let slots =
             decode_places(cluster, &first).map_err(|why| format!("{shown}: {why}\nInitialise it with: {help}"))?;
-        let mine = places.iter().position(|node| *node == me);
+        let mine = slots.iter().position(|node| *node == me);
         let me =
             mine.ok_or_else(|| format!("{shown} has no slot for this node\nReinitialise it with: {help} --again"))?;
-        Ok(Disk { disk, cluster, places, me })
+        Ok(HeartbeatDisk { disk, cluster, slots, me })
     }
 
     /// Writes this node's heartbeat and reads those of the other nodes.
-    fn turn(&self, own: &DiskBeat) -> io::Result<Read> {
+    fn run_round(&self, own: &DiskBeat) -> io::Result<DiskRound> {
         self.disk.write(beat_block(self.me), &encode_disk_beat(self.cluster, own))?;
-        let mut found = Read::default();
-        for (place, node) in self.places.iter().enumerate() {
-            if place == self.me {
-                let page = self.disk.read(beat_block(place) + 1)?;
+        let mut found = DiskRound::default();
+        for (slot, node) in self.slots.iter().enumerate() {
+            if slot == self.me {
+                let page = self.disk.read(beat_block(slot) + 1)?;
                 let meant = |pill: &Pill| pill.node == *node && pill.boot == own.boot;
                 found.pill = decode_pill(self.cluster, &page).ok().filter(meant);
                 continue;
             }
             // A torn block is skipped and read again in the next round.
-            let page = self.disk.read(beat_block(place))?;
+            let page = self.disk.read(beat_block(slot))?;
             found.beats.extend(decode_disk_beat(self.cluster, &page).ok().filter(|beat| beat.node == *node));
         }
         Ok(found)
     }
 
     /// Starts the I/O thread, which runs one round per heartbeat. Heartbeats are dropped while a round is in progress.
-    pub fn serve(self) -> (SyncSender<DiskBeat>, Receiver<Read>) {
-        let (asks, asked) = sync_channel::<DiskBeat>(0);
+    pub fn serve(self) -> (SyncSender<DiskBeat>, Receiver<DiskRound>) {
+        let (requests, pending) = sync_channel::<DiskBeat>(0);
         let (answers, read) = channel(1);
         std::thread::spawn(move || {
-            while let Ok(own) = asked.recv() {
+            while let Ok(own) = pending.recv() {
                 let began = Instant::now();
-                let mut found =
-                    self.turn(&own).unwrap_or_else(|error| Read { failed: Some(error.to_string()), ..Read::default() });
-                found.took = began.elapsed();
+                let mut found = self
+                    .run_round(&own)
+                    .unwrap_or_else(|error| DiskRound { failed: Some(error.to_string()), ..DiskRound::default() });
+                found.elapsed = began.elapsed();
                 if answers.blocking_send(found).is_err() {
                     return;
                 }
             }
         });
-        (asks, read)
+        (requests, read)
     }
 }
 
@@ -130,8 +131,8 @@ pub fn format(config: &Config, again: bool) -> Result<Exit, Failure> {
     if !again {
         match decode_places(config.disk_id(), &first) {
             Err(Unread::Blank) => {}
-            Ok(places) => {
-                return Err(refused(format!("it already has slots for {} nodes of this cluster", places.len())));
+            Ok(slots) => {
+                return Err(refused(format!("it already has slots for {} nodes of this cluster", slots.len())));
             }
             Err(why) => return Err(refused(format!("it is not empty: {why}"))),
         }
@@ -166,13 +167,13 @@ mod tests {
         config.disk = Some(file.path().into());
         let disk = SharedDisk::open(file.path()).unwrap();
         disk.write(16, &[1; BLOCK]).unwrap(); // where btrfs has its superblock
-        let said = format(&config, false).unwrap_err().message;
-        assert!(said.contains("at byte offset 65536"), "{said}");
+        let message = format(&config, false).unwrap_err().message;
+        assert!(message.contains("at byte offset 65536"), "{message}");
         assert_eq!(disk.read(16).unwrap(), [1; BLOCK]);
         format(&config, true).unwrap();
         assert_eq!(disk.read(16).unwrap(), [0; BLOCK]);
         assert_eq!(decode_places(config.disk_id(), &disk.read(0).unwrap()).unwrap().len(), 3);
-        let said = format(&config, false).unwrap_err().message;
-        assert!(said.contains("already has slots for 3 nodes"), "{said}");
+        let message = format(&config, false).unwrap_err().message;
+        assert!(message.contains("already has slots for 3 nodes"), "{message}");
     }
 }

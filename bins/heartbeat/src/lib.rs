@@ -34,7 +34,7 @@ use tokio::sync::mpsc::{Receiver, channel};
 const BACKLOG: usize = 256;
 const LISTENERS_MAX: usize = 32;
 /// How long `listen --once` waits for the daemon.
-const PATIENCE: Duration = Duration::from_secs(10);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs `hotspare-heartbeat`.
 #[must_use]
@@ -66,13 +66,13 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
     let socket = Datagrams::bind(port, config);
     let mut socket = socket.map_err(Exit::Unavailable.why(format!("cannot listen on UDP port {port}")))?;
     let routes = routes(config, me, Port::Heartbeat);
-    let mut shared = Shared::open(config, me);
-    let mut peers = Peers::new(config, me, shared.thread.is_some(), clock::now());
+    let mut disk_link = DiskLink::open(config, me);
+    let mut peers = Peers::new(config, me, disk_link.thread.is_some(), clock::now());
     let (events, _) = broadcast::channel::<String>(BACKLOG);
-    let mut asks = accept();
+    let mut requests = accept();
     let boot = clock::boot_digest().map_err(Exit::OsErr.why("cannot read the boot ID"))?;
     let (bus, updates) = channel(16);
-    tokio::spawn(publish(peers.published(), updates));
+    tokio::spawn(publish(peers.bus_objects(), updates));
     let mut terminate = signal(SignalKind::terminate()).map_err(Exit::OsErr.why("cannot handle signals"))?;
     let mut alarm = Alarm::new().map_err(Exit::OsErr.why("cannot create a timer"))?;
     let mut next_beat = clock::now();
@@ -96,8 +96,8 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
                     }
                 }
             }
-            rung = alarm.until(next_beat.boot) => {
-                rung.map_err(Exit::OsErr.why("the timer failed"))?;
+            expired = alarm.until(next_beat.boot) => {
+                expired.map_err(Exit::OsErr.why("the timer failed"))?;
                 let now = clock::now();
                 next_beat = now.plus(peers.interval());
                 changed = peers.tick(now);
@@ -106,17 +106,17 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
                         socket.send(&datagram, &[SocketAddr::new(address, port)]);
                     }
                 }
-                shared.beat(|| peers.disk_beat(me.id, boot), now);
+                disk_link.beat(|| peers.disk_beat(me.id, boot), now);
                 notify::alive();
             }
-            Some(found) = shared.read() => {
+            Some(found) = disk_link.read() => {
                 let now = clock::now();
-                changed = peers.on_disk(now, me.id, &found.beats, found.took);
-                if let Some(pill) = shared.take(found) {
-                    pill::swallow(config, pill);
+                changed = peers.on_disk(now, me.id, &found.beats, found.elapsed);
+                if let Some(pill) = disk_link.finish_round(found) {
+                    pill::trigger_reset(config, pill);
                 }
             }
-            Some((once, guest)) = asks.recv() => stream_events(guest, once, peers.snapshot(clock::now()), events.subscribe()),
+            Some((once, connection)) = requests.recv() => stream_events(connection, once, peers.snapshot(clock::now()), events.subscribe()),
             _ = terminate.recv() => return Ok(Exit::Done),
         }
         if !changed.is_empty() {
@@ -124,46 +124,51 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
                 let _ = events.send(event.to_string()); // Fails only if there are no listeners.
             }
             notify::status(&peers.summary());
-            let _ = bus.try_send(peers.published());
+            let _ = bus.try_send(peers.bus_objects());
         }
     }
 }
 
 /// The optional heartbeat disk, as seen from the event loop.
-struct Shared {
-    thread: Option<(SyncSender<DiskBeat>, Receiver<disk::Read>)>,
+struct DiskLink {
+    thread: Option<(SyncSender<DiskBeat>, Receiver<disk::DiskRound>)>,
     late: Duration,
     /// Start of the round in progress.
     since: Option<Stamp>,
     /// Whether the disk has been logged as slow or failing.
-    told: bool,
+    warned: bool,
 }
 
-impl Shared {
-    fn open(config: &Config, me: &Node) -> Shared {
-        let disk = config.disk.as_ref().map(|_| disk::Disk::passed(config, me.id));
+impl DiskLink {
+    fn open(config: &Config, me: &Node) -> DiskLink {
+        let disk = config.disk.as_ref().map(|_| disk::HeartbeatDisk::from_systemd(config, me.id));
         let disk =
             disk.and_then(|disk| disk.inspect_err(|why| tracing::warn!("disk heartbeats are disabled: {why}")).ok());
-        Shared { thread: disk.map(disk::Disk::serve), late: config.heartbeat.late, since: None, told: false }
+        DiskLink {
+            thread: disk.map(disk::HeartbeatDisk::serve),
+            late: config.heartbeat.late,
+            since: None,
+            warned: false,
+        }
     }
 
     /// Passes a heartbeat to the I/O thread if it is idle.
     fn beat(&mut self, beat: impl FnOnce() -> DiskBeat, now: Stamp) {
-        let Some((asks, _)) = &self.thread else { return };
+        let Some((requests, _)) = &self.thread else { return };
         let waits = self.since.map(|since| now.longest_since(since));
-        if let Some(waits) = waits.filter(|waits| *waits > self.late / 2 && !self.told) {
-            self.told = true;
+        if let Some(waits) = waits.filter(|waits| *waits > self.late / 2 && !self.warned) {
+            self.warned = true;
             tracing::warn!(
                 "the heartbeat disk is slow: I/O pending for {waits:?}; a heartbeat is late after {:?}",
                 self.late
             );
         }
-        if self.since.is_none() && asks.try_send(beat()).is_ok() {
+        if self.since.is_none() && requests.try_send(beat()).is_ok() {
             self.since = Some(now);
         }
     }
 
-    async fn read(&mut self) -> Option<disk::Read> {
+    async fn read(&mut self) -> Option<disk::DiskRound> {
         match &mut self.thread {
             Some((_, read)) => read.recv().await,
             None => std::future::pending().await,
@@ -171,14 +176,14 @@ impl Shared {
     }
 
     /// Records a completed round and returns the poison pill it found, if any.
-    fn take(&mut self, found: disk::Read) -> Option<Pill> {
+    fn finish_round(&mut self, found: disk::DiskRound) -> Option<Pill> {
         self.since = None;
         match &found.failed {
-            Some(why) if !self.told => tracing::warn!("I/O error on the heartbeat disk: {why}"),
-            None if self.told && found.took < self.late / 2 => tracing::info!("the heartbeat disk has recovered"),
+            Some(why) if !self.warned => tracing::warn!("I/O error on the heartbeat disk: {why}"),
+            None if self.warned && found.elapsed < self.late / 2 => tracing::info!("the heartbeat disk has recovered"),
             _ => {}
         }
-        self.told = found.failed.is_some() || found.took >= self.late / 2;
+        self.warned = found.failed.is_some() || found.elapsed >= self.late / 2;
         found.pill
     }
 }
@@ -196,9 +201,9 @@ fn accept() -> Receiver<(bool, Guest)> {
     };
     tokio::spawn(async move {
         loop {
-            let (mut guest, sender) = (door.next().await, sender.clone());
+            let (mut connection, sender) = (door.next().await, sender.clone());
             tokio::spawn(async move {
-                let once = match guest.first_line().await {
+                let once = match connection.first_line().await {
                     Ok(None) => return,
                     Ok(Some(line)) => match serde_json::from_slice(&line) {
                         Ok(ControlRequest::Status) => Ok(true),
@@ -211,11 +216,11 @@ fn accept() -> Receiver<(bool, Guest)> {
                     Err(error) => Err(error.to_string()),
                 };
                 match once {
-                    Ok(once) => drop(sender.send((once, guest)).await),
+                    Ok(once) => drop(sender.send((once, connection)).await),
                     Err(reason) => {
                         let reply =
                             serde_json::to_string(&ControlReply::Error { reason, denied: false }).expect("plain data");
-                        let _ = guest.answer(format!("{reply}\n").as_bytes()).await;
+                        let _ = connection.answer(format!("{reply}\n").as_bytes()).await;
                     }
                 }
             });
@@ -224,17 +229,17 @@ fn accept() -> Receiver<(bool, Guest)> {
     receiver
 }
 
-fn stream_events(mut guest: Guest, once: bool, state: Vec<Json>, mut events: broadcast::Receiver<String>) {
+fn stream_events(mut connection: Guest, once: bool, state: Vec<Json>, mut events: broadcast::Receiver<String>) {
     tokio::spawn(async move {
         let mut text: String = state.iter().map(|line| format!("{line}\n")).collect();
         loop {
             // Writes have no timeout. A slow listener receives a count of the events it missed.
-            if guest.tell(text.as_bytes()).await.is_err() || once {
+            if connection.tell(text.as_bytes()).await.is_err() || once {
                 return;
             }
             let event = tokio::select! {
                 event = events.recv() => event,
-                () = guest.left() => return,
+                () = connection.left() => return,
             };
             text = match event {
                 Ok(event) => format!("{event}\n"),
@@ -245,10 +250,10 @@ fn stream_events(mut guest: Guest, once: bool, state: Vec<Json>, mut events: bro
     });
 }
 
-type Published = Vec<(String, Heartbeat1)>;
+type BusObjects = Vec<(String, Heartbeat1)>;
 
 /// Publishes peer state on D-Bus and reconnects whenever the bus goes away.
-async fn publish(mut state: Published, mut updates: Receiver<Published>) {
+async fn publish(mut state: BusObjects, mut updates: Receiver<BusObjects>) {
     loop {
         if let Err(error) = publish_once(&mut state, &mut updates).await {
             tracing::debug!("cannot publish on D-Bus: {error}");
@@ -263,7 +268,7 @@ async fn publish(mut state: Published, mut updates: Receiver<Published>) {
     }
 }
 
-async fn publish_once(state: &mut Published, updates: &mut Receiver<Published>) -> zbus::Result<()> {
+async fn publish_once(state: &mut BusObjects, updates: &mut Receiver<BusObjects>) -> zbus::Result<()> {
     let connection = zbus::Connection::system().await?;
     for (name, peer) in state.iter() {
         connection.object_server().at(heartbeat1::path(name), peer.clone()).await?;
@@ -292,7 +297,9 @@ fn listen(json: bool, once: bool) -> Result<Exit, Failure> {
     let sent = client.send(if once { &ControlRequest::Status } else { &ControlRequest::Listen });
     if once {
         client
-            .wait(PATIENCE, || eprintln!("hotspare-heartbeat: waiting up to {} s for the daemon", PATIENCE.as_secs()))
+            .wait(REPLY_TIMEOUT, || {
+                eprintln!("hotspare-heartbeat: waiting up to {} s for the daemon", REPLY_TIMEOUT.as_secs())
+            })
             .map_err(failed)?;
     }
     loop {
@@ -304,14 +311,14 @@ fn listen(json: bool, once: bool) -> Result<Exit, Failure> {
         if let Ok(ControlReply::Refused { reason, .. }) = serde_json::from_str(&line) {
             return Err(Failure::new(Exit::TempFail, format!("refused: {reason}")));
         }
-        let shown = if json { line } else { words(&line) };
+        let shown = if json { line } else { format_event(&line) };
         if !try_print(&shown)? {
             return Ok(Exit::Done); // The reader closed the pipe.
         }
     }
 }
 
-fn words(line: &str) -> String {
+fn format_event(line: &str) -> String {
     let event: Json = serde_json::from_str(line).unwrap_or_default();
     if let Some(missed) = event["missed"].as_u64() {
         return format!("({missed} events were missed)\n");

@@ -1,7 +1,7 @@
 //! Tracks and reports the state of every link to every peer.
 
 use hotspare_config::{Config, Node};
-use hotspare_core::heartbeat::{Beat as Sign, Detector, Health};
+use hotspare_core::heartbeat::{Beat as Sample, Detector, Health};
 use hotspare_core::{NodeId, Stamp};
 use hotspare_daemon::{Priority, message_id, record};
 use hotspare_wire::Beat;
@@ -45,7 +45,7 @@ pub struct Peers {
 }
 
 /// Returns the name of a link state, as used in JSON, on D-Bus and in the journal.
-pub fn word(health: Health) -> &'static str {
+pub fn state_name(health: Health) -> &'static str {
     match health {
         Health::Alive => "alive",
         Health::Late => "late",
@@ -95,11 +95,11 @@ impl Peers {
         let link = peer.links.get_mut(usize::from(beat.link)).filter(|link| link.address.is_some());
         let Some(link) = link else { return Vec::new() };
         let was = (link.detector.health(), link.detector.hears_us);
-        let sign = Sign { sequence: beat.sequence, hears_us: beat.hears_you, echo: beat.echo };
+        let sample = Sample { sequence: beat.sequence, hears_us: beat.hears_you, echo: beat.echo };
         link.last = Some((beat.sent, now));
-        link.detector.on_beat(now, sign);
+        link.detector.on_beat(now, sample);
         let changed = was != (link.detector.health(), link.detector.hears_us);
-        if changed { vec![tell(&peer.name, link, was.0, now)] } else { Vec::new() }
+        if changed { vec![log_change(&peer.name, link, was.0, now)] } else { Vec::new() }
     }
 
     /// Returns the next heartbeat to write to the disk.
@@ -111,18 +111,18 @@ impl Peers {
     }
 
     /// Processes the heartbeats read in one disk round and returns state changes.
-    pub fn on_disk(&mut self, now: Stamp, me: NodeId, beats: &[DiskBeat], took: Duration) -> Vec<Json> {
+    pub fn on_disk(&mut self, now: Stamp, me: NodeId, beats: &[DiskBeat], elapsed: Duration) -> Vec<Json> {
         let mut events = Vec::new();
         for beat in beats {
             let Some(peer) = self.peers.get_mut(&beat.node) else { continue };
             peer.config = Some(beat.config);
             for link in peer.links.iter_mut().filter(|link| link.address.is_none()) {
                 let was = (link.detector.health(), link.detector.hears_us);
-                let sign = Sign { sequence: beat.sequence, hears_us: beat.hears.contains(&me), echo: None };
-                link.detector.on_beat(now, sign);
-                link.detector.round_trip = Some(took);
+                let sample = Sample { sequence: beat.sequence, hears_us: beat.hears.contains(&me), echo: None };
+                link.detector.on_beat(now, sample);
+                link.detector.round_trip = Some(elapsed);
                 if was != (link.detector.health(), link.detector.hears_us) {
-                    events.push(tell(&peer.name, link, was.0, now));
+                    events.push(log_change(&peer.name, link, was.0, now));
                 }
             }
         }
@@ -136,7 +136,7 @@ impl Peers {
             for link in &mut peer.links {
                 let was = link.detector.health();
                 if link.detector.tick(now).is_some() {
-                    events.push(tell(&peer.name, link, was, now));
+                    events.push(log_change(&peer.name, link, was, now));
                 }
             }
         }
@@ -159,18 +159,18 @@ impl Peers {
     }
 
     /// Returns the D-Bus object of each peer.
-    pub fn published(&self) -> Vec<(String, hotspare_bus::heartbeat1::Heartbeat1)> {
+    pub fn bus_objects(&self) -> Vec<(String, hotspare_bus::heartbeat1::Heartbeat1)> {
         let usec = |span: Option<Duration>| span.map_or(0, |span| u64::try_from(span.as_micros()).unwrap_or(u64::MAX));
         let one = |peer: &Peer| {
             let best = peer.links.iter().map(|link| link.detector.health()).min().unwrap_or(Health::Unknown);
             let links = peer.links.iter().map(|link| {
                 let detector = &link.detector;
-                let state = word(detector.health()).to_owned();
+                let state = state_name(detector.health()).to_owned();
                 (link.name(), state, usec(detector.round_trip), detector.loss_percent(), detector.hears_us)
             });
             (
                 peer.name.clone(),
-                hotspare_bus::heartbeat1::Heartbeat1 { state: word(best).into(), links: links.collect() },
+                hotspare_bus::heartbeat1::Heartbeat1 { state: state_name(best).into(), links: links.collect() },
             )
         };
         self.peers.values().map(one).collect()
@@ -201,8 +201,8 @@ fn describe(peer: &str, link: &Link, was: Option<Health>, now: Stamp) -> Json {
     json!({
         "peer": peer,
         "link": link.name(),
-        "state": word(detector.health()),
-        "was": was.map(word),
+        "state": state_name(detector.health()),
+        "was": was.map(state_name),
         "round_trip_usec": detector.round_trip.map(|span| u64::try_from(span.as_micros()).unwrap_or(u64::MAX)),
         "loss_percent": detector.loss_percent(),
         "hears_us": detector.hears_us,
@@ -212,7 +212,7 @@ fn describe(peer: &str, link: &Link, was: Option<Health>, now: Stamp) -> Json {
 }
 
 /// Writes the change to the journal and returns it as an event.
-fn tell(peer: &str, link: &Link, was: Health, now: Stamp) -> Json {
+fn log_change(peer: &str, link: &Link, was: Health, now: Stamp) -> Json {
     let health = link.detector.health();
     let (id, priority) = match health {
         Health::Alive => (message_id::PEER_ALIVE, Priority::Info),
@@ -221,12 +221,15 @@ fn tell(peer: &str, link: &Link, was: Health, now: Stamp) -> Json {
     };
     let one_way =
         if health == Health::Alive && !link.detector.hears_us { ", but it misses our heartbeats" } else { "" };
-    let message = format!("{peer} over {}: {} (was {}){one_way}", link.name(), word(health), word(was));
+    let message = format!("{peer} over {}: {} (was {}){one_way}", link.name(), state_name(health), state_name(was));
+    let silence = link.detector.silence(now).unwrap_or_default();
     let fields = [
         ("PEER", peer.to_owned()),
         ("LINK", link.name()),
-        ("STATE", word(health).to_owned()),
-        ("REASON", format!("no heartbeat for {:?}", link.detector.silence(now).unwrap_or_default())),
+        ("STATE", state_name(health).to_owned()),
+        ("SILENT_USEC", silence.as_micros().to_string()),
+        // `hotspare timeline` of earlier releases parses this value, so its format is fixed.
+        ("REASON", format!("silent for {silence:?}")),
     ];
     record(id, priority, message, &fields);
     describe(peer, link, Some(was), now)

@@ -10,9 +10,9 @@ use std::path::Path;
 use std::sync::Once;
 
 /// Logs the poison pill and triggers the reset.
-pub fn swallow(config: &Config, pill: Pill) {
-    static TOLD: Once = Once::new();
-    TOLD.call_once(|| {
+pub fn trigger_reset(config: &Config, pill: Pill) {
+    static LOGGED: Once = Once::new();
+    LOGGED.call_once(|| {
         let by = config.node_name(pill.by).to_owned();
         let message = format!("resetting this node: {by} wrote a poison pill to the shared disk");
         record_now(message_id::PILL, Priority::Critical, message, &[("PEER", by)]);

@@ -12,10 +12,10 @@ use std::time::Duration;
 #[command(name = "hotspare-probe", version)]
 pub struct Args {
     /// Time between the starts of two checks.
-    #[arg(long, value_name = "SPAN", default_value = "2s", value_parser = span)]
+    #[arg(long, value_name = "SPAN", default_value = "2s", value_parser = parse_duration)]
     pub interval: Duration,
     /// Time after which a check counts as failed.
-    #[arg(long, value_name = "SPAN", default_value = "1s", value_parser = span)]
+    #[arg(long, value_name = "SPAN", default_value = "1s", value_parser = parse_duration)]
     pub timeout: Duration,
     /// Consecutive successes required to become healthy.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
@@ -51,7 +51,7 @@ pub enum Kind {
     },
     /// Open a TCP connection.
     Tcp {
-        #[arg(value_name = "ADDRESS:PORT", value_parser = place)]
+        #[arg(value_name = "ADDRESS:PORT", value_parser = parse_socket_address)]
         address: SocketAddr,
     },
     /// Run a program and expect exit status 0. On timeout, it is killed along with its children.
@@ -63,11 +63,11 @@ pub enum Kind {
     },
 }
 
-fn place(text: &str) -> Result<SocketAddr, String> {
+fn parse_socket_address(text: &str) -> Result<SocketAddr, String> {
     text.parse().map_err(|_| "expected an address and a port, for example 127.0.0.1:5432 or [::1]:80".into())
 }
 
-fn span(text: &str) -> Result<Duration, String> {
+fn parse_duration(text: &str) -> Result<Duration, String> {
     let span = hotspare_config::parse_span(text).filter(|span| !span.is_zero());
     span.ok_or_else(|| "expected a number and a unit, for example 500ms, 2s or 1min".into())
 }

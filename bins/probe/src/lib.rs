@@ -15,7 +15,7 @@ use std::process::{Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
 /// Check interval until the service is first healthy, so that a failover does not wait for a full interval.
-const EAGER: Duration = Duration::from_millis(100);
+const STARTUP_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs `hotspare-probe`.
 #[must_use]
@@ -43,11 +43,11 @@ fn watch(args: &Args) -> Result<Exit, Failure> {
     let mut up = false;
     loop {
         let began = Instant::now();
-        let answer = ask(&args.kind, args.timeout);
-        let verdict = tally.note(answer.is_ok());
-        if let (Err(why), true) = (&answer, up) {
+        let result = ask(&args.kind, args.timeout);
+        let verdict = tally.note(result.is_ok());
+        if let (Err(why), true) = (&result, up) {
             let (bad, fall) = (tally.bad_in_a_row(), args.fall);
-            tracing::warn!("{}: {} failed ({bad} of {fall} in a row): {why}", args.group, name(&args.kind));
+            tracing::warn!("{}: {} failed ({bad} of {fall} in a row): {why}", args.group, describe(&args.kind));
             notify::status(&format!("{bad} of {fall} consecutive failures: {why}"));
         }
         match verdict {
@@ -56,23 +56,23 @@ fn watch(args: &Args) -> Result<Exit, Failure> {
                 notify::ready("healthy");
             }
             Some(Verdict::Down) => {
-                let why = answer.err().unwrap_or_default();
+                let why = result.err().unwrap_or_default();
                 let message =
-                    format!("{}: {} failed {} times in a row: {why}", args.group, name(&args.kind), args.fall);
-                let fields = [("GROUP", args.group.clone()), ("PROBE", name(&args.kind))];
+                    format!("{}: {} failed {} times in a row: {why}", args.group, describe(&args.kind), args.fall);
+                let fields = [("GROUP", args.group.clone()), ("PROBE", describe(&args.kind))];
                 record(message_id::PROBE_FAILED, Priority::Error, message.clone(), &fields);
                 return Err(Failure::new(Exit::No, message));
             }
-            None if up && answer.is_ok() => notify::status("healthy"),
+            None if up && result.is_ok() => notify::status("healthy"),
             None => {}
         }
-        let pause = if up { args.interval } else { args.interval.min(EAGER) };
+        let pause = if up { args.interval } else { args.interval.min(STARTUP_INTERVAL) };
         std::thread::sleep(pause.saturating_sub(began.elapsed()));
     }
 }
 
 /// Describes the check for log messages.
-fn name(kind: &Kind) -> String {
+fn describe(kind: &Kind) -> String {
     match kind {
         Kind::Ping { address } => format!("ping {address}"),
         Kind::Http { url } => format!("http {url}"),

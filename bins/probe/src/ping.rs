@@ -29,7 +29,7 @@ pub fn ping(address: IpAddr, timeout: Duration) -> Result<(), String> {
         socket.set_read_timeout(Some(left)).map_err(|error| error.to_string())?;
         let mut bytes = [0; 256];
         match (&socket).read(&mut bytes) {
-            Ok(length) if answers(&bytes[..length], reply, id, address.is_ipv4()) => return Ok(()),
+            Ok(length) if is_reply(&bytes[..length], reply, id, address.is_ipv4()) => return Ok(()),
             Ok(_) => {}
             Err(error)
                 if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut | ErrorKind::Interrupted) => {}
@@ -39,11 +39,11 @@ pub fn ping(address: IpAddr, timeout: Duration) -> Result<(), String> {
 }
 
 /// Builds an echo packet whose identifier, sequence number and payload are `id`. The kernel adds the IPv6 checksum.
-fn echo(kind: u8, id: [u8; 8], checked: bool) -> [u8; 12] {
+fn echo(kind: u8, id: [u8; 8], with_checksum: bool) -> [u8; 12] {
     let mut packet = [0; 12];
     packet[0] = kind;
     packet[4..].copy_from_slice(&id);
-    if checked {
+    if with_checksum {
         let sum: u32 = packet.chunks(2).map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]]))).sum();
         let folded = (sum & 0xffff) + (sum >> 16);
         let folded = !((folded & 0xffff) + (folded >> 16));
@@ -53,7 +53,7 @@ fn echo(kind: u8, id: [u8; 8], checked: bool) -> [u8; 12] {
 }
 
 /// Returns whether `packet` is the reply to request `id`. A raw IPv4 socket also delivers the IP header.
-fn answers(packet: &[u8], reply: u8, id: [u8; 8], v4: bool) -> bool {
+fn is_reply(packet: &[u8], reply: u8, id: [u8; 8], v4: bool) -> bool {
     let header = if v4 { packet.first().map_or(0, |first| usize::from(first & 0x0f) * 4) } else { 0 };
     let icmp = packet.get(header..).unwrap_or_default();
     icmp.first() == Some(&reply) && icmp.get(4..12) == Some(&id)
@@ -69,12 +69,12 @@ mod tests {
         let sum: u32 = packet.chunks(2).map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]]))).sum();
         assert_eq!(((sum & 0xffff) + (sum >> 16)) & 0xffff, 0xffff, "with its checksum it adds up to all ones");
         let id = [1, 2, 3, 4, 5, 6, 7, 8];
-        let mut answer = vec![0x45; 20];
-        answer.extend(echo(0, id, true));
-        assert!(answers(&answer, 0, id, true));
-        assert!(!answers(&answer, 0, [9; 8], true), "another program's");
-        assert!(!answers(&answer[..30], 0, id, true) && !answers(&[], 0, id, true), "cut short");
-        assert!(answers(&echo(129, id, false), 129, id, false));
-        assert!(!answers(&echo(128, id, false), 129, id, false), "the request itself, on loopback");
+        let mut result = vec![0x45; 20];
+        result.extend(echo(0, id, true));
+        assert!(is_reply(&result, 0, id, true));
+        assert!(!is_reply(&result, 0, [9; 8], true), "another program's");
+        assert!(!is_reply(&result[..30], 0, id, true) && !is_reply(&[], 0, id, true), "cut short");
+        assert!(is_reply(&echo(129, id, false), 129, id, false));
+        assert!(!is_reply(&echo(128, id, false), 129, id, false), "the request itself, on loopback");
     }
 }

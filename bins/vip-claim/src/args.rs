@@ -23,7 +23,7 @@ pub struct Args {
     pub interface: String,
     /// Additional address, as ADDRESS/PREFIX@INTERFACE. With a UNIT= prefix, its messages are logged under that unit.
     #[arg(long, value_name = "PLACE")]
-    pub also: Vec<Also>,
+    pub also: Vec<ExtraAddress>,
     /// Hold the address only while this node holds the lease of GROUP.
     #[arg(long, value_name = "GROUP")]
     pub group: Option<String>,
@@ -43,18 +43,18 @@ pub struct Args {
 
 /// An address given with `--also`.
 #[derive(Clone, Debug)]
-pub struct Also {
+pub struct ExtraAddress {
     pub unit: Option<String>,
-    pub place: Placed,
+    pub address: Placed,
 }
 
-impl std::str::FromStr for Also {
+impl std::str::FromStr for ExtraAddress {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Also, String> {
+    fn from_str(text: &str) -> Result<ExtraAddress, String> {
         let named = text.split_once('=').filter(|(unit, _)| unit.ends_with(".service"));
-        let (unit, place) = named.map_or((None, text), |(unit, place)| (Some(unit.to_owned()), place));
-        Ok(Also { unit, place: place.parse()? })
+        let (unit, address) = named.map_or((None, text), |(unit, address)| (Some(unit.to_owned()), address));
+        Ok(ExtraAddress { unit, address: address.parse()? })
     }
 }
 

@@ -1,9 +1,9 @@
 //! The life cycle of one floating address: adding, renewing, announcing and defending it.
 
 use crate::permit::Permit;
-use hotspare_address::announce::{Announcer, Rival};
+use hotspare_address::announce::{Announcer, ConflictingHost};
 use hotspare_address::early::{LOOPBACK, alone};
-use hotspare_address::{AddressError, Answers, Netlink, Placed, interface_index};
+use hotspare_address::{AddressError, Netlink, Placed, ResponseWatch, interface_index};
 use hotspare_core::Stamp;
 use hotspare_core::time::nanos;
 use hotspare_daemon::{Exit, Failure, Priority, clock, message_id, notify, record};
@@ -15,26 +15,26 @@ use std::time::Duration;
 
 /// Announcement times after a claim, in milliseconds. The burst covers switch ports that have just come up.
 const BURST: [u64; 5] = [0, 20, 100, 300, 1000];
-const PACE: Duration = Duration::from_secs(30);
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(30);
 /// Minimum time between two announcements in response to an address conflict.
-const RIVAL_PAUSE: Duration = Duration::from_secs(1);
-const RIVAL_SAID: Duration = Duration::from_secs(600);
+const DEFEND_INTERVAL: Duration = Duration::from_secs(1);
+const CONFLICT_LOG_INTERVAL: Duration = Duration::from_secs(600);
 /// How long a conflict is remembered. The other host only reveals itself when probed, which is infrequent.
-const RIVAL_LATELY: Duration = Duration::from_secs(120);
+const CONFLICT_EXPIRY: Duration = Duration::from_secs(120);
 /// Interval for polling the lease while it does not permit the address.
-const MISSING: Duration = Duration::from_millis(10);
+const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Interval between attempts to add an address after an error.
 const RETRY: Duration = Duration::from_millis(200);
 /// Minimum time between two restorations of a removed address. `ip addr flush` loops until the interface is empty and
 /// fails if it never is.
-const INSISTS: Duration = Duration::from_millis(100);
+const RESTORE_BACKOFF: Duration = Duration::from_millis(100);
 /// How long to watch for the first response to a client.
-const ANSWERED: Duration = Duration::from_secs(60);
+const RESPONSE_WATCH_TIMEOUT: Duration = Duration::from_secs(60);
 const PROBES: u32 = 3;
 const PROBE_PAUSE: Duration = Duration::from_millis(70);
 
 /// State shared by all addresses of this process.
-pub struct Shared {
+pub struct ClaimContext {
     pub netlink: Netlink,
     pub permit: Permit,
     pub group: Option<String>,
@@ -44,89 +44,89 @@ pub struct Shared {
 
 /// Events since the last iteration of the event loop.
 #[derive(Clone, Copy)]
-pub struct News {
+pub struct Events {
     /// An address of this machine was removed.
     pub removed: bool,
     /// An interface of this machine has changed.
     pub changed: bool,
     /// A packet socket is readable.
-    pub heard: bool,
+    pub readable: bool,
 }
 
 /// Why an address cannot be added, and since when.
-pub struct Trouble {
+pub struct ClaimError {
     pub since: u64,
     pub failure: Failure,
 }
 
 pub struct Claim {
-    pub place: Placed,
+    pub address: Placed,
     /// The unit to log under, if it is not this process's own.
     unit: Option<String>,
     /// The interface index and the announcer bound to it.
-    here: Option<(u32, Announcer)>,
+    bound: Option<(u32, Announcer)>,
     /// The watch for the first response to a client, and its deadline.
-    answers: Option<(Answers, u64)>,
-    pub trouble: Option<Trouble>,
+    response_watch: Option<(ResponseWatch, u64)>,
+    pub error: Option<ClaimError>,
     pub present: bool,
     /// Whether the claim has been logged.
-    told: bool,
+    claim_logged: bool,
     /// Boot-clock times, in nanoseconds.
     renew_at: u64,
     announce_at: Vec<u64>,
     quiet_until: u64,
-    put_back: u64,
-    rival: Option<(Rival, u64)>,
-    rival_heard: u64,
+    restored_at: u64,
+    conflict: Option<(ConflictingHost, u64)>,
+    conflict_seen_at: u64,
 }
 
-pub fn failed(error: AddressError) -> Failure {
+pub fn to_failure(error: AddressError) -> Failure {
     let exit = match &error {
         AddressError::NoInterface(_) => Exit::Unavailable,
         AddressError::Refused { source, .. } if source.raw_os_error() == Some(1) => Exit::NoPerm,
-        AddressError::Socket(_) | AddressError::Refused { .. } | AddressError::Garbled(_) => Exit::OsErr,
+        AddressError::Socket(_) | AddressError::Refused { .. } | AddressError::Malformed(_) => Exit::OsErr,
     };
     Failure::new(exit, error)
 }
 
 impl Claim {
-    pub fn new(place: Placed, unit: Option<String>) -> Claim {
+    pub fn new(address: Placed, unit: Option<String>) -> Claim {
         Claim {
-            place,
+            address,
             unit,
-            here: None,
-            answers: None,
-            trouble: None,
+            bound: None,
+            response_watch: None,
+            error: None,
             present: false,
-            told: false,
+            claim_logged: false,
             renew_at: 0,
             announce_at: Vec::new(),
             quiet_until: 0,
-            put_back: 0,
-            rival: None,
-            rival_heard: 0,
+            restored_at: 0,
+            conflict: None,
+            conflict_seen_at: 0,
         }
     }
 
     pub fn ip(&self) -> IpAddr {
-        self.place.net.ip()
+        self.address.net.ip()
     }
 
     /// Returns the time of the next renewal or announcement.
-    pub fn due(&self) -> u64 {
+    pub fn next_deadline(&self) -> u64 {
         self.announce_at.first().copied().unwrap_or(u64::MAX).min(self.renew_at)
     }
 
     /// Returns the sockets that signal an address conflict or the first response to a client.
-    pub fn ears(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
-        let answers = self.answers.iter().map(|(answers, _)| answers.as_fd());
-        self.here.iter().map(|(_, announcer)| announcer.as_fd()).chain(answers)
+    pub fn sockets(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
+        let response_watch = self.response_watch.iter().map(|(response_watch, _)| response_watch.as_fd());
+        self.bound.iter().map(|(_, announcer)| announcer.as_fd()).chain(response_watch)
     }
 
-    pub fn tell(&self, shared: &Shared, id: &str, priority: Priority, what: &str) {
-        let Placed { net, interface } = &self.place;
+    pub fn log(&self, context: &ClaimContext, id: &str, priority: Priority, what: &str) {
+        let Placed { net, interface } = &self.address;
         let mut fields = vec![("ADDRESS", net.to_string()), ("INTERFACE", interface.clone())];
-        fields.extend(shared.group.clone().map(|group| ("GROUP", group)));
+        fields.extend(context.group.clone().map(|group| ("GROUP", group)));
         fields.extend(self.unit.clone().map(|unit| ("OBJECT_SYSTEMD_UNIT", unit)));
         record(id, priority, format!("{net} on {interface}: {what}"), &fields);
     }
@@ -137,48 +137,48 @@ impl Claim {
     /// Without a group, returns the error of `step`.
     pub fn attempt(
         &mut self,
-        shared: &mut Shared,
-        step: fn(&mut Claim, &mut Shared) -> Result<(), Failure>,
+        context: &mut ClaimContext,
+        step: fn(&mut Claim, &mut ClaimContext) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let Err(failure) = step(self, shared) else { return Ok(()) };
-        if shared.group.is_none() {
+        let Err(failure) = step(self, context) else { return Ok(()) };
+        if context.group.is_none() {
             return Err(failure);
         }
         let now = clock::now().boot;
-        let former = self.trouble.take();
+        let former = self.error.take();
         if former.as_ref().is_none_or(|former| former.failure.message != failure.message) {
-            eprintln!("cannot add {}: {}", self.place, failure.message);
+            eprintln!("cannot add {}: {}", self.address, failure.message);
         }
-        self.trouble = Some(Trouble { since: former.map_or(now, |former| former.since), failure });
-        if self.here.take().is_some() {
-            notify::close(&self.stored());
+        self.error = Some(ClaimError { since: former.map_or(now, |former| former.since), failure });
+        if self.bound.take().is_some() {
+            notify::close(&self.fd_store_name());
         }
-        (self.present, self.told) = (false, false);
-        self.hear_no_more();
+        (self.present, self.claim_logged) = (false, false);
+        self.close_response_watch();
         (self.renew_at, self.announce_at) = (now + nanos(RETRY), Vec::new());
         Ok(())
     }
 
     /// Returns the name of the packet socket in systemd's file descriptor store.
-    fn stored(&self) -> String {
+    fn fd_store_name(&self) -> String {
         format!("packets-{}", self.ip()).replace(':', ".")
     }
 
     /// Opens the announcer and removes leftovers of the address from every interface.
-    pub fn prepare(&mut self, shared: &mut Shared) -> Result<(), Failure> {
-        let interface = &self.place.interface;
-        let index = interface_index(interface).map_err(failed)?;
+    pub fn prepare(&mut self, context: &mut ClaimContext) -> Result<(), Failure> {
+        let interface = &self.address.interface;
+        let index = interface_index(interface).map_err(to_failure)?;
         let announcer = Announcer::new(index, self.ip()).map_err(|error| {
             let exit = if error.raw_os_error() == Some(1) { Exit::NoPerm } else { Exit::OsErr };
             Failure::new(exit, format!("cannot open a packet socket on {interface} (requires CAP_NET_RAW): {error}"))
         })?;
-        notify::leave_closing(&self.stored(), announcer.as_fd());
-        self.here = Some((index, announcer));
-        for (index, prefix) in shared.netlink.find(self.ip()).map_err(failed)? {
+        notify::leave_closing(&self.fd_store_name(), announcer.as_fd());
+        self.bound = Some((index, announcer));
+        for (index, prefix) in context.netlink.find(self.ip()).map_err(to_failure)? {
             // Keep the gate's loopback copy, which services are binding to.
-            if shared.group.is_none() || index != LOOPBACK {
+            if context.group.is_none() || index != LOOPBACK {
                 let net = IpNetwork::new(self.ip(), prefix).expect("the kernel's own prefix");
-                shared.netlink.delete(index, net).map_err(failed)?;
+                context.netlink.delete(index, net).map_err(to_failure)?;
             }
         }
         Ok(())
@@ -186,13 +186,13 @@ impl Claim {
 
     /// Runs duplicate address detection.
     pub fn probe(&mut self) -> Result<(), Failure> {
-        let Some((_, announcer)) = &self.here else { return Ok(()) };
+        let Some((_, announcer)) = &self.bound else { return Ok(()) };
         for _ in 0..PROBES {
-            announcer.probe().map_err(Exit::OsErr.why(format!("cannot probe on {}", self.place.interface)))?;
+            announcer.probe().map_err(Exit::OsErr.why(format!("cannot probe on {}", self.address.interface)))?;
             let timeout = PollTimeout::try_from(PROBE_PAUSE).expect("short");
             let _ = poll(&mut [PollFd::new(announcer.as_fd(), PollFlags::POLLIN)], timeout);
-            if let Some(rival) = announcer.overheard() {
-                let message = format!("{} is in use by {rival}\nUse --no-probe to claim it anyway.", self.ip());
+            if let Some(conflict) = announcer.read_conflict() {
+                let message = format!("{} is in use by {conflict}\nUse --no-probe to claim it anyway.", self.ip());
                 return Err(Failure::new(Exit::TempFail, message));
             }
         }
@@ -200,57 +200,58 @@ impl Claim {
     }
 
     /// Adds or renews the address if the lease permits it. Otherwise the gate removes it.
-    pub fn keep(&mut self, shared: &mut Shared) -> Result<(), Failure> {
+    pub fn renew(&mut self, context: &mut ClaimContext) -> Result<(), Failure> {
         let now = clock::now();
-        if !shared.permit.allows(now) {
-            self.present = self.is_there(shared)?;
-            self.renew_at = now.boot + nanos(MISSING);
+        if !context.permit.allows(now) {
+            self.present = self.is_configured(context)?;
+            self.renew_at = now.boot + nanos(LEASE_POLL_INTERVAL);
             return Ok(());
         }
-        if self.here.is_none() {
-            self.prepare(shared)?;
+        if self.bound.is_none() {
+            self.prepare(context)?;
         }
-        let Some((index, _)) = self.here else { return Ok(()) };
-        let was_there = self.present && self.is_there(shared)?;
-        let lifetime = shared.lifetime.unwrap_or_else(|| shared.permit.lifetime());
-        shared.netlink.add(index, self.place.net, Some(lifetime)).map_err(|error| self.refused(error))?;
-        if !self.told && self.answers.is_none() && shared.group.is_some() {
+        let Some((index, _)) = self.bound else { return Ok(()) };
+        let was_configured = self.present && self.is_configured(context)?;
+        let lifetime = context.lifetime.unwrap_or_else(|| context.permit.lifetime());
+        context.netlink.add(index, self.address.net, Some(lifetime)).map_err(|error| self.explain_add_error(error))?;
+        if !self.claim_logged && self.response_watch.is_none() && context.group.is_some() {
             // Start after adding the address, to ignore earlier local traffic, but before announcing it.
-            let answers = Answers::of(index, self.ip());
-            let answers =
-                answers.map_err(|error| eprintln!("{}: cannot watch for the first response: {error}", self.place));
-            self.answers = answers.ok().map(|answers| (answers, now.boot + nanos(ANSWERED)));
+            let response_watch = ResponseWatch::open(index, self.ip());
+            let response_watch = response_watch
+                .map_err(|error| eprintln!("{}: cannot watch for the first response: {error}", self.address));
+            self.response_watch =
+                response_watch.ok().map(|response_watch| (response_watch, now.boot + nanos(RESPONSE_WATCH_TIMEOUT)));
         }
         self.renew_at = now.boot + nanos(lifetime / 3);
-        if !was_there {
+        if !was_configured {
             if self.present {
-                self.tell(
-                    shared,
+                self.log(
+                    context,
                     message_id::ADDRESS_READDED,
                     Priority::Notice,
                     "restored after another program removed it",
                 );
-                self.put_back = now.boot;
+                self.restored_at = now.boot;
             }
             self.announce_soon(now);
         }
-        (self.present, self.trouble) = (true, None);
-        self.announce(shared);
-        if !self.told {
-            if shared.group.is_some() {
-                shared.netlink.delete(LOOPBACK, alone(self.place.net)).map_err(failed)?;
+        (self.present, self.error) = (true, None);
+        self.announce(context);
+        if !self.claim_logged {
+            if context.group.is_some() {
+                context.netlink.delete(LOOPBACK, alone(self.address.net)).map_err(to_failure)?;
             }
-            self.tell(shared, message_id::ADDRESS_CLAIMED, Priority::Info, "claimed");
-            self.told = true;
+            self.log(context, message_id::ADDRESS_CLAIMED, Priority::Info, "claimed");
+            self.claim_logged = true;
         }
         Ok(())
     }
 
-    fn refused(&self, error: AddressError) -> Failure {
-        let interface = &self.place.interface;
-        let mut failure = failed(error);
-        let switch = format!("/proc/sys/net/ipv6/conf/{interface}/disable_ipv6");
-        if self.ip().is_ipv6() && std::fs::read(switch).is_ok_and(|set| set != b"0\n") {
+    fn explain_add_error(&self, error: AddressError) -> Failure {
+        let interface = &self.address.interface;
+        let mut failure = to_failure(error);
+        let sysctl = format!("/proc/sys/net/ipv6/conf/{interface}/disable_ipv6");
+        if self.ip().is_ipv6() && std::fs::read(sysctl).is_ok_and(|set| set != b"0\n") {
             failure.message = format!(
                 "IPv6 is disabled on {interface} (enable it with `sysctl net.ipv6.conf.{interface}.disable_ipv6=0`)"
             );
@@ -258,10 +259,10 @@ impl Claim {
         failure
     }
 
-    fn is_there(&self, shared: &mut Shared) -> Result<bool, Failure> {
-        let Some((here, _)) = self.here else { return Ok(false) };
-        let found = shared.netlink.find(self.ip()).map_err(failed)?;
-        Ok(found.iter().any(|(index, _)| *index == here))
+    fn is_configured(&self, context: &mut ClaimContext) -> Result<bool, Failure> {
+        let Some((bound, _)) = self.bound else { return Ok(false) };
+        let found = context.netlink.find(self.ip()).map_err(to_failure)?;
+        Ok(found.iter().any(|(index, _)| *index == bound))
     }
 
     fn announce_soon(&mut self, now: Stamp) {
@@ -270,7 +271,7 @@ impl Claim {
 
     /// Sends an announcement if one is due. The lease is checked again, because this process may resume from a stall
     /// before the gate does and must not attract traffic then.
-    fn announce(&mut self, shared: &mut Shared) {
+    fn announce(&mut self, context: &mut ClaimContext) {
         let now = clock::now();
         if self.announce_at.first().is_none_or(|at| *at > now.boot) {
             return;
@@ -278,9 +279,9 @@ impl Claim {
         self.announce_at.retain(|at| *at > now.boot);
         let settled = self.announce_at.is_empty();
         if settled {
-            self.announce_at.push(now.boot + nanos(PACE));
+            self.announce_at.push(now.boot + nanos(ANNOUNCE_INTERVAL));
         }
-        if let Some((_, announcer)) = self.here.as_mut().filter(|_| shared.permit.allows(now)) {
+        if let Some((_, announcer)) = self.bound.as_mut().filter(|_| context.permit.allows(now)) {
             // If the interface is down, the next announcement retries.
             let _ = announcer.announce();
             if settled {
@@ -291,19 +292,19 @@ impl Claim {
     }
 
     /// Closes the response watch in the background, because closing a packet socket takes 10 ms or more.
-    pub fn hear_no_more(&mut self) {
-        let Some(answers) = self.answers.take() else { return };
-        let _ = std::thread::Builder::new().spawn(move || drop(answers)); // Closes inline if the spawn fails.
+    pub fn close_response_watch(&mut self) {
+        let Some(response_watch) = self.response_watch.take() else { return };
+        let _ = std::thread::Builder::new().spawn(move || drop(response_watch)); // Closes inline if the spawn fails.
     }
 
-    fn notice_answer(&mut self, shared: &Shared) {
-        let Some((answers, until)) = &self.answers else { return };
-        let heard = answers.heard();
-        if heard {
-            self.tell(shared, message_id::ADDRESS_ANSWERS, Priority::Info, "first response sent to a client");
+    fn log_first_response(&mut self, context: &ClaimContext) {
+        let Some((response_watch, until)) = &self.response_watch else { return };
+        let readable = response_watch.has_responded();
+        if readable {
+            self.log(context, message_id::ADDRESS_ANSWERS, Priority::Info, "first response sent to a client");
         }
-        if heard || clock::now().boot > *until {
-            self.hear_no_more();
+        if readable || clock::now().boot > *until {
+            self.close_response_watch();
         }
     }
 
@@ -311,32 +312,32 @@ impl Claim {
     ///
     /// # Errors
     /// See [`Claim::attempt`].
-    pub fn turn(&mut self, shared: &mut Shared, news: News) -> Result<(), Failure> {
-        if news.heard
-            && let Some(rival) = self.here.as_ref().and_then(|(_, announcer)| announcer.overheard())
+    pub fn handle(&mut self, context: &mut ClaimContext, events: Events) -> Result<(), Failure> {
+        if events.readable
+            && let Some(conflict) = self.bound.as_ref().and_then(|(_, announcer)| announcer.read_conflict())
         {
-            self.answer(shared, rival);
+            self.defend(context, conflict);
         }
-        self.notice_answer(shared);
-        if news.changed {
-            self.look_at_interface();
+        self.log_first_response(context);
+        if events.changed {
+            self.on_link_change();
         }
-        let mut gone = news.removed && self.present && !self.is_there(shared)?;
-        let again = self.put_back + nanos(INSISTS);
+        let mut gone = events.removed && self.present && !self.is_configured(context)?;
+        let again = self.restored_at + nanos(RESTORE_BACKOFF);
         if gone && clock::now().boot < again {
             (gone, self.renew_at) = (false, self.renew_at.min(again));
         }
         if gone || clock::now().boot >= self.renew_at {
-            self.attempt(shared, Claim::keep)?;
+            self.attempt(context, Claim::renew)?;
         }
-        self.announce(shared);
+        self.announce(context);
         Ok(())
     }
 
     /// Announces at once after a link change, and renews to restore the subnet route that a link-down removes.
-    fn look_at_interface(&mut self) {
-        let Some((_, announcer)) = &mut self.here else { return };
-        let moved = announcer.has_moved();
+    fn on_link_change(&mut self) {
+        let Some((_, announcer)) = &mut self.bound else { return };
+        let moved = announcer.refresh_link();
         if !matches!(moved, Ok(false)) {
             self.renew_at = 0;
         }
@@ -346,25 +347,28 @@ impl Claim {
     }
 
     /// Returns the other host that recently claimed this address, if any.
-    pub fn rival(&self) -> Option<Rival> {
-        let lately = clock::now().boot.saturating_sub(self.rival_heard) < nanos(RIVAL_LATELY);
-        self.rival.filter(|_| lately).map(|(rival, _)| rival)
+    pub fn conflict(&self) -> Option<ConflictingHost> {
+        let lately = clock::now().boot.saturating_sub(self.conflict_seen_at) < nanos(CONFLICT_EXPIRY);
+        self.conflict.filter(|_| lately).map(|(conflict, _)| conflict)
     }
 
     /// Defends the address against a conflicting host. The lease holder is its rightful owner.
-    fn answer(&mut self, shared: &mut Shared, rival: Rival) {
+    fn defend(&mut self, context: &mut ClaimContext, conflict: ConflictingHost) {
         let now = clock::now();
-        self.rival_heard = now.boot;
-        if now.boot < self.quiet_until || !shared.permit.allows(now) {
+        self.conflict_seen_at = now.boot;
+        if now.boot < self.quiet_until || !context.permit.allows(now) {
             return;
         }
-        self.quiet_until = now.boot + nanos(RIVAL_PAUSE);
-        if self.rival.is_none_or(|(known, said)| known != rival || now.boot - said > nanos(RIVAL_SAID)) {
-            self.rival = Some((rival, now.boot));
+        self.quiet_until = now.boot + nanos(DEFEND_INTERVAL);
+        if self
+            .conflict
+            .is_none_or(|(known, logged_at)| known != conflict || now.boot - logged_at > nanos(CONFLICT_LOG_INTERVAL))
+        {
+            self.conflict = Some((conflict, now.boot));
             let what = format!(
-                "also claimed by {rival}; announcing again. If this persists, remove the address from that host"
+                "also claimed by {conflict}; announcing again. If this persists, remove the address from that host"
             );
-            self.tell(shared, message_id::ADDRESS_RIVAL, Priority::Warning, &what);
+            self.log(context, message_id::ADDRESS_RIVAL, Priority::Warning, &what);
         }
         self.announce_at.insert(0, now.boot);
     }
@@ -373,8 +377,8 @@ impl Claim {
     ///
     /// # Errors
     /// Fails if the kernel rejects the request.
-    pub fn remove(&self, shared: &mut Shared) -> Result<(), Failure> {
-        let Some((index, _)) = self.here else { return Ok(()) };
-        shared.netlink.delete(index, self.place.net).map(drop).map_err(failed)
+    pub fn remove(&self, context: &mut ClaimContext) -> Result<(), Failure> {
+        let Some((index, _)) = self.bound else { return Ok(()) };
+        context.netlink.delete(index, self.address.net).map(drop).map_err(to_failure)
     }
 }

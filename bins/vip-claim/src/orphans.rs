@@ -10,22 +10,22 @@ use std::time::Duration;
 /// Delays between rounds, in milliseconds. Packets can be lost, and a client responds at most twice a second (tcp(7),
 /// `tcp_invalid_ratelimit`).
 const PAUSES: [u64; 4] = [0, 300, 300, 600];
-const PATIENCE: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Resets the orphaned connections to `ips` in a background thread.
 pub fn reset(group: &str, ips: Vec<IpAddr>) {
-    let ask = ControlRequest::Connections { group: group.into() };
+    let request = ControlRequest::Connections { group: group.into() };
     let _ = std::thread::Builder::new().name("orphans".into()).spawn(move || {
-        if let Err(error) = tell_all(&ask, &ips) {
+        if let Err(error) = send_tickles(&request, &ips) {
             eprintln!("cannot reset client connections to the previous primary: {error}");
         }
     });
 }
 
-fn tell_all(ask: &ControlRequest, ips: &[IpAddr]) -> Result<(), ControlError> {
+fn send_tickles(request: &ControlRequest, ips: &[IpAddr]) -> Result<(), ControlError> {
     let mut leased = Client::leased()?;
-    leased.patience(Some(PATIENCE))?;
-    let ControlReply::Connections { mut all } = leased.call(ask)? else { return Ok(()) }; // An older lease client.
+    leased.patience(Some(REPLY_TIMEOUT))?;
+    let ControlReply::Connections { mut all } = leased.call(request)? else { return Ok(()) }; // An older lease client.
     all.retain(|(local, _)| ips.contains(&local.ip()));
     let mut done = Ok(());
     for pause in PAUSES.into_iter().filter(|_| !all.is_empty()) {

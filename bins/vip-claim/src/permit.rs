@@ -27,7 +27,7 @@ impl Permit {
     pub fn allows(&mut self, now: Stamp) -> bool {
         match self {
             Permit::Always => true,
-            Permit::Leased(tenancy) => tenancy.look(now) == LeaseState::Valid,
+            Permit::Leased(lease) => lease.look(now) == LeaseState::Valid,
         }
     }
 
@@ -36,7 +36,7 @@ impl Permit {
     pub fn lifetime(&self) -> Duration {
         match self {
             Permit::Always => Duration::from_secs(3),
-            Permit::Leased(tenancy) => tenancy.timetable().address_lifetime(),
+            Permit::Leased(lease) => lease.timetable().address_lifetime(),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Address announcements and duplicate detection with ARP (RFC 5227) and neighbour discovery (RFC 4861).
 
 use crate::Link;
-use crate::bpf::{BYTE, HALF, WORD, only_if};
+use crate::bpf::{BYTE, HALF, WORD, match_all};
 use nix::sys::socket::{
     AddressFamily, LinkAddr, MsgFlags, SockFlag, SockType, SockaddrLike, bind, recv, sendto, socket,
 };
@@ -19,11 +19,11 @@ const OVERRIDE: u8 = 0x20;
 
 /// Another host that claims the same address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Rival {
+pub struct ConflictingHost {
     pub mac: [u8; 6],
 }
 
-impl std::fmt::Display for Rival {
+impl std::fmt::Display for ConflictingHost {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.mac.map(|byte| format!("{byte:02x}")).join(":"))
     }
@@ -51,7 +51,7 @@ impl Announcer {
         let announcer = Announcer { socket, index, link, mac: mac_of(link)?, ip };
         SockRef::from(&announcer.socket).attach_filter(&filter(ip))?;
         let kind = if ip.is_ipv4() { ETH_ARP } else { ETH_IPV6 };
-        bind(announcer.socket.as_raw_fd(), &to_link(index, kind, BROADCAST))?;
+        bind(announcer.socket.as_raw_fd(), &link_address(index, kind, BROADCAST))?;
         Ok(announcer)
     }
 
@@ -59,14 +59,14 @@ impl Announcer {
     ///
     /// # Errors
     /// Fails if the interface no longer exists.
-    pub fn has_moved(&mut self) -> io::Result<bool> {
+    pub fn refresh_link(&mut self) -> io::Result<bool> {
         let before = std::mem::replace(&mut self.link, link_of(self.index)?);
         self.mac = mac_of(self.link)?;
         Ok(self.link != before && self.link.carrier)
     }
 
     fn send(&self, frame: &[u8], to: [u8; 6], kind: u16) -> io::Result<()> {
-        sendto(self.socket.as_raw_fd(), frame, &to_link(self.index, kind, to), MsgFlags::empty())?;
+        sendto(self.socket.as_raw_fd(), frame, &link_address(self.index, kind, to), MsgFlags::empty())?;
         Ok(())
     }
 
@@ -104,14 +104,14 @@ impl Announcer {
     }
 
     /// Drains the socket and returns the last other host that claimed the address, if any.
-    pub fn overheard(&self) -> Option<Rival> {
+    pub fn read_conflict(&self) -> Option<ConflictingHost> {
         let mut frame = [0; 1514];
-        let mut rival = None;
+        let mut conflict = None;
         while let Ok(length) = recv(self.socket.as_raw_fd(), &mut frame, MsgFlags::empty()) {
-            let other = claim(&frame[..length], self.ip).filter(|mac| *mac != self.mac && !is_ours(*mac));
-            rival = other.map(|mac| Rival { mac }).or(rival);
+            let other = claimant(&frame[..length], self.ip).filter(|mac| *mac != self.mac && !is_local_mac(*mac));
+            conflict = other.map(|mac| ConflictingHost { mac }).or(conflict);
         }
-        rival
+        conflict
     }
 }
 
@@ -130,7 +130,7 @@ fn filter(ip: IpAddr) -> Vec<SockFilter> {
             [(HALF, 12, ETH_IPV6.into()), (BYTE, 20, 58), (BYTE, 54, 136)].into_iter().chain(target).collect()
         }
     };
-    only_if(&wanted)
+    match_all(&wanted)
 }
 
 /// Returns the primary name of an interface.
@@ -149,19 +149,19 @@ fn mac_of(link: Link) -> io::Result<[u8; 6]> {
 }
 
 /// Returns whether `mac` is local. The kernel answers ARP on every interface attached to the same network.
-fn is_ours(mac: [u8; 6]) -> bool {
+fn is_local_mac(mac: [u8; 6]) -> bool {
     let own = |known: nix::ifaddrs::InterfaceAddress| known.address?.as_link_addr()?.addr();
     nix::ifaddrs::getifaddrs().is_ok_and(|all| all.filter_map(own).any(|known| known == mac))
 }
 
 /// Returns whether IPv6 forwarding is enabled, in which case the kernel advertises itself as a router.
 fn is_router(index: u32) -> bool {
-    let switch = name_of(index).map(|name| format!("/proc/sys/net/ipv6/conf/{name}/forwarding"));
-    switch.and_then(std::fs::read).is_ok_and(|set| set != b"0\n")
+    let sysctl = name_of(index).map(|name| format!("/proc/sys/net/ipv6/conf/{name}/forwarding"));
+    sysctl.and_then(std::fs::read).is_ok_and(|set| set != b"0\n")
 }
 
 /// Builds a link-layer socket address. `nix` has no constructor, so `struct sockaddr_ll` is laid out here.
-pub(crate) fn to_link(index: u32, protocol: u16, to: [u8; 6]) -> LinkAddr {
+pub(crate) fn link_address(index: u32, protocol: u16, to: [u8; 6]) -> LinkAddr {
     let mut raw = [0_u8; 20];
     raw[0..2].copy_from_slice(&(AddressFamily::Packet as u16).to_ne_bytes());
     raw[2..4].copy_from_slice(&protocol.to_be_bytes());
@@ -236,7 +236,7 @@ fn solicitation(mac: [u8; 6], ip: Ipv6Addr) -> Vec<u8> {
 }
 
 /// Returns the sender's MAC address if `frame` claims `ip`.
-fn claim(frame: &[u8], ip: IpAddr) -> Option<[u8; 6]> {
+fn claimant(frame: &[u8], ip: IpAddr) -> Option<[u8; 6]> {
     let kind = u16::from_be_bytes(frame.get(12..14)?.try_into().ok()?);
     let source: [u8; 6] = frame.get(6..12)?.try_into().ok()?;
     match ip {
@@ -261,9 +261,9 @@ mod tests {
     #[test]
     fn a_gratuitous_arp_is_a_claim_and_a_probe_is_not() {
         let ip = Ipv4Addr::new(192, 0, 2, 10);
-        assert_eq!(claim(&arp(1, MAC, ip, [0; 6], ip), ip.into()), Some(MAC));
-        assert_eq!(claim(&arp(1, MAC, Ipv4Addr::UNSPECIFIED, [0; 6], ip), ip.into()), None);
-        assert_eq!(claim(&arp(1, MAC, ip, [0; 6], ip)[..20], ip.into()), None);
+        assert_eq!(claimant(&arp(1, MAC, ip, [0; 6], ip), ip.into()), Some(MAC));
+        assert_eq!(claimant(&arp(1, MAC, Ipv4Addr::UNSPECIFIED, [0; 6], ip), ip.into()), None);
+        assert_eq!(claimant(&arp(1, MAC, ip, [0; 6], ip)[..20], ip.into()), None);
         assert_eq!(arp(1, MAC, ip, [0; 6], ip).len(), 42);
     }
 
@@ -271,8 +271,8 @@ mod tests {
     fn an_advertisement_is_a_claim_with_a_valid_checksum() {
         let ip: Ipv6Addr = "2001:db8::10".parse().unwrap();
         let frame = advertisement(MAC, ip, false);
-        assert_eq!(claim(&frame, ip.into()), Some(MAC));
-        assert_eq!(claim(&solicitation(MAC, ip), ip.into()), None);
+        assert_eq!(claimant(&frame, ip.into()), Some(MAC));
+        assert_eq!(claimant(&solicitation(MAC, ip), ip.into()), None);
         // The sum over pseudo header and message, checksum included, is all ones (RFC 1071).
         let words =
             |bytes: &[u8]| -> u32 { bytes.chunks(2).map(|p| u32::from(u16::from_be_bytes([p[0], p[1]]))).sum() };
@@ -301,47 +301,47 @@ mod tests {
             (Announcer::new(index("one"), ip).unwrap(), Announcer::new(index("other"), ip).unwrap());
         let heard = || {
             let mut frame = [0; 100];
-            here_comes(&there);
+            wait_for_frame(&there);
             let length = recv(there.socket.as_raw_fd(), &mut frame, MsgFlags::empty()).unwrap();
-            (claim(&frame[..length], ip).unwrap()[5], frame[58])
+            (claimant(&frame[..length], ip).unwrap()[5], frame[58])
         };
-        until_carrier(&mut here, true);
+        wait_for_carrier(&mut here, true);
         here.announce().unwrap();
         assert_eq!(heard(), (1, OVERRIDE));
-        assert!(!here.has_moved().unwrap());
+        assert!(!here.refresh_link().unwrap());
         std::fs::write("/proc/sys/net/ipv6/conf/one/forwarding", "1\n").unwrap();
         run("link set one address 02:00:00:00:00:02");
         here.announce().unwrap();
-        assert!(here.has_moved().unwrap());
+        assert!(here.refresh_link().unwrap());
         assert_eq!(heard(), (2, ROUTER | OVERRIDE));
         here.probe().unwrap();
         std::thread::sleep(std::time::Duration::from_millis(50));
-        assert_eq!(here.overheard(), None, "the address is unused");
+        assert_eq!(here.read_conflict(), None, "the address is unused");
         run("addr add 2001:db8::9/64 dev other nodad");
-        here_comes(&here);
-        assert_eq!(here.overheard(), None, "an interface of this machine has it");
+        wait_for_frame(&here);
+        assert_eq!(here.read_conflict(), None, "an interface of this machine has it");
         run("link set other down");
-        assert!(!until_carrier(&mut here, false), "losing carrier needs no announcement");
+        assert!(!wait_for_carrier(&mut here, false), "losing carrier needs no announcement");
         run("link set other up");
-        assert!(until_carrier(&mut here, true));
+        assert!(wait_for_carrier(&mut here, true));
         run("link del one");
-        assert!(here.has_moved().is_err());
+        assert!(here.refresh_link().is_err());
     }
 
     /// Waits for the given carrier state and returns whether an announcement became necessary.
-    fn until_carrier(announcer: &mut Announcer, there: bool) -> bool {
+    fn wait_for_carrier(announcer: &mut Announcer, there: bool) -> bool {
         let began = std::time::Instant::now();
         let mut moved = false;
         while announcer.link.carrier != there {
             assert!(began.elapsed().as_secs() < 10);
             std::thread::sleep(std::time::Duration::from_millis(5));
-            moved |= announcer.has_moved().unwrap();
+            moved |= announcer.refresh_link().unwrap();
         }
         moved
     }
 
     /// Probes until a frame arrives. The kernel joins the multicast group of a new address after a short delay.
-    fn here_comes(announcer: &Announcer) {
+    fn wait_for_frame(announcer: &Announcer) {
         let began = std::time::Instant::now();
         let mut ready = [nix::poll::PollFd::new(announcer.as_fd(), nix::poll::PollFlags::POLLIN)];
         while nix::poll::poll(&mut ready, 100_u16).unwrap() == 0 {

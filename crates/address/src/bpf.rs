@@ -12,17 +12,17 @@ const IF_SET: u16 = 0x45;
 const RETURN: u16 = 0x06;
 
 /// Builds a filter that accepts packets matching every `(size, offset, value)` condition.
-pub fn only_if(wanted: &[(u16, u32, u32)]) -> Vec<SockFilter> {
-    only_if_and(wanted, Vec::new())
+pub fn match_all(wanted: &[(u16, u32, u32)]) -> Vec<SockFilter> {
+    match_all_then(wanted, Vec::new())
 }
 
 /// Appends `more` to the conditions. It accepts by falling through and rejects by jumping one instruction further.
-fn only_if_and(wanted: &[(u16, u32, u32)], more: Vec<SockFilter>) -> Vec<SockFilter> {
+fn match_all_then(wanted: &[(u16, u32, u32)], more: Vec<SockFilter>) -> Vec<SockFilter> {
     let mut lines = Vec::new();
     for (n, (size, offset, value)) in wanted.iter().enumerate() {
-        let to_the_last = u8::try_from(2 * (wanted.len() - n) - 1 + more.len()).expect("few lines");
+        let to_reject = u8::try_from(2 * (wanted.len() - n) - 1 + more.len()).expect("few lines");
         lines.push(SockFilter::new(*size, 0, 0, *offset));
-        lines.push(SockFilter::new(IF_EQUAL, 0, to_the_last, *value));
+        lines.push(SockFilter::new(IF_EQUAL, 0, to_reject, *value));
     }
     lines.extend(more);
     lines.extend([SockFilter::new(RETURN, 0, 0, 0xffff), SockFilter::new(RETURN, 0, 0, 0)]);
@@ -31,7 +31,7 @@ fn only_if_and(wanted: &[(u16, u32, u32)], more: Vec<SockFilter>) -> Vec<SockFil
 
 /// Builds a filter for responses: TCP segments with `PSH`, and UDP datagrams from a privileged port. `protocol` and
 /// `ports` are the offsets of the protocol field and the transport header.
-pub fn only_answers(wanted: &[(u16, u32, u32)], protocol: u32, ports: u32) -> Vec<SockFilter> {
+pub fn match_responses(wanted: &[(u16, u32, u32)], protocol: u32, ports: u32) -> Vec<SockFilter> {
     let more = vec![
         SockFilter::new(BYTE, 0, 0, protocol),
         SockFilter::new(IF_EQUAL, 3, 0, 17),
@@ -41,5 +41,5 @@ pub fn only_answers(wanted: &[(u16, u32, u32)], protocol: u32, ports: u32) -> Ve
         SockFilter::new(HALF, 0, 0, ports),
         SockFilter::new(IF_AT_LEAST, 1, 0, 1024),
     ];
-    only_if_and(wanted, more)
+    match_all_then(wanted, more)
 }

@@ -20,10 +20,10 @@ const TCP: u8 = 6;
 const HEADER: usize = 16;
 /// Position of `struct inet_diag_sockid` in the body of a destroy request and of a reply.
 const ID: std::ops::Range<usize> = 8..56;
-const ID_ANSWER: std::ops::Range<usize> = 4..52;
+const REPLY_ID: std::ops::Range<usize> = 4..52;
 /// Position of the state mask in `struct inet_diag_req`.
 const STATES: std::ops::Range<usize> = 52..56;
-const QUESTION: usize = 60;
+const DUMP_REQUEST_LEN: usize = 60;
 const AF_INET: u8 = 2;
 /// All TCP states except LISTEN (10), CLOSE (7) and TIME-WAIT (6).
 const CONNECTED: u32 = 0xfff & !(1 << 10) & !(1 << 7) & !(1 << 6);
@@ -39,14 +39,14 @@ fn request(kind: u16, flags: u16, body: &[u8]) -> Vec<u8> {
 }
 
 /// Builds a request that lists all connections.
-fn question() -> Vec<u8> {
-    let mut body = [0; QUESTION];
+fn dump_request() -> Vec<u8> {
+    let mut body = [0; DUMP_REQUEST_LEN];
     body[STATES].copy_from_slice(&CONNECTED.to_ne_bytes());
     request(TCPDIAG_GETSOCK, DUMP, &body)
 }
 
 /// Builds a request that resets one connection.
-fn order(family: u8, id: &[u8]) -> Vec<u8> {
+fn destroy_request(family: u8, id: &[u8]) -> Vec<u8> {
     let mut body = [0; ID.end];
     (body[0], body[1]) = (family, TCP);
     body[4..8].copy_from_slice(&CONNECTED.to_ne_bytes());
@@ -55,7 +55,7 @@ fn order(family: u8, id: &[u8]) -> Vec<u8> {
 }
 
 /// Decodes a socket address from a port and an IP address in network byte order.
-fn end(family: u8, port: &[u8], ip: &[u8]) -> SocketAddr {
+fn decode_endpoint(family: u8, port: &[u8], ip: &[u8]) -> SocketAddr {
     let bytes: [u8; 16] = ip.try_into().expect("sixteen");
     let ip = match family {
         AF_INET => IpAddr::V4(Ipv4Addr::new(bytes[0], bytes[1], bytes[2], bytes[3])),
@@ -82,7 +82,7 @@ fn read(socket: &Socket, mut each: impl FnMut(u16, &[u8]) -> io::Result<bool>) -
 }
 
 /// Converts the body of an `NLMSG_ERROR` message to a result.
-fn verdict(body: &[u8]) -> io::Result<()> {
+fn decode_ack(body: &[u8]) -> io::Result<()> {
     let code = body.first_chunk().map_or(0, |bytes| i32::from_ne_bytes(*bytes));
     if code == 0 { Ok(()) } else { Err(io::Error::from_raw_os_error(-code)) }
 }
@@ -95,18 +95,19 @@ fn open() -> io::Result<Socket> {
 }
 
 /// A connection: the index of its local address, its family and its `struct inet_diag_sockid`.
-type Found = (usize, u8, Vec<u8>);
+type SocketEntry = (usize, u8, Vec<u8>);
 
-fn find(socket: &Socket, ips: &[IpAddr]) -> io::Result<Vec<Found>> {
+fn find(socket: &Socket, ips: &[IpAddr]) -> io::Result<Vec<SocketEntry>> {
     let mut found = Vec::new();
-    socket.send(&question(), 0)?;
+    socket.send(&dump_request(), 0)?;
     read(socket, |kind, body| match (kind, body) {
         (NLMSG_DONE, _) => Ok(true),
-        (NLMSG_ERROR, _) => verdict(body).map(|()| true),
+        (NLMSG_ERROR, _) => decode_ack(body).map(|()| true),
         (_, [family, ..]) => {
-            let id = body.get(ID_ANSWER);
-            let whose = id.and_then(|id| ips.iter().position(|ip| *ip == end(*family, &id[0..2], &id[4..20]).ip()));
-            found.extend(whose.zip(id).map(|(whose, id)| (whose, *family, id.to_vec())));
+            let id = body.get(REPLY_ID);
+            let index =
+                id.and_then(|id| ips.iter().position(|ip| *ip == decode_endpoint(*family, &id[0..2], &id[4..20]).ip()));
+            found.extend(index.zip(id).map(|(index, id)| (index, *family, id.to_vec())));
             Ok(false)
         }
         (_, []) => Err(io::ErrorKind::InvalidData.into()),
@@ -120,7 +121,11 @@ fn find(socket: &Socket, ips: &[IpAddr]) -> io::Result<Vec<Found>> {
 /// Fails if the connections cannot be listed.
 pub fn connections(ips: &[IpAddr]) -> io::Result<Vec<(SocketAddr, SocketAddr)>> {
     let found = find(&open()?, ips)?.into_iter();
-    Ok(found.map(|(_, family, id)| (end(family, &id[0..2], &id[4..20]), end(family, &id[2..4], &id[20..36]))).collect())
+    Ok(found
+        .map(|(_, family, id)| {
+            (decode_endpoint(family, &id[0..2], &id[4..20]), decode_endpoint(family, &id[2..4], &id[20..36]))
+        })
+        .collect())
 }
 
 /// Resets every TCP connection whose local address is in `ips`, and returns the count per address. Call this before
@@ -128,13 +133,13 @@ pub fn connections(ips: &[IpAddr]) -> io::Result<Vec<(SocketAddr, SocketAddr)>> 
 ///
 /// # Errors
 /// Fails without `CONFIG_INET_DIAG_DESTROY` or `CAP_NET_ADMIN`.
-pub fn hang_up(ips: &[IpAddr]) -> io::Result<Vec<usize>> {
+pub fn reset_connections(ips: &[IpAddr]) -> io::Result<Vec<usize>> {
     let socket = open()?;
     let mut ended = vec![0; ips.len()];
-    for (whose, family, id) in find(&socket, ips)? {
-        socket.send(&order(family, &id), 0)?;
-        read(&socket, |kind, body| if kind == NLMSG_ERROR { verdict(body).map(|()| true) } else { Ok(false) })
-            .map(|()| ended[whose] += 1)
+    for (index, family, id) in find(&socket, ips)? {
+        socket.send(&destroy_request(family, &id), 0)?;
+        read(&socket, |kind, body| if kind == NLMSG_ERROR { decode_ack(body).map(|()| true) } else { Ok(false) })
+            .map(|()| ended[index] += 1)
             .or_else(|error| if error.raw_os_error() == Some(2) { Ok(()) } else { Err(error) })?; // Already closed.
     }
     Ok(ended)
@@ -159,7 +164,7 @@ mod tests {
         let mut accepted = both.accept().unwrap().0;
         let (mut server, mut client, listener) = pair("127.77.0.1");
         let (_kept, mut other, _) = pair("127.77.0.2");
-        let ended = match hang_up(&["127.77.0.3", "127.77.0.1"].map(|ip| ip.parse().unwrap())) {
+        let ended = match reset_connections(&["127.77.0.3", "127.77.0.1"].map(|ip| ip.parse().unwrap())) {
             Ok(ended) => ended,
             Err(error) => {
                 assert!(!nix::unistd::geteuid().is_root(), "{error}");

@@ -16,8 +16,8 @@ pub fn let_programs_bind(addresses: &[Placed]) -> Result<(), AddressError> {
     let mut done = Ok(());
     for address in addresses {
         let family = if address.net.is_ipv4() { "ipv4" } else { "ipv6" };
-        let switch = PathBuf::from(format!("/proc/sys/net/{family}/ip_nonlocal_bind"));
-        if !turn_on(&switch) {
+        let sysctl = PathBuf::from(format!("/proc/sys/net/{family}/ip_nonlocal_bind"));
+        if !enable_sysctl(&sysctl) {
             // The sysctl is read-only in some containers. With this fallback, ARP requests are answered slightly early.
             let added = Netlink::new().and_then(|mut netlink| netlink.add(LOOPBACK, alone(address.net), None));
             done = done.and(added.map(drop));
@@ -26,8 +26,8 @@ pub fn let_programs_bind(addresses: &[Placed]) -> Result<(), AddressError> {
     done
 }
 
-fn turn_on(switch: &Path) -> bool {
-    std::fs::read(switch).is_ok_and(|now| now == b"1\n") || std::fs::write(switch, "1\n").is_ok()
+fn enable_sysctl(sysctl: &Path) -> bool {
+    std::fs::read(sysctl).is_ok_and(|now| now == b"1\n") || std::fs::write(sysctl, "1\n").is_ok()
 }
 
 /// Returns the address with a host prefix (/32 or /128).

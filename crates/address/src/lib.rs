@@ -1,18 +1,18 @@
 //! Floating IP addresses: adding, removing, watching and announcing them, and resetting their connections.
 
 pub mod announce;
-mod answer;
 mod bpf;
 mod connections;
 pub mod early;
 mod link;
 mod netlink;
+mod response;
 mod tickle;
 
-pub use answer::Answers;
-pub use connections::{connections, hang_up};
+pub use connections::{connections, reset_connections};
 pub use link::Link;
-pub use netlink::{AddressError, Delete, Netlink, Watch, interface_index};
+pub use netlink::{AddressError, Delete, Netlink, NetlinkWatch, interface_index};
+pub use response::ResponseWatch;
 pub use tickle::tickle;
 
 use ipnetwork::IpNetwork;

@@ -24,13 +24,13 @@ impl Link {
         let interface = &crate::netlink::kernel_name(interface);
         let socket = socket(AddressFamily::Inet, SockType::Datagram, SockFlag::SOCK_CLOEXEC, None)?;
         let (mut flags, mut address) = (request(interface)?, request(interface)?);
-        ask(&socket, libc::SIOCGIFFLAGS, &mut flags)?;
-        ask(&socket, libc::SIOCGIFHWADDR, &mut address)?;
+        ioctl(&socket, libc::SIOCGIFFLAGS, &mut flags)?;
+        ioctl(&socket, libc::SIOCGIFHWADDR, &mut address)?;
         // SAFETY: each ioctl has initialised the union member that is read here.
         #[allow(unsafe_code)]
         let (flags, address) = unsafe { (flags.ifr_ifru.ifru_flags, address.ifr_ifru.ifru_hwaddr) };
         let mut mac = [0; 6];
-        mac.iter_mut().zip(address.sa_data).for_each(|(byte, letter)| *byte = letter.to_ne_bytes()[0]);
+        mac.iter_mut().zip(address.sa_data).for_each(|(byte, character)| *byte = character.to_ne_bytes()[0]);
         let is_ethernet = [libc::ARPHRD_ETHER, libc::ARPHRD_LOOPBACK].contains(&address.sa_family);
         let (up, running) = (libc::IFF_UP, libc::IFF_RUNNING);
         let has = |flag: i32| i32::from(flags) & flag != 0;
@@ -45,16 +45,16 @@ fn request(interface: &str) -> io::Result<libc::ifreq> {
     if interface.len() >= request.ifr_name.len() {
         return Err(io::ErrorKind::InvalidInput.into());
     }
-    for (letter, byte) in request.ifr_name.iter_mut().zip(interface.bytes()) {
-        *letter = c_char::from_ne_bytes([byte]);
+    for (character, byte) in request.ifr_name.iter_mut().zip(interface.bytes()) {
+        *character = c_char::from_ne_bytes([byte]);
     }
     Ok(request)
 }
 
-fn ask(socket: &OwnedFd, question: libc::Ioctl, request: &mut libc::ifreq) -> io::Result<()> {
+fn ioctl(socket: &OwnedFd, operation: libc::Ioctl, request: &mut libc::ifreq) -> io::Result<()> {
     // SAFETY: both ioctls take a writable `struct ifreq` with a NUL-terminated name.
     #[allow(unsafe_code)]
-    let answer = unsafe { libc::ioctl(socket.as_raw_fd(), question as _, std::ptr::from_mut(request)) };
+    let answer = unsafe { libc::ioctl(socket.as_raw_fd(), operation as _, std::ptr::from_mut(request)) };
     if answer < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 

@@ -1,6 +1,6 @@
 //! A synchronous rtnetlink client.
 
-use crate::bpf::{HALF, only_if};
+use crate::bpf::{HALF, match_all};
 use crate::early::alone;
 use ipnetwork::IpNetwork;
 use netlink_packet_core::{
@@ -22,10 +22,10 @@ const RTMGRP_LINK: u32 = 1;
 const RTMGRP_IPV4_IFADDR: u32 = 0x10;
 const RTMGRP_IPV6_IFADDR: u32 = 0x100;
 /// Metric of the subnet route of a floating address. The routes of the host's own addresses take precedence.
-const LAST_RESORT: u32 = 4242;
+const FALLBACK_METRIC: u32 = 4242;
 
 /// An infinite address lifetime.
-const FOR_EVER: u32 = u32::MAX;
+const INFINITE_LIFETIME: u32 = u32::MAX;
 /// A preferred lifetime of zero, which excludes the address from source address selection.
 const DEPRECATED: u32 = 0;
 
@@ -39,7 +39,7 @@ pub enum AddressError {
     #[error("the kernel refused to {what} {net}: {source}")]
     Refused { what: &'static str, net: IpNetwork, source: io::Error },
     #[error("cannot decode the netlink reply: {0}")]
-    Garbled(String),
+    Malformed(String),
 }
 
 /// Returns the index of the interface `name`, which may be an alternative name.
@@ -48,7 +48,7 @@ pub enum AddressError {
 /// Fails if the interface does not exist.
 pub fn interface_index(name: &str) -> Result<u32, AddressError> {
     let none = || AddressError::NoInterface(name.to_owned());
-    nix::net::if_::if_nametoindex(name).ok().or_else(|| Some(by_long_name(name)?.header.index)).ok_or_else(none)
+    nix::net::if_::if_nametoindex(name).ok().or_else(|| Some(find_by_altname(name)?.header.index)).ok_or_else(none)
 }
 
 /// Resolves a long alternative name to the primary name. Other names are returned unchanged.
@@ -61,17 +61,17 @@ pub fn kernel_name(name: &str) -> String {
         })
     };
     let short = name.len() < nix::libc::IFNAMSIZ;
-    (!short).then(|| by_long_name(name).and_then(own)).flatten().unwrap_or_else(|| name.to_owned())
+    (!short).then(|| find_by_altname(name).and_then(own)).flatten().unwrap_or_else(|| name.to_owned())
 }
 
 /// Looks up an alternative name, which may be too long for `if_nametoindex`.
-fn by_long_name(name: &str) -> Option<LinkMessage> {
+fn find_by_altname(name: &str) -> Option<LinkMessage> {
     const IFLA_ALT_IFNAME: u16 = 53;
     let mut query = LinkMessage::default();
     let name = [name.as_bytes(), &[0]].concat();
     query.attributes.push(LinkAttribute::Other(DefaultNla::new(IFLA_ALT_IFNAME, name)));
-    let answers = Netlink::new().ok()?.ask(RouteNetlinkMessage::GetLink(query), NLM_F_ACK).ok()?;
-    answers.into_iter().find_map(|answer| match answer {
+    let replies = Netlink::new().ok()?.request(RouteNetlinkMessage::GetLink(query), NLM_F_ACK).ok()?;
+    replies.into_iter().find_map(|reply| match reply {
         RouteNetlinkMessage::NewLink(link) => Some(link),
         _ => None,
     })
@@ -109,7 +109,7 @@ fn removals(index: u32, net: IpNetwork) -> Vec<RouteNetlinkMessage> {
 
 /// Builds the subnet route of `net`. The kernel removes an IPv4 route with its source address; an IPv6 route needs its
 /// own expiry.
-fn way(index: u32, net: IpNetwork, seconds: u32) -> RouteNetlinkMessage {
+fn subnet_route(index: u32, net: IpNetwork, seconds: u32) -> RouteNetlinkMessage {
     let mut message = RouteMessage::default();
     message.header = RouteHeader {
         address_family: if net.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 },
@@ -126,7 +126,7 @@ fn way(index: u32, net: IpNetwork, seconds: u32) -> RouteNetlinkMessage {
             IpAddr::V6(ip) => ip.into(),
         }),
         RouteAttribute::Oif(index),
-        RouteAttribute::Priority(LAST_RESORT),
+        RouteAttribute::Priority(FALLBACK_METRIC),
         match net.ip() {
             IpAddr::V4(ip) => RouteAttribute::PrefSource(ip.into()),
             IpAddr::V6(_) => RouteAttribute::Expires(seconds),
@@ -135,7 +135,7 @@ fn way(index: u32, net: IpNetwork, seconds: u32) -> RouteNetlinkMessage {
     RouteNetlinkMessage::NewRoute(message)
 }
 
-fn bytes(payload: RouteNetlinkMessage, flags: u16, sequence: u32) -> Vec<u8> {
+fn encode(payload: RouteNetlinkMessage, flags: u16, sequence: u32) -> Vec<u8> {
     let mut request = NetlinkMessage::from(payload);
     request.header.flags = NLM_F_REQUEST | flags;
     request.header.sequence_number = sequence;
@@ -158,30 +158,30 @@ impl Netlink {
     }
 
     /// Sends a request and returns its replies.
-    pub(crate) fn ask(
+    pub(crate) fn request(
         &mut self,
         payload: RouteNetlinkMessage,
         flags: u16,
     ) -> Result<Vec<RouteNetlinkMessage>, AddressError> {
         self.sequence += 1;
-        self.socket.send(&bytes(payload, flags, self.sequence), 0)?;
-        let mut answers = Vec::new();
+        self.socket.send(&encode(payload, flags, self.sequence), 0)?;
+        let mut replies = Vec::new();
         loop {
             let (buffer, _) = self.socket.recv_from_full()?;
             let mut rest = buffer.as_slice();
             while rest.len() >= 16 {
-                let answer = NetlinkMessage::<RouteNetlinkMessage>::deserialize(rest);
-                let answer = answer.map_err(|error| AddressError::Garbled(error.to_string()))?;
-                let length = usize::try_from(answer.header.length).unwrap_or(usize::MAX).next_multiple_of(4);
+                let reply = NetlinkMessage::<RouteNetlinkMessage>::deserialize(rest);
+                let reply = reply.map_err(|error| AddressError::Malformed(error.to_string()))?;
+                let length = usize::try_from(reply.header.length).unwrap_or(usize::MAX).next_multiple_of(4);
                 rest = rest.get(length..).unwrap_or_default();
-                if answer.header.sequence_number != self.sequence {
+                if reply.header.sequence_number != self.sequence {
                     continue; // A reply to an abandoned request.
                 }
-                match answer.payload {
-                    NetlinkPayload::InnerMessage(inner) => answers.push(inner),
-                    NetlinkPayload::Error(error) if error.code.is_none() => return Ok(answers),
+                match reply.payload {
+                    NetlinkPayload::InnerMessage(inner) => replies.push(inner),
+                    NetlinkPayload::Error(error) if error.code.is_none() => return Ok(replies),
                     NetlinkPayload::Error(error) => return Err(AddressError::Socket(error.to_io())),
-                    NetlinkPayload::Done(_) => return Ok(answers),
+                    NetlinkPayload::Done(_) => return Ok(replies),
                     _ => {}
                 }
             }
@@ -202,7 +202,8 @@ impl Netlink {
     /// Fails if the kernel rejects the address.
     pub fn add(&mut self, index: u32, net: IpNetwork, lifetime: Option<Duration>) -> Result<(), AddressError> {
         let mut message = message(index, alone(net));
-        let seconds = lifetime.map_or(FOR_EVER, |span| u32::try_from(span.as_secs()).unwrap_or(FOR_EVER - 1).max(1));
+        let seconds = lifetime
+            .map_or(INFINITE_LIFETIME, |span| u32::try_from(span.as_secs()).unwrap_or(INFINITE_LIFETIME - 1).max(1));
         let mut info = CacheInfo::default();
         (info.ifa_valid, info.ifa_preferred) = (seconds, if net.is_ipv6() { DEPRECATED } else { seconds });
         message.attributes.push(AddressAttribute::CacheInfo(info));
@@ -210,7 +211,7 @@ impl Netlink {
             message.attributes.push(AddressAttribute::Flags(AddressFlags::Nodad | AddressFlags::Noprefixroute));
         }
         let flags = NLM_F_ACK | NLM_F_CREATE | NLM_F_REPLACE;
-        match self.ask(RouteNetlinkMessage::NewAddress(message), flags) {
+        match self.request(RouteNetlinkMessage::NewAddress(message), flags) {
             Ok(_) => {}
             Err(AddressError::Socket(source)) => return Err(AddressError::Refused { what: "add", net, source }),
             Err(other) => return Err(other),
@@ -219,7 +220,7 @@ impl Netlink {
             // An error means that the route exists, which renews its expiry, or that the interface is down. The next
             // renewal retries.
             let alike = if net.is_ipv4() { NLM_F_EXCL } else { 0 };
-            let _ = self.ask(way(index, net, seconds), NLM_F_ACK | NLM_F_CREATE | alike);
+            let _ = self.request(subnet_route(index, net, seconds), NLM_F_ACK | NLM_F_CREATE | alike);
         }
         Ok(())
     }
@@ -238,7 +239,7 @@ impl Netlink {
 
     fn remove(&mut self, net: IpNetwork, removal: &RouteNetlinkMessage) -> Result<bool, AddressError> {
         for removed in 0..=PREFIX_LENGTHS {
-            match self.ask(removal.clone(), NLM_F_ACK) {
+            match self.request(removal.clone(), NLM_F_ACK) {
                 Ok(_) => {}
                 Err(AddressError::Socket(source)) if source.raw_os_error().is_some_and(is_gone) => {
                     return Ok(removed > 0);
@@ -257,8 +258,8 @@ impl Netlink {
     pub fn find(&mut self, ip: IpAddr) -> Result<Vec<(u32, u8)>, AddressError> {
         let mut query = AddressMessage::default();
         query.header.family = if ip.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
-        let answers = self.ask(RouteNetlinkMessage::GetAddress(query), NLM_F_DUMP)?;
-        let found = answers.into_iter().filter_map(|answer| match answer {
+        let replies = self.request(RouteNetlinkMessage::GetAddress(query), NLM_F_DUMP)?;
+        let found = replies.into_iter().filter_map(|reply| match reply {
             RouteNetlinkMessage::NewAddress(address) => (ip_of(&address) == Some(ip)).then_some(address),
             _ => None,
         });
@@ -291,14 +292,14 @@ fn is_gone(error: i32) -> bool {
 /// An address removal that is prepared in advance, so that executing it does not allocate.
 pub struct Delete {
     requests: Vec<Vec<u8>>,
-    answer: Vec<u8>,
+    reply: Vec<u8>,
 }
 
 impl Delete {
     #[must_use]
     pub fn prepare(index: u32, net: IpNetwork) -> Delete {
-        let requests = removals(index, net).into_iter().map(|removal| bytes(removal, NLM_F_ACK, 0x6761_7465));
-        Delete { requests: requests.collect(), answer: vec![0; 4096] }
+        let requests = removals(index, net).into_iter().map(|removal| encode(removal, NLM_F_ACK, 0x6761_7465));
+        Delete { requests: requests.collect(), reply: vec![0; 4096] }
     }
 
     /// Removes the address and returns whether it is now absent.
@@ -323,10 +324,10 @@ impl Delete {
     /// Sends one request and returns its errno, or 0 on success.
     fn once(&mut self, netlink: &Netlink, request: usize) -> Option<i32> {
         netlink.socket.send(&self.requests[request], 0).ok()?;
-        let mut room = self.answer.as_mut_slice();
+        let mut room = self.reply.as_mut_slice();
         let received = netlink.socket.recv(&mut room, 0).ok()?;
         // struct nlmsgerr: a 16-byte header, then the error as a negative errno.
-        let error = self.answer.get(16..20).filter(|_| received >= 20)?;
+        let error = self.reply.get(16..20).filter(|_| received >= 20)?;
         Some(-i32::from_ne_bytes(error.try_into().expect("four")))
     }
 }
@@ -337,33 +338,33 @@ const RTM_DELADDR: u16 = 21;
 const RTM_NEWLINK: u16 = 16;
 
 /// A subscription to address or link notifications.
-pub struct Watch(Socket);
+pub struct NetlinkWatch(Socket);
 
-impl Watch {
+impl NetlinkWatch {
     /// Subscribes to address removals. Additions are filtered out, because every renewal would cause a wake-up.
     ///
     /// # Errors
     /// Fails if the socket cannot be opened.
-    pub fn removals() -> Result<Watch, AddressError> {
-        Watch::open(RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR, RTM_DELADDR)
+    pub fn removals() -> Result<NetlinkWatch, AddressError> {
+        NetlinkWatch::open(RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR, RTM_DELADDR)
     }
 
     /// Subscribes to new interfaces and to changes of MAC address or carrier.
     ///
     /// # Errors
     /// Fails if the socket cannot be opened.
-    pub fn links() -> Result<Watch, AddressError> {
-        Watch::open(RTMGRP_LINK, RTM_NEWLINK)
+    pub fn links() -> Result<NetlinkWatch, AddressError> {
+        NetlinkWatch::open(RTMGRP_LINK, RTM_NEWLINK)
     }
 
-    fn open(groups: u32, kind: u16) -> Result<Watch, AddressError> {
+    fn open(groups: u32, kind: u16) -> Result<NetlinkWatch, AddressError> {
         let mut socket = Socket::new(NETLINK_ROUTE)?;
         socket.bind(&SocketAddr::new(0, groups))?;
         socket.set_non_blocking(true)?;
-        let watch = Watch(socket);
+        let watch = NetlinkWatch(socket);
         // Classic BPF loads in network byte order, but netlink uses host byte order.
         let kind = u16::from_be_bytes(kind.to_ne_bytes());
-        SockRef::from(&watch).attach_filter(&only_if(&[(HALF, TYPE, kind.into())]))?;
+        SockRef::from(&watch).attach_filter(&match_all(&[(HALF, TYPE, kind.into())]))?;
         Ok(watch)
     }
 
@@ -374,7 +375,7 @@ impl Watch {
     }
 }
 
-impl AsFd for Watch {
+impl AsFd for NetlinkWatch {
     fn as_fd(&self) -> BorrowedFd<'_> {
         // SAFETY: the descriptor belongs to the socket in `self`, which outlives the borrow.
         #[allow(unsafe_code)]
@@ -389,7 +390,7 @@ mod tests {
     use super::*;
     use nix::poll::{PollFd, PollFlags, poll};
 
-    fn woken(watch: &Watch) -> bool {
+    fn woken(watch: &NetlinkWatch) -> bool {
         let woken = poll(&mut [PollFd::new(watch.as_fd(), PollFlags::POLLIN)], 0_u8).unwrap() == 1;
         watch.drain();
         woken
@@ -402,7 +403,7 @@ mod tests {
             return assert!(!nix::unistd::geteuid().is_root());
         }
         let (mut netlink, index) = (Netlink::new().unwrap(), interface_index("lo").unwrap());
-        let watch = Watch::removals().unwrap();
+        let watch = NetlinkWatch::removals().unwrap();
         for net in ["192.0.2.9/24", "2001:db8::9/64"].map(|net| net.parse::<IpNetwork>().unwrap()) {
             netlink.add(index, net, Some(Duration::from_secs(60))).unwrap();
             netlink.add(index, net, Some(Duration::from_secs(90))).unwrap();
@@ -420,7 +421,7 @@ mod tests {
         String::from_utf8(done.stdout).unwrap()
     }
 
-    type Removes = fn(&mut Netlink, u32, IpNetwork) -> bool;
+    type RemoveFn = fn(&mut Netlink, u32, IpNetwork) -> bool;
 
     fn netlink_removes(netlink: &mut Netlink, index: u32, net: IpNetwork) -> bool {
         netlink.delete(index, net).unwrap()
@@ -453,7 +454,7 @@ mod tests {
         let end: u32 = own.split("expires ").nth(1).unwrap().split("sec").next().unwrap().parse().unwrap();
         assert!(end > 2000, "{own}");
         assert!(std::net::TcpListener::bind((net.ip(), 0)).is_ok());
-        for (removed, prefix) in [(netlink_removes as Removes, 128), (gate_removes, 64)] {
+        for (removed, prefix) in [(netlink_removes as RemoveFn, 128), (gate_removes, 64)] {
             netlink.add(index, net, None).unwrap();
             if prefix == 64 {
                 netlink.delete(index, net).unwrap();

@@ -10,7 +10,7 @@ use std::net::{IpAddr, SocketAddr};
 
 const TCP: u8 = 6;
 /// With this protocol the caller supplies the IP header (raw(7)).
-const WITH_HEADER: i32 = 255;
+const IPPROTO_RAW: i32 = 255;
 const HALF: u32 = 1 << 31;
 
 /// Sends tickle ACKs for `connections`, a sorted list of `(local, remote)` pairs. Vary `guess` between calls, because
@@ -28,7 +28,7 @@ pub fn tickle(connections: &[(SocketAddr, SocketAddr)], guess: u32) -> io::Resul
 
 fn tickle_from(ip: IpAddr, connections: &[(SocketAddr, SocketAddr)], guess: u32) -> io::Result<()> {
     let domain = if ip.is_ipv4() { Domain::IPV4 } else { Domain::IPV6 };
-    let socket = Socket::new(domain, Type::RAW, Some(Protocol::from(WITH_HEADER)))?;
+    let socket = Socket::new(domain, Type::RAW, Some(Protocol::from(IPPROTO_RAW)))?;
     socket.bind(&SocketAddr::new(ip, 0).into())?; // Routing may depend on the source address.
     let mut done = Ok(());
     for (local, client) in connections {

@@ -11,11 +11,11 @@ use std::path::Path;
 ///
 /// # Errors
 /// Fails if the parent directory cannot be created or watched.
-pub fn comes(file: &Path, signals: &SignalFd) -> io::Result<bool> {
-    let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    std::fs::create_dir_all(folder)?;
+pub fn wait_for_file(file: &Path, signals: &SignalFd) -> io::Result<bool> {
+    let directory = file.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    std::fs::create_dir_all(directory)?;
     let watch = Inotify::init(InitFlags::IN_CLOEXEC | InitFlags::IN_NONBLOCK)?;
-    watch.add_watch(folder, AddWatchFlags::IN_CREATE | AddWatchFlags::IN_MOVED_TO)?;
+    watch.add_watch(directory, AddWatchFlags::IN_CREATE | AddWatchFlags::IN_MOVED_TO)?;
     loop {
         if file.exists() {
             // Closing an inotify descriptor waits for an RCU grace period, so do it in the background if possible.
@@ -43,10 +43,10 @@ mod tests {
         set.add(Signal::SIGTERM);
         set.thread_block().unwrap();
         let signals = SignalFd::with_flags(&set, SfdFlags::SFD_NONBLOCK).unwrap();
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("served/web");
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("served/web");
         std::thread::scope(|scope| {
-            let waits = scope.spawn(|| comes(&file, &signals));
+            let waits = scope.spawn(|| wait_for_file(&file, &signals));
             while !file.parent().unwrap().exists() {
                 std::thread::yield_now();
             }
@@ -55,9 +55,9 @@ mod tests {
             std::fs::write(&file, "").unwrap();
             assert!(waits.join().unwrap().unwrap());
         });
-        assert!(comes(&file, &signals).unwrap(), "it is there already");
+        assert!(wait_for_file(&file, &signals).unwrap(), "it is there already");
         std::fs::remove_file(&file).unwrap();
         raise(Signal::SIGTERM).unwrap();
-        assert!(!comes(&file, &signals).unwrap());
+        assert!(!wait_for_file(&file, &signals).unwrap());
     }
 }
