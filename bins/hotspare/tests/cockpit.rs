@@ -1,11 +1,11 @@
-//! The page in Cockpit without a browser: it is installed, and keeps to what Cockpit's Content-Security-Policy allows. The scenario `cockpit` of the lab
-//! logs in and presses its buttons.
+//! Checks without a browser that the Cockpit page installs and complies with Cockpit's Content-Security-Policy.
+//! The `cockpit` scenario tests it in a browser.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// As `make install` puts it there.
+/// Installs the page as `make install` does, and returns its directory.
 fn installed(to: &Path) -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut command = Command::new("sh");
@@ -15,7 +15,7 @@ fn installed(to: &Path) -> PathBuf {
 }
 
 #[test]
-fn the_page_has_all_its_parts_and_nothing_inline() {
+fn page_has_all_assets_and_no_inline_code() {
     let folder = tempfile::tempdir().unwrap();
     let page = installed(folder.path());
     let read = |name: &str| fs::read_to_string(page.join(name)).unwrap();
@@ -32,7 +32,7 @@ fn the_page_has_all_its_parts_and_nothing_inline() {
 }
 
 #[test]
-fn the_script_parses_and_makes_no_markup_of_texts() {
+fn script_parses_and_never_injects_markup() {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../integrations/cockpit/hotspare.js");
     let text = fs::read_to_string(&script).unwrap();
     for way in ["innerHTML =", "outerHTML =", "insertAdjacentHTML", "document.write", "eval(", "DOMParser"] {
@@ -40,6 +40,6 @@ fn the_script_parses_and_makes_no_markup_of_texts() {
     }
     match Command::new("node").arg("--check").arg(&script).status() {
         Ok(ended) => assert!(ended.success()),
-        Err(_) => eprintln!("there is no node here to parse it"),
+        Err(_) => eprintln!("Node.js is not installed; skipping the syntax check"),
     }
 }

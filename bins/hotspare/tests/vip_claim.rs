@@ -10,7 +10,7 @@ fn program() -> Command {
 fn invalid_requests_fail_before_any_change() {
     for (args, code, text) in [
         (vec!["192.0.2.10", "--interface", "lo"], 64, "the prefix length is missing"),
-        (vec!["192.0.2.10/24", "--interface", "nosuch0"], 69, "interface nosuch0 does not exist"),
+        (vec!["192.0.2.10/24", "--interface", "nosuch0"], 69, "there is no interface nosuch0"),
         (vec!["192.0.2.10/24", "--interface", "lo", "--group", "nosuchgroup"], 69, "cannot open the lease page"),
         (vec!["192.0.2.10/24"], 64, "--interface"),
     ] {

@@ -32,7 +32,7 @@ const DEPRECATED: u32 = 0;
 /// An error from an address operation.
 #[derive(Debug, thiserror::Error)]
 pub enum AddressError {
-    #[error("interface {0} does not exist (list interfaces with `ip link`)")]
+    #[error("there is no interface {0} (list interfaces with `ip link`)")]
     NoInterface(String),
     #[error("netlink: {0}")]
     Socket(#[from] io::Error),

@@ -92,7 +92,7 @@ with subtest("the interface goes and comes after what claims the address was kil
 with subtest("another machine has the address, and never says so by itself"):
     client.succeed("ip addr add 192.0.2.100/32 dev eth1")
     alpha.succeed("systemctl restart cluster-address-2.service")
-    alpha.wait_until_succeeds("journalctl -o cat -u cluster-address-2.service | grep 'also claimed by .* take it off that machine'", timeout=10)
+    alpha.wait_until_succeeds("journalctl -o cat -u cluster-address-2.service | grep 'also claimed by .* remove the address from that host'", timeout=10)
     beta.wait_until_succeeds("(hotspare status || true) | grep 'address conflict with another host'", timeout=10)
     client.succeed("ip addr del 192.0.2.100/32 dev eth1")
     assert json.loads(alpha.succeed("hotspare status --json"))["groups"][0]["epoch"] == int(epoch)

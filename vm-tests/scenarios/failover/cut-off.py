@@ -17,7 +17,7 @@ with subtest("one network of two is cut: nothing moves"):
     beta.wait_until_succeeds("hotspare-heartbeat listen --once | grep '198.51.100.1 ' | grep dead")
     alpha.require_unit_state("cluster-primary.target")
     alpha.unblock_network(2)
-    beta.wait_until_succeeds("hotspare-heartbeat listen --once | grep '198.51.100.1 ' | grep 'alive, hears us'")
+    beta.wait_until_succeeds("hotspare-heartbeat listen --once | grep '198.51.100.1 ' | grep 'alive, receives our heartbeats'")
     assert "leads       alpha (epoch 1" in alpha.succeed("hotspare status -v || true")
 
 with subtest("cut off from everyone: the other side leads, and by then nothing runs here"):

@@ -20,15 +20,15 @@ def hears(node, other, link: str, state: str) -> None:
 
 
 with subtest("places are made once, and by nobody who would lose something"):
-    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-heartbeat | grep 'no heartbeats over the disk: .*nothing was ever written there'")
+    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-heartbeat | grep 'disk heartbeats are disabled: .*nothing was ever written there'")
     alpha.succeed("head -c 64 /dev/urandom > /srv/beats.old; dd if=/srv/beats.old of=/srv/beats conv=notrunc status=none")
-    assert "there is something on it" in alpha.fail("hotspare-heartbeat format 2>&1")
+    assert "it is not empty" in alpha.fail("hotspare-heartbeat format 2>&1")
     assert "3 places" in alpha.succeed("hotspare-heartbeat format --again")
     assert "already" in beta.fail("hotspare-heartbeat format 2>&1")
     for node in (alpha, beta, witness):
         node.succeed("systemctl restart hotspare-heartbeat")
     for node, other in ((alpha, beta), (beta, alpha), (witness, alpha)):
-        hears(node, other, "disk", "alive, hears us")
+        hears(node, other, "disk", "alive, receives our heartbeats")
     alpha.wait_for_unit("cluster-up.service", timeout=60)
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'beta (ready)'", timeout=60)
 

@@ -40,8 +40,8 @@ with subtest("places are made once, and each node is heard there"):
     assert "3 places" in alpha.succeed("hotspare-heartbeat format")
     for node in (alpha, beta):
         node.succeed("systemctl restart hotspare-heartbeat")
-    hears(alpha, beta, "disk", "alive, hears us")
-    hears(beta, alpha, "disk", "alive, hears us")
+    hears(alpha, beta, "disk", "alive, receives our heartbeats")
+    hears(beta, alpha, "disk", "alive, receives our heartbeats")
 
 with subtest("the disk is there long after the heartbeats, as after a boot, or when it comes back: they take it by themselves"):
     beta.succeed("iscsiadm -m node --logout")
@@ -49,7 +49,7 @@ with subtest("the disk is there long after the heartbeats, as after a boot, or w
     beta.succeed(LOGIN)
     hears(alpha, beta, "disk", "alive")
     beta.reboot()
-    hears(alpha, beta, "disk", "alive, hears us")
+    hears(alpha, beta, "disk", "alive, receives our heartbeats")
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'beta (ready)'", timeout=SLOW)
 
 with subtest("no network reaches the holder any more: it takes its pill, and its next boot is the proof"):
@@ -60,5 +60,5 @@ with subtest("no network reaches the holder any more: it takes its pill, and its
     alpha.start()
     beta.wait_until_succeeds("journalctl -b -o cat | grep 'alpha is off, proven by reset (level 1'", timeout=SLOW)
     beta.wait_for_unit("cluster-up.service", timeout=SLOW)
-    hears(beta, alpha, "disk", "alive, hears us")
+    hears(beta, alpha, "disk", "alive, receives our heartbeats")
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'alpha (ready)'", timeout=SLOW)

@@ -69,7 +69,7 @@ with subtest("a rival is heard and answered; an address that somebody removes is
     client.succeed("vip-claim 192.0.2.100/24 --interface eth1 --no-probe --once --lifetime 1")
     alpha.wait_until_succeeds("journalctl -o cat -u cluster-address-1.service | grep 'also claimed by'")
     alpha.succeed("ip addr del 192.0.2.100/32 dev eth1")
-    alpha.wait_until_succeeds("journalctl -o cat -u cluster-address-1.service | grep 'put back'")
+    alpha.wait_until_succeeds("journalctl -o cat -u cluster-address-1.service | grep 'restored after'")
     alpha.succeed("ip -o addr show eth1 | grep 192.0.2.100/32")
     client.wait_until_fails("ip -o addr show eth1 | grep 192.0.2.100")
     t.assertEqual(client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who").strip(), "alpha")

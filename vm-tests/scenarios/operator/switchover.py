@@ -45,7 +45,7 @@ with subtest("hotspare switchover on the primary, naming the other; whoever is i
     beta.succeed("hotspare switchover --to alpha")
     leads(alpha, beta)
     client.wait_until_succeeds("grep -x 1 /run/ended")  # a reset; more than 128 would be the end of its patience
-    beta.succeed("journalctl -o cat --no-pager -u cluster-address-1.service | grep -E 'released; [1-9][0-9]* connections ended'")
+    beta.succeed("journalctl -o cat --no-pager -u cluster-address-1.service | grep -E 'released; [1-9][0-9]* connections reset'")
 
 with subtest("giving it back: the standby target on the primary"):
     alpha.succeed("systemctl start cluster-standby.target")
