@@ -1,7 +1,7 @@
 //! What a machine says of itself before it is asked to do anything.
 
 use super::firewall;
-use crate::doctor::output;
+use crate::local::process::output;
 use hotspare_config::PATH;
 use hotspare_daemon::{Failure, identity};
 use ipnetwork::IpNetwork;
@@ -85,4 +85,10 @@ fn networks() -> Vec<(String, IpNetwork)> {
         (!local).then_some((item.interface_name, net))
     };
     nix::ifaddrs::getifaddrs().into_iter().flatten().filter_map(network).collect()
+}
+
+/// The network card that `net` belongs on.
+pub fn card<'a>(facts: &'a Facts, net: &IpNetwork) -> Option<&'a str> {
+    let same = |(_, known): &(&str, IpNetwork)| known.contains(net.ip()) && known.ip() != net.ip();
+    facts.networks().into_iter().find(same).map(|(card, _)| card)
 }

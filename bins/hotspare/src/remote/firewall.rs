@@ -1,6 +1,6 @@
 //! A firewall of this machine that keeps the other nodes out: is there one, and how is it told.
 
-use crate::doctor::output;
+use crate::local::process::output;
 use hotspare_config::Config;
 use serde_json::Value;
 use std::path::Path;
@@ -112,7 +112,7 @@ fn lasts(rules: &str) -> bool {
     let good =
         std::fs::write(DRAFT, format!("{text}\n{rules}")).is_ok() && output("nft", &["-c", "-f", DRAFT]).is_some();
     let _ = std::fs::remove_file(DRAFT);
-    good && crate::edit::replace(Path::new(RULES), &format!("{text}\n{rules}")).is_ok()
+    good && crate::local::file::replace(Path::new(RULES), &format!("{text}\n{rules}")).is_ok()
 }
 
 #[cfg(test)]

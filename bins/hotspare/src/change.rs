@@ -1,0 +1,7 @@
+//! Changes to the cluster: edit the configuration, predict the impact, distribute and apply it.
+
+pub mod apply;
+pub mod distribute;
+pub mod edit;
+pub mod impact;
+pub mod switchover;

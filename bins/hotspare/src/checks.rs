@@ -1,0 +1,125 @@
+//! `hotspare doctor`: what of this host or its units stands in the way, before it does. It looks and says; it changes nothing.
+
+mod cluster;
+pub mod components;
+mod containers;
+mod dependencies;
+pub mod health;
+pub mod host;
+mod mtu;
+mod properties;
+pub mod start;
+mod strays;
+mod units;
+mod volumes;
+
+use hotspare_config::{Config, Group, Node};
+use hotspare_daemon::{Exit, Failure, identity};
+use properties::Shown;
+use std::path::Path;
+
+/// How bad a finding is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Grade {
+    Fine,
+    /// It works, and there is a risk.
+    Warn,
+    /// It does not work, or not when it has to.
+    Bad,
+}
+
+/// One thing that was looked at.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    pub grade: Grade,
+    pub what: String,
+    /// What was found; and what to do, unless it is fine.
+    pub text: String,
+}
+
+/// Collects findings.
+#[derive(Default)]
+pub struct Report(pub Vec<Finding>);
+
+impl Report {
+    fn add(&mut self, grade: Grade, what: &str, text: impl Into<String>) {
+        self.0.push(Finding { grade, what: what.into(), text: text.into() });
+    }
+    pub fn fine(&mut self, what: &str, text: impl Into<String>) {
+        self.add(Grade::Fine, what, text);
+    }
+    pub fn warn(&mut self, what: &str, text: impl Into<String>) {
+        self.add(Grade::Warn, what, text);
+    }
+    pub fn bad(&mut self, what: &str, text: impl Into<String>) {
+        self.add(Grade::Bad, what, text);
+    }
+}
+
+/// What of this machine's units would run without the role, or not with it: for whoever changes the file, on the first try.
+pub fn notes(config: &Config) -> Vec<String> {
+    let Ok(me) = identity::this_node(config, None) else { return Vec::new() };
+    let mut report = Report::default();
+    let shown = Shown::with(config.groups_of(&me.name));
+    for group in config.groups_of(&me.name) {
+        units::judge_all(&shown, group, &mut report);
+        dependencies::of_group(&shown, group, &mut report);
+    }
+    report.0.into_iter().filter(|finding| finding.grade == Grade::Bad).map(|finding| finding.text).collect()
+}
+
+/// Refuses units whose work no gate would end, and says where that can't be seen from here. What is in force `before` doesn't keep other changes
+/// from being made.
+pub fn held_by_the_gate(config: &Config, before: Option<&Config>) -> Result<(), Failure> {
+    let me = identity::this_node(config, None).ok();
+    let is_new =
+        |group: &&Group| before.and_then(|before| before.group(&group.name)).is_none_or(|old| old.units != group.units);
+    let groups =
+        || config.groups.iter().filter(is_new).filter(|group| me.is_none_or(|me| group.candidates.contains(&me.name)));
+    let mut report = Report::default();
+    // Elsewhere it is the real one.
+    let dummy =
+        Path::new("/etc/debian_version").exists() && !Path::new("/etc/systemd/system/postgresql.service").is_file();
+    if dummy && groups().any(|group| group.units.iter().any(|unit| unit == "postgresql.service")) {
+        report.bad(
+            "unit",
+            "\"postgresql.service\" is a dummy on Debian: list the cluster's unit, e.g. \"postgresql@17-main.service\"",
+        );
+    }
+    if me.is_some() {
+        let shown = Shown::with(groups());
+        for group in groups() {
+            let units = [group.units.clone(), hotspare_generator::along::brought(group)].concat();
+            units.iter().for_each(|unit| containers::judge(unit, &shown.of(unit), group, &mut report));
+        }
+    }
+    let texts =
+        |grade| report.0.iter().filter(move |finding| finding.grade == grade).map(|finding| finding.text.as_str());
+    texts(Grade::Warn).for_each(|text| say!("note: {text}"));
+    let refused: Vec<_> = texts(Grade::Bad).collect();
+    if refused.is_empty() { Ok(()) } else { Err(Failure::new(Exit::Config, refused.join("\nhotspare: "))) }
+}
+
+pub fn look_at(config: &Config, me: &Node, report: &mut Report) {
+    host::systemd(config, report);
+    host::key(config, me, report);
+    host::files(report);
+    host::links(config, me, report);
+    host::clocks(report);
+    host::pauses(config, report);
+    host::disk(config, me, report);
+    host::run_folder(report);
+    host::watchdog(report);
+    host::firewall(config, report);
+    cluster::daemons(config, me, report);
+    cluster::joining(report);
+    cluster::reachable(report);
+    cluster::same_file(config, report);
+    let shown = Shown::with(config.groups_of(&me.name));
+    for group in config.groups_of(&me.name) {
+        units::of_group(&shown, group, report);
+        strays::of_group(group, report);
+        dependencies::of_group(&shown, group, report);
+        volumes::of_group(config, me, group, report);
+    }
+}

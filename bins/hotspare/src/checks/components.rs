@@ -1,0 +1,58 @@
+//! What of hotspare is not installed here, and this machine's configuration needs.
+
+use hotspare_config::Config;
+use hotspare_daemon::identity;
+use std::path::Path;
+
+fn is_there(program: &str) -> bool {
+    let own = std::env::current_exe().ok().and_then(|exe| Some(exe.parent()?.join(program)));
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    own.is_some_and(|own| own.exists()) || std::env::split_paths(&path).any(|folder| folder.join(program).exists())
+}
+
+/// Each missing component, with the line that needs it.
+pub fn missing(config: &Config) -> Vec<String> {
+    missing_among(config, &|program| is_there(program) || Path::new("/usr/bin").join(program).exists())
+}
+
+fn missing_among(config: &Config, is_there: &dyn Fn(&str) -> bool) -> Vec<String> {
+    let Ok(me) = identity::this_node(config, None) else { return Vec::new() };
+    let groups: Vec<_> = config.groups_of(&me.name).collect();
+    let any = |has: &dyn Fn(&hotspare_config::Group) -> bool| groups.iter().any(|group| has(group));
+    let fences = config.fenceable().any(|node| node.name != me.name);
+    let needs = [
+        (
+            "hotspare-probe",
+            "monitor",
+            "`probe` and `uplink`",
+            any(&|group| !group.probes.is_empty() || !group.uplinks.is_empty()),
+        ),
+        ("hotspare-heartbeat", "monitor", "`disk` in `heartbeat`", config.disk.is_some()),
+        ("hotspare-fence", "fence", "`fence` and `shared`", fences || any(&|group| !group.shared.is_empty())),
+        ("hotspare-replicate", "volumes", "`volume`", any(&|group| !group.volumes.is_empty())),
+    ];
+    let lacks = needs.into_iter().filter(|(program, .., needed)| *needed && !is_there(program));
+    lacks
+        .map(|(program, component, lines, _)| {
+            format!(
+                "{lines} need {program}, which is not here: install the component {component} (hotspare-{component})"
+            )
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_a_line_needs_is_named() {
+        let host = identity::host_name().unwrap();
+        let short = host.split('.').next().unwrap();
+        let text = include_str!("../../../../kdl-examples/volume.kdl").replace("\"alpha\"", &format!("\"{short}\""));
+        let config = Config::parse("volume.kdl", &text).unwrap();
+        let said = missing_among(&config, &|program| program == "hotspare-probe");
+        assert!(said.len() == 1 && said[0].contains("install the component volumes (hotspare-volumes)"), "{said:?}");
+        assert_eq!(missing_among(&config, &|_| true), Vec::<String>::new());
+    }
+}

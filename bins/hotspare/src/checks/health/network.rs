@@ -1,0 +1,86 @@
+//! The interfaces that the configuration names: whether they have a carrier, and how much gets through.
+
+use super::warn;
+use hotspare_address::Link;
+use hotspare_config::{Config, Node};
+use hotspare_local::health::Finding;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+/// One packet in so many.
+const LOST: u64 = 100;
+/// So few say nothing about a cable.
+const PACKETS: u64 = 100;
+
+/// Packets and errors at the look before.
+#[derive(Default)]
+pub struct Network(BTreeMap<String, (u64, u64)>);
+
+impl Network {
+    pub fn look(&mut self, config: &Config, me: &Node) -> Vec<Finding> {
+        let here = crate::checks::host::interfaces();
+        let mut found = Vec::new();
+        let links = here.into_iter().filter(|(_, ip)| me.links.contains(ip)).map(|(name, _)| name);
+        let addresses = config.groups_of(&me.name).flat_map(|group| &group.addresses);
+        let named: BTreeSet<String> =
+            links.chain(addresses.map(|address| address.interface_on(&me.name).to_owned())).collect();
+        let mut counts = BTreeMap::new();
+        for name in named {
+            // What follows for a group with an address there is the lease client's to say, and comes at once.
+            if Link::of(&name).is_ok_and(|link| !link.carrier) {
+                let next = format!("look at its cable and its switch; ip link set {name} up, if somebody took it down");
+                found.push(warn(&name, "it is down or has no carrier", &next));
+            }
+            if let Some(now) = traffic(Path::new("/sys/class/net"), &name) {
+                found.extend(self.0.get(&name).and_then(|before| judge(&name, *before, now)));
+                counts.insert(name, now);
+            }
+        }
+        self.0 = counts;
+        found
+    }
+}
+
+fn traffic(folder: &Path, name: &str) -> Option<(u64, u64)> {
+    let of = |what: &str| {
+        let text = std::fs::read_to_string(folder.join(name).join("statistics").join(what)).ok()?;
+        text.trim().parse::<u64>().ok()
+    };
+    let both = |what: &str| of(&format!("rx_{what}"))?.checked_add(of(&format!("tx_{what}"))?);
+    Some((both("packets")?, both("errors")?))
+}
+
+fn judge(name: &str, before: (u64, u64), now: (u64, u64)) -> Option<Finding> {
+    let (packets, errors) = (now.0.checked_sub(before.0)?, now.1.checked_sub(before.1)?);
+    let many = packets.saturating_add(errors) >= PACKETS && errors.saturating_mul(LOST) >= packets;
+    let next = format!("ethtool -S {name} says which: try another cable, and the same speed and duplex at both ends");
+    many.then(|| warn(name, format!("{errors} of {packets} packets were damaged"), &next))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_damaged_packet_in_a_hundred_is_told() {
+        let is_told = |before, now| judge("eth0", before, now).is_some();
+        assert!(is_told((0, 0), (1000, 10)) && !is_told((0, 0), (1000, 9)));
+        assert!(!is_told((0, 0), (50, 5)), "too few");
+        assert!(is_told((0, 0), (0, 100)), "none gets through");
+        assert!(!is_told((9, 9), (8, 200)), "the counters have begun anew");
+    }
+
+    #[test]
+    fn counters_that_are_not_there_are_none() {
+        let folder = tempfile::tempdir().unwrap();
+        let of = folder.path().join("eth0/statistics");
+        std::fs::create_dir_all(&of).unwrap();
+        let put = |name: &str, text: &str| std::fs::write(of.join(name), text).unwrap();
+        [("rx_packets", "5\n"), ("tx_packets", "6\n"), ("rx_errors", "1\n"), ("tx_errors", "x\n")]
+            .iter()
+            .for_each(|(name, text)| put(name, text));
+        assert_eq!((traffic(folder.path(), "eth0"), traffic(folder.path(), "eth1")), (None, None));
+        put("tx_errors", "2\n");
+        assert_eq!(traffic(folder.path(), "eth0"), Some((11, 3)));
+    }
+}

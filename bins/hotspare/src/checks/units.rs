@@ -1,0 +1,236 @@
+//! The user's units: what of the table in docs/configuration.md applies here.
+
+use super::properties::{Properties, Shown};
+use super::{Report, containers};
+use crate::local::process::output;
+use hotspare_config::Group;
+use std::net::IpAddr;
+use std::path::Path;
+use std::time::Duration;
+
+/// A stop that may take longer than this is named.
+const STOP_MAX: Duration = Duration::from_secs(90);
+
+pub fn judge_all(shown: &Shown, group: &Group, report: &mut Report) {
+    for unit in group.units.iter().chain(&group.standby_units) {
+        judge(unit, &shown.of(unit), group, report);
+    }
+}
+
+pub fn of_group(shown: &Shown, group: &Group, report: &mut Report) {
+    judge_all(shown, group, report);
+    let starts_them = output("systemctl", &["is-active", "hotspare-leased.service"]).is_some();
+    for path in group.path_units() {
+        if let Some(why) = why_down(&path, &shown.of(&path), starts_them) {
+            report.bad("unit", format!("{path} is not active, and the role cannot be started or stopped here: {why}"));
+        }
+    }
+    for address in &group.addresses {
+        outside_the_slice(group, address.net.ip(), report);
+    }
+}
+
+/// Why a path unit is not active, if it is not, by what systemctl shows of it.
+fn why_down(path: &str, shown: &Properties, starts_them: bool) -> Option<String> {
+    let get = |key| shown.get(key);
+    match (get("LoadState"), get("Result")) {
+        _ if get("ActiveState") == "active" => None,
+        ("not-found", _) => Some("process 1 has not made it yet (systemctl daemon-reload)".into()),
+        ("loaded", _) if !starts_them => Some("it comes with hotspare-leased.service, which does not run".into()),
+        (_, "resources") => Some(format!(
+            "have all {} inotify instances of root been used up? Each group takes two: raise fs.inotify.max_user_instances in /etc/sysctl.d (systemctl status {path})",
+            instances()
+        )),
+        _ => Some(format!("systemctl status {path} says why")),
+    }
+}
+
+fn instances() -> String {
+    std::fs::read_to_string("/proc/sys/fs/inotify/max_user_instances").unwrap_or_default().trim().to_owned()
+}
+
+/// The rules, on what systemd says of a unit.
+fn judge(unit: &str, properties: &Properties, group: &Group, report: &mut Report) {
+    let get = |key: &str| properties.get(key);
+    match get("LoadState") {
+        "loaded" => {}
+        "masked" => return report.bad("unit", format!("{unit} is masked: systemctl unmask {unit}")),
+        "not-found" => return report.bad("unit", format!("{unit} is not installed here, and the role cannot start")),
+        other => return report.bad("unit", format!("{unit} cannot be loaded ({other}): systemctl status {unit}")),
+    }
+    let before = report.0.len();
+    if get("Type") == "oneshot" && get("RemainAfterExit") == "no" {
+        report.bad("unit", format!("{unit} is a oneshot that is over when it is done: give it RemainAfterExit=yes"));
+    }
+    if get("ExecStart").contains("path=/bin/true") || get("ExecStart").contains("path=/usr/bin/true") {
+        report.bad(
+            "unit",
+            format!(
+                "{unit} does nothing itself: list the unit that does the work (systemctl list-dependencies {unit})"
+            ),
+        );
+    }
+    for (n, ip) in group.addresses.iter().map(|address| address.net.ip()).enumerate() {
+        if properties
+            .commands()
+            .flat_map(|command| command.split([' ', ';']))
+            .collect::<Vec<_>>()
+            .windows(2)
+            .any(|two| two == ["src", &ip.to_string()])
+        {
+            report.bad(
+                "unit",
+                format!(
+                    "{unit} sets a route by {ip}, which comes after the services: take it out of the group, write BindsTo={address} and \
+                     After={address} into its [Unit], WantedBy={address} into its [Install], and enable it",
+                    address = group.unit_name(&format!("cluster-address-{}", n + 1), "service")
+                ),
+            );
+        }
+    }
+    if !group.standby_units.iter().any(|listed| listed == unit) {
+        containers::judge(unit, properties, group, report);
+    }
+    if get("Type") == "dbus" {
+        report.warn("unit", format!("{unit} is started by the bus as well; elsewhere such a start is skipped"));
+    }
+    for activator in get("TriggeredBy").split_whitespace() {
+        if !group.units.iter().any(|listed| listed == activator) {
+            report.warn(
+                "unit",
+                format!(
+                    "{unit} is started by {activator}, which waits on every node: add unit \"{activator}\" before it"
+                ),
+            );
+        }
+    }
+    let wanted: Vec<&str> = get("WantedBy").split_whitespace().filter(|by| !by.starts_with("cluster-")).collect();
+    if !wanted.is_empty() {
+        report.fine(
+            "unit",
+            format!("{unit} is enabled in {}: at boot its start is skipped, and moves nothing", wanted.join(", ")),
+        );
+    }
+    if get("TimeoutStopUSec") == "infinity" || span(get("TimeoutStopUSec")).is_some_and(|stop| stop > STOP_MAX) {
+        report.warn(
+            "unit",
+            format!(
+                "{unit} may take {} to stop, and a planned move with it: set TimeoutStopSec=",
+                get("TimeoutStopUSec")
+            ),
+        );
+    }
+    if report.0.len() == before {
+        report.fine("unit", format!("{unit} is fit for a role"));
+    }
+}
+
+/// A span as systemctl prints it: "1min 30s".
+fn span(text: &str) -> Option<Duration> {
+    text.split_whitespace().map(hotspare_config::parse_span).sum()
+}
+
+/// Whoever has a socket on an address of the group and is not in its slice is not stopped with the role: a container, a virtual
+/// machine, a process that somebody started by hand.
+fn outside_the_slice(group: &Group, address: IpAddr, report: &mut Report) {
+    let Some(sockets) = output("ss", &["-Hnltup", "src", &address.to_string()]) else { return };
+    let slice = format!("cluster-{}.slice", group.name);
+    let mut strangers: Vec<String> = Vec::new();
+    for pid in sockets.split("pid=").skip(1).filter_map(|rest| rest.split(',').next()) {
+        let cgroup = std::fs::read_to_string(Path::new("/proc").join(pid).join("cgroup")).unwrap_or_default();
+        if cgroup.is_empty() || cgroup.contains(&slice) {
+            continue;
+        }
+        let name = std::fs::read_to_string(Path::new("/proc").join(pid).join("comm")).unwrap_or_default();
+        let text = format!("pid {pid} ({})", name.trim());
+        if !strangers.contains(&text) {
+            strangers.push(text);
+        }
+    }
+    for stranger in strangers {
+        report.bad(
+            "slice",
+            format!("{stranger} listens on {address} outside {slice}: it does not stop with the role; run it as a unit of the group"),
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::checks::Grade;
+
+    fn judged(pairs: &[(&str, &str)]) -> Vec<(Grade, String)> {
+        let text = include_str!("../../../../kdl-examples/three-node.kdl");
+        let config = hotspare_config::Config::parse("three-node.kdl", text).unwrap();
+        let usual = "LoadState=loaded\nType=simple\nTimeoutStopUSec=1min 30s\nRemainAfterExit=no\n".to_owned();
+        let own = pairs.iter().map(|(key, value)| format!("{key}={value}\n"));
+        let properties = Properties::of(&[usual].into_iter().chain(own).collect::<String>());
+        let mut report = Report::default();
+        judge("web.service", &properties, &config.groups[0], &mut report);
+        report.0.into_iter().map(|finding| (finding.grade, finding.text)).collect()
+    }
+
+    #[test]
+    fn inotify_is_blamed_for_what_it_did() {
+        let why = |load: &str, result: &str, starts_them| {
+            let shown = format!("LoadState={load}\nActiveState=inactive\nResult={result}\n");
+            why_down("cluster-take.path", &Properties::of(&shown), starts_them).unwrap()
+        };
+        assert!(why("not-found", "success", false).contains("daemon-reload"));
+        assert!(why("loaded", "success", false).contains("comes with hotspare-leased.service"));
+        assert!(why("loaded", "resources", true).contains("inotify"));
+        assert!(!why("masked", "success", true).contains("inotify"));
+        let active = Properties::of("LoadState=loaded\nActiveState=active\n");
+        assert_eq!(why_down("cluster-take.path", &active, false), None);
+    }
+
+    #[test]
+    fn each_row_of_the_table_is_named() {
+        type Case<'a> = (&'a [(&'a str, &'a str)], Grade, &'a str);
+        let route = "{ path=/sbin/ip ; argv[]=/sbin/ip route replace default via 192.0.2.254 src 192.0.2.10 ; }";
+        let docker = "{ path=/usr/bin/docker ; argv[]=/usr/bin/docker run -d shop ; }";
+        let run = "{ path=systemd-run ; argv[]=systemd-run --unit=apart sleep 9 ; }";
+        let cases: [Case<'_>; 23] = [
+            (&[("ExecStartPost", "argv[]=docker exec app npm run migrate")], Grade::Fine, "fit for a role"),
+            (&[("ExecStartPre", "argv[]=systemctl start docker")], Grade::Fine, "fit for a role"),
+            (&[("ExecStart", "argv[]=docker run --cgroup-parent=${SLICE} x")], Grade::Warn, "if the variable says"),
+            (&[("ExecStartPost", route)], Grade::Bad, "WantedBy=cluster-address-1.service"),
+            (&[("ExecStart", docker), ("ExecStart", "argv[]=sleep 1")], Grade::Bad, "--cgroup-parent"),
+            (
+                &[("ExecStartPre", "argv[]=podman run --cgroupns=host --cgroups=no-conmon x")],
+                Grade::Bad,
+                "--cgroups=split",
+            ),
+            (&[("ExecStart", "argv[]=podman run --cgroups split x")], Grade::Fine, "fit for a role"),
+            (&[("ExecStartPre", "argv[]=docker network create x")], Grade::Fine, "fit for a role"),
+            (
+                &[
+                    ("ExecStartPre", "argv[]=docker create --cgroup-parent=cluster-default.slice x"),
+                    ("ExecStart", "argv[]=docker start x"),
+                ],
+                Grade::Fine,
+                "fit for a role",
+            ),
+            (&[("ExecStart", "argv[]=virsh start x")], Grade::Warn, "<partition>/cluster/default"),
+            (&[("ExecStart", run)], Grade::Bad, "--slice-inherit"),
+            (&[("ExecStart", docker)], Grade::Bad, "--cgroup-parent=cluster-default.slice"),
+            (&[("ExecStart", route)], Grade::Bad, "WantedBy=cluster-address-1.service"),
+            (&[], Grade::Fine, "fit for a role"),
+            (&[("WantedBy", "multi-user.target cluster-primary.target")], Grade::Fine, "enabled in multi-user.target:"),
+            (&[("TriggeredBy", "web.socket")], Grade::Warn, "add unit \"web.socket\""),
+            (&[("TriggeredBy", "nginx.service")], Grade::Fine, "fit for a role"),
+            (&[("Type", "oneshot")], Grade::Bad, "RemainAfterExit=yes"),
+            (&[("Type", "oneshot"), ("RemainAfterExit", "yes")], Grade::Fine, "fit for a role"),
+            (&[("ExecStart", "{ path=/bin/true ; argv[]=/bin/true }")], Grade::Bad, "list the unit that does the work"),
+            (&[("Type", "dbus")], Grade::Warn, "started by the bus"),
+            (&[("TimeoutStopUSec", "infinity")], Grade::Warn, "TimeoutStopSec="),
+            (&[("LoadState", "not-found")], Grade::Bad, "not installed here"),
+        ];
+        for (pairs, grade, text) in cases {
+            let found = judged(pairs);
+            assert!(found.iter().any(|(g, t)| *g == grade && t.contains(text)), "{pairs:?}: {found:?}");
+            assert_eq!(found.iter().map(|(grade, _)| *grade).max(), Some(grade), "{pairs:?}: {found:?}");
+        }
+    }
+}

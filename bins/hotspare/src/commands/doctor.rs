@@ -1,0 +1,48 @@
+//! `hotspare doctor`: run the host and unit checks and print the findings.
+
+use crate::checks::{Finding, Grade, Report, look_at, start};
+use hotspare_daemon::{Exit, Failure, identity, in_force, modes, print};
+use std::path::Path;
+
+/// All findings about this host; with `only_start`, whether its groups could start here.
+///
+/// # Errors
+/// If there is no configuration to go by, or this machine is not in it.
+pub fn look(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
+    let found = in_force::find(file, hotspare_config::load)?;
+    let config = found.config;
+    let me = identity::this_node(&config, None)?.clone();
+    let mut report = Report::default();
+    if let Some(why) = &found.refused {
+        report.bad("configuration", in_force::not_in_force(file, &found.file, why));
+    }
+    if !only_start {
+        look_at(&config, &me, &mut report);
+    }
+    if modes::is_in_force(file) {
+        start::prove(&config, &me, &mut report);
+    }
+    let worst = report.0.iter().map(|finding| finding.grade).max().unwrap_or(Grade::Fine);
+    if json {
+        let line = |finding: &Finding| {
+            let grade = match finding.grade {
+                Grade::Fine => "fine",
+                Grade::Warn => "warn",
+                Grade::Bad => "bad",
+            };
+            serde_json::json!({"grade": grade, "what": finding.what, "text": finding.text})
+        };
+        print(format!("{}\n", serde_json::Value::from(report.0.iter().map(line).collect::<Vec<_>>())));
+    } else {
+        let line = |finding: &Finding| {
+            let grade = match finding.grade {
+                Grade::Fine => "ok  ",
+                Grade::Warn => "warn",
+                Grade::Bad => "BAD ",
+            };
+            format!("{grade}  {}: {}\n", finding.what, finding.text)
+        };
+        print(report.0.iter().map(line).collect::<String>());
+    }
+    Ok(if worst == Grade::Bad { Exit::No } else { Exit::Done })
+}

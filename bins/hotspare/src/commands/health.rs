@@ -1,0 +1,25 @@
+//! `hotspare health`: print the findings of the health monitor, or run the monitor.
+
+use crate::checks::health::{known, look_on, render};
+use hotspare_daemon::{Exit, Failure, print};
+use hotspare_local::health::Grade;
+use std::io::IsTerminal;
+use std::time::Duration;
+
+/// `every`: look so often, until this is ended.
+pub fn health(json: bool, every: Option<Duration>) -> Result<Exit, Failure> {
+    if let Some(every) = every {
+        return look_on(every);
+    }
+    let found = known()?;
+    if json {
+        print(format!("{}\n", serde_json::to_string(&found).map_err(Exit::Software.why("cannot encode"))?));
+    } else {
+        print(render(&found, std::io::stdout().is_terminal()));
+    }
+    Ok(match found.iter().map(|finding| finding.grade).max().unwrap_or_default() {
+        Grade::Good => Exit::Done,
+        Grade::Warn => Exit::No,
+        Grade::Bad => Exit::Down,
+    })
+}

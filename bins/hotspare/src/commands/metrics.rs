@@ -1,0 +1,187 @@
+//! `hotspare metrics`: the facts of `hotspare status` for Prometheus and its like, as OpenMetrics.
+
+use crate::state::assessment::{Facts, Links};
+use crate::state::snapshot::{Known, links};
+use hotspare_config::Config;
+use hotspare_daemon::{Exit, Failure, plain, print};
+use hotspare_local::health::{FOUND, Grade, read};
+use hotspare_wire::Condition;
+use std::fmt::Write as _;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+/// Bytes of a request.
+const REQUEST_MAX: u64 = 8192;
+
+/// `http`: standard input is a connection of somebody who asks by HTTP (hotspare-metrics.socket).
+pub fn metrics(http: bool) -> Result<Exit, Failure> {
+    if http {
+        let mut lines = BufReader::new(std::io::stdin().lock().take(REQUEST_MAX)).lines();
+        while lines.next().and_then(Result::ok).is_some_and(|line| !line.is_empty()) {}
+    }
+    let known = Known::ask();
+    // Unknown where nobody looks.
+    let health = read(Path::new(FOUND)).ok();
+    let health = health.map(|found| found.iter().map(|finding| finding.grade).max().unwrap_or_default());
+    let text = known
+        .as_ref()
+        .map(|known| render(&known.config, &known.me, (&known.facts(), &links()), health, SystemTime::now()));
+    match (http, text) {
+        (false, text) => print(text.map_err(|failure| Failure::new(failure.exit, &failure.message))?),
+        (true, Ok(text)) => respond("200 OK", "application/openmetrics-text; version=1.0.0; charset=utf-8", &text),
+        (true, Err(failure)) => respond("503 Service Unavailable", "text/plain; charset=utf-8", &failure.message),
+    }
+    Ok(Exit::Done)
+}
+
+/// As it is: what people read has no carriage returns. Whoever has hung up needs no answer.
+fn respond(status: &str, kind: &str, body: &str) {
+    let length = body.len();
+    let head =
+        format!("HTTP/1.1 {status}\r\nContent-Type: {kind}\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n");
+    let _ = std::io::stdout().write_all((head + body).as_bytes());
+}
+
+/// One kind of figure.
+struct Gauge<'a> {
+    text: &'a mut String,
+    name: &'static str,
+}
+
+impl<'a> Gauge<'a> {
+    fn new(text: &'a mut String, name: &'static str, help: &str) -> Gauge<'a> {
+        let _ = writeln!(text, "# TYPE hotspare_{name} gauge\n# HELP hotspare_{name} {help}");
+        Gauge { text, name }
+    }
+
+    fn line(&mut self, labels: &[(&str, &str)], value: f64) {
+        // What the terminal would not get as it is comes first: its backslashes count as well.
+        let quoted = |text: &str| plain(text, false).replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+        let labels: Vec<_> = labels.iter().map(|(name, text)| format!("{name}=\"{}\"", quoted(text))).collect();
+        let _ = writeln!(self.text, "hotspare_{}{{{}}} {value}", self.name, labels.join(","));
+    }
+}
+
+fn render(
+    config: &Config,
+    me: &str,
+    (facts, links): (&[Facts], &[Links]),
+    health: Option<Grade>,
+    now: SystemTime,
+) -> String {
+    let (mut text, cluster) = (String::new(), ("cluster", config.cluster.as_str()));
+    let mut gauge =
+        Gauge::new(&mut text, "grade", "0: runs and is protected; 1: runs with less protection; 2: does not run");
+    for group in facts {
+        let grade = group.answer(config, me, &|_| String::new()).grade;
+        gauge.line(&[cluster, ("group", &group.group.name)], f64::from(grade as u8));
+    }
+    for (name, condition, help) in [
+        ("leads", Condition::Leads, "1: the group runs on this node"),
+        ("ready", Condition::Ready, "1: this node can take over"),
+    ] {
+        let mut gauge = Gauge::new(&mut text, name, help);
+        for group in facts {
+            for seen in &group.seen {
+                let is = f64::from(u8::from(seen.condition == Some(condition)));
+                gauge.line(&[cluster, ("group", &group.group.name), ("node", &seen.name)], is);
+            }
+        }
+    }
+    let leader = |group: &Facts| group.leader().cloned();
+    let mut gauge = Gauge::new(&mut text, "voter_answers", "1: this voter answers the node that leads");
+    if let Some(voters) = facts.iter().filter_map(leader).find_map(|seen| seen.voters) {
+        for voter in &config.voters {
+            gauge.line(&[cluster, ("node", voter)], f64::from(u8::from(voters.contains(voter))));
+        }
+    }
+    let mut gauge = Gauge::new(&mut text, "links_silent", "ways to this node over which nothing is heard here");
+    for links in links {
+        gauge.line(&[cluster, ("node", &links.node)], f64::from(u32::try_from(links.silent.len()).unwrap_or(u32::MAX)));
+    }
+    let moves: Vec<_> =
+        facts.iter().filter_map(|group| Some((group.group.name.clone(), leader(group)?.moved?))).collect();
+    let mut gauge = Gauge::new(&mut text, "last_move_timestamp_seconds", "when the group came to the node that leads");
+    for (group, moved) in &moves {
+        let at = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        let at = at.saturating_sub(Duration::from_millis(moved.ms)).as_secs();
+        gauge.line(&[cluster, ("group", group)], Duration::from_secs(at).as_secs_f64());
+    }
+    let mut gauge = Gauge::new(&mut text, "last_outage_seconds", "for how long nobody led then, at most");
+    for (group, moved) in &moves {
+        gauge.line(&[cluster, ("group", group)], Duration::from_millis(moved.out_ms).as_secs_f64());
+    }
+    if let Some(health) = health {
+        let help = "what hotspare health says on this node: 0 nothing, 1 a warning, 2 something bad";
+        Gauge::new(&mut text, "health", help).line(&[cluster, ("node", me)], f64::from(health as u8));
+    }
+    text + "# EOF\n"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::assessment::{Moved, Seen};
+
+    #[test]
+    fn figures_are_one_for_each_group_and_node() {
+        let config = Config::parse("three-node.kdl", include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
+        let voters = Some(vec!["alpha".to_owned(), "beta".to_owned()]);
+        let moved = Some(Moved { from: "beta".into(), ms: 60_000, out_ms: 900 });
+        let alpha = Seen {
+            name: "alpha".into(),
+            condition: Some(Condition::Leads),
+            state: "leads".into(),
+            moved,
+            voters,
+            ..Seen::default()
+        };
+        let seen = vec![alpha, Seen { name: "beta".into(), ..Seen::default() }];
+        let facts = Facts { group: &config.groups[0], seen, served_ms: None, copies: Vec::new(), cut_off: None };
+        let links = Links { node: "beta".into(), all: 2, silent: vec!["a \"link\"".into()] };
+        let text = render(
+            &config,
+            "alpha",
+            (&[facts], &[links]),
+            Some(Grade::Bad),
+            SystemTime::UNIX_EPOCH + Duration::from_secs(100),
+        );
+        let of = format!("cluster=\"{}\"", config.cluster);
+        for line in [
+            format!("hotspare_grade{{{of},group=\"default\"}} 1"),
+            format!("hotspare_leads{{{of},group=\"default\",node=\"alpha\"}} 1"),
+            format!("hotspare_ready{{{of},group=\"default\",node=\"beta\"}} 0"),
+            format!("hotspare_voter_answers{{{of},node=\"witness\"}} 0"),
+            format!("hotspare_links_silent{{{of},node=\"beta\"}} 1"),
+            format!("hotspare_last_move_timestamp_seconds{{{of},group=\"default\"}} 40"),
+            format!("hotspare_last_outage_seconds{{{of},group=\"default\"}} 0.9"),
+            format!("hotspare_health{{{of},node=\"alpha\"}} 2"),
+        ] {
+            assert!(text.lines().any(|found| found == line), "{line}\n{text}");
+        }
+        assert!(text.ends_with("# EOF\n"));
+        let mut quoted = String::new();
+        Gauge { text: &mut quoted, name: "x" }.line(&[("node", "a\"\\\nb")], 1.0);
+        assert_eq!(quoted, "hotspare_x{node=\"a\\\"\\\\\\nb\"} 1\n");
+    }
+
+    #[test]
+    fn whatever_things_are_called_a_figure_is_one_line_that_can_be_read() {
+        crate::escaping_tests::samples::awkward(2, |words| {
+            let mut text = String::new();
+            Gauge { text: &mut text, name: "x" }.line(&[("cluster", &words[0]), ("node", &words[1])], 1.0);
+            assert_eq!(plain(&text, false), text, "it is printed as it is");
+            let inside = text.strip_prefix("hotspare_x{cluster=\"").and_then(|rest| rest.strip_suffix("\"} 1\n"));
+            let (mut letters, mut quotes) = (inside.unwrap().chars(), 0);
+            while let Some(letter) = letters.next() {
+                match letter {
+                    '\\' => assert!(matches!(letters.next(), Some('\\' | '"' | 'n')), "{text}"),
+                    '"' => quotes += 1,
+                    _ => assert_ne!(letter, '\n'),
+                }
+            }
+            assert_eq!(quotes, 2, "the end of one name and the beginning of the next: {text}");
+        });
+    }
+}

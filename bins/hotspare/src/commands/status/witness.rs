@@ -1,0 +1,86 @@
+//! `hotspare status` on a machine that only votes: what its arbiter knows.
+
+use crate::ui::color::Paint;
+use serde_json::Value;
+use std::fmt::Write;
+
+/// The arbiter's answer (JSON) for a person; as it came if it is not understood.
+#[must_use]
+pub fn render(said: &str, colour: bool) -> String {
+    let Ok(Value::Array(clusters)) = serde_json::from_str(said) else { return said.to_owned() };
+    let (paint, mut text) = (Paint(colour), String::new());
+    for cluster in &clusters {
+        let (name, node) = (word(&cluster["cluster"]), word(&cluster["node"]));
+        let _ = writeln!(text, "cluster {}, seen from {}, which votes here", paint.bold(name), paint.bold(node));
+        for group in cluster["groups"].as_array().into_iter().flatten() {
+            one(group, &paint, &mut text);
+        }
+    }
+    text
+}
+
+fn word(value: &Value) -> &str {
+    value.as_str().unwrap_or("?")
+}
+
+fn names(value: &Value) -> String {
+    value.as_array().into_iter().flatten().map(word).collect::<Vec<_>>().join(", ")
+}
+
+fn one(group: &Value, paint: &Paint, text: &mut String) {
+    let waits = names(&group["waits_for"]);
+    let state = match (&group["refused"], &group["joining"]) {
+        (Value::String(why), _) => paint.bad(&format!("does not vote: {why}")),
+        (_, Value::String(_)) if waits.is_empty() => {
+            paint.warn("does not vote yet: it learns from the other voters, for 66 s")
+        }
+        (_, Value::String(_)) => paint.warn(&format!("does not vote yet: waits for {waits}")),
+        _ if group["quarantine"] == true => {
+            paint.warn("grants nothing yet: it was restarted, and waits until what it may have granted is over")
+        }
+        _ => "votes".into(),
+    };
+    let _ = writeln!(text, "\n{}  {state}", paint.bold(word(&group["name"])));
+    let Some(epoch) = group["epoch"].as_u64() else { return };
+    let left = group["left_ms"].as_u64().map(|ms| format!(", lease {ms} ms left")).unwrap_or_default();
+    let leads = match (group["holder"].as_str(), group["recorded"].as_str()) {
+        (Some(holder), _) => paint.bold(holder),
+        (None, Some(last)) => format!("{}; the last was {last}", paint.bold("nobody")),
+        (None, None) => paint.bold("nobody"),
+    };
+    let _ = writeln!(text, "  leads       {leads} (epoch {epoch}{left})");
+    let copies = names(&group["copies"]);
+    if !copies.is_empty() {
+        let _ = writeln!(text, "  data        these copies count: {copies}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_voter_is_read_by_people() {
+        let said = r#"[{"cluster":"shop","node":"witness","groups":[
+            {"name":"default","epoch":7,"recorded":"beta","copies":["alpha","beta"],"holder":"beta","left_ms":1500,"quarantine":false},
+            {"name":"mail","epoch":3,"recorded":"alpha","copies":[],"holder":null,"left_ms":null,"quarantine":true},
+            {"name":"new","joining":"fresh","waits_for":["alpha"]},
+            {"name":"odd","refused":"other voters"}]}]"#;
+        let expected = "\
+cluster shop, seen from witness, which votes here
+
+default  votes
+  leads       beta (epoch 7, lease 1500 ms left)
+  data        these copies count: alpha, beta
+
+mail  grants nothing yet: it was restarted, and waits until what it may have granted is over
+  leads       nobody; the last was alpha (epoch 3)
+
+new  does not vote yet: waits for alpha
+
+odd  does not vote: other voters
+";
+        assert_eq!(render(said, false), expected);
+        assert_eq!(render("what?", false), "what?");
+    }
+}

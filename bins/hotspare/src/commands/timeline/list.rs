@@ -1,0 +1,46 @@
+//! `hotspare timeline --list`: all moves of a group, from what each candidate has kept.
+
+use crate::local::node;
+use crate::remote::{self, NodeReply, NodeRequest};
+use crate::state::assessment::span;
+use crate::state::timeline::{date, find, moves_here};
+use hotspare_daemon::{Exit, Failure, print};
+use hotspare_local::moves::Move;
+
+pub fn list(group: &str, json: bool) -> Result<Exit, Failure> {
+    let (me, of) = (node::here().map(|(_, me)| me), find(group)?.1);
+    let ask = |node: &String| match me.as_ref() {
+        Some(me) if me == node => moves_here(group).map_err(|failure| failure.message),
+        _ => match remote::ask(node, &NodeRequest::Moves { group: group.into() }) {
+            Ok(NodeReply::Moves { moves }) => Ok(moves),
+            Ok(other) => Err(format!("unexpected answer {other:?}")),
+            Err(unwilling) => Err(unwilling.reason),
+        },
+    };
+    let told = |node| ask(node).inspect_err(|why| eprintln!("hotspare: without the moves to {node}: {why}")).ok();
+    let told: Vec<Vec<Move>> = of.candidates.iter().filter_map(told).collect();
+    if told.is_empty() {
+        return Err(Failure::new(
+            Exit::Unavailable,
+            format!("no candidate of {group} answers: run this on one of them"),
+        ));
+    }
+    let mut all = told.concat();
+    all.sort_by_key(|one| one.at_ms);
+    if json {
+        print(format!("{}\n", serde_json::to_string_pretty(&all).map_err(Exit::Software.why("cannot encode"))?));
+    } else if all.is_empty() {
+        print(format!("no move of {group} is known\n"));
+    } else {
+        print(all.iter().map(line).collect::<String>());
+    }
+    Ok(Exit::Done)
+}
+
+fn line(one: &Move) -> String {
+    let what = match one.from.as_ref().zip(one.out_ms) {
+        Some((from, ms)) => format!("{from} -> {}, out for {} at most", one.to, span(ms)),
+        None => format!("started on {}", one.to),
+    };
+    format!("{}  epoch {}  {what}\n", date(one.at_ms), one.epoch)
+}

@@ -1,0 +1,176 @@
+//! What a node does for a drill that runs on any of them: the one that leads has the fault, another one is the client.
+
+use super::{client, inject};
+use crate::change::switchover;
+use crate::local::node;
+use crate::local::process::output;
+use crate::remote::{Act, NodeReply};
+use hotspare_config::{Config, Group};
+use hotspare_daemon::{Exit, Failure, cgroup};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::io::Read;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+/// A client whose drill never comes to an end goes home.
+const MOST: Duration = Duration::from_secs(30 * 60);
+
+/// What the leading node says of itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Host {
+    /// How long the group's own units took to start.
+    pub start_ms: u64,
+    /// Where its services listen.
+    pub port: Option<u16>,
+    /// Disks that somebody unlocks at boot.
+    pub locked: bool,
+    /// Why its links can't be cut.
+    pub uncut: Option<String>,
+}
+
+pub fn carry_out(act: Act) -> Result<NodeReply, Failure> {
+    let unknown = || Failure::new(Exit::Config, "there is no configuration in force that this node is in");
+    let (config, me) = node::here().ok_or_else(unknown)?;
+    let text = |value: String| NodeReply::Text { text: value };
+    match act {
+        Act::Look { group } => {
+            let host = look(&config, &me, config.group(&group).ok_or_else(unknown)?);
+            Ok(text(serde_json::to_string(&host).expect("plain data")))
+        }
+        Act::Try { client } => {
+            client::once(&client::parse(&client)?).map_err(|why| Failure::new(Exit::No, why))?;
+            Ok(NodeReply::Done)
+        }
+        Act::Sample { client } => {
+            let client = client::parse(&client)?;
+            say!("asks");
+            Ok(text(serde_json::to_string(&client::sample(&client, ended())).expect("plain data")))
+        }
+        Act::Move { group } => switchover::switchover(group, None).map(|_| NodeReply::Done),
+        Act::Power => inject::begin(&["power"], 60).map(|()| NodeReply::Done),
+        Act::Link { seconds } => {
+            let cutter = inject::cutter(&config, config.node(&me).ok_or_else(unknown)?)?;
+            let time = seconds.to_string();
+            let words: Vec<&str> = ["link", &time].into_iter().chain(cutter.iter().map(String::as_str)).collect();
+            inject::begin(&words, seconds).map(|()| NodeReply::Done)
+        }
+        Act::Disk { group, seconds } => {
+            for volume in &config.group(&group).ok_or_else(unknown)?.volumes {
+                let why = || {
+                    Failure::new(Exit::No, format!("the disk of {} can't be stalled: does its copy run?", volume.name))
+                };
+                output("hotspare-replicate", &["stall", &volume.name, &seconds.to_string()]).ok_or_else(why)?;
+            }
+            Ok(NodeReply::Done)
+        }
+        Act::Daemon => {
+            output("systemctl", &["kill", "--signal=KILL", "hotspare-leased.service"])
+                .ok_or_else(|| Failure::new(Exit::No, "hotspare-leased.service can't be killed: does it run?"))?;
+            Ok(NodeReply::Done)
+        }
+    }
+}
+
+/// Whether the other end of standard input has gone, or the time is over.
+fn ended() -> impl Fn() -> bool {
+    let (gone, began) = (Arc::new(AtomicBool::new(false)), Instant::now());
+    let seen = gone.clone();
+    std::thread::spawn(move || {
+        let _ = std::io::stdin().read_to_end(&mut Vec::new());
+        seen.store(true, Ordering::Relaxed);
+    });
+    move || gone.load(Ordering::Relaxed) || began.elapsed() > MOST
+}
+
+fn look(config: &Config, me: &str, group: &Group) -> Host {
+    let units: Vec<String> = group.storage_units().into_iter().chain(group.units.iter().cloned()).collect();
+    let crypttab = std::fs::read_to_string("/etc/crypttab").unwrap_or_default();
+    Host {
+        start_ms: units.iter().filter_map(|unit| start_ms(unit)).sum(),
+        port: port(&group.units),
+        locked: asks_at_boot(&crypttab),
+        uncut: config.node(me).and_then(|me| inject::cutter(config, me).err()).map(|failure| failure.message),
+    }
+}
+
+/// From the beginning of its last start to the end.
+fn start_ms(unit: &str) -> Option<u64> {
+    let times = ["--property=InactiveExitTimestampMonotonic", "--property=ActiveEnterTimestampMonotonic"];
+    let said = output("systemctl", &["show", times[0], times[1], "--", unit])?;
+    let of = |name: &str| said.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')?.parse::<u64>().ok());
+    let (began, up) = (of("InactiveExitTimestampMonotonic")?, of("ActiveEnterTimestampMonotonic")?);
+    Some(up.saturating_sub(began) / 1000)
+}
+
+/// A line of crypttab(5) without a key of its own waits for somebody who types.
+fn asks_at_boot(crypttab: &str) -> bool {
+    let lines = crypttab.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    lines.map(|line| line.split_whitespace().collect::<Vec<_>>()).any(|words| {
+        let options = words.get(3).copied().unwrap_or_default();
+        let by_itself =
+            ["tpm2-device=", "fido2-device=", "pkcs11-uri=", "noauto"].iter().any(|word| options.contains(word));
+        matches!(words.get(2), None | Some(&("none" | "-"))) && !by_itself
+    })
+}
+
+/// The lowest TCP port on which a process of these units listens for others.
+fn port(units: &[String]) -> Option<u16> {
+    let groups = units
+        .iter()
+        .filter_map(|unit| output("systemctl", &["show", "--property=ControlGroup", "--value", "--", unit]));
+    let folders = groups.filter_map(|group| cgroup::of_unit(group.trim()));
+    let processes: BTreeSet<String> = folders.flat_map(|folder| processes(&folder)).collect();
+    listens(&output("ss", &["-Htlnp"])?, &processes)
+}
+
+/// Those in a control group and below it.
+fn processes(folder: &Path) -> Vec<String> {
+    let own = std::fs::read_to_string(folder.join("cgroup.procs")).unwrap_or_default();
+    let below = std::fs::read_dir(folder)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path())
+        .filter(|path| path.is_dir());
+    own.lines().map(str::to_owned).chain(below.flat_map(|path| processes(&path))).collect()
+}
+
+fn listens(said: &str, processes: &BTreeSet<String>) -> Option<u16> {
+    let port = |line: &str| {
+        let (address, port) = line.split_whitespace().nth(3)?.rsplit_once(':')?;
+        let own =
+            line.split("pid=").skip(1).filter_map(|rest| rest.split(',').next()).any(|pid| processes.contains(pid));
+        let for_others = !address.starts_with("127.") && !address.starts_with("[::1]");
+        port.parse::<u16>().ok().filter(|_| own && for_others)
+    };
+    said.lines().filter_map(port).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_port_is_one_of_the_services_own_that_others_reach() {
+        let said = "\
+LISTEN 0 511 0.0.0.0:443 0.0.0.0:* users:((\"nginx\",pid=12,fd=6),(\"nginx\",pid=11,fd=6))
+LISTEN 0 511 [::]:80 [::]:* users:((\"nginx\",pid=12,fd=7))
+LISTEN 0 128 0.0.0.0:22 0.0.0.0:* users:((\"sshd\",pid=7,fd=3))
+LISTEN 0 511 127.0.0.1:25 0.0.0.0:* users:((\"nginx\",pid=12,fd=9))
+";
+        assert_eq!(listens(said, &["12".to_owned()].into()), Some(80));
+        assert_eq!(listens(said, &["1".to_owned()].into()), None);
+    }
+
+    #[test]
+    fn a_disk_that_waits_for_a_passphrase_is_told() {
+        assert!(asks_at_boot("# name device key\nroot UUID=ab none luks,discard\n") && asks_at_boot("data /dev/sdb\n"));
+        assert!(
+            !asks_at_boot("root UUID=ab none tpm2-device=auto\ndata /dev/sdb /etc/keys/data luks\n")
+                && !asks_at_boot("")
+        );
+    }
+}

@@ -1,0 +1,16 @@
+//! This node's private key file.
+
+use hotspare_daemon::{Exit, Failure, identity, whole};
+use hotspare_wire::Key;
+use std::path::Path;
+
+/// Makes a key at `out`, and says nothing.
+pub fn make(out: &Path) -> Result<(), Failure> {
+    let private = identity::format_key(&Key::generate()).0;
+    write(out, &private).map_err(Exit::CantCreate.why(format!("cannot write {}", out.display())))
+}
+
+pub fn write(out: &Path, private: &str) -> std::io::Result<()> {
+    out.parent().map_or(Ok(()), whole::folder)?;
+    whole::write(out, private.as_bytes(), 0o600)
+}

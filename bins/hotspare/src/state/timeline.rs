@@ -1,0 +1,345 @@
+//! `hotspare timeline`: how a group moved, from the journals of all nodes: for whoever has to explain it.
+
+pub mod page;
+
+use crate::local::journal;
+use crate::local::node;
+use crate::remote::{self, NodeReply, NodeRequest};
+use crate::state::assessment;
+use hotspare_config::{Config, Group};
+use hotspare_daemon::message_id as id;
+use hotspare_daemon::{Exit, Failure};
+use hotspare_local::moves::{self, FILE, Move};
+use serde::{Deserialize, Serialize};
+use std::path::Path;
+use std::process::Command;
+
+/// What process 1 says of units: started, stopped, failed.
+const STARTED: &str = "39f53479d3a045ac8e11786248231fbf";
+const STOPPED: &str = "9d1aaa27d60140bd96365438aad20286";
+const FAILED: &str = "be02cf6855d2428ba40df7e9d022f03d";
+/// Records of one node that are looked at.
+const RECORDS: &str = "5000";
+/// How a move begins that nobody announced.
+const LAST_SIGN: &str = "last sign of life";
+/// An outage lasts this long at most; what was before is another story.
+const STORY_US: u64 = 600_000_000;
+const FIELDS: &str =
+    "MESSAGE_ID,MESSAGE,UNIT,HOTSPARE_GROUP,HOTSPARE_EPOCH,HOTSPARE_NODE,HOTSPARE_PEER,HOTSPARE_REASON";
+
+/// A record of a journal, with what is asked of it.
+#[derive(Clone, Debug, Deserialize)]
+struct Record {
+    #[serde(rename = "__REALTIME_TIMESTAMP", deserialize_with = "number")]
+    at: u64,
+    #[serde(rename = "MESSAGE_ID", default)]
+    id: String,
+    #[serde(rename = "MESSAGE", default)]
+    text: String,
+    #[serde(rename = "UNIT", default)]
+    unit: String,
+    #[serde(rename = "HOTSPARE_GROUP", default)]
+    group: String,
+    #[serde(rename = "HOTSPARE_EPOCH", default)]
+    epoch: String,
+    #[serde(rename = "HOTSPARE_NODE", default)]
+    holder: String,
+    #[serde(rename = "HOTSPARE_PEER", default)]
+    peer: String,
+    #[serde(rename = "HOTSPARE_REASON", default)]
+    reason: String,
+    /// Whose journal it is from.
+    #[serde(skip)]
+    node: String,
+}
+
+fn number<'de, D: serde::Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
+    String::deserialize(from)?.parse().map_err(serde::de::Error::custom)
+}
+
+/// Something that happened, in milliseconds since nobody served any more.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Moment {
+    pub ms: i64,
+    pub node: String,
+    pub what: String,
+}
+
+/// One move of a group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Story {
+    pub cluster: String,
+    pub group: String,
+    pub epoch: u64,
+    /// Where it ran before, if that is known.
+    pub from: String,
+    pub to: String,
+    /// When nobody served any more, in milliseconds since 1970.
+    pub began_ms: u64,
+    /// Until another node could lead, and until everything was up there.
+    pub granted_ms: u64,
+    pub out_ms: Option<u64>,
+    /// Until a client had an answer again, if one asked within a minute.
+    pub answered_ms: Option<u64>,
+    pub moments: Vec<Moment>,
+    /// Nodes whose journal could not be read.
+    pub away: Vec<String>,
+}
+
+/// The journal of this machine, as lines of JSON: what hotspare wrote, and what process 1 says of `units`.
+pub fn journal(units: &[String]) -> Result<String, Failure> {
+    let mut command = Command::new("journalctl");
+    command.args(["--output=json", "--all", "--no-pager", "-n", RECORDS]);
+    command.arg(format!("--output-fields={FIELDS}")).args(journal::all());
+    for unit in units {
+        command.args(["+", "_PID=1"]).args([STARTED, STOPPED, FAILED].map(|id| format!("MESSAGE_ID={id}")));
+        command.arg(format!("UNIT={unit}"));
+    }
+    let done = command.output().map_err(Exit::Unavailable.why("cannot run journalctl"))?;
+    Ok(String::from_utf8_lossy(&done.stdout).into_owned())
+}
+
+pub fn moves_here(group: &str) -> Result<Vec<Move>, Failure> {
+    let all = moves::read(Path::new(FILE)).map_err(Exit::IoErr.why(format!("cannot read {FILE}")))?;
+    Ok(all.into_iter().filter(|one| one.group == group).collect())
+}
+
+/// The configuration in force, and this group of it.
+pub fn find(group: &str) -> Result<(Config, Group), Failure> {
+    let config = node::config().ok_or_else(|| Failure::new(Exit::Config, "there is no configuration in force"))?;
+    let Some(of) = config.group(group).cloned() else {
+        let known: Vec<_> = config.groups.iter().map(|group| group.name.as_str()).collect();
+        let why = format!("there is no group \"{group}\" (these are: {})", known.join(", "));
+        return Err(Failure::new(Exit::Usage, why));
+    };
+    Ok((config, of))
+}
+
+/// Milliseconds since 1970 on this machine's calendar.
+pub fn date(ms: u64) -> String {
+    let at = i64::try_from(ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+    at.map(|at| at.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string()).unwrap_or_default()
+}
+
+/// The last move of the group `of`, or that to `epoch`, by the journals of all nodes that answer.
+pub fn gather(config: &Config, of: &Group, epoch: Option<u64>) -> Option<Story> {
+    let (mut records, mut away) = (Vec::new(), Vec::new());
+    for node in &config.nodes {
+        match remote::ask(&node.name, &NodeRequest::Journal { units: told_of(of) }) {
+            Ok(NodeReply::Text { text }) => records.extend(read(&text, &node.name)),
+            Ok(_) => away.push(node.name.clone()),
+            Err(unwilling) => {
+                eprintln!("hotspare: without the journal of {}: {}", node.name, unwilling.reason);
+                away.push(node.name.clone());
+            }
+        }
+    }
+    records.sort_by_key(|record| record.at);
+    let story = tell(config, of, epoch, &records)?;
+    Some(Story { away, ..story })
+}
+
+fn read(text: &str, node: &str) -> Vec<Record> {
+    let records = text.lines().filter_map(|line| serde_json::from_str::<Record>(line).ok());
+    records.map(|record| Record { node: node.to_owned(), ..record }).collect()
+}
+
+/// What happened, by records in the order of their time.
+fn tell(config: &Config, group: &Group, epoch: Option<u64>, records: &[Record]) -> Option<Story> {
+    let own = || records.iter().filter(|record| record.group == group.name);
+    let number = |record: &Record| record.epoch.parse::<u64>().unwrap_or_default();
+    let wanted = |record: &&Record| epoch.map_or(number(record) > 1, |epoch| number(record) == epoch);
+    let granted = own().filter(|record| record.id == id::ACQUIRED).rfind(wanted)?;
+    let epoch = number(granted);
+    let names = |record: &&Record| {
+        let of_ours = group.candidates.contains(&record.holder) && number(record) != epoch;
+        of_ours && record.at <= granted.at && [id::ACQUIRED, id::ARBITER_REGISTER].contains(&record.id.as_str())
+    };
+    let from = own().rfind(names).map(|record| record.holder.clone()).unwrap_or_default();
+    let up = own().find(|record| record.id == id::ROLE_UP && number(record) == epoch && record.at >= granted.at);
+    let next =
+        own().find(|record| record.id == id::ACQUIRED && record.at > granted.at).map_or(u64::MAX, |next| next.at);
+    let answered = own().find(|record| {
+        record.id == id::ADDRESS_ANSWERS && record.node == granted.node && (granted.at..next).contains(&record.at)
+    });
+    let (began, first) = beginning(group, records, granted, &from);
+    let end = up.map_or(granted.at + STORY_US, |up| up.at);
+    let ms =
+        |at: u64| i64::try_from(at).unwrap_or(i64::MAX).saturating_sub(i64::try_from(began).unwrap_or(i64::MAX)) / 1000;
+    let mut moments = vec![Moment { ms: 0, node: from.clone(), what: first }];
+    let told = records.iter().filter(|record| (began..=end).contains(&record.at) && belongs(record, group));
+    let told = told.chain(answered.filter(|record| record.at > end));
+    moments.extend(told.map(|record| Moment {
+        ms: ms(record.at),
+        node: record.node.clone(),
+        what: what(record, &group.name),
+    }));
+    moments.dedup_by(|next, before| next.what == before.what && next.node == before.node);
+    let since = |at: u64| at.saturating_sub(began) / 1000;
+    Some(Story {
+        cluster: config.cluster.clone(),
+        group: group.name.clone(),
+        epoch,
+        from,
+        to: granted.node.clone(),
+        began_ms: began / 1000,
+        granted_ms: since(granted.at),
+        out_ms: up.map(|up| since(up.at)),
+        answered_ms: answered.map(|record| since(record.at)),
+        moments,
+        away: Vec::new(),
+    })
+}
+
+/// When nobody served any more, and how that began: by the journal of the one that led, or else by when it was heard last.
+fn beginning(group: &Group, records: &[Record], granted: &Record, from: &str) -> (u64, String) {
+    let near = |record: &&Record| record.at + STORY_US > granted.at;
+    let before = || records.iter().filter(near).filter(|record| record.at <= granted.at && record.node == from);
+    let ends = [id::YIELDING, id::LOST, id::GATE_BEGIN_STOP, id::RELEASED];
+    let last_up = before().rfind(|record| record.group == group.name && record.id == id::ROLE_UP).map_or(0, |up| up.at);
+    let end = before().find(|record| {
+        record.at > last_up && record.group == group.name && ends.contains(&record.id.as_str())
+            || record.at > last_up && record.id == FAILED && group.units.contains(&record.unit)
+    });
+    if let Some(end) = end {
+        return (end.at, what(end, &group.name));
+    }
+    let silent = |record: &Record| {
+        let seconds = record.reason.strip_prefix("silent for ")?.strip_suffix('s')?.parse::<f64>().ok()?;
+        let span = std::time::Duration::try_from_secs_f64(seconds).ok()?;
+        record.at.checked_sub(u64::try_from(span.as_micros()).ok()?)
+    };
+    let late = [id::PEER_LATE, id::PEER_DEAD];
+    let heard = records.iter().filter(|record| record.peer == from && late.contains(&record.id.as_str()));
+    let heard = heard.filter_map(silent).filter(|at| *at <= granted.at && at + STORY_US > granted.at).max();
+    let wrote = before().map(|record| record.at).max();
+    // Heartbeats are optional. A suspicion comes a known time after the last renewal that the voters heard.
+    let suspects = |record: &&Record| record.id == id::SUSPECTS && record.group == group.name && record.peer == from;
+    let suspected = records.iter().filter(near).filter(suspects).rfind(|record| record.at <= granted.at);
+    let unrenewed = u64::try_from((group.timetable.lease - group.timetable.nearly_over()).as_micros()).ok();
+    let renewed = suspected.and_then(|record| record.at.checked_sub(unrenewed?));
+    match heard.max(wrote).max(renewed) {
+        Some(at) => (at, LAST_SIGN.into()),
+        None => (granted.at, "nothing is known of it".into()),
+    }
+}
+
+/// What process 1 says of these is part of the story: a probe is up with the first good answer.
+fn told_of(group: &Group) -> Vec<String> {
+    group.units.iter().cloned().chain((0..group.probes.len()).map(|n| group.probe_unit(n))).collect()
+}
+
+/// Whether the record is part of the story of a move.
+fn belongs(record: &Record, group: &Group) -> bool {
+    let noise =
+        [id::ARBITER_REGISTER, id::BID_STARTED, id::BID_LOST, id::REFRESHED, id::VOTER_BACK, id::ARBITER_JOINED];
+    let unit = [STARTED, STOPPED, FAILED].contains(&record.id.as_str()) && told_of(group).contains(&record.unit);
+    unit && !record.text.contains("skipped") || record.group == group.name && !noise.contains(&record.id.as_str())
+}
+
+fn what(record: &Record, group: &str) -> String {
+    let said = record.text.strip_prefix(&format!("{group}: ")).unwrap_or(&record.text);
+    match record.id.as_str() {
+        STARTED if record.unit.starts_with("cluster-probe-") => format!("the service answers ({})", record.unit),
+        STARTED => format!("{} has started", record.unit),
+        STOPPED => format!("{} has stopped", record.unit),
+        FAILED => format!("{} has failed", record.unit),
+        _ => said.to_owned(),
+    }
+}
+
+impl Story {
+    pub fn text(&self) -> String {
+        let mut text = format!("{}\n", self.title());
+        let width = self.moments.iter().map(|moment| moment.node.len()).max().unwrap_or_default();
+        for Moment { ms, node, what } in &self.moments {
+            text += &format!("{ms:>7} ms  {node:<width$}  {what}\n");
+        }
+        text + &self.sum() + "\n"
+    }
+
+    pub fn title(&self) -> String {
+        let from = if self.from.is_empty() { "nowhere" } else { &self.from };
+        format!("{}: {from} -> {}, {} (epoch {})", self.group, self.to, date(self.began_ms), self.epoch)
+    }
+
+    /// From the moment when the node could lead.
+    pub fn start_ms(&self) -> Option<u64> {
+        Some(self.out_ms?.saturating_sub(self.granted_ms))
+    }
+
+    /// How long it took, and what took it.
+    pub fn sum(&self) -> String {
+        let span = |ms: u64| if ms < 1000 { format!("{ms} ms") } else { assessment::span(ms) };
+        // What was heard last may have been some time before the end.
+        let most = if self.moments.first().is_some_and(|first| first.what == LAST_SIGN) { " at most" } else { "" };
+        let granted = span(self.granted_ms);
+        // Later on it was the client who took his time.
+        let answered = self.answered_ms.filter(|ms| *ms <= self.out_ms.unwrap_or_default() + 1000);
+        let answered = answered.map(|ms| format!("; the first client had an answer after {}", span(ms)));
+        let answered = answered.unwrap_or_default();
+        match self.out_ms {
+            Some(out) => {
+                let start = span(self.start_ms().unwrap_or_default());
+                format!(
+                    "out for {}{most}: {granted} until {} could lead, {start} until everything was up{answered}",
+                    span(out),
+                    self.to
+                )
+            }
+            None => format!("{} could lead after {granted}, and not everything has come up there", self.to),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// As journals have it: a power cut, then a move that somebody asked for.
+    const RECORDS: &str = include_str!("timeline/records.txt");
+
+    fn story(epoch: Option<u64>) -> Story {
+        let config = Config::parse("three-node.kdl", include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
+        let lines = RECORDS.lines().filter_map(|line| line.split_once(' '));
+        let records: Vec<Record> = lines.flat_map(|(node, line)| read(line, node)).collect();
+        tell(&config, &config.groups[0], epoch, &records).unwrap()
+    }
+
+    #[test]
+    fn a_power_cut_begins_when_the_node_was_heard_last() {
+        let story = story(Some(2));
+        assert_eq!((story.from.as_str(), story.to.as_str()), ("alpha", "beta"));
+        assert_eq!((story.granted_ms, story.out_ms), (1439, Some(1567)));
+        let told: Vec<_> = story.moments.iter().map(|it| format!("{} {} {}", it.ms, it.node, it.what)).collect();
+        assert_eq!(
+            told,
+            [
+                "0 alpha last sign of life",
+                "1439 beta holds the lease, epoch 2, granted by a majority after 1522 ms",
+                "1443 beta gate: open, epoch 2",
+                "1541 beta nginx.service has started",
+                "1542 beta the service answers (cluster-probe-1.service)",
+                "1543 beta 192.0.2.100/24 on eth1: claimed",
+                "1548 beta 192.0.2.100/24 on eth1: the first client has an answer",
+                "1567 beta primary in epoch 2: everything is up after 127 ms",
+            ]
+        );
+        let said = "out for 1.6 s at most: 1.4 s until beta could lead, 128 ms until everything was up; the first client had an answer after 1.5 s";
+        assert_eq!(story.sum(), said);
+    }
+
+    #[test]
+    fn names_stay_text_on_the_page() {
+        let page = |word: &str| {
+            let mut story = story(Some(2));
+            (story.group, story.to, story.away) = (word.into(), format!("to {word}"), vec![word.into()]);
+            story.moments[0].what = word.into();
+            page::render(&story)
+        };
+        let marks = |page: String| page.chars().filter(|letter| "<>\"".contains(*letter)).collect::<String>();
+        let plain = marks(page("w"));
+        crate::escaping_tests::samples::awkward(1, |words| assert_eq!(marks(page(&words[0])), plain, "{words:?}"));
+        assert_eq!(marks(page("<script>alert(1)</script> & \"more\"")), plain);
+    }
+}

@@ -1,0 +1,6 @@
+//! Terminal output and prompts.
+
+pub mod color;
+pub mod diff;
+pub mod format;
+pub mod prompt;

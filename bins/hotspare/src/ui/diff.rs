@@ -1,0 +1,50 @@
+//! A line-based diff for previewing configuration changes.
+
+/// Pairs of lines that are compared: more would take seconds.
+const LINES_MAX: usize = 1 << 22;
+
+/// The lines that are in one of two texts only, in their order.
+pub fn difference(before: &str, after: &str) -> String {
+    let (mut old, mut new): (Vec<&str>, Vec<&str>) = (before.lines().collect(), after.lines().collect());
+    // What is the same at both ends is most of it, and the rest is compared line by line.
+    let head = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
+    (old, new) = (old.split_off(head), new.split_off(head));
+    let tail = old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old == new).count();
+    old.truncate(old.len() - tail);
+    new.truncate(new.len() - tail);
+    if old.len().saturating_mul(new.len()) > LINES_MAX {
+        return format!("({} lines in place of {})\n", new.len(), old.len());
+    }
+    // How many lines the rests from here on have in common.
+    let mut common = vec![vec![0; new.len() + 1]; old.len() + 1];
+    for (i, j) in (0..old.len()).rev().flat_map(|i| (0..new.len()).rev().map(move |j| (i, j))) {
+        let longest = common[i + 1][j].max(common[i][j + 1]);
+        common[i][j] = if old[i] == new[j] { common[i + 1][j + 1] + 1 } else { longest };
+    }
+    let (mut i, mut j, mut text) = (0, 0, String::new());
+    while i < old.len() || j < new.len() {
+        if i < old.len() && j < new.len() && old[i] == new[j] {
+            (i, j) = (i + 1, j + 1);
+        } else if j == new.len() || i < old.len() && common[i + 1][j] >= common[i][j + 1] {
+            text.push_str(&format!("- {}\n", old[i]));
+            i += 1;
+        } else {
+            text.push_str(&format!("+ {}\n", new[j]));
+            j += 1;
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_lines_that_change_are_shown() {
+        let (before, after) = ("a\nb\n  candidates 1\nc\nd\n", "a\nb\n  candidates 1 2\nc\ne\n");
+        assert_eq!(difference(before, after), "-   candidates 1\n+   candidates 1 2\n- d\n+ e\n");
+        assert_eq!(difference("a\nb\nc\n", "a\nc\nb\nc\n"), "+ c\n");
+        assert_eq!(difference(after, after), "");
+    }
+}

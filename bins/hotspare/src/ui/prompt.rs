@@ -1,0 +1,18 @@
+//! Confirmation prompts.
+
+use hotspare_daemon::{Exit, Failure};
+use std::io::{self, IsTerminal};
+
+/// Asks a person at a terminal. A script has made up its mind.
+pub fn confirm(question: &str) -> Result<(), Failure> {
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return Ok(());
+    }
+    eprint!("{question} [y/N] ");
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer).map_err(Exit::IoErr.why("cannot read the answer"))?;
+    match answer.trim().to_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(Failure::new(Exit::No, "nothing has changed")),
+    }
+}
