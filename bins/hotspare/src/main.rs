@@ -33,7 +33,7 @@ use commands::{
 };
 use hotspare_config::PATH;
 use hotspare_daemon::{Exit, print, run};
-use local::control::{call, votes};
+use local::control::{arbiter_status, call};
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -62,14 +62,17 @@ fn main() -> ExitCode {
         Command::Status { watch: true, .. } if local::node::config().is_some() => status::watch(),
         Command::Status { json, verbose, .. } => status::show_status(json, verbose),
         Command::Switchover { group, to } => switchover::switchover(group, to),
-        Command::Apply { dry_run: true, file } => impact::foresee(&file, call),
+        Command::Apply { dry_run: true, file } => impact::predict(&file, call),
         Command::Apply { .. } => {
             // Not in `apply` itself: nothing of this may stop `force` half way.
-            checks::held_by_the_gate(&hotspare_config::load(Path::new(PATH))?, local::active::gone_by().as_ref())?;
+            checks::held_by_the_gate(
+                &hotspare_config::load(Path::new(PATH))?,
+                local::active::running_config().as_ref(),
+            )?;
             apply::apply(call)
         }
         Command::Force { back: Some(name), .. } => force::back(&name, call),
-        Command::Force { vote: true, .. } => force::vote(&votes()?, call),
+        Command::Force { vote: true, .. } => force::vote(&arbiter_status()?, call),
         Command::Force { volume: Some(name), reason, .. } => {
             force::volume(&name, &edit::plain(reason.as_deref().unwrap_or_default()), call)
         }

@@ -9,6 +9,6 @@ pub mod firewall;
 mod protocol;
 mod ssh;
 
-pub use facts::{Facts, card};
-pub use protocol::{Act, NodeReply, NodeRequest};
-pub use ssh::{Running, Unwilling, ask, begin};
+pub use facts::{Facts, interface_for};
+pub use protocol::{DrillAction, NodeReply, NodeRequest};
+pub use ssh::{PendingCall, RemoteError, call, spawn};

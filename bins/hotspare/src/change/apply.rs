@@ -1,6 +1,6 @@
 //! A changed configuration: what of it is not in force yet, and how to put it in force without moving a role.
 
-use crate::local::active::{held_back, is_refused, voters_of};
+use crate::local::active::{deferred_changes, has_voter_mismatch, voters_of};
 use crate::local::process::systemctl;
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::{Exit, Failure, identity, modes, say};
@@ -15,7 +15,7 @@ const RELOAD: Duration = Duration::from_secs(10);
 
 /// Whether these voters may follow those in a running cluster: an operator has said who is gone for good, or lets one of those
 /// vote again (docs/protocol.md). In all other changes a majority of before and one of after might have no voter in common.
-pub(crate) fn may_follow(before: &[&str], after: &[&str], config: &Config) -> bool {
+pub(crate) fn is_safe_voter_change(before: &[&str], after: &[&str], config: &Config) -> bool {
     let again =
         |voter: &str| config.forced.as_ref().is_some_and(|forced| forced.votes.iter().any(|name| name == voter));
     let added: Vec<&&str> = after.iter().filter(|voter| !before.contains(voter)).collect();
@@ -32,7 +32,7 @@ fn gone(config: &Config, folder: &Path) -> Vec<String> {
 }
 
 /// Why `config` must wait: a volume that it has no more is written to here, and what becomes of its other copies nobody could record.
-pub(crate) fn served_and_gone(config: &Config) -> Option<String> {
+pub(crate) fn removed_volume_in_use(config: &Config) -> Option<String> {
     refused(config, Path::new(COPIES))
 }
 
@@ -91,7 +91,7 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
         in_force = Some(status.config.clone());
         let (before, mut after) = (voters_of(&status), config.voters.iter().map(String::as_str).collect::<Vec<_>>());
         after.sort_unstable();
-        if !before.is_empty() && !is_refused(&status) && !may_follow(&before, &after, &config) {
+        if !before.is_empty() && !has_voter_mismatch(&status) && !is_safe_voter_change(&before, &after, &config) {
             let message = format!(
                 "the voters would change from {} to {}, and then two majorities might not meet. A machine is replaced under its \
                  old name (hotspare-arbiter(8), REPLACING A VOTER); for other voters stop the whole cluster first \
@@ -102,7 +102,7 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
             return Err(Failure::new(Exit::No, message));
         }
     }
-    if let Some(why) = served_and_gone(&config) {
+    if let Some(why) = removed_volume_in_use(&config) {
         return Err(Failure::new(Exit::No, why));
     }
     systemctl(&["daemon-reload"])?;
@@ -136,13 +136,13 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
     };
     systemctl(&[verb, LEASED])?;
     systemctl(&["try-restart", "hotspare-arbiter.service"])?;
-    let votes = crate::local::control::votes().unwrap_or_default();
+    let votes = crate::local::control::arbiter_status().unwrap_or_default();
     if votes.contains("\"refused\"") {
         return Err(Failure::new(Exit::No, OTHER_VOTERS));
     }
     say!("{PATH} is in force on this node");
     crate::checks::notes(&config).iter().for_each(|note| eprintln!("hotspare: {note}"));
-    for line in held_back(&config) {
+    for line in deferred_changes(&config) {
         say!("pending: {line}");
     }
     Ok(Exit::Done)
@@ -173,13 +173,16 @@ mod tests {
         let voting = Config::parse("forced.kdl", &voting).unwrap();
         let calm = include_str!("../../../../kdl-examples/three-node.kdl");
         let calm = Config::parse("three-node.kdl", calm).unwrap();
-        assert!(may_follow(&["alpha", "beta", "witness"], &["alpha", "beta", "witness"], &calm));
-        assert!(!may_follow(&["alpha", "beta", "witness"], &["alpha"], &calm), "nobody is lost");
-        assert!(!may_follow(&["alpha"], &["alpha", "beta", "witness"], &calm));
-        assert!(!may_follow(&["alpha", "beta", "witness"], &["alpha", "beta", "gamma"], &calm), "another name");
-        assert!(may_follow(&["alpha", "witness"], &["alpha"], &lost), "the witness is lost");
-        assert!(!may_follow(&["alpha"], &["alpha", "beta"], &lost), "it is back, and does not vote yet");
-        assert!(may_follow(&["alpha"], &["alpha", "beta"], &voting));
-        assert!(!may_follow(&["alpha"], &["alpha", "beta", "witness"], &voting));
+        assert!(is_safe_voter_change(&["alpha", "beta", "witness"], &["alpha", "beta", "witness"], &calm));
+        assert!(!is_safe_voter_change(&["alpha", "beta", "witness"], &["alpha"], &calm), "nobody is lost");
+        assert!(!is_safe_voter_change(&["alpha"], &["alpha", "beta", "witness"], &calm));
+        assert!(
+            !is_safe_voter_change(&["alpha", "beta", "witness"], &["alpha", "beta", "gamma"], &calm),
+            "another name"
+        );
+        assert!(is_safe_voter_change(&["alpha", "witness"], &["alpha"], &lost), "the witness is lost");
+        assert!(!is_safe_voter_change(&["alpha"], &["alpha", "beta"], &lost), "it is back, and does not vote yet");
+        assert!(is_safe_voter_change(&["alpha"], &["alpha", "beta"], &voting));
+        assert!(!is_safe_voter_change(&["alpha"], &["alpha", "beta", "witness"], &voting));
     }
 }

@@ -1,32 +1,32 @@
 //! `hotspare push`: the configuration of this machine on all nodes, or on none. Each is asked first what it would cost.
 
-use crate::remote::{NodeReply, NodeRequest, ask};
+use crate::remote::{NodeReply, NodeRequest, call};
 use crate::ui::diff::difference;
 use crate::ui::prompt::confirm;
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::{Exit, Failure, print, say};
 
 /// Puts `text` in force on all nodes that it names and that can be reached.
-pub fn everywhere(text: &str, dry_run: bool, yes: bool) -> Result<Exit, Failure> {
+pub fn distribute(text: &str, dry_run: bool, yes: bool) -> Result<Exit, Failure> {
     let config = Config::parse(PATH, text).map_err(|problems| Failure::new(Exit::Config, problems.render(false)))?;
     let (mut there, mut away, mut wrong) = (Vec::new(), Vec::new(), Vec::new());
     let mut shown: Vec<(String, Vec<String>)> = Vec::new();
     for node in config.living() {
         let name = node.name.clone();
-        let former = match ask(&name, &NodeRequest::Read) {
+        let former = match call(&name, &NodeRequest::Read) {
             Ok(NodeReply::Text { text }) => Some(text).filter(|text| !text.is_empty()), // a new one has none yet
             Ok(_) => None,
-            Err(unwilling) if unwilling.away => {
-                away.push(format!("{name} ({})", unwilling.reason));
+            Err(error) if error.unreachable => {
+                away.push(format!("{name} ({})", error.reason));
                 continue;
             }
-            Err(unwilling) => {
-                wrong.push(format!("{name}: {}", unwilling.reason));
+            Err(error) => {
+                wrong.push(format!("{name}: {}", error.reason));
                 continue;
             }
         };
-        if let Err(unwilling) = ask(&name, &NodeRequest::Foresee { text: text.into() }) {
-            wrong.push(format!("{name}: {}", unwilling.reason));
+        if let Err(error) = call(&name, &NodeRequest::Predict { text: text.into() }) {
+            wrong.push(format!("{name}: {}", error.reason));
         }
         let change = difference(former.as_deref().unwrap_or_default(), text);
         match shown.iter_mut().find(|(known, _)| *known == change) {
@@ -50,10 +50,10 @@ pub fn everywhere(text: &str, dry_run: bool, yes: bool) -> Result<Exit, Failure>
         confirm("Put this in force?")?;
     }
     for (done, (name, _)) in there.iter().enumerate() {
-        let put = ask(name, &NodeRequest::Install { text: text.into(), open: true });
-        if let Err(unwilling) = put.and_then(|_| ask(name, &NodeRequest::Apply)) {
+        let put = call(name, &NodeRequest::Install { text: text.into(), open: true });
+        if let Err(error) = put.and_then(|_| call(name, &NodeRequest::Apply)) {
             let back = take_back(&there[..=done]);
-            return Err(Failure::new(Exit::No, format!("{name}: {}; {back}", unwilling.reason)));
+            return Err(Failure::new(Exit::No, format!("{name}: {}; {back}", error.reason)));
         }
         eprintln!("hotspare: {name}: in force");
     }
@@ -70,9 +70,9 @@ fn take_back(done: &[(String, Option<String>)]) -> String {
     let mut left = Vec::new();
     for (name, former) in done {
         let Some(text) = former.clone() else { continue };
-        let put = ask(name, &NodeRequest::Install { text, open: false }).and_then(|_| ask(name, &NodeRequest::Apply));
-        if let Err(unwilling) = put {
-            left.push(format!("{name}: {}", unwilling.reason));
+        let put = call(name, &NodeRequest::Install { text, open: false }).and_then(|_| call(name, &NodeRequest::Apply));
+        if let Err(error) = put {
+            left.push(format!("{name}: {}", error.reason));
         }
     }
     if left.is_empty() {

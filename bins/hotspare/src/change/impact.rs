@@ -1,7 +1,7 @@
 //! What another configuration would do to a node that runs: the question before `hotspare apply`, and before a switch of NixOS.
 
-use crate::change::apply::may_follow;
-use crate::local::active::{gone_by, is_refused, voters_of};
+use crate::change::apply::is_safe_voter_change;
+use crate::local::active::{has_voter_mismatch, running_config, voters_of};
 use hotspare_config::{Config, Node, PATH};
 use hotspare_daemon::{Exit, Failure, identity, modes, say};
 use hotspare_local::{ControlReply, ControlRequest, NodeStatus};
@@ -12,9 +12,9 @@ use std::path::Path;
 /// # Errors
 ///
 /// With [`Exit::No`] if it would cost the cluster a role or its votes, and with what is wrong with the file, if anything is.
-pub fn foresee(file: &Path, call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) -> Result<Exit, Failure> {
+pub fn predict(file: &Path, call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) -> Result<Exit, Failure> {
     let after = hotspare_config::load(file)?;
-    let Some(before) = gone_by().or_else(|| hotspare_config::load(Path::new(PATH)).ok()) else {
+    let Some(before) = running_config().or_else(|| hotspare_config::load(Path::new(PATH)).ok()) else {
         say!("no configuration is in force on this node: {} would be the first", file.display());
         return Ok(Exit::Done);
     };
@@ -28,7 +28,7 @@ pub fn foresee(file: &Path, call: impl Fn(&ControlRequest) -> Result<ControlRepl
         return Ok(Exit::Done);
     };
     let mut refused = refusals(&before, &after, &me, status.as_ref());
-    refused.extend(crate::change::apply::served_and_gone(&after));
+    refused.extend(crate::change::apply::removed_volume_in_use(&after));
     refused.extend(modes::unreadable(file).filter(|_| modes::is_in_force(file)));
     refused.extend(crate::checks::held_by_the_gate(&after, Some(&before)).err().map(|failure| failure.message));
     if !refused.is_empty() {
@@ -77,8 +77,8 @@ fn refusals(before: &Config, after: &Config, me: &str, status: Option<&NodeStatu
     let mut wanted: Vec<&str> = after.voters.iter().map(String::as_str).collect();
     wanted.sort_unstable();
     voters.sort_unstable();
-    let refused = status.is_some_and(is_refused);
-    if before.cluster == after.cluster && !refused && !may_follow(voters, &wanted, after) {
+    let refused = status.is_some_and(has_voter_mismatch);
+    if before.cluster == after.cluster && !refused && !is_safe_voter_change(voters, &wanted, after) {
         lines.push(format!(
             "the voters would change from {} to {}, and two majorities might not meet (hotspare-arbiter(8), OTHER VOTERS)",
             voters.join(", "),

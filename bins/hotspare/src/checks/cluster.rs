@@ -47,7 +47,7 @@ pub fn daemons(config: &Config, me: &Node, report: &mut Report) {
 /// A voter that has no register does not vote: at the founding of a cluster it waits for all the others.
 pub fn joining(report: &mut Report) {
     let clusters: serde_json::Value =
-        control::votes().ok().and_then(|line| serde_json::from_str(&line).ok()).unwrap_or_default();
+        control::arbiter_status().ok().and_then(|line| serde_json::from_str(&line).ok()).unwrap_or_default();
     let clusters = clusters.as_array().into_iter().flatten();
     for group in clusters.flat_map(|cluster| cluster["groups"].as_array().into_iter().flatten()) {
         if let Some(why) = group["refused"].as_str() {
@@ -82,7 +82,7 @@ pub fn joining(report: &mut Report) {
 /// Who answers: better evidence than any rule of a firewall.
 pub fn reachable(report: &mut Report) {
     let Ok(ControlReply::Status(status)) = control::call(&ControlRequest::Status) else { return };
-    if crate::local::active::is_refused(&status) {
+    if crate::local::active::has_voter_mismatch(&status) {
         report.bad("voter", hotspare_local::OTHER_VOTERS);
     }
     let mut silent: Vec<&str> = Vec::new();
@@ -98,7 +98,7 @@ pub fn reachable(report: &mut Report) {
             format!("{name} does not answer: is it up, does its arbiter run, does a firewall drop UDP?"),
         );
     }
-    if silent.is_empty() && !crate::local::active::is_refused(&status) {
+    if silent.is_empty() && !crate::local::active::has_voter_mismatch(&status) {
         report.fine("voter", "all of them answer");
     }
     for line in &status.fences {

@@ -22,7 +22,7 @@ pub fn check(file: &Path) -> Result<Exit, Failure> {
             if !cutters.is_empty() {
                 return Err(Failure::new(Exit::Config, format!("{}: {}", file.display(), cutters.join("\n"))));
             }
-            checks::held_by_the_gate(&config, active::gone_by().as_ref())?;
+            checks::held_by_the_gate(&config, active::running_config().as_ref())?;
             let groups: Vec<_> = config.groups.iter().map(|group| group.name.as_str()).collect();
             print(format!(
                 "{}: no mistakes; cluster {}, {} nodes, {} of them vote, groups: {}\n",

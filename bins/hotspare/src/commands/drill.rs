@@ -11,7 +11,7 @@ use crate::args::{Drill, Fault};
 use crate::faults::client;
 use crate::local::hook;
 use crate::local::node;
-use crate::remote::{self, Act, NodeReply, NodeRequest};
+use crate::remote::{self, DrillAction, NodeReply, NodeRequest};
 use crate::state::assessment;
 use crate::state::snapshot::{Known, clock_time};
 use crate::state::timeline::{self, Story};
@@ -83,10 +83,10 @@ fn run(what: Fault, args: &Drill) -> Result<(Exit, String), Failure> {
 impl Plan<'_> {
     fn carry_out(&self) -> Result<Kept, Failure> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let asks = NodeRequest::Drill { act: Act::Sample { client: self.client.clone() } };
-        let mut client = remote::begin(&self.asked_by, &asks).map_err(|unwilling| unwilling.of(&self.asked_by))?;
+        let asks = NodeRequest::Drill { act: DrillAction::Sample { client: self.client.clone() } };
+        let mut client = remote::spawn(&self.asked_by, &asks).map_err(|error| error.into_failure(&self.asked_by))?;
         if client.line() != "asks" {
-            let why = client.end().err().map_or_else(|| "it does not ask".into(), |unwilling| unwilling.reason);
+            let why = client.finish().err().map_or_else(|| "it does not ask".into(), |error| error.reason);
             return Err(Failure::new(Exit::Unavailable, format!("nothing has happened: {}: {why}", self.asked_by)));
         }
         std::thread::sleep(AROUND);
@@ -148,9 +148,9 @@ impl Plan<'_> {
         }
     }
 
-    fn have(&self, act: Act) -> Result<NodeReply, String> {
-        let done = remote::ask(&self.leader, &NodeRequest::Drill { act });
-        done.map_err(|unwilling| format!("{}: {}", self.leader, unwilling.reason))
+    fn have(&self, act: DrillAction) -> Result<NodeReply, String> {
+        let done = remote::call(&self.leader, &NodeRequest::Drill { act });
+        done.map_err(|error| format!("{}: {}", self.leader, error.reason))
     }
 
     /// Waits until the group is protected again, with `from` in its place; says who leads then.
@@ -197,8 +197,8 @@ impl Plan<'_> {
     }
 
     /// What the client has seen, against what is allowed.
-    fn judge(&self, kept: &mut Kept, client: remote::Running) {
-        let text = client.end().map_err(|unwilling| unwilling.reason).and_then(|reply| match reply {
+    fn judge(&self, kept: &mut Kept, client: remote::PendingCall) {
+        let text = client.finish().map_err(|error| error.reason).and_then(|reply| match reply {
             NodeReply::Text { text } => serde_json::from_str::<client::Seen>(&text).map_err(|error| error.to_string()),
             other => Err(format!("unexpected answer {other:?}")),
         });

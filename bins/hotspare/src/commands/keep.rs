@@ -1,7 +1,7 @@
 //! What hotspare-keep.service runs when the daemons have read their file: a copy of it, for the day when it cannot be used. Generators can write
 //! to no place that outlives a boot, and have no journal then, so what they found is said here as well.
 
-use crate::local::node::stay_down;
+use crate::local::node::unknown_node_message;
 use hotspare_config::PATH;
 use hotspare_daemon::{Exit, Failure, Priority, identity, in_force, journal, message_id, modes, whole};
 use std::fs::{Metadata, Permissions};
@@ -27,7 +27,7 @@ fn one(file: &Path) -> Result<Exit, Failure> {
         say(in_force::not_in_force(file, &found.file, why));
     }
     if let Err(failure) = identity::this_node(&found.config, None) {
-        return Ok(say(stay_down(&failure)));
+        return Ok(say(unknown_node_message(&failure)));
     }
     // What the daemons cannot read is not what they go by.
     if found.refused.is_none() && modes::unreadable(file).is_none() {

@@ -1,8 +1,8 @@
 //! Machines that come, go and are replaced: each is an edit of the file, and then a push.
 
-use crate::change::distribute::everywhere;
+use crate::change::distribute::distribute;
 use crate::change::edit::{load, set_keys};
-use crate::remote::{Facts, NodeReply, NodeRequest, ask, card};
+use crate::remote::{Facts, NodeReply, NodeRequest, call, interface_for};
 use crate::ui::prompt::confirm;
 use hotspare_config::{Config, Node, PATH, quoted};
 use hotspare_daemon::{Exit, Failure, say};
@@ -12,7 +12,7 @@ use std::net::IpAddr;
 use std::path::Path;
 
 fn of(name: &str, request: &NodeRequest) -> Result<NodeReply, Failure> {
-    ask(name, request).map_err(|unwilling| unwilling.of(name))
+    call(name, request).map_err(|error| error.into_failure(name))
 }
 
 fn no(message: String) -> Failure {
@@ -54,7 +54,7 @@ pub fn add(name: &str, yes: bool) -> Result<Exit, Failure> {
     }
     let units: Vec<String> = config.groups.iter().flat_map(|group| group.units.clone()).collect();
     let NodeReply::Facts(facts) =
-        of(name, &NodeRequest::Look { units: units.clone(), addresses: Vec::new(), port: config.port })?
+        of(name, &NodeRequest::Facts { units: units.clone(), addresses: Vec::new(), port: config.port })?
     else {
         return Err(Failure::new(Exit::Protocol, format!("{name}: another release of hotspare is installed there")));
     };
@@ -76,7 +76,7 @@ pub fn add(name: &str, yes: bool) -> Result<Exit, Failure> {
     let mut document = document()?;
     edit_in(&mut document, (name, &key_of(name)?), &links, &config);
     cards(&mut document, name, &facts)?;
-    everywhere(&document.to_string(), false, yes)?;
+    distribute(&document.to_string(), false, yes)?;
     starts(name)
 }
 
@@ -99,7 +99,7 @@ fn cards(document: &mut KdlDocument, name: &str, facts: &Facts) -> Result<(), Fa
             let Some(net) = address.get(0).and_then(|value| value.as_string()).and_then(|net| net.parse().ok()) else {
                 continue;
             };
-            let there = card(facts, &net).ok_or_else(|| {
+            let there = interface_for(facts, &net).ok_or_else(|| {
                 Failure::new(Exit::No, format!("no network card of {name} is in the network of {net}"))
             })?;
             if text(&address, "interface").as_deref() != Some(there) {
@@ -171,13 +171,13 @@ pub fn remove(name: &str, yes: bool) -> Result<Exit, Failure> {
             config.cluster
         ))?;
     }
-    match ask(name, &NodeRequest::Leave { keep: Vec::new() }) {
-        Err(unwilling) if unwilling.away => {
+    match call(name, &NodeRequest::Leave { keep: Vec::new() }) {
+        Err(error) if error.unreachable => {
             eprintln!("hotspare: {name} is out of reach: keep it off, or remove hotspare there")
         }
-        left => drop(left.map_err(|unwilling| unwilling.of(name))?),
+        left => drop(left.map_err(|error| error.into_failure(name))?),
     }
-    everywhere(&text, false, true)
+    distribute(&text, false, true)
 }
 
 /// Its line, and what other lines say of it alone.
@@ -200,7 +200,7 @@ pub fn replace(name: &str, yes: bool) -> Result<Exit, Failure> {
     }
     let mut document = document()?;
     set_keys(&mut document, &BTreeMap::from([(name.to_owned(), key_of(name)?)]));
-    everywhere(&document.to_string(), false, yes)?;
+    distribute(&document.to_string(), false, yes)?;
     for (_, volume) in config.volumes().filter(|(_, volume)| volume.backings.contains_key(name)) {
         say!(
             "on {name}, for its copy: hotspare volume create {0} && systemctl start hotspare-replicate@{0}",
@@ -219,13 +219,13 @@ pub fn dissolve(yes: bool) -> Result<Exit, Failure> {
     }
     let (mut order, mut wrong) = (Vec::new(), Vec::new());
     for node in config.living() {
-        match ask(&node.name, &NodeRequest::Leads) {
+        match call(&node.name, &NodeRequest::PrimaryGroups) {
             Ok(NodeReply::Text { text }) => {
                 let led: Vec<String> = text.lines().map(str::to_owned).collect();
                 order.push((led, node.name.as_str()));
             }
             Ok(_) => {}
-            Err(unwilling) => wrong.push(format!("{}: {}", node.name, unwilling.reason)),
+            Err(error) => wrong.push(format!("{}: {}", node.name, error.reason)),
         }
     }
     if !wrong.is_empty() {

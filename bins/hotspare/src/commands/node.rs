@@ -36,19 +36,19 @@ fn carry_out(request: NodeRequest) -> Result<NodeReply, Failure> {
         return Err(Failure::new(Exit::NoPerm, "only root may do this"));
     }
     match request {
-        NodeRequest::Look { units, addresses, port } => {
+        NodeRequest::Facts { units, addresses, port } => {
             Ok(NodeReply::Facts(Box::new(Facts::look(&units, &addresses, port)?)))
         }
         NodeRequest::Check { text } => {
             let config = parse(&text)?;
             identity::this_node(&config, None)?;
             let _ = checks::held_by_the_gate(&config, None); // for what it says; what it refuses is among the notes
-            Ok(NodeReply::Wrong { lines: [components::missing(&config), checks::notes(&config)].concat() })
+            Ok(NodeReply::Problems { lines: [components::missing(&config), checks::notes(&config)].concat() })
         }
-        NodeRequest::Foresee { text } => {
+        NodeRequest::Predict { text } => {
             let draft = Path::new("/run/hotspare-draft.kdl");
             whole::write(draft, text.as_bytes(), 0o600).map_err(Exit::CantCreate.why("cannot write a draft"))?;
-            let seen = impact::foresee(draft, call);
+            let seen = impact::predict(draft, call);
             let _ = std::fs::remove_file(draft);
             seen.map(|_| NodeReply::Done)
         }
@@ -66,7 +66,7 @@ fn carry_out(request: NodeRequest) -> Result<NodeReply, Failure> {
             let text = in_force::text(Path::new(PATH), active::digest().as_deref()).unwrap_or_default();
             Ok(NodeReply::Text { text: String::from_utf8_lossy(&text).into_owned() })
         }
-        NodeRequest::Leads => Ok(NodeReply::Text { text: led().join("\n") }),
+        NodeRequest::PrimaryGroups => Ok(NodeReply::Text { text: led().join("\n") }),
         NodeRequest::Install { text, open } => install(&text, open),
         NodeRequest::Apply => apply::apply(call).map(|_| NodeReply::Done),
         NodeRequest::Start => {

@@ -1,11 +1,11 @@
 //! `hotspare push`: apply this node's configuration on all nodes.
 
-use crate::change::distribute::everywhere;
+use crate::change::distribute::distribute;
 use hotspare_config::PATH;
 use hotspare_daemon::{Exit, Failure};
 use std::path::Path;
 
 pub fn push(dry_run: bool, yes: bool) -> Result<Exit, Failure> {
     let text = hotspare_config::standard(Path::new(PATH))?;
-    everywhere(&text, dry_run, yes)
+    distribute(&text, dry_run, yes)
 }

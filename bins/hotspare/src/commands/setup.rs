@@ -2,7 +2,7 @@
 
 use crate::change::edit::set_keys;
 use crate::checks::host::SYSTEMD_MIN;
-use crate::remote::{Facts, NodeReply, NodeRequest, Unwilling, ask, card};
+use crate::remote::{Facts, NodeReply, NodeRequest, RemoteError, call, interface_for};
 use crate::ui::prompt::confirm;
 use hotspare_config::{Config, PATH, PORT_DEFAULT, quoted};
 use hotspare_daemon::{Exit, Failure, identity, print, say};
@@ -104,20 +104,20 @@ pub fn setup(wanted: &Wanted, dry_run: bool, yes: bool) -> Result<Exit, Failure>
 }
 
 fn of(name: &str, request: &NodeRequest) -> Result<NodeReply, Failure> {
-    ask(name, request).map_err(|unwilling: Unwilling| unwilling.of(name))
+    call(name, request).map_err(|error: RemoteError| error.into_failure(name))
 }
 
 /// All machines, or what keeps one from being asked.
 fn look(wanted: &Wanted) -> Result<All, Failure> {
     let addresses = wanted.addresses.iter().map(|net| net.ip().to_string()).collect();
-    let request = NodeRequest::Look { units: wanted.units.clone(), addresses, port: PORT_DEFAULT };
+    let request = NodeRequest::Facts { units: wanted.units.clone(), addresses, port: PORT_DEFAULT };
     let (mut all, mut wrong) = (All::new(), Vec::new());
     for name in &wanted.nodes {
         eprintln!("hotspare: looks at {name}");
-        match ask(name, &request) {
+        match call(name, &request) {
             Ok(NodeReply::Facts(facts)) => drop(all.insert(name.clone(), *facts)),
             Ok(_) => wrong.push(format!("{name}: another release of hotspare is installed there")),
-            Err(unwilling) => wrong.push(format!("{name}: {}", unwilling.reason)),
+            Err(error) => wrong.push(format!("{name}: {}", error.reason)),
         }
     }
     if wrong.is_empty() { Ok(all) } else { Err(nothing(&wrong)) }
@@ -195,7 +195,7 @@ fn plan(wanted: &Wanted, all: &All) -> Result<Plan, Failure> {
             ));
         }
         for net in &wanted.addresses {
-            if candidates.contains(name) && card(facts, net).is_none() {
+            if candidates.contains(name) && interface_for(facts, net).is_none() {
                 wrong.push(format!("no network card of {name} is in {}: give it an address there", net.network()));
             }
         }
@@ -258,7 +258,7 @@ fn text(wanted: &Wanted, (plan, all): (&Plan, &All), key: &dyn Fn(&str) -> Strin
 fn addresses(wanted: &Wanted, plan: &Plan, all: &All) -> String {
     let mut text = String::new();
     for net in &wanted.addresses {
-        let on = |name: &String| card(&all[name], net).unwrap_or_default().to_owned();
+        let on = |name: &String| interface_for(&all[name], net).unwrap_or_default().to_owned();
         let usual = on(&plan.candidates[0]);
         text.push_str(&format!("    address \"{net}\" interface={}\n", quoted(&usual)));
         for name in plan.candidates.iter().filter(|name| on(name) != usual) {
@@ -274,10 +274,10 @@ fn check(text: &str, all: &All) -> Result<(), Failure> {
         .map_err(|problems| Failure::new(Exit::Config, format!("nothing has changed: {}", problems.render(false))))?;
     let mut wrong = Vec::new();
     for name in all.keys() {
-        match ask(name, &NodeRequest::Check { text: text.into() }) {
-            Ok(NodeReply::Wrong { lines }) => wrong.extend(lines.into_iter().map(|line| format!("{name}: {line}"))),
+        match call(name, &NodeRequest::Check { text: text.into() }) {
+            Ok(NodeReply::Problems { lines }) => wrong.extend(lines.into_iter().map(|line| format!("{name}: {line}"))),
             Ok(_) => {}
-            Err(unwilling) => wrong.push(format!("{name}: {}", unwilling.reason)),
+            Err(error) => wrong.push(format!("{name}: {}", error.reason)),
         }
     }
     if wrong.is_empty() { Ok(()) } else { Err(nothing(&wrong)) }
@@ -319,7 +319,7 @@ fn serves(candidates: &[String]) -> Result<String, Failure> {
     loop {
         let mut state = String::new();
         for name in candidates {
-            let Ok(NodeReply::Text { text }) = ask(name, &NodeRequest::Status) else { continue };
+            let Ok(NodeReply::Text { text }) = call(name, &NodeRequest::Status) else { continue };
             let Ok(ControlReply::Status(status)) = serde_json::from_str(&text) else { continue };
             // A file that was there may have another group than "default"; locks are nobody's to lead.
             let Some(group) = status.groups.iter().find(|group| group.role != "lock") else { continue };

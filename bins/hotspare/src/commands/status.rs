@@ -9,7 +9,7 @@ pub use check::check;
 pub use watch::watch;
 
 use crate::local::active;
-use crate::local::control::{call, votes};
+use crate::local::control::{arbiter_status, call};
 use crate::local::node;
 use crate::state::snapshot;
 use hotspare_daemon::watchdog::{self, Watchdog};
@@ -22,7 +22,7 @@ pub fn show_status(json: bool, verbose: bool) -> Result<Exit, Failure> {
     // Scripts have read JSON on a machine that only votes since the first release, with and without --json.
     // One that votes in other clusters alone has no file of its own.
     let ours = node::config().is_some();
-    if ours && !json && !verbose && (std::io::stdout().is_terminal() || !node::only_votes()) {
+    if ours && !json && !verbose && (std::io::stdout().is_terminal() || !node::is_witness()) {
         return snapshot::show();
     }
     let shown = show_details(json, verbose)?;
@@ -46,7 +46,7 @@ fn with_answers(said: String) -> String {
 
 /// A machine that only votes has no lease client; its arbiter says what it knows.
 fn show_votes(json: bool, verbose: bool) -> Result<Exit, Failure> {
-    let said = votes()?;
+    let said = arbiter_status()?;
     let terminal = std::io::stdout().is_terminal();
     print(if !json && (verbose || terminal) { witness::render(&said, terminal) } else { with_answers(said) });
     Ok(Exit::Done)
@@ -64,9 +64,9 @@ struct Told<'a> {
 fn show_details(json: bool, verbose: bool) -> Result<Exit, Failure> {
     // Whoever may not look is told so when he asks.
     let votes = Path::new(hotspare_local::ARBITER).try_exists().unwrap_or(true);
-    if !Path::new(hotspare_local::LEASED).exists() && (votes || node::only_votes()) {
+    if !Path::new(hotspare_local::LEASED).exists() && (votes || node::is_witness()) {
         let shown = show_votes(json, verbose)?;
-        return node::lacks_a_lease_client().map_or(Ok(shown), |why| Err(Failure::new(Exit::Unavailable, why)));
+        return node::missing_leased_message().map_or(Ok(shown), |why| Err(Failure::new(Exit::Unavailable, why)));
     }
     let asked = call(&ControlRequest::Status);
     // A lease client that died leaves its socket; the arbiter knows all that `hotspare status` tells people then.

@@ -4,7 +4,7 @@ use super::{client, inject};
 use crate::change::switchover;
 use crate::local::node;
 use crate::local::process::output;
-use crate::remote::{Act, NodeReply};
+use crate::remote::{DrillAction, NodeReply};
 use hotspare_config::{Config, Group};
 use hotspare_daemon::{Exit, Failure, cgroup};
 use serde::{Deserialize, Serialize};
@@ -31,33 +31,33 @@ pub struct Host {
     pub uncut: Option<String>,
 }
 
-pub fn carry_out(act: Act) -> Result<NodeReply, Failure> {
+pub fn carry_out(act: DrillAction) -> Result<NodeReply, Failure> {
     let unknown = || Failure::new(Exit::Config, "there is no configuration in force that this node is in");
-    let (config, me) = node::here().ok_or_else(unknown)?;
+    let (config, me) = node::config_and_name().ok_or_else(unknown)?;
     let text = |value: String| NodeReply::Text { text: value };
     match act {
-        Act::Look { group } => {
+        DrillAction::Inspect { group } => {
             let host = look(&config, &me, config.group(&group).ok_or_else(unknown)?);
             Ok(text(serde_json::to_string(&host).expect("plain data")))
         }
-        Act::Try { client } => {
+        DrillAction::Probe { client } => {
             client::once(&client::parse(&client)?).map_err(|why| Failure::new(Exit::No, why))?;
             Ok(NodeReply::Done)
         }
-        Act::Sample { client } => {
+        DrillAction::Sample { client } => {
             let client = client::parse(&client)?;
             say!("asks");
             Ok(text(serde_json::to_string(&client::sample(&client, ended())).expect("plain data")))
         }
-        Act::Move { group } => switchover::switchover(group, None).map(|_| NodeReply::Done),
-        Act::Power => inject::begin(&["power"], 60).map(|()| NodeReply::Done),
-        Act::Link { seconds } => {
+        DrillAction::Switchover { group } => switchover::switchover(group, None).map(|_| NodeReply::Done),
+        DrillAction::Power => inject::begin(&["power"], 60).map(|()| NodeReply::Done),
+        DrillAction::Link { seconds } => {
             let cutter = inject::cutter(&config, config.node(&me).ok_or_else(unknown)?)?;
             let time = seconds.to_string();
             let words: Vec<&str> = ["link", &time].into_iter().chain(cutter.iter().map(String::as_str)).collect();
             inject::begin(&words, seconds).map(|()| NodeReply::Done)
         }
-        Act::Disk { group, seconds } => {
+        DrillAction::Disk { group, seconds } => {
             for volume in &config.group(&group).ok_or_else(unknown)?.volumes {
                 let why = || {
                     Failure::new(Exit::No, format!("the disk of {} can't be stalled: does its copy run?", volume.name))
@@ -66,7 +66,7 @@ pub fn carry_out(act: Act) -> Result<NodeReply, Failure> {
             }
             Ok(NodeReply::Done)
         }
-        Act::Daemon => {
+        DrillAction::Daemon => {
             output("systemctl", &["kill", "--signal=KILL", "hotspare-leased.service"])
                 .ok_or_else(|| Failure::new(Exit::No, "hotspare-leased.service can't be killed: does it run?"))?;
             Ok(NodeReply::Done)

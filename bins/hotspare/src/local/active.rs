@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// The file may have been changed in its place already: this is what the daemons go by.
-pub fn gone_by() -> Option<Config> {
+pub fn running_config() -> Option<Config> {
     let text = in_force::text(Path::new(PATH), Some(&digest()?)).ok()?;
     Config::parse(PATH, &hotspare_config::decode(&text).ok()?.text).ok()
 }
@@ -18,7 +18,7 @@ pub fn digest() -> Option<String> {
 }
 
 /// What the file says, or why it changes nothing.
-pub fn usable() -> Result<Config, String> {
+pub fn load_file() -> Result<Config, String> {
     hotspare_config::load(Path::new(PATH)).map_err(|error| match error {
         hotspare_config::LoadError::Mistakes(_) => {
             format!("{PATH} has mistakes and changes nothing; `hotspare check` names them")
@@ -30,7 +30,7 @@ pub fn usable() -> Result<Config, String> {
 /// What of the file is not in force on this node, one line each.
 #[must_use]
 pub fn pending(status: &NodeStatus) -> Vec<String> {
-    let config = match usable() {
+    let config = match load_file() {
         Ok(config) => config,
         Err(why) => return vec![why],
     };
@@ -39,7 +39,7 @@ pub fn pending(status: &NodeStatus) -> Vec<String> {
         lines.push(format!("{PATH} has changed; `hotspare apply` puts it in force"));
     }
     lines.extend(modes::unreadable(Path::new(PATH)));
-    lines.extend(held_back(&config));
+    lines.extend(deferred_changes(&config));
     let other = drift(&status.config).map(|(_, names)| names.join(", ")).filter(|names| !names.is_empty());
     lines.extend(
         other.map(|names| format!("{names} runs with another {PATH} than this node: hotspare apply there, or here")),
@@ -48,7 +48,7 @@ pub fn pending(status: &NodeStatus) -> Vec<String> {
 }
 
 /// Groups whose units are those of an older file, because the role is held here.
-pub fn held_back(config: &Config) -> Vec<String> {
+pub fn deferred_changes(config: &Config) -> Vec<String> {
     let changed = config.groups.iter().filter(|group| {
         let active = Path::new(GATES).join(format!("{}.kdl", group.name));
         let active = hotspare_config::load(&active).ok();
@@ -69,7 +69,7 @@ pub fn voters_of(status: &NodeStatus) -> Vec<&str> {
 }
 
 /// The voters do not go by the list that this node has in force: another one can only be better, and they see to it that it is.
-pub fn is_refused(status: &NodeStatus) -> bool {
+pub fn has_voter_mismatch(status: &NodeStatus) -> bool {
     status.groups.iter().flat_map(|group| &group.voters).any(|voter| voter.refuses)
 }
 

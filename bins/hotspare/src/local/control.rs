@@ -53,7 +53,7 @@ pub fn done(told: ControlReply) -> Result<String, Failure> {
 }
 
 /// What the arbiter of this machine says, in JSON.
-pub fn votes() -> Result<String, Failure> {
+pub fn arbiter_status() -> Result<String, Failure> {
     let mut client = Client::connect(Path::new(ARBITER), "hotspare-arbiter").map_err(failure)?;
     wait(&mut client, "hotspare-arbiter", ANSWER)?;
     client.line().map_err(failure)

@@ -12,7 +12,7 @@ const UNITS: [&str; 3] = ["hotspare-arbiter.service", "hotspare-heartbeat.servic
 const OURS: [&str; 2] = ["cluster-", "hotspare-"];
 
 /// Matches for all that hotspare's programs wrote.
-pub fn all() -> Vec<String> {
+pub fn all_matches() -> Vec<String> {
     let user = User::from_name("hotspare").ok().flatten().map(|user| user.uid.as_raw());
     matches(user, &units(), None)
 }

@@ -5,7 +5,7 @@ use hotspare_daemon::{Exit, Failure, identity, in_force};
 use std::path::Path;
 
 /// The configuration in force, and this node's name in it.
-pub fn here() -> Option<(Config, String)> {
+pub fn config_and_name() -> Option<(Config, String)> {
     let config = config()?;
     let me = identity::this_node(&config, None).ok()?.name.clone();
     Some((config, me))
@@ -29,7 +29,7 @@ pub fn names(what: &str) -> String {
 }
 
 /// Whether this machine votes and leads nothing, so that only its arbiter can tell something.
-pub fn only_votes() -> bool {
+pub fn is_witness() -> bool {
     let is_witness = |config: Config| {
         let me = identity::this_node(&config, None).ok()?;
         Some(config.voters.contains(&me.name) && config.groups_of(&me.name).next().is_none())
@@ -38,7 +38,7 @@ pub fn only_votes() -> bool {
 }
 
 /// What it means that the lease client does not run here, if it should.
-pub fn lacks_a_lease_client() -> Option<String> {
+pub fn missing_leased_message() -> Option<String> {
     let config = config()?;
     let me = identity::this_node(&config, None).ok()?;
     config.groups_of(&me.name).next()?;
@@ -47,8 +47,8 @@ pub fn lacks_a_lease_client() -> Option<String> {
 }
 
 /// What it means that neither daemon answers on a node that votes, and where to look instead.
-pub fn knows_nothing() -> Option<String> {
-    let (config, me) = here().filter(|(config, me)| config.voters.contains(me))?;
+pub fn no_daemons_message() -> Option<String> {
+    let (config, me) = config_and_name().filter(|(config, me)| config.voters.contains(me))?;
     let (dead, units) = match config.groups_of(&me).next() {
         Some(_) => ("hotspare-leased and hotspare-arbiter are", "hotspare-leased.service hotspare-arbiter.service"),
         None => ("hotspare-arbiter is", "hotspare-arbiter.service"),
@@ -79,7 +79,7 @@ pub fn not_needed(daemon: &str) -> Option<String> {
     match identity::this_node(&config, None) {
         Ok(me) => has_no_use(&config, me, daemon),
         // Only root can read the key that might say which one it is.
-        Err(nobody) => nix::unistd::geteuid().is_root().then(|| stay_down(&nobody)),
+        Err(nobody) => nix::unistd::geteuid().is_root().then(|| unknown_node_message(&nobody)),
     }
 }
 
@@ -100,7 +100,7 @@ fn has_no_use(config: &Config, me: &Node, daemon: &str) -> Option<String> {
 }
 
 /// What a machine without a name in the cluster means.
-pub fn stay_down(failure: &Failure) -> String {
+pub fn unknown_node_message(failure: &Failure) -> String {
     format!("the services of all groups stay down here: {}", failure.message)
 }
 

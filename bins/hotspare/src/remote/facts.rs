@@ -88,7 +88,7 @@ fn networks() -> Vec<(String, IpNetwork)> {
 }
 
 /// The network card that `net` belongs on.
-pub fn card<'a>(facts: &'a Facts, net: &IpNetwork) -> Option<&'a str> {
+pub fn interface_for<'a>(facts: &'a Facts, net: &IpNetwork) -> Option<&'a str> {
     let same = |(_, known): &(&str, IpNetwork)| known.contains(net.ip()) && known.ip() != net.ip();
     facts.networks().into_iter().find(same).map(|(card, _)| card)
 }

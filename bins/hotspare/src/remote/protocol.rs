@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 #[serde(tag = "op", rename_all = "kebab-case")]
 pub enum NodeRequest {
     /// Changes nothing.
-    Look {
+    #[serde(rename = "look")]
+    Facts {
         units: Vec<String>,
         addresses: Vec<String>,
         port: u16,
@@ -17,7 +18,8 @@ pub enum NodeRequest {
         text: String,
     },
     /// Would it move a role there? Changes nothing.
-    Foresee {
+    #[serde(rename = "foresee")]
+    Predict {
         text: String,
     },
     /// The public key; the private one is made if there is none.
@@ -25,7 +27,8 @@ pub enum NodeRequest {
     /// The configuration that is in force there; nothing, if there is none.
     Read,
     /// The groups that the machine leads, one on a line.
-    Leads,
+    #[serde(rename = "leads")]
+    PrimaryGroups,
     /// Puts the configuration in its place, and opens the ports in a firewall that would block them.
     Install {
         text: String,
@@ -44,7 +47,7 @@ pub enum NodeRequest {
         group: String,
     },
     Drill {
-        act: Act,
+        act: DrillAction,
     },
     /// Takes the machine out of its cluster. The services of the groups that it is to `keep` go on there as plain ones; no others start there at boot.
     Leave {
@@ -56,24 +59,36 @@ pub enum NodeRequest {
 #[serde(tag = "is", rename_all = "kebab-case")]
 pub enum NodeReply {
     Facts(Box<Facts>),
-    Text { text: String },
-    Moves { moves: Vec<hotspare_local::moves::Move> },
-    Wrong { lines: Vec<String> },
-    Refused { reason: String },
+    Text {
+        text: String,
+    },
+    Moves {
+        moves: Vec<hotspare_local::moves::Move>,
+    },
+    #[serde(rename = "wrong")]
+    Problems {
+        lines: Vec<String>,
+    },
+    Refused {
+        reason: String,
+    },
     Done,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "act", rename_all = "kebab-case")]
-pub enum Act {
+pub enum DrillAction {
     /// Of the node that leads, what a drill has to know. Changes nothing.
-    Look { group: String },
+    #[serde(rename = "look")]
+    Inspect { group: String },
     /// Does the service answer there?
-    Try { client: String },
+    #[serde(rename = "try")]
+    Probe { client: String },
     /// Says "asks", and goes on asking until nobody listens any more.
     Sample { client: String },
     /// As `hotspare switchover` there.
-    Move { group: String },
+    #[serde(rename = "move")]
+    Switchover { group: String },
     /// The machine is reset.
     Power,
     /// The machine hears and says nothing on the cluster's networks for so long.

@@ -9,37 +9,37 @@ use std::process::{Child, Command, Stdio};
 const THERE: &str = "if [ \"$(id -u)\" = 0 ]; then exec hotspare node; fi; exec sudo -n hotspare node";
 
 /// Why `name` did not do it.
-pub struct Unwilling {
+pub struct RemoteError {
     pub reason: String,
     /// It was not reached at all.
-    pub away: bool,
+    pub unreachable: bool,
 }
 
-impl Unwilling {
-    pub fn of(self, name: &str) -> Failure {
-        let exit = if self.away { Exit::Unavailable } else { Exit::No };
+impl RemoteError {
+    pub fn into_failure(self, name: &str) -> Failure {
+        let exit = if self.unreachable { Exit::Unavailable } else { Exit::No };
         Failure::new(exit, format!("{name}: {}", self.reason))
     }
 }
 
 /// Has `name` do something: this machine itself, or another one by the user's own ssh.
-pub fn ask(name: &str, request: &NodeRequest) -> Result<NodeReply, Unwilling> {
-    begin(name, request)?.end()
+pub fn call(name: &str, request: &NodeRequest) -> Result<NodeReply, RemoteError> {
+    spawn(name, request)?.finish()
 }
 
 /// What a node is doing.
-pub struct Running {
+pub struct PendingCall {
     child: Child,
     name: String,
     here: bool,
 }
 
-/// As [`ask`], for what goes on until its end is asked for.
-pub fn begin(name: &str, request: &NodeRequest) -> Result<Running, Unwilling> {
-    let away = |reason: String| Unwilling { reason, away: true };
+/// As [`call`], for what goes on until its end is asked for.
+pub fn spawn(name: &str, request: &NodeRequest) -> Result<PendingCall, RemoteError> {
+    let unreachable = |reason: String| RemoteError { reason, unreachable: true };
     let here = identity::host_name().is_ok_and(|host| host == name || host.split('.').next() == Some(name));
     let root = nix::unistd::geteuid().is_root();
-    let own = std::env::current_exe().map_err(|error| away(error.to_string()))?;
+    let own = std::env::current_exe().map_err(|error| unreachable(error.to_string()))?;
     let mut command = match (here, root) {
         (true, true) => Command::new(&own),
         (true, false) => Command::new("sudo"),
@@ -52,13 +52,13 @@ pub fn begin(name: &str, request: &NodeRequest) -> Result<Running, Unwilling> {
         _ => command.args(["-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=5", "--", name, THERE]),
     };
     let started = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-    let mut child = started.map_err(|error| away(format!("cannot run ssh: {error}")))?;
+    let mut child = started.map_err(|error| unreachable(format!("cannot run ssh: {error}")))?;
     let request = serde_json::to_string(request).expect("plain data") + "\n";
     let _ = child.stdin.as_mut().map(|stdin| stdin.write_all(request.as_bytes()));
-    Ok(Running { child, name: name.into(), here })
+    Ok(PendingCall { child, name: name.into(), here })
 }
 
-impl Running {
+impl PendingCall {
     /// The next line that it says on the way; nothing, if it has ended.
     pub fn line(&mut self) -> String {
         let mut line = String::new();
@@ -68,14 +68,14 @@ impl Running {
     }
 
     /// Nothing more is wanted of it: what it has to say.
-    pub fn end(mut self) -> Result<NodeReply, Unwilling> {
+    pub fn finish(mut self) -> Result<NodeReply, RemoteError> {
         drop(self.child.stdin.take());
         let done = self.child.wait_with_output();
-        let done = done.map_err(|error| Unwilling { reason: error.to_string(), away: true })?;
+        let done = done.map_err(|error| RemoteError { reason: error.to_string(), unreachable: true })?;
         let (said, complained) = (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
         let last = said.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or_default();
         match serde_json::from_str(last) {
-            Ok(NodeReply::Refused { reason }) => Err(Unwilling { reason, away: false }),
+            Ok(NodeReply::Refused { reason }) => Err(RemoteError { reason, unreachable: false }),
             Ok(reply) => {
                 let more = said.lines().filter(|line| *line != last && !line.trim().is_empty());
                 more.for_each(|line| eprintln!("hotspare: {}: {line}", self.name));
@@ -83,8 +83,8 @@ impl Running {
             }
             // Only ssh itself knows that nobody is there.
             Err(_) => {
-                let away = !self.here && done.status.code() == Some(255);
-                Err(Unwilling { reason: why(done.status.code(), complained.trim()), away })
+                let unreachable = !self.here && done.status.code() == Some(255);
+                Err(RemoteError { reason: why(done.status.code(), complained.trim()), unreachable })
             }
         }
     }

@@ -56,12 +56,12 @@ impl Known {
             Ok(other) => Err(Failure::new(Exit::Protocol, format!("unexpected answer {other:?}"))),
             Err(failure) => Err(failure),
         };
-        let votes = control::votes().ok().and_then(|said| serde_json::from_str::<Value>(&said).ok());
+        let votes = control::arbiter_status().ok().and_then(|said| serde_json::from_str::<Value>(&said).ok());
         let leased = match leased {
             Ok(status) => Some(status),
             Err(failure) if failure.exit != Exit::Unavailable => return Err(failure),
             Err(failure) if votes.is_none() => {
-                return Err(Failure::new(failure.exit, node::knows_nothing().unwrap_or(failure.message)));
+                return Err(Failure::new(failure.exit, node::no_daemons_message().unwrap_or(failure.message)));
             }
             Err(_) => None,
         };
@@ -92,14 +92,14 @@ impl Known {
             let wrong = line.wrong.join("; ");
             format!("DEGRADED the fence devices of {} fail: {wrong} (hotspare-fence test)", line.node)
         });
-        let missing = if leased.is_none() { node::lacks_a_lease_client() } else { None };
+        let missing = if leased.is_none() { node::missing_leased_message() } else { None };
         let mute = votes.is_none() && config.voters.contains(me);
         let mute = mute.then(|| {
             format!("hotspare-arbiter does not run here, so {me} has no vote: systemctl start hotspare-arbiter")
         });
         let worse = fences.chain(missing.or(mute)).map(|note| (Grade::Unprotected, note));
         let wrong = || {
-            crate::local::active::usable().err().or_else(|| modes::unreadable(Path::new(PATH))).into_iter().collect()
+            crate::local::active::load_file().err().or_else(|| modes::unreadable(Path::new(PATH))).into_iter().collect()
         };
         let pending = leased.as_ref().map_or_else(wrong, crate::local::active::pending);
         let waits = leased.iter().flat_map(waits).map(|(_, line)| line);

@@ -90,7 +90,7 @@ pub struct Story {
 pub fn journal(units: &[String]) -> Result<String, Failure> {
     let mut command = Command::new("journalctl");
     command.args(["--output=json", "--all", "--no-pager", "-n", RECORDS]);
-    command.arg(format!("--output-fields={FIELDS}")).args(journal::all());
+    command.arg(format!("--output-fields={FIELDS}")).args(journal::all_matches());
     for unit in units {
         command.args(["+", "_PID=1"]).args([STARTED, STOPPED, FAILED].map(|id| format!("MESSAGE_ID={id}")));
         command.arg(format!("UNIT={unit}"));
@@ -125,11 +125,11 @@ pub fn date(ms: u64) -> String {
 pub fn gather(config: &Config, of: &Group, epoch: Option<u64>) -> Option<Story> {
     let (mut records, mut away) = (Vec::new(), Vec::new());
     for node in &config.nodes {
-        match remote::ask(&node.name, &NodeRequest::Journal { units: told_of(of) }) {
+        match remote::call(&node.name, &NodeRequest::Journal { units: told_of(of) }) {
             Ok(NodeReply::Text { text }) => records.extend(read(&text, &node.name)),
             Ok(_) => away.push(node.name.clone()),
-            Err(unwilling) => {
-                eprintln!("hotspare: without the journal of {}: {}", node.name, unwilling.reason);
+            Err(error) => {
+                eprintln!("hotspare: without the journal of {}: {}", node.name, error.reason);
                 away.push(node.name.clone());
             }
         }

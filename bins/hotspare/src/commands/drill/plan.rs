@@ -3,7 +3,7 @@
 use super::history::seconds;
 use crate::args::{Drill, Fault, WhatIf};
 use crate::faults::{agent, client};
-use crate::remote::{self, Act, NodeReply, NodeRequest};
+use crate::remote::{self, DrillAction, NodeReply, NodeRequest};
 use crate::state::assessment::{Facts, Grade};
 use crate::state::forecast;
 use crate::state::snapshot::{Known, clock_time};
@@ -29,7 +29,7 @@ pub struct Plan<'a> {
     pub asked_by: String,
     pub client: String,
     pub allowed_ms: u64,
-    pub act: Act,
+    pub act: DrillAction,
     /// What happens, in a sentence.
     pub event: String,
     /// All is not well before, and has to be then.
@@ -101,11 +101,11 @@ impl<'a> Plan<'a> {
             client,
             allowed_ms: budget_ms + host.start_ms + if what == Fault::Disk { HUNG.as_millis() as u64 } else { 0 },
             act: match what {
-                Fault::Switchover => Act::Move { group: args.group.clone() },
-                Fault::Power => Act::Power,
-                Fault::Link => Act::Link { seconds: cut.as_secs() },
-                Fault::Daemon => Act::Daemon,
-                Fault::Disk => Act::Disk { group: args.group.clone(), seconds: STALL.as_secs() },
+                Fault::Switchover => DrillAction::Switchover { group: args.group.clone() },
+                Fault::Power => DrillAction::Power,
+                Fault::Link => DrillAction::Link { seconds: cut.as_secs() },
+                Fault::Daemon => DrillAction::Daemon,
+                Fault::Disk => DrillAction::Disk { group: args.group.clone(), seconds: STALL.as_secs() },
             },
             event: event(what, &leader, &args.group, cut),
             least: match what {
@@ -219,8 +219,8 @@ fn fit(known: &Known, facts: &Facts) -> Result<(), Failure> {
 }
 
 fn host(leader: &str, group: &str) -> Result<agent::Host, Failure> {
-    let look = NodeRequest::Drill { act: Act::Look { group: group.into() } };
-    match remote::ask(leader, &look).map_err(|unwilling| unwilling.of(leader))? {
+    let look = NodeRequest::Drill { act: DrillAction::Inspect { group: group.into() } };
+    match remote::call(leader, &look).map_err(|error| error.into_failure(leader))? {
         NodeReply::Text { text } => {
             serde_json::from_str(&text).map_err(Exit::Protocol.why(format!("{leader}: unexpected answer")))
         }
@@ -245,9 +245,9 @@ fn asker(config: &Config, group: &Group, leader: &str, client: &str) -> Result<S
     let apart = others.iter().copied().filter(|name| !able(name));
     let mut wrong = Vec::new();
     for name in apart.chain(group.candidates.iter().rev().filter(|name| others.contains(name))) {
-        match remote::ask(name, &NodeRequest::Drill { act: Act::Try { client: client.into() } }) {
+        match remote::call(name, &NodeRequest::Drill { act: DrillAction::Probe { client: client.into() } }) {
             Ok(_) => return Ok(name.clone()),
-            Err(unwilling) => wrong.push(format!("{name}: {}", unwilling.reason)),
+            Err(error) => wrong.push(format!("{name}: {}", error.reason)),
         }
     }
     let help = "if clients ask something else, say it with --client";

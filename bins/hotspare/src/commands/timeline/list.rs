@@ -8,13 +8,13 @@ use hotspare_daemon::{Exit, Failure, print};
 use hotspare_local::moves::Move;
 
 pub fn list(group: &str, json: bool) -> Result<Exit, Failure> {
-    let (me, of) = (node::here().map(|(_, me)| me), find(group)?.1);
+    let (me, of) = (node::config_and_name().map(|(_, me)| me), find(group)?.1);
     let ask = |node: &String| match me.as_ref() {
         Some(me) if me == node => moves_here(group).map_err(|failure| failure.message),
-        _ => match remote::ask(node, &NodeRequest::Moves { group: group.into() }) {
+        _ => match remote::call(node, &NodeRequest::Moves { group: group.into() }) {
             Ok(NodeReply::Moves { moves }) => Ok(moves),
             Ok(other) => Err(format!("unexpected answer {other:?}")),
-            Err(unwilling) => Err(unwilling.reason),
+            Err(error) => Err(error.reason),
         },
     };
     let told = |node| ask(node).inspect_err(|why| eprintln!("hotspare: without the moves to {node}: {why}")).ok();
