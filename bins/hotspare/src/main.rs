@@ -79,7 +79,7 @@ fn main() -> ExitCode {
         Command::Force { lost, reason, .. } => {
             force::lost(&lost, &edit::plain(reason.as_deref().unwrap_or_default()), call)
         }
-        Command::ReplacePeer { volume, old, new, yes } => relocal::node::replace(&volume, (&old, &new), yes, call),
+        Command::ReplacePeer { volume, old, new, yes } => replace_peer::replace(&volume, (&old, &new), yes, call),
         Command::Doctor { config, json, start } => doctor::look(&config, json, start),
         Command::Health { json, every } => health::health(json, every),
         Command::Volume { words } => Err(volume::volume(&words)),

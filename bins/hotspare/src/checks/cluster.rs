@@ -5,9 +5,7 @@ use crate::local::active::drift;
 use crate::local::control;
 use crate::local::process::output;
 use hotspare_config::{Config, Node};
-use hotspare_local::{Client, ControlReply, ControlRequest};
-use std::path::Path;
-use std::time::Duration;
+use hotspare_local::{ControlReply, ControlRequest};
 
 pub fn daemons(config: &Config, me: &Node, report: &mut Report) {
     let loaded = |unit| {
