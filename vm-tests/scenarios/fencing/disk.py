@@ -23,7 +23,7 @@ with subtest("places are made once, and by nobody who would lose something"):
     alpha.wait_until_succeeds("journalctl -o cat -u hotspare-heartbeat | grep 'disk heartbeats are disabled: .*nothing was ever written there'")
     alpha.succeed("head -c 64 /dev/urandom > /srv/beats.old; dd if=/srv/beats.old of=/srv/beats conv=notrunc status=none")
     assert "it is not empty" in alpha.fail("hotspare-heartbeat format 2>&1")
-    assert "3 places" in alpha.succeed("hotspare-heartbeat format --again")
+    assert "3 slots" in alpha.succeed("hotspare-heartbeat format --again")
     assert "already" in beta.fail("hotspare-heartbeat format 2>&1")
     for node in (alpha, beta, witness):
         node.succeed("systemctl restart hotspare-heartbeat")

@@ -37,7 +37,7 @@ alpha.wait_for_unit("cluster-up.service", timeout=SLOW)  # the first of the two 
 with subtest("places are made once, and each node is heard there"):
     for node in (alpha, beta):
         node.wait_for_unit("disk.service", timeout=SLOW)
-    assert "3 places" in alpha.succeed("hotspare-heartbeat format")
+    assert "3 slots" in alpha.succeed("hotspare-heartbeat format")
     for node in (alpha, beta):
         node.succeed("systemctl restart hotspare-heartbeat")
     hears(alpha, beta, "disk", "alive, receives our heartbeats")
