@@ -1,7 +1,7 @@
-//! What the fuzz targets do with any input. They are here, and not in the targets, so that every build compiles them and every
-//! test run plays the corpora to them (`replay.rs`): the targets themselves need a nightly compiler.
+//! The bodies of the fuzz targets. They are separate from the targets, which need a nightly compiler, so that every
+//! test run compiles them and replays the corpora (`replay.rs`).
 //!
-//! Each says whether the input came through to the end. A body that nothing comes through any more tests little.
+//! Each returns whether the input reached its last check, which shows that the corpus is still effective.
 
 use hotspare_address::Placed;
 use hotspare_config::Config;
@@ -16,7 +16,7 @@ use hotspare_wire::{Cluster, Endpoint, Key, Service, decode, decode_beat, encode
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-/// Any plaintext that a peer may seal: read or refused, and what is read is written back the same.
+/// Decodes arbitrary plaintext from a peer and checks that accepted messages round-trip.
 pub fn wire(bytes: &[u8]) -> bool {
     let (frames, beat) = (decode(bytes), decode_beat(bytes));
     if let Ok(frames) = &frames {
@@ -28,8 +28,8 @@ pub fn wire(bytes: &[u8]) -> bool {
     frames.is_ok() || beat.is_ok()
 }
 
-/// Any plaintext that another copy of a volume may seal, or (if it begins with a 0) the superblocks that a disk may hold, their magic
-/// and sums mended: read or refused, and what is read is written back the same.
+/// Decodes an arbitrary replication message and checks that it round-trips. Input that starts with 0 is treated as
+/// superblocks, with the magic number and checksums corrected.
 pub fn volume(bytes: &[u8]) -> bool {
     if let [0, disk @ ..] = bytes {
         return superblocks(disk);
@@ -68,10 +68,10 @@ fn superblocks(content: &[u8]) -> bool {
     true
 }
 
-/// Two nodes and somebody between them who knows both public keys and neither private one: loses, repeats, reorders and changes
-/// what they send, mends the tag of a first message, adds datagrams of their own, and lets time pass, as `script` says. No panic;
-/// what is delivered was sent by the other and is delivered once; sessions stay few; no answer is longer than what asked for it
-/// (amplification); and left alone the two hear each other. Whether anything was delivered before that.
+/// Runs a session through an attacker who knows only the public keys. As `script` directs, the attacker drops, replays,
+/// reorders, modifies and injects datagrams. Every delivered message must be authentic and unique, the session count
+/// must stay bounded, no reply may be larger than its request, and the nodes must reconnect afterwards. Returns whether
+/// any message was delivered during the attack.
 pub fn session(script: &[u8]) -> bool {
     let mut pair = Pair::new();
     let mut script = script.iter().copied().take(192);
@@ -173,11 +173,11 @@ impl Pair {
     }
 }
 
-/// Any register file: read or refused, and what is read comes back as it was written.
+/// Decodes an arbitrary register file and checks that it round-trips.
 pub fn register(bytes: &[u8]) -> bool {
     const OWNER: u64 = 7;
     let _ = read(bytes, OWNER);
-    // The checksum keeps the fuzzer out of the rest: mend it and what stands before it, and look again.
+    // Correct the header and checksum so that the fuzzer reaches the rest of the decoder.
     let mut mended = bytes.to_vec();
     mended.resize(BYTES, 0);
     for copy in mended.chunks_mut(SLOT / 2) {
@@ -207,7 +207,7 @@ pub fn register(bytes: &[u8]) -> bool {
     true
 }
 
-/// Any text as a configuration: a configuration, or at least one mistake that points into the text.
+/// Parses arbitrary text, which must yield a configuration or an error with a valid source span.
 pub fn kdl(text: &str) -> bool {
     match Config::parse("fuzz.kdl", text) {
         Ok(config) => assert!(!config.nodes.is_empty() && !config.voters.is_empty()),
@@ -223,7 +223,7 @@ pub fn kdl(text: &str) -> bool {
     true
 }
 
-/// Any line on a control socket, any argument that names an address, any span of time.
+/// Parses arbitrary text as a control request, an address and a duration.
 pub fn control(text: &str) -> bool {
     let ask = serde_json::from_str::<ControlRequest>(text);
     if let Ok(ask) = &ask {

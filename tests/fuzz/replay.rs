@@ -1,11 +1,10 @@
-//! The corpora of the fuzz targets, played to what the targets do: nothing panics, and each gets to its end with some input. (One
-//! had mended the header of a register of two formats before, and got nowhere for millions of inputs.)
+//! Replays the fuzz corpora. No input may panic, and at least one must reach the end of each target.
 
 mod bodies;
 
 use std::path::Path;
 
-/// How many inputs of `target` there are, and how many come through to the end.
+/// Returns the number of inputs for `target` and how many of them reach its end.
 fn play(target: &str, body: impl Fn(&[u8]) -> bool) -> (usize, usize) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus").join(target);
     let files = std::fs::read_dir(&folder).expect("a folder").map(|entry| entry.expect("readable").path());

@@ -1,4 +1,4 @@
-//! How a machine loses its power, boots, and starts its lease client.
+//! Power failure, boot and lease client startup.
 
 use crate::cluster::{Happening, World};
 use crate::node::ms;
@@ -77,7 +77,7 @@ impl World {
             let part = &mut self.nodes[node].parts[group];
             let lease = hotspare_core::lease::Lease::new(config, stamp, boot, seed).with_pause(part.pause);
             part.paused = part.pause.on;
-            // As bins/leased does: a tenure without a claim has no gate, one with a proof is over.
+            // As in bins/leased, a term without a claim has no gate, and one with a stop proof has ended.
             part.lease = Some(match part.page {
                 Some(tenure) => {
                     let proven = part.proof.is_some_and(|(life, _)| life == tenure.value.incarnation);
@@ -86,13 +86,13 @@ impl World {
                 None => lease,
             });
             (part.take, part.ordered) = (false, false);
-            // process 1 pulls hotspare-enter.service in with leased; at boot it comes with multi-user.target
+            // Both hotspare-leased.service and multi-user.target pull in hotspare-enter.service.
             if part.manager.state(units.multi_user) == State::Inactive {
                 self.job((node, group), units.multi_user, Kind::Start, Mode::Replace);
             }
             self.settle(node, group);
             if !self.nodes[node].uplink {
-                self.lease(node, group, Input::Uplink(false)); // its probes notice that it is back, and tell it again
+                self.lease(node, group, Input::Uplink(false)); // the uplink checks report again after reconnecting
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The world: nodes, the network between them, the queue of what happens next.
+//! The simulated cluster: its nodes, network and event queue.
 
 use crate::leased::{notice_gate, overdue};
 use crate::node::{Node, ms};
@@ -17,7 +17,7 @@ use std::collections::{BinaryHeap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// What happens next.
+/// A scheduled event.
 #[derive(Clone, Debug)]
 pub enum Happening {
     /// A packet arrives; it belongs to the session between two boots.
@@ -58,16 +58,15 @@ pub enum Happening {
         serial: u64,
     },
     Fault,
-    /// Somebody takes a voter whose register was refused for what it is: lost.
+    /// An operator replaces a voter whose register was rejected.
     ReplaceVoter(usize),
-    /// A node that is off is made to stand by again.
+    /// An operator returns a node without a role to standby.
     Rejoin {
         node: usize,
         group: usize,
         boot: u64,
     },
-    /// An operator lets it move again, a second time: the first may have come while it slept.
-    /// An operator who sees that nobody leads, and that this node abstains, asks for it.
+    /// An operator requests the role for a node that is backing off while the group has no primary.
     OperatorHelps {
         node: usize,
         group: usize,
@@ -78,7 +77,7 @@ pub enum Happening {
     },
     Everyday,
     PowerOn(usize),
-    /// The holder's volume has something to do.
+    /// The primary's volume runs one step.
     Write {
         node: usize,
         group: usize,
@@ -114,7 +113,7 @@ pub enum Happening {
         node: usize,
         boot: u64,
     },
-    /// A new configuration says that the groups have data.
+    /// A configuration change adds volumes to the groups.
     DataComes {
         node: usize,
     },
@@ -133,26 +132,26 @@ pub struct World {
     /// `cut[a][b]`: what a sends does not reach b.
     pub cut: Vec<Vec<bool>>,
     queue: BinaryHeap<Reverse<(u64, u64)>>,
-    /// What is to happen, in the order in which it was thought of; what has happened is `None` until it is first.
+    /// Events in the order of scheduling. A processed event is `None` until it reaches the front.
     pending: VecDeque<Option<Happening>>,
     /// How many have left `pending`.
     past: u64,
     pub faults_on: bool,
     pub stats: Stats,
-    /// The story of the run, if somebody wants to read it.
+    /// The trace of the run, if tracing is enabled.
     pub story: Option<Vec<String>>,
-    /// Every tenure that was acquired, for each group.
+    /// Every lease term that was acquired, for each group.
     pub acquired: Vec<Vec<crate::invariants::no_churn::Acquired>>,
     pub ledger: Vec<crate::invariants::chosen_once::Ledger>,
     pub proposals: Vec<crate::invariants::proposed_once::Proposals>,
-    /// What was proposed last: an impostor uses it.
+    /// The latest proposal, for the impostor fault.
     pub last_accept: Option<(usize, Ballot, Value)>,
-    /// Lives that are over, and proven to be.
+    /// Incarnations that are proven to have been fenced.
     pub proofs: std::collections::BTreeSet<Fenced>,
     pub acknowledged: Vec<crate::data::Acknowledged>,
-    /// Names the writes.
+    /// The ID of the last write.
     pub written: u64,
-    /// The voter whose disk was spoilt for good: one at most.
+    /// The voter whose disk is permanently corrupt, if any.
     pub spoilt: Option<usize>,
     depth: u32,
 }
@@ -205,7 +204,7 @@ impl World {
         Timetable::new(if self.nodes[node].new_config { self.longest_lease() } else { self.profile.lease })
     }
 
-    /// The longest lease that any node's configuration says.
+    /// Returns the longest lease duration in any node's configuration.
     pub fn longest_lease(&self) -> Duration {
         self.profile.lease * 3
     }
@@ -223,7 +222,7 @@ impl World {
         }
     }
 
-    /// Takes the next happening off the queue and moves time to it.
+    /// Removes the next event from the queue and advances time to it.
     pub fn advance(&mut self, until: u64) -> Option<Happening> {
         let Reverse((when, order)) = *self.queue.peek()?;
         if when > until {
@@ -269,7 +268,7 @@ impl World {
                 }
             }
             Happening::ReplaceVoter(node) => {
-                // Where clocks are not what leases take them for, nobody may be replaced without a pause.
+                // Replacing a voter online is safe only if clocks stay within the drift bound.
                 if self.spoilt == Some(node) && self.others_vote(node) && self.profile.clocks_hold() {
                     self.replace_voter(node);
                     crate::faults::restart_voter(self, node);
@@ -339,7 +338,7 @@ impl World {
                     self.lease(to, group, Input::Peer { from: sender, message: message.clone() });
                     crate::invariants::later_epoch_stops::check(self, to, group, &message);
                 }
-                Body::Start(_) | Body::Report(_) | Body::Connections(_) => {} // nobody decides by it
+                Body::Start(_) | Body::Report(_) | Body::Connections(_) => {} // informational only
             }
         }
     }
@@ -350,7 +349,7 @@ impl World {
             return;
         }
         let boots = (self.nodes[from].boot, self.nodes[to].boot);
-        // Whoever asks a voter says whose votes it counts.
+        // Every request to a voter identifies the sender's voter list.
         let names = matches!(body, Body::ToVoter(_) | Body::Fellow(_));
         let list = names.then(|| Frame::voters(self.list(from).digest()));
         let frames = list.into_iter().chain([Frame { group: GroupId(group as u64), body }]);
@@ -376,7 +375,7 @@ impl World {
         delay
     }
 
-    /// How long something takes from one node to another; `None`: it does not get there.
+    /// Returns the latency of a packet, or `None` if it is lost.
     pub fn way(&mut self, from: usize, to: usize) -> Option<u64> {
         (!self.is_lost(from, to)).then(|| self.delay())
     }
@@ -389,11 +388,11 @@ impl World {
         let state = &mut self.nodes[node];
         let uplink = uplinks.then_some(state.uplink);
         if !state.runs(now) || now < state.stopped_until {
-            return; // a stopped process takes nothing in; the kernel's buffers overflow
+            return; // a stopped process drops its input
         }
         let stamp = state.clock.read(now);
         let part = &mut state.parts[group];
-        // systemd tells of the target's state sooner or later, also if the daemon was stopped when it changed.
+        // systemd eventually reports the target's state, even if the daemon was stopped when it changed.
         let standby = part.standby_input(&units);
         notice_gate(part, &units, stamp);
         let overdue = overdue(part, stamp);
@@ -403,7 +402,7 @@ impl World {
         let mut commands = lease.handle(stamp, standby);
         // A gate that hung up while the daemon was stopped is noticed when it goes on.
         commands.extend(lease.handle(stamp, Input::GateWaiting(part.shell.waiting.is_some())));
-        // What an uplink says waits in its connection for one that was stopped or slept.
+        // Uplink results stay queued in the socket while the daemon is stopped or suspended.
         if let Some(there) = uplink {
             commands.extend(lease.handle(stamp, Input::Uplink(there)));
         }
@@ -462,13 +461,13 @@ impl World {
             Command::Publish(tenure) => {
                 crate::invariants::belief_is_covered::check(self, node, group, &tenure);
                 let part = &mut self.nodes[node].parts[group];
-                // The page tells the gate who holds; what it says of the copies a restarted daemon has to ask for.
+                // The lease page identifies the holder. A restarted daemon must query the in-sync set again.
                 let value = Value::tenure(tenure.value.epoch, tenure.value.holder, tenure.value.incarnation);
                 part.show(Tenure { value, ..tenure });
                 part.take &= tenure.held;
                 part.ordered &= tenure.held;
             }
-            // A gate that waits already will be told; the target is on its way then.
+            // A waiting gate will be notified, and its target is already starting.
             Command::StartPrimary if self.nodes[node].parts[group].shell.waiting.is_some() => {}
             Command::CancelPrestart => {
                 let part = &mut self.nodes[node].parts[group];
@@ -517,7 +516,7 @@ impl World {
                 let part = &mut self.nodes[node].parts[group];
                 part.untaken_since = Some(self.now);
                 if std::mem::take(&mut part.asked) {
-                    part.abstains_until = 0; // an operator's wish ends it
+                    part.abstains_until = 0; // an operator's request ends the backoff
                 }
             }
             CoreEvent::Readopted { .. } => {
@@ -529,11 +528,11 @@ impl World {
             CoreEvent::Paused => self.nodes[node].parts[group].paused = true,
             CoreEvent::Resumed => self.nodes[node].parts[group].paused = false,
             CoreEvent::Abstains { span } => {
-                // By the node's own clocks, whichever is faster: at least this long in true time.
+                // By the node's own clocks, whichever is faster: at least this long in real time.
                 let least = crate::node::span(span) * 9 / 10;
                 self.nodes[node].parts[group].abstains_until = self.now + least;
             }
-            // Whoever it left the role to is gone; `no_churn` has an eye on it.
+            // The node that took over is gone. `no_churn` checks for loops.
             CoreEvent::StandsIn { .. } => self.nodes[node].parts[group].abstains_until = 0,
             _ => {}
         }

@@ -1,6 +1,5 @@
-//! Data of a group: a log on each candidate, written by the holder and copied to the others. Small on purpose: what is tested
-//! here is the set of whole copies in the register (`hotspare_core::copies`), and that it needs no clock. What is on disk stays
-//! there; frames are lost, late and out of order like everything else.
+//! A minimal replicated log that tests the in-sync set in the register without relying on clocks. Disks are reliable,
+//! but frames can be lost, delayed and reordered.
 
 use crate::cluster::{Happening, World, id, index};
 use crate::node::span;
@@ -9,7 +8,7 @@ use hotspare_core::lease::Input;
 use hotspare_core::{Copies, NodeSet};
 use std::collections::BTreeMap;
 
-/// A copy, on disk.
+/// The durable state of a replica.
 #[derive(Clone, Debug, Default)]
 pub struct Replica {
     pub log: Vec<u64>,
@@ -17,34 +16,34 @@ pub struct Replica {
     last: (u64, u64),
 }
 
-/// What the holder knows of the copies; gone with it.
+/// The primary's volatile view of the replicas.
 #[derive(Clone, Debug, Default)]
 pub struct Writer {
     epoch: u64,
     frame: u64,
     /// When it began.
     since: u64,
-    /// So many writes of the log are acknowledged.
+    /// The number of acknowledged log entries.
     acked: usize,
-    /// What was asked of the voters.
+    /// The set requested from the voters.
     wanted: Option<NodeSet>,
-    /// How much each other copy has, and since when it has not had more.
+    /// Each replica's log length and the time of its last progress.
     has: BTreeMap<usize, (usize, u64)>,
 }
 
-/// From the holder to a copy: the log from some place on. And back.
+/// A log suffix from the primary, or a replica's reply.
 #[derive(Clone, Debug)]
 pub enum Frame {
     Copy { epoch: u64, frame: u64, from: usize, writes: Vec<u64> },
     Has { epoch: u64, length: usize },
 }
 
-/// Everything that was acknowledged in a group, in order, and the copies that were chosen, and until when each.
+/// All acknowledged writes of a group, in order.
 #[derive(Debug, Default)]
 pub struct Acknowledged(pub Vec<u64>);
 
 impl World {
-    /// The loop of the holder's volume.
+    /// Runs one step of the primary's volume.
     pub fn write(&mut self, node: usize, group: usize, boot: u64) {
         let pause = span(self.profile.lease) / 5 + self.rng.below(span(self.profile.lease) / 5);
         if self.nodes[node].boot != boot || !self.nodes[node].powered {
@@ -63,10 +62,10 @@ impl World {
         };
         let epoch = page.value.epoch.0;
         if part.replica.last.0 > epoch {
-            return; // D6: its own copy has heard of a later one
+            return; // D6: the local replica has seen a later epoch
         }
         if part.writer.epoch != epoch {
-            // What its predecessor wrote last and did not acknowledge, it makes its own.
+            // Adopt the predecessor's unacknowledged writes.
             part.writer = Writer { epoch, since: now, ..Writer::default() };
             part.replica.last = part.replica.last.max((epoch, 0));
         }
@@ -107,7 +106,7 @@ impl World {
                     return;
                 }
                 if place > part.replica.log.len() {
-                    // It has less than the holder thinks: from the beginning.
+                    // The replica is behind the expected position, so restart from the beginning.
                     return self.send_frame(to, from, group, Frame::Has { epoch, length: 0 });
                 }
                 part.replica.last = (epoch, frame);
@@ -146,7 +145,7 @@ impl World {
         }
     }
 
-    /// D3, D4: asks for a smaller set when a copy falls behind, for a larger one when it has caught up.
+    /// D3, D4: requests a smaller set when a replica falls behind, and a larger one when it has caught up.
     fn adjust(&mut self, node: usize, group: usize) {
         let (now, patience) = (self.now, span(self.profile.lease) / 2);
         let part = &self.nodes[node].parts[group];

@@ -1,4 +1,4 @@
-//! Does the simulator notice? Rules are taken out one at a time; each must be missed by some promise, soon.
+//! Disables one rule at a time and verifies that an invariant fails.
 
 use crate::seeded::{self, Seeded};
 use crate::{profile, run};
@@ -9,19 +9,19 @@ use std::time::Duration;
 /// CPU time within which a fault has to be found.
 pub const BUDGET: Duration = Duration::from_secs(60);
 
-/// What only the exhaustive model has shown so far, and how: too rare an interleaving for seeds.
+/// Faults that only the exhaustive model detects, because the interleaving is too rare for random seeds.
 const IN_THE_MODEL: [(&str, &str); 1] = [("PromisesCountForEver", "I1, in `make model`")];
 
 fn in_the_model(fault: &Seeded) -> Option<&'static str> {
     IN_THE_MODEL.iter().find(|(name, _)| *name == fault.name()).map(|(_, how)| *how)
 }
 
-/// Rules of two voters of which a fenced one counts as granted (F3, F4): in all other profiles they decide nothing.
+/// Rules that matter only in a fence pair (F3, F4).
 const OF_TWO_VOTERS: [&str; 2] = ["CreditForAnyBoot", "CreditOutlivesReturn"];
 
 /// A fault that was found.
 pub struct Found {
-    /// The promise that was broken.
+    /// The violated invariant.
     pub promise: String,
     pub profile: &'static str,
     pub runs: u64,
@@ -35,7 +35,7 @@ fn cpu() -> Duration {
     Duration::from_nanos(nanos)
 }
 
-/// Runs seed after seed with `fault` in force, in all profiles in turn in which its rule decides anything, until a promise is broken.
+/// Runs seeds with `fault` enabled in every relevant profile until an invariant fails.
 #[must_use]
 pub fn hunt(fault: Seeded) -> Option<Found> {
     Seeded::enforce(Some(fault));
@@ -63,7 +63,7 @@ pub fn hunt(fault: Seeded) -> Option<Found> {
     found
 }
 
-/// Hunts the fault called `name`, or all of them; prints, and writes the table to `table`.
+/// Tests the named fault, or all faults, and writes the results to `table`.
 pub fn drill(name: &str, table: Option<&str>) -> ExitCode {
     let all: Vec<_> = seeded::all().into_iter().filter(|(fault, ..)| name.is_empty() || fault.name() == name).collect();
     if all.is_empty() {

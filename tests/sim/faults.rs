@@ -1,4 +1,4 @@
-//! What goes wrong in the safety phase, and what people do in the calm one.
+//! Faults for the safety phase and routine operations for the calm phase.
 
 use crate::cluster::{Happening, World, id};
 use crate::node::{ms, span};
@@ -17,7 +17,7 @@ pub fn inject(world: &mut World) {
     let n = world.nodes.len();
     let any = usize::try_from(world.rng.below(n as u64)).expect("small");
     let group = usize::try_from(world.rng.below(world.profile.groups as u64)).expect("small");
-    // Most faults aim at the node that acts: that is where they hurt.
+    // Most faults target the primary, where they matter most.
     let acting = world.nodes.iter().position(|node| node.parts[group].gate.is_some());
     let victim = acting.filter(|_| !world.rng.one_in(3)).unwrap_or(any);
     match world.rng.below(31) {
@@ -86,14 +86,14 @@ fn heal_later(world: &mut World) {
 
 pub fn restart_lease(world: &mut World, node: usize) {
     if world.nodes[node].parts[0].lease.is_none() {
-        return; // it is on its way in already
+        return; // it is already starting
     }
     world.tell(|| format!("node {node}: lease client killed"));
     for group in 0..world.profile.groups {
         world.nodes[node].parts[group].lease = None;
         world.hang_up(node, group);
         let part = &mut world.nodes[node].parts[group];
-        // What it had said about itself went with it.
+        // The daemon's volatile state is lost.
         part.abstains_until = 0;
         part.asked |= part.manager.state(world.units.gate) == State::Activating;
     }
@@ -111,14 +111,13 @@ pub fn restart_voter(world: &mut World, node: usize) {
     world.at(world.now + delay, Happening::StartVoter { node, boot });
 }
 
-/// A restart as a package makes it takes less than what a renewal has to spare; a crash may take longer.
+/// Picks a restart time. A planned restart fits within the renewal margin, but a crash can take longer.
 fn restart_time(world: &mut World) -> u64 {
     let longest = if world.faults_on { ms(1500) } else { span(world.profile.lease) / 8 };
     world.rng.below(longest)
 }
 
-/// Suspend: the boot clock runs on, the raw one stops, nothing executes. What ran is frozen meanwhile and must be gone
-/// when the machine wakes up: the gate looks before anything else does.
+/// Suspends a node: the boot clock advances, the raw clock stops and nothing runs. On resume, the gate runs first.
 fn suspend(world: &mut World, node: usize, lease: u64) {
     let (now, span) = (world.now, world.rng.below(lease * 3));
     let wakes = now.max(world.nodes[node].asleep_until) + span;
@@ -148,7 +147,7 @@ fn fill_run(world: &mut World, node: usize, group: usize) {
     }
 }
 
-/// A candidate that has gone mad uses the ballot of another for a value of its own.
+/// Makes a faulty candidate propose its own value under another node's ballot.
 fn impostor(world: &mut World, any: usize) {
     let Some((group, ballot, value)) = world.last_accept else { return };
     let (me, to) = (any % world.profile.candidates, world.nodes.len() - 1);
@@ -161,7 +160,7 @@ fn impostor(world: &mut World, any: usize) {
     }
 }
 
-/// A paused virtual machine: none of its clocks sees it.
+/// Pauses a virtual machine, which stops both of its clocks.
 fn pause_machine(world: &mut World, node: usize, lease: u64) {
     let (now, span) = (world.now, world.rng.below(lease * 3));
     let wakes = now.max(world.nodes[node].asleep_until) + span;
@@ -179,7 +178,7 @@ fn still(world: &mut World, node: usize, wakes: u64) -> bool {
     for group in 0..world.profile.groups {
         let now = world.now;
         if let Some(since) = &mut world.nodes[node].parts[group].untaken_since {
-            *since += wakes - now; // whoever does not run can give nothing back
+            *since += wakes - now; // a suspended node cannot release its lease
         }
         if let Some(gate) = world.nodes[node].parts[group].gate {
             world.at(wakes, Happening::GateLooks { node, group, serial: gate.serial });
@@ -219,7 +218,7 @@ fn kill_gate(world: &mut World, node: usize, group: usize) {
     }
 }
 
-/// The worst moment for leased to start anew: its gate has just died, or is on its way.
+/// Restarts the lease client just as its gate has died or is starting.
 fn kill_and_restart(world: &mut World, node: usize, group: usize) {
     if world.rng.one_in(2) {
         kill_gate(world, node, group);
@@ -227,13 +226,13 @@ fn kill_and_restart(world: &mut World, node: usize, group: usize) {
     restart_lease(world, node);
 }
 
-/// The gate dies while the lease client is stopped: the proof finds nobody to hear it.
+/// Kills the gate while the lease client is stopped and cannot receive the stop proof.
 fn kill_unheard(world: &mut World, node: usize, group: usize, lease: u64) {
     stop_process(world, node, lease);
     kill_gate(world, node, group);
 }
 
-/// A pause, the service ends for good, and the lease client starts anew: somebody must still know when the pause ends.
+/// Fails the service and restarts the lease client during a pause. The failure must be handled on resume.
 fn fails_while_paused(world: &mut World, node: usize, group: usize) {
     if !world.nodes[node].parts[group].paused {
         pause(world, node, group);
@@ -244,7 +243,7 @@ fn fails_while_paused(world: &mut World, node: usize, group: usize) {
     }
 }
 
-/// The user's service ends for good: its Restart= is exhausted.
+/// Fails the service permanently, as when it reaches its start limit.
 fn service_fails(world: &mut World, node: usize, group: usize) {
     let units = world.units.clone();
     let part = &mut world.nodes[node].parts[group];
@@ -256,7 +255,7 @@ fn service_fails(world: &mut World, node: usize, group: usize) {
     }
 }
 
-/// Somebody starts or stops a role by hand.
+/// Starts or stops a role manually.
 fn job(world: &mut World, node: usize, group: usize) {
     if !awake(world, node) {
         return;
@@ -285,7 +284,7 @@ fn job(world: &mut World, node: usize, group: usize) {
     }
 }
 
-/// A node that is off is made to stand by again.
+/// Returns a node without a role to standby.
 pub fn rejoin(world: &mut World, node: usize, group: usize) {
     let units = world.units.clone();
     let manager = &world.nodes[node].parts[group].manager;
@@ -298,7 +297,7 @@ pub fn rejoin(world: &mut World, node: usize, group: usize) {
     if awake(world, node) && off && manager.state(units.multi_user) == State::Active {
         world.job((node, group), units.standby, Kind::Start, Mode::Fail);
     }
-    // What somebody stopped by hand, somebody starts again.
+    // The operator restarts a manually stopped service.
     let manager = &world.nodes[node].parts[group].manager;
     let stopped = world.nodes[node].parts[group].stopped_by_hand && !manager.is_active(units.service);
     if awake(world, node) && manager.is_active(units.primary) && stopped {
@@ -315,7 +314,7 @@ fn manager_lost(world: &World, node: usize, group: usize) -> bool {
     world.nodes[node].parts[group].phase() == Some(hotspare_core::lease::PhaseName::Lost)
 }
 
-/// What disturbs nothing: `systemctl start multi-user.target`, the service started on a standby.
+/// Runs a job that must be harmless: starting multi-user.target, or the service on a standby.
 fn boot_job(world: &mut World, any: usize, group: usize) {
     let node = any % world.profile.candidates;
     if !awake(world, node) {
@@ -327,7 +326,7 @@ fn boot_job(world: &mut World, any: usize, group: usize) {
     world.job((node, group), unit, Kind::Start, Mode::Replace);
 }
 
-/// The service is started by hand, wherever.
+/// Starts the service manually on any node.
 fn hand(world: &mut World, any: usize, group: usize) {
     let node = any % world.profile.candidates;
     if awake(world, node) {
@@ -345,7 +344,7 @@ fn pause(world: &mut World, any: usize, group: usize) {
     }
 }
 
-/// What a node's clients come from is not reached any more, or is again.
+/// Fails or restores a node's uplink.
 fn uplink(world: &mut World, node: usize, group: usize) {
     if awake(world, node) {
         world.nodes[node].uplink = !world.nodes[node].uplink;
@@ -355,7 +354,7 @@ fn uplink(world: &mut World, node: usize, group: usize) {
     }
 }
 
-/// One node thinks differently of where the group had better be.
+/// Changes one node's placement preference.
 fn place(world: &mut World, any: usize, group: usize) {
     let node = any % world.profile.candidates;
     if awake(world, node) && world.now >= world.nodes[node].stopped_until {
@@ -368,7 +367,7 @@ fn place(world: &mut World, any: usize, group: usize) {
     }
 }
 
-/// An operator on one node switches another one off by hand, whatever the cluster thinks of it.
+/// Fences a node manually, regardless of the cluster's state.
 fn operator_shoots(world: &mut World, any: usize, group: usize) {
     let (by, other) = (any % world.profile.candidates, 1 + world.rng.below(world.profile.candidates as u64 - 1));
     let node = id((by + usize::try_from(other).expect("small")) % world.profile.candidates);
@@ -399,11 +398,11 @@ fn spoil_disk(world: &mut World, node: usize) {
     let one_byte = world.rng.one_in(2);
     let voters = world.profile.voters;
     if node >= voters || (!one_byte && world.profile.fence_votes) {
-        return; // with one of two registers gone, what the other knows is not all there is to know
+        return; // in a fence pair, the remaining register may be incomplete
     }
     let all = world.profile.voters;
     if !one_byte && world.nodes.iter().any(|node| node.voters.len() != all) {
-        return; // whoever founds a voter anew has to have the right file: there is nobody to tell it
+        return; // a new voter cannot detect a wrong voter list
     }
     if !one_byte && (world.spoilt.is_some_and(|known| known != node) || !world.others_vote(node)) {
         return;
@@ -413,7 +412,7 @@ fn spoil_disk(world: &mut World, node: usize) {
         let from = usize::try_from(world.rng.below(bytes as u64)).expect("small");
         let to = if one_byte { from + 1 } else { (from + bytes / 3).min(bytes) };
         if one_byte && !world.nodes[node].parts[group].disk.whole() {
-            continue; // a second rotten byte may be one too many: that is the other case
+            continue; // a second corrupt byte could make the register unreadable
         }
         world.nodes[node].parts[group].disk.bytes[from..to].iter_mut().for_each(|byte| *byte ^= 0x5a);
     }
@@ -426,7 +425,7 @@ fn spoil_disk(world: &mut World, node: usize) {
     restart_voter(world, node);
 }
 
-/// A calm while of everyday things, one at a time, from `from` on; returns its end.
+/// Schedules routine operations one at a time, starting at `from`, and returns their end time.
 pub fn everyday(world: &mut World, from: u64) -> u64 {
     let pause = span(world.profile.lease) * 4 + ms(4000);
     for number in 0..4 {
@@ -435,7 +434,7 @@ pub fn everyday(world: &mut World, from: u64) -> u64 {
     from + pause * 5
 }
 
-/// One everyday thing.
+/// Performs one routine operation.
 pub fn everyday_thing(world: &mut World) {
     let n = world.nodes.len() as u64;
     let any = usize::try_from(world.rng.below(n)).expect("small");

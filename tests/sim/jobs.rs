@@ -1,4 +1,4 @@
-//! The model of process 1 against `jobs.txt`; `vm-tests/scenarios/units/jobs.py` holds the real one to the same list.
+//! Tests the systemd model against `jobs.txt`. `vm-tests/scenarios/units/jobs.py` runs the same cases on real systemd.
 
 use crate::systemd::{Act, Kind, Manager, Mode, State};
 use crate::units::Units;
@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 struct Machine {
     units: Units,
     manager: Manager,
-    /// The service takes its time to stop: kept back until the case goes on.
+    /// Delays the service's stop until the test case continues.
     slow: bool,
     held_back: Vec<Act>,
 }
@@ -28,7 +28,7 @@ impl Machine {
         self.settle();
     }
 
-    /// Carries out what is decided, at once and well, except a stop of the service while it is slow.
+    /// Completes all pending actions successfully, except a delayed stop.
     fn settle(&mut self) {
         let graph = self.units.graph.clone();
         loop {

@@ -1,4 +1,4 @@
-//! What `bins/leased` does around the lease client, where it matters: who is behind a tenure, and what if nobody is.
+//! Models how `bins/leased` tracks the gate of a lease term.
 
 use crate::node::Part;
 use crate::seeded::{ModelFault, out};
@@ -7,7 +7,7 @@ use crate::units::Units;
 use hotspare_core::Stamp;
 use hotspare_core::lease::{Ended, Input, Lease, PhaseName, Tenure};
 
-/// As `GroupRun::notice_gate`: a gate holds a lock on its claim; a restarted leased finds out whether one is there.
+/// Detects a running gate after a restart of the lease client.
 pub fn notice_gate(part: &mut Part, units: &Units, now: Stamp) {
     let alive = part.gate.is_some() || part.manager.state(units.gate) == State::Activating;
     let holds = part.lease.as_ref().is_some_and(|lease| lease.is_claimed());
@@ -17,7 +17,7 @@ pub fn notice_gate(part: &mut Part, units: &Units, now: Stamp) {
     }
 }
 
-/// As `GroupRun::overdue`: a gate that hung up and left no proof is not renewed for any more.
+/// Stops renewing for a gate that disconnected without a stop proof.
 pub fn overdue(part: &Part, now: Stamp) -> Option<Input> {
     let waits = |page: &Tenure| {
         let status = part.lease.as_ref().map(Lease::status);

@@ -10,7 +10,7 @@
 //! ```
 //!
 //! A run has a safety phase with faults on, a liveness phase in which the cluster must heal, and a calm one in which
-//! people do everyday things and nothing may move.
+//! routine operations must not cause a failover.
 
 pub mod boot;
 pub mod cluster;

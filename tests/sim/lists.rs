@@ -1,5 +1,4 @@
-//! Another list of voters in one node's file: by a slip of the pen, or because the file is that of another day. Its daemons read it when
-//! they start again (V5).
+//! Gives one node a configuration with a different voter list, which its daemons read when they restart (V5).
 
 use crate::cluster::{World, id, index};
 use crate::faults::{restart_lease, restart_voter};
@@ -9,12 +8,12 @@ use hotspare_core::{Ballot, NodeId, VoterList};
 use hotspare_wire::Body;
 
 impl World {
-    /// Whose votes count, by the file of `node`.
+    /// Returns the voter list in the configuration of `node`.
     pub fn list(&self, node: usize) -> VoterList {
         VoterList::new(&self.nodes[node].voters, &[])
     }
 
-    /// Whether `node` listens to somebody who goes by this list. A lease client is told if it does not.
+    /// Returns whether `node` accepts the sender's voter list, and notifies the sender if it does not.
     pub fn agrees(&mut self, node: usize, named: Option<u64>, (from, group): (NodeId, usize), asks: bool) -> bool {
         let agreed = self.list(node).goes_with(named);
         if !agreed && asks {
@@ -29,7 +28,7 @@ impl World {
         agreed
     }
 
-    /// Somebody writes fewer voters into the file of `node`, or mends it. A new register knows of no list: that is a founding.
+    /// Removes voters from the configuration of `node`, or restores them. A new register accepts any list.
     pub fn other_voters(&mut self, node: usize) {
         let founded = |world: &World| world.nodes[node].parts.iter().all(|part| part.disk.stage == JoinStage::Joined);
         if !self.nodes[node].powered || self.spoilt.is_some() || !founded(self) {
@@ -50,7 +49,7 @@ impl World {
         restart_lease(self, node);
     }
 
-    /// Somebody has read what `hotspare status` says of it.
+    /// Restores the correct voter list on all nodes.
     pub fn mend_lists(&mut self) {
         let voters: Vec<NodeId> = (0..self.profile.voters).map(id).collect();
         for node in voters.iter().copied().map(index) {

@@ -1,4 +1,4 @@
-//! `hotspare-sim`: runs seeds, prints figures, tells the story of one; with `--faults`, takes rules out one at a time.
+//! `hotspare-sim` runs seeds and prints statistics, or traces one seed. `--faults` disables rules one at a time.
 
 use hotspare_sim::{Profile, Stats, profile, run, seeded::Seeded};
 use std::process::ExitCode;

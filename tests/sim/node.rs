@@ -1,4 +1,4 @@
-//! One simulated machine: its clocks, and for each group its disk, its /run, its daemons and its process 1.
+//! One simulated machine: its clocks, and for each group its disk, its /run, its daemons and its systemd.
 
 use crate::data::{Replica, Writer};
 use crate::seeded::{ModelFault, out};
@@ -20,9 +20,9 @@ pub struct Clock {
     booted_at: u64,
     boot_rate_ppm: u64,
     raw_rate_ppm: u64,
-    /// Suspends of this boot: (from, to), in true time.
+    /// Suspends of this boot: (from, to), in real time.
     suspends: Vec<(u64, u64)>,
-    /// Pauses of the virtual machine: (from, to), in true time.
+    /// Pauses of the virtual machine: (from, to), in real time.
     pauses: Vec<(u64, u64)>,
     /// Times in which NTP slews the boot clock by so many millionths: (from, to, millionths). The raw clock is not slewed.
     slews: Vec<(u64, u64, i64)>,
@@ -51,14 +51,14 @@ impl Clock {
         Stamp { boot: nanos(boot), raw: nanos(raw) }
     }
 
-    /// NTP mends the time of day: until `to` the boot clock runs faster or slower by `ppm`, more than rho allows.
+    /// Slews the boot clock by `ppm` until `to`, beyond the drift bound, as NTP can.
     pub fn slew(&mut self, from: u64, to: u64, ppm: i64) {
         if self.slews.last().is_none_or(|(_, end, _)| *end <= from) {
             self.slews.push((from, to, ppm));
         }
     }
 
-    /// A true time at which the boot clock shows `boot` or more.
+    /// A real time at which the boot clock shows `boot` or more.
     pub fn true_time_of(&self, boot: u64) -> u64 {
         let span = u128::from(boot) * 1_000_000 / u128::from(self.boot_rate_ppm);
         let paused: u64 = self.pauses.iter().map(|(from, to)| to - from).sum();
@@ -79,14 +79,15 @@ impl Clock {
         if self.read(at.max(self.booted_at)).boot < boot { at + 1_000_000 } else { at }
     }
 
-    /// What the boot clock counts meanwhile is read from the hardware's, which nobody slews (Linux, `timekeeping_resume`).
+    /// Suspends the clock. The sleep time comes from the hardware clock and is not slewed (Linux,
+    /// `timekeeping_resume`).
     pub fn suspend(&mut self, from: u64, to: u64) {
         self.end_slew(from);
         Self::add(&mut self.suspends, from, to);
     }
 
     pub fn pause(&mut self, from: u64, to: u64) {
-        self.end_slew(from); // nobody slews what stands still
+        self.end_slew(from); // a stopped clock is not slewed
         Self::add(&mut self.pauses, from, to);
     }
 
@@ -102,7 +103,7 @@ impl Clock {
     }
 }
 
-/// A register on a disk, as the bytes that the arbiter writes. A power cut may tear the write under way.
+/// A register on a disk, as the bytes that the arbiter writes. A power cut may tear the write in flight.
 #[derive(Clone, Debug)]
 pub struct Disk {
     pub bytes: Vec<u8>,
@@ -129,7 +130,7 @@ impl Disk {
         self.bytes[place..place + whole].copy_from_slice(&slot[..whole]);
     }
 
-    /// Whether it would be believed as it is, whichever byte rots next.
+    /// Returns whether the register would survive the corruption of any single byte.
     pub fn whole(&self) -> bool {
         (0..4).all(|copy| {
             let mut other = self.bytes.clone();
@@ -147,14 +148,14 @@ impl Disk {
 
 const OWNER: u64 = 1;
 
-/// The guard of a tenure.
+/// The gate process of a lease term.
 #[derive(Clone, Copy, Debug)]
 pub struct Gate {
     pub life: Incarnation,
     pub serial: u64,
 }
 
-/// What leased remembers of its gate: gone when leased is.
+/// The lease client's volatile state about its gate.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Shell {
     pub attached: bool,
@@ -168,22 +169,22 @@ pub struct Shell {
 #[derive(Debug)]
 pub struct Part {
     pub disk: Disk,
-    /// What the disk says, as far as the voter was told.
+    /// The register as last persisted.
     pub register: Register,
     // /run
     pub memory: Option<Memory>,
     pub page: Option<Tenure>,
-    /// Until when the pages of this tenure could be believed, the last one that was shown and those that went further.
+    /// The deadlines published in this term: the latest one and any that were longer.
     pub shown: Vec<Stamp>,
-    /// A gate is on its way (`None` inside) or has charge of that life.
+    /// The incarnation that a gate has claimed, or `Some(None)` while a gate is starting.
     pub claim: Option<Option<Incarnation>>,
     pub proof: Option<(Incarnation, Ended)>,
     pub take: bool,
-    /// The start of the role was queued for a hand-over that was announced, and no gate has asked since.
+    /// The start of the role was queued for a handover that was announced, and no gate has asked since.
     pub prepared: bool,
     // processes
     pub voter: Option<Voter>,
-    /// As long as it does not vote.
+    /// Set while the voter is joining.
     pub joining: Option<VoterJoin>,
     pub lease: Option<Lease>,
     pub shell: Shell,
@@ -192,29 +193,29 @@ pub struct Part {
     /// Units with processes in the group's slice.
     pub populated: Vec<Unit>,
     pub address: bool,
-    /// The tenure that what runs here was started in.
+    /// The incarnation in which the running units were started.
     pub life: Option<Incarnation>,
     pub keeper_runs: bool,
-    /// Counts what process 1 began with each unit: a report of an earlier one is stale.
+    /// A serial number for each unit's jobs, used to discard stale events.
     pub begun: BTreeMap<Unit, u64>,
     pub serial: u64,
     /// True times of the next wake-ups that count; others are stale.
     pub lease_wake: u64,
     pub voter_wake: u64,
     pub paused: bool,
-    /// On disk: the last word on pausing.
+    /// The persisted pause state.
     pub pause: Pause,
-    /// When the node said that it abstains, until when (true time).
+    /// The end of the backoff, in real time.
     pub abstains_until: u64,
     /// Since when its gate has had no role behind it.
     pub idle_since: Option<u64>,
-    /// Somebody stopped the role by hand: neither is active, and that is as it should be.
+    /// An operator stopped both roles.
     pub told_off: bool,
-    /// Somebody started a unit of the role by hand since the gate opened: a stop that was under way may have been undone.
+    /// An operator started a unit since the gate opened, which may have cancelled a stop job.
     pub meddled: bool,
-    /// Somebody stopped the service by hand.
+    /// An operator stopped the service.
     pub stopped_by_hand: bool,
-    /// A gate was ordered before the lease came, and has not asked yet: the path unit starts it, and again if it is stopped.
+    /// A gate was started early and has not requested the lease yet. The path unit restarts it if it stops.
     pub ordered: bool,
     /// An operator asked for this node since it last held.
     pub asked: bool,
@@ -224,17 +225,17 @@ pub struct Part {
     pub gate_broken_until: u64,
     /// A predecessor has named this node, which confirms it now.
     pub named: bool,
-    /// It held when it was last asked anything.
+    /// The node held the lease at its last input.
     pub held: bool,
-    /// It could have led when its lease client was asked something last: what has changed since, that one may not know.
+    /// The node was eligible at the lease client's last input.
     pub could: bool,
-    /// What this voter owes, in true time: nobody but the node may be promised anything before.
+    /// This voter's outstanding lease and its end in real time.
     pub owes: Option<((NodeId, Incarnation), u64)>,
-    /// F4: until then a voter that joins again may owe a lease of its former life.
+    /// F4: a rejoining voter may have an outstanding lease until this time.
     pub owed_until: Option<Stamp>,
-    /// On disk: this node's copy of the data.
+    /// This node's replica.
     pub replica: Replica,
-    /// What it knows of the others' while it leads.
+    /// The view of the other replicas while this node is primary.
     pub writer: Writer,
     /// The longest lease that the register says may have been granted.
     pub disk_lease: Duration,
@@ -288,7 +289,7 @@ impl Part {
         }
     }
 
-    /// What the lease client says of its tenure, for all to see.
+    /// Publishes the lease state on the lease page.
     pub fn show(&mut self, tenure: Tenure) {
         let end = tenure.sent.plus(Timetable::new(tenure.lease).believed());
         let goes_on = self.page.is_some_and(|page| page.value.incarnation == tenure.value.incarnation);
@@ -297,14 +298,14 @@ impl Part {
         self.page = Some(tenure);
     }
 
-    /// When the gate of this very tenure hung up.
+    /// When the gate of this very lease term hung up.
     pub fn gate_gone(&self) -> Option<Stamp> {
         let life = self.page?.value.incarnation;
         let bound = |gone: &Incarnation| *gone == life || out(ModelFault::OldGateHauntsNewTenure);
         self.shell.gone.filter(|(gone, _)| bound(gone)).map(|(_, since)| since)
     }
 
-    /// Something of the primary role is here.
+    /// Returns whether any part of the primary role is active.
     pub fn acts(&self) -> bool {
         self.address || !self.populated.is_empty()
     }
@@ -313,7 +314,7 @@ impl Part {
         Input::Standby(self.manager.is_active(units.standby))
     }
 
-    /// H0: it stands by, or a gate waits here or is about to: whoever stops what has been prepared has the path unit start it again.
+    /// H0: returns whether the node is a standby or has a gate that is waiting or about to start.
     pub fn could_lead(&self, units: &Units) -> bool {
         let waits = self.manager.state(units.gate) == State::Activating;
         let comes = self.ordered || (self.prepared && self.manager.has_job(units.primary));
@@ -352,20 +353,20 @@ pub struct Node {
     pub id: NodeId,
     pub candidate: bool,
     pub powered: bool,
-    /// Until then (true time) nothing on this machine runs.
+    /// Until then (real time) nothing on this machine runs.
     pub asleep_until: u64,
-    /// Until then (true time) the lease client is stopped.
+    /// Until then (real time) the lease client is stopped.
     pub stopped_until: u64,
     pub boot: u64,
     /// Nothing can be written to /run: no proof, no claim.
     pub run_full: bool,
-    /// It reaches what its clients come from.
+    /// Whether the uplink works.
     pub uplink: bool,
     /// Its configuration says that the groups have data.
     pub data: bool,
     /// Its configuration has the other length of the lease.
     pub new_config: bool,
-    /// Who votes, by its file.
+    /// The voter list in this node's configuration.
     pub voters: Vec<NodeId>,
     pub clock: Clock,
     pub parts: Vec<Part>,
@@ -410,8 +411,8 @@ impl Node {
         self.powered && now >= self.asleep_until
     }
 
-    /// When the gate looks next, in true time, as `bins/gate` does where no word of its lease client wakes it: at the first step of the
-    /// timetable by the faster clock, often from there on, and once a second before.
+    /// Returns the real time of the gate's next check. Like `bins/gate`, it checks once a second until the first
+    /// deadline on the faster clock, and frequently after that.
     pub fn gate_looks_at(&self, group: usize, now: u64) -> u64 {
         let Some(page) = &self.parts[group].page else { return now };
         let (table, stamp) = (Timetable::new(page.lease), self.clock.read(now));
@@ -438,7 +439,7 @@ impl Node {
         (!self.clock.read(now).any_past(end)).then_some(page.value.incarnation)
     }
 
-    /// Whether the last round that a majority granted is older than anybody may believe in.
+    /// Returns whether the last granted round has expired.
     pub fn past_belief(&self, group: usize, now: u64) -> bool {
         self.parts[group]
             .page
@@ -446,7 +447,7 @@ impl Node {
             .is_none_or(|page| self.clock.read(now).any_past(page.sent.plus(Timetable::new(page.lease).believed())))
     }
 
-    /// Whether no page of this tenure was ever shown that anybody may still count on: a gate sleeps by the one it saw last.
+    /// Returns whether every deadline published in this term has passed.
     pub fn past_all_beliefs(&self, group: usize, now: u64) -> bool {
         let stamp = self.clock.read(now);
         self.parts[group].shown.iter().all(|end| stamp.any_past(*end))
@@ -459,12 +460,12 @@ impl Node {
     }
 }
 
-/// Spans of the model, in nanoseconds of true time.
+/// Spans of the model, in nanoseconds of real time.
 pub fn ms(n: u64) -> u64 {
     n * 1_000_000
 }
 
-/// A span as true time.
+/// A span as real time.
 pub fn span(duration: Duration) -> u64 {
     hotspare_core::time::nanos(duration)
 }

@@ -1,4 +1,4 @@
-//! What a run is made of: which nodes vote, how bad the network is, whether the clocks keep within their bound.
+//! Simulation profiles: cluster shape, network quality and clock behaviour.
 
 use std::time::Duration;
 
@@ -16,21 +16,21 @@ pub struct Profile {
     pub lease: Duration,
     /// How far a clock's rate may be off, in millionths; rho is 50 000.
     pub clock_spread_ppm: u64,
-    /// Virtual machines are paused: no clock of theirs sees it.
+    /// Virtual machines can be paused, which stops their clocks.
     pub pauses: bool,
-    /// The groups have data, of which not every candidate has all.
+    /// The groups have replicated data.
     pub data: bool,
-    /// They have led without any before: each node hears of it at another time.
+    /// The data is added later, at a different time on each node.
     pub data_later: bool,
-    /// The candidates can shoot each other.
+    /// The candidates can fence each other.
     pub fences: bool,
-    /// And there are two voters: one that was shot counts as granted (F3, F4).
+    /// The cluster is a fence pair (F3, F4).
     pub fence_votes: bool,
-    /// Nodes lose what their clients come from, and get it back.
+    /// Uplinks fail and recover.
     pub uplinks: bool,
     /// A node's file names other voters for a while.
     pub lists: bool,
-    /// Nodes think differently of where the group had better be.
+    /// Nodes disagree about placement.
     pub places: bool,
     /// How long the safety phase lasts.
     pub faults_for: Duration,

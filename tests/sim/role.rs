@@ -1,5 +1,5 @@
-//! What a machine does for its process 1: the gate, the proof, the user's services, the address. Mirrors
-//! `bins/gate` and `bins/leased/src/group.rs`, step by step, with time passing and power failing between the steps.
+//! Models the units of a role: the gate, stop proof, services and address. It follows `bins/gate` and `bins/leased`
+//! step by step, and power can fail between any two steps.
 
 use crate::cluster::{Happening, World};
 use crate::node::{Gate, ms};
@@ -8,16 +8,16 @@ use crate::systemd::{Act, Kind, Mode, State, Unit};
 use hotspare_core::lease::{Ended, Input, PhaseName, Request, Verdict};
 use hotspare_core::{Incarnation, Timetable};
 
-/// A step of something that a unit does; it happens unless the unit was begun anew or the power failed meanwhile.
+/// A scheduled step of a unit. It is cancelled if the unit restarts or the power fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The start is over, well or not.
+    /// The start finished, successfully or not.
     Started(bool),
     /// The stop is over.
     Stopped,
-    /// The gate sweeps what a former life left, and asks for the lease.
+    /// The gate cleans up after an earlier term and requests the lease.
     GateAsks { tries: u32 },
-    /// The gate is about to open for a tenure.
+    /// The gate is about to open for a lease term.
     GateOpens(Incarnation),
     /// Look whether the slice is empty; then the proof is written. `own`: this is the gate's own ExecStopPost.
     Proves { how: Ended, refused: bool, own: bool, began: bool },
@@ -27,7 +27,7 @@ pub enum Step {
 pub type Place = (usize, usize);
 
 impl World {
-    /// `systemctl start|stop UNIT`, by whomever; then process 1 works.
+    /// Runs `systemctl start` or `systemctl stop`.
     pub fn job(&mut self, (node, group): Place, unit: Unit, kind: Kind, mode: Mode) -> bool {
         let graph = self.units.clone();
         let well = self.nodes[node].parts[group].manager.enqueue(&graph.graph, unit, kind, mode);
@@ -36,7 +36,7 @@ impl World {
         well
     }
 
-    /// Carries out what process 1 decided, until it waits for something; tells the lease client what changed.
+    /// Executes systemd's pending actions and reports state changes to the lease client.
     pub fn settle(&mut self, node: usize, group: usize) {
         loop {
             let acts = self.nodes[node].parts[group].manager.acts();
@@ -159,7 +159,7 @@ impl World {
         self.step_in((node, group), unit, delay, Step::Stopped);
     }
 
-    /// The process of the gate is gone: its connection to leased closes, its wish goes with it.
+    /// Handles the exit of the gate process, which closes its connection and cancels its request.
     fn gate_process_ends(&mut self, node: usize, group: usize) {
         self.nodes[node].parts[group].gate = None;
         let now = self.nodes[node].clock.read(self.now);
@@ -187,7 +187,7 @@ impl World {
             return;
         }
         if self.now < self.nodes[node].asleep_until {
-            // What is ended goes on being ended before anything acts, as the gate looks before anything acts.
+            // Pending kills take effect before any other step.
             let ends = matches!(step, Step::Proves { own: true, .. });
             let wakes = self.nodes[node].asleep_until + if ends { 0 } else { ms(1) };
             return self.at(wakes, Happening::Unit { node, group, unit, boot, serial, step });
@@ -234,7 +234,7 @@ impl World {
             self.vanish(node, group, unit);
         }
         if unit == units.address {
-            // vip-claim reads the page itself and claims nothing in a tenure that is over.
+            // vip-claim reads the page itself and claims nothing in a lease term that is over.
             let fresh = !self.nodes[node].past_belief(group, self.now);
             let held = self.nodes[node].parts[group].page.is_some_and(|page| page.held);
             self.nodes[node].parts[group].address = fresh && held;
@@ -263,7 +263,7 @@ impl World {
     fn give_up(&mut self, node: usize, group: usize) {
         let goes_on = self.nodes[node].stopped_until;
         if self.now < goes_on && self.nodes[node].parts[group].lease.is_some() {
-            // It waits in the connection for one that was stopped; one that has to be started anew looks for itself.
+            // A stopped daemon finds the message in its socket, and a restarted one queries systemd.
             let boot = self.nodes[node].boot;
             return self.at(goes_on + 1, Happening::LookForFailures { node, group, boot });
         }
@@ -273,7 +273,7 @@ impl World {
         }
     }
 
-    /// As `bins/leased/src/bus.rs`: a unit that failed while nobody could be told, or while a pause was on.
+    /// Finds units that failed while the lease client was down or paused.
     pub fn look_for_failures(&mut self, (node, group): Place, boot: u64) {
         let units = self.units.clone();
         let manager = &self.nodes[node].parts[group].manager;
@@ -322,7 +322,7 @@ impl World {
         let asked = self.nodes[node].parts[group].asked;
         self.nodes[node].parts[group].asked |= !expects;
         self.lease(node, group, Input::Request(Request { id, to: None, ask: true }));
-        // Refused at once: it was started for a hand-over that is not to be, and nobody asked.
+        // The gate was started for a switchover that has been cancelled.
         let part = &mut self.nodes[node].parts[group];
         part.asked = asked || (part.asked && part.shell.waiting.is_some());
     }
@@ -403,7 +403,7 @@ impl World {
 
     pub fn gate_looks(&mut self, node: usize, group: usize, serial: u64) {
         if self.now < self.nodes[node].asleep_until {
-            return; // it looks when it wakes up: see `faults::suspend`
+            return; // it checks on resume; see `faults::suspend`
         }
         let Some(gate) = self.nodes[node].parts[group].gate.filter(|gate| gate.serial == serial) else { return };
         if !self.nodes[node].gate_must_kill(group, self.now) {
@@ -449,13 +449,13 @@ impl World {
     fn proves(&mut self, node: usize, group: usize, unit: Unit, (how, refused, own, began): (Ended, bool, bool, bool)) {
         let units = self.units.clone();
         if began {
-            self.nodes[node].parts[group].manager.open = false; // and process 1 says that it has noticed
+            self.nodes[node].parts[group].manager.open = false; // systemd confirms the change
         }
         if began && own && !refused {
             crate::invariants::stops_in_order::check(self, node, group, how);
         }
         if began && self.nodes[node].parts[group].acts() && !out(ModelFault::ProofWhilePopulated) {
-            // One look, a kill, and another look a moment later.
+            // Check, kill, and check again shortly afterwards.
             self.kill(node, group);
             if !out(ModelFault::ProofLeavesAddress) {
                 self.nodes[node].parts[group].address = false;
@@ -464,7 +464,7 @@ impl World {
             return self.step_in((node, group), unit, delay, Step::Proves { how, refused, own, began: false });
         }
         if self.nodes[node].run_full && self.nodes[node].parts[group].claim.is_some() {
-            // Everything is dead, and that cannot be written down.
+            // The slice is empty, but the proof cannot be written.
             let manager = &mut self.nodes[node].parts[group].manager;
             if own {
                 manager.stopped(&units.graph, unit, true);

@@ -8,7 +8,7 @@ use hotspare_core::lease::Input;
 use hotspare_core::placement::Place;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// What happened in a run, or in many.
+/// Counters for one or more runs.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Stats {
     pub runs: u64,
@@ -19,7 +19,7 @@ pub struct Stats {
     pub kills: u64,
     /// Voters that lost their registers and joined again.
     pub rejoined: u64,
-    /// Writes acknowledged, sets of whole copies chosen, shots fired.
+    /// Acknowledged writes. The next fields count in-sync set changes and fence actions.
     pub writes: u64,
     pub sets: u64,
     pub shots: u64,
@@ -74,7 +74,7 @@ impl std::fmt::Display for Stats {
 /// How a run ended.
 pub struct Outcome {
     pub stats: Stats,
-    /// The broken promise, if any.
+    /// The violated invariant, if any.
     pub broken: Option<String>,
     pub story: Vec<String>,
 }
@@ -109,21 +109,21 @@ fn play(world: &mut World) {
     world.tell(|| "the faults end".into());
     world.mend_lists();
     if world.profile.uplinks {
-        // What everybody reaches or nobody does keeps nobody from leading.
+        // If all uplinks are in the same state, every node is eligible.
         let there = world.rng.one_in(2);
         for node in 0..world.profile.candidates {
             world.nodes[node].uplink = there;
             (0..world.profile.groups).for_each(|group| world.lease(node, group, Input::Uplink(there)));
         }
     }
-    // What nodes think of the order may differ for ever; only where the group had better be is settled.
+    // Nodes may keep different preference orders, but they agree on placement.
     let nodes = if world.profile.places { world.profile.candidates } else { 0 };
     for node in 0..nodes {
         (0..world.profile.groups).for_each(|group| world.lease(node, group, Input::Place(Place::default())));
     }
     for node in 0..world.profile.candidates {
         if world.profile.data && world.nodes[node].run_full {
-            world.power_off(node); // it may have the only whole copy, and can start nothing: somebody boots it anew
+            world.power_off(node); // reboot it, because it may have the only in-sync replica
         }
         for group in 0..world.profile.groups {
             world.lease(node, group, Input::Pause(false));
@@ -131,8 +131,7 @@ fn play(world: &mut World) {
             let boot = world.nodes[node].boot;
             world.at(calm + 12_000_000_000, Happening::Rejoin { node, group, boot });
             world.at(calm + 12_000_000_000, Happening::Resume { node, group });
-            // A node that abstains after a failed service is brought back by an operator, here as in life: when the
-            // services that were failing at the end of the faults have done so.
+            // An operator ends the backoff once the last injected service failures have happened.
             world.operator_asks(node, group, None);
             world.at(calm + 12_000_000_000, Happening::OperatorHelps { node, group });
             // And when one that cannot start the role has been given up on (15 s, taken twice at most).
@@ -143,11 +142,11 @@ fn play(world: &mut World) {
     play_until(world, healed);
     invariants::heals::check(world);
     invariants::converges::check(world);
-    // Calm: people do what people do with healthy machines, and nothing moves.
+    // Calm: routine operations must not cause a failover.
     let before = invariants::stays::holders(world);
     let end = faults::everyday(world, healed);
     play_until(world, end);
-    // Of two voters each is needed: where one is switched off the other has to shoot it in time, or lets go.
+    // In a fence pair, a node must fence a powered-off peer in time or release the lease.
     if world.profile.clocks_hold() && !world.profile.fence_votes {
         invariants::stays::check(world, &before);
     }

@@ -1,11 +1,11 @@
-//! Everything that can be made wrong on purpose, to see that it is found: rules of the core (`hotspare_core::fault`) and
-//! of what surrounds it. `hotspare-sim --faults` takes them one at a time and writes tests/faults.md.
+//! Seeded faults in the core (`hotspare_core::fault`) and its environment. `hotspare-sim --faults` enables them one at
+//! a time and writes tests/faults.md.
 
 #[cfg(feature = "faults")]
 use hotspare_core::fault::Fault as F;
 use std::cell::Cell;
 
-/// What the shell, the gate, the disk and the units must do right.
+/// Seeded faults in the daemons, gate, disk and units.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ModelFault {
     PromiseNotSynced,
@@ -38,7 +38,7 @@ thread_local! {
     static OUT: Cell<Option<ModelFault>> = const { Cell::new(None) };
 }
 
-/// Whether `fault` is in force on this thread.
+/// Returns whether `fault` is enabled on this thread.
 #[must_use]
 pub fn out(fault: ModelFault) -> bool {
     OUT.get() == Some(fault)
@@ -53,7 +53,7 @@ pub enum Seeded {
 }
 
 impl Seeded {
-    /// Puts it in force on this thread; `None` takes all out.
+    /// Enables `fault` on this thread. `None` disables all faults.
     pub fn enforce(fault: Option<Seeded>) {
         OUT.set(match fault {
             Some(Seeded::Model(fault)) => Some(fault),
@@ -76,7 +76,7 @@ impl Seeded {
     }
 }
 
-/// All of them: the rule, what is done instead.
+/// Lists every fault with its rule and description.
 #[must_use]
 pub fn all() -> Vec<(Seeded, &'static str, &'static str)> {
     use ModelFault as M;

@@ -1,4 +1,4 @@
-//! Fencing: a power switch that works, fails, or works and does not say so (docs/protocol.md).
+//! Models a fence device that succeeds, fails, or succeeds without confirming it (docs/protocol.md).
 
 use crate::cluster::{Happening, World, id, index};
 use crate::node::span;
@@ -18,7 +18,7 @@ impl World {
         })
     }
 
-    /// A node shoots: its agent takes a while.
+    /// Starts a fence action.
     pub fn shoot(&mut self, by: usize, group: usize, target: Fenced) {
         crate::invariants::only_the_eligible_shoot::check(self, by, group);
         self.shot_begins(by, group, target);
@@ -44,12 +44,12 @@ impl World {
         if !self.rng.one_in(4) {
             return self.told_of_shot((by, boot), group, target, proven);
         }
-        // It takes long to read that back, and somebody may have pressed the button meanwhile.
+        // Reading the state back is slow, and the node may be powered on meanwhile.
         let after = self.rng.below(span(self.profile.lease) * 6);
         self.at(self.now + after, Happening::ShotTold { by, boot, group, target, proven });
     }
 
-    /// Whoever asked hears of it, when it can.
+    /// Delivers the result to the node that requested the fence action.
     pub fn told_of_shot(&mut self, (by, boot): (usize, u64), group: usize, target: Fenced, proven: bool) {
         let node = &self.nodes[by];
         let goes_on = node.stopped_until.max(node.asleep_until);

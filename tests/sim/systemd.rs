@@ -32,7 +32,7 @@ pub struct Deps {
     fails: Vec<Unit>,
 }
 
-/// All units and how they hang together.
+/// All units and their dependencies.
 #[derive(Clone, Debug, Default)]
 pub struct Graph {
     pub names: Vec<String>,
@@ -41,7 +41,7 @@ pub struct Graph {
     pub transient: Vec<Unit>,
     /// AssertPathExists= on the file that the gate makes.
     pub behind_gate: Vec<Unit>,
-    /// ConditionPathExists= on it as well: a start elsewhere is skipped, and nobody's failure.
+    /// Units that also have ConditionPathExists=, whose start is skipped without an error.
     pub skipped: Vec<Unit>,
 }
 
@@ -154,14 +154,14 @@ pub enum Kind {
     Verify,
 }
 
-/// What happens to jobs that are in the way.
+/// How conflicting jobs are handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     Replace,
     Fail,
 }
 
-/// What the machine must do for process 1.
+/// An action that the simulated machine performs for systemd.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act {
     Start(Unit),
@@ -175,7 +175,7 @@ struct Job {
     order: u64,
 }
 
-/// Process 1 of one machine.
+/// The systemd instance of one machine.
 #[derive(Clone, Debug)]
 pub struct Manager {
     states: Vec<State>,
@@ -235,7 +235,7 @@ impl Manager {
         self.states[unit] == State::Active
     }
 
-    /// What was decided since the last call.
+    /// Takes the pending actions.
     pub fn acts(&mut self) -> Vec<Act> {
         std::mem::take(&mut self.acts)
     }
@@ -275,7 +275,7 @@ impl Manager {
         let fresh = Job { kind, running: false, order: self.order };
         match self.jobs.get_mut(&unit) {
             Some(old) if old.kind == kind || (old.kind == Kind::Start && kind == Kind::Verify) => {}
-            Some(old) => *old = fresh, // the old one is cancelled; nobody is told of a failure
+            Some(old) => *old = fresh, // cancelling a job is not a failure
             None => {
                 self.jobs.insert(unit, fresh);
             }
@@ -358,7 +358,7 @@ impl Manager {
         }
     }
 
-    /// The job of `unit` ends by "dependency": whoever needs it fails as well, and its OnFailure is started.
+    /// Fails a job with the result "dependency", propagates the failure and starts OnFailure=.
     fn fail_job(&mut self, graph: &Graph, unit: Unit) {
         let Some(job) = self.jobs.remove(&unit) else { return };
         self.fail_dependents(graph, unit);
@@ -419,7 +419,7 @@ impl Manager {
         }
     }
 
-    /// `unit` has stopped; `failed` if nobody asked for it.
+    /// Records that `unit` has stopped. `failed` means that the stop was not requested.
     pub fn stopped(&mut self, graph: &Graph, unit: Unit, failed: bool) {
         let asked = self.jobs.get(&unit).is_some_and(|job| job.kind == Kind::Stop && job.running);
         self.states[unit] = if failed && !asked { State::Failed } else { State::Inactive };
@@ -441,7 +441,7 @@ impl Manager {
         self.run(graph);
     }
 
-    /// Units in the order of the graph, with states, for the story.
+    /// Formats the unit states for the trace.
     #[must_use]
     pub fn describe(&self, graph: &Graph) -> String {
         let units = graph.names.iter().zip(&self.states).filter(|(_, state)| **state != State::Inactive);
@@ -540,7 +540,7 @@ impl Transaction {
         }
     }
 
-    /// What nobody needs any more goes.
+    /// Removes jobs that no other job needs.
     fn collect(&mut self, anchor: usize) {
         loop {
             let idle = (0..self.jobs.len())

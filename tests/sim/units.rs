@@ -19,13 +19,14 @@ const FILES: [(&str, &str); 14] = golden![
 ];
 const ASSERT: &str =
     "ConditionPathExists=/run/hotspare-gate/default.open\nAssertPathExists=/run/hotspare-gate/default.open";
-/// With the user's own service enabled in it, as its package left it, and without: what is wanted twice hides what is wanted once.
+/// multi-user.target with and without the service enabled. Both are tested, because one dependency can hide a missing
+/// one.
 const AROUND: [(&str, &str); 2] = [
     ("multi-user.target", "Wants=hotspare-enter.service web.service"),
     ("multi-user.target", "Wants=hotspare-enter.service"),
 ];
 
-/// The units that the machine does something for.
+/// The units that the simulator implements.
 #[derive(Clone, Debug)]
 pub struct Units {
     pub graph: Graph,
@@ -35,7 +36,7 @@ pub struct Units {
     pub gate: Unit,
     pub prove: Unit,
     pub up: Unit,
-    /// Says to the one after it that the services are up.
+    /// Signals that the services are up.
     pub served: Unit,
     pub address: Unit,
     pub enter: Unit,
@@ -47,10 +48,10 @@ pub struct Units {
     pub give_up: Vec<Unit>,
 }
 
-/// A line of a unit: what the unit is called, what it says, and what it says instead.
+/// A change to a unit file: the unit's name, the original line and its replacement.
 type Wrong = (&'static str, &'static str, &'static str);
 
-/// The lines that the seeded fault in force changes.
+/// Returns the changes for the enabled seeded fault.
 fn wrong_lines() -> Vec<Wrong> {
     use ModelFault as F;
     let table = [

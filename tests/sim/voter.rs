@@ -1,4 +1,4 @@
-//! What `bins/arbiter` does around the voter: its disk, its memory in /run, and how it joins.
+//! Models `bins/arbiter`: the register on disk, the state in /run, and joining.
 
 use crate::cluster::{World, id};
 use crate::node::Disk;
@@ -67,7 +67,7 @@ impl World {
                     if let FromVoter::Renewed { granted: true, credit: true, .. } = message
                         && let Some((ballot, value)) = self.nodes[node].parts[group].register.accepted
                     {
-                        // F3: what it accepted before the other was proven to be off is chosen by its voice alone, too.
+                        // F3: a value accepted before the peer was fenced is also chosen by this vote alone.
                         let majority = hotspare_core::majority(self.profile.voters);
                         self.ledger[group].note((1 - node, self.now), ballot, value, majority);
                     }
@@ -86,7 +86,7 @@ impl World {
         let only_promise = part.register.accepted == register.accepted;
         let longer = part.voter.as_ref().is_some_and(|voter| voter.owes_longer(stamp));
         if !only_promise {
-            // The lease of another's value takes the place of the former, once somebody is told of it.
+            // The new value's lease replaces the old one once the reply is sent.
             part.owes.take_if(|((holder, _), _)| register.accepted.is_none_or(|(_, value)| value.holder != *holder));
         }
         let skip = if only_promise { ModelFault::PromiseNotSynced } else { ModelFault::ValueNotSynced };
@@ -152,7 +152,7 @@ impl World {
                 part.owed_until = returns.then(|| began.plus(owed.quarantine()));
                 part.disk_lease = owed.lease;
                 if returns {
-                    // As any start of a voter does; it also mends a byte that has rotted meanwhile.
+                    // Every start rewrites the register, which repairs a corrupt byte.
                     part.disk.write(&Kept { boot, lease: owed.lease, ..kept }, SLOT);
                 }
                 self.nodes[node].parts[group].joining = Some(joining);
@@ -178,7 +178,7 @@ impl World {
         }
     }
 
-    /// A voter that has not joined does what it has to.
+    /// Executes the commands of a joining voter.
     fn join(&mut self, node: usize, group: usize, commands: Vec<JoinCommand>) {
         for command in commands {
             match command {
@@ -194,7 +194,8 @@ impl World {
         let voters = Some(self.list(node).digest());
         let lease = if owed.is_some() { self.nodes[node].parts[group].disk_lease } else { table.lease };
         self.stats.fsyncs += 1;
-        // A byte that has rotted and a write that is torn are two faults at once: then a register is refused, and that is another story.
+        // A corrupt byte plus a torn write is a double fault that makes the register unusable. That case is tested
+        // separately.
         let torn = self.faults_on && self.rng.one_in(40) && self.nodes[node].parts[group].disk.whole();
         let whole = if torn { usize::try_from(self.rng.below(SLOT as u64)).expect("small") } else { SLOT };
         let part = &mut self.nodes[node].parts[group];
@@ -208,7 +209,7 @@ impl World {
             return;
         }
         part.register = register;
-        // Whoever is recorded now, its predecessor's tenure is over: a lease of that one which a former life granted is, too.
+        // A new recorded holder ends any forgotten lease of its predecessor.
         part.owes.take_if(|((holder, _), _)| register.accepted.is_some_and(|(_, value)| value.holder != *holder));
         let fellow = id(1 - node.min(1));
         let heard = part.joining.take().and_then(|joining| joining.boot_of(fellow));
@@ -219,7 +220,7 @@ impl World {
         part.memory = Some(*voter.memory());
         part.voter = Some(voter);
         if let Some((ballot, value)) = register.accepted {
-            // What it takes over it stands for: as if the accept had come late.
+            // Adopting a value is equivalent to a delayed accept.
             self.ledger[group].note((node, self.now), ballot, value, hotspare_core::majority(self.profile.voters));
         }
         if self.spoilt == Some(node) && self.nodes[node].parts.iter().all(|part| part.voter.is_some()) {
@@ -231,7 +232,7 @@ impl World {
         });
     }
 
-    /// One voter tells another what it knows, or hears it.
+    /// Handles a message from a peer voter.
     pub fn fellow(&mut self, node: usize, group: usize, from: NodeId, message: VoterMessage) {
         let part = &mut self.nodes[node].parts[group];
         let (stage, register) = match (&part.joining, &part.voter) {

@@ -1,7 +1,7 @@
-//! `lab-blocks`: a disk under load, and what must be on it. A client asks for random writes, discards, flushes and reads, several at a time, and
-//! knows of each sector what it may hold: the write that was answered last, and those since that nobody has answered.
+//! `lab-blocks` issues concurrent random writes, discards, flushes and reads, and verifies the results. A sector must
+//! hold its last acknowledged write or a later unacknowledged one.
 //!
-//! Ranges never overlap while they are under way, but their sectors share pages. What was read once is there from then on.
+//! In-flight ranges never overlap, but they can share pages. A value that has been read must persist.
 
 use hotspare_core::rng::Rng;
 use nix::errno::Errno;
@@ -21,24 +21,24 @@ const USAGE: &str = "lab-blocks serve DEVICE PORT            does what it is ask
 lab-blocks ask ADDRESS:PORT FILE SEED   until SIGTERM; FILE has what may be in each sector, from one time to the next
 lab-blocks check ADDRESS:PORT FILE      reads everything, which must be as FILE says, and is noted there";
 const SECTOR: usize = 512;
-/// The most that is asked for at a time, in sectors: more than a volume takes in one request.
+/// The largest request in sectors, which exceeds the volume's maximum request size.
 const MOST: u64 = 4096;
 const CLIENTS: u64 = 6;
-/// A silent server is one without power, or a volume that waits for its other copy.
+/// The request timeout. The server may have lost power or be waiting for a replica.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How long a volume may be without somebody who serves it.
+/// The longest tolerated outage.
 const OUTAGE: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Act {
-    /// The first of a connection: `number` is how many the client has had, and nothing of the earlier ones is done any more.
+    /// Opens a connection. `number` is its generation, and requests from earlier connections are cancelled.
     Begin,
     Size,
     Read,
     Write,
-    /// Zeros, by the kernel's word.
+    /// Zeroes a range through the kernel.
     Zero,
-    /// Zeros, by the volume's.
+    /// Discards a range, which the volume must zero.
     Discard,
     Flush,
 }
@@ -77,7 +77,7 @@ fn bytes(sectors: u64) -> usize {
     usize::try_from(sectors).expect("small") * SECTOR
 }
 
-/// Memory that a disk can be read into past the page cache.
+/// An aligned buffer for direct I/O.
 struct Buffer(Vec<u8>, usize);
 
 impl Buffer {
@@ -116,7 +116,7 @@ fn act(disk: &File, device: &str, request: Request) -> io::Result<Vec<u64>> {
             disk.read_exact_at(buffer.bytes(), from)?;
             let number = |(sector, found): (u64, &[u8; SECTOR])| {
                 let number = u64::from_be_bytes(*found.first_chunk().expect("longer"));
-                // Half a sector, or one from elsewhere, is no write of anybody.
+                // A torn or misplaced sector matches no write.
                 if *found == content(number, sector) { number } else { u64::MAX }
             };
             return Ok((at..).zip(buffer.bytes().as_chunks().0).map(number).collect());
@@ -155,7 +155,7 @@ fn answer(wire: &TcpStream, device: &str, turns: &[Mutex<u64>]) -> io::Result<()
     let (mut disk, mut life) = (direct(false)?, 0);
     loop {
         let request = Request::receive(wire)?;
-        // One at a time of each client, also if it has hung up on an earlier one.
+        // Serialise each client's requests, including those from a closed connection.
         let turn =
             turns.get(usize::try_from(request.client).unwrap_or(usize::MAX)).ok_or(io::ErrorKind::InvalidData)?;
         let mut newest = turn.lock().expect("not poisoned");
@@ -191,7 +191,7 @@ fn serve(device: &str, port: u16) -> io::Result<()> {
     Ok(())
 }
 
-/// A client's way to whoever serves the disk.
+/// A client's connection to the primary.
 struct Way<'a> {
     target: &'a str,
     client: u64,
@@ -201,7 +201,7 @@ struct Way<'a> {
 
 impl Way<'_> {
     fn new(target: &str, client: u64) -> Way<'_> {
-        // Later ones of the same client begin behind this one's lives.
+        // Later runs of the same client use higher generations.
         let lives = std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs()) << 20;
         Way { target, client, lives, wire: None }
     }
@@ -217,7 +217,7 @@ impl Way<'_> {
         Ok(wire)
     }
 
-    /// Waits for a connection: nothing that was asked for before is under way then.
+    /// Waits for a connection: nothing that was asked for before is in flight then.
     fn begin(&mut self) -> io::Result<&TcpStream> {
         let began = Instant::now();
         while self.wire.is_none() {
@@ -230,7 +230,7 @@ impl Way<'_> {
         Ok(self.wire.as_ref().expect("just made"))
     }
 
-    /// `None`: nobody knows whether it was done.
+    /// Sends a request. Returns `None` if its outcome is unknown.
     fn ask(&mut self, act: Act, number: u64, place: &Range<u64>) -> io::Result<Option<Vec<u64>>> {
         let (client, at, len) = (self.client, place.start, place.end - place.start);
         let wire = self.begin()?;
@@ -244,11 +244,11 @@ impl Way<'_> {
     }
 }
 
-/// What may be in each sector.
+/// The values that each sector may hold.
 struct Known {
     sectors: Vec<Vec<u64>>,
     number: u64,
-    /// Where it is written to this time: what was written before is not under way when something happens.
+    /// The range written in this run, so that older data is at rest during a fault.
     part: Range<u64>,
     busy: Vec<Range<u64>>,
     /// How many there were of each act, and how many of all had no answer.
@@ -277,7 +277,7 @@ impl Known {
         std::fs::write(file, self.sectors.iter().map(line).collect::<String>())
     }
 
-    /// Something that touches nothing that is under way.
+    /// Picks a request that does not overlap any in-flight request.
     fn choose(&mut self, rng: &mut Rng) -> (Act, u64, Range<u64>) {
         loop {
             let act = ACTS[[2, 2, 2, 3, 3, 3, 3, 3, 3, 4, 5, 6][usize::try_from(rng.below(12)).expect("small")]];
@@ -347,7 +347,7 @@ fn ask(target: &str, file: &str, seed: u64) -> io::Result<()> {
             scope.spawn(move || {
                 if let Err(error) = client(number) {
                     eprintln!("lab-blocks: {error}");
-                    std::process::exit(1); // while it is as it was found
+                    std::process::exit(1); // preserve the disk's state
                 }
             });
         }

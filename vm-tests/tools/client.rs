@@ -1,8 +1,7 @@
-//! `lab-client ADDRESS:PORT --out FILE [--history FILE]`: asks a web server every 2 ms who it is, until it is told to stop, and says what a
-//! client saw: the longest gap between two answers, and which nodes answered, in order.
+//! `lab-client ADDRESS:PORT --out FILE [--history FILE]` sends an HTTP request every 2 ms until it is stopped. It
+//! reports the longest gap between responses and the sequence of nodes that responded.
 //!
-//! Each question is a connection of its own, many may be under way. A clock that all nodes share (they run on one
-//! kernel) stamps each answer, so that the outage can be laid over the journals.
+//! Each request uses its own connection. All nodes share one kernel clock, so timestamps match their journals.
 
 use std::collections::BTreeMap;
 use std::io::Write;

@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
-/// So many operations are shown of a history that no order explains.
+/// The number of operations shown around a violation.
 const AROUND: usize = 20;
 
 /// One operation on a register.
@@ -22,7 +22,7 @@ pub struct Operation {
     pub to: u64,
 }
 
-/// What may be true at an instant: the value, and which of the operations under way have taken effect.
+/// What may be true at an instant: the value, and which of the operations in flight have taken effect.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Config {
     value: Option<usize>,
@@ -95,7 +95,7 @@ fn see(mut config: Config, read: usize, value: usize) -> Config {
     config
 }
 
-/// What was answered last before `odd` was, and what nobody answered: a person sees at a glance what is odd about it.
+/// Returns the completed operations just before `odd`, and all pending ones.
 fn around<'a>(history: &'a [Operation], odd: &'a Operation) -> impl Iterator<Item = String> + 'a {
     let mut before: Vec<&Operation> = history.iter().filter(|other| other.from <= odd.to).collect();
     before.sort_by_key(|other| if other.to == u64::MAX { other.from } else { other.to });

@@ -1,4 +1,4 @@
-//! As much of NBD as a test needs: whole blocks of a volume, by number.
+//! A minimal NBD client for tests.
 
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 pub const BLOCK: usize = 4096;
 
-/// How the lab's programs end.
+/// Converts a result into an exit status.
 pub fn end(program: &str, done: io::Result<()>) -> ExitCode {
     match done {
         Ok(()) => ExitCode::SUCCESS,
@@ -17,7 +17,7 @@ pub fn end(program: &str, done: io::Result<()>) -> ExitCode {
     }
 }
 
-/// What is asked for; the numbers of the protocol.
+/// NBD command codes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     Read = 0,
@@ -25,14 +25,14 @@ pub enum Kind {
     Flush = 3,
 }
 
-/// A connection to a volume's socket, on which several requests may be under way.
+/// A connection to a volume's socket, on which several requests may be in flight.
 pub struct Volume(UnixStream);
 
 impl Volume {
     /// A connection, and how many bytes there are.
     ///
     /// # Errors
-    /// No socket, or nobody who speaks at it.
+    /// The connection or the handshake failed.
     pub fn open(path: &str) -> io::Result<(Volume, u64)> {
         let mut wire = UnixStream::connect(path)?;
         let mut greeting = [0; 18];
@@ -45,7 +45,7 @@ impl Volume {
     }
 
     /// # Errors
-    /// Nobody is there any more.
+    /// The connection is closed.
     pub fn ask(&mut self, kind: Kind, handle: u64, place: u64, data: &[u8]) -> io::Result<()> {
         let length = if kind == Kind::Flush { 0 } else { 4096_u32 };
         let at = place * BLOCK as u64;
@@ -57,7 +57,7 @@ impl Volume {
     /// The handle of a request that was done.
     ///
     /// # Errors
-    /// What the volume said to it, or that nobody is there any more.
+    /// The request failed or the connection is closed.
     pub fn answer(&mut self) -> io::Result<u64> {
         let mut reply = [0; 16];
         self.0.read_exact(&mut reply)?;

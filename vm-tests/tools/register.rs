@@ -1,8 +1,7 @@
-//! `lab-register`: numbers that are kept on a volume, and people who write and read them over the cluster's address. What they were told is a
-//! history for `lab-history`.
+//! `lab-register` serves integer registers from a volume, and runs clients that record a history for `lab-history`.
 //!
-//! A write whose answer never came may take effect at any later time, so nobody writes to its register any more (the search for an order would
-//! have to try it everywhere); what is in it is read until the end.
+//! An unacknowledged write can take effect at any later time. Its register is only read from then on, which keeps the
+//! linearizability search small.
 
 use hotspare_lab::{BLOCK, Kind, Volume, end};
 use std::io::{self, BufRead, BufReader, Write};
@@ -17,13 +16,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const USAGE: &str = "lab-register serve SOCKET PORT         keeps a number in each block of the volume at SOCKET
 lab-register ask ADDRESS:PORT HISTORY  writes and reads until SIGTERM, then reads everything once more and writes HISTORY";
-/// Who write and read the newest register; one more reads older ones.
+/// The number of clients on the newest register. One more client reads older registers.
 const WRITERS: u64 = 3;
 /// How long an answer is waited for.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Between two questions of one client.
+/// The delay between a client's requests.
 const PAUSE: Duration = Duration::from_millis(2);
-/// The same where nobody answers.
+/// The delay while the server is unreachable.
 const PAUSE_ALONE: Duration = Duration::from_millis(100);
 
 /// Answers one client: `read KEY` and `write KEY NUMBER`, a line each.
@@ -97,7 +96,7 @@ impl Client {
         Client { target, wire: None, shared: shared.clone() }
     }
 
-    /// One question and its answer. `None`: nobody was there to be asked.
+    /// Sends one request. Returns `None` if no connection could be made.
     fn exchange(&mut self, line: &str) -> Option<io::Result<u64>> {
         if self.wire.is_none() {
             let wire = TcpStream::connect_timeout(&self.target, PATIENCE).ok()?;

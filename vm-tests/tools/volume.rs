@@ -1,5 +1,5 @@
-//! `lab-volume`: a user of a volume, over its NBD socket. Writes numbered records, with a flush now and then, and notes in a file how far
-//! it was answered; checks that everything up to a number is there.
+//! `lab-volume` writes numbered records over a volume's NBD socket and saves the last acknowledged number. It can then
+//! verify that all records up to that number exist.
 //!
 //! Record n goes to place n modulo [`PLACES`], so each place must hold the newest record that was acknowledged for it, or a newer one.
 
@@ -10,7 +10,7 @@ use std::process::ExitCode;
 
 /// 8 MiB: two extents.
 const PLACES: u64 = 2048;
-/// Records that are under way at a time.
+/// Records that are in flight at a time.
 const DEPTH: u64 = 16;
 const USAGE: &str = "lab-volume find SOCKET FILE   notes in FILE.found what is there, and renames FILE to FILE.before
 lab-volume write SOCKET FILE  writes until it is killed or fails; FILE holds the number that was acknowledged last

@@ -1,8 +1,8 @@
-//! Who has the data (D0 to D6, D8): the set of whole copies, every interleaving at small bounds, and no clock at all. Any number of
-//! nodes may believe that they lead at the same time, for ever: what was acknowledged stays.
+//! A model of the in-sync set (D0 to D6, D8) without clocks. Acknowledged writes must survive even if several nodes
+//! consider themselves primary indefinitely.
 //!
-//! The register is taken for what the other model shows it to be: the value that a ballot finds is the one that was chosen last, or
-//! the one that was proposed last and may still be chosen; in the second case it may have been seen, and if not, it is dead.
+//! It relies on the result of the register model: a ballot finds either the last chosen value or a pending proposal. A
+//! pending proposal that the ballot does not find can no longer be chosen.
 
 use stateright::{Model, Property};
 
@@ -15,7 +15,7 @@ const fn only(node: u8) -> Set {
     1 << node
 }
 
-/// Epoch, holder, revision, whole copies.
+/// Epoch, holder, revision and in-sync set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Value {
     epoch: u8,
@@ -24,27 +24,27 @@ pub struct Value {
     set: Set,
 }
 
-/// What a node that leads, or thinks so, knows.
+/// The state of a node that considers itself primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Leads {
     epoch: u8,
-    /// What was chosen last, as far as it knows; what may have been since; what it wants.
+    /// The last set known to be chosen. The next fields are the possibly chosen and the requested set.
     known: Set,
     maybe: Set,
     wanted: Set,
-    /// What each other copy has, as it was told.
+    /// The writes that each replica has confirmed.
     has: [Set; NODES as usize],
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct State {
     chosen: Value,
-    /// Proposed and neither chosen nor dead; by whom, if that one still listens.
+    /// A pending proposal and its proposer, if that node is still waiting for it.
     open: Option<(u8, Value)>,
     leads: [Option<Leads>; NODES as usize],
-    /// Chosen, and its proposer has still to hear of it.
+    /// Chosen values that their proposers have not learned yet.
     told: [Option<Value>; NODES as usize],
-    /// On disk: the writes, and the epoch below which nothing is taken in (D6).
+    /// The durable writes. The next field is the lowest epoch that each replica accepts (D6).
     log: [Set; NODES as usize],
     fence: [u8; NODES as usize],
     acked: Set,
@@ -54,7 +54,7 @@ pub struct State {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
-    /// A ballot finds what was chosen, or what is open; then it proposes.
+    /// A ballot reads the chosen or the pending value, then proposes.
     Ballot(u8, bool),
     Choose,
     Learn(u8),
@@ -65,18 +65,18 @@ pub enum Action {
     Crash(u8),
 }
 
-/// The rules, and what may be left out of them.
+/// The model, with a switch for each rule.
 #[derive(Clone, Debug)]
 pub struct Copies {
     pub ballots: u8,
     pub writes: u8,
-    /// D1: what may be chosen counts.
+    /// D1: writes wait for every set that may be chosen.
     pub maybe: bool,
-    /// D3: a copy that goes is waited for until it is out of the set.
+    /// D3: writes wait for a lost replica until it has left the set.
     pub waits: bool,
-    /// D4: a copy that comes has everything first, and is waited for from the question on.
+    /// D4: a joining replica is up to date first, and writes wait for it from the time of the request.
     pub copied: bool,
-    /// D5: only a whole copy leads.
+    /// D5: only an in-sync replica is promoted.
     pub whole: bool,
     /// D6: old epochs are refused.
     pub fenced: bool,
@@ -106,7 +106,7 @@ impl Copies {
                 leads.maybe |= leads.wanted | base.set;
                 Value { rev: base.rev + u8::from(changed), set: leads.wanted, ..base }
             }
-            Some(_) => return None, // it hears of a later epoch, and leads no more
+            Some(_) => return None, // a later epoch demotes this node
             None if base.set & only(me) == 0 && self.whole => return None,
             None => Value { epoch: base.epoch + 1, holder: me, rev: 0, set: base.set },
         };
@@ -118,7 +118,7 @@ impl Copies {
     fn learn(state: &mut State, me: u8) -> Option<()> {
         let value = state.told[usize::from(me)].take()?;
         if state.fence[usize::from(me)] > value.epoch {
-            return None; // D6: its own copy has heard of a later epoch
+            return None; // D6: the local replica has seen a later epoch
         }
         let own = &mut state.leads[usize::from(me)];
         match own {
@@ -216,7 +216,7 @@ impl Model for Copies {
             Action::Crash(me) => {
                 state.leads[usize::from(me)] = None;
                 state.told[usize::from(me)] = None;
-                // Who asked is gone: nobody learns from the answers.
+                // The proposer is gone, so the replies are discarded.
                 if let Some((proposer, _)) = state.open.as_mut().filter(|(proposer, _)| *proposer == me) {
                     *proposer = NODES;
                 }

@@ -1,5 +1,5 @@
-//! `hotspare-model [--seconds N] [register|copies]`: checks every state within small bounds; then leaves out a rule at a time and makes sure that
-//! this is noticed.
+//! `hotspare-model [--seconds N] [register|copies]` checks every state within small bounds. It then disables one rule
+//! at a time and verifies that a property fails.
 
 mod copies;
 mod model;
@@ -16,7 +16,7 @@ fn number(name: &str, default: u64) -> u64 {
     at.and_then(|at| args.get(at + 1)).and_then(|value| value.parse().ok()).unwrap_or(default)
 }
 
-/// What a checker asks of a model's states, or of its actions.
+/// The bounds that the checker requires of states and actions.
 trait Part: Clone + PartialEq + std::fmt::Debug + std::hash::Hash + Send + Sync {}
 impl<T: Clone + PartialEq + std::fmt::Debug + std::hash::Hash + Send + Sync> Part for T {}
 
@@ -24,14 +24,14 @@ impl<T: Clone + PartialEq + std::fmt::Debug + std::hash::Hash + Send + Sync> Par
 trait Shared: Model<State: Part, Action: Part> + Send + Sync {}
 impl<M: Model<State: Part, Action: Part> + Send + Sync> Shared for M {}
 
-/// Everything within the bounds of the register's model.
+/// Checks the register model exhaustively.
 fn exhaust(bounds: &Register, must_see: &[&str], limit: Duration) -> bool {
     let Register { ballots, rounds, lives, .. } = bounds;
     let name = format!("ballots up to {ballots}, rounds up to {rounds}, lives up to {lives}");
     see_all(&name, bounds.clone(), must_see, limit)
 }
 
-/// True if all of `model` was seen, `must_see` in it, and nothing is broken.
+/// Returns true if the search was exhaustive, reached every `must_see` property and found no violation.
 fn see_all<M>(name: &str, model: M, must_see: &[&str], limit: Duration) -> bool
 where
     M: Shared + 'static,
@@ -61,7 +61,7 @@ where
     well
 }
 
-/// Whether a model without one of the rules breaks a promise.
+/// Returns true if a model with a disabled rule violates a property.
 fn noticed<M>(what: &str, wrong: M, limit: Duration) -> bool
 where
     M: Shared + 'static,
@@ -78,7 +78,7 @@ where
     !broken.is_empty()
 }
 
-/// The program.
+/// Runs the model checker.
 pub fn main() -> ExitCode {
     let limit = Duration::from_secs(number("--seconds", 120));
     let asked = |part: &str| std::env::args().any(|arg| arg == part);
@@ -93,7 +93,7 @@ pub fn main() -> ExitCode {
     if well { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Register, lease, parking, hand-over, and the replacement of a voter.
+/// Register, lease, parking, handover, and the replacement of a voter.
 fn register(limit: Duration) -> bool {
     let right = |ballots, rounds, lives| Register {
         ballots,
@@ -104,7 +104,7 @@ fn register(limit: Duration) -> bool {
         newest: true,
         replace: None,
     };
-    // Two bidders and renewals; then a third ballot, for what follows a hand-over.
+    // Two bidders and renewals; then a third ballot, for what follows a handover.
     let renewals = right(2, 2, 0);
     let successions = right(3, 0, 1);
     let parks = "a parked bid waits behind a lease";
@@ -132,7 +132,7 @@ fn register(limit: Duration) -> bool {
     well
 }
 
-/// The set of whole copies.
+/// Checks the model of the in-sync set.
 fn copies(limit: Duration) -> bool {
     let mut well = true;
     let right = Copies::RIGHT;

@@ -1,10 +1,10 @@
-//! Register, lease, parking, hand-over and the replacement of a voter (V8, H10) with three voters and two proposers, every interleaving at small bounds.
+//! Register, lease, parking, handover and the replacement of a voter (V8, H10) with three voters and two proposers, every interleaving at small bounds.
 //!
-//! What was asked once may arrive at any voter at any later time, again and again, in any order, or never, also when whoever
-//! asked is long about something else. An answer is noted at once; *acting* on answers is a step of its own that may come
-//! at any later time and may ignore any of them, which is the same as answers that are late or lost. Time is not a number but what it forces: *a voter's promise for round R may end only after every belief that
-//! rests on a round up to R has ended*, and a round that has ended anywhere gives nobody a belief any more. That is what
-//! clocks within rho guarantee (`hotspare_core::timetable`), and nothing else about time is used.
+//! A request can reach any voter at any later time, repeatedly, out of order or never. Replies are recorded
+//! immediately, but acting on them is a separate step that can ignore any of them, which models delay and loss. Time
+//! appears only as an ordering constraint: a voter's grant for round R expires after every lease based on a round up to
+//! R, and a round that has expired anywhere cannot start a lease. Clocks within the drift bound guarantee this
+//! (`hotspare_core::timetable`).
 
 use stateright::{Model, Property};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,13 +12,13 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const VOTERS: usize = 3;
 pub const PROPOSERS: usize = 2;
 const MAJORITY: usize = 2;
-/// The voter whose disk may be lost once: voters are alike, so one of them will do.
+/// The voter that can lose its disk once. Voters are symmetric, so one is enough.
 const REPLACED: usize = 0;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ballot(pub u8, pub u8);
 
-/// Epoch, holder, life of the holder.
+/// Epoch, holder and incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Value(pub u8, pub u8, pub u8);
 
@@ -34,7 +34,7 @@ pub enum Request {
 pub struct Voter {
     promised: Ballot,
     accepted: Option<(Ballot, Value)>,
-    /// The lease it owes, and the round it was granted for.
+    /// The outstanding lease and the round in which it was granted.
     lease: Option<(Value, u8)>,
     released: Option<Value>,
     parked: Option<Ballot>,
@@ -42,12 +42,12 @@ pub struct Voter {
     joining: Option<VoterJoin>,
 }
 
-/// What a voter without a register has found out.
+/// The progress of a voter that is rejoining without a register.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct VoterJoin {
-    /// The lease that it owed, if only it knew.
+    /// The outstanding lease that the voter has forgotten.
     owed: Option<(Value, u8)>,
-    /// Nothing that it said in its former life counts any more.
+    /// All replies from before the disk loss have expired.
     waited: bool,
     told: BTreeMap<u8, (Ballot, Option<(Ballot, Value)>)>,
 }
@@ -70,7 +70,7 @@ pub enum Phase {
         value: Value,
         acks: BTreeSet<u8>,
     },
-    /// Acts: `sure` is the last round that a majority granted; `refresh` brings lost voters back.
+    /// Active. `sure` is the last round that a majority granted, and `refresh` updates voters that fell behind.
     Held {
         value: Value,
         sure: u8,
@@ -79,7 +79,7 @@ pub enum Phase {
         refused: bool,
         refresh: Option<(Ballot, Promises)>,
     },
-    /// Acts no more; asks the voters to name the other.
+    /// Stopped, and asking the voters to record the successor.
     Handing {
         ballot: Ballot,
         value: Value,
@@ -96,7 +96,7 @@ pub enum Phase {
 pub struct Proposer {
     phase: Phase,
     life: u8,
-    /// A predecessor told it that it is named.
+    /// The value in which a predecessor designated this node.
     named: Option<Value>,
 }
 
@@ -105,9 +105,9 @@ pub struct State {
     voters: Vec<Voter>,
     proposers: Vec<Proposer>,
     asked: BTreeSet<Request>,
-    /// The rounds of each tenure that have ended at some voter: nobody may begin to believe in them.
+    /// For each lease term, the latest round that has expired at any voter.
     ended: BTreeMap<Value, u8>,
-    /// Who accepted what, ever.
+    /// The voters that have ever accepted each proposal.
     accepted_by: BTreeMap<(Ballot, Value), BTreeSet<u8>>,
     /// The voter [`REPLACED`] has lost its disk.
     wiped: bool,
@@ -133,47 +133,47 @@ pub enum Action {
     Renew(u8),
     Refresh(u8),
     HandOver(u8),
-    /// The holder stops, proves it, and gives the lease back.
+    /// The holder stops and releases the lease.
     LetGo(u8),
-    /// A daemon is restarted: it forgets what it was about.
+    /// A daemon restarts and loses its volatile state.
     Restart(u8),
     Expire(u8),
     /// The disk of [`REPLACED`] is lost.
     Wipe,
-    /// It has waited for longer than any lease.
+    /// The rejoining voter has waited longer than any lease.
     Wait,
-    /// A fellow tells it what it knows.
+    /// A peer sends its state to the rejoining voter.
     Tell(u8),
-    /// It knows enough, and votes.
+    /// The rejoining voter starts voting.
     Join,
 }
 
-/// What is checked, and what may be left out to see that it is missed.
+/// The model's bounds, with a switch for each rule.
 #[derive(Clone, Debug)]
 pub struct Register {
     pub ballots: u8,
     pub rounds: u8,
     pub lives: u8,
-    /// V4's second half: no renewal after a higher promise to somebody else.
+    /// V4: no renewal after a higher promise to another node.
     pub v4: bool,
-    /// A successor renews before it believes.
+    /// A successor renews the lease before it acts.
     pub confirm: bool,
     /// The value under the highest ballot is built on.
     pub newest: bool,
-    /// A voter may be replaced; how.
+    /// Enables voter replacement.
     pub replace: Option<Replace>,
 }
 
-/// How a voter joins again (V8), and what may be left out of that.
+/// The rules for rejoining (V8), with a switch for each.
 #[derive(Clone, Copy, Debug)]
 pub struct Replace {
     /// It waits until its former leases are over.
     pub waits: bool,
-    /// So many fellows must have told it what they know: n - m + 1.
+    /// The number of peers whose state it needs: n - m + 1.
     pub words: usize,
     /// It takes over the newest value, and not just the highest promise.
     pub takes_value: bool,
-    /// Promises count for one lease (H10): what it has promised is over when it has waited.
+    /// Promises expire after one lease (H10).
     pub promises_end: bool,
 }
 
@@ -189,7 +189,7 @@ impl Register {
     fn deliver(&self, state: &mut State, id: u8, request: Request) -> Option<()> {
         let own = &mut state.voters[usize::from(id)];
         if own.joining.is_some() {
-            return None; // it says nothing
+            return None; // a rejoining voter does not reply
         }
         match request {
             Request::Prepare(ballot, park) => {
@@ -336,7 +336,7 @@ impl Register {
                     end(state, lease)?;
                 }
                 state.proposers.iter_mut().for_each(|own| forget(&mut own.phase, rules.promises_end));
-                // What only it and others later have accepted is not chosen: nobody can count it together any more.
+                // The lost acceptances can no longer contribute to a majority.
                 let replaced = REPLACED as u8;
                 state.accepted_by.values_mut().filter(|by| by.len() < MAJORITY).for_each(|by| {
                     by.remove(&replaced);
@@ -370,19 +370,19 @@ impl Register {
     }
 }
 
-/// A voter's promise of a lease ends: only when no belief rests on it any more, and nobody begins to believe in it later.
+/// Expires a grant, provided that no holder still relies on it.
 fn end(state: &mut State, (value, round): (Value, u8)) -> Option<()> {
     let believes = matches!(&state.proposers[usize::from(value.1)].phase,
         Phase::Held { value: own, sure, .. } if *own == value && *sure <= round);
     if believes {
-        return None; // its clocks say that it is over before ours do
+        return None; // the holder's lease must expire first
     }
     let ended = state.ended.entry(value).or_insert(round);
     *ended = (*ended).max(round);
     Some(())
 }
 
-/// So much later no answer of the voter's former life counts any more: grants by the rules of the lease, promises by H10.
+/// Expires the replies from before the disk loss: grants by the lease rules, and promises by H10.
 fn forget(phase: &mut Phase, promises_end: bool) {
     let replaced = REPLACED as u8;
     match phase {

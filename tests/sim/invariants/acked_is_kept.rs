@@ -1,5 +1,5 @@
-//! I4, I5, I6: what was acknowledged is on every copy that may lead next, and on the copy of whoever leads (D1 to
-//! D8). Holds whatever the clocks do: nothing of it rests on a lease.
+//! I4, I5, I6: every acknowledged write is on the primary and on every replica that can be promoted (D1 to D8). This
+//! holds regardless of clocks.
 
 use crate::cluster::{World, index};
 
@@ -20,7 +20,7 @@ pub fn on_ack(world: &mut World, node: usize, group: usize, length: usize) {
     check_copies(world, group);
 }
 
-/// Every copy in the set that was chosen last has everything.
+/// Checks every replica in the last chosen set.
 pub fn check_copies(world: &World, group: usize) {
     let Some(newest) = world.ledger[group].newest() else { return };
     for member in newest.copies.insync.iter().map(index) {
@@ -28,7 +28,7 @@ pub fn check_copies(world: &World, group: usize) {
     }
 }
 
-/// Whoever acquires has everything.
+/// Checks the replica of a node that acquires the lease.
 pub fn check_copy(world: &World, node: usize, group: usize) {
     let acked = &world.acknowledged[group].0;
     let log = &world.nodes[node].parts[group].replica.log;

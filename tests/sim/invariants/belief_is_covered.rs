@@ -1,5 +1,6 @@
-//! H2, V7: whenever a holder begins to believe, or believes for longer, a majority of the voters owe it their promise for at
-//! least as long in true time. That is what makes one holder: two majorities share a voter (Gray and Cheriton, Leases, 1989). Checked where a belief is published, so that no second holder has to come by to show that it was wrong.
+//! H2, V7: whenever a holder publishes a deadline, a majority of the voters has granted the lease for at least that
+//! long in real time. Because majorities overlap, this implies a single holder (Gray and Cheriton, Leases, 1989).
+//! Checking at publication finds violations even if no second holder appears.
 
 use crate::cluster::World;
 use hotspare_core::Timetable;
@@ -11,7 +12,7 @@ pub fn check(world: &World, node: usize, group: usize, tenure: &Tenure) {
     }
     let holder = &world.nodes[node];
     let end = tenure.sent.plus(Timetable::new(tenure.lease).believed());
-    // The first instant of true time at which either clock has reached the end, to a microsecond.
+    // The first instant of real time at which either clock has reached the end, to a microsecond.
     let (mut before, mut after) = (world.now, world.now + 2 * crate::node::span(tenure.lease));
     while after - before > 1_000 {
         let middle = before.midpoint(after);
@@ -24,7 +25,7 @@ pub fn check(world: &World, node: usize, group: usize, tenure: &Tenure) {
     let owed = |owes: Option<(_, u64)>| owes.is_some_and(|((to, _), until)| to == holder.id && until >= before);
     let voters = world.nodes.iter().filter(|voter| owed(voter.parts[group].owes)).count();
     if world.profile.fence_votes {
-        // F3: of two voters the holder's own is in every majority, but in one that a proof that this node is off has made.
+        // F3: in a fence pair, every majority includes the holder's voter unless the holder was fenced.
         let own = owed(holder.parts[group].owes);
         assert!(own, "belief_is_covered: node {node} believes, and its own voter does not owe it so much");
         return;

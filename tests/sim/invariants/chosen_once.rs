@@ -4,12 +4,12 @@
 use hotspare_core::{Ballot, Copies, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Who accepted what, and what has been chosen.
+/// The history of accepted and chosen values.
 #[derive(Debug, Default)]
 pub struct Ledger {
     accepted: BTreeMap<Ballot, (Value, BTreeSet<usize>)>,
     chosen: BTreeMap<Ballot, Value>,
-    /// When each was chosen, in true time.
+    /// When each was chosen, in real time.
     when: Vec<(u64, Copies)>,
 }
 
@@ -33,19 +33,19 @@ impl Ledger {
         }
     }
 
-    /// Whether the tenure of `value` has been chosen, under one ballot: a majority put together from two is none.
+    /// Whether the lease term of `value` has been chosen, under one ballot: a majority put together from two is none.
     #[must_use]
     pub fn is_chosen(&self, value: Value) -> bool {
         self.chosen.values().any(|chosen| chosen.is_of(&value))
     }
 
-    /// The copies that were the newest at some time since `since`.
+    /// Returns the in-sync sets that were current at any time after `since`.
     pub fn copies_since(&self, since: u64) -> impl Iterator<Item = &Copies> {
         let last_before = self.when.iter().rposition(|(when, _)| *when < since).unwrap_or(0);
         self.when[last_before..].iter().map(|(_, copies)| copies)
     }
 
-    /// Nobody holds what was not chosen.
+    /// Checks that a held value was chosen.
     pub fn check_holds(&self, value: Value) {
         assert!(self.is_chosen(value), "chosen_once: {value:?} is held and was not chosen");
     }

@@ -1,18 +1,18 @@
-//! H8: once the faults are over, every voter that runs stands behind the holder: none stays lost.
+//! H8: after the faults end, every running voter records the current holder.
 
 use crate::cluster::World;
 
 pub fn check(world: &World) {
     for group in 0..world.profile.groups {
         let newest = world.ledger[group].newest();
-        // Where it was created the data begins, also if the group has led without any (D0).
+        // New data starts on the node where it was created (D0).
         let begins = |value: hotspare_core::Value| {
             world.profile.data && value.holder == world.nodes[group % world.profile.candidates].id
         };
         let lacks = newest.filter(|value| begins(*value) && value.copies.generation == 0);
         assert!(lacks.is_none(), "converges: {lacks:?} has led without its data");
         if world.profile.data {
-            continue; // a change of the set that a voter missed is mended when there is a reason to (H8)
+            continue; // a missed change of the set is repaired only when needed (H8)
         }
         for (node, state) in world.nodes.iter().enumerate() {
             let part = &state.parts[group];

@@ -1,4 +1,4 @@
-//! I1: an epoch belongs to one tenure, and every tenure has a higher epoch than all before it.
+//! I1: an epoch belongs to one lease term, and every lease term has a higher epoch than all before it.
 
 use crate::invariants::no_churn::Acquired;
 use hotspare_core::Value;

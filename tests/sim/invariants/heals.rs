@@ -3,7 +3,7 @@
 use crate::cluster::World;
 use crate::node::span;
 
-/// How long healing may take: reboots of 4 L, an unclaimed tenure of 15 s, then 3 L and the slowest stop and start of
+/// How long healing may take: reboots of 4 L, an unclaimed lease term of 15 s, then 3 L and the slowest stop and start of
 /// the model.
 #[must_use]
 pub fn bound(world: &World) -> u64 {
@@ -23,7 +23,7 @@ pub fn check(world: &World) {
         assert!(serving.len() == 1, "heals: {serving:?} serve group {group} at the end: {}", all());
         for node in 0..world.profile.candidates {
             let stands_by = world.nodes[node].parts[group].manager.is_active(world.units.standby);
-            let excused = world.nodes[node].run_full; // it owes a proof that it cannot write: the others do without it
+            let excused = world.nodes[node].run_full; // it cannot write its stop proof
             assert!(serving == [node] || stands_by || excused, "heals: node {node} does nothing: {}", all());
         }
     }

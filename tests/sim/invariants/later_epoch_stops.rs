@@ -1,5 +1,5 @@
-//! H6: whoever is told, by an authenticated message, of a holder with a later epoch, is no holder any more when that
-//! message has been dealt with. Holds whatever the clocks do: it bounds what a paused machine does.
+//! H6: a holder stops as soon as it handles an authenticated message about a later epoch. This holds regardless of
+//! clocks, and limits what a paused machine can do.
 
 use crate::cluster::World;
 use hotspare_core::message::PeerMessage;

@@ -1,4 +1,4 @@
-//! The promises, one file each. Those of an instant are checked after every event, the others where they can break.
+//! The invariants, one per file. State invariants are checked after every event, and the others where they can fail.
 
 pub mod acked_is_kept;
 pub mod belief_is_covered;
@@ -27,7 +27,7 @@ pub mod taken_or_given_back;
 
 use crate::cluster::World;
 
-/// Panics with the name of the promise that is broken.
+/// Panics with the name of the violated invariant.
 pub fn check(world: &mut World) {
     no_idle_gate::check(world);
     one_role::check(world);

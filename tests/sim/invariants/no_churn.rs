@@ -1,5 +1,4 @@
-//! The role does not change hands in a loop: nobody takes it, drops it and takes it again by itself, over and over within one
-//! lease (a livelock like that was found by a seed).
+//! The primary role does not livelock: it is not repeatedly acquired and released within one lease duration.
 
 use crate::cluster::World;
 use crate::node::span;
@@ -14,5 +13,5 @@ pub fn check(world: &World, group: usize) {
     assert!(recent <= MOST, "no_churn: group {group} was taken {recent} times within one lease");
 }
 
-/// A tenure: which node, what, and when it was acquired.
+/// A lease acquisition: node, value and time.
 pub type Acquired = (usize, Value, u64);

@@ -1,9 +1,8 @@
-//! A gate stands in front of a role: where the primary target is neither active nor on its way, the gate goes as well, and
-//! with it the lease.
+//! The gate stops and releases the lease when the primary target is neither active nor starting.
 
 use crate::cluster::World;
 
-/// A transaction and a slow stop may lie between.
+/// Allows for one transaction and a slow stop.
 const PATIENCE: u64 = 12_000_000_000;
 
 pub fn check(world: &mut World) {

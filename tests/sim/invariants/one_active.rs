@@ -1,10 +1,10 @@
-//! I7: something of the role (a process in its slice, its address) is on one node at a time.
+//! I7: the group's processes and addresses are active on at most one node.
 
 use crate::cluster::World;
 use crate::node::Node;
 
 pub fn check(world: &World) {
-    // A suspended machine does nothing; what counts is that it does nothing *after* it woke up either.
+    // A suspended machine is inactive, and is checked again when it resumes.
     let awake = |node: &&Node| node.powered && world.now > node.asleep_until;
     for group in 0..world.profile.groups {
         let active = world.nodes.iter().filter(awake).filter(|node| node.parts[group].acts());

@@ -1,4 +1,4 @@
-//! I3: at most one incarnation believes that it holds, at any instant of true time.
+//! I3: at most one incarnation believes that it holds, at any instant of real time.
 //!
 //! Kleppmann, "How to do distributed locking" (2016): this is what a lease can promise under a clock-rate bound.
 

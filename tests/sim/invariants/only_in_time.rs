@@ -1,13 +1,12 @@
-//! I7: nothing of the role is on a node that may not believe in its lease any more, whatever has died or stopped there;
-//! nor does the lease client believe in it any longer. What a page once said holds, whatever it says
-//! now: a gate sleeps by what it saw last (V7).
+//! I7: neither the group nor the lease client is active beyond the lease, whichever processes have died. Every
+//! published deadline remains valid, because a gate sleeps until the last one it read (V7).
 
 use crate::cluster::World;
 use hotspare_core::lease::PhaseName;
 
 pub fn check(world: &World) {
     for (number, node) in world.nodes.iter().enumerate().filter(|(_, node)| node.candidate) {
-        // The gate looks as soon as the machine is awake; a kill takes some milliseconds.
+        // The gate runs as soon as the machine resumes, and a kill takes a few milliseconds.
         if !node.powered || world.now < node.asleep_until + 20_000_000 {
             continue;
         }

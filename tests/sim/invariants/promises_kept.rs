@@ -1,13 +1,12 @@
-//! V1, V2, V7: a voter that granted a lease promises nothing to anybody else before that lease is over in true time,
-//! however often it restarts or suspends in between; a release by the holder, of that tenure, ends it, and so does a true proof
-//! that this life of the holder is over (F1).
+//! V1, V2, V7: a voter makes no promise to another node while a lease it granted is valid in real time, even across
+//! restarts and suspends. Only the holder's release or a fencing proof (F1) ends the lease early.
 
 use crate::cluster::World;
 use crate::node::span;
 use hotspare_core::message::{Fenced, FromVoter, ToVoter};
 use hotspare_core::{NodeId, Value};
 
-/// Notes what `node` answers `to`, and what it was asked.
+/// Records a voter's reply together with the request.
 pub fn note(world: &mut World, node: usize, group: usize, to: NodeId, (asked, said): (Option<ToVoter>, FromVoter)) {
     let (now, spread) = (world.now, world.profile.clock_spread_ppm);
     let exact = world.profile.clocks_hold();
@@ -17,12 +16,12 @@ pub fn note(world: &mut World, node: usize, group: usize, to: NodeId, (asked, sa
     let mut grant = |life, lease| {
         let least = u128::from(span(lease)) * 1_000_000 / u128::from(1_000_000 + spread);
         let until = now + u64::try_from(least).expect("fits");
-        // A promise is not taken back by a shorter one to the same life.
+        // A shorter grant to the same incarnation does not shorten the lease.
         let before = part.owes.filter(|(known, _)| *known == life).map_or(0, |(_, until)| until);
         part.owes = Some((life, until.max(before)));
     };
     match (asked, said) {
-        // A late accept of a tenure that is over grants nothing.
+        // A late accept of a lease term that is over grants nothing.
         (Some(ToVoter::Accept { value, .. }), FromVoter::Accepted { lease, .. }) if !is_released(&value) => {
             grant((value.holder, value.incarnation), lease);
         }
@@ -38,7 +37,7 @@ pub fn note(world: &mut World, node: usize, group: usize, to: NodeId, (asked, sa
     }
 }
 
-/// A release that the holder itself sent, for the tenure that is recorded.
+/// A release that the holder itself sent, for the lease term that is recorded.
 pub fn release(world: &mut World, node: usize, group: usize, from: NodeId, message: &ToVoter) {
     let ToVoter::Release { epoch, incarnation } = *message else { return };
     let part = &mut world.nodes[node].parts[group];

@@ -1,4 +1,4 @@
-//! H5: no lease is given back, and no successor named, while anything of that tenure is on the node.
+//! H5: a lease is not released or handed over while any part of the group is active on the node.
 
 use crate::cluster::World;
 use hotspare_core::message::ToVoter;
@@ -6,7 +6,7 @@ use hotspare_core::message::ToVoter;
 pub fn check(world: &World, node: usize, group: usize, message: &ToVoter) {
     let part = &world.nodes[node].parts[group];
     let gives_up = match message {
-        // A late copy that names a former tenure of this node ends nothing.
+        // A delayed duplicate for an earlier term has no effect.
         ToVoter::Release { incarnation, .. } => part.life == Some(*incarnation),
         ToVoter::Accept { value, .. } => value.holder != world.nodes[node].id,
         _ => false,

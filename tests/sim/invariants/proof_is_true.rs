@@ -1,4 +1,4 @@
-//! A proof says that nothing of the tenure is on the node: it is only written when that is so.
+//! A stop proof is written only when the group is completely inactive on the node.
 
 use crate::cluster::World;
 

@@ -1,6 +1,5 @@
-//! H1: no value is proposed under two ballots before it was chosen. Where it is, half a majority of the one and half of the
-//! other look like a whole one to whoever counts who accepted the value. A holder that brings lost voters back (H8) proposes
-//! what was chosen already.
+//! H1: a value is not proposed under two ballots before it is chosen. Otherwise two minorities could be mistaken for a
+//! majority. A refresh (H8) proposes a value that was already chosen.
 
 use hotspare_core::{Ballot, Value};
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! A tenure that was released is over: no late datagram makes a voter grant it again (crates/core/src/voter.rs, Memory).
+//! A lease term that was released is over: no late datagram makes a voter grant it again (crates/core/src/voter.rs, Memory).
 
 use hotspare_core::Value;
 use hotspare_core::voter::Grant;

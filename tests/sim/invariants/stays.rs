@@ -1,10 +1,10 @@
-//! Nothing moves without a reason: in a healthy cluster neither a restart of daemons, nor a reboot of a standby, nor a
-//! user who starts `multi-user.target` or the service on a standby moves a role.
+//! Routine operations cause no failover: restarting daemons, rebooting a standby, or starting `multi-user.target` or
+//! the service on a standby.
 
 use crate::cluster::World;
 use crate::invariants::no_churn::Acquired;
 
-/// Who holds each group.
+/// Returns the holder of each group.
 #[must_use]
 pub fn holders(world: &World) -> Vec<Option<Acquired>> {
     world.acquired.iter().map(|acquired| acquired.last().copied()).collect()

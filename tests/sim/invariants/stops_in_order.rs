@@ -1,6 +1,5 @@
-//! When process 1 stops the gate, everything behind it has stopped before, in its own way and time.
-//! The proof finds nothing to kill. (It kills what it finds: this is not about safety, it is about a database that was stopped
-//! and one that was shot. Whoever starts a unit of the role by hand while it stops may undo that stop: docs/design.md.)
+//! When systemd stops the gate, all units of the group have already stopped cleanly, so the stop proof has nothing to
+//! kill. Starting a unit manually during the stop is an exception (docs/design.md).
 
 use crate::cluster::World;
 use hotspare_core::lease::Ended;

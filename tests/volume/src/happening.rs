@@ -1,11 +1,11 @@
-//! What will happen in a world, and when.
+//! The simulator's scheduled events.
 
 use crate::disk::Cell;
 use crate::record::Change;
 use hotspare_core::{Epoch, NodeSet, Noted};
 use hotspare_volume::message::{ToPrimary, ToReplica};
 
-/// What will happen.
+/// A scheduled event.
 #[derive(Debug)]
 pub enum Happening {
     Tick {
@@ -57,7 +57,7 @@ pub enum Happening {
         change: Change,
         chosen: Option<(NodeSet, Noted)>,
     },
-    /// What the volume wants of the set is on its way to the lease client, and the answer on its way back.
+    /// An in-sync set request in transit to the lease client.
     PendingRequest {
         node: usize,
         boot: u64,
@@ -102,7 +102,7 @@ pub enum Happening {
     Fault,
 }
 
-/// What the lease client says of the set.
+/// The in-sync state that the lease client reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Told {
     pub epoch: Epoch,
@@ -117,7 +117,7 @@ pub enum Message {
     Primary(ToPrimary),
 }
 
-/// When it happens, and which comes first of two at a time.
+/// An event with its due time and a sequence number that breaks ties.
 pub(crate) struct Due(pub u64, pub u64, pub Happening);
 
 impl PartialEq for Due {

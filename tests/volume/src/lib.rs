@@ -1,8 +1,8 @@
-//! Volumes in virtual time: the production code of `crates/volume` on several nodes, their disks with volatile caches, the links between
-//! them, the voters' record, a user. One seed is one exact history.
+//! Runs the production code of `crates/volume` in virtual time, with simulated disks, links, voters and a client. A
+//! seed replays a run exactly.
 //!
-//! The record is taken for what the other simulator and the models show it to be ([`record`]); here any number of nodes may believe
-//! that they lead, for as long as they like, and no promise rests on a clock. The promises: [`invariants`].
+//! The voters are modelled by [`record`]. Several nodes can consider themselves primary at once, and none of the
+//! [`invariants`] relies on a clock.
 #![forbid(unsafe_code)]
 
 pub mod disk;

@@ -1,4 +1,4 @@
-//! What connects the copies: messages that arrive in order, connections that break.
+//! Ordered connections between replicas, which can break.
 
 use crate::disk::Cell;
 use crate::invariants;
@@ -20,7 +20,7 @@ impl World {
     pub(crate) fn arrive(&mut self, (from, to): (usize, usize), session: u64, message: Message, data: Vec<Cell>) {
         let current = self.sessions.get(&pair(from, to)) == Some(&session);
         if !current && self.rng.one_in(2) {
-            return; // what a closed connection had in its buffers may be heard, or not
+            return; // buffered data of a closed connection may or may not arrive
         }
         let peer = id(from);
         if current && matches!(message, Message::Replica(ToReplica::Copy { .. })) {

@@ -1,4 +1,4 @@
-//! The way between a volume and its node's lease client: in order, late now and then, and not alone on it.
+//! The ordered, sometimes slow connection between the engines and the lease client of a node.
 
 use crate::happening::{Happening, Told};
 use crate::world::{MS, World, id};
@@ -6,7 +6,7 @@ use hotspare_core::lease::CopyState;
 use hotspare_core::{Epoch, NodeSet, Noted};
 use hotspare_volume::{InSyncRequests, Input};
 
-/// The volume that is simulated, and the one that only has wishes.
+/// The simulated volume. Its sibling only sends in-sync requests.
 const OWN: &str = "own";
 const SIBLING: &str = "sibling";
 const FIT: CopyState = CopyState { born_here: false, fit: true };
@@ -16,14 +16,14 @@ pub enum Way {
     ToVolume,
 }
 
-/// At one node.
+/// The connection state on one node.
 pub struct Socket {
     wishes: InSyncRequests,
-    /// What arrived at the volume last: it is taken in when there is somebody to take it.
+    /// The last update received, which is applied when the engine is running.
     told: Option<Told>,
-    /// What was said to it last.
+    /// The last update sent.
     said: Option<Told>,
-    /// When the last word arrives, each way: nothing overtakes.
+    /// The arrival time of the last message in each direction, which preserves their order.
     busy_until: [u64; 2],
     /// How often the sibling has asked for something.
     asked: u64,
@@ -36,7 +36,7 @@ impl Socket {
         Socket { wishes, told: None, said: None, busy_until: [0; 2], asked: 0 }
     }
 
-    /// A new life of the volume's program.
+    /// Connects a restarted engine.
     pub fn attach(&mut self) {
         self.wishes.attach(OWN, FIT);
         (self.told, self.said) = (None, None);
@@ -44,7 +44,7 @@ impl Socket {
 }
 
 impl World {
-    /// When a word that is said now arrives.
+    /// Returns the arrival time of a message sent now.
     pub fn socket_delay(&mut self, node: usize, way: Way) -> u64 {
         let late = self.profile.late_words && self.faults_on && self.rng.one_in(6);
         let delay = self.rng.below(if late { 500 * MS } else { MS / 10 }) + 1;
@@ -53,7 +53,7 @@ impl World {
         *busy
     }
 
-    /// A wish of the volume has arrived at the lease client.
+    /// Handles an in-sync request at the lease client.
     pub fn wish(&mut self, node: usize, epoch: Epoch, (wish, noted): (u64, Noted), set: NodeSet) {
         self.nodes[node].socket.wishes.wish(OWN, epoch, wish, set);
         self.nodes[node].socket.wishes.note(OWN, epoch, noted);
@@ -71,7 +71,7 @@ impl World {
         self.tell_sets(node);
     }
 
-    /// Says what counts, where that is something new.
+    /// Sends the in-sync state to the engine if it has changed.
     pub fn tell_sets(&mut self, node: usize) {
         let this = &mut self.nodes[node];
         let Some(client) = &this.client else { return };
@@ -84,20 +84,20 @@ impl World {
         }
     }
 
-    /// That has arrived at the volume.
+    /// Receives the in-sync state at the engine.
     pub fn told(&mut self, node: usize, sets: Told) {
         self.nodes[node].socket.told = Some(sets);
         self.take_in(node);
     }
 
-    /// It is said again with each turn of the engine.
+    /// Applies the last update, as the engine does in every iteration.
     pub fn take_in(&mut self, node: usize) {
         if let Some(Told { epoch, wish, acks, chosen }) = self.nodes[node].socket.told {
             self.handle(node, Input::AckSet { epoch, wish, acks, chosen });
         }
     }
 
-    /// The other volume wants whom it wants, and its program comes and goes.
+    /// Makes the sibling volume send a random request or restart.
     pub fn sibling(&mut self, node: usize) {
         let rare = if self.faults_on { self.rng.one_in(4) } else { true };
         let Some(epoch) = self.nodes[node].client.map(|client| client.epoch).filter(|_| rare) else { return };
@@ -112,7 +112,7 @@ impl World {
             socket.wishes.gone(SIBLING);
         } else {
             socket.wishes.wish(SIBLING, epoch, socket.asked, set);
-            socket.wishes.note(SIBLING, epoch, Noted::last_of(epoch)); // its copies are always the newest
+            socket.wishes.note(SIBLING, epoch, Noted::last_of(epoch)); // its replicas are always current
         }
         self.decide(node);
     }

@@ -1,6 +1,6 @@
-//! Whoever uses the volume on the node that leads: writes, reads, flushes; and the ledger of what it was promised.
+//! The client that writes, reads and flushes on the primary.
 //!
-//! A request's tag orders all that was ever written: tenure first, then when it was asked for. So "not older than" is a comparison.
+//! Request tags are ordered by epoch and then by submission, so comparing tags compares their age.
 
 use crate::disk::{Cell, sectors};
 use hotspare_core::rng::Rng;
@@ -8,7 +8,7 @@ use hotspare_volume::geometry::SECTOR;
 use hotspare_volume::{Op, Range, Request, What};
 use std::collections::BTreeMap;
 
-/// Requests of one user at a time.
+/// The queue depth.
 const DEPTH: usize = 12;
 
 #[derive(Clone, Debug, Default)]
@@ -16,7 +16,7 @@ pub struct User {
     pub epoch: u64,
     count: u64,
     pub pending: BTreeMap<u64, Pending>,
-    /// The engine has died: what was not answered is asked again when there is another one.
+    /// The engine has died. Pending requests are resubmitted when it restarts.
     pub waits: bool,
 }
 
@@ -25,7 +25,7 @@ pub struct Pending {
     pub request: Request,
     /// When it was asked for.
     pub since: u64,
-    /// Of a flush: what could be seen when it was asked for, and nobody was writing to.
+    /// For a flush, the content of all idle sectors at the time of submission.
     pub seen: Vec<(usize, Cell)>,
 }
 
@@ -34,7 +34,8 @@ impl User {
         User { epoch, ..User::default() }
     }
 
-    /// The next request, if there are not too many under way. `overlaps`: also where another is under way; `flush`: it is one.
+    /// Returns the next request unless the queue is full. `overlaps` allows overlapping writes, and `flush` forces a
+    /// flush.
     pub fn ask(&mut self, rng: &mut Rng, cells: &[Cell], (overlaps, flush): (bool, bool), now: u64) -> Option<Request> {
         if self.pending.len() >= DEPTH {
             return None;
@@ -44,7 +45,7 @@ impl User {
         let most = if rng.one_in(20) { 128 } else { 6 };
         let total = cells.len() as u64;
         let len = (1 + rng.below(most)).min(total);
-        // Half of all goes to a few places, so that things meet.
+        // Half of the requests go to a few sectors, to provoke conflicts.
         let spread = if rng.one_in(2) { total } else { total.min(16) };
         let at = rng.below(spread).min(total - len);
         let range = Range { at: at * SECTOR, len: len * SECTOR };
@@ -64,7 +65,7 @@ impl User {
         Some(request)
     }
 
-    /// The sectors that nobody is writing to, and what is there.
+    /// Returns the sectors without an in-flight write, and their content.
     fn at_rest(&self, cells: &[Cell]) -> Vec<(usize, Cell)> {
         let mut busy = vec![false; cells.len()];
         for other in self.pending.values().filter(|other| matches!(other.request.op, Op::Write { .. })) {
@@ -73,7 +74,7 @@ impl User {
         (0..cells.len()).filter(|sector| !busy[*sector]).map(|sector| (sector, cells[sector])).collect()
     }
 
-    /// Whether a write to this sector that came before `tag` is under way.
+    /// Whether a write to this sector that came before `tag` is in flight.
     pub fn writes_to(&self, sector: usize, tag: Cell) -> bool {
         let write = |other: &Pending| {
             matches!(other.request.op, Op::Write { .. }) && sectors(other.request.range).contains(&sector)
