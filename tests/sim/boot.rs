@@ -1,6 +1,6 @@
 //! Power failure, boot and lease client startup.
 
-use crate::cluster::{Happening, World};
+use crate::cluster::{SimEvent, World};
 use crate::node::ms;
 use crate::systemd::{Kind, Mode, State};
 use hotspare_core::lease::{CopyState, Input, LeaseConfig};
@@ -11,12 +11,12 @@ impl World {
         if !self.nodes[node].powered {
             return;
         }
-        self.tell(|| format!("node {node}: power cut"));
+        self.log(|| format!("node {node}: power cut"));
         self.stats.crashes += 1;
         let units = self.units.clone();
         self.nodes[node].cut_power(&units);
         let off = self.rng.below(crate::node::span(self.profile.lease) * 4);
-        self.at(self.now + off, Happening::PowerOn(node));
+        self.at(self.now + off, SimEvent::PowerOn(node));
     }
 
     pub fn power_on(&mut self, node: usize) {
@@ -27,14 +27,14 @@ impl World {
         let (state, rng) = (&mut self.nodes[node], &mut self.rng);
         state.power_on(now, spread, rng);
         let boot = state.boot;
-        self.tell(|| format!("node {node}: boots"));
+        self.log(|| format!("node {node}: boots"));
         let (voter, lease) = (self.rng.below(ms(500)), self.rng.below(ms(500)));
-        self.at(now + voter, Happening::StartVoter { node, boot });
+        self.at(now + voter, SimEvent::StartVoter { node, boot });
         if self.nodes[node].candidate {
-            self.at(now + lease, Happening::StartLease { node, boot });
+            self.at(now + lease, SimEvent::StartLease { node, boot });
             let volumes = if self.profile.data { self.profile.groups } else { 0 };
             for group in 0..volumes {
-                self.at(now + lease, Happening::Write { node, group, boot });
+                self.at(now + lease, SimEvent::Write { node, group, boot });
             }
         }
     }
@@ -45,11 +45,11 @@ impl World {
         }
         let wakes = self.nodes[node].asleep_until;
         if self.now < wakes {
-            return self.at(wakes + ms(1), Happening::StartLease { node, boot });
+            return self.at(wakes + ms(1), SimEvent::StartLease { node, boot });
         }
         let units = self.units.clone();
         self.nodes[node].stopped_until = 0;
-        self.tell(|| format!("node {node}: lease client starts"));
+        self.log(|| format!("node {node}: lease client starts"));
         for group in 0..self.profile.groups {
             let mut candidates = self.candidates();
             candidates.rotate_left(group % self.profile.candidates);

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 /// A scheduled event.
 #[derive(Clone, Debug)]
-pub enum Happening {
+pub enum SimEvent {
     /// A packet arrives; it belongs to the session between two boots.
     Deliver {
         from: usize,
@@ -133,13 +133,13 @@ pub struct World {
     pub cut: Vec<Vec<bool>>,
     queue: BinaryHeap<Reverse<(u64, u64)>>,
     /// Events in the order of scheduling. A processed event is `None` until it reaches the front.
-    pending: VecDeque<Option<Happening>>,
+    pending: VecDeque<Option<SimEvent>>,
     /// How many have left `pending`.
     past: u64,
     pub faults_on: bool,
     pub stats: Stats,
     /// The trace of the run, if tracing is enabled.
-    pub story: Option<Vec<String>>,
+    pub trace: Option<Vec<String>>,
     /// Every lease term that was acquired, for each group.
     pub acquired: Vec<Vec<crate::invariants::no_churn::Acquired>>,
     pub ledger: Vec<crate::invariants::chosen_once::Ledger>,
@@ -152,12 +152,12 @@ pub struct World {
     /// The ID of the last write.
     pub written: u64,
     /// The voter whose disk is permanently corrupt, if any.
-    pub spoilt: Option<usize>,
+    pub corrupted: Option<usize>,
     depth: u32,
 }
 
 impl World {
-    pub fn new(profile: Profile, seed: u64, story: bool) -> World {
+    pub fn new(profile: Profile, seed: u64, trace: bool) -> World {
         let mut rng = Rng::new(seed);
         let (n, groups) = (profile.voters, profile.groups);
         let units = Rc::new(Units::load(seed % 4 != 3));
@@ -181,7 +181,7 @@ impl World {
             past: 0,
             faults_on: true,
             stats: Stats::default(),
-            story: story.then(Vec::new),
+            trace: trace.then(Vec::new),
             acquired: vec![Vec::new(); groups],
             ledger,
             proposals,
@@ -189,12 +189,12 @@ impl World {
             proofs: Default::default(),
             acknowledged: (0..groups).map(|_| Default::default()).collect(),
             written: 0,
-            spoilt: None,
+            corrupted: None,
             depth: 0,
         };
         for node in 0..n {
             let at = world.rng.below(ms(3000));
-            world.at(at, Happening::PowerOn(node));
+            world.at(at, SimEvent::PowerOn(node));
         }
         world
     }
@@ -209,21 +209,21 @@ impl World {
         self.profile.lease * 3
     }
 
-    pub fn at(&mut self, when: u64, what: Happening) {
+    pub fn at(&mut self, when: u64, what: SimEvent) {
         let order = self.past + self.pending.len() as u64;
         self.queue.push(Reverse((when.max(self.now), order)));
         self.pending.push_back(Some(what));
     }
 
-    pub fn tell(&mut self, text: impl FnOnce() -> String) {
+    pub fn log(&mut self, text: impl FnOnce() -> String) {
         let now = self.now;
-        if let Some(story) = &mut self.story {
-            story.push(format!("{:>10.3} ms  {}", now as f64 / 1e6, text()));
+        if let Some(trace) = &mut self.trace {
+            trace.push(format!("{:>10.3} ms  {}", now as f64 / 1e6, text()));
         }
     }
 
     /// Removes the next event from the queue and advances time to it.
-    pub fn advance(&mut self, until: u64) -> Option<Happening> {
+    pub fn advance(&mut self, until: u64) -> Option<SimEvent> {
         let Reverse((when, order)) = *self.queue.peek()?;
         if when > until {
             self.now = until;
@@ -240,10 +240,10 @@ impl World {
         what
     }
 
-    pub fn apply(&mut self, what: Happening) {
+    pub fn apply(&mut self, what: SimEvent) {
         match what {
-            Happening::Deliver { from, to, boots, packet } => self.deliver(from, to, boots, &packet),
-            Happening::WakeLease(node, group) if self.nodes[node].parts[group].lease_wake == self.now => {
+            SimEvent::Deliver { from, to, boots, packet } => self.deliver(from, to, boots, &packet),
+            SimEvent::WakeLease(node, group) if self.nodes[node].parts[group].lease_wake == self.now => {
                 let goes_on = self.nodes[node].stopped_until.max(self.nodes[node].asleep_until);
                 if self.now < goes_on {
                     return self.wake_lease_at(node, group, goes_on + 1);
@@ -251,55 +251,55 @@ impl World {
                 self.lease(node, group, Input::Tick);
             }
             // One timer serves all groups of an arbiter: a tick that is early for a group is no harm.
-            Happening::WakeVoter(node, group) if self.nodes[node].parts[group].voter_wake == self.now => {
+            SimEvent::WakeVoter(node, group) if self.nodes[node].parts[group].voter_wake == self.now => {
                 (0..self.profile.groups).for_each(|group| self.voter(node, group, None));
             }
-            Happening::WakeLease(..) | Happening::WakeVoter(..) => {}
-            Happening::Unit { node, group, unit, boot, serial, step } => {
+            SimEvent::WakeLease(..) | SimEvent::WakeVoter(..) => {}
+            SimEvent::Unit { node, group, unit, boot, serial, step } => {
                 self.unit((node, group), unit, (boot, serial), step);
             }
-            Happening::Paths { node, group, boot } => self.paths(node, group, boot),
-            Happening::Give { node, group, boot } => self.give(node, group, boot),
-            Happening::GateLooks { node, group, serial } => self.gate_looks(node, group, serial),
-            Happening::Fault => crate::faults::inject(self),
-            Happening::Rejoin { node, group, boot } => {
+            SimEvent::Paths { node, group, boot } => self.paths(node, group, boot),
+            SimEvent::Give { node, group, boot } => self.give(node, group, boot),
+            SimEvent::GateLooks { node, group, serial } => self.gate_polls(node, group, serial),
+            SimEvent::Fault => crate::faults::inject(self),
+            SimEvent::Rejoin { node, group, boot } => {
                 if self.nodes[node].boot == boot {
                     crate::faults::rejoin(self, node, group);
                 }
             }
-            Happening::ReplaceVoter(node) => {
+            SimEvent::ReplaceVoter(node) => {
                 // Replacing a voter online is safe only if clocks stay within the drift bound.
-                if self.spoilt == Some(node) && self.others_vote(node) && self.profile.clocks_hold() {
+                if self.corrupted == Some(node) && self.others_vote(node) && self.profile.clocks_hold() {
                     self.replace_voter(node);
                     crate::faults::restart_voter(self, node);
                 }
             }
-            Happening::LookForFailures { node, group, boot } => self.look_for_failures((node, group), boot),
-            Happening::OperatorHelps { node, group } => {
+            SimEvent::LookForFailures { node, group, boot } => self.scan_failed_units((node, group), boot),
+            SimEvent::OperatorHelps { node, group } => {
                 let leads = |node: &Node| node.parts[group].phase() == Some(PhaseName::Held);
-                let abstains = self.nodes[node].parts[group].abstains_until > self.now;
+                let abstains = self.nodes[node].parts[group].backoff_until > self.now;
                 if abstains && !self.nodes.iter().any(leads) {
                     self.operator_asks(node, group, None);
                 }
             }
-            Happening::Resume { node, group } => self.lease(node, group, Input::Pause(false)),
-            Happening::Everyday => crate::faults::everyday_thing(self),
-            Happening::PowerOn(node) => self.power_on(node),
-            Happening::Write { node, group, boot } => self.write(node, group, boot),
-            Happening::Data { from, to, group, boots, frame } => self.data((from, to), group, boots, frame),
-            Happening::Shot { by, boot, group, target, outcome } => self.shot((by, boot), group, target, outcome),
-            Happening::ShotTold { by, boot, group, target, proven } => {
-                self.told_of_shot((by, boot), group, target, proven);
+            SimEvent::Resume { node, group } => self.lease(node, group, Input::Pause(false)),
+            SimEvent::Everyday => crate::faults::routine_operation(self),
+            SimEvent::PowerOn(node) => self.power_on(node),
+            SimEvent::Write { node, group, boot } => self.write(node, group, boot),
+            SimEvent::Data { from, to, group, boots, frame } => self.data((from, to), group, boots, frame),
+            SimEvent::Shot { by, boot, group, target, outcome } => self.shot((by, boot), group, target, outcome),
+            SimEvent::ShotTold { by, boot, group, target, proven } => {
+                self.report_fence_result((by, boot), group, target, proven);
             }
-            Happening::StartLease { node, boot } => self.start_lease(node, boot),
-            Happening::DataComes { node } => {
+            SimEvent::StartLease { node, boot } => self.start_lease(node, boot),
+            SimEvent::DataComes { node } => {
                 self.nodes[node].data = true;
                 crate::faults::restart_lease(self, node);
             }
-            Happening::StartVoter { node, boot } => self.start_voter(node, boot),
-            Happening::Heal => {
+            SimEvent::StartVoter { node, boot } => self.start_voter(node, boot),
+            SimEvent::Heal => {
                 self.cut.iter_mut().flatten().for_each(|cut| *cut = false);
-                self.tell(|| "the network heals".into());
+                self.log(|| "the network heals".into());
             }
         }
     }
@@ -332,7 +332,7 @@ impl World {
                         self.last_accept = Some((group, ballot, value));
                     }
                 }
-                Body::Fellow(message) => self.fellow(to, group, sender, message),
+                Body::Fellow(message) => self.peer_voter(to, group, sender, message),
                 Body::FromVoter(message) => self.lease(to, group, Input::Voter { from: sender, message }),
                 Body::Peer(message) => {
                     self.lease(to, group, Input::Peer { from: sender, message: message.clone() });
@@ -358,7 +358,7 @@ impl World {
         for _ in 0..copies {
             let delay = self.delay();
             let packet = packet.clone();
-            self.at(self.now + delay, Happening::Deliver { from, to, boots, packet });
+            self.at(self.now + delay, SimEvent::Deliver { from, to, boots, packet });
         }
     }
 
@@ -376,7 +376,7 @@ impl World {
     }
 
     /// Returns the latency of a packet, or `None` if it is lost.
-    pub fn way(&mut self, from: usize, to: usize) -> Option<u64> {
+    pub fn latency(&mut self, from: usize, to: usize) -> Option<u64> {
         (!self.is_lost(from, to)).then(|| self.delay())
     }
 
@@ -424,7 +424,7 @@ impl World {
         self.depth += 1;
         assert!(self.depth < 60, "the daemons feed each other without end");
         for command in commands {
-            self.carry_out(node, group, command);
+            self.execute(node, group, command);
         }
         self.depth -= 1;
         let units = self.units.clone();
@@ -435,16 +435,16 @@ impl World {
     pub fn wake_lease_at(&mut self, node: usize, group: usize, when: u64) {
         let when = when.max(self.now + 1_000); // no timer fires twice without time passing
         self.nodes[node].parts[group].lease_wake = when;
-        self.at(when, Happening::WakeLease(node, group));
+        self.at(when, SimEvent::WakeLease(node, group));
     }
 
     pub fn wake_voter_at(&mut self, node: usize, group: usize, when: u64) {
         let when = when.max(self.now + 1_000);
         self.nodes[node].parts[group].voter_wake = when;
-        self.at(when, Happening::WakeVoter(node, group));
+        self.at(when, SimEvent::WakeVoter(node, group));
     }
 
-    fn carry_out(&mut self, node: usize, group: usize, command: Command) {
+    fn execute(&mut self, node: usize, group: usize, command: Command) {
         if !self.nodes[node].powered {
             return;
         }
@@ -479,11 +479,11 @@ impl World {
                 part.prepared |= command == Command::PrestartRole;
                 part.ordered |= command == Command::PrestartRole;
                 let (boot, delay) = (self.nodes[node].boot, self.rng.below(ms(5)));
-                self.at(self.now + delay, Happening::Paths { node, group, boot });
+                self.at(self.now + delay, SimEvent::Paths { node, group, boot });
             }
             Command::StartStandby => {
                 let (boot, delay) = (self.nodes[node].boot, self.rng.below(ms(5)));
-                self.at(self.now + delay, Happening::Give { node, group, boot });
+                self.at(self.now + delay, SimEvent::Give { node, group, boot });
             }
             Command::Answer { request, verdict } => {
                 self.stats.answers += 1;
@@ -491,7 +491,7 @@ impl World {
             }
             Command::LookForFailures => {
                 let (boot, delay) = (self.nodes[node].boot, self.rng.below(ms(50)));
-                self.at(self.now + delay, Happening::LookForFailures { node, group, boot });
+                self.at(self.now + delay, SimEvent::LookForFailures { node, group, boot });
             }
             Command::Copies(copies) => self.copies(node, group, copies),
             Command::Fence(target) => self.shoot(node, group, target),
@@ -501,7 +501,7 @@ impl World {
     }
 
     fn journal(&mut self, node: usize, group: usize, event: CoreEvent) {
-        self.tell(|| format!("node {node}.{group}: {event:?}"));
+        self.log(|| format!("node {node}.{group}: {event:?}"));
         match event {
             CoreEvent::Acquired { epoch, .. } => {
                 self.stats.acquisitions += 1;
@@ -516,7 +516,7 @@ impl World {
                 let part = &mut self.nodes[node].parts[group];
                 part.untaken_since = Some(self.now);
                 if std::mem::take(&mut part.asked) {
-                    part.abstains_until = 0; // an operator's request ends the backoff
+                    part.backoff_until = 0; // an operator's request ends the backoff
                 }
             }
             CoreEvent::Readopted { .. } => {
@@ -530,10 +530,10 @@ impl World {
             CoreEvent::Abstains { span } => {
                 // By the node's own clocks, whichever is faster: at least this long in real time.
                 let least = crate::node::span(span) * 9 / 10;
-                self.nodes[node].parts[group].abstains_until = self.now + least;
+                self.nodes[node].parts[group].backoff_until = self.now + least;
             }
             // The node that took over is gone. `no_churn` checks for loops.
-            CoreEvent::StandsIn { .. } => self.nodes[node].parts[group].abstains_until = 0,
+            CoreEvent::StandsIn { .. } => self.nodes[node].parts[group].backoff_until = 0,
             _ => {}
         }
     }
@@ -544,7 +544,7 @@ impl World {
 
     pub fn operator_asks(&mut self, node: usize, group: usize, to: Option<usize>) {
         let request = self.rng.bits();
-        self.tell(|| format!("node {node}.{group}: an operator asks for {to:?}"));
+        self.log(|| format!("node {node}.{group}: an operator asks for {to:?}"));
         for other in &mut self.nodes {
             other.parts[group].asked = true;
         }

@@ -1,7 +1,7 @@
 //! A minimal replicated log that tests the in-sync set in the register without relying on clocks. Disks are reliable,
 //! but frames can be lost, delayed and reordered.
 
-use crate::cluster::{Happening, World, id, index};
+use crate::cluster::{SimEvent, World, id, index};
 use crate::node::span;
 use crate::seeded::{ModelFault, out};
 use hotspare_core::lease::Input;
@@ -49,7 +49,7 @@ impl World {
         if self.nodes[node].boot != boot || !self.nodes[node].powered {
             return;
         }
-        self.at(self.now + pause, Happening::Write { node, group, boot });
+        self.at(self.now + pause, SimEvent::Write { node, group, boot });
         let now = self.now;
         if !self.nodes[node].runs(now) {
             return;
@@ -85,9 +85,9 @@ impl World {
     }
 
     fn send_frame(&mut self, from: usize, to: usize, group: usize, frame: Frame) {
-        if let Some(delay) = self.way(from, to) {
+        if let Some(delay) = self.latency(from, to) {
             let boots = (self.nodes[from].boot, self.nodes[to].boot);
-            self.at(self.now + delay, Happening::Data { from, to, group, boots, frame });
+            self.at(self.now + delay, SimEvent::Data { from, to, group, boots, frame });
         }
     }
 
@@ -160,14 +160,14 @@ impl World {
         let wanted = NodeSet::of(members).expect("few candidates");
         if part.writer.wanted.unwrap_or(chosen.insync) != wanted {
             self.nodes[node].parts[group].writer.wanted = Some(wanted);
-            self.tell(|| format!("node {node}.{group}: wants {wanted:?} in sync"));
+            self.log(|| format!("node {node}.{group}: wants {wanted:?} in sync"));
             self.lease(node, group, Input::InSync(wanted));
         }
     }
 
     /// The voters agreed on a set.
     pub fn copies(&mut self, node: usize, group: usize, copies: Copies) {
-        self.tell(|| format!("node {node}.{group}: {copies:?}"));
+        self.log(|| format!("node {node}.{group}: {copies:?}"));
         self.stats.sets += 1;
         self.acknowledge(node, group);
     }

@@ -20,7 +20,7 @@ fn in_the_model(fault: &Seeded) -> Option<&'static str> {
 const OF_TWO_VOTERS: [&str; 2] = ["CreditForAnyBoot", "CreditOutlivesReturn"];
 
 /// A fault that was found.
-pub struct Found {
+pub struct Detection {
     /// The violated invariant.
     pub promise: String,
     pub profile: &'static str,
@@ -37,7 +37,7 @@ fn cpu() -> Duration {
 
 /// Runs seeds with `fault` enabled in every relevant profile until an invariant fails.
 #[must_use]
-pub fn hunt(fault: Seeded) -> Option<Found> {
+pub fn find_violation(fault: Seeded) -> Option<Detection> {
     Seeded::enforce(Some(fault));
     let (began, mut profiles) = (cpu(), profile::all());
     if OF_TWO_VOTERS.contains(&fault.name().as_str()) {
@@ -56,7 +56,7 @@ pub fn hunt(fault: Seeded) -> Option<Found> {
         found = outcome.broken.map(|text| {
             let promise = text.split(':').next().unwrap_or_default();
             let promise = if promise.contains(' ') { format!("assert: {promise}") } else { promise.to_owned() };
-            Found { promise, profile: profile.name, runs, seconds: (cpu() - began).as_secs_f64() }
+            Detection { promise, profile: profile.name, runs, seconds: (cpu() - began).as_secs_f64() }
         });
     }
     Seeded::enforce(None);
@@ -83,7 +83,7 @@ pub fn drill(name: &str, table: Option<&str>) -> ExitCode {
                 loop {
                     let at = next.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
                     let Some((fault, ..)) = all.get(at) else { return };
-                    let found = hunt(*fault);
+                    let found = find_violation(*fault);
                     match &found {
                         Some(found) => println!(
                             "{:<24} {} after {} runs, {:.2} s",
@@ -103,7 +103,7 @@ pub fn drill(name: &str, table: Option<&str>) -> ExitCode {
     results.sort_by_key(|(at, _)| *at);
     for ((fault, rule, what), (_, found)) in all.iter().zip(&results) {
         let row = match found {
-            Some(Found { promise, profile, runs, seconds }) => format!("{promise} | {profile} | {runs} | {seconds:.2}"),
+            Some(Detection { promise, profile, runs, seconds }) => format!("{promise} | {profile} | {runs} | {seconds:.2}"),
             None => format!("{} | | |", in_the_model(fault).unwrap_or("**nothing**")),
         };
         missed += usize::from(found.is_none() && in_the_model(fault).is_none());

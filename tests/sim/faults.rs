@@ -1,6 +1,6 @@
 //! Faults for the safety phase and routine operations for the calm phase.
 
-use crate::cluster::{Happening, World, id};
+use crate::cluster::{SimEvent, World, id};
 use crate::node::{ms, span};
 use crate::systemd::{Kind, Mode, State};
 use hotspare_core::lease::{Ended, Input, Lease};
@@ -34,7 +34,7 @@ pub fn inject(world: &mut World) {
         15..=17 => job(world, victim, group),
         18 => pause(world, any, group),
         19 => change_config(world, any),
-        20 => spoil_disk(world, any),
+        20 => corrupt_disk(world, any),
         21 if world.profile.pauses => pause_machine(world, victim, lease),
         21 => kill_and_restart(world, victim, group),
         22 => boot_job(world, any, group),
@@ -47,11 +47,11 @@ pub fn inject(world: &mut World) {
         30 if world.profile.lists => world.other_voters(any),
         30 if world.profile.uplinks => uplink(world, victim, group),
         30 if world.profile.places => place(world, any, group),
-        30 if world.profile.fences => operator_shoots(world, any, group),
+        30 if world.profile.fences => operator_fences(world, any, group),
         _ => hand(world, any, group),
     }
     let pause = world.rng.below(lease * 3);
-    world.at(world.now + pause, Happening::Fault);
+    world.at(world.now + pause, SimEvent::Fault);
 }
 
 fn partition(world: &mut World, victim: usize) {
@@ -62,7 +62,7 @@ fn partition(world: &mut World, victim: usize) {
         world.cut[victim][other] = cut;
         world.cut[other][victim] = cut;
     }
-    world.tell(|| format!("node {victim}: cut off (alone: {alone})"));
+    world.log(|| format!("node {victim}: cut off (alone: {alone})"));
     heal_later(world);
 }
 
@@ -75,40 +75,40 @@ fn one_way(world: &mut World, victim: usize) {
             world.cut[other][victim] = true;
         }
     }
-    world.tell(|| format!("node {victim}: {} only", if out { "hears" } else { "speaks" }));
+    world.log(|| format!("node {victim}: {} only", if out { "hears" } else { "speaks" }));
     heal_later(world);
 }
 
 fn heal_later(world: &mut World) {
     let after = world.rng.below(span(world.profile.lease) * 4);
-    world.at(world.now + after, Happening::Heal);
+    world.at(world.now + after, SimEvent::Heal);
 }
 
 pub fn restart_lease(world: &mut World, node: usize) {
     if world.nodes[node].parts[0].lease.is_none() {
         return; // it is already starting
     }
-    world.tell(|| format!("node {node}: lease client killed"));
+    world.log(|| format!("node {node}: lease client killed"));
     for group in 0..world.profile.groups {
         world.nodes[node].parts[group].lease = None;
         world.hang_up(node, group);
         let part = &mut world.nodes[node].parts[group];
         // The daemon's volatile state is lost.
-        part.abstains_until = 0;
+        part.backoff_until = 0;
         part.asked |= part.manager.state(world.units.gate) == State::Activating;
     }
     let (boot, delay) = (world.nodes[node].boot, restart_time(world));
-    world.at(world.now + delay, Happening::StartLease { node, boot });
+    world.at(world.now + delay, SimEvent::StartLease { node, boot });
 }
 
 pub fn restart_voter(world: &mut World, node: usize) {
     if !world.nodes[node].powered {
         return;
     }
-    world.tell(|| format!("node {node}: arbiter killed"));
+    world.log(|| format!("node {node}: arbiter killed"));
     world.nodes[node].parts.iter_mut().for_each(|part| (part.voter, part.joining) = (None, None));
     let (boot, delay) = (world.nodes[node].boot, restart_time(world));
-    world.at(world.now + delay, Happening::StartVoter { node, boot });
+    world.at(world.now + delay, SimEvent::StartVoter { node, boot });
 }
 
 /// Picks a restart time. A planned restart fits within the renewal margin, but a crash can take longer.
@@ -123,7 +123,7 @@ fn suspend(world: &mut World, node: usize, lease: u64) {
     let wakes = now.max(world.nodes[node].asleep_until) + span;
     if still(world, node, wakes) {
         world.nodes[node].clock.suspend(now, wakes);
-        world.tell(|| format!("node {node}: suspended"));
+        world.log(|| format!("node {node}: suspended"));
     }
 }
 
@@ -134,7 +134,7 @@ fn slew(world: &mut World, node: usize, lease: u64) {
     let ppm = if world.rng.one_in(2) { 100_000 } else { -100_000 };
     if world.nodes[node].runs(now) {
         world.nodes[node].clock.slew(now, now + span, ppm);
-        world.tell(|| format!("node {node}: its boot clock is slewed by {ppm} ppm"));
+        world.log(|| format!("node {node}: its boot clock is slewed by {ppm} ppm"));
     }
 }
 
@@ -142,7 +142,7 @@ fn slew(world: &mut World, node: usize, lease: u64) {
 fn fill_run(world: &mut World, node: usize, group: usize) {
     if world.rng.one_in(3) && !world.nodes.iter().any(|node| node.run_full) && world.profile.candidates > 1 {
         world.nodes[node].run_full = true;
-        world.tell(|| format!("node {node}: /run is full"));
+        world.log(|| format!("node {node}: /run is full"));
         kill_gate(world, node, group);
     }
 }
@@ -153,7 +153,7 @@ fn impostor(world: &mut World, any: usize) {
     let (me, to) = (any % world.profile.candidates, world.nodes.len() - 1);
     let me = crate::cluster::id(me);
     if ballot.node != me {
-        world.tell(|| format!("{me:?} uses the ballot {ballot:?}"));
+        world.log(|| format!("{me:?} uses the ballot {ballot:?}"));
         let mut own = value;
         own.holder = me;
         world.voter(to, group, Some((me, ToVoter::Accept { ballot, value: own })));
@@ -166,7 +166,7 @@ fn pause_machine(world: &mut World, node: usize, lease: u64) {
     let wakes = now.max(world.nodes[node].asleep_until) + span;
     if still(world, node, wakes) {
         world.nodes[node].clock.pause(now, wakes);
-        world.tell(|| format!("node {node}: paused by its hypervisor"));
+        world.log(|| format!("node {node}: paused by its hypervisor"));
     }
 }
 
@@ -181,7 +181,7 @@ fn still(world: &mut World, node: usize, wakes: u64) -> bool {
             *since += wakes - now; // a suspended node cannot release its lease
         }
         if let Some(gate) = world.nodes[node].parts[group].gate {
-            world.at(wakes, Happening::GateLooks { node, group, serial: gate.serial });
+            world.at(wakes, SimEvent::GateLooks { node, group, serial: gate.serial });
         }
         world.wake_lease_at(node, group, wakes + 1);
         world.wake_voter_at(node, group, wakes + 1);
@@ -193,7 +193,7 @@ fn still(world: &mut World, node: usize, wakes: u64) -> bool {
 fn stop_process(world: &mut World, node: usize, lease: u64) {
     let span = world.rng.below(lease * 3);
     world.nodes[node].stopped_until = world.now + span;
-    world.tell(|| format!("node {node}: lease client stopped"));
+    world.log(|| format!("node {node}: lease client stopped"));
     for group in 0..world.profile.groups {
         world.wake_lease_at(node, group, world.now + span + 1);
     }
@@ -213,7 +213,7 @@ fn awake(world: &World, node: usize) -> bool {
 /// SIGKILL of the gate.
 fn kill_gate(world: &mut World, node: usize, group: usize) {
     if awake(world, node) && world.nodes[node].parts[group].gate.is_some() {
-        world.tell(|| format!("node {node}.{group}: the gate is killed"));
+        world.log(|| format!("node {node}.{group}: the gate is killed"));
         world.gate_exits(node, group, Ended::Died);
     }
 }
@@ -250,7 +250,7 @@ fn service_fails(world: &mut World, node: usize, group: usize) {
     if part.manager.is_active(units.service) {
         part.populated.retain(|unit| *unit != units.service);
         part.manager.stopped(&units.graph, units.service, true);
-        world.tell(|| format!("node {node}.{group}: the service fails for good"));
+        world.log(|| format!("node {node}.{group}: the service fails for good"));
         world.settle(node, group);
     }
 }
@@ -274,13 +274,13 @@ fn job(world: &mut World, node: usize, group: usize) {
     if unit == units.service {
         part.stopped_by_hand = true;
     } else {
-        part.told_off = kind == Kind::Stop;
+        part.stopped_by_operator = kind == Kind::Stop;
     }
     world.job((node, group), unit, kind, Mode::Replace);
     if kind == Kind::Stop && !world.rng.one_in(4) {
         let after = world.rng.below(ms(8000));
         let boot = world.nodes[node].boot;
-        world.at(world.now + after, Happening::Rejoin { node, group, boot });
+        world.at(world.now + after, SimEvent::Rejoin { node, group, boot });
     }
 }
 
@@ -291,7 +291,7 @@ pub fn rejoin(world: &mut World, node: usize, group: usize) {
     let off = !manager.is_active(units.primary) && !manager.is_active(units.standby);
     let idle = [units.primary, units.standby, units.gate].into_iter().all(|unit| !manager.has_job(unit));
     let booted = manager.state(units.multi_user) == State::Active && manager.state(units.enter) == State::Active;
-    let told = world.nodes[node].parts[group].told_off;
+    let told = world.nodes[node].parts[group].stopped_by_operator;
     let settled = off && idle && booted && manager.state(units.gate) != State::Deactivating;
     assert!(told || !settled || !awake(world, node), "off_only_by_wish: node {node} is off, and nobody stopped it");
     if awake(world, node) && off && manager.state(units.multi_user) == State::Active {
@@ -302,7 +302,7 @@ pub fn rejoin(world: &mut World, node: usize, group: usize) {
     let stopped = world.nodes[node].parts[group].stopped_by_hand && !manager.is_active(units.service);
     if awake(world, node) && manager.is_active(units.primary) && stopped {
         world.nodes[node].parts[group].stopped_by_hand = false;
-        world.nodes[node].parts[group].meddled = true;
+        world.nodes[node].parts[group].started_by_operator = true;
         world.job((node, group), units.service, Kind::Start, Mode::Replace);
     }
     if awake(world, node) && manager_lost(world, node, group) {
@@ -322,7 +322,7 @@ fn boot_job(world: &mut World, any: usize, group: usize) {
     }
     let units = world.units.clone();
     let unit = if world.rng.one_in(2) { units.multi_user } else { units.service };
-    world.nodes[node].parts[group].meddled = true;
+    world.nodes[node].parts[group].started_by_operator = true;
     world.job((node, group), unit, Kind::Start, Mode::Replace);
 }
 
@@ -331,7 +331,7 @@ fn hand(world: &mut World, any: usize, group: usize) {
     let node = any % world.profile.candidates;
     if awake(world, node) {
         let service = world.units.service;
-        world.nodes[node].parts[group].meddled = true;
+        world.nodes[node].parts[group].started_by_operator = true;
         world.job((node, group), service, Kind::Start, Mode::Replace);
     }
 }
@@ -349,7 +349,7 @@ fn uplink(world: &mut World, node: usize, group: usize) {
     if awake(world, node) {
         world.nodes[node].uplink = !world.nodes[node].uplink;
         let there = world.nodes[node].uplink;
-        world.tell(|| format!("node {node}: reaches its clients: {there}"));
+        world.log(|| format!("node {node}: reaches its clients: {there}"));
         world.lease(node, group, Input::Uplink(there));
     }
 }
@@ -362,13 +362,13 @@ fn place(world: &mut World, any: usize, group: usize) {
         let first = world.rng.below(order.len() as u64);
         order.rotate_left(usize::try_from(first).expect("small"));
         let better = order.iter().filter(|other| **other != id(node) && world.rng.one_in(2)).copied().collect();
-        world.tell(|| format!("node {node}: another order, and better off on {better:?}"));
+        world.log(|| format!("node {node}: another order, and better off on {better:?}"));
         world.lease(node, group, Input::Place(Place { order, better }));
     }
 }
 
 /// Fences a node manually, regardless of the cluster's state.
-fn operator_shoots(world: &mut World, any: usize, group: usize) {
+fn operator_fences(world: &mut World, any: usize, group: usize) {
     let (by, other) = (any % world.profile.candidates, 1 + world.rng.below(world.profile.candidates as u64 - 1));
     let node = id((by + usize::try_from(other).expect("small")) % world.profile.candidates);
     if !awake(world, by) || world.now < world.nodes[by].stopped_until {
@@ -377,7 +377,7 @@ fn operator_shoots(world: &mut World, any: usize, group: usize) {
     world.lease(by, group, Input::FenceBegins { node });
     let known = world.nodes[by].parts[group].lease.as_ref().and_then(Lease::fence_target);
     if let Some(target) = known.filter(|target| target.node == node) {
-        world.shot_begins(by, group, target);
+        world.begin_fence_action(by, group, target);
     }
 }
 
@@ -387,14 +387,14 @@ fn change_config(world: &mut World, node: usize) {
     let all = world.rng.one_in(2);
     for node in (0..world.nodes.len()).filter(|other| all || *other == node) {
         world.nodes[node].new_config = new;
-        world.tell(|| format!("node {node}: another configuration"));
+        world.log(|| format!("node {node}: another configuration"));
         restart_voter(world, node);
         restart_lease(world, node);
     }
 }
 
 /// Bits rot on one voter's disk: one byte, or a whole range. Noticed when the voter starts again.
-fn spoil_disk(world: &mut World, node: usize) {
+fn corrupt_disk(world: &mut World, node: usize) {
     let one_byte = world.rng.one_in(2);
     let voters = world.profile.voters;
     if node >= voters || (!one_byte && world.profile.fence_votes) {
@@ -404,7 +404,7 @@ fn spoil_disk(world: &mut World, node: usize) {
     if !one_byte && world.nodes.iter().any(|node| node.voters.len() != all) {
         return; // a new voter cannot detect a wrong voter list
     }
-    if !one_byte && (world.spoilt.is_some_and(|known| known != node) || !world.others_vote(node)) {
+    if !one_byte && (world.corrupted.is_some_and(|known| known != node) || !world.others_vote(node)) {
         return;
     }
     for group in 0..world.profile.groups {
@@ -417,25 +417,25 @@ fn spoil_disk(world: &mut World, node: usize) {
         world.nodes[node].parts[group].disk.bytes[from..to].iter_mut().for_each(|byte| *byte ^= 0x5a);
     }
     if !one_byte {
-        world.spoilt = Some(node);
+        world.corrupted = Some(node);
         let after = world.rng.below(span(world.profile.lease) * 10);
-        world.at(world.now + after, Happening::ReplaceVoter(node));
+        world.at(world.now + after, SimEvent::ReplaceVoter(node));
     }
-    world.tell(|| format!("node {node}: its disk rots (one byte: {one_byte})"));
+    world.log(|| format!("node {node}: its disk rots (one byte: {one_byte})"));
     restart_voter(world, node);
 }
 
 /// Schedules routine operations one at a time, starting at `from`, and returns their end time.
-pub fn everyday(world: &mut World, from: u64) -> u64 {
+pub fn schedule_routine_operations(world: &mut World, from: u64) -> u64 {
     let pause = span(world.profile.lease) * 4 + ms(4000);
     for number in 0..4 {
-        world.at(from + pause * number, Happening::Everyday);
+        world.at(from + pause * number, SimEvent::Everyday);
     }
     from + pause * 5
 }
 
 /// Performs one routine operation.
-pub fn everyday_thing(world: &mut World) {
+pub fn routine_operation(world: &mut World) {
     let n = world.nodes.len() as u64;
     let any = usize::try_from(world.rng.below(n)).expect("small");
     let group = usize::try_from(world.rng.below(world.profile.groups as u64)).expect("small");
@@ -445,7 +445,7 @@ pub fn everyday_thing(world: &mut World) {
         2 | 3 => boot_job(world, any, group),
         4 => hand(world, any, group),
         // A standby or the arbiter; not where another voter is lost for good already.
-        _ if world.spoilt.is_none() && world.nodes[any].parts.iter().all(|part| part.gate.is_none()) => {
+        _ if world.corrupted.is_none() && world.nodes[any].parts.iter().all(|part| part.gate.is_none()) => {
             world.power_off(any);
         }
         _ => {}

@@ -1,6 +1,6 @@
 //! Tests the systemd model against `jobs.txt`. `vm-tests/scenarios/units/jobs.py` runs the same cases on real systemd.
 
-use crate::systemd::{Act, Kind, Manager, Mode, State};
+use crate::systemd::{UnitAction, Kind, Manager, Mode, State};
 use crate::units::Units;
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ struct Machine {
     manager: Manager,
     /// Delays the service's stop until the test case continues.
     slow: bool,
-    held_back: Vec<Act>,
+    held_back: Vec<UnitAction>,
 }
 
 impl Machine {
@@ -41,15 +41,15 @@ impl Machine {
             }
             for act in acts {
                 match act {
-                    Act::Stop(unit) if self.slow && unit == self.units.service => self.held_back.push(act),
-                    Act::Start(unit) => {
+                    UnitAction::Stop(unit) if self.slow && unit == self.units.service => self.held_back.push(act),
+                    UnitAction::Start(unit) => {
                         self.manager.open |= unit == self.units.gate;
                         self.manager.started(&graph, unit, true);
                         if unit == self.units.prove {
                             self.manager.over(&graph, unit);
                         }
                     }
-                    Act::Stop(unit) => {
+                    UnitAction::Stop(unit) => {
                         self.manager.open &= unit != self.units.gate;
                         self.manager.stopped(&graph, unit, false);
                     }

@@ -1,6 +1,6 @@
 //! Models how `bins/leased` tracks the gate of a lease term.
 
-use crate::node::Part;
+use crate::node::GroupState;
 use crate::seeded::{ModelFault, out};
 use crate::systemd::State;
 use crate::units::Units;
@@ -8,7 +8,7 @@ use hotspare_core::Stamp;
 use hotspare_core::lease::{Ended, Input, Lease, PhaseName, Tenure};
 
 /// Detects a running gate after a restart of the lease client.
-pub fn notice_gate(part: &mut Part, units: &Units, now: Stamp) {
+pub fn notice_gate(part: &mut GroupState, units: &Units, now: Stamp) {
     let alive = part.gate.is_some() || part.manager.state(units.gate) == State::Activating;
     let holds = part.lease.as_ref().is_some_and(|lease| lease.is_claimed());
     let unnoticed = !part.shell.attached && !alive && part.gate_gone().is_none();
@@ -18,7 +18,7 @@ pub fn notice_gate(part: &mut Part, units: &Units, now: Stamp) {
 }
 
 /// Stops renewing for a gate that disconnected without a stop proof.
-pub fn overdue(part: &Part, now: Stamp) -> Option<Input> {
+pub fn overdue(part: &GroupState, now: Stamp) -> Option<Input> {
     let waits = |page: &Tenure| {
         let status = part.lease.as_ref().map(Lease::status);
         status.is_some_and(|status| (page.held && status.claimed) || status.phase == PhaseName::Lost)

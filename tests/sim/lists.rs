@@ -31,7 +31,7 @@ impl World {
     /// Removes voters from the configuration of `node`, or restores them. A new register accepts any list.
     pub fn other_voters(&mut self, node: usize) {
         let founded = |world: &World| world.nodes[node].parts.iter().all(|part| part.disk.stage == JoinStage::Joined);
-        if !self.nodes[node].powered || self.spoilt.is_some() || !founded(self) {
+        if !self.nodes[node].powered || self.corrupted.is_some() || !founded(self) {
             return;
         }
         let mut voters: Vec<NodeId> = (0..self.profile.voters).map(id).collect();
@@ -39,22 +39,22 @@ impl World {
             let me = id(node);
             voters.retain(|voter| *voter == me || self.rng.one_in(2));
         }
-        self.put_in_force(node, voters);
+        self.apply_voter_list(node, voters);
     }
 
-    fn put_in_force(&mut self, node: usize, voters: Vec<NodeId>) {
-        self.tell(|| format!("node {node}: its file says that {voters:?} vote"));
+    fn apply_voter_list(&mut self, node: usize, voters: Vec<NodeId>) {
+        self.log(|| format!("node {node}: its file says that {voters:?} vote"));
         self.nodes[node].voters = voters;
         restart_voter(self, node);
         restart_lease(self, node);
     }
 
     /// Restores the correct voter list on all nodes.
-    pub fn mend_lists(&mut self) {
+    pub fn restore_voter_lists(&mut self) {
         let voters: Vec<NodeId> = (0..self.profile.voters).map(id).collect();
         for node in voters.iter().copied().map(index) {
             if self.nodes[node].voters != voters {
-                self.put_in_force(node, voters.clone());
+                self.apply_voter_list(node, voters.clone());
             }
         }
     }

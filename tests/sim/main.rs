@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 const USAGE: &str = "hotspare-sim [--seed N] [--profile NAME] [--seconds N] [--from SEED] [--threads N] [--faults [NAME] [--table FILE]]
 
-  --seed N       tells the story of one seed, in every profile or in the one named
+  --seed N       tells the trace of one seed, in every profile or in the one named
   --seconds N    explores seeds for so long, all profiles in turn (default 10)
   --from SEED    where to begin (default 1)
   --threads N    how many cores to use (default 2)
   --faults NAME  takes one rule out, or all one after the other, and looks for a seed that notices; with --seed,
-                 tells the story of that seed without the rule
+                 tells the trace of that seed without the rule
   --table FILE   writes what was found as a Markdown table";
 
 struct Args {
@@ -68,20 +68,20 @@ fn main() -> ExitCode {
         (Some(name), Some(seed)) => {
             let all = hotspare_sim::seeded::all();
             Seeded::enforce(all.iter().map(|(fault, ..)| *fault).find(|fault| fault.name() == *name));
-            tell(&profiles, seed)
+            print_trace(&profiles, seed)
         }
         (Some(name), None) => hotspare_sim::drill::drill(name, args.table.as_deref()),
-        (None, Some(seed)) => tell(&profiles, seed),
+        (None, Some(seed)) => print_trace(&profiles, seed),
         (None, None) => explore(&profiles, &args),
     }
 }
 
-fn tell(profiles: &[Profile], seed: u64) -> ExitCode {
+fn print_trace(profiles: &[Profile], seed: u64) -> ExitCode {
     let mut code = ExitCode::SUCCESS;
     for profile in profiles {
         println!("profile {}, seed {seed}", profile.name);
         let outcome = run(profile, seed, true);
-        for line in &outcome.story {
+        for line in &outcome.trace {
             println!("{line}");
         }
         match outcome.broken {

@@ -157,7 +157,7 @@ pub struct Gate {
 
 /// The lease client's volatile state about its gate.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Shell {
+pub struct GateTracker {
     pub attached: bool,
     pub gone: Option<(Incarnation, Stamp)>,
     /// The request of a gate that waits for an answer.
@@ -167,7 +167,7 @@ pub struct Shell {
 
 /// One group on one machine.
 #[derive(Debug)]
-pub struct Part {
+pub struct GroupState {
     pub disk: Disk,
     /// The register as last persisted.
     pub register: Register,
@@ -187,7 +187,7 @@ pub struct Part {
     /// Set while the voter is joining.
     pub joining: Option<VoterJoin>,
     pub lease: Option<Lease>,
-    pub shell: Shell,
+    pub shell: GateTracker,
     pub manager: Manager,
     pub gate: Option<Gate>,
     /// Units with processes in the group's slice.
@@ -206,13 +206,13 @@ pub struct Part {
     /// The persisted pause state.
     pub pause: Pause,
     /// The end of the backoff, in real time.
-    pub abstains_until: u64,
+    pub backoff_until: u64,
     /// Since when its gate has had no role behind it.
     pub idle_since: Option<u64>,
     /// An operator stopped both roles.
-    pub told_off: bool,
+    pub stopped_by_operator: bool,
     /// An operator started a unit since the gate opened, which may have cancelled a stop job.
-    pub meddled: bool,
+    pub started_by_operator: bool,
     /// An operator stopped the service.
     pub stopped_by_hand: bool,
     /// A gate was started early and has not requested the lease yet. The path unit restarts it if it stops.
@@ -241,9 +241,9 @@ pub struct Part {
     pub disk_lease: Duration,
 }
 
-impl Part {
-    fn new(units: &Units) -> Part {
-        Part {
+impl GroupState {
+    fn new(units: &Units) -> GroupState {
+        GroupState {
             disk: Disk::blank(),
             register: Register::default(),
             memory: None,
@@ -256,7 +256,7 @@ impl Part {
             voter: None,
             joining: None,
             lease: None,
-            shell: Shell::default(),
+            shell: GateTracker::default(),
             manager: Manager::new(&units.graph),
             gate: None,
             populated: Vec::new(),
@@ -269,14 +269,14 @@ impl Part {
             voter_wake: 0,
             paused: false,
             pause: Pause::default(),
-            abstains_until: 0,
+            backoff_until: 0,
             asked: false,
             named: false,
             held: false,
             could: false,
             idle_since: None,
-            told_off: false,
-            meddled: false,
+            stopped_by_operator: false,
+            started_by_operator: false,
             stopped_by_hand: false,
             ordered: false,
             untaken_since: None,
@@ -330,11 +330,11 @@ impl Part {
         (self.take, self.voter, self.lease, self.gate) = (false, None, None, None);
         self.joining = None;
         (self.prepared, self.ordered) = (false, false);
-        (self.shell, self.manager) = (Shell::default(), Manager::new(&units.graph));
+        (self.shell, self.manager) = (GateTracker::default(), Manager::new(&units.graph));
         self.populated.clear();
         self.shown.clear();
-        (self.address, self.keeper_runs, self.asked, self.paused, self.told_off) = (false, false, false, false, false);
-        (self.abstains_until, self.untaken_since, self.gate_broken_until, self.idle_since) = (0, None, 0, None);
+        (self.address, self.keeper_runs, self.asked, self.paused, self.stopped_by_operator) = (false, false, false, false, false);
+        (self.backoff_until, self.untaken_since, self.gate_broken_until, self.idle_since) = (0, None, 0, None);
         (self.stopped_by_hand, self.writer) = (false, Writer::default());
         self.begun.clear();
     }
@@ -369,7 +369,7 @@ pub struct Node {
     /// The voter list in this node's configuration.
     pub voters: Vec<NodeId>,
     pub clock: Clock,
-    pub parts: Vec<Part>,
+    pub parts: Vec<GroupState>,
 }
 
 impl Node {
@@ -387,7 +387,7 @@ impl Node {
             new_config: false,
             voters: Vec::new(),
             clock: Clock::new(0, 0, rng),
-            parts: (0..groups).map(|_| Part::new(units)).collect(),
+            parts: (0..groups).map(|_| GroupState::new(units)).collect(),
         }
     }
 
@@ -413,7 +413,7 @@ impl Node {
 
     /// Returns the real time of the gate's next check. Like `bins/gate`, it checks once a second until the first
     /// deadline on the faster clock, and frequently after that.
-    pub fn gate_looks_at(&self, group: usize, now: u64) -> u64 {
+    pub fn next_gate_poll(&self, group: usize, now: u64) -> u64 {
         let Some(page) = &self.parts[group].page else { return now };
         let (table, stamp) = (Timetable::new(page.lease), self.clock.read(now));
         let begin = page.sent.plus(table.begin_stop());

@@ -1,10 +1,10 @@
 //! Models the units of a role: the gate, stop proof, services and address. It follows `bins/gate` and `bins/leased`
 //! step by step, and power can fail between any two steps.
 
-use crate::cluster::{Happening, World};
+use crate::cluster::{SimEvent, World};
 use crate::node::{Gate, ms};
 use crate::seeded::{ModelFault, out};
-use crate::systemd::{Act, Kind, Mode, State, Unit};
+use crate::systemd::{UnitAction, Kind, Mode, State, Unit};
 use hotspare_core::lease::{Ended, Input, PhaseName, Request, Verdict};
 use hotspare_core::{Incarnation, Timetable};
 
@@ -31,7 +31,7 @@ impl World {
     pub fn job(&mut self, (node, group): Place, unit: Unit, kind: Kind, mode: Mode) -> bool {
         let graph = self.units.clone();
         let well = self.nodes[node].parts[group].manager.enqueue(&graph.graph, unit, kind, mode);
-        self.tell(|| format!("node {node}.{group}: {kind:?} {} ({well})", graph.graph.names[unit]));
+        self.log(|| format!("node {node}.{group}: {kind:?} {} ({well})", graph.graph.names[unit]));
         self.settle(node, group);
         well
     }
@@ -45,8 +45,8 @@ impl World {
             }
             for act in acts {
                 match act {
-                    Act::Start(unit) => self.begin_start(node, group, unit),
-                    Act::Stop(unit) => self.begin_stop(node, group, unit),
+                    UnitAction::Start(unit) => self.begin_start(node, group, unit),
+                    UnitAction::Stop(unit) => self.begin_stop(node, group, unit),
                 }
             }
         }
@@ -84,7 +84,7 @@ impl World {
             self.nodes[node].parts[group].begun.insert(key, now);
         } else {
             let boot = self.nodes[node].boot;
-            self.at(self.now + ms(101), Happening::Paths { node, group, boot });
+            self.at(self.now + ms(101), SimEvent::Paths { node, group, boot });
         }
         stuck
     }
@@ -98,7 +98,7 @@ impl World {
     fn step_in(&mut self, (node, group): Place, unit: Unit, delay: u64, step: Step) {
         let boot = self.nodes[node].boot;
         let serial = self.nodes[node].parts[group].begun.get(&unit).copied().unwrap_or(0);
-        self.at(self.now + delay, Happening::Unit { node, group, unit, boot, serial, step });
+        self.at(self.now + delay, SimEvent::Unit { node, group, unit, boot, serial, step });
     }
 
     fn begin(&mut self, node: usize, group: usize, unit: Unit) {
@@ -190,7 +190,7 @@ impl World {
             // Pending kills take effect before any other step.
             let ends = matches!(step, Step::Proves { own: true, .. });
             let wakes = self.nodes[node].asleep_until + if ends { 0 } else { ms(1) };
-            return self.at(wakes, Happening::Unit { node, group, unit, boot, serial, step });
+            return self.at(wakes, SimEvent::Unit { node, group, unit, boot, serial, step });
         }
         if self.nodes[node].parts[group].begun.get(&unit) != Some(&serial) {
             return;
@@ -265,7 +265,7 @@ impl World {
         if self.now < goes_on && self.nodes[node].parts[group].lease.is_some() {
             // A stopped daemon finds the message in its socket, and a restarted one queries systemd.
             let boot = self.nodes[node].boot;
-            return self.at(goes_on + 1, Happening::LookForFailures { node, group, boot });
+            return self.at(goes_on + 1, SimEvent::LookForFailures { node, group, boot });
         }
         let gate_gone = self.nodes[node].parts[group].gate_gone().is_some();
         if !gate_gone {
@@ -274,7 +274,7 @@ impl World {
     }
 
     /// Finds units that failed while the lease client was down or paused.
-    pub fn look_for_failures(&mut self, (node, group): Place, boot: u64) {
+    pub fn scan_failed_units(&mut self, (node, group): Place, boot: u64) {
         let units = self.units.clone();
         let manager = &self.nodes[node].parts[group].manager;
         let failed = manager.state(units.service) == State::Failed && !manager.has_job(units.service);
@@ -379,13 +379,13 @@ impl World {
             !late || out(ModelFault::GateOpensLate)
         });
         if let Some(page) = open {
-            self.nodes[node].parts[group].meddled = false;
+            self.nodes[node].parts[group].started_by_operator = false;
             let late = stamp.any_past(page.sent.plus(Timetable::new(page.lease).believed()));
             assert!(!late, "opens_in_time: the gate of node {node} opens on a deadline that is past");
             assert!(!self.nodes[node].parts[group].acts(), "opens_in_time: something of a former life runs on {node}");
         }
         if open.is_none() {
-            self.tell(|| format!("node {node}.{group}: the gate stays shut"));
+            self.log(|| format!("node {node}.{group}: the gate stays shut"));
             return self.gate_fails(node, group, false);
         }
         let units = self.units.clone();
@@ -395,23 +395,23 @@ impl World {
         part.manager.open = true;
         part.life = Some(life);
         part.manager.started(&units.graph, units.gate, true);
-        self.tell(|| format!("node {node}.{group}: the gate is open"));
-        let look = self.nodes[node].gate_looks_at(group, self.now);
-        self.at(look, Happening::GateLooks { node, group, serial });
+        self.log(|| format!("node {node}.{group}: the gate is open"));
+        let look = self.nodes[node].next_gate_poll(group, self.now);
+        self.at(look, SimEvent::GateLooks { node, group, serial });
         self.settle(node, group);
     }
 
-    pub fn gate_looks(&mut self, node: usize, group: usize, serial: u64) {
+    pub fn gate_polls(&mut self, node: usize, group: usize, serial: u64) {
         if self.now < self.nodes[node].asleep_until {
             return; // it checks on resume; see `faults::suspend`
         }
         let Some(gate) = self.nodes[node].parts[group].gate.filter(|gate| gate.serial == serial) else { return };
         if !self.nodes[node].gate_must_kill(group, self.now) {
-            let look = self.nodes[node].gate_looks_at(group, self.now);
-            return self.at(look, Happening::GateLooks { node, group, serial });
+            let look = self.nodes[node].next_gate_poll(group, self.now);
+            return self.at(look, SimEvent::GateLooks { node, group, serial });
         }
         self.stats.kills += 1;
-        self.tell(|| format!("node {node}.{group}: the gate kills"));
+        self.log(|| format!("node {node}.{group}: the gate kills"));
         self.nodes[node].parts[group].manager.open = false;
         self.kill(node, group);
         if !out(ModelFault::GateLeavesAddress) {
@@ -482,7 +482,7 @@ impl World {
         if let Some(life) = life {
             let how = part.proof.filter(|(known, _)| *known == life).map_or(how, |(_, how)| how);
             part.proof = Some((life, how));
-            self.tell(|| format!("node {node}.{group}: proven ({how:?})"));
+            self.log(|| format!("node {node}.{group}: proven ({how:?})"));
             crate::invariants::proof_is_true::check(self, node, group);
             self.nodes[node].parts[group].shell.gone = None;
             self.nodes[node].parts[group].shell.attached = false;

@@ -1,6 +1,6 @@
 //! One run: a seed, a profile, three phases.
 
-use crate::cluster::{Happening, World};
+use crate::cluster::{SimEvent, World};
 use crate::node::span;
 use crate::profile::Profile;
 use crate::{faults, invariants};
@@ -76,13 +76,13 @@ pub struct Outcome {
     pub stats: Stats,
     /// The violated invariant, if any.
     pub broken: Option<String>,
-    pub story: Vec<String>,
+    pub trace: Vec<String>,
 }
 
 /// Runs `seed`; the same seed and profile always give the same outcome.
 #[must_use]
-pub fn run(profile: &Profile, seed: u64, story: bool) -> Outcome {
-    let mut world = World::new(profile.clone(), seed, story);
+pub fn run(profile: &Profile, seed: u64, trace: bool) -> Outcome {
+    let mut world = World::new(profile.clone(), seed, trace);
     let result = catch_unwind(AssertUnwindSafe(|| play(&mut world)));
     let broken = result.err().map(|cause| {
         let text = cause.downcast_ref::<String>().cloned();
@@ -90,24 +90,24 @@ pub fn run(profile: &Profile, seed: u64, story: bool) -> Outcome {
     });
     world.stats.runs = 1;
     world.stats.seconds = world.now / 1_000_000_000;
-    Outcome { stats: world.stats, broken, story: world.story.unwrap_or_default() }
+    Outcome { stats: world.stats, broken, trace: world.trace.unwrap_or_default() }
 }
 
 fn play(world: &mut World) {
     // Safety: everything goes wrong.
     let calm = span(world.profile.faults_for);
-    world.at(calm / 20, Happening::Fault);
+    world.at(calm / 20, SimEvent::Fault);
     let later = if world.profile.data_later { world.profile.candidates } else { 0 };
     for node in 0..later {
         let at = world.rng.below(calm);
-        world.at(at, Happening::DataComes { node });
+        world.at(at, SimEvent::DataComes { node });
     }
     play_until(world, calm);
     // Liveness: nothing goes wrong any more, and it heals.
     world.faults_on = false;
-    world.apply(Happening::Heal);
-    world.tell(|| "the faults end".into());
-    world.mend_lists();
+    world.apply(SimEvent::Heal);
+    world.log(|| "the faults end".into());
+    world.restore_voter_lists();
     if world.profile.uplinks {
         // If all uplinks are in the same state, every node is eligible.
         let there = world.rng.one_in(2);
@@ -129,13 +129,13 @@ fn play(world: &mut World) {
             world.lease(node, group, Input::Pause(false));
             world.nodes[node].parts[group].gate_broken_until = 0;
             let boot = world.nodes[node].boot;
-            world.at(calm + 12_000_000_000, Happening::Rejoin { node, group, boot });
-            world.at(calm + 12_000_000_000, Happening::Resume { node, group });
+            world.at(calm + 12_000_000_000, SimEvent::Rejoin { node, group, boot });
+            world.at(calm + 12_000_000_000, SimEvent::Resume { node, group });
             // An operator ends the backoff once the last injected service failures have happened.
             world.operator_asks(node, group, None);
-            world.at(calm + 12_000_000_000, Happening::OperatorHelps { node, group });
+            world.at(calm + 12_000_000_000, SimEvent::OperatorHelps { node, group });
             // And when one that cannot start the role has been given up on (15 s, taken twice at most).
-            world.at(calm + 34_000_000_000, Happening::OperatorHelps { node, group });
+            world.at(calm + 34_000_000_000, SimEvent::OperatorHelps { node, group });
         }
     }
     let healed = calm + invariants::heals::bound(world);
@@ -144,7 +144,7 @@ fn play(world: &mut World) {
     invariants::converges::check(world);
     // Calm: routine operations must not cause a failover.
     let before = invariants::stays::holders(world);
-    let end = faults::everyday(world, healed);
+    let end = faults::schedule_routine_operations(world, healed);
     play_until(world, end);
     // In a fence pair, a node must fence a powered-off peer in time or release the lease.
     if world.profile.clocks_hold() && !world.profile.fence_votes {

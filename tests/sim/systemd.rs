@@ -163,7 +163,7 @@ pub enum Mode {
 
 /// An action that the simulated machine performs for systemd.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Act {
+pub enum UnitAction {
     Start(Unit),
     Stop(Unit),
 }
@@ -181,13 +181,13 @@ pub struct Manager {
     states: Vec<State>,
     jobs: BTreeMap<Unit, Job>,
     order: u64,
-    acts: Vec<Act>,
+    acts: Vec<UnitAction>,
     /// The file that the gate makes is there.
     pub open: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Planned {
+struct PlannedJob {
     unit: Unit,
     kind: Kind,
     matters: bool,
@@ -204,7 +204,7 @@ struct Link {
 
 #[derive(Default)]
 struct Transaction {
-    jobs: Vec<Planned>,
+    jobs: Vec<PlannedJob>,
     links: Vec<Link>,
 }
 
@@ -236,7 +236,7 @@ impl Manager {
     }
 
     /// Takes the pending actions.
-    pub fn acts(&mut self) -> Vec<Act> {
+    pub fn acts(&mut self) -> Vec<UnitAction> {
         std::mem::take(&mut self.acts)
     }
 
@@ -259,8 +259,8 @@ impl Manager {
         }
         plan.drop_redundant(self, anchor);
         plan.collect(anchor);
-        let planned: Vec<Planned> = plan.jobs.into_iter().filter(|job| job.alive).collect();
-        let conflicting = |job: &Planned| self.jobs.get(&job.unit).is_some_and(|old| clash(old.kind, job.kind));
+        let planned: Vec<PlannedJob> = plan.jobs.into_iter().filter(|job| job.alive).collect();
+        let conflicting = |job: &PlannedJob| self.jobs.get(&job.unit).is_some_and(|old| clash(old.kind, job.kind));
         if mode == Mode::Fail && planned.iter().any(conflicting) {
             return false;
         }
@@ -338,7 +338,7 @@ impl Manager {
                     return;
                 }
                 self.mark(unit, State::Activating);
-                self.acts.push(Act::Start(unit));
+                self.acts.push(UnitAction::Start(unit));
             }
             (Kind::Stop, _) if target => {
                 self.states[unit] = State::Inactive;
@@ -346,7 +346,7 @@ impl Manager {
             }
             (Kind::Stop, _) => {
                 self.mark(unit, State::Deactivating);
-                self.acts.push(Act::Stop(unit));
+                self.acts.push(UnitAction::Stop(unit));
             }
         }
     }
@@ -464,7 +464,7 @@ impl Transaction {
         let known = self.jobs.iter().position(|job| job.unit == unit && job.kind == kind);
         let index = known.unwrap_or(self.jobs.len());
         if known.is_none() {
-            self.jobs.push(Planned { unit, kind, matters: false, alive: true });
+            self.jobs.push(PlannedJob { unit, kind, matters: false, alive: true });
         }
         if let Some((subject, matters, conflicts)) = by {
             self.link(Some(subject), index, matters, conflicts);
@@ -579,7 +579,7 @@ impl Transaction {
         }
         for at in 0..self.jobs.len() {
             let job = self.jobs[at];
-            let started = |other: &Planned| other.alive && other.unit == job.unit && other.kind == Kind::Start;
+            let started = |other: &PlannedJob| other.alive && other.unit == job.unit && other.kind == Kind::Start;
             if job.alive && job.kind == Kind::Verify && self.jobs.iter().any(started) {
                 self.jobs[at].alive = false;
             }

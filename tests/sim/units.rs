@@ -49,10 +49,10 @@ pub struct Units {
 }
 
 /// A change to a unit file: the unit's name, the original line and its replacement.
-type Wrong = (&'static str, &'static str, &'static str);
+type UnitPatch = (&'static str, &'static str, &'static str);
 
 /// Returns the changes for the enabled seeded fault.
-fn wrong_lines() -> Vec<Wrong> {
+fn unit_patches() -> Vec<UnitPatch> {
     use ModelFault as F;
     let table = [
         (F::GatePulledIn, "web.service", ASSERT, "BindsTo=cluster-lease.service"),
@@ -78,7 +78,7 @@ impl Units {
         let files = FILES.iter().chain([around]).map(|(name, text)| {
             let unit = name.split_once(".d/").map_or(*name, |(unit, _)| unit);
             let mut text = (*text).to_owned();
-            for (_, line, other) in wrong_lines().into_iter().filter(|(wrong, ..)| *wrong == unit) {
+            for (_, line, other) in unit_patches().into_iter().filter(|(wrong, ..)| *wrong == unit) {
                 assert!(text.contains(line), "{name} has no {line}");
                 text = text.replace(line, other);
             }

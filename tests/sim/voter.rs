@@ -111,22 +111,22 @@ impl World {
         }
         let (candidates, table) = (self.candidates(), self.timetable(node));
         let stamp = self.nodes[node].clock.read(self.now);
-        let fellow_boot = self.nodes.get(1 - node.min(1)).map_or(0, |fellow| fellow.boot);
+        let fellow_boot = self.nodes.get(1 - node.min(1)).map_or(0, |peer_voter| peer_voter.boot);
         for group in 0..self.profile.groups {
             let part = &mut self.nodes[node].parts[group];
             let told = part.register;
             let kept = match part.open_disk() {
                 Ok(kept) => kept,
                 Err(why) => {
-                    assert!(self.spoilt == Some(node), "a register was refused that nobody spoilt: {why:?}");
-                    self.tell(|| format!("node {node}.{group}: the register is refused ({why:?})"));
+                    assert!(self.corrupted == Some(node), "a register was refused that nobody spoilt: {why:?}");
+                    self.log(|| format!("node {node}.{group}: the register is refused ({why:?})"));
                     continue;
                 }
             };
             crate::invariants::registers_grow::check(&told, &kept.register);
             let list = self.list(node);
             if kept.stage == JoinStage::Joined && !list.goes_with(kept.voters) {
-                self.tell(|| format!("node {node}.{group}: does not vote: its register names other voters"));
+                self.log(|| format!("node {node}.{group}: does not vote: its register names other voters"));
                 continue;
             }
             let kept = Kept { voters: Some(list.digest()), ..kept };
@@ -211,11 +211,11 @@ impl World {
         part.register = register;
         // A new recorded holder ends any forgotten lease of its predecessor.
         part.owes.take_if(|((holder, _), _)| register.accepted.is_some_and(|(_, value)| value.holder != *holder));
-        let fellow = id(1 - node.min(1));
-        let heard = part.joining.take().and_then(|joining| joining.boot_of(fellow));
+        let peer_voter = id(1 - node.min(1));
+        let heard = part.joining.take().and_then(|joining| joining.boot_of(peer_voter));
         let mut voter = Voter::new(candidates, table, (register, Memory::default()), part.owed_until.take());
         if self.profile.fence_votes {
-            voter = voter.with_fence_vote(fellow, heard);
+            voter = voter.with_fence_vote(peer_voter, heard);
         }
         part.memory = Some(*voter.memory());
         part.voter = Some(voter);
@@ -223,17 +223,17 @@ impl World {
             // Adopting a value is equivalent to a delayed accept.
             self.ledger[group].note((node, self.now), ballot, value, hotspare_core::majority(self.profile.voters));
         }
-        if self.spoilt == Some(node) && self.nodes[node].parts.iter().all(|part| part.voter.is_some()) {
+        if self.corrupted == Some(node) && self.nodes[node].parts.iter().all(|part| part.voter.is_some()) {
             self.stats.rejoined += 1;
-            self.spoilt = None; // the next one may be lost
+            self.corrupted = None; // the next one may be lost
         }
-        self.tell(|| {
+        self.log(|| {
             format!("node {node}.{group}: joined as a voter ({:?})", register.accepted.map(|(_, value)| value))
         });
     }
 
     /// Handles a message from a peer voter.
-    pub fn fellow(&mut self, node: usize, group: usize, from: NodeId, message: VoterMessage) {
+    pub fn peer_voter(&mut self, node: usize, group: usize, from: NodeId, message: VoterMessage) {
         let part = &mut self.nodes[node].parts[group];
         let (stage, register) = match (&part.joining, &part.voter) {
             (Some(joining), _) => joining.known(),
@@ -264,7 +264,7 @@ impl World {
 
     /// The machine of a voter is replaced, or its disk was: it starts with nothing.
     pub fn replace_voter(&mut self, node: usize) {
-        self.tell(|| format!("node {node}: its registers are lost for good, and it begins anew"));
+        self.log(|| format!("node {node}: its registers are lost for good, and it begins anew"));
         for part in &mut self.nodes[node].parts {
             (part.disk, part.memory, part.register) = (Disk::blank(), None, Register::default());
         }

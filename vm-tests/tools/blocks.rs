@@ -22,15 +22,15 @@ lab-blocks ask ADDRESS:PORT FILE SEED   until SIGTERM; FILE has what may be in e
 lab-blocks check ADDRESS:PORT FILE      reads everything, which must be as FILE says, and is noted there";
 const SECTOR: usize = 512;
 /// The largest request in sectors, which exceeds the volume's maximum request size.
-const MOST: u64 = 4096;
+const MAX_SECTORS: u64 = 4096;
 const CLIENTS: u64 = 6;
 /// The request timeout. The server may have lost power or be waiting for a replica.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest tolerated outage.
 const OUTAGE: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Act {
+enum Operation {
     /// Opens a connection. `number` is its generation, and requests from earlier connections are cancelled.
     Begin,
     Size,
@@ -42,11 +42,19 @@ enum Act {
     Discard,
     Flush,
 }
-const ACTS: [Act; 7] = [Act::Begin, Act::Size, Act::Read, Act::Write, Act::Zero, Act::Discard, Act::Flush];
+const ACTS: [Operation; 7] = [
+    Operation::Begin,
+    Operation::Size,
+    Operation::Read,
+    Operation::Write,
+    Operation::Zero,
+    Operation::Discard,
+    Operation::Flush,
+];
 
 #[derive(Clone, Copy, Debug)]
 struct Request {
-    act: Act,
+    act: Operation,
     client: u64,
     number: u64,
     /// In sectors.
@@ -108,11 +116,12 @@ fn content(number: u64, sector: u64) -> [u8; SECTOR] {
 fn act(disk: &File, device: &str, request: Request) -> io::Result<Vec<u64>> {
     let Request { number, at, len, .. } = request;
     let (from, length) = (at * SECTOR as u64, len * SECTOR as u64);
-    let mut buffer = Buffer::new(if matches!(request.act, Act::Read | Act::Write) { bytes(len) } else { 0 });
+    let mut buffer =
+        Buffer::new(if matches!(request.act, Operation::Read | Operation::Write) { bytes(len) } else { 0 });
     match request.act {
-        Act::Begin => {}
-        Act::Size => return Ok(vec![io::Seek::seek(&mut &*disk, io::SeekFrom::End(0))? / SECTOR as u64]),
-        Act::Read => {
+        Operation::Begin => {}
+        Operation::Size => return Ok(vec![io::Seek::seek(&mut &*disk, io::SeekFrom::End(0))? / SECTOR as u64]),
+        Operation::Read => {
             disk.read_exact_at(buffer.bytes(), from)?;
             let number = |(sector, found): (u64, &[u8; SECTOR])| {
                 let number = u64::from_be_bytes(*found.first_chunk().expect("longer"));
@@ -121,13 +130,13 @@ fn act(disk: &File, device: &str, request: Request) -> io::Result<Vec<u64>> {
             };
             return Ok((at..).zip(buffer.bytes().as_chunks().0).map(number).collect());
         }
-        Act::Write => {
+        Operation::Write => {
             for (sector, place) in (at..).zip(buffer.bytes().as_chunks_mut().0) {
                 *place = content(number, sector);
             }
             disk.write_all_at(buffer.bytes(), from)?;
         }
-        Act::Zero => {
+        Operation::Zero => {
             let zero = |how| {
                 fallocate(disk, how | FallocateFlags::FALLOC_FL_KEEP_SIZE, from.cast_signed(), length.cast_signed())
             };
@@ -137,13 +146,13 @@ fn act(disk: &File, device: &str, request: Request) -> io::Result<Vec<u64>> {
                 other => other?,
             }
         }
-        Act::Discard => {
+        Operation::Discard => {
             let place = ["-f".into(), "-o".into(), from.to_string(), "-l".into(), length.to_string()];
             if !Command::new("blkdiscard").args(place).arg(device).stderr(Stdio::null()).status()?.success() {
                 return Err(io::Error::other("blkdiscard failed"));
             }
         }
-        Act::Flush => disk.sync_all()?,
+        Operation::Flush => disk.sync_all()?,
     }
     Ok(vec![0])
 }
@@ -159,7 +168,7 @@ fn answer(wire: &TcpStream, device: &str, turns: &[Mutex<u64>]) -> io::Result<()
         let turn =
             turns.get(usize::try_from(request.client).unwrap_or(usize::MAX)).ok_or(io::ErrorKind::InvalidData)?;
         let mut newest = turn.lock().expect("not poisoned");
-        if request.act == Act::Begin {
+        if request.act == Operation::Begin {
             life = request.number;
             if request.client > 0 {
                 disk = direct(true)?;
@@ -192,27 +201,27 @@ fn serve(device: &str, port: u16) -> io::Result<()> {
 }
 
 /// A client's connection to the primary.
-struct Way<'a> {
+struct Connection<'a> {
     target: &'a str,
     client: u64,
     lives: u64,
     wire: Option<TcpStream>,
 }
 
-impl Way<'_> {
-    fn new(target: &str, client: u64) -> Way<'_> {
+impl Connection<'_> {
+    fn new(target: &str, client: u64) -> Connection<'_> {
         // Later runs of the same client use higher generations.
         let lives = std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs()) << 20;
-        Way { target, client, lives, wire: None }
+        Connection { target, client, lives, wire: None }
     }
 
     fn connect(&mut self) -> io::Result<TcpStream> {
         let address = std::net::ToSocketAddrs::to_socket_addrs(self.target)?.next().ok_or(io::ErrorKind::NotFound)?;
         let wire = TcpStream::connect_timeout(&address, Duration::from_secs(1))?;
         wire.set_nodelay(true)?;
-        wire.set_read_timeout(Some(PATIENCE))?;
+        wire.set_read_timeout(Some(TIMEOUT))?;
         self.lives += 1;
-        Request { act: Act::Begin, client: self.client, number: self.lives, at: 0, len: 0 }.send(&wire)?;
+        Request { act: Operation::Begin, client: self.client, number: self.lives, at: 0, len: 0 }.send(&wire)?;
         receive(&wire, 1)?;
         Ok(wire)
     }
@@ -231,11 +240,11 @@ impl Way<'_> {
     }
 
     /// Sends a request. Returns `None` if its outcome is unknown.
-    fn ask(&mut self, act: Act, number: u64, place: &Range<u64>) -> io::Result<Option<Vec<u64>>> {
+    fn ask(&mut self, act: Operation, number: u64, place: &Range<u64>) -> io::Result<Option<Vec<u64>>> {
         let (client, at, len) = (self.client, place.start, place.end - place.start);
         let wire = self.begin()?;
         let said = Request { act, client, number, at, len }.send(wire);
-        let said = said.and_then(|()| receive(wire, if act == Act::Read { len } else { 1 }));
+        let said = said.and_then(|()| receive(wire, if act == Operation::Read { len } else { 1 }));
         if said.is_err() {
             self.wire = None;
             self.begin()?;
@@ -245,7 +254,7 @@ impl Way<'_> {
 }
 
 /// The values that each sector may hold.
-struct Known {
+struct ExpectedContent {
     sectors: Vec<Vec<u64>>,
     number: u64,
     /// The range written in this run, so that older data is at rest during a fault.
@@ -256,20 +265,21 @@ struct Known {
     doubts: u64,
 }
 
-impl Known {
-    fn load(target: &str, file: &str) -> io::Result<Known> {
+impl ExpectedContent {
+    fn load(target: &str, file: &str) -> io::Result<ExpectedContent> {
         let sectors: Vec<Vec<u64>> = match std::fs::read_to_string(file) {
             Ok(text) => {
                 text.lines().map(|line| line.split(' ').filter_map(|word| word.parse().ok()).collect()).collect()
             }
             Err(_) => {
-                let size = Way::new(target, 0).ask(Act::Size, 0, &(0..0))?.ok_or(io::ErrorKind::NotConnected)?;
+                let size =
+                    Connection::new(target, 0).ask(Operation::Size, 0, &(0..0))?.ok_or(io::ErrorKind::NotConnected)?;
                 vec![vec![0]; usize::try_from(size[0]).expect("small")]
             }
         };
         let number = sectors.iter().flatten().max().copied().unwrap_or(0);
         let part = 0..sectors.len() as u64;
-        Ok(Known { sectors, number, part, busy: Vec::new(), done: [0; ACTS.len()], doubts: 0 })
+        Ok(ExpectedContent { sectors, number, part, busy: Vec::new(), done: [0; ACTS.len()], doubts: 0 })
     }
 
     fn save(&self, file: &str) -> io::Result<()> {
@@ -278,15 +288,16 @@ impl Known {
     }
 
     /// Picks a request that does not overlap any in-flight request.
-    fn choose(&mut self, rng: &mut Rng) -> (Act, u64, Range<u64>) {
+    fn choose(&mut self, rng: &mut Rng) -> (Operation, u64, Range<u64>) {
         loop {
             let act = ACTS[[2, 2, 2, 3, 3, 3, 3, 3, 3, 4, 5, 6][usize::try_from(rng.below(12)).expect("small")]];
-            let most = if rng.one_in(4) { MOST } else { 24 };
+            let most = if rng.one_in(4) { MAX_SECTORS } else { 24 };
             let (part, len) = (&self.part, 1 + rng.below(most));
             // Whole pages are as frequent as parts of them.
             let grain = if rng.one_in(2) { 8 } else { 1 };
             let at = (part.start + rng.below(part.end - part.start - len)) / grain * grain;
-            let place = if act == Act::Flush { 0..0 } else { at..(at + len.next_multiple_of(grain)).min(part.end) };
+            let place =
+                if act == Operation::Flush { 0..0 } else { at..(at + len.next_multiple_of(grain)).min(part.end) };
             if self.busy.iter().all(|other| other.end <= place.start || place.end <= other.start) {
                 self.number += 1;
                 self.busy.push(place.clone());
@@ -295,14 +306,14 @@ impl Known {
         }
     }
 
-    fn learn(&mut self, act: Act, number: u64, place: &Range<u64>, said: Option<&[u64]>) -> io::Result<()> {
-        let written = if act == Act::Write { number } else { 0 };
+    fn learn(&mut self, act: Operation, number: u64, place: &Range<u64>, said: Option<&[u64]>) -> io::Result<()> {
+        let written = if act == Operation::Write { number } else { 0 };
         for (nth, sector) in place.clone().enumerate() {
             let known = &mut self.sectors[usize::try_from(sector).expect("small")];
             match (act, said) {
-                (Act::Flush, _) | (Act::Read, None) => {}
-                (Act::Read, Some(found)) if known.contains(&found[nth]) => *known = vec![found[nth]],
-                (Act::Read, Some(found)) => {
+                (Operation::Flush, _) | (Operation::Read, None) => {}
+                (Operation::Read, Some(found)) if known.contains(&found[nth]) => *known = vec![found[nth]],
+                (Operation::Read, Some(found)) => {
                     let found = if found[nth] == u64::MAX {
                         "what nobody wrote there".into()
                     } else {
@@ -327,13 +338,13 @@ fn ask(target: &str, file: &str, seed: u64) -> io::Result<()> {
     let mut signals = nix::sys::signal::SigSet::empty();
     signals.add(nix::sys::signal::SIGTERM);
     signals.thread_block()?;
-    let mut known = Known::load(target, file)?;
+    let mut known = ExpectedContent::load(target, file)?;
     let eighth = known.sectors.len() as u64 / 8;
     known.part = (seed % 8 * eighth)..(seed % 8 * eighth + eighth);
     let (known, ended) = (Mutex::new(known), AtomicBool::new(false));
     sd_notify::notify(&[sd_notify::NotifyState::Ready])?;
     let client = |client: u64| -> io::Result<()> {
-        let (mut way, mut rng) = (Way::new(target, client), Rng::new(seed << 8 | client));
+        let (mut way, mut rng) = (Connection::new(target, client), Rng::new(seed << 8 | client));
         while !ended.load(SeqCst) {
             let (act, number, place) = known.lock().expect("not poisoned").choose(&mut rng);
             let said = way.ask(act, number, &place)?;
@@ -366,12 +377,12 @@ fn ask(target: &str, file: &str, seed: u64) -> io::Result<()> {
 }
 
 fn check(target: &str, file: &str) -> io::Result<()> {
-    let (mut known, mut way) = (Known::load(target, file)?, Way::new(target, 0));
+    let (mut known, mut way) = (ExpectedContent::load(target, file)?, Connection::new(target, 0));
     let all = known.sectors.len() as u64;
-    for at in (0..all).step_by(usize::try_from(MOST).expect("small")) {
-        let place = at..(at + MOST).min(all);
-        let said = way.ask(Act::Read, 0, &place)?.ok_or(io::ErrorKind::NotConnected)?;
-        known.learn(Act::Read, 0, &place, Some(&said))?;
+    for at in (0..all).step_by(usize::try_from(MAX_SECTORS).expect("small")) {
+        let place = at..(at + MAX_SECTORS).min(all);
+        let said = way.ask(Operation::Read, 0, &place)?.ok_or(io::ErrorKind::NotConnected)?;
+        known.learn(Operation::Read, 0, &place, Some(&said))?;
     }
     known.save(file)
 }

@@ -14,10 +14,10 @@ use tokio::signal::unix::{SignalKind, signal};
 const EVERY: Duration = Duration::from_millis(2);
 /// Answers after which it tells systemd that it sees the service.
 const READY: usize = 100;
-const PATIENCE: Duration = Duration::from_millis(200);
+const TIMEOUT: Duration = Duration::from_millis(200);
 
 #[derive(Default)]
-struct Seen {
+struct Observations {
     sent: u64,
     answers: Vec<(Instant, String)>,
     /// When each of them was asked for.
@@ -41,7 +41,7 @@ async fn main() {
     let out = args.nth(1).expect("--out FILE");
     let history = args.nth(1);
     let mut terminate = signal(SignalKind::terminate()).expect("signals");
-    let seen = Arc::new(Mutex::new(Seen::default()));
+    let seen = Arc::new(Mutex::new(Observations::default()));
     let (origin, wall) = (Instant::now(), SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970"));
     let mut every = tokio::time::interval(EVERY);
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
@@ -55,7 +55,7 @@ async fn main() {
         seen.lock().expect("not poisoned").sent += 1;
         tokio::spawn(async move {
             let began = Instant::now();
-            if let Ok(Ok(name)) = tokio::time::timeout(PATIENCE, ask(&target)).await {
+            if let Ok(Ok(name)) = tokio::time::timeout(TIMEOUT, ask(&target)).await {
                 let mut seen = seen.lock().expect("not poisoned");
                 seen.answers.push((Instant::now(), name));
                 seen.asked.push(began);

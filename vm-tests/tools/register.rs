@@ -19,7 +19,7 @@ lab-register ask ADDRESS:PORT HISTORY  writes and reads until SIGTERM, then read
 /// The number of clients on the newest register. One more client reads older registers.
 const WRITERS: u64 = 3;
 /// How long an answer is waited for.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// The delay between a client's requests.
 const PAUSE: Duration = Duration::from_millis(2);
 /// The delay while the server is unreachable.
@@ -99,8 +99,8 @@ impl Client {
     /// Sends one request. Returns `None` if no connection could be made.
     fn exchange(&mut self, line: &str) -> Option<io::Result<u64>> {
         if self.wire.is_none() {
-            let wire = TcpStream::connect_timeout(&self.target, PATIENCE).ok()?;
-            wire.set_nodelay(true).and_then(|()| wire.set_read_timeout(Some(PATIENCE))).expect("options");
+            let wire = TcpStream::connect_timeout(&self.target, TIMEOUT).ok()?;
+            wire.set_nodelay(true).and_then(|()| wire.set_read_timeout(Some(TIMEOUT))).expect("options");
             self.wire = Some(BufReader::new(wire));
         }
         let wire = self.wire.as_mut().expect("just made");

@@ -26,7 +26,7 @@ pub struct Value {
 
 /// The state of a node that considers itself primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Leads {
+pub struct PrimaryState {
     epoch: u8,
     /// The last set known to be chosen. The next fields are the possibly chosen and the requested set.
     known: Set,
@@ -41,7 +41,7 @@ pub struct State {
     chosen: Value,
     /// A pending proposal and its proposer, if that node is still waiting for it.
     open: Option<(u8, Value)>,
-    leads: [Option<Leads>; NODES as usize],
+    leads: [Option<PrimaryState>; NODES as usize],
     /// Chosen values that their proposers have not learned yet.
     told: [Option<Value>; NODES as usize],
     /// The durable writes. The next field is the lowest epoch that each replica accepts (D6).
@@ -86,7 +86,7 @@ impl Copies {
     pub const RIGHT: Copies =
         Copies { ballots: 3, writes: 2, maybe: true, waits: true, copied: true, whole: true, fenced: true };
 
-    fn ack_set(&self, leads: &Leads) -> Set {
+    fn ack_set(&self, leads: &PrimaryState) -> Set {
         let maybe = if self.maybe { leads.maybe } else { 0 };
         let known = if self.waits { leads.known } else { 0 };
         let wanted = if self.copied || !self.waits { leads.wanted } else { 0 };
@@ -125,7 +125,13 @@ impl Copies {
             Some(leads) => (leads.known, leads.maybe) = (value.set, value.set),
             None => {
                 let has = [0; NODES as usize];
-                *own = Some(Leads { epoch: value.epoch, known: value.set, maybe: value.set, wanted: value.set, has });
+                *own = Some(PrimaryState {
+                    epoch: value.epoch,
+                    known: value.set,
+                    maybe: value.set,
+                    wanted: value.set,
+                    has,
+                });
                 state.fence[usize::from(me)] = value.epoch;
             }
         }
@@ -139,7 +145,7 @@ impl Model for Copies {
 
     fn init_states(&self) -> Vec<State> {
         let born = only(0);
-        let first = Leads { epoch: 1, known: born, maybe: born, wanted: born, has: [0; NODES as usize] };
+        let first = PrimaryState { epoch: 1, known: born, maybe: born, wanted: born, has: [0; NODES as usize] };
         vec![State {
             chosen: Value { epoch: 1, holder: 0, rev: 0, set: born },
             open: None,

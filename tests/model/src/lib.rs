@@ -17,24 +17,24 @@ fn number(name: &str, default: u64) -> u64 {
 }
 
 /// The bounds that the checker requires of states and actions.
-trait Part: Clone + PartialEq + std::fmt::Debug + std::hash::Hash + Send + Sync {}
-impl<T: Clone + PartialEq + std::fmt::Debug + std::hash::Hash + Send + Sync> Part for T {}
+trait ModelValue: Clone + PartialEq + std::fmt::Debug + std::hash::Hash + Send + Sync {}
+impl<T: Clone + PartialEq + std::fmt::Debug + std::hash::Hash + Send + Sync> ModelValue for T {}
 
 /// A model that a checker's threads can share.
-trait Shared: Model<State: Part, Action: Part> + Send + Sync {}
-impl<M: Model<State: Part, Action: Part> + Send + Sync> Shared for M {}
+trait SharedModel: Model<State: ModelValue, Action: ModelValue> + Send + Sync {}
+impl<M: Model<State: ModelValue, Action: ModelValue> + Send + Sync> SharedModel for M {}
 
 /// Checks the register model exhaustively.
 fn exhaust(bounds: &Register, must_see: &[&str], limit: Duration) -> bool {
     let Register { ballots, rounds, lives, .. } = bounds;
     let name = format!("ballots up to {ballots}, rounds up to {rounds}, lives up to {lives}");
-    see_all(&name, bounds.clone(), must_see, limit)
+    check_exhaustively(&name, bounds.clone(), must_see, limit)
 }
 
 /// Returns true if the search was exhaustive, reached every `must_see` property and found no violation.
-fn see_all<M>(name: &str, model: M, must_see: &[&str], limit: Duration) -> bool
+fn check_exhaustively<M>(name: &str, model: M, must_see: &[&str], limit: Duration) -> bool
 where
-    M: Shared + 'static,
+    M: SharedModel + 'static,
 {
     let began = Instant::now();
     let checked = model.checker().threads(2).timeout(limit).spawn_bfs().join();
@@ -62,9 +62,9 @@ where
 }
 
 /// Returns true if a model with a disabled rule violates a property.
-fn noticed<M>(what: &str, wrong: M, limit: Duration) -> bool
+fn is_detected<M>(what: &str, wrong: M, limit: Duration) -> bool
 where
-    M: Shared + 'static,
+    M: SharedModel + 'static,
 {
     let began = Instant::now();
     let checked = wrong.checker().threads(2).timeout(limit).finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
@@ -111,10 +111,13 @@ fn register(limit: Duration) -> bool {
     let mut well = exhaust(&renewals, &[parks, "the lease moves by expiry"], limit);
     well &= exhaust(&right(2, 1, 1), &[parks, "the lease moves by expiry", "the lease is handed over"], limit);
     well &= exhaust(&right(3, 0, 0), &[parks, "the lease moves by expiry"], limit);
-    well &= noticed("V4 (renewals go on after a higher promise)", Register { v4: false, ..renewals }, limit);
-    well &=
-        noticed("H5 (a successor acts without a renewal)", Register { confirm: false, ..successions.clone() }, limit);
-    well &= noticed("H1 (an older value is built on)", Register { newest: false, ..successions }, limit);
+    well &= is_detected("V4 (renewals go on after a higher promise)", Register { v4: false, ..renewals }, limit);
+    well &= is_detected(
+        "H5 (a successor acts without a renewal)",
+        Register { confirm: false, ..successions.clone() },
+        limit,
+    );
+    well &= is_detected("H1 (an older value is built on)", Register { newest: false, ..successions }, limit);
     let replaced =
         |replace, ballots, rounds, lives| Register { replace: Some(replace), ..right(ballots, rounds, lives) };
     let joins = "a replaced voter makes a majority";
@@ -127,7 +130,7 @@ fn register(limit: Duration) -> bool {
         ("V8's newest value", Replace { takes_value: false, ..Replace::RIGHT }),
         ("H10 (promises count for ever)", Replace { promises_end: false, ..Replace::RIGHT }),
     ] {
-        well &= noticed(what, replaced(replace, 2, 0, 0), limit);
+        well &= is_detected(what, replaced(replace, 2, 0, 0), limit);
     }
     well
 }
@@ -144,7 +147,7 @@ fn copies(limit: Duration) -> bool {
         (Copies { ballots: 4, writes: 1, ..right.clone() }, &[taken, both]),
     ] {
         let name = format!("three copies, ballots up to {}, writes up to {}", bounds.ballots, bounds.writes);
-        well &= see_all(&name, bounds, must_see, limit);
+        well &= check_exhaustively(&name, bounds, must_see, limit);
     }
     for (what, wrong) in [
         ("D1 (what may be chosen does not count)", Copies { maybe: false, ..right.clone() }),
@@ -153,7 +156,7 @@ fn copies(limit: Duration) -> bool {
         ("D5 (any copy leads)", Copies { whole: false, ..right.clone() }),
         ("D6 (an old epoch writes)", Copies { fenced: false, ..right }),
     ] {
-        well &= noticed(what, wrong, limit);
+        well &= is_detected(what, wrong, limit);
     }
     well
 }

@@ -134,7 +134,7 @@ pub enum Action {
     Refresh(u8),
     HandOver(u8),
     /// The holder stops and releases the lease.
-    LetGo(u8),
+    Relinquish(u8),
     /// A daemon restarts and loses its volatile state.
     Restart(u8),
     Expire(u8),
@@ -143,7 +143,7 @@ pub enum Action {
     /// The rejoining voter has waited longer than any lease.
     Wait,
     /// A peer sends its state to the rejoining voter.
-    Tell(u8),
+    PeerState(u8),
     /// The rejoining voter starts voting.
     Join,
 }
@@ -343,7 +343,7 @@ impl Register {
                 });
                 joining.waited = true;
             }
-            Action::Tell(fellow) if joining.waited => {
+            Action::PeerState(fellow) if joining.waited => {
                 let fellow_knows = &state.voters[usize::from(*fellow)];
                 joining.told.insert(*fellow, (fellow_knows.promised, fellow_knows.accepted));
             }
@@ -448,7 +448,7 @@ impl Model for Register {
             }
         }
         if self.replace.is_some() {
-            actions.extend([Action::Wipe, Action::Wait, Action::Tell(1), Action::Tell(2), Action::Join]);
+            actions.extend([Action::Wipe, Action::Wait, Action::PeerState(1), Action::PeerState(2), Action::Join]);
         }
         for (me, own) in (0_u8..).zip(&state.proposers) {
             for (one, other) in [(0, 1), (0, 2), (1, 2)] {
@@ -465,7 +465,7 @@ impl Model for Register {
                         actions.push(Action::Refresh(me));
                     }
                     actions.push(Action::HandOver(me));
-                    actions.push(Action::LetGo(me));
+                    actions.push(Action::Relinquish(me));
                 }
                 _ => actions.push(Action::Restart(me)),
             }
@@ -516,7 +516,7 @@ impl Model for Register {
                 own.phase = Phase::Handing { ballot, value, promises: BTreeMap::new() };
                 state.asked.insert(Request::Prepare(ballot, false));
             }
-            Action::LetGo(me) => {
+            Action::Relinquish(me) => {
                 let own = &mut state.proposers[usize::from(me)];
                 let Phase::Held { value, .. } = own.phase else { return None };
                 own.phase = Phase::Idle;
@@ -535,7 +535,7 @@ impl Model for Register {
                 state.voters[usize::from(voter)].lease = None;
                 answer_parked(&mut state, voter);
             }
-            Action::Wipe | Action::Wait | Action::Tell(_) | Action::Join => self.replace(&mut state, &action)?,
+            Action::Wipe | Action::Wait | Action::PeerState(_) | Action::Join => self.replace(&mut state, &action)?,
         }
         (state != *before).then_some(state)
     }

@@ -3,7 +3,7 @@
 use crate::cluster::World;
 
 /// Allows for one transaction and a slow stop.
-const PATIENCE: u64 = 12_000_000_000;
+const GRACE_PERIOD: u64 = 12_000_000_000;
 
 pub fn check(world: &mut World) {
     let (units, now) = (world.units.clone(), world.now);
@@ -16,7 +16,7 @@ pub fn check(world: &mut World) {
             }
             let since = *part.idle_since.get_or_insert(now);
             assert!(
-                now < since + PATIENCE || now < node.asleep_until,
+                now < since + GRACE_PERIOD || now < node.asleep_until,
                 "no_idle_gate: node {number} guards nothing in group {group}"
             );
         }

@@ -10,6 +10,6 @@ pub fn check(world: &World, node: usize, group: usize) {
     let named = part.asked || part.named;
     assert!(named || !part.paused, "only_the_willing: node {node} took group {group} while paused");
     // The backoff uses the node's clocks, so it cannot be checked if they exceed the drift bound.
-    let abstains = part.abstains_until > world.now && world.profile.clocks_hold();
+    let abstains = part.backoff_until > world.now && world.profile.clocks_hold();
     assert!(named || !abstains, "only_the_willing: node {node} took group {group} while it abstains");
 }

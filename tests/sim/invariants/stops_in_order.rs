@@ -6,7 +6,7 @@ use hotspare_core::lease::Ended;
 
 pub fn check(world: &World, node: usize, group: usize, how: Ended) {
     let part = &world.nodes[node].parts[group];
-    if how == Ended::Stopped && !part.meddled {
+    if how == Ended::Stopped && !part.started_by_operator {
         let left: Vec<_> = part.populated.iter().map(|unit| world.units.graph.names[*unit].as_str()).collect();
         assert!(left.is_empty(), "stops_in_order: node {node}.{group}: the gate was stopped, and {left:?} still runs");
     }

@@ -1,9 +1,9 @@
 //! A lease that no gate takes charge of is given back within `CLAIM_TIMEOUT`: it must not block the others for ever.
 
-use crate::node::{Part, span};
+use crate::node::{GroupState, span};
 use hotspare_core::lease::{CLAIM_TIMEOUT, PhaseName};
 
-pub fn check(part: &mut Part, now: u64, claimed: bool) {
+pub fn check(part: &mut GroupState, now: u64, claimed: bool) {
     let Some(since) = part.untaken_since else { return };
     let holds = part.phase() == Some(PhaseName::Held);
     if claimed || !holds {

@@ -6,8 +6,8 @@
 #![forbid(unsafe_code)]
 
 pub mod disk;
+mod event;
 pub mod faults;
-mod happening;
 pub mod invariants;
 mod links;
 pub mod node;
@@ -21,7 +21,7 @@ pub mod world;
 use profile::Profile;
 use stats::Stats;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use world::{Happening, MS, World};
+use world::{MS, SimEvent, World};
 
 /// How long a run then has to heal.
 const HEAL_FOR: u64 = 10_000 * MS;
@@ -29,14 +29,14 @@ const HEAL_FOR: u64 = 10_000 * MS;
 pub struct Outcome {
     pub stats: Stats,
     pub broken: Option<String>,
-    pub story: Vec<String>,
+    pub trace: Vec<String>,
 }
 
 /// Runs `seed`; the same seed and profile always give the same outcome.
-pub fn run(profile: &Profile, seed: u64, story: bool) -> Outcome {
-    let mut world = World::new(profile.clone(), seed, story);
+pub fn run(profile: &Profile, seed: u64, trace: bool) -> Outcome {
+    let mut world = World::new(profile.clone(), seed, trace);
     let result = catch_unwind(AssertUnwindSafe(|| {
-        world.at(700 * MS, Happening::Fault);
+        world.at(700 * MS, SimEvent::Fault);
         world.play(profile.faults_for_ms * MS);
         heal(&mut world);
     }));
@@ -46,17 +46,17 @@ pub fn run(profile: &Profile, seed: u64, story: bool) -> Outcome {
     });
     world.stats.runs = 1;
     world.stats.seconds = world.now / (1000 * MS);
-    Outcome { stats: world.stats, broken, story: world.story.unwrap_or_default() }
+    Outcome { stats: world.stats, broken, trace: world.trace.unwrap_or_default() }
 }
 
 fn heal(world: &mut World) {
     world.faults_on = false;
-    world.tell(|| "the faults end".into());
+    world.log(|| "the faults end".into());
     for node in 0..world.profile.nodes {
         world.nodes[node].slow_disk_until = 0;
         let boot = world.nodes[node].boot;
-        world.at(world.now, Happening::Hold { node, boot, on: false });
-        world.at(world.now, Happening::PowerOn { node });
+        world.at(world.now, SimEvent::Hold { node, boot, on: false });
+        world.at(world.now, SimEvent::PowerOn { node });
     }
     let end = world.profile.faults_for_ms * MS + HEAL_FOR;
     world.play(end);

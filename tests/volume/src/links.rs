@@ -2,7 +2,7 @@
 
 use crate::disk::Cell;
 use crate::invariants;
-use crate::world::{Happening, MS, Message, World, id, pair};
+use crate::world::{MS, Message, SimEvent, World, id, pair};
 use hotspare_volume::Input;
 use hotspare_volume::message::ToReplica;
 
@@ -14,7 +14,7 @@ impl World {
         let boots = (self.nodes[from].boot, self.nodes[to].boot);
         let arrival = (self.now + self.delay()).max(self.last_arrival.get(&(from, to)).map_or(0, |last| last + 1));
         self.last_arrival.insert((from, to), arrival);
-        self.at(arrival, Happening::Message { from, to, boots, session, message, data });
+        self.at(arrival, SimEvent::Message { from, to, boots, session, message, data });
     }
 
     pub(crate) fn arrive(&mut self, (from, to): (usize, usize), session: u64, message: Message, data: Vec<Cell>) {
@@ -67,7 +67,7 @@ impl World {
         let until = self.now + span.max(MS);
         let longest = self.down.get(&key).copied().unwrap_or(0).max(until);
         self.down.insert(key, longest);
-        self.at(longest, Happening::LinkUp { one, other });
+        self.at(longest, SimEvent::LinkUp { one, other });
         if let Some(session) = self.sessions.remove(&key) {
             self.handle(one, Input::Disconnected { peer: id(other), session });
             self.handle(other, Input::Disconnected { peer: id(one), session });

@@ -12,11 +12,11 @@ use std::time::{Duration, Instant};
 const USAGE: &str =
     "hotspare-volume-sim [--seed N] [--profile NAME] [--seconds N] [--from SEED] [--faults [NAME] [--table FILE]]
 
-  --seed N       tells the story of one seed, in every profile or in the one named
+  --seed N       tells the trace of one seed, in every profile or in the one named
   --seconds N    explores seeds for so long, all profiles in turn (default 10)
   --from SEED    where to begin (default 1)
   --faults NAME  takes one rule out, or all one after the other, and looks for a seed that notices; with --seed,
-                 tells the story of that seed without the rule
+                 tells the trace of that seed without the rule
   --table FILE   writes what was found as a Markdown table";
 
 #[derive(Default)]
@@ -69,17 +69,17 @@ fn main() -> ExitCode {
     std::panic::set_hook(Box::new(|_| {}));
     match (&args.faults, args.seed) {
         (Some(name), seed) => drill::drill(name, seed, &profiles, args.table.as_deref()),
-        (None, Some(seed)) => tell(&profiles, seed),
+        (None, Some(seed)) => print_trace(&profiles, seed),
         (None, None) => explore(&profiles, &args),
     }
 }
 
-fn tell(profiles: &[Profile], seed: u64) -> ExitCode {
+fn print_trace(profiles: &[Profile], seed: u64) -> ExitCode {
     let mut code = ExitCode::SUCCESS;
     for profile in profiles {
         println!("profile {}, seed {seed}", profile.name);
         let outcome = run(profile, seed, true);
-        outcome.story.iter().for_each(|line| println!("{line}"));
+        outcome.trace.iter().for_each(|line| println!("{line}"));
         match outcome.broken {
             Some(broken) => {
                 println!("BROKEN: {broken}");

@@ -1,6 +1,6 @@
 //! The ordered, sometimes slow connection between the engines and the lease client of a node.
 
-use crate::happening::{Happening, Told};
+use crate::event::{InSyncUpdate, SimEvent};
 use crate::world::{MS, World, id};
 use hotspare_core::lease::CopyState;
 use hotspare_core::{Epoch, NodeSet, Noted};
@@ -11,7 +11,7 @@ const OWN: &str = "own";
 const SIBLING: &str = "sibling";
 const FIT: CopyState = CopyState { born_here: false, fit: true };
 
-pub enum Way {
+pub enum Direction {
     ToClient,
     ToVolume,
 }
@@ -20,9 +20,9 @@ pub enum Way {
 pub struct Socket {
     wishes: InSyncRequests,
     /// The last update received, which is applied when the engine is running.
-    told: Option<Told>,
+    told: Option<InSyncUpdate>,
     /// The last update sent.
-    said: Option<Told>,
+    said: Option<InSyncUpdate>,
     /// The arrival time of the last message in each direction, which preserves their order.
     busy_until: [u64; 2],
     /// How often the sibling has asked for something.
@@ -45,8 +45,8 @@ impl Socket {
 
 impl World {
     /// Returns the arrival time of a message sent now.
-    pub fn socket_delay(&mut self, node: usize, way: Way) -> u64 {
-        let late = self.profile.late_words && self.faults_on && self.rng.one_in(6);
+    pub fn socket_delay(&mut self, node: usize, way: Direction) -> u64 {
+        let late = self.profile.delayed_control && self.faults_on && self.rng.one_in(6);
         let delay = self.rng.below(if late { 500 * MS } else { MS / 10 }) + 1;
         let busy = &mut self.nodes[node].socket.busy_until[way as usize];
         *busy = (*busy + 1).max(self.now + delay);
@@ -68,31 +68,31 @@ impl World {
         }
         client.note(this.socket.wishes.noted(client.epoch));
         self.propose(node);
-        self.tell_sets(node);
+        self.send_in_sync_update(node);
     }
 
     /// Sends the in-sync state to the engine if it has changed.
-    pub fn tell_sets(&mut self, node: usize) {
+    pub fn send_in_sync_update(&mut self, node: usize) {
         let this = &mut self.nodes[node];
         let Some(client) = &this.client else { return };
         let (wish, acks) = this.socket.wishes.answer(OWN, client.epoch, client.acks());
-        let sets = Told { epoch: client.epoch, wish, acks, chosen: client.chosen() };
+        let sets = InSyncUpdate { epoch: client.epoch, wish, acks, chosen: client.chosen() };
         if this.socket.said != Some(sets) {
             this.socket.said = Some(sets);
-            let (boot, at) = (this.boot, self.socket_delay(node, Way::ToVolume));
-            self.at(at, Happening::Told { node, boot, sets });
+            let (boot, at) = (this.boot, self.socket_delay(node, Direction::ToVolume));
+            self.at(at, SimEvent::InSyncUpdate { node, boot, sets });
         }
     }
 
     /// Receives the in-sync state at the engine.
-    pub fn told(&mut self, node: usize, sets: Told) {
+    pub fn told(&mut self, node: usize, sets: InSyncUpdate) {
         self.nodes[node].socket.told = Some(sets);
-        self.take_in(node);
+        self.apply_in_sync_update(node);
     }
 
     /// Applies the last update, as the engine does in every iteration.
-    pub fn take_in(&mut self, node: usize) {
-        if let Some(Told { epoch, wish, acks, chosen }) = self.nodes[node].socket.told {
+    pub fn apply_in_sync_update(&mut self, node: usize) {
+        if let Some(InSyncUpdate { epoch, wish, acks, chosen }) = self.nodes[node].socket.told {
             self.handle(node, Input::AckSet { epoch, wish, acks, chosen });
         }
     }

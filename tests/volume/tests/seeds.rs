@@ -5,7 +5,7 @@ use hotspare_volume_sim::{profile, run};
 const SEEDS: u64 = 6;
 
 #[test]
-fn every_profile_keeps_every_promise() {
+fn invariants_hold_in_every_profile() {
     for profile in profile::all() {
         let (mut joins, mut contradicted) = (0, 0);
         for seed in 1..=SEEDS {
@@ -26,13 +26,13 @@ fn every_profile_keeps_every_promise() {
 }
 
 #[test]
-fn one_seed_is_one_story() {
+fn a_seed_replays_exactly() {
     let profile = &profile::all()[0];
-    assert_eq!(run(profile, 7, true).story, run(profile, 7, true).story);
+    assert_eq!(run(profile, 7, true).trace, run(profile, 7, true).trace);
 }
 
 #[test]
-fn seeds_that_failed_once_stay_mended() {
+fn regression_seeds_pass() {
     for line in include_str!("regressions.txt").lines().filter(|line| !line.starts_with('#') && !line.is_empty()) {
         let (name, rest) = line.split_once(' ').expect("profile seed why");
         let seed = rest.split(' ').next().and_then(|seed| seed.parse().ok()).expect("a seed");

@@ -7,7 +7,7 @@ use hotspare_volume::message::{ToPrimary, ToReplica};
 
 /// A scheduled event.
 #[derive(Debug)]
-pub enum Happening {
+pub enum SimEvent {
     Tick {
         node: usize,
         boot: u64,
@@ -66,10 +66,10 @@ pub enum Happening {
         set: NodeSet,
         noted: Noted,
     },
-    Told {
+    InSyncUpdate {
         node: usize,
         boot: u64,
-        sets: Told,
+        sets: InSyncUpdate,
     },
     Depose {
         node: usize,
@@ -104,7 +104,7 @@ pub enum Happening {
 
 /// The in-sync state that the lease client reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Told {
+pub struct InSyncUpdate {
     pub epoch: Epoch,
     pub wish: u64,
     pub acks: NodeSet,
@@ -118,21 +118,21 @@ pub enum Message {
 }
 
 /// An event with its due time and a sequence number that breaks ties.
-pub(crate) struct Due(pub u64, pub u64, pub Happening);
+pub(crate) struct ScheduledEvent(pub u64, pub u64, pub SimEvent);
 
-impl PartialEq for Due {
-    fn eq(&self, other: &Due) -> bool {
+impl PartialEq for ScheduledEvent {
+    fn eq(&self, other: &ScheduledEvent) -> bool {
         (self.0, self.1) == (other.0, other.1)
     }
 }
-impl Eq for Due {}
-impl PartialOrd for Due {
-    fn partial_cmp(&self, other: &Due) -> Option<std::cmp::Ordering> {
+impl Eq for ScheduledEvent {}
+impl PartialOrd for ScheduledEvent {
+    fn partial_cmp(&self, other: &ScheduledEvent) -> Option<std::cmp::Ordering> {
         Some(self.cmp(other))
     }
 }
-impl Ord for Due {
-    fn cmp(&self, other: &Due) -> std::cmp::Ordering {
+impl Ord for ScheduledEvent {
+    fn cmp(&self, other: &ScheduledEvent) -> std::cmp::Ordering {
         (other.0, other.1).cmp(&(self.0, self.1))
     }
 }

@@ -1,6 +1,6 @@
 //! Models a fence device that succeeds, fails, or succeeds without confirming it (docs/protocol.md).
 
-use crate::cluster::{Happening, World, id, index};
+use crate::cluster::{SimEvent, World, id, index};
 use crate::node::span;
 use hotspare_core::NodeSet;
 use hotspare_core::lease::{FenceConfig, Input};
@@ -21,15 +21,15 @@ impl World {
     /// Starts a fence action.
     pub fn shoot(&mut self, by: usize, group: usize, target: Fenced) {
         crate::invariants::only_the_eligible_shoot::check(self, by, group);
-        self.shot_begins(by, group, target);
+        self.begin_fence_action(by, group, target);
     }
 
-    pub fn shot_begins(&mut self, by: usize, group: usize, target: Fenced) {
-        self.tell(|| format!("node {by}.{group}: shoots {target:?}"));
+    pub fn begin_fence_action(&mut self, by: usize, group: usize, target: Fenced) {
+        self.log(|| format!("node {by}.{group}: shoots {target:?}"));
         self.stats.shots += 1;
         let (boot, takes) = (self.nodes[by].boot, self.rng.below(span(self.profile.lease)));
         let outcome = self.rng.below(6);
-        self.at(self.now + takes, Happening::Shot { by, boot, group, target, outcome });
+        self.at(self.now + takes, SimEvent::Shot { by, boot, group, target, outcome });
     }
 
     /// The agent is done: it failed (0), had an effect that it could not confirm (1), or has the proof.
@@ -42,24 +42,24 @@ impl World {
         }
         let proven = outcome > 1;
         if !self.rng.one_in(4) {
-            return self.told_of_shot((by, boot), group, target, proven);
+            return self.report_fence_result((by, boot), group, target, proven);
         }
         // Reading the state back is slow, and the node may be powered on meanwhile.
         let after = self.rng.below(span(self.profile.lease) * 6);
-        self.at(self.now + after, Happening::ShotTold { by, boot, group, target, proven });
+        self.at(self.now + after, SimEvent::ShotTold { by, boot, group, target, proven });
     }
 
     /// Delivers the result to the node that requested the fence action.
-    pub fn told_of_shot(&mut self, (by, boot): (usize, u64), group: usize, target: Fenced, proven: bool) {
+    pub fn report_fence_result(&mut self, (by, boot): (usize, u64), group: usize, target: Fenced, proven: bool) {
         let node = &self.nodes[by];
         let goes_on = node.stopped_until.max(node.asleep_until);
         if node.boot != boot || !node.powered {
             return;
         }
         if self.now < goes_on {
-            return self.at(goes_on + 1, Happening::ShotTold { by, boot, group, target, proven });
+            return self.at(goes_on + 1, SimEvent::ShotTold { by, boot, group, target, proven });
         }
-        self.tell(|| format!("node {by}.{group}: the shot at {:?} is proven: {proven}", index(target.node)));
+        self.log(|| format!("node {by}.{group}: the shot at {:?} is proven: {proven}", index(target.node)));
         self.lease(by, group, Input::FenceEnded { target, proven });
         debug_assert!(id(by) != target.node);
     }
