@@ -72,7 +72,7 @@ pub fn drill(name: &str, table: Option<&str>) -> ExitCode {
         return ExitCode::from(64);
     }
     let mut text = String::from(
-        "| taken out | rule | what happens instead | noticed by | in profile | runs | CPU s |\n|---|---|---|---|---|---|---|\n",
+        "| Fault | Rule | Effect | Detected by | Profile | Runs | CPU s |\n|---|---|---|---|---|---|---|\n",
     );
     let mut missed = 0;
     let next = std::sync::atomic::AtomicUsize::new(0);
