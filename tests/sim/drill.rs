@@ -103,7 +103,9 @@ pub fn drill(name: &str, table: Option<&str>) -> ExitCode {
     results.sort_by_key(|(at, _)| *at);
     for ((fault, rule, what), (_, found)) in all.iter().zip(&results) {
         let row = match found {
-            Some(Detection { promise, profile, runs, seconds }) => format!("{promise} | {profile} | {runs} | {seconds:.2}"),
+            Some(Detection { promise, profile, runs, seconds }) => {
+                format!("{promise} | {profile} | {runs} | {seconds:.2}")
+            }
             None => format!("{} | | |", in_the_model(fault).unwrap_or("**nothing**")),
         };
         missed += usize::from(found.is_none() && in_the_model(fault).is_none());

@@ -1,6 +1,6 @@
 //! Tests the systemd model against `jobs.txt`. `vm-tests/scenarios/units/jobs.py` runs the same cases on real systemd.
 
-use crate::systemd::{UnitAction, Kind, Manager, Mode, State};
+use crate::systemd::{Kind, Manager, Mode, State, UnitAction};
 use crate::units::Units;
 use std::collections::BTreeSet;
 

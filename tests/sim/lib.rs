@@ -17,6 +17,7 @@ pub mod cluster;
 pub mod data;
 pub mod drill;
 pub mod faults;
+pub mod fencing;
 pub mod invariants;
 #[cfg(test)]
 mod jobs;
@@ -27,7 +28,6 @@ pub mod profile;
 pub mod role;
 pub mod run;
 pub mod seeded;
-pub mod shots;
 pub mod systemd;
 pub mod units;
 pub mod voter;

@@ -333,7 +333,8 @@ impl GroupState {
         (self.shell, self.manager) = (GateTracker::default(), Manager::new(&units.graph));
         self.populated.clear();
         self.shown.clear();
-        (self.address, self.keeper_runs, self.asked, self.paused, self.stopped_by_operator) = (false, false, false, false, false);
+        (self.address, self.keeper_runs, self.asked, self.paused, self.stopped_by_operator) =
+            (false, false, false, false, false);
         (self.backoff_until, self.untaken_since, self.gate_broken_until, self.idle_since) = (0, None, 0, None);
         (self.stopped_by_hand, self.writer) = (false, Writer::default());
         self.begun.clear();

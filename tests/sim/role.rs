@@ -4,7 +4,7 @@
 use crate::cluster::{SimEvent, World};
 use crate::node::{Gate, ms};
 use crate::seeded::{ModelFault, out};
-use crate::systemd::{UnitAction, Kind, Mode, State, Unit};
+use crate::systemd::{Kind, Mode, State, Unit, UnitAction};
 use hotspare_core::lease::{Ended, Input, PhaseName, Request, Verdict};
 use hotspare_core::{Incarnation, Timetable};
 

@@ -164,7 +164,11 @@ fn core() -> Vec<(Seeded, &'static str, &'static str)> {
         core(F::PauseIgnored, "pause", "a paused node bids"),
         core(F::NoAbstention, "give-up", "a node whose service failed bids again at once"),
         core(F::ProofForAnyLife, "F1", "a fencing proof ends the lease of any incarnation of the node"),
-        core(F::ProofForWhatCameLater, "F1", "a fencing proof applies to the incarnation known at the end of the fence action"),
+        core(
+            F::ProofForWhatCameLater,
+            "F1",
+            "a fencing proof applies to the incarnation known at the end of the fence action",
+        ),
         core(F::UnprovenCounts, "F1", "a fence agent that could not confirm counts as a proof"),
         core(F::IneligibleShoots, "F2", "an ineligible node fences another"),
         core(F::CreditForAnyBoot, "F3", "a proof that a voter was off in a former boot counts as its vote"),
