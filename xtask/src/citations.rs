@@ -1,4 +1,4 @@
-//! What is cited exists: rules of docs/protocol.md and pages in comments, checks and seeded faults in that page, links between pages.
+//! Checks cross-references: rules and pages cited in comments, tests cited in docs/protocol.md, and Markdown links.
 
 use crate::files;
 use anyhow::{Context, Result};
@@ -9,7 +9,7 @@ const PROTOCOL: &str = "docs/protocol.md";
 /// Where the names of checks and seeded faults come from.
 const NAMES: [&str; 4] = ["crates/core/src", "crates/volume/src", "tests/sim", "tests/volume/src"];
 
-pub fn check(root: &Path, wrong: &mut Vec<String>) -> Result<()> {
+pub fn check(root: &Path, errors: &mut Vec<String>) -> Result<()> {
     let protocol = std::fs::read_to_string(root.join(PROTOCOL)).context(PROTOCOL)?;
     let rules: BTreeSet<&str> = protocol.lines().filter_map(row).map(|(rule, _)| rule).collect();
     for path in files(root, "rs").into_iter().chain(files(root, "py")) {
@@ -18,15 +18,15 @@ pub fn check(root: &Path, wrong: &mut Vec<String>) -> Result<()> {
         for comment in text.lines().filter_map(comment) {
             let unknown = comment.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| is_rule(word));
             let unknown = unknown.filter(|word| !rules.contains(word));
-            wrong.extend(unknown.map(|rule| format!("{name}: {PROTOCOL} has no rule {rule}")));
+            errors.extend(unknown.map(|rule| format!("{name}: {PROTOCOL} has no rule {rule}")));
             let pages = comment.split(|c: char| !c.is_ascii_alphanumeric() && !"/-_.".contains(c));
             let pages = pages.map(|word| word.trim_end_matches('.')).filter(|word| word.ends_with(".md"));
             let gone = pages.filter(|page| page.starts_with("docs/") && !root.join(page).exists());
-            wrong.extend(gone.map(|page| format!("{name}: there is no {page}")));
+            errors.extend(gone.map(|page| format!("{name}: there is no {page}")));
         }
     }
-    noticed_by(root, &protocol, wrong)?;
-    links(root, wrong)
+    cited_tests(root, &protocol, errors)?;
+    links(root, errors)
 }
 
 /// A row of a table of rules: its label and its last cell.
@@ -47,32 +47,32 @@ fn comment(line: &str) -> Option<&str> {
 }
 
 /// Each rule names a check or a seeded fault, and there is one of that name.
-fn noticed_by(root: &Path, protocol: &str, wrong: &mut Vec<String>) -> Result<()> {
+fn cited_tests(root: &Path, protocol: &str, errors: &mut Vec<String>) -> Result<()> {
     let sources = NAMES.iter().flat_map(|folder| files(&root.join(folder), "rs"));
     let known = sources.map(std::fs::read_to_string).collect::<std::io::Result<String>>()?;
     let known: BTreeSet<&str> = known.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').collect();
     for (rule, cell) in protocol.lines().filter_map(row) {
         for name in cell.split('`').skip(1).step_by(2).filter(|name| !name.contains([' ', '/'])) {
             if !known.contains(name) {
-                wrong.push(format!("{PROTOCOL}: {rule} names `{name}`, which there is not"));
+                errors.push(format!("{PROTOCOL}: {rule} names `{name}`, which does not exist"));
             }
         }
     }
     Ok(())
 }
 
-/// Links from page to page lead somewhere, headings included.
-fn links(root: &Path, wrong: &mut Vec<String>) -> Result<()> {
+/// Checks that Markdown links and their anchors resolve.
+fn links(root: &Path, errors: &mut Vec<String>) -> Result<()> {
     for path in files(root, "md") {
         let text = std::fs::read_to_string(&path)?;
         let targets = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
         for target in targets.filter(|target| !target.contains("://") && !target.contains([' ', '|'])) {
             let (file, heading) = target.split_once('#').unwrap_or((target, ""));
             let page = if file.is_empty() { path.clone() } else { path.parent().expect("a folder").join(file) };
-            let leads = page.exists()
+            let resolves = page.exists()
                 && (heading.is_empty() || std::fs::read_to_string(&page)?.lines().any(|line| anchor(line) == heading));
-            if !leads {
-                wrong.push(format!("{}: the link to {target} leads nowhere", path.strip_prefix(root)?.display()));
+            if !resolves {
+                errors.push(format!("{}: the link to {target} is broken", path.strip_prefix(root)?.display()));
             }
         }
     }
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rules_rows_and_headings_are_told_from_the_rest() {
+    fn rules_rows_and_headings_are_recognised() {
         assert!(["V1", "V1a", "H10", "I8"].into_iter().all(is_rule));
         assert!(!["V", "V100", "X1", "Va", "R1x", ""].into_iter().any(is_rule));
         assert_eq!(row("| V1 | one lease | why | `a`, `B` |"), Some(("V1", "`a`, `B`")));

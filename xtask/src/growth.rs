@@ -1,5 +1,4 @@
-//! What a wrong or a large configuration costs, from 5 KiB to the most that is allowed: a tenfold file may take about ten times as long,
-//! and ten times the memory.
+//! Checks that parsing time and memory grow linearly for large or invalid configurations, up to the size limit.
 
 use anyhow::{Context, Result, ensure};
 use hotspare_config::{Config, limits};
@@ -43,17 +42,17 @@ fn text(size: usize, (before, line, after): (&str, &str, &str)) -> String {
     text + after
 }
 
-/// What this thread has had of the processor: a busy machine is not the file's fault.
-fn spent() -> Duration {
+/// Returns this thread's CPU time, which excludes other load.
+fn cpu_time() -> Duration {
     clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).expect("the kernel has this clock").into()
 }
 
-/// The shortest of three: what was in the way of the others is not the file's.
+/// Returns the fastest of three runs.
 fn time(text: &str) -> (Duration, usize) {
     let once = || {
-        let began = spent();
-        let said = Config::parse("cluster.kdl", text).map_or_else(|problems| problems.render(false).len(), |_| 0);
-        (spent() - began, said)
+        let began = cpu_time();
+        let output = Config::parse("cluster.kdl", text).map_or_else(|problems| problems.render(false).len(), |_| 0);
+        (cpu_time() - began, output)
     };
     (0..3).map(|_| once()).min().expect("three")
 }
@@ -61,17 +60,17 @@ fn time(text: &str) -> (Duration, usize) {
 /// The most memory that this process has had, in KiB.
 fn peak() -> Result<u64> {
     let status = std::fs::read_to_string("/proc/self/status")?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).context("the kernel tells no VmHWM")?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).context("the kernel reports no VmHWM")?;
     Ok(line.trim_end_matches("kB").trim().parse()?)
 }
 
-/// Prints what one file costs: milliseconds, KiB, and the bytes that are said of it.
+/// Prints what one file costs: milliseconds, KiB, and the size of the diagnostics.
 fn measure(input: &str, size: usize) -> Result<()> {
     let &(_, before, line, after) = INPUTS.iter().find(|(name, ..)| *name == input).context("no such input")?;
     time(&text(512, (before, line, after))); // the program's own pages are not the file's
     let idle = peak()?;
-    let (took, said) = time(&text(size, (before, line, after)));
-    println!("{} {} {said}", took.as_secs_f64() * 1e3, peak()?.saturating_sub(idle));
+    let (took, output) = time(&text(size, (before, line, after)));
+    println!("{} {} {output}", took.as_secs_f64() * 1e3, peak()?.saturating_sub(idle));
     Ok(())
 }
 
@@ -86,7 +85,7 @@ pub fn run() -> Result<()> {
     if let [_, _, input, size] = std::env::args().collect::<Vec<_>>().as_slice() {
         return measure(input, size.parse()?);
     }
-    println!("{:20}{}  bytes said", "a file of", SIZES.map(|size| format!("{:>18} KiB", size >> 10)).concat());
+    println!("{:20}{}  output bytes", "a file of", SIZES.map(|size| format!("{:>18} KiB", size >> 10)).concat());
     let mut steep = Vec::new();
     for (name, ..) in INPUTS {
         let found = SIZES.iter().map(|size| cost(name, *size)).collect::<Result<Vec<_>>>()?;

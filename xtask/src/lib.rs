@@ -1,4 +1,4 @@
-//! Chores: `tidy` reads and complains, `docs` writes man pages and completions, `growth` measures what large configurations cost.
+//! Development tasks: `tidy` checks conventions, `docs` writes man pages and completions, `growth` measures what large configurations cost.
 
 mod citations;
 mod docs;
@@ -11,9 +11,9 @@ use anyhow::{Result, bail};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-/// The program.
+/// Runs the task named on the command line.
 pub fn main() -> ExitCode {
-    match chore() {
+    match run_task() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("{error:#}");
@@ -22,7 +22,7 @@ pub fn main() -> ExitCode {
     }
 }
 
-fn chore() -> Result<()> {
+fn run_task() -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize()?;
     match std::env::args().nth(1).as_deref() {
         Some("tidy") => tidy::run(&root),
@@ -32,10 +32,10 @@ fn chore() -> Result<()> {
     }
 }
 
-/// Every file below `folder` that ends in `.extension`, without what git ignores.
-fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
+/// Every file below `directory` that ends in `.extension`, without what git ignores.
+fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+    for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
         let path = entry.path();
         let name = entry.file_name();
         if path.is_dir() && !["target", ".git", ".lab", "dist"].iter().any(|skip| name == *skip) {

@@ -1,13 +1,14 @@
-//! A man page from a page of the manual, so that there is one text and not two.
+//! Converts a Markdown page of the manual to a man page.
 
 use pulldown_cmark::{Event, HeadingLevel, Options, Parser, Tag, TagEnd};
 use std::fmt::Write;
 
 /// What a man page of another section calls the pages of the manual.
-const PAGES: [(&str, &str); 5] = [
+const PAGES: [(&str, &str); 6] = [
     ("fencing.md", "hotspare-fence(8)"),
     ("volumes.md", "hotspare-replicate(8)"),
     ("operations.md", "operations.md"),
+    ("troubleshooting.md", "troubleshooting.md"),
     ("nixos.md", "nixos.md"),
     ("interfaces.md", "interfaces.md"),
 ];
@@ -58,9 +59,6 @@ impl Page {
             Tag::Link { dest_url, .. } => {
                 let page = dest_url.split('#').next().unwrap_or_default();
                 self.link = PAGES.iter().find(|(file, _)| *file == page).map(|(_, name)| *name);
-                if self.link.is_some() {
-                    self.text.push_str("see ");
-                }
             }
             _ => {}
         }
@@ -71,9 +69,7 @@ impl Page {
             TagEnd::Strong => self.text.push_str("\\fR"),
             TagEnd::Link => {
                 if let Some(name) = self.link.take() {
-                    let from = self.text.rfind("see ").unwrap_or(self.text.len());
-                    self.text.truncate(from);
-                    let _ = write!(self.text, "see {}", escaped(name));
+                    let _ = write!(self.text, " (see {})", escaped(name));
                 }
             }
             TagEnd::CodeBlock => {
@@ -116,7 +112,7 @@ fn escaped(text: &str) -> String {
     text.replace('\\', "\\e").replace('-', "\\-")
 }
 
-/// Whole lines, none of which begins like an order to troff.
+/// Whole lines, none of which begins like a troff request.
 fn lines(text: &str) -> String {
     text.lines().fold(String::new(), |mut all, line| {
         let guard = if line.starts_with(['.', '\'']) { "\\&" } else { "" };
@@ -130,9 +126,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_of_the_manual_becomes_one_of_man() {
+    fn markdown_converts_to_roff() {
         let page = "# T\n\nUse `a-b` and **c**.\n\n## The file\n\n| line | meaning | default |\n|---|---|---|\n| `x \"N\"` | the x: [fencing](fencing.md#a) | 7 |\n| y | z | |\n\n```kdl\n.x\n```\n";
-        let wanted = ".PP\nUse \\fBa\\-b\\fR and \\fBc\\fR.\n.SH \"THE FILE\"\n.TP\n\\fBx \"N\"\\fR\nthe x: see hotspare\\-fence(8) (default: 7)\n\
+        let wanted = ".PP\nUse \\fBa\\-b\\fR and \\fBc\\fR.\n.SH \"THE FILE\"\n.TP\n\\fBx \"N\"\\fR\nthe x: fencing (see hotspare\\-fence(8)) (default: 7)\n\
                       .TP\ny\nz\n.PP\n.nf\n\\&.x\n.fi\n";
         assert_eq!(roff(page), wanted);
     }

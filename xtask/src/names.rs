@@ -1,12 +1,12 @@
-//! Completions know the nodes, groups and volumes of the configuration: `hotspare names` prints them while somebody types.
+//! Extends shell completions with the node, group and volume names that `hotspare names` prints.
 
 use clap_complete::Shell;
 
 /// Options that take a name, and of what.
 const OPTIONS: [(&str, &str); 5] =
     [("to", "nodes"), ("lost", "nodes"), ("back", "nodes"), ("group", "groups"), ("volume", "volumes")];
-/// Subcommands whose words are names.
-const WORDS: [(&str, &str); 11] = [
+/// Subcommands whose positional arguments are names.
+const POSITIONALS: [(&str, &str); 11] = [
     ("switchover", "groups"),
     ("remove-node", "nodes"),
     ("replace-node", "nodes"),
@@ -20,7 +20,7 @@ const WORDS: [(&str, &str); 11] = [
     ("what-if switchover", "groups"),
 ];
 
-fn asks(what: &str) -> String {
+fn name_query(what: &str) -> String {
     format!("$(hotspare names {what} 2>/dev/null)")
 }
 
@@ -35,25 +35,29 @@ pub fn offered(shell: Shell, script: &str) -> String {
                 let case = line.trim().strip_suffix(')').unwrap_or_default().to_owned();
                 if let Some(name) = case.strip_prefix("hotspare__subcmd__").or(case.strip_prefix("hotspare__")) {
                     let name = name.replace("__subcmd__", "-");
-                    command =
-                        WORDS.iter().find(|(word, _)| word.replace(' ', "-") == name).map_or("", |(_, what)| what);
+                    command = POSITIONALS
+                        .iter()
+                        .find(|(word, _)| word.replace(' ', "-") == name)
+                        .map_or("", |(_, what)| what);
                 }
                 if let Some(name) = case.strip_prefix("--") {
                     option = OPTIONS.iter().find(|(word, _)| *word == name).map(|(_, what)| *what);
                 }
                 if let Some(what) = option.filter(|_| line.contains("compgen -f")) {
-                    line = line.replace("compgen -f", &format!("compgen -W \"{}\" --", asks(what)));
+                    line = line.replace("compgen -f", &format!("compgen -W \"{}\" --", name_query(what)));
                     option = None;
                 }
                 if !command.is_empty() && line.trim_start().starts_with("opts=\"") {
-                    line = format!("{} {}\"", line.trim_end_matches('"'), asks(command));
+                    line = format!("{} {}\"", line.trim_end_matches('"'), name_query(command));
                     command = "";
                 }
             }
             Shell::Zsh => {
                 for (place, what) in [("NODE", "nodes"), ("GROUP", "groups"), ("VOLUME", "volumes")] {
-                    line =
-                        line.replace(&format!(":{place}:_default"), &format!(":{place}:{{compadd -- {}}}", asks(what)));
+                    line = line.replace(
+                        &format!(":{place}:_default"),
+                        &format!(":{place}:{{compadd -- {}}}", name_query(what)),
+                    );
                 }
                 for (place, what) in [
                     ("::group", "groups"),
@@ -64,7 +68,7 @@ pub fn offered(shell: Shell, script: &str) -> String {
                     (":new", "nodes"),
                 ] {
                     if line.trim_start().starts_with(&format!("'{place}")) {
-                        line = line.replace(":_default'", &format!(":{{compadd -- {}}}'", asks(what)));
+                        line = line.replace(":_default'", &format!(":{{compadd -- {}}}'", name_query(what)));
                     }
                 }
             }
@@ -80,7 +84,7 @@ pub fn offered(shell: Shell, script: &str) -> String {
         out.push('\n');
     }
     if shell == Shell::Fish {
-        for (word, what) in WORDS {
+        for (word, what) in POSITIONALS {
             let word = word.replace(' ', "; and __fish_seen_subcommand_from ");
             out.push_str(&format!(
                 "complete -c hotspare -n \"__fish_hotspare_using_subcommand {word}\" -f -a \"(hotspare names {what} 2>/dev/null)\"\n"

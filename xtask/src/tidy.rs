@@ -1,34 +1,33 @@
-//! The rules of the house, as far as a program can check them. Reads only.
+//! Checks repository conventions without changing any file.
 
 use crate::{citations, docs, files};
 use anyhow::{Context, Result, bail};
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// A file longer than this has more than one idea in it.
+/// The maximum length of a source file.
 const LINES_MAX: usize = 600;
-/// Where `unsafe` may be: each has a `SAFETY:` line (clippy checks that) and a reason here.
+/// The files that may contain `unsafe`, each with its reason.
 const UNSAFE: [&str; 14] = [
     "crates/local/src/page.rs",             // a shared mapping
     "crates/address/src/netlink.rs",        // a borrowed descriptor
-    "crates/address/src/link.rs",           // answers of the kernel to an ioctl
+    "crates/address/src/link.rs",           // ioctl results
     "crates/address/src/announce.rs",       // a socket address that the library can only read
     "bins/lease/src/hold.rs",               // between fork and exec
     "crates/daemon/src/alarm.rs",           // a descriptor and its owner
-    "crates/daemon/src/clock.rs",           // a question to the kernel that no library has
-    "crates/daemon/src/disk.rs",            // a descriptor that process 1 has left
-    "bins/fence/src/reservation/disk.rs",   // orders to the kernel that no library has
+    "crates/daemon/src/clock.rs",           // a system call without a safe wrapper
+    "crates/daemon/src/disk.rs",            // a descriptor passed by systemd
+    "bins/fence/src/reservation/disk.rs",   // reservation ioctls
     "bins/replicate/src/storage/direct.rs", // an ioctl
     "bins/replicate/src/storage/ring.rs",   // memory that the kernel reads and writes meanwhile
     "bins/replicate/src/device/queue.rs",   // the same, and a shared mapping
     "bins/replicate/src/device/ublk.rs",    // the same
-    "bins/replicate/src/steady.rs",         // what malloc does from now on
+    "bins/replicate/src/steady.rs",         // mallopt
 ];
-/// What the pure core must not touch.
-const CORE_WITHOUT: [&str; 7] =
-    ["Instant::now", "SystemTime", "std::fs", "std::net", "std::thread", "tokio", "std::env"];
-/// Which of our crates a crate may use: arrows point down.
-const ARROWS: [(&str, &[&str]); 8] = [
+/// APIs that the sans-io crates must not use.
+const IO_APIS: [&str; 7] = ["Instant::now", "SystemTime", "std::fs", "std::net", "std::thread", "tokio", "std::env"];
+/// The workspace crates that each library crate may depend on.
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 8] = [
     ("core", &[]),
     ("volume", &["core"]),
     ("wire", &["core", "volume"]),
@@ -46,71 +45,71 @@ pub fn run(root: &Path) -> Result<()> {
         ("sizes", sizes),
         ("core", core_is_pure),
         ("unsafe", unsafe_places),
-        ("arrows", arrows),
+        ("dependencies", dependencies),
         ("catalog", catalog),
         ("generated", generated),
         ("words", words),
         ("scenarios", scenarios),
         ("citations", citations::check),
     ];
-    let mut wrong = Vec::new();
+    let mut errors = Vec::new();
     for (name, check) in checks {
-        let before = wrong.len();
-        check(root, &mut wrong).with_context(|| format!("tidy {name}"))?;
-        println!("tidy {name}: {}", if wrong.len() == before { "ok" } else { "not ok" });
+        let before = errors.len();
+        check(root, &mut errors).with_context(|| format!("tidy {name}"))?;
+        println!("tidy {name}: {}", if errors.len() == before { "ok" } else { "not ok" });
     }
-    if !wrong.is_empty() {
-        bail!("{}", wrong.join("\n"));
+    if !errors.is_empty() {
+        bail!("{}", errors.join("\n"));
     }
     Ok(())
 }
 
-fn shown(root: &Path, path: &Path) -> String {
+fn relative_path(root: &Path, path: &Path) -> String {
     path.strip_prefix(root).unwrap_or(path).display().to_string()
 }
 
-fn sizes(root: &Path, wrong: &mut Vec<String>) -> Result<()> {
+fn sizes(root: &Path, errors: &mut Vec<String>) -> Result<()> {
     for path in files(root, "rs").into_iter().chain(files(root, "py")) {
         let lines = std::fs::read_to_string(&path)?.lines().count();
         if lines > LINES_MAX {
-            wrong.push(format!("{}: {lines} lines, at most {LINES_MAX}", shown(root, &path)));
+            errors.push(format!("{}: {lines} lines, at most {LINES_MAX}", relative_path(root, &path)));
         }
     }
     Ok(())
 }
 
-fn core_is_pure(root: &Path, wrong: &mut Vec<String>) -> Result<()> {
+fn core_is_pure(root: &Path, errors: &mut Vec<String>) -> Result<()> {
     let pure = ["crates/core/src", "crates/volume/src"].map(|folder| files(&root.join(folder), "rs"));
     for path in pure.into_iter().flatten() {
         let text = std::fs::read_to_string(&path)?;
-        for word in CORE_WITHOUT.iter().filter(|word| text.contains(**word)) {
-            wrong.push(format!("{}: the core must not touch {word}", shown(root, &path)));
+        for word in IO_APIS.iter().filter(|word| text.contains(**word)) {
+            errors.push(format!("{}: the core must not touch {word}", relative_path(root, &path)));
         }
     }
     Ok(())
 }
 
-fn unsafe_places(root: &Path, wrong: &mut Vec<String>) -> Result<()> {
+fn unsafe_places(root: &Path, errors: &mut Vec<String>) -> Result<()> {
     for path in files(root, "rs") {
-        let name = shown(root, &path);
+        let name = relative_path(root, &path);
         let code = std::fs::read_to_string(&path)?;
         let used = code.lines().any(|line| line.trim_start().starts_with("unsafe ") || line.contains("= unsafe {"));
         if used && !name.ends_with("tidy.rs") && !UNSAFE.contains(&name.as_str()) {
-            wrong.push(format!("{name}: unsafe code, and not on the list in tidy.rs"));
+            errors.push(format!("{name}: unsafe code, and not on the list in tidy.rs"));
         }
     }
     Ok(())
 }
 
-fn arrows(root: &Path, wrong: &mut Vec<String>) -> Result<()> {
-    for (name, allowed) in ARROWS {
+fn dependencies(root: &Path, errors: &mut Vec<String>) -> Result<()> {
+    for (name, allowed) in ALLOWED_DEPENDENCIES {
         let text = std::fs::read_to_string(root.join("crates").join(name).join("Cargo.toml"))?;
         let dependencies = text.split("[dependencies]").nth(1).unwrap_or_default();
         let dependencies = dependencies.split("\n[").next().unwrap_or_default();
         for line in dependencies.lines() {
             let Some(used) = line.strip_prefix("hotspare-").and_then(|rest| rest.split('.').next()) else { continue };
             if !allowed.contains(&used) {
-                wrong.push(format!("crates/{name} must not use hotspare-{used}"));
+                errors.push(format!("crates/{name} must not use hotspare-{used}"));
             }
         }
     }
@@ -118,51 +117,51 @@ fn arrows(root: &Path, wrong: &mut Vec<String>) -> Result<()> {
 }
 
 /// Every message id has an entry in the catalog, and the other way round.
-fn catalog(root: &Path, wrong: &mut Vec<String>) -> Result<()> {
+fn catalog(root: &Path, errors: &mut Vec<String>) -> Result<()> {
     let source = std::fs::read_to_string(root.join("crates/daemon/src/message_id.rs"))?;
     let ids: BTreeSet<&str> =
         source.split('"').filter(|part| part.len() == 32 && part.chars().all(|c| c.is_ascii_hexdigit())).collect();
     let text = std::fs::read_to_string(root.join("units/catalog/hotspare.catalog"))?;
     let entries: BTreeSet<&str> = text.lines().filter_map(|line| line.strip_prefix("-- ")).collect();
-    wrong.extend(ids.difference(&entries).map(|id| format!("message id {id} has no entry in the catalog")));
-    wrong.extend(entries.difference(&ids).map(|id| format!("catalog entry {id} has no message id")));
+    errors.extend(ids.difference(&entries).map(|id| format!("message id {id} has no entry in the catalog")));
+    errors.extend(entries.difference(&ids).map(|id| format!("catalog entry {id} has no message id")));
     let used = files(&root.join("bins"), "rs").iter().map(std::fs::read_to_string).collect::<Result<String, _>>()?;
     for name in source.lines().filter_map(|line| line.strip_prefix("pub const ")?.split(':').next()) {
         if name != "ALL" && !used.contains(&format!("message_id::{name}")) {
-            wrong.push(format!("message id {name} is never written"));
+            errors.push(format!("message id {name} is never written"));
         }
     }
     Ok(())
 }
 
-fn generated(root: &Path, wrong: &mut Vec<String>) -> Result<()> {
+fn generated(root: &Path, errors: &mut Vec<String>) -> Result<()> {
     for (path, content) in docs::render()? {
         if std::fs::read(root.join(&path)).ok().as_ref() != Some(&content) {
-            wrong.push(format!("{} is not what the program says of itself: run `make fix`", path.display()));
+            errors.push(format!("{} is out of date: run `make fix`", path.display()));
         }
     }
     Ok(())
 }
 
-fn words(root: &Path, wrong: &mut Vec<String>) -> Result<()> {
+fn words(root: &Path, errors: &mut Vec<String>) -> Result<()> {
     let banned = [["TO", "DO"].concat(), ["FIX", "ME"].concat(), ["XX", "X"].concat()];
     for path in files(root, "rs").into_iter().chain(files(root, "py")).chain(files(root, "md")) {
         let text = std::fs::read_to_string(&path)?;
         for word in
             banned.iter().filter(|word| text.split(|c: char| !c.is_ascii_alphanumeric()).any(|part| part == **word))
         {
-            wrong.push(format!("{}: {word}: do it, or write it into an issue", shown(root, &path)));
+            errors.push(format!("{}: {word}: do it, or write it into an issue", relative_path(root, &path)));
         }
     }
     Ok(())
 }
 
-/// A scenario says in its first line what must be true.
-fn scenarios(root: &Path, wrong: &mut Vec<String>) -> Result<()> {
+/// Checks that each scenario starts with a description.
+fn scenarios(root: &Path, errors: &mut Vec<String>) -> Result<()> {
     for path in files(&root.join("vm-tests"), "py") {
         let text = std::fs::read_to_string(&path)?;
         if !text.starts_with("# ") && !text.starts_with("\"\"\"") {
-            wrong.push(format!("{}: begins without a word on what must be true", shown(root, &path)));
+            errors.push(format!("{}: the first line must describe the file", relative_path(root, &path)));
         }
     }
     Ok(())
