@@ -1,6 +1,5 @@
 #!/bin/bash
-# Installs what the targets need on a Debian machine, once. With `lab` only what the demo and the scenarios need, with `vm` what those on
-# virtual machines need, with `nix` what the .nix files need.
+# Installs missing tools on Debian. The argument `lab`, `vm` or `nix` selects the tools for container scenarios, virtual machines or Nix.
 set -euo pipefail
 need=()
 want() { command -v "$1" >/dev/null || need+=("$2"); }
@@ -8,6 +7,8 @@ want systemd-nspawn systemd-container
 want mmdebstrap mmdebstrap
 want ip iproute2
 want python3 python3
+python3 -c "import ensurepip" 2>/dev/null || need+=(python3-venv)
+want git git
 want cc gcc
 want nsenter util-linux
 want systemd-analyze systemd
