@@ -1,4 +1,4 @@
-//! What people write stays text in everything that this program makes of it: on the terminal, in JSON, and in the configuration.
+//! Tests that user-supplied text is escaped on the terminal, in JSON and in the configuration.
 
 #[path = "../../../tests/words/mod.rs"]
 pub mod samples;
@@ -15,55 +15,55 @@ const THREE: &str = include_str!("../../../kdl-examples/vip-only.kdl");
 const VOLUME: &str = include_str!("../../../kdl-examples/volume.kdl");
 
 #[test]
-fn a_terminal_is_not_steered_and_json_says_what_was_said() {
+fn control_characters_are_escaped_and_json_round_trips() {
     awkward(2, |words| {
         for colours in [false, true] {
             let shown = plain(&words.concat(), colours);
-            let mut steered = shown.split('\u{1b}').skip(1).filter(|rest| !colours || !rest.starts_with("[1m"));
-            assert_eq!(steered.next(), None, "{shown:?}");
+            let mut escapes = shown.split('\u{1b}').skip(1).filter(|rest| !colours || !rest.starts_with("[1m"));
+            assert_eq!(escapes.next(), None, "{shown:?}");
             assert!(!shown.contains(['\u{7}', '\r', '\0', '\u{9b}', '\u{202e}']), "{shown:?}");
         }
-        let said = json!({ &words[0]: words });
-        for text in [said.to_string(), serde_json::to_string_pretty(&said).unwrap()] {
-            assert_eq!(serde_json::from_str::<Value>(&plain(&text, false)).unwrap(), said);
+        let value = json!({ &words[0]: words });
+        for text in [value.to_string(), serde_json::to_string_pretty(&value).unwrap()] {
+            assert_eq!(serde_json::from_str::<Value>(&plain(&text, false)).unwrap(), value);
         }
     });
 }
 
 #[test]
-fn a_reason_is_one_value_in_the_file() {
+fn a_force_reason_is_one_kdl_value() {
     let before = Config::parse("before", THREE).unwrap();
     awkward(1, |words| {
         let reason = format!("because {}", edit::plain(&words[0]));
         let (lost, none) = (vec!["beta".to_owned()], Vec::new());
         let forced = Forced { count: 1, reason, lost, back: none.clone(), votes: none };
         let mut document = KdlDocument::parse_v2(THREE).unwrap();
-        document.nodes_mut().push(force::node(&forced));
+        document.nodes_mut().push(force::forced_node(&forced));
         let after =
-            Config::parse("after", &document.to_string()).unwrap_or_else(|wrong| panic!("{}", wrong.render(false)));
+            Config::parse("after", &document.to_string()).unwrap_or_else(|errors| panic!("{}", errors.render(false)));
         assert_eq!(after.forced, Some(forced));
         assert_eq!(after.nodes, before.nodes);
     });
 }
 
 #[test]
-fn what_is_said_of_a_volume_that_is_given_up_is_one_value_too() {
+fn an_abandon_reason_is_one_kdl_value() {
     let before = Config::parse("before", VOLUME).unwrap();
     awkward(1, |words| {
         let mut document = KdlDocument::parse_v2(VOLUME).unwrap();
-        force::abandon(&mut document, "data", "ab", ("alpha", &format!("because {}", edit::plain(&words[0]))));
+        force::abandon(&mut document, "data", "ab", "alpha", &format!("because {}", edit::plain(&words[0])));
         let after =
-            Config::parse("after", &document.to_string()).unwrap_or_else(|wrong| panic!("{}", wrong.render(false)));
+            Config::parse("after", &document.to_string()).unwrap_or_else(|errors| panic!("{}", errors.render(false)));
         assert!(after.volumes().all(|(_, volume)| volume.abandon.is_some()));
         assert_eq!((after.nodes, after.groups.len()), (before.nodes.clone(), before.groups.len()));
     });
 }
 
 #[test]
-fn a_word_of_a_command_that_is_advised_stays_one_word() {
+fn arguments_of_suggested_commands_are_quoted() {
     awkward(1, |words| {
-        let advised = plain(&format!("printf '[%s]' {}", hotspare_daemon::shell_word(&words[0])), false);
-        let typed = std::process::Command::new("sh").args(["-c", &advised]).output().unwrap();
+        let suggested = plain(&format!("printf '[%s]' {}", hotspare_daemon::shell_word(&words[0])), false);
+        let typed = std::process::Command::new("sh").args(["-c", &suggested]).output().unwrap();
         assert_eq!(String::from_utf8(typed.stdout).unwrap(), format!("[{}]", plain(&words[0], false)));
     });
 }

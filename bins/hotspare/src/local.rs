@@ -6,5 +6,6 @@ pub mod file;
 pub mod hook;
 pub mod journal;
 pub mod key;
+pub mod manual;
 pub mod node;
 pub mod process;

@@ -40,8 +40,8 @@ use std::process::ExitCode;
 fn main() -> ExitCode {
     run(|args: Args| match args.command {
         Command::Setup { nodes, address, unit, witness, name, dry_run, by_hand, yes } => {
-            let wanted = setup::Wanted { nodes, addresses: address, units: unit, witnesses: witness, name };
-            if by_hand { Ok(setup::by_hand(&wanted)) } else { setup::setup(&wanted, dry_run, yes) }
+            let options = setup::SetupOptions { nodes, addresses: address, units: unit, witnesses: witness, name };
+            if by_hand { Ok(setup::print_manual_steps(&options)) } else { setup::setup(&options, dry_run, yes) }
         }
         Command::Push { dry_run, yes } => push::push(dry_run, yes),
         Command::AddNode { node, yes } => members::add(&node, yes),
@@ -64,29 +64,29 @@ fn main() -> ExitCode {
         Command::Switchover { group, to } => switchover::switchover(group, to),
         Command::Apply { dry_run: true, file } => impact::predict(&file, call),
         Command::Apply { .. } => {
-            // Not in `apply` itself: nothing of this may stop `force` half way.
+            // This check is not part of `apply`, because it must not interrupt `force`.
             checks::held_by_the_gate(
                 &hotspare_config::load(Path::new(PATH))?,
                 local::active::running_config().as_ref(),
             )?;
             apply::apply(call)
         }
-        Command::Force { back: Some(name), .. } => force::back(&name, call),
-        Command::Force { vote: true, .. } => force::vote(&arbiter_status()?, call),
+        Command::Force { back: Some(name), .. } => force::rejoin(&name, call),
+        Command::Force { vote: true, .. } => force::restore_vote(&arbiter_status()?, call),
         Command::Force { volume: Some(name), reason, .. } => {
-            force::volume(&name, &edit::plain(reason.as_deref().unwrap_or_default()), call)
+            force::promote_replica(&name, &edit::plain(reason.as_deref().unwrap_or_default()), call)
         }
         Command::Force { lost, reason, .. } => {
-            force::lost(&lost, &edit::plain(reason.as_deref().unwrap_or_default()), call)
+            force::declare_lost(&lost, &edit::plain(reason.as_deref().unwrap_or_default()), call)
         }
-        Command::ReplacePeer { volume, old, new, yes } => replace_peer::replace(&volume, (&old, &new), yes, call),
+        Command::ReplacePeer { volume, old, new, yes } => replace_peer::replace(&volume, &old, &new, yes, call),
         Command::Doctor { config, json, start } => doctor::look(&config, json, start),
         Command::Health { json, every } => health::health(json, every),
         Command::Volume { words } => Err(volume::volume(&words)),
         Command::Pause => pause::set_paused(true),
         Command::Resume => pause::set_paused(false),
-        Command::Out => maintenance::out(),
-        Command::Back => maintenance::back(),
+        Command::Out => maintenance::enter(),
+        Command::Back => maintenance::leave(),
         Command::Metrics { http } => metrics::metrics(http),
         Command::Notify(args) => notify::notify(&args),
         Command::Timeline { group, list: true, json, .. } => timeline::list(&group, json),

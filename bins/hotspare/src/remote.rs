@@ -1,8 +1,5 @@
-//! Other machines: this program runs there as well, over ssh, takes one request in JSON and answers with one line. A private key never leaves its machine.
-//!
-//! ```text
-//!  hotspare setup, push, ...  --ssh-->  hotspare node  -->  files, units, firewall of that machine
-//! ```
+//! Remote access to nodes. `hotspare node` runs there over ssh, reads one JSON request and prints one JSON reply.
+//! Private keys never leave their node.
 
 mod facts;
 pub mod firewall;

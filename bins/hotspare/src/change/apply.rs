@@ -1,4 +1,4 @@
-//! A changed configuration: what of it is not in force yet, and how to put it in force without moving a role.
+//! Applies a changed configuration on this node without causing a failover.
 
 use crate::local::active::{deferred_changes, has_voter_mismatch, voters_of};
 use crate::local::process::systemctl;
@@ -10,59 +10,62 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 const LEASED: &str = "hotspare-leased.service";
-/// How long the lease client may take to come back with the new file.
-const RELOAD: Duration = Duration::from_secs(10);
+/// How long hotspare-leased may take to reload the configuration.
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Whether these voters may follow those in a running cluster: an operator has said who is gone for good, or lets one of those
-/// vote again (docs/protocol.md). In all other changes a majority of before and one of after might have no voter in common.
+/// Checks whether a running cluster may change its voters from `before` to `after`. This is safe only if an operator
+/// has declared voters lost, or restores the vote of one of them (docs/protocol.md). After any other change, an old and
+/// a new majority might not overlap.
 pub(crate) fn is_safe_voter_change(before: &[&str], after: &[&str], config: &Config) -> bool {
-    let again =
+    let is_restored =
         |voter: &str| config.forced.as_ref().is_some_and(|forced| forced.votes.iter().any(|name| name == voter));
     let added: Vec<&&str> = after.iter().filter(|voter| !before.contains(voter)).collect();
     let mut removed = before.iter().filter(|voter| !after.contains(voter));
-    removed.all(|voter| config.is_lost(voter)) && added.len() <= 1 && added.iter().all(|voter| again(voter))
+    removed.all(|voter| config.is_lost(voter)) && added.len() <= 1 && added.iter().all(|voter| is_restored(voter))
 }
 
-/// Volumes that a program of this node has had since the boot, and `config` has no more: removed, or called something else.
-fn gone(config: &Config, folder: &Path) -> Vec<String> {
-    let files = std::fs::read_dir(folder).into_iter().flatten().flatten().map(|file| file.path());
+/// Lists the volumes that have run on this node since boot and that `config` has removed or renamed.
+fn removed_volumes(config: &Config, dir: &Path) -> Vec<String> {
+    let files = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|file| file.path());
     let sockets = files.filter(|path| path.extension().is_some_and(|kind| kind == "sock"));
     let names = sockets.filter_map(|path| Some(path.file_stem()?.to_str()?.to_owned()));
     names.filter(|name| config.volume(name).is_none()).collect()
 }
 
-/// Why `config` must wait: a volume that it has no more is written to here, and what becomes of its other copies nobody could record.
+/// Returns an error message if `config` removes a volume that is in use here. The state of its other replicas could no
+/// longer be recorded.
 pub(crate) fn removed_volume_in_use(config: &Config) -> Option<String> {
-    refused(config, Path::new(COPIES))
+    find_removed_volume_in_use(config, Path::new(COPIES))
 }
 
-fn refused(config: &Config, folder: &Path) -> Option<String> {
-    let served = gone(config, folder).into_iter().find(|name| folder.join(format!("{name}.open")).exists())?;
+fn find_removed_volume_in_use(config: &Config, dir: &Path) -> Option<String> {
+    let served = removed_volumes(config, dir).into_iter().find(|name| dir.join(format!("{name}.open")).exists())?;
     Some(format!(
-        "the volume \"{served}\" is served on this node, and the new configuration has none of that name. Apply it on the other nodes; here end the \
-         role first (systemctl stop cluster-primary.target hotspare-volume@{served}), then hotspare apply, then systemctl start cluster-standby.target"
+        "cannot remove volume \"{served}\": it is in use on this node\nApply the configuration on the other \
+             nodes, then run here:\n  systemctl stop cluster-primary.target hotspare-volume@{served} && hotspare \
+             apply && systemctl start cluster-standby.target"
     ))
 }
 
-/// Has the lease client begin again in its own process: a restart waits for process 1, and on a machine with far too much to do that can
-/// take longer than the lease. False: it does not run, or did not do it.
-fn reloaded(
-    in_force: Option<&str>,
+/// Makes hotspare-leased re-execute itself, and returns whether it now runs with `digest`. A restart would wait for
+/// systemd, which can take longer than the lease on an overloaded host.
+fn reload_leased(
+    running_digest: Option<&str>,
     digest: &str,
     call: &impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
 ) -> bool {
-    let is = |in_force: &str| in_force == digest;
-    match in_force {
+    let is_current = |running_digest: &str| running_digest == digest;
+    match running_digest {
         None => return false,
-        Some(in_force) if is(in_force) => return true,
+        Some(running_digest) if is_current(running_digest) => return true,
         Some(_) => {}
     }
     if systemctl(&["kill", "--signal=HUP", LEASED]).is_err() {
         return false;
     }
     let since = Instant::now();
-    while since.elapsed() < RELOAD {
-        if matches!(call(&ControlRequest::Status), Ok(ControlReply::Status(status)) if is(&status.config)) {
+    while since.elapsed() < RELOAD_TIMEOUT {
+        if matches!(call(&ControlRequest::Status), Ok(ControlReply::Status(status)) if is_current(&status.config)) {
             return true;
         }
         std::thread::sleep(Duration::from_millis(20));
@@ -70,32 +73,32 @@ fn reloaded(
     false
 }
 
-/// A component that is not there has nothing to read.
-fn installed(daemon: &str) -> bool {
+/// Checks whether the unit of an optional component is installed.
+fn is_installed(daemon: &str) -> bool {
     let shown = Command::new("systemctl").args(["show", "-p", "LoadState", "--value", daemon]).output();
     shown.is_ok_and(|shown| shown.stdout.trim_ascii() == b"loaded")
 }
 
-/// `hotspare apply`: reloads process 1 and has the daemons read the file, one after the other.
+/// Reloads systemd and then each daemon in turn.
 pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) -> Result<Exit, Failure> {
     let config = hotspare_config::load(Path::new(PATH))?;
     if !nix::unistd::geteuid().is_root() {
-        return Err(Failure::new(Exit::NoPerm, "only root may do this"));
+        return Err(Failure::new(Exit::NoPerm, "only root can run this command"));
     }
     if let Some(why) = modes::unreadable(Path::new(PATH)) {
-        return Err(Failure::new(Exit::Config, format!("{why}; nothing has changed")));
+        return Err(Failure::new(Exit::Config, format!("{why}; no changes were made")));
     }
     modes::writable(Path::new(PATH)).iter().for_each(|why| eprintln!("hotspare: {why}"));
-    let mut in_force = None;
+    let mut running_digest = None;
     if let Ok(ControlReply::Status(status)) = call(&ControlRequest::Status) {
-        in_force = Some(status.config.clone());
+        running_digest = Some(status.config.clone());
         let (before, mut after) = (voters_of(&status), config.voters.iter().map(String::as_str).collect::<Vec<_>>());
         after.sort_unstable();
         if !before.is_empty() && !has_voter_mismatch(&status) && !is_safe_voter_change(&before, &after, &config) {
             let message = format!(
-                "the voters would change from {} to {}, and then two majorities might not meet. A machine is replaced under its \
-                 old name (hotspare-arbiter(8), REPLACING A VOTER); for other voters stop the whole cluster first \
-                 (hotspare-arbiter(8), OTHER VOTERS)",
+                "cannot change the voters from {} to {}: the old and new majorities might not overlap\nReplace a \
+             machine under its old name (hotspare-arbiter(8), REPLACING A VOTER), or stop the whole cluster first \
+             (hotspare-arbiter(8), OTHER VOTERS).",
                 before.join(", "),
                 after.join(", ")
             );
@@ -111,26 +114,27 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
         .status()
         .is_ok_and(|status| status.success())
     {
-        systemctl(&["start", "--no-block", "hotspare.target"])?; // this machine may have another part by now
+        systemctl(&["start", "--no-block", "hotspare.target"])?; // This node may need other daemons now.
     }
-    for name in gone(&config, Path::new(COPIES)) {
-        systemctl(&["stop", &format!("hotspare-replicate@{name}.service")])?; // its disk may be that of a new name
+    for name in removed_volumes(&config, Path::new(COPIES)) {
+        systemctl(&["stop", &format!("hotspare-replicate@{name}.service")])?; // A renamed volume reuses the disk.
     }
     let me = identity::this_node(&config, None)?.name.clone();
     for (_, volume) in config.volumes() {
-        // Whoever uses it sees a pause: its holder keeps what is under way. A node that is no candidate any more has no copy.
+        // A restart only pauses I/O, because the device server keeps requests in flight. A node that is no longer a
+        // candidate has no replica.
         let verb = if volume.backings.contains_key(&me) { "try-restart" } else { "stop" };
         let unit = format!("hotspare-replicate@{}.service", volume.name);
-        if installed(&unit) {
+        if is_installed(&unit) {
             systemctl(&[verb, &unit])?;
         }
     }
-    // The voter last: its renewals must not wait for the others.
-    if installed("hotspare-heartbeat") {
+    // Restart the arbiter last, so that renewals do not wait for the other daemons.
+    if is_installed("hotspare-heartbeat") {
         systemctl(&["try-restart", "hotspare-heartbeat.service"])?;
     }
-    let verb = if reloaded(in_force.as_deref(), &format!("{:016x}", config.digest), &call) {
-        "start" // it runs: of what it wants, the standby targets of groups that are new
+    let verb = if reload_leased(running_digest.as_deref(), &format!("{:016x}", config.digest), &call) {
+        "start" // It is already running; this starts the standby targets of new groups.
     } else {
         "try-restart"
     };
@@ -140,7 +144,7 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
     if votes.contains("\"refused\"") {
         return Err(Failure::new(Exit::No, OTHER_VOTERS));
     }
-    say!("{PATH} is in force on this node");
+    say!("{PATH} is applied on this node");
     crate::checks::notes(&config).iter().for_each(|note| eprintln!("hotspare: {note}"));
     for line in deferred_changes(&config) {
         say!("pending: {line}");
@@ -153,35 +157,40 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_volume_that_is_gone_is_let_go_unless_it_is_served() {
+    fn a_volume_cannot_be_removed_while_in_use() {
         let text = include_str!("../../../../kdl-examples/volume.kdl");
         let config = Config::parse("volume.kdl", text).unwrap();
-        let folder = tempfile::tempdir().unwrap();
-        let touch = |name: &str| std::fs::write(folder.path().join(name), "").unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let touch = |name: &str| std::fs::write(dir.path().join(name), "").unwrap();
         ["data.sock", "data.open", "old.sock", "old.engine"].iter().for_each(|name| touch(name));
-        assert_eq!(gone(&config, folder.path()), ["old"]);
-        assert_eq!(refused(&config, folder.path()), None);
+        assert_eq!(removed_volumes(&config, dir.path()), ["old"]);
+        assert_eq!(find_removed_volume_in_use(&config, dir.path()), None);
         touch("old.open");
-        assert!(refused(&config, folder.path()).unwrap().contains("\"old\" is served on this node"));
+        assert!(
+            find_removed_volume_in_use(&config, dir.path()).unwrap().contains("\"old\": it is in use on this node")
+        );
     }
 
     #[test]
-    fn voters_change_only_by_an_operators_word() {
+    fn voters_change_only_when_forced() {
         let text = include_str!("../../../../kdl-examples/forced.kdl");
         let lost = Config::parse("forced.kdl", text).unwrap();
         let voting = text.replace("back \"beta\"", "back \"beta\"\n    votes \"beta\"");
         let voting = Config::parse("forced.kdl", &voting).unwrap();
-        let calm = include_str!("../../../../kdl-examples/three-node.kdl");
-        let calm = Config::parse("three-node.kdl", calm).unwrap();
-        assert!(is_safe_voter_change(&["alpha", "beta", "witness"], &["alpha", "beta", "witness"], &calm));
-        assert!(!is_safe_voter_change(&["alpha", "beta", "witness"], &["alpha"], &calm), "nobody is lost");
-        assert!(!is_safe_voter_change(&["alpha"], &["alpha", "beta", "witness"], &calm));
+        let normal = include_str!("../../../../kdl-examples/three-node.kdl");
+        let normal = Config::parse("three-node.kdl", normal).unwrap();
+        assert!(is_safe_voter_change(&["alpha", "beta", "witness"], &["alpha", "beta", "witness"], &normal));
+        assert!(!is_safe_voter_change(&["alpha", "beta", "witness"], &["alpha"], &normal), "nobody is lost");
+        assert!(!is_safe_voter_change(&["alpha"], &["alpha", "beta", "witness"], &normal));
         assert!(
-            !is_safe_voter_change(&["alpha", "beta", "witness"], &["alpha", "beta", "gamma"], &calm),
+            !is_safe_voter_change(&["alpha", "beta", "witness"], &["alpha", "beta", "gamma"], &normal),
             "another name"
         );
         assert!(is_safe_voter_change(&["alpha", "witness"], &["alpha"], &lost), "the witness is lost");
-        assert!(!is_safe_voter_change(&["alpha"], &["alpha", "beta"], &lost), "it is back, and does not vote yet");
+        assert!(
+            !is_safe_voter_change(&["alpha"], &["alpha", "beta"], &lost),
+            "beta has rejoined but does not vote yet"
+        );
         assert!(is_safe_voter_change(&["alpha"], &["alpha", "beta"], &voting));
         assert!(!is_safe_voter_change(&["alpha"], &["alpha", "beta", "witness"], &voting));
     }

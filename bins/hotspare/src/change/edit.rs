@@ -1,6 +1,7 @@
-//! The configuration, changed by a command where a command knows better what to write than an operator does.
+//! Edits the configuration file, preserving its comments and formatting.
 
 use crate::local::file::replace;
+use crate::local::manual;
 use crate::ui::diff::difference;
 use crate::ui::prompt::confirm;
 use hotspare_config::{Config, PATH, limits, quoted};
@@ -11,23 +12,23 @@ use std::path::Path;
 
 pub use hotspare_daemon::typed as plain;
 
-/// The configuration of this node, for somebody who may change it.
+/// Loads this node's configuration for a command that changes it. Requires root.
 pub fn load() -> Result<Config, Failure> {
     if !nix::unistd::geteuid().is_root() {
-        return Err(Failure::new(Exit::NoPerm, "only root may do this"));
+        return Err(Failure::new(Exit::NoPerm, "only root can run this command"));
     }
     Ok(hotspare_config::load(Path::new(PATH))?)
 }
 
-/// Changes the file; what else is there stays as it was written.
+/// Applies `edit` to the configuration file.
 pub fn change(edit: impl FnOnce(&mut KdlDocument)) -> Result<(), Failure> {
     change_if(edit, |_, _| Ok(()))
 }
 
-/// The same, if `agreed` does not fail on what is there and what would be.
+/// Like [`change`], but writes the file only if `approve` accepts the old and the new text.
 pub fn change_if(
     edit: impl FnOnce(&mut KdlDocument),
-    agreed: impl FnOnce(&str, &str) -> Result<(), Failure>,
+    approve: impl FnOnce(&str, &str) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let path = Path::new(PATH);
     let before = hotspare_config::standard(path)?;
@@ -35,32 +36,29 @@ pub fn change_if(
     edit(&mut document);
     let text = document.to_string();
     if text.len() > limits::FILE {
-        let message =
-            format!("{PATH} would have {} KiB with that, and may have {}", text.len() >> 10, limits::FILE >> 10);
+        let message = format!(
+            "cannot write {PATH}: it would be {} KiB, and the limit is {} KiB",
+            text.len() >> 10,
+            limits::FILE >> 10
+        );
         return Err(Failure::new(Exit::Config, message));
     }
     Config::parse(PATH, &text).map_err(|problems| Failure::new(Exit::Config, problems.render(false)))?;
-    agreed(&before, &text)?;
-    let built = replace(path, &text).map_err(Exit::CantCreate.why(format!("cannot write {PATH}")))?;
-    if let Some(built) = built {
-        say!(
-            "{PATH} was a link to {}, and is a file now, until the next boot or nixos-rebuild switch.",
-            built.display()
-        );
-        say!("Write the same into this machine's NixOS configuration before that (/usr/share/doc/hotspare/nixos.md).");
+    approve(&before, &text)?;
+    let generated = replace(path, &text).map_err(Exit::CantCreate.why(format!("cannot write {PATH}")))?;
+    if let Some(generated) = generated {
+        say!("{PATH} now overrides {} until the next boot or nixos-rebuild switch.", generated.display());
+        say!("Make the same change in this node's NixOS configuration before then (see {}).", manual::page("nixos.md"));
     }
     Ok(())
 }
 
-/// Shows a person at a terminal what would change, and asks.
-pub fn agree(before: &str, after: &str) -> Result<(), Failure> {
-    confirm(&format!(
-        "{PATH} would change:\n{}Write this, and put it in force on this node?",
-        difference(before, after)
-    ))
+/// Shows the difference and asks for confirmation on a terminal.
+pub fn confirm_change(before: &str, after: &str) -> Result<(), Failure> {
+    confirm(&format!("{PATH} would change:\n{}Write and apply this on this node?", difference(before, after)))
 }
 
-/// What an operator says, as it goes into the file.
+/// Builds the `reason` property from an operator's text.
 pub fn reason(text: &str) -> KdlEntry {
     let mut entry = KdlEntry::new_prop("reason", text);
     let value_repr = quoted(text);
@@ -68,7 +66,7 @@ pub fn reason(text: &str) -> KdlEntry {
     entry
 }
 
-/// Writes the public keys that the machines have by now; what else is there stays as it was written.
+/// Sets the public keys of the given nodes.
 pub fn set_keys(document: &mut KdlDocument, keys: &BTreeMap<String, String>) {
     for node in document.nodes_mut().iter_mut().filter(|node| node.name().value() == "node") {
         let name = node.get(0).and_then(|value| value.as_string()).map(str::to_owned);
@@ -91,6 +89,7 @@ pub fn set_keys(document: &mut KdlDocument, keys: &BTreeMap<String, String>) {
     }
 }
 
-pub fn no(message: impl Into<String>) -> Failure {
+/// Builds the error for an operation that is valid but not possible in the current state.
+pub fn refusal(message: impl Into<String>) -> Failure {
     Failure::new(Exit::No, message.into())
 }

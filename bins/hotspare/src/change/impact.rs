@@ -1,4 +1,4 @@
-//! What another configuration would do to a node that runs: the question before `hotspare apply`, and before a switch of NixOS.
+//! Predicts the effect of a configuration on a running node, before `hotspare apply` or a NixOS switch.
 
 use crate::change::apply::is_safe_voter_change;
 use crate::local::active::{has_voter_mismatch, running_config, voters_of};
@@ -7,24 +7,24 @@ use hotspare_daemon::{Exit, Failure, identity, modes, say};
 use hotspare_local::{ControlReply, ControlRequest, NodeStatus};
 use std::path::Path;
 
-/// `hotspare apply --dry-run`: changes nothing, says what would happen.
+/// Prints what applying `file` would do.
 ///
 /// # Errors
 ///
-/// With [`Exit::No`] if it would cost the cluster a role or its votes, and with what is wrong with the file, if anything is.
+/// Fails with [`Exit::No`] if a group would go down or lose quorum, and with [`Exit::Config`] if the file is invalid.
 pub fn predict(file: &Path, call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) -> Result<Exit, Failure> {
     let after = hotspare_config::load(file)?;
     let Some(before) = running_config().or_else(|| hotspare_config::load(Path::new(PATH)).ok()) else {
-        say!("no configuration is in force on this node: {} would be the first", file.display());
+        say!("this node has no active configuration; {} would be the first", file.display());
         return Ok(Exit::Done);
     };
-    // A machine that only votes has no lease client, and leads nothing.
+    // A witness does not run hotspare-leased and is never primary.
     let status = match call(&ControlRequest::Status) {
         Ok(ControlReply::Status(status)) => Some(*status),
         _ => None,
     };
     let Ok(me) = identity::this_node(&before, None).map(|node| node.name.clone()) else {
-        say!("this machine takes no part in the cluster that is configured: {} would change that", file.display());
+        say!("this host is not a node in the active configuration, which {} would replace", file.display());
         return Ok(Exit::Done);
     };
     let mut refused = refusals(&before, &after, &me, status.as_ref());
@@ -32,43 +32,44 @@ pub fn predict(file: &Path, call: impl Fn(&ControlRequest) -> Result<ControlRepl
     refused.extend(modes::unreadable(file).filter(|_| modes::is_in_force(file)));
     refused.extend(crate::checks::held_by_the_gate(&after, Some(&before)).err().map(|failure| failure.message));
     if !refused.is_empty() {
-        return Err(Failure::new(Exit::No, format!("{}: {}", file.display(), refused.join("; "))));
+        return Err(Failure::new(Exit::No, format!("{}: {}", file.display(), refused.join("\n"))));
     }
-    for line in waiting(&before, &after, status.as_ref()) {
+    for line in deferred_changes(&before, &after, status.as_ref()) {
         say!("{line}");
     }
-    say!("{} moves no role", file.display());
+    say!("{} can be applied without a failover", file.display());
     Ok(Exit::Done)
 }
 
-fn led_here(status: Option<&NodeStatus>) -> Vec<&str> {
+fn primary_groups(status: Option<&NodeStatus>) -> Vec<&str> {
     let groups = status.into_iter().flat_map(|status| &status.groups);
     groups.filter(|group| group.role == "primary").map(|group| group.name.as_str()).collect()
 }
 
-/// Why `after` must not follow `before` on the node `me`, one line each.
+/// Lists the reasons why node `me` must not change from `before` to `after`.
 fn refusals(before: &Config, after: &Config, me: &str, status: Option<&NodeStatus>) -> Vec<String> {
     let mut lines = Vec::new();
-    let leads = led_here(status);
+    let primary_for = primary_groups(status);
     let cut_off = match (before.node(me), after.node(me)) {
-        _ if before.cluster != after.cluster => Some("the cluster has another name in it".to_owned()),
-        _ if before.port != after.port => Some("the cluster has another port in it".to_owned()),
-        (_, None) => Some(format!("it has no node \"{me}\"")),
-        (Some(old), Some(new)) => changed_self(old, new),
+        _ if before.cluster != after.cluster => Some("it changes the cluster name".to_owned()),
+        _ if before.port != after.port => Some("it changes the cluster port".to_owned()),
+        (_, None) => Some(format!("it removes node \"{me}\"")),
+        (Some(old), Some(new)) => identity_change(old, new),
         (None, Some(_)) => None,
     };
-    if let (Some(why), false) = (cut_off, leads.is_empty()) {
+    if let (Some(why), false) = (cut_off, primary_for.is_empty()) {
         lines.push(format!(
-            "{why}: the other nodes would not hear this one, which leads {}. Move that first (hotspare switchover)",
-            leads.join(", ")
+            "{why}, which would disconnect this node while it is primary for {}\nRun this first: hotspare switchover",
+            primary_for.join(", ")
         ));
     }
-    for name in leads {
+    for name in primary_for {
         let stays =
             after.group(name).is_some_and(|group| group.candidates.iter().any(|candidate| candidate.as_str() == me));
         if !stays {
             lines.push(format!(
-                "{me} would not be a candidate of {name} any more, and leads it. Move it first (hotspare switchover {name})"
+                "{me} is primary for {name} but would not be a candidate of {name}\nRun this first: hotspare \
+             switchover {name}"
             ));
         }
     }
@@ -80,7 +81,8 @@ fn refusals(before: &Config, after: &Config, me: &str, status: Option<&NodeStatu
     let refused = status.is_some_and(has_voter_mismatch);
     if before.cluster == after.cluster && !refused && !is_safe_voter_change(voters, &wanted, after) {
         lines.push(format!(
-            "the voters would change from {} to {}, and two majorities might not meet (hotspare-arbiter(8), OTHER VOTERS)",
+            "cannot change the voters from {} to {}: the old and new majorities might not overlap \
+             (hotspare-arbiter(8), OTHER VOTERS)",
             voters.join(", "),
             wanted.join(", ")
         ));
@@ -88,15 +90,17 @@ fn refusals(before: &Config, after: &Config, me: &str, status: Option<&NodeStatu
     lines
 }
 
-fn changed_self(old: &Node, new: &Node) -> Option<String> {
+fn identity_change(old: &Node, new: &Node) -> Option<String> {
     (old.key != new.key || old.links != new.links)
-        .then(|| format!("\"{}\" has another key or other links in it", old.name))
+        .then(|| format!("it changes the key or the links of \"{}\"", old.name))
 }
 
-/// What of it would wait until a role moves.
-fn waiting(before: &Config, after: &Config, status: Option<&NodeStatus>) -> Vec<String> {
-    let changed = led_here(status).into_iter().filter(|name| before.group(name) != after.group(name));
-    changed.map(|name| format!("{name}: its change waits until the role moves (hotspare switchover {name})")).collect()
+/// Lists the changes that would take effect only at the next switchover.
+fn deferred_changes(before: &Config, after: &Config, status: Option<&NodeStatus>) -> Vec<String> {
+    let changed = primary_groups(status).into_iter().filter(|name| before.group(name) != after.group(name));
+    changed
+        .map(|name| format!("{name}: the change takes effect at the next switchover (hotspare switchover {name})"))
+        .collect()
 }
 
 #[cfg(test)]
@@ -110,7 +114,7 @@ mod tests {
         Config::parse("cluster.kdl", text).unwrap_or_else(|problems| panic!("{}", problems.render(false)))
     }
 
-    fn leading(groups: &[&str]) -> NodeStatus {
+    fn primary_status(groups: &[&str]) -> NodeStatus {
         let group = |name: &&str| GroupStatus {
             name: (*name).to_owned(),
             role: "primary".into(),
@@ -140,40 +144,43 @@ mod tests {
         }
     }
 
-    fn refused(text: &str, leads: &[&str]) -> String {
-        refusals(&read(TEXT), &read(text), "alpha", Some(&leading(leads))).join("; ")
+    fn refused(text: &str, primary_for: &[&str]) -> String {
+        refusals(&read(TEXT), &read(text), "alpha", Some(&primary_status(primary_for))).join("; ")
     }
 
     #[test]
-    fn what_moves_nothing_is_let_through() {
+    fn harmless_changes_are_accepted() {
         assert_eq!(refused(TEXT, &["default"]), "");
         let other_unit = TEXT.replace("nginx.service", "httpd.service");
         assert_eq!(refused(&other_unit, &["default"]), "");
-        let waits = waiting(&read(TEXT), &read(&other_unit), Some(&leading(&["default"])));
-        assert!(waits[0].contains("waits until the role moves"), "{waits:?}");
-        assert!(waiting(&read(TEXT), &read(&other_unit), Some(&leading(&[]))).is_empty(), "it leads nothing");
+        let waits = deferred_changes(&read(TEXT), &read(&other_unit), Some(&primary_status(&["default"])));
+        assert!(waits[0].contains("at the next switchover"), "{waits:?}");
+        assert!(
+            deferred_changes(&read(TEXT), &read(&other_unit), Some(&primary_status(&[]))).is_empty(),
+            "a standby applies it at once"
+        );
     }
 
     #[test]
-    fn what_would_take_a_role_down_is_refused_where_it_is_led() {
+    fn disruptive_changes_are_refused_on_the_primary() {
         for (from, to, why) in [
-            ("cluster \"shop\"", "cluster \"shop\" port=7500", "another port"),
-            ("192.0.2.1\"", "192.0.2.9\"", "other links"),
+            ("cluster \"shop\"", "cluster \"shop\" port=7500", "cluster port"),
+            ("192.0.2.1\"", "192.0.2.9\"", "the links"),
             ("candidates \"alpha\" \"beta\"", "candidates \"beta\"", "not be a candidate"),
             ("group \"default\"", "group \"web\"", "not be a candidate of default"),
-            ("cluster \"shop\"", "cluster \"other\"", "another name"),
+            ("cluster \"shop\"", "cluster \"other\"", "cluster name"),
         ] {
             let changed = TEXT.replace(from, to);
             assert_ne!(changed, TEXT);
             let line = refused(&changed, &["default"]);
             assert!(line.contains(why), "{to}: {line:?}");
             assert!(line.contains("hotspare switchover"), "{line:?}");
-            assert_eq!(refused(&changed, &[]), "", "{to}: a standby may");
+            assert_eq!(refused(&changed, &[]), "", "{to} is allowed on a standby");
         }
     }
 
     #[test]
-    fn other_voters_are_refused_everywhere() {
+    fn voter_changes_are_refused_on_every_node() {
         let fewer = TEXT.replace("voters \"alpha\" \"beta\" \"witness\"", "voters \"alpha\"");
         assert!(refused(&fewer, &[]).contains("OTHER VOTERS"));
     }

@@ -1,69 +1,68 @@
-//! `hotspare switchover`: an operator moves a role, and hears whether it is up where it went.
+//! Requests a switchover and waits for the group to start on the new primary.
 
-use crate::local::control::{call, done, follow};
+use crate::local::control::{call, follow, into_result};
 use hotspare_daemon::{Exit, Failure, say};
 use hotspare_local::{ControlReply, ControlRequest};
 
-/// How far a start has come.
+/// The progress of the group's start on the new primary.
 #[derive(Debug)]
 enum Progress {
     Starting(String),
     Up,
-    Over(Failure),
+    Failed(Failure),
 }
 
-/// # Errors
-/// If nothing has moved, or the role has not come up where it is now.
+/// Switches `group` over. Fails if the request is refused or the group does not start on the new primary.
 pub fn switchover(group: String, to: Option<String>) -> Result<Exit, Failure> {
-    let moved = done(call(&ControlRequest::Switchover { group: group.clone(), to: to.clone() })?)?;
-    let mut said = String::new();
-    let told = follow(&ControlRequest::Start { group: group.clone(), node: to }, |told| match progress(&group, told) {
-        Progress::Starting(what) => {
-            if what != said {
-                eprintln!("hotspare: {moved}; {what}");
-                said = what;
+    let moved = into_result(call(&ControlRequest::Switchover { group: group.clone(), to: to.clone() })?)?;
+    let mut message = String::new();
+    let reply =
+        follow(&ControlRequest::Start { group: group.clone(), node: to }, |reply| match progress(&group, reply) {
+            Progress::Starting(what) => {
+                if what != message {
+                    eprintln!("hotspare: {moved}; {what}");
+                    message = what;
+                }
+                None
             }
-            None
-        }
-        end => Some(end),
-    });
-    // Not "try again": that would move it back.
-    let end = told.unwrap_or_else(|failure| unknown(&group, Exit::Unavailable, &failure.message));
-    if let Progress::Over(failure) = end {
+            end => Some(end),
+        });
+    // Not a temporary failure: a retry would switch the group back.
+    let end = reply.unwrap_or_else(|failure| unknown_state(&group, Exit::Unavailable, &failure.message));
+    if let Progress::Failed(failure) = end {
         return Err(Failure::new(failure.exit, format!("{moved}, but {}", failure.message)));
     }
     say!("{moved}");
     Ok(Exit::Done)
 }
 
-fn unknown(group: &str, exit: Exit, why: &str) -> Progress {
-    Progress::Over(Failure::new(exit, format!("whether {group} is up there is not known: {why}")))
+fn unknown_state(group: &str, exit: Exit, why: &str) -> Progress {
+    Progress::Failed(Failure::new(exit, format!("the state of {group} on the new primary is unknown: {why}")))
 }
 
-/// What the lease client says of the start of `group`.
-fn progress(group: &str, told: ControlReply) -> Progress {
-    match told {
+/// Interprets a progress report from hotspare-leased.
+fn progress(group: &str, reply: ControlReply) -> Progress {
+    match reply {
         ControlReply::Start { node, state, units, .. } => match state.as_str() {
             "up" => Progress::Up,
-            "starting" if units.is_empty() => Progress::Starting(format!("{group} is starting there")),
+            "starting" if units.is_empty() => Progress::Starting(format!("{group} is starting")),
             "starting" => Progress::Starting(format!("waiting for {units} on {node}")),
             "failed" => {
                 let unit = units.split([' ', ',', ':']).next().filter(|word| word.contains('.'));
-                let look = unit.map_or("hotspare events".into(), |unit| format!("journalctl -u {unit}"));
-                let why = if units.is_empty() { "it was lost on the way" } else { &units };
-                let message = format!("{group} has not come up there: {why} (`{look}` on {node} says more)");
-                Progress::Over(Failure::new(Exit::No, message))
+                let command = unit.map_or("hotspare events".into(), |unit| format!("journalctl -u {unit}"));
+                let why = if units.is_empty() { "the lease was lost during startup" } else { &units };
+                let message = format!("{group} failed to start: {why}\nFor details, run on {node}: {command}");
+                Progress::Failed(Failure::new(Exit::No, message))
             }
             _ => {
-                let why =
-                    format!("{node} is out of reach, or of an older release (`hotspare status` on {node} says it)");
-                unknown(group, Exit::Unavailable, &why)
+                let why = format!("{node} is unreachable or runs an older version\nRun on {node}: hotspare status");
+                unknown_state(group, Exit::Unavailable, &why)
             }
         },
         ControlReply::Error { reason, .. } | ControlReply::Refused { reason, .. } => {
-            unknown(group, Exit::Unavailable, &reason)
+            unknown_state(group, Exit::Unavailable, &reason)
         }
-        other => unknown(group, Exit::Protocol, &format!("unexpected answer {other:?}")),
+        other => unknown_state(group, Exit::Protocol, &format!("unexpected reply {other:?}")),
     }
 }
 
@@ -71,21 +70,21 @@ fn progress(group: &str, told: ControlReply) -> Progress {
 mod tests {
     use super::*;
 
-    fn over(state: &str, units: &str) -> (Exit, String) {
-        let told = ControlReply::Start { node: "beta".into(), epoch: 2, state: state.into(), units: units.into() };
-        match progress("default", told) {
-            Progress::Over(failure) => (failure.exit, failure.message),
+    fn failure_for(state: &str, units: &str) -> (Exit, String) {
+        let reply = ControlReply::Start { node: "beta".into(), epoch: 2, state: state.into(), units: units.into() };
+        match progress("default", reply) {
+            Progress::Failed(failure) => (failure.exit, failure.message),
             other => panic!("{other:?}"),
         }
     }
 
     #[test]
-    fn what_has_failed_is_named_with_where_to_look() {
-        let (exit, said) = over("failed", "nginx.service (exit-code)");
+    fn a_failed_start_names_the_unit_and_its_log() {
+        let (exit, message) = failure_for("failed", "nginx.service (exit-code)");
         assert_eq!(exit, Exit::No);
-        assert!(said.contains("nginx.service (exit-code) (`journalctl -u nginx.service` on beta"), "{said}");
-        assert!(over("failed", "db.service: no end after 120 s").1.contains("-u db.service`"));
-        assert!(over("failed", "").1.contains("lost on the way (`hotspare events` on beta"));
-        assert_eq!(over("unknown", "").0, Exit::Unavailable, "who tries again would move it back");
+        assert!(message.contains("(exit-code)\nFor details, run on beta: journalctl -u nginx.service"), "{message}");
+        assert!(failure_for("failed", "db.service: no end after 120 s").1.contains("-u db.service"));
+        assert!(failure_for("failed", "").1.contains("run on beta: hotspare events"));
+        assert_eq!(failure_for("unknown", "").0, Exit::Unavailable, "a retry would switch back");
     }
 }

@@ -13,33 +13,33 @@ use std::path::Path;
 pub fn check(file: &Path) -> Result<Exit, Failure> {
     match hotspare_config::load(file) {
         Ok(config) => {
-            // What only this machine knows, if the file is about it.
+            // Run the host-specific checks if this host is one of the nodes.
             if let Ok(me) = identity::this_node(&config, None) {
                 block::apart(&config, &me.name)
                     .map_err(|why| Failure::new(Exit::Config, format!("{}: {why}", file.display())))?;
             }
-            let cutters: Vec<String> = cutters(&config).collect();
-            if !cutters.is_empty() {
-                return Err(Failure::new(Exit::Config, format!("{}: {}", file.display(), cutters.join("\n"))));
+            let isolating_agents: Vec<String> = isolating_agents(&config).collect();
+            if !isolating_agents.is_empty() {
+                return Err(Failure::new(Exit::Config, format!("{}: {}", file.display(), isolating_agents.join("\n"))));
             }
             checks::held_by_the_gate(&config, active::running_config().as_ref())?;
             let groups: Vec<_> = config.groups.iter().map(|group| group.name.as_str()).collect();
             print(format!(
-                "{}: no mistakes; cluster {}, {} nodes, {} of them vote, groups: {}\n",
+                "{}: valid; cluster {}, {} nodes, {} voters, groups: {}\n",
                 file.display(),
                 config.cluster,
                 config.nodes.len(),
                 config.voters.len(),
                 groups.join(", ")
             ));
-            print(costs(&config));
+            print(caveats(&config));
             print(checks::notes(&config).iter().map(|note| format!("note: {note}\n")).collect::<String>());
             let missing = components::missing(&config);
             if modes::is_in_force(file) && !missing.is_empty() {
                 return Err(Failure::new(Exit::Config, missing.join("\nhotspare: ")));
             }
             print(missing.iter().map(|line| format!("note: {line}\n")).collect::<String>());
-            Ok(in_reach(file))
+            Ok(check_permissions(file))
         }
         Err(hotspare_config::LoadError::Mistakes(problems)) => {
             eprint!("{}", problems.render(std::io::stderr().is_terminal()));
@@ -49,28 +49,29 @@ pub fn check(file: &Path) -> Result<Exit, Failure> {
     }
 }
 
-/// Fence agents that switch nothing off: the cluster runs with them, and they never prove anything.
-fn cutters(config: &hotspare_config::Config) -> impl Iterator<Item = String> {
-    let of = |node: &hotspare_config::Node| {
+/// Reports fence agents that only isolate a node. The daemons accept them but never treat them as proof.
+fn isolating_agents(config: &hotspare_config::Config) -> impl Iterator<Item = String> {
+    let describe = |node: &hotspare_config::Node| {
         let only = node.fences.iter().filter(|fence| fence.cuts_only()).count();
         (only > 0).then(|| {
             format!(
-                "the fence agent of {} cuts a port or a path to a disk, and the machine runs on: it is never believed. Name the agent of its power \
-                 supply or management controller; a disk is kept from others by `shared` in the group",
+                "the fence agent of {} only blocks a port or a storage path, which does not prove that the node is \
+             off\nUse the agent of its power supply or management controller. To reserve a disk, use `shared` in \
+             the group.",
                 node.name
             )
         })
     };
-    config.nodes.iter().filter_map(of)
+    config.nodes.iter().filter_map(describe)
 }
 
-/// Says who else may change the file, and whether the daemons can read it: only where they look for it does that count.
-fn in_reach(file: &Path) -> Exit {
+/// Reports who else can write the file and whether the daemons can read it. This is an error only for the active file.
+fn check_permissions(file: &Path) -> Exit {
     if !modes::is_in_force(file) {
-        // A draft may be anybody's, and a copy of it keeps its mode.
+        // A draft may have any owner, but copying it preserves its mode.
         if std::fs::metadata(file).is_ok_and(|found| found.is_file() && found.mode() & 0o004 == 0) {
             print(format!(
-                "note: not everybody can read this file; as {PATH} it has to be (chmod a+r), for the daemons\n"
+                "note: this file is not world-readable; the daemons must be able to read {PATH} (chmod a+r)\n"
             ));
         }
         return Exit::Done;
@@ -80,24 +81,25 @@ fn in_reach(file: &Path) -> Exit {
     if unreadable.is_some() { Exit::Config } else { Exit::Done }
 }
 
-/// What is allowed, and has a price.
-fn costs(config: &hotspare_config::Config) -> String {
+/// Describes the drawbacks of valid but risky configurations.
+fn caveats(config: &hotspare_config::Config) -> String {
     let mut text = String::new();
     for group in config.groups.iter().filter(|_| config.fence_votes()) {
         let [one, other] = config.voters.as_slice() else { continue };
-        // Missed just before a renewal (4/12), silent for a quarter more; then everything has to be done before the kill.
+        // At worst the peer fails just before a renewal (4/12 of the lease) and is detected 3/12 later. Fencing must
+        // finish before the gate kills the group.
         let time = format::ms(group.timetable.kill().saturating_sub(group.timetable.lease * 7 / 12));
         text.push_str(&format!(
-            "note: {one} and {other} decide alone: whoever is proven to be off counts as granted. If either dies, the other goes on \
-             only once its fence device has switched that one off; {} stops when this takes longer than {time}, and when the \
-             device dies with the node nothing runs until somebody says so (hotspare-fence confirm). After both were off, both \
-             are needed. A third machine that only votes costs less (hotspare-arbiter(8))\n",
+            "note: {one} and {other} are the only voters, so quorum depends on fencing. If one fails, the other \
+             continues only after fencing it, and {} stops if that takes longer than {time}. If the fence device \
+             fails with the node, nothing runs until an operator runs `hotspare-fence confirm`. A cold start \
+             needs both nodes. A witness avoids these limits (hotspare-arbiter(8)).\n",
             group.name
         ));
     }
     for (group, volume) in config.volumes().filter(|(_, volume)| volume.backings.len() == 1) {
         text.push_str(&format!(
-            "note: the volume {} has one copy: {} has one candidate, and nobody takes over with the data when that one is gone\n",
+            "note: volume {} has only one replica, because {} has one candidate; failover is not possible\n",
             volume.name, group.name
         ));
     }

@@ -1,8 +1,8 @@
-//! `hotspare force`: an operator's word in place of a majority. It edits the configuration, where everybody sees it, and puts
-//! it in force here; the other survivors get the file and `hotspare apply` (docs/protocol.md).
+//! `hotspare force`: override quorum by an operator's decision. The decision is recorded in the configuration and
+//! applied on this node; the other surviving nodes need the same file (docs/protocol.md).
 
 use crate::change::apply;
-use crate::change::edit::{self, change, load, no};
+use crate::change::edit::{self, change, load, refusal};
 use crate::local::control::status;
 use hotspare_config::limits::TEXT;
 use hotspare_config::{Forced, PATH};
@@ -10,44 +10,44 @@ use hotspare_daemon::{Exit, Failure, Priority, identity, journal, message_id, sa
 use hotspare_local::{ControlReply, ControlRequest, NodeStatus, VoterLine};
 use kdl::{KdlDocument, KdlEntry, KdlNode, KdlNodeFormat};
 
-/// A reason that says nothing is none.
+/// The minimum length of a meaningful reason.
 const REASON_MIN: usize = 8;
 
-fn says_enough(reason: &str, question: &str) -> Result<(), Failure> {
+fn validate_reason(reason: &str, question: &str) -> Result<(), Failure> {
     let message = match reason.trim().len() {
-        0..REASON_MIN => format!("--reason \"{reason}\" says too little: {question}"),
+        0..REASON_MIN => format!("--reason \"{reason}\" is too short: {question}"),
         REASON_MIN..=TEXT => return Ok(()),
-        length => format!("--reason has {length} bytes: at most {TEXT}"),
+        length => format!("--reason is {length} bytes long; the limit is {TEXT}"),
     };
     Err(Failure::new(Exit::Usage, message))
 }
 
-/// `--lost`: goes on without `names`.
-pub fn lost(
+/// `--lost`: continues without the voters in `names`.
+pub fn declare_lost(
     names: &[String],
     reason: &str,
     call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
 ) -> Result<Exit, Failure> {
     let config = load()?;
     let me = identity::this_node(&config, None)?;
-    says_enough(reason, "what happened, and how do you know that they are off?")?;
+    validate_reason(reason, "state what happened and how you know that the nodes are powered off")?;
     let votes = |name: &String| config.voters.contains(name);
-    // One that is lost already may be named along with the next.
+    // A node that is already lost may be listed together with a new one.
     let may_be_named = |name: &String| votes(name) || config.is_lost(name) && names.iter().any(votes);
     for name in names {
         if *name == me.name {
-            return Err(Failure::new(Exit::Usage, format!("\"{name}\" is this node, and it is not lost")));
+            return Err(Failure::new(Exit::Usage, format!("cannot declare \"{name}\" lost: it is this node")));
         }
         if !may_be_named(name) {
             let known = config.voters.join(", ");
-            return Err(Failure::new(Exit::Usage, format!("\"{name}\" does not vote (these do: {known})")));
+            return Err(Failure::new(Exit::Usage, format!("\"{name}\" is not a voter (voters: {known})")));
         }
     }
     if let Some(status) = status(&call) {
-        check_silence(names, &status)?;
+        check_unreachable(names, &status)?;
     }
     let count = config.era() + 1;
-    // Who was lost before and votes again is like anybody else.
+    // A formerly lost node whose vote was restored is an ordinary voter again.
     let kept = |list: fn(&Forced) -> &Vec<String>| -> Vec<String> {
         let former =
             config.forced.iter().flat_map(|forced| list(forced).iter().filter(|name| !forced.votes.contains(name)));
@@ -60,109 +60,122 @@ pub fn lost(
         back: kept(|forced| &forced.back),
         votes: Vec::new(),
     };
-    write(&forced)?;
+    write_forced(&forced)?;
     let names = names.join(", ");
-    tell(&forced, &format!("goes on without {names}: {reason}"));
-    say!("{names}: declared lost for good. What only they knew is lost.");
-    say!("They must never run again with their old disks: wipe them, or keep them off.");
-    say!("Copy {PATH} to every other node that is left, and run `hotspare apply` there.");
+    log_decision(&forced, &format!("declared {names} lost: {reason}"));
+    say!("{names}: declared permanently lost. Data that existed only there is lost.");
+    say!("Never start these nodes with their old disks. Wipe them or keep them powered off.");
+    say!("Copy {PATH} to every surviving node and run `hotspare apply` there.");
     apply::apply(call)
 }
 
-/// Nobody is lost who answers, nothing is forced that goes on by itself, and nothing that would not go on then.
-/// A voter that goes by other voters answers, too: it may go by those that are left.
-fn check_silence(names: &[String], status: &NodeStatus) -> Result<(), Failure> {
-    let speaks = |voter: &VoterLine| voter.answering || voter.refuses;
+/// Refuses if a named voter is reachable, if there is quorum already, or if there would still be none. A voter that
+/// rejects this node's voter list is reachable: it may already use the reduced list.
+fn check_unreachable(names: &[String], status: &NodeStatus) -> Result<(), Failure> {
+    let is_reachable = |voter: &VoterLine| voter.answering || voter.refuses;
     for group in &status.groups {
         if group.quorum {
-            return Err(no(format!("the group {} has its majority: there is nothing to force", group.name)));
+            return Err(refusal(format!("group {} has quorum; there is nothing to force", group.name)));
         }
-        if let Some(voter) = group.voters.iter().find(|voter| speaks(voter) && names.contains(&voter.name)) {
-            return Err(no(format!("{} answers: it is not lost. Switch it off first, for good", voter.name)));
+        if let Some(voter) = group.voters.iter().find(|voter| is_reachable(voter) && names.contains(&voter.name)) {
+            return Err(refusal(format!(
+                "{} is reachable and cannot be declared lost\nPower it off permanently first.",
+                voter.name
+            )));
         }
         let left = group.voters.iter().filter(|voter| !names.contains(&voter.name));
-        let (here, silent): (Vec<_>, Vec<_>) = left.partition(|voter| speaks(voter));
-        if here.len() < hotspare_core::majority(here.len() + silent.len()) {
-            let silent: Vec<&str> = silent.iter().map(|voter| voter.name.as_str()).collect();
-            let all: Vec<String> =
-                names.iter().map(String::as_str).chain(silent.clone()).map(|name| format!("--lost {name}")).collect();
+        let (reachable, unreachable): (Vec<_>, Vec<_>) = left.partition(|voter| is_reachable(voter));
+        if reachable.len() < hotspare_core::majority(reachable.len() + unreachable.len()) {
+            let unreachable: Vec<&str> = unreachable.iter().map(|voter| voter.name.as_str()).collect();
+            let all: Vec<String> = names
+                .iter()
+                .map(String::as_str)
+                .chain(unreachable.clone())
+                .map(|name| format!("--lost {name}"))
+                .collect();
             let message = format!(
-                "without {} still only {} of {} voters would answer, and {} would not go on: {} is silent as well. If that is gone for good, too, \
-                 name all of them at once ({}); else bring it back",
+                "without {}, only {} of {} voters would be reachable and {} would still lack quorum: {} is also \
+             unreachable\nBring it back, or declare all lost nodes at once ({}).",
                 names.join(", "),
-                here.len(),
-                here.len() + silent.len(),
+                reachable.len(),
+                reachable.len() + unreachable.len(),
                 group.name,
-                silent.join(", "),
+                unreachable.join(", "),
                 all.join(" ")
             );
-            return Err(no(message));
+            return Err(refusal(message));
         }
     }
     Ok(())
 }
 
-/// `--back`: `name` has been made anew. It does not vote yet: it has to learn first what a voter must know.
-pub fn back(name: &str, call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) -> Result<Exit, Failure> {
+/// `--back`: lets the reinstalled node `name` rejoin. It cannot vote until it has learned the voters' state.
+pub fn rejoin(name: &str, call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) -> Result<Exit, Failure> {
     let config = load()?;
     let Some(mut forced) = config.forced.clone().filter(|_| config.is_lost(name)) else {
-        return Err(Failure::new(Exit::Usage, format!("\"{name}\" is not lost")));
+        return Err(Failure::new(Exit::Usage, format!("\"{name}\" has not been declared lost")));
     };
     forced.back.push(name.to_owned());
-    write(&forced)?;
-    tell(&forced, &format!("lets {name}, made anew, come back"));
-    say!("{name} may come back. Copy {PATH} to every node, {name} too, and run `hotspare apply` there.");
-    say!("A minute after its start it has learned enough: then run `hotspare force --vote` on {name}.");
+    write_forced(&forced)?;
+    log_decision(&forced, &format!("allowed the reinstalled node {name} to rejoin"));
+    say!("{name} may rejoin. Copy {PATH} to every node, including {name}, and run `hotspare apply` there.");
+    say!("Wait one minute after it starts, then run on {name}: hotspare force --vote");
     apply::apply(call)
 }
 
-/// `--vote`: this node came back, and its arbiter (which says `votes`) has learned enough.
-pub fn vote(votes: &str, call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) -> Result<Exit, Failure> {
+/// `--vote`: restores this node's vote once its arbiter, whose status is `votes`, has caught up.
+pub fn restore_vote(
+    votes: &str,
+    call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
+) -> Result<Exit, Failure> {
     let config = load()?;
     let me = identity::this_node(&config, None)?.name.clone();
     let Some(mut forced) = config.forced.clone().filter(|forced| forced.back.contains(&me)) else {
-        return Err(Failure::new(Exit::Usage, format!("\"{me}\" did not come back from anywhere")));
+        return Err(Failure::new(Exit::Usage, format!("\"{me}\" is not rejoining the cluster")));
     };
     if forced.votes.contains(&me) {
-        return Err(Failure::new(Exit::Usage, format!("\"{me}\" votes already")));
+        return Err(Failure::new(Exit::Usage, format!("\"{me}\" is already a voter")));
     }
     if votes.contains("\"joining\"") || !votes.contains("\"epoch\"") {
-        let message = "the arbiter of this node has not learned enough yet: it takes a minute (hotspare status)";
+        let message = "this node's arbiter has not caught up with the other voters yet\nTry again in a minute.";
         return Err(Failure::new(Exit::TempFail, message));
     }
     forced.votes.push(me.clone());
-    write(&forced)?;
-    tell(&forced, &format!("lets {me} vote again"));
+    write_forced(&forced)?;
+    log_decision(&forced, &format!("restored the vote of {me}"));
     say!(
-        "{me} votes again. Copy {PATH} to every other node and run `hotspare apply` there before the next one comes back."
+        "{me} is a voter again. Copy {PATH} to every other node and run `hotspare apply` there before the \
+             next node rejoins."
     );
     apply::apply(call)
 }
 
-/// `--volume`: no copy of `name` that counts is left; the one on this node takes their place (docs/volumes.md).
-pub fn volume(
+/// `--volume`: promotes this node's replica of `name` when no in-sync replica is left.
+pub fn promote_replica(
     name: &str,
     reason: &str,
     call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
 ) -> Result<Exit, Failure> {
     let config = load()?;
     let me = identity::this_node(&config, None)?.name.clone();
-    says_enough(reason, "what became of the copies that count?")?;
+    validate_reason(reason, "state what happened to the in-sync replicas")?;
     let Some((group, _)) = config.volume(name) else {
         return Err(Failure::new(Exit::Usage, format!("the configuration has no volume \"{name}\"")));
     };
     let seen = status(&call).ok_or_else(|| Failure::new(Exit::Unavailable, "hotspare-leased is not running here"))?;
     let seen = seen.groups.iter().find(|seen| seen.name == group.name);
-    let seen = seen.ok_or_else(|| no(format!("{me} is no candidate of {}: it has no copy", group.name)))?;
-    check_copies(seen, name, &me, said(name).is_ok_and(|status| status["restored"] == true))?;
-    // A node leads with all of a group's copies or with none (D0): they are given up together.
+    let seen = seen.ok_or_else(|| refusal(format!("{me} is not a candidate of {} and has no replica", group.name)))?;
+    check_replicas(seen, name, &me, replica_status(name).is_ok_and(|status| status["restored"] == true))?;
+    // A primary needs all of the group's volumes (D0), so they are forced together.
     let names: Vec<&str> = group.volumes.iter().map(|volume| volume.name.as_str()).collect();
     let generations = names.iter().map(|name| generation(name)).collect::<Result<Vec<_>, _>>()?;
     let generation = &generations[0];
     if let Some((name, other)) = names.iter().zip(&generations).find(|(_, other)| *other != generation) {
-        let message =
-            format!("the copy of {name} here is of the data {other}, and that of {} of {generation}", names[0]);
-        return Err(no(message));
+        let message = format!(
+            "the replicas on this node do not match: {name} has generation {other}, but {} has {generation}",
+            names[0]
+        );
+        return Err(refusal(message));
     }
     let former = config.forced.clone();
     let forced = Forced {
@@ -174,63 +187,68 @@ pub fn volume(
     };
     change(|document| {
         document.nodes_mut().retain(|node| node.name().value() != "forced");
-        document.nodes_mut().push(node(&forced));
-        names.iter().for_each(|name| abandon(document, name, generation, (&me, reason.trim())));
+        document.nodes_mut().push(forced_node(&forced));
+        names.iter().for_each(|name| abandon(document, name, generation, &me, reason.trim()));
     })?;
     let all = names.join(", ");
-    tell(&forced, &format!("takes the copy of {all} on {me} for the data: {reason}"));
-    say!("{all}: the copy on {me} is the data from now on. What was written without it is lost.");
-    say!("Copy {PATH} to every other node and run `hotspare apply` there: the voters hear of it with that.");
-    say!("Every other copy is made anew:");
+    log_decision(&forced, &format!("promoted the replica of {all} on {me}: {reason}"));
+    say!("{all}: the replica on {me} is now authoritative. Writes that it missed are lost.");
+    say!("Copy {PATH} to every other node and run `hotspare apply` there to inform the voters.");
+    say!("Then recreate every other replica:");
     names.iter().for_each(|name| say!("  hotspare-replicate create {name} --again"));
     apply::apply(call)
 }
 
-/// Nothing is given up that would go on by itself. A copy that counts and is `restored` from a backup does not.
-fn check_copies(seen: &hotspare_local::GroupStatus, name: &str, me: &str, restored: bool) -> Result<(), Failure> {
+/// Refuses if the group can recover by itself. It cannot if its in-sync replica was `restored` from a backup.
+fn check_replicas(seen: &hotspare_local::GroupStatus, name: &str, me: &str, restored: bool) -> Result<(), Failure> {
     if let Some(holder) = &seen.holder {
-        return Err(no(format!("{holder} leads {}: the data is there", seen.name)));
+        return Err(refusal(format!("{holder} is primary for {} and has the current data", seen.name)));
     }
     if !seen.quorum {
-        return Err(no(format!("{} has no majority: first `hotspare force --lost`", seen.name)));
+        return Err(refusal(format!("{} has no quorum\nUse `hotspare force --lost` first.", seen.name)));
     }
     if !restored && (seen.copies.is_empty() || seen.copies.iter().any(|copy| copy == me)) {
-        return Err(no(format!(
-            "the copy of {name} on {me} counts, or nobody knows which does: there is nothing to force"
+        return Err(refusal(format!(
+            "the replica of {name} on {me} is in sync, or the in-sync set is unknown; there is nothing to force"
         )));
     }
     let ready = seen.candidates.iter().find(|candidate| candidate.ready && seen.copies.contains(&candidate.name));
     match ready {
-        Some(other) => Err(no(format!("the copy of {name} on {} counts and is ready: it can lead", other.name))),
+        Some(other) => Err(refusal(format!(
+            "the replica of {name} on {} is in sync and can be promoted without force",
+            other.name
+        ))),
         None => Ok(()),
     }
 }
 
-/// What the copy on this node says of itself.
-fn said(name: &str) -> Result<serde_json::Value, Failure> {
+/// Returns the status of this node's replica.
+fn replica_status(name: &str) -> Result<serde_json::Value, Failure> {
     let asked = std::process::Command::new("hotspare-replicate").args(["status", name, "--json"]).output();
-    let said = asked.map_err(Exit::Unavailable.why("cannot run hotspare-replicate"))?;
-    if !said.status.success() {
-        return Err(Failure::new(Exit::Unavailable, String::from_utf8_lossy(&said.stderr).trim().to_owned()));
+    let output = asked.map_err(Exit::Unavailable.why("cannot run hotspare-replicate"))?;
+    if !output.status.success() {
+        return Err(Failure::new(Exit::Unavailable, String::from_utf8_lossy(&output.stderr).trim().to_owned()));
     }
-    serde_json::from_slice(&said.stdout).map_err(Exit::Protocol.why("hotspare-replicate's answer is not understood"))
+    serde_json::from_slice(&output.stdout).map_err(Exit::Protocol.why("cannot parse the output of hotspare-replicate"))
 }
 
-/// The generation of the copy on this node, which must be whole.
+/// Returns the data generation of this node's replica, which must be consistent.
 fn generation(name: &str) -> Result<String, Failure> {
-    let status = said(name)?;
+    let status = replica_status(name)?;
     if status["whole"] != true && status["restored"] != true {
-        return Err(no(format!(
-            "the copy of {name} here is a mixture of old and new: no file system survives that. If it is all that is left, \
-             copy what can be read from the backing"
+        return Err(refusal(format!(
+            "cannot promote the replica of {name}: it is inconsistent because its resync did not finish\nIf no \
+             other replica exists, recover what you can from its backing device."
         )));
     }
     let generation = status["generation"].as_str().filter(|generation| *generation != "0");
-    generation.map(str::to_owned).ok_or_else(|| no(format!("the copy of {name} here never had any data")))
+    generation
+        .map(str::to_owned)
+        .ok_or_else(|| refusal(format!("cannot promote the replica of {name}: it has never held data")))
 }
 
-/// Writes down what is given up, and for what.
-pub fn abandon(document: &mut KdlDocument, name: &str, generation: &str, (to, reason): (&str, &str)) {
+/// Records that `generation` of volume `name` is abandoned in favour of the replica on node `to`.
+pub fn abandon(document: &mut KdlDocument, name: &str, generation: &str, to: &str, reason: &str) {
     let groups = document.nodes_mut().iter_mut().filter(|node| node.name().value() == "group");
     let children = groups.filter_map(|group| group.children_mut().as_mut());
     for volume in children.flat_map(|children| children.nodes_mut().iter_mut()) {
@@ -240,7 +258,7 @@ pub fn abandon(document: &mut KdlDocument, name: &str, generation: &str, (to, re
             node.push(KdlEntry::new_prop("for", to));
             node.push(edit::reason(reason));
             node.autoformat();
-            // A line of its own, whether or not the one before it has an end.
+            // Start a new line, because the previous node may have no terminator.
             let format =
                 KdlNodeFormat { leading: "\n        ".into(), terminator: "\n".into(), ..KdlNodeFormat::default() };
             node.set_format(format);
@@ -251,15 +269,15 @@ pub fn abandon(document: &mut KdlDocument, name: &str, generation: &str, (to, re
     }
 }
 
-/// Puts `forced` into the file.
-fn write(forced: &Forced) -> Result<(), Failure> {
+/// Writes the `forced` node to the configuration file.
+fn write_forced(forced: &Forced) -> Result<(), Failure> {
     change(|document| {
         document.nodes_mut().retain(|node| node.name().value() != "forced");
-        document.nodes_mut().push(node(forced));
+        document.nodes_mut().push(forced_node(forced));
     })
 }
 
-pub fn node(forced: &Forced) -> KdlNode {
+pub fn forced_node(forced: &Forced) -> KdlNode {
     let mut node = KdlNode::new("forced");
     node.push(KdlEntry::new_prop("count", i128::from(forced.count)));
     node.push(edit::reason(&forced.reason));
@@ -276,12 +294,12 @@ pub fn node(forced: &Forced) -> KdlNode {
     node
 }
 
-/// One record that says who did this and why.
-fn tell(forced: &Forced, what: &str) {
+/// Logs who forced the change and why.
+fn log_decision(forced: &Forced, what: &str) {
     let uid = std::env::var("SUDO_UID").unwrap_or_else(|_| nix::unistd::getuid().to_string());
     let fields = [("UID", uid), ("REASON", forced.reason.clone()), ("LOST", forced.lost.join(" "))];
     if let Err(error) = journal::keep(message_id::FORCED, Priority::Warning, format!("an operator {what}"), &fields) {
-        eprintln!("hotspare: this is not in the journal: {error}");
+        eprintln!("hotspare: cannot write to the journal: {error}");
     }
 }
 
@@ -292,7 +310,7 @@ mod tests {
     use hotspare_local::GroupStatus;
 
     #[test]
-    fn nobody_is_given_up_for_nothing() {
+    fn nodes_are_declared_lost_only_if_that_restores_quorum() {
         let voter = |(name, answering): &(&str, bool)| VoterLine {
             name: (*name).into(),
             answering: *answering && *name != "gamma",
@@ -303,23 +321,23 @@ mod tests {
             let group = GroupStatus { voters: voters.iter().map(voter).collect(), ..GroupStatus::default() };
             let status = NodeStatus { groups: vec![group], ..NodeStatus::default() };
             let lost: Vec<String> = lost.iter().map(|name| (*name).to_owned()).collect();
-            check_silence(&lost, &status).map_or_else(|failure| failure.message, |()| "goes on".into())
+            check_unreachable(&lost, &status).map_or_else(|failure| failure.message, |()| "accepted".into())
         };
         let three = [("alpha", true), ("beta", false), ("witness", false)];
-        assert_eq!(why(&three, &["beta", "witness"]), "goes on");
+        assert_eq!(why(&three, &["beta", "witness"]), "accepted");
         let half = why(&three, &["beta"]);
         assert!(half.contains("only 1 of 2 voters") && half.contains("(--lost beta --lost witness)"), "{half}");
-        assert!(why(&three, &["alpha"]).contains("alpha answers"));
-        assert_eq!(why(&[("alpha", true), ("beta", false)], &["beta"]), "goes on");
-        assert_eq!(why(&[("gamma", true), ("beta", false), ("witness", false)], &["beta", "witness"]), "goes on");
-        assert!(why(&[("gamma", true), ("beta", false), ("alpha", true)], &["gamma"]).contains("gamma answers"));
+        assert!(why(&three, &["alpha"]).contains("alpha is reachable"));
+        assert_eq!(why(&[("alpha", true), ("beta", false)], &["beta"]), "accepted");
+        assert_eq!(why(&[("gamma", true), ("beta", false), ("witness", false)], &["beta", "witness"]), "accepted");
+        assert!(why(&[("gamma", true), ("beta", false), ("alpha", true)], &["gamma"]).contains("gamma is reachable"));
     }
 
     #[test]
-    fn what_is_given_up_is_written_into_the_volume_and_nothing_else_changes() {
+    fn abandon_changes_only_the_named_volume() {
         for text in ["volume \"data\" { backing \"/dev/a\" }", "volume \"data\" { backing \"/dev/a\"; }"] {
             let mut document = KdlDocument::parse_v2(&format!("group \"default\" {{\n{text}\n}}\n")).unwrap();
-            abandon(&mut document, "data", "ab", ("alpha", "why"));
+            abandon(&mut document, "data", "ab", "alpha", "why");
             let volume = document.nodes()[0].children().unwrap().nodes()[0].clone();
             let again = KdlDocument::parse_v2(&document.to_string()).unwrap();
             assert_eq!(
@@ -331,15 +349,15 @@ mod tests {
         let text = include_str!("../../../../kdl-examples/volume.kdl");
         let mut document = KdlDocument::parse_v2(text).unwrap();
         for generation in ["ab", "cd"] {
-            abandon(&mut document, "data", generation, ("alpha", "the other room has burned down"));
-            abandon(&mut document, "other", generation, ("alpha", "no such volume"));
+            abandon(&mut document, "data", generation, "alpha", "the other site has burned down");
+            abandon(&mut document, "other", generation, "alpha", "no such volume");
         }
         let after = Config::parse("volume.kdl", &document.to_string()).unwrap();
-        let given_up = after.volume("data").unwrap().1.abandon.clone().unwrap();
-        assert_eq!((given_up.generation, given_up.to.as_str()), (0xcd, "alpha"));
+        let abandoned = after.volume("data").unwrap().1.abandon.clone().unwrap();
+        assert_eq!((abandoned.generation, abandoned.to.as_str()), (0xcd, "alpha"));
         let mut before = Config::parse("volume.kdl", text).unwrap().groups;
-        before[0].volumes[0].abandon = Some(given_up);
+        before[0].volumes[0].abandon = Some(abandoned);
         assert_eq!(after.groups, before);
-        assert!(document.to_string().contains("// on every candidate,"), "remarks stay");
+        assert!(document.to_string().contains("// on every candidate,"), "comments are preserved");
     }
 }

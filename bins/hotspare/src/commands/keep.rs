@@ -1,5 +1,5 @@
-//! What hotspare-keep.service runs when the daemons have read their file: a copy of it, for the day when it cannot be used. Generators can write
-//! to no place that outlives a boot, and have no journal then, so what they found is said here as well.
+//! `hotspare keep`, run by hotspare-keep.service: save the last known good configuration. It also logs configuration
+//! errors on behalf of the generator, which has neither persistent storage nor a journal.
 
 use crate::local::node::unknown_node_message;
 use hotspare_config::PATH;
@@ -8,50 +8,52 @@ use std::fs::{Metadata, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
-/// `hotspare keep`: this machine's cluster, and those that it only votes in.
+/// Saves the configuration of this node's cluster and of every cluster for which it is a witness.
 pub fn keep() -> Result<Exit, Failure> {
     let others = modes::of_other_clusters();
     let all = std::iter::once(Path::new(PATH)).chain(others.iter().map(PathBuf::as_path));
-    all.map(one).fold(Ok(Exit::Done), Result::and)
+    all.map(save_last_good).fold(Ok(Exit::Done), Result::and)
 }
 
-fn one(file: &Path) -> Result<Exit, Failure> {
+fn save_last_good(file: &Path) -> Result<Exit, Failure> {
     if !file.exists() && in_force::kept(file).iter().all(|kept| !kept.exists()) {
-        return Ok(Exit::Done); // an arbiter may have other clusters only
+        return Ok(Exit::Done); // A witness may belong only to other clusters.
     }
     let found = match in_force::find(file, hotspare_config::load) {
         Ok(found) => found,
-        Err(error) => return Ok(say(format!("no units are made: {}", in_force::brief(&error)))),
+        Err(error) => return Ok(log_rejection(format!("no units were generated: {}", in_force::brief(&error)))),
     };
     if let Some(why) = &found.refused {
-        say(in_force::not_in_force(file, &found.file, why));
+        log_rejection(in_force::not_in_force(file, &found.file, why));
     }
     if let Err(failure) = identity::this_node(&found.config, None) {
-        return Ok(say(unknown_node_message(&failure)));
+        return Ok(log_rejection(unknown_node_message(&failure)));
     }
-    // What the daemons cannot read is not what they go by.
+    // A file that the daemons cannot read is not active.
     if found.refused.is_none() && modes::unreadable(file).is_none() {
         let unread = || Exit::IoErr.why(format!("cannot read {}", file.display()));
         let text = hotspare_config::read(file).map_err(unread())?;
-        let about = std::fs::metadata(file).map_err(unread())?;
-        // Somebody may be writing it just now; then it is not in force yet.
+        let metadata = std::fs::metadata(file).map_err(unread())?;
+        // Skip a file that is being edited; it is not active yet.
         if hotspare_config::load(file).is_ok_and(|again| again.digest == found.config.digest) {
-            copy(&text, &about, &in_force::kept(file))?;
+            write_copies(&text, &metadata, &in_force::kept(file))?;
         }
     }
     Ok(Exit::Done)
 }
 
-fn say(message: String) -> Exit {
+fn log_rejection(message: String) -> Exit {
     let fields = [("REASON", message.clone())];
     journal::record_now(message_id::CONFIG_REFUSED, Priority::Error, message, &fields);
     Exit::Done
 }
 
-/// Puts a copy in each of `places`: one folder may be closed to the daemons, and the other not mounted when process 1 makes units. An old copy
-/// would count, so it goes where the new one cannot be written; unless there is no new one at all, since without any no gate is made.
-fn copy(text: &[u8], about: &Metadata, places: &[PathBuf]) -> Result<(), Failure> {
-    let failed: Vec<_> = places.iter().filter_map(|place| Some((place, write(place, text, about).err()?))).collect();
+/// Writes a copy to each of `places`, because one directory may be unreadable for the daemons and the other unmounted
+/// when generators run. A stale copy that cannot be updated is removed, unless every write failed: without any copy, no
+/// gate would be generated.
+fn write_copies(text: &[u8], metadata: &Metadata, places: &[PathBuf]) -> Result<(), Failure> {
+    let failed: Vec<_> =
+        places.iter().filter_map(|place| Some((place, write_copy(place, text, metadata).err()?))).collect();
     if let Some((place, error)) = failed.first().filter(|_| failed.len() == places.len()) {
         return Err(Exit::CantCreate.why(format!("cannot write {}", place.display()))(error));
     }
@@ -59,9 +61,9 @@ fn copy(text: &[u8], about: &Metadata, places: &[PathBuf]) -> Result<(), Failure
     Ok(())
 }
 
-/// Only root may change it, whoever may change the file itself. What not everybody may read there, only the daemons may read here.
-fn write(place: &Path, text: &[u8], about: &Metadata) -> std::io::Result<()> {
-    let (mode, group) = if about.mode() & 0o004 == 0 { (0o640, modes::group()) } else { (0o644, None) };
+/// Writes a copy that only root can modify. If the original is not world-readable, only the daemons can read it.
+fn write_copy(place: &Path, text: &[u8], metadata: &Metadata) -> std::io::Result<()> {
+    let (mode, group) = if metadata.mode() & 0o004 == 0 { (0o640, modes::group()) } else { (0o644, None) };
     let fits = |copy: Metadata| copy.uid() == nix::unistd::geteuid().as_raw() && copy.mode() & 0o7777 == mode;
     if hotspare_config::read(place).is_ok_and(|known| known == text) && std::fs::metadata(place).is_ok_and(fits) {
         return Ok(());
@@ -78,25 +80,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn there_is_a_copy_wherever_one_can_be_and_no_old_one() {
-        let folder = tempfile::tempdir().unwrap();
-        let (other, usual) = (folder.path().join("var/last-good"), folder.path().join("etc/last-good"));
+    fn copies_are_updated_and_stale_ones_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let (other, usual) = (dir.path().join("var/last-good"), dir.path().join("etc/last-good"));
         let places = [other.clone(), usual.clone()];
-        let source = folder.path().join("cluster.kdl");
+        let source = dir.path().join("cluster.kdl");
         std::fs::write(&source, "one").unwrap();
         std::fs::set_permissions(&source, Permissions::from_mode(0o640)).unwrap();
-        let about = std::fs::metadata(&source).unwrap();
-        copy(b"one", &about, &places).unwrap();
+        let metadata = std::fs::metadata(&source).unwrap();
+        write_copies(b"one", &metadata, &places).unwrap();
         for place in &places {
             assert_eq!(std::fs::read(place).unwrap(), b"one");
             assert_eq!(std::fs::metadata(place).unwrap().mode() & 0o777, 0o640);
         }
-        std::fs::create_dir(usual.with_added_extension("new")).unwrap(); // nothing can be written beside it
-        copy(b"two", &about, &places).unwrap();
+        std::fs::create_dir(usual.with_added_extension("new")).unwrap(); // Makes the write fail.
+        write_copies(b"two", &metadata, &places).unwrap();
         assert_eq!(std::fs::read(&other).unwrap(), b"two");
-        assert!(!usual.exists(), "it would count");
+        assert!(!usual.exists(), "a stale copy must not be used");
         std::fs::create_dir(other.with_added_extension("new")).unwrap();
-        assert!(copy(b"three", &about, &places).is_err());
+        assert!(write_copies(b"three", &metadata, &places).is_err());
         assert_eq!(std::fs::read(&other).unwrap(), b"two", "a full disk leaves the last one");
     }
 }

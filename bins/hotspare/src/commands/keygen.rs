@@ -1,4 +1,4 @@
-//! `hotspare keygen`: the key by which others know this node.
+//! `hotspare keygen`: generate this node's key pair.
 
 use crate::local::key::write;
 use hotspare_daemon::{Exit, Failure, identity};
@@ -9,34 +9,36 @@ use std::path::Path;
 pub fn keygen(out: &Path, force: bool) -> Result<Exit, Failure> {
     let shown = out.display();
     if !force {
-        nothing_there(out)?;
+        ensure_absent(out)?;
     }
     let (private, public) = identity::format_key(&Key::generate());
     write(out, &private).map_err(|error| match error.kind() {
-        ErrorKind::PermissionDenied => Failure::new(Exit::NoPerm, format!("cannot write {shown}: only root may")),
+        ErrorKind::PermissionDenied => {
+            Failure::new(Exit::NoPerm, format!("cannot write {shown}: permission denied; run as root"))
+        }
         _ => Failure::new(Exit::CantCreate, format!("cannot write {shown}: {error}")),
     })?;
-    eprintln!("hotspare: wrote the private key to {shown}; this is the public one, for every node's configuration:");
+    eprintln!("hotspare: wrote the private key to {shown}; add this public key to the configuration:");
     let printed = writeln!(std::io::stdout(), "{public}");
-    printed.map_err(Exit::IoErr.why(format!("the key is made, and its public half {public} cannot be printed")))?;
+    printed.map_err(Exit::IoErr.why(format!("the key was created, but its public key {public} cannot be printed")))?;
     Ok(Exit::Done)
 }
 
-/// What is there may be in use; what cannot be read is nobody's to replace.
-fn nothing_there(out: &Path) -> Result<(), Failure> {
+/// Refuses to overwrite an existing or unreadable file, which may be a key in use.
+fn ensure_absent(out: &Path) -> Result<(), Failure> {
     let shown = out.display();
     match identity::read_key(out) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-            Err(Failure::new(Exit::NoPerm, format!("{shown} cannot be read: only root may")))
+            Err(Failure::new(Exit::NoPerm, format!("cannot read {shown}: permission denied; run as root")))
         }
-        Err(error) => Err(Failure::new(Exit::CantCreate, format!("{shown} cannot be read: {error}"))),
+        Err(error) => Err(Failure::new(Exit::CantCreate, format!("cannot read {shown}: {error}"))),
         Ok(key) => {
             let help = match key {
                 Some(key) => format!("its public key is {}", identity::format_key(&key).1),
                 None => "it does not hold a key".into(),
             };
-            Err(Failure::new(Exit::CantCreate, format!("{shown} is there already ({help}); --force replaces it")))
+            Err(Failure::new(Exit::CantCreate, format!("{shown} already exists ({help})\nUse --force to replace it.")))
         }
     }
 }

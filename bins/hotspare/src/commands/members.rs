@@ -1,4 +1,4 @@
-//! Machines that come, go and are replaced: each is an edit of the file, and then a push.
+//! `hotspare add-node`, `remove-node`, `replace-node` and `dissolve`: change the cluster's membership.
 
 use crate::change::distribute::distribute;
 use crate::change::edit::{load, set_keys};
@@ -11,52 +11,52 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
 
-fn of(name: &str, request: &NodeRequest) -> Result<NodeReply, Failure> {
+fn call_node(name: &str, request: &NodeRequest) -> Result<NodeReply, Failure> {
     call(name, request).map_err(|error| error.into_failure(name))
 }
 
-fn no(message: String) -> Failure {
+fn usage_error(message: String) -> Failure {
     Failure::new(Exit::Usage, message)
 }
 
-/// The file, and the same as a document.
-fn document() -> Result<KdlDocument, Failure> {
+/// Parses the configuration file for editing.
+fn load_document() -> Result<KdlDocument, Failure> {
     let text = hotspare_config::standard(Path::new(PATH))?;
     KdlDocument::parse_v2(&text).map_err(Exit::Config.why(format!("cannot read {PATH}")))
 }
 
-fn key_of(name: &str) -> Result<String, Failure> {
-    match of(name, &NodeRequest::Key)? {
+fn fetch_public_key(name: &str) -> Result<String, Failure> {
+    match call_node(name, &NodeRequest::Key)? {
         NodeReply::Text { text } => Ok(text),
-        other => Err(Failure::new(Exit::Protocol, format!("{name}: unexpected answer {other:?}"))),
+        other => Err(Failure::new(Exit::Protocol, format!("{name}: unexpected reply {other:?}"))),
     }
 }
 
-fn starts(name: &str) -> Result<Exit, Failure> {
-    of(name, &NodeRequest::Start)?;
-    say!("{name} takes part; `hotspare status` says when it is ready");
+fn start_node(name: &str) -> Result<Exit, Failure> {
+    call_node(name, &NodeRequest::Start)?;
+    say!("{name} has joined the cluster; `hotspare status` shows when it is ready");
     Ok(Exit::Done)
 }
 
-/// One more machine that may lead all groups.
+/// Adds a node as a candidate of every group.
 pub fn add(name: &str, yes: bool) -> Result<Exit, Failure> {
     let config = load()?;
     if config.node(name).is_some() {
-        return Err(no(format!(
-            "{name} is in the cluster already (a new machine of that name: hotspare replace-node {name})"
+        return Err(usage_error(format!(
+            "{name} is already in the cluster\nTo replace its machine, run: hotspare replace-node {name}"
         )));
     }
     if let Some((_, volume)) = config.volumes().next() {
-        return Err(no(format!(
-            "the volume {} needs a copy there first: hotspare volume replace-peer, /usr/share/doc/hotspare/volumes.md",
+        return Err(usage_error(format!(
+            "cannot add {name}: it needs a replica of volume {}\nUse `hotspare volume replace-peer`.",
             volume.name
         )));
     }
     let units: Vec<String> = config.groups.iter().flat_map(|group| group.units.clone()).collect();
     let NodeReply::Facts(facts) =
-        of(name, &NodeRequest::Facts { units: units.clone(), addresses: Vec::new(), port: config.port })?
+        call_node(name, &NodeRequest::Facts { units: units.clone(), addresses: Vec::new(), port: config.port })?
     else {
-        return Err(Failure::new(Exit::Protocol, format!("{name}: another release of hotspare is installed there")));
+        return Err(Failure::new(Exit::Protocol, format!("{name}: a different version of hotspare is installed")));
     };
     if let Some(unit) = units.iter().find(|unit| !facts.installed.contains(unit)) {
         return Err(Failure::new(Exit::No, format!("{unit} is not installed on {name}")));
@@ -64,24 +64,26 @@ pub fn add(name: &str, yes: bool) -> Result<Exit, Failure> {
     if facts.runs {
         return Err(Failure::new(
             Exit::No,
-            format!("{name} is in a cluster already: hotspare dissolve, or remove-node, there"),
+            format!(
+                "{name} already belongs to a cluster\nUse `hotspare dissolve` or `hotspare remove-node` there first."
+            ),
         ));
     }
-    let links = links(&config.nodes[0], &facts, &config).ok_or_else(|| {
+    let links = find_links(&config.nodes[0], &facts, &config).ok_or_else(|| {
         Failure::new(
             Exit::No,
-            format!("{name} is not on all networks of the others: write its line into {PATH} by hand"),
+            format!("{name} is not connected to all of the cluster's networks\nAdd it to {PATH} manually."),
         )
     })?;
-    let mut document = document()?;
-    edit_in(&mut document, (name, &key_of(name)?), &links, &config);
-    cards(&mut document, name, &facts)?;
+    let mut document = load_document()?;
+    insert_node(&mut document, name, &fetch_public_key(name)?, &links, &config);
+    add_interface_overrides(&mut document, name, &facts)?;
     distribute(&document.to_string(), false, yes)?;
-    starts(name)
+    start_node(name)
 }
 
-/// Where a network card has another name on the new machine, the addresses have a line for it.
-fn cards(document: &mut KdlDocument, name: &str, facts: &Facts) -> Result<(), Failure> {
+/// Adds per-node `address` lines where the new node's interface has a different name.
+fn add_interface_overrides(document: &mut KdlDocument, name: &str, facts: &Facts) -> Result<(), Failure> {
     let text = |node: &KdlNode, key: &str| node.get(key).and_then(|value| value.as_string()).map(str::to_owned);
     for children in document
         .nodes_mut()
@@ -99,12 +101,11 @@ fn cards(document: &mut KdlDocument, name: &str, facts: &Facts) -> Result<(), Fa
             let Some(net) = address.get(0).and_then(|value| value.as_string()).and_then(|net| net.parse().ok()) else {
                 continue;
             };
-            let there = interface_for(facts, &net).ok_or_else(|| {
-                Failure::new(Exit::No, format!("no network card of {name} is in the network of {net}"))
-            })?;
-            if text(&address, "interface").as_deref() != Some(there) {
-                let line = format!("    address \"{net}\" interface={} node={}\n", quoted(there), quoted(name));
-                let line = KdlDocument::parse_v2(&line).expect("as it is written by hand");
+            let interface = interface_for(facts, &net)
+                .ok_or_else(|| Failure::new(Exit::No, format!("{name} has no interface in the subnet of {net}")))?;
+            if text(&address, "interface").as_deref() != Some(interface) {
+                let line = format!("    address \"{net}\" interface={} node={}\n", quoted(interface), quoted(name));
+                let line = KdlDocument::parse_v2(&line).expect("the line is valid KDL");
                 children.nodes_mut().push(line.nodes()[0].clone());
             }
         }
@@ -112,8 +113,8 @@ fn cards(document: &mut KdlDocument, name: &str, facts: &Facts) -> Result<(), Fa
     Ok(())
 }
 
-/// An address of the new machine in each network of the others, in their order.
-fn links(known: &Node, facts: &Facts, config: &Config) -> Option<Vec<IpAddr>> {
+/// Finds the new node's address in each of the cluster's networks, in link order.
+fn find_links(known: &Node, facts: &Facts, config: &Config) -> Option<Vec<IpAddr>> {
     let taken = |ip: &IpAddr| config.nodes.iter().any(|node| node.links.contains(ip));
     let beside = |link: &IpAddr| {
         let mut nets = facts.networks().into_iter().map(|(_, net)| net);
@@ -122,25 +123,25 @@ fn links(known: &Node, facts: &Facts, config: &Config) -> Option<Vec<IpAddr>> {
     known.links.iter().map(beside).collect()
 }
 
-fn edit_in(document: &mut KdlDocument, (name, key): (&str, &str), links: &[IpAddr], config: &Config) {
+fn insert_node(document: &mut KdlDocument, name: &str, key: &str, links: &[IpAddr], config: &Config) {
     let inside: String = links.iter().map(|link| format!("link \"{link}\"; ")).collect();
     let line = format!("node {} key=\"{key}\" {{ {inside}}}\n", quoted(name));
-    let fresh = KdlDocument::parse_v2(&line).expect("as it is written by hand");
+    let fresh = KdlDocument::parse_v2(&line).expect("the line is valid KDL");
     let last = document.nodes().iter().rposition(|node| node.name().value() == "node").map_or(0, |at| at + 1);
     document.nodes_mut().insert(last, fresh.nodes()[0].clone());
-    // Without such a line all nodes vote, and who votes must not change while the cluster runs.
+    // Without a `voters` line every node votes, and the voters must not change while the cluster runs.
     if !document.nodes().iter().any(|node| node.name().value() == "voters") {
         let voters: Vec<String> = config.voters.iter().map(|name| quoted(name)).collect();
         let line = KdlDocument::parse_v2(&format!("voters {}\n", voters.join(" "))).expect("names are plain");
         document.nodes_mut().insert(last + 1, line.nodes()[0].clone());
     }
-    for candidates in lists(document) {
+    for candidates in candidate_lists(document) {
         candidates.push(KdlEntry::new(name));
     }
 }
 
-/// The lines that say who may lead.
-fn lists(document: &mut KdlDocument) -> impl Iterator<Item = &mut KdlNode> {
+/// Returns the `candidates` line of every group.
+fn candidate_lists(document: &mut KdlDocument) -> impl Iterator<Item = &mut KdlNode> {
     let groups = document.nodes_mut().iter_mut().filter(|node| node.name().value() == "group");
     let inside = groups.filter_map(|group| group.children_mut().as_mut()).flat_map(|children| children.nodes_mut());
     inside.filter(|node| node.name().value() == "candidates")
@@ -149,42 +150,40 @@ fn lists(document: &mut KdlDocument) -> impl Iterator<Item = &mut KdlNode> {
 pub fn remove(name: &str, yes: bool) -> Result<Exit, Failure> {
     let config = load()?;
     if config.node(name).is_none() {
-        return Err(no(format!("the cluster has no node {name}")));
+        return Err(usage_error(format!("the cluster has no node {name}")));
     }
     if config.voters.iter().any(|voter| voter == name) {
-        let help = "who votes changes only while nothing runs (/usr/share/doc/hotspare/operations.md, Other voters); a new machine of that name: hotspare replace-node";
-        return Err(no(format!("{name} votes: {help}")));
+        let help = "Voters can change only while the cluster is stopped (hotspare-arbiter(8), OTHER VOTERS). To replace \
+             its machine, use `hotspare replace-node`.";
+        return Err(usage_error(format!("cannot remove {name}: it is a voter\n{help}")));
     }
     if let Some(group) = config.groups_of(name).find(|group| group.candidates.len() < 3 || !group.volumes.is_empty()) {
-        return Err(no(format!(
-            "the group {} needs {name}: too few machines would be left, or its data is there",
+        return Err(usage_error(format!(
+            "cannot remove {name}: group {} has a replica there or would have too few candidates",
             group.name
         )));
     }
-    let mut document = document()?;
-    take_out(&mut document, name);
+    let mut document = load_document()?;
+    delete_node(&mut document, name);
     let text = document.to_string();
     Config::parse(PATH, &text).map_err(|problems| Failure::new(Exit::Config, problems.render(false)))?;
     if !yes {
-        confirm(&format!(
-            "Take {name} out of the cluster {}? What it leads goes to another node first.",
-            config.cluster
-        ))?;
+        confirm(&format!("Remove {name} from cluster {}? Its groups are switched over first.", config.cluster))?;
     }
     match call(name, &NodeRequest::Leave { keep: Vec::new() }) {
         Err(error) if error.unreachable => {
-            eprintln!("hotspare: {name} is out of reach: keep it off, or remove hotspare there")
+            eprintln!("hotspare: warning: {name} is unreachable; keep it powered off or uninstall hotspare there")
         }
         left => drop(left.map_err(|error| error.into_failure(name))?),
     }
     distribute(&text, false, true)
 }
 
-/// Its line, and what other lines say of it alone.
-fn take_out(document: &mut KdlDocument, name: &str) {
+/// Removes a node and all settings that apply only to it.
+fn delete_node(document: &mut KdlDocument, name: &str) {
     let named = |node: &KdlNode| node.get(0).and_then(|value| value.as_string()) == Some(name);
     document.nodes_mut().retain(|node| node.name().value() != "node" || !named(node));
-    for candidates in lists(document) {
+    for candidates in candidate_lists(document) {
         candidates.entries_mut().retain(|entry| entry.value().as_string() != Some(name));
     }
     for children in document.nodes_mut().iter_mut().filter_map(|group| group.children_mut().as_mut()) {
@@ -192,59 +191,63 @@ fn take_out(document: &mut KdlDocument, name: &str) {
     }
 }
 
-/// A new machine under an old name.
+/// Replaces a node with a new machine of the same name.
 pub fn replace(name: &str, yes: bool) -> Result<Exit, Failure> {
     let config = load()?;
     if config.node(name).is_none() {
-        return Err(no(format!("the cluster has no node {name}: hotspare add-node {name}")));
+        return Err(usage_error(format!("the cluster has no node {name}\nTo add it, run: hotspare add-node {name}")));
     }
-    let mut document = document()?;
-    set_keys(&mut document, &BTreeMap::from([(name.to_owned(), key_of(name)?)]));
+    let mut document = load_document()?;
+    set_keys(&mut document, &BTreeMap::from([(name.to_owned(), fetch_public_key(name)?)]));
     distribute(&document.to_string(), false, yes)?;
     for (_, volume) in config.volumes().filter(|(_, volume)| volume.backings.contains_key(name)) {
         say!(
-            "on {name}, for its copy: hotspare volume create {0} && systemctl start hotspare-replicate@{0}",
+            "To create the replica, run on {name}: hotspare volume create {0} && systemctl start \
+             hotspare-replicate@{0}",
             volume.name
         );
     }
-    starts(name)
+    start_node(name)
 }
 
-/// The cluster ends; whoever leads goes on running the services.
+/// Dissolves the cluster. Each group's services keep running on its primary.
 pub fn dissolve(yes: bool) -> Result<Exit, Failure> {
     let config = load()?;
     if let Some(group) = config.groups.iter().find(|group| !group.volumes.is_empty() || !group.shared.is_empty()) {
-        let help = "copy its data to a place of the machine's own first, and take the `volume` or `shared` lines out";
-        return Err(no(format!("the group {} has its data on a disk of the cluster: {help}", group.name)));
+        let help = "Move the data to local storage and remove the `volume` or `shared` lines first.";
+        return Err(usage_error(format!(
+            "cannot dissolve the cluster: group {} keeps its data on cluster storage\n{help}",
+            group.name
+        )));
     }
-    let (mut order, mut wrong) = (Vec::new(), Vec::new());
+    let (mut order, mut problems) = (Vec::new(), Vec::new());
     for node in config.living() {
         match call(&node.name, &NodeRequest::PrimaryGroups) {
             Ok(NodeReply::Text { text }) => {
-                let led: Vec<String> = text.lines().map(str::to_owned).collect();
-                order.push((led, node.name.as_str()));
+                let primary_groups: Vec<String> = text.lines().map(str::to_owned).collect();
+                order.push((primary_groups, node.name.as_str()));
             }
             Ok(_) => {}
-            Err(error) => wrong.push(format!("{}: {}", node.name, error.reason)),
+            Err(error) => problems.push(format!("{}: {}", node.name, error.reason)),
         }
     }
-    if !wrong.is_empty() {
-        return Err(Failure::new(Exit::No, format!("nothing has changed:\n  {}", wrong.join("\n  "))));
+    if !problems.is_empty() {
+        return Err(Failure::new(Exit::No, format!("no changes were made:\n  {}", problems.join("\n  "))));
     }
-    // Those that lead nothing first, so that nothing moves meanwhile.
-    order.sort_by_key(|(led, _)| led.len());
+    // Remove the standbys first, so that no failover happens in between.
+    order.sort_by_key(|(primary_groups, _)| primary_groups.len());
     if !yes {
         let names: Vec<&str> = order.iter().map(|(_, name)| *name).collect();
-        let what = "Its services start anew where they run, and move no more.";
-        confirm(&format!("End the cluster {} on {}? {what}", config.cluster, names.join(", ")))?;
+        let what = "Its services restart on their current nodes and no longer fail over.";
+        confirm(&format!("Dissolve cluster {} on {}? {what}", config.cluster, names.join(", ")))?;
     }
     for (keep, name) in order {
-        let what = if keep.is_empty() { "out" } else { "out, and runs its services" };
-        of(name, &NodeRequest::Leave { keep })?;
+        let what = if keep.is_empty() { "left the cluster" } else { "left the cluster and keeps running its services" };
+        call_node(name, &NodeRequest::Leave { keep })?;
         eprintln!("hotspare: {name}: {what}");
     }
     for net in config.groups.iter().flat_map(|group| &group.addresses).map(|address| address.net) {
-        say!("{net} is on no machine any more: give it to the one that its clients shall reach");
+        say!("{net} is no longer assigned; configure it on the host that clients should reach");
     }
     Ok(Exit::Done)
 }
@@ -254,21 +257,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_machine_may_lead_and_does_not_vote() {
+    fn a_new_node_is_a_candidate_but_not_a_voter() {
         let text = include_str!("../../../../kdl-examples/vip-only.kdl");
         let config = Config::parse("vip-only.kdl", text).unwrap();
         let mut document = KdlDocument::parse_v2(text).unwrap();
         let key = "3Hn0sUuAMiBgwvO0JrEFmSHs2p9x1eWJBlhgVvN8tFI=";
-        edit_in(&mut document, ("gamma", key), &["192.0.2.9".parse().unwrap()], &config);
-        let after =
-            Config::parse("after", &document.to_string()).unwrap_or_else(|wrong| panic!("{}", wrong.render(false)));
+        insert_node(&mut document, "gamma", key, &["192.0.2.9".parse().unwrap()], &config);
+        let after = Config::parse("after", &document.to_string())
+            .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
         assert_eq!(after.voters, config.voters);
         assert!(after.groups.iter().all(|group| group.candidates.last().unwrap() == "gamma"));
         assert_eq!(after.nodes.len(), config.nodes.len() + 1);
     }
 
     #[test]
-    fn only_the_key_of_a_new_machine_changes() {
+    fn replacing_a_node_changes_only_its_key() {
         let text = include_str!("../../../../kdl-examples/three-node.kdl");
         let mut document = KdlDocument::parse_v2(text).unwrap();
         let known = text.split("key=\"").nth(2).and_then(|rest| rest.split('"').next()).unwrap();

@@ -1,4 +1,4 @@
-//! `hotspare node`: what this machine does for `hotspare setup` and its like, which run on any of the others.
+//! `hotspare node`: the remote end of cluster-wide commands such as `hotspare setup`.
 
 use crate::change::apply;
 use crate::change::impact;
@@ -14,35 +14,40 @@ use std::io::{BufRead, Read};
 use std::path::Path;
 use std::process::Command;
 
-/// A request has at most so many bytes: a configuration, written as JSON.
-const MOST: u64 = 4 * hotspare_config::limits::FILE as u64;
-/// Where the voter keeps its registers.
+/// The maximum size of a request, which may contain a JSON-encoded configuration.
+const REQUEST_MAX: u64 = 4 * hotspare_config::limits::FILE as u64;
+/// The arbiter's state directory.
 const REGISTERS: &str = "/var/lib/hotspare-arbiter";
-/// What the lease client remembers.
+/// The state directory of hotspare-leased.
 const STATE: &str = "/var/lib/hotspare";
 
-/// Reads one request, which is a line, does it, and answers.
+/// Reads one request line, handles it and prints the reply.
 pub fn serve() -> Result<Exit, Failure> {
     let mut text = String::new();
-    std::io::stdin().lock().take(MOST).read_line(&mut text).map_err(Exit::IoErr.why("cannot read the request"))?;
-    let request: NodeRequest = serde_json::from_str(&text).map_err(Exit::Usage.why("not a request of this release"))?;
-    let reply = carry_out(request).unwrap_or_else(|failure| NodeReply::Refused { reason: failure.message });
-    say!("{}", serde_json::to_string(&reply).expect("plain data"));
+    std::io::stdin()
+        .lock()
+        .take(REQUEST_MAX)
+        .read_line(&mut text)
+        .map_err(Exit::IoErr.why("cannot read the request"))?;
+    let request: NodeRequest =
+        serde_json::from_str(&text).map_err(Exit::Usage.why("this version does not support the request"))?;
+    let reply = handle(request).unwrap_or_else(|failure| NodeReply::Refused { reason: failure.message });
+    say!("{}", serde_json::to_string(&reply).expect("serialization cannot fail"));
     Ok(Exit::Done)
 }
 
-fn carry_out(request: NodeRequest) -> Result<NodeReply, Failure> {
+fn handle(request: NodeRequest) -> Result<NodeReply, Failure> {
     if !nix::unistd::geteuid().is_root() {
-        return Err(Failure::new(Exit::NoPerm, "only root may do this"));
+        return Err(Failure::new(Exit::NoPerm, "only root can run this command"));
     }
     match request {
         NodeRequest::Facts { units, addresses, port } => {
-            Ok(NodeReply::Facts(Box::new(Facts::look(&units, &addresses, port)?)))
+            Ok(NodeReply::Facts(Box::new(Facts::gather(&units, &addresses, port)?)))
         }
         NodeRequest::Check { text } => {
             let config = parse(&text)?;
             identity::this_node(&config, None)?;
-            let _ = checks::held_by_the_gate(&config, None); // for what it says; what it refuses is among the notes
+            let _ = checks::held_by_the_gate(&config, None); // Prints warnings; its errors are also among the notes.
             Ok(NodeReply::Problems { lines: [components::missing(&config), checks::notes(&config)].concat() })
         }
         NodeRequest::Predict { text } => {
@@ -55,7 +60,7 @@ fn carry_out(request: NodeRequest) -> Result<NodeReply, Failure> {
         NodeRequest::Key => {
             let path = Path::new(identity::KEY);
             if !path.exists() {
-                key::make(path)?;
+                key::generate(path)?;
             }
             let key = identity::read_key(path).map_err(Exit::IoErr.why(format!("cannot read {}", identity::KEY)))?;
             let key =
@@ -66,7 +71,7 @@ fn carry_out(request: NodeRequest) -> Result<NodeReply, Failure> {
             let text = in_force::text(Path::new(PATH), active::digest().as_deref()).unwrap_or_default();
             Ok(NodeReply::Text { text: String::from_utf8_lossy(&text).into_owned() })
         }
-        NodeRequest::PrimaryGroups => Ok(NodeReply::Text { text: led().join("\n") }),
+        NodeRequest::PrimaryGroups => Ok(NodeReply::Text { text: primary_groups().join("\n") }),
         NodeRequest::Install { text, open } => install(&text, open),
         NodeRequest::Apply => apply::apply(call).map(|_| NodeReply::Done),
         NodeRequest::Start => {
@@ -75,7 +80,7 @@ fn carry_out(request: NodeRequest) -> Result<NodeReply, Failure> {
         }
         NodeRequest::Status => {
             let status = call(&hotspare_local::ControlRequest::Status)?;
-            Ok(NodeReply::Text { text: serde_json::to_string(&status).expect("plain data") })
+            Ok(NodeReply::Text { text: serde_json::to_string(&status).expect("serialization cannot fail") })
         }
         NodeRequest::Journal { units } => timeline::journal(&units).map(|text| NodeReply::Text { text }),
         NodeRequest::Moves { group } => timeline::moves_here(&group).map(|moves| NodeReply::Moves { moves }),
@@ -102,42 +107,42 @@ fn install(text: &str, open: bool) -> Result<NodeReply, Failure> {
     }
     let failed = || Exit::CantCreate.why(format!("cannot write {PATH}"));
     path.parent().map_or(Ok(()), whole::folder).map_err(failed())?;
-    // Owner and mode stay, unless they are what is wrong with it.
+    // Preserve the owner and mode, unless they make the file unreadable for the daemons.
     let good = path.is_file() && modes::unreadable(path).is_none();
-    let put = if good {
+    let result = if good {
         crate::local::file::replace(path, text).map(drop)
     } else {
         whole::write(path, text.as_bytes(), 0o644)
     };
-    put.map_err(failed())?;
+    result.map_err(failed())?;
     Ok(NodeReply::Done)
 }
 
-/// Groups whose gate is open here.
-fn led() -> Vec<String> {
+/// Lists the groups whose gate is open on this node.
+fn primary_groups() -> Vec<String> {
     let all = std::fs::read_dir(hotspare_local::GATES).into_iter().flatten().flatten().map(|entry| entry.path());
     let open = all.filter(|path| path.extension().is_some_and(|open| open == "open"));
     open.filter_map(|path| Some(path.file_stem()?.to_str()?.to_owned())).collect()
 }
 
-/// What it leads goes to another node first, if there is one left.
+/// Leaves the cluster, after handing this node's groups to another node if one is left.
 fn leave(keep: &[String]) -> Result<NodeReply, Failure> {
     let config = in_force::find(Path::new(PATH), hotspare_config::load).ok().map(|found| found.config);
     systemctl(&["stop", "hotspare-enter*.service", "cluster-standby*.target", "cluster-primary*.target"])?;
-    // A witness may vote in other clusters, too.
+    // A witness may also vote in other clusters.
     let elsewhere = !modes::of_other_clusters().is_empty();
-    let mut ends = vec!["hotspare-leased.service", "hotspare-heartbeat.service", "hotspare-doctor.timer"];
+    let mut units = vec!["hotspare-leased.service", "hotspare-heartbeat.service", "hotspare-doctor.timer"];
     if !elsewhere {
-        ends.extend(["hotspare.target", "hotspare-arbiter.service", "hotspare-health.service"]);
+        units.extend(["hotspare.target", "hotspare-arbiter.service", "hotspare-health.service"]);
     }
-    for unit in ends {
+    for unit in units {
         systemctl(&["disable", "--now", unit])?;
     }
-    let mut gone = in_force::kept(Path::new(PATH));
-    gone.push(PATH.into());
-    gone.iter().for_each(|file| drop(std::fs::remove_file(file)));
+    let mut files = in_force::kept(Path::new(PATH));
+    files.push(PATH.into());
+    files.iter().for_each(|file| drop(std::fs::remove_file(file)));
     for entry in std::fs::read_dir(STATE).into_iter().flatten().flatten() {
-        let _ = std::fs::remove_file(entry.path()); // a pause, and who has led
+        let _ = std::fs::remove_file(entry.path()); // Pause state and failover history.
     }
     if let Some(config) = &config {
         let _ = std::fs::remove_dir_all(Path::new(REGISTERS).join(&config.cluster));
@@ -146,7 +151,7 @@ fn leave(keep: &[String]) -> Result<NodeReply, Failure> {
     if elsewhere {
         systemctl(&["restart", "hotspare-arbiter.service"])?;
     }
-    // From here on nothing guards these units: each is to start on one machine at boot.
+    // The units are no longer gated, so each must be enabled on only one host.
     for group in config.iter().flat_map(|config| &config.groups) {
         let stays = keep.contains(&group.name);
         for unit in &group.units {
@@ -159,15 +164,15 @@ fn leave(keep: &[String]) -> Result<NodeReply, Failure> {
     Ok(NodeReply::Done)
 }
 
-fn systemctl(words: &[&str]) -> Result<(), Failure> {
-    let done = Command::new("systemctl").args(words).output().map_err(Exit::OsErr.why("cannot run systemctl"))?;
-    let said = String::from_utf8_lossy(&done.stderr);
-    // A component that is not installed has no unit to stop.
-    let absent = said
+fn systemctl(arguments: &[&str]) -> Result<(), Failure> {
+    let done = Command::new("systemctl").args(arguments).output().map_err(Exit::OsErr.why("cannot run systemctl"))?;
+    let stderr = String::from_utf8_lossy(&done.stderr);
+    // Ignore the units of components that are not installed.
+    let absent = stderr
         .lines()
         .all(|line| line.contains("does not exist") || line.contains("not loaded") || line.contains("Removed"));
     if done.status.success() || absent {
         return Ok(());
     }
-    Err(Failure::new(Exit::No, format!("systemctl {}: {}", words.join(" "), said.trim())))
+    Err(Failure::new(Exit::No, format!("systemctl {}: {}", arguments.join(" "), stderr.trim())))
 }

@@ -1,10 +1,10 @@
 //! `hotspare pause` and `hotspare resume`.
 
-use crate::local::control::{call, done};
+use crate::local::control::{call, into_result};
 use hotspare_daemon::{Exit, Failure};
 use hotspare_local::ControlRequest;
 
 pub fn set_paused(on: bool) -> Result<Exit, Failure> {
-    say!("{}", done(call(&ControlRequest::Pause { on })?)?);
+    say!("{}", into_result(call(&ControlRequest::Pause { on })?)?);
     Ok(Exit::Done)
 }

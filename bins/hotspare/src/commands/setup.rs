@@ -1,4 +1,4 @@
-//! `hotspare setup`: from machines with a service to a cluster. Everything is looked at before anything changes.
+//! `hotspare setup`: turn hosts that have a service into a cluster. All checks run before anything changes.
 
 use crate::change::edit::set_keys;
 use crate::checks::host::SYSTEMD_MIN;
@@ -14,14 +14,14 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-/// How long the cluster may take to serve.
-const PATIENCE: Duration = Duration::from_secs(120);
-const LOOK: Duration = Duration::from_millis(500);
-/// Clocks decide nothing; journals of nodes whose clocks differ by more tell no story.
-const CLOCKS: u64 = 5;
+/// How long the service may take to start.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The clock skew, in seconds, above which the nodes' logs are hard to correlate. Failover is not affected.
+const CLOCK_SKEW_MAX: u64 = 5;
 
-/// What was asked for.
-pub struct Wanted {
+/// The command-line options.
+pub struct SetupOptions {
     pub nodes: Vec<String>,
     pub addresses: Vec<IpNetwork>,
     pub units: Vec<String>,
@@ -29,191 +29,196 @@ pub struct Wanted {
     pub name: Option<String>,
 }
 
-impl Wanted {
+impl SetupOptions {
     fn cluster(&self) -> &str {
         let of_unit = self.units.first().and_then(|unit| unit.split(['.', '@']).next());
         self.name.as_deref().or(of_unit).unwrap_or("hotspare")
     }
 }
 
-type All = BTreeMap<String, Facts>;
+type FactsByNode = BTreeMap<String, Facts>;
 
-/// What is made of it.
+/// The cluster layout derived from the options and the nodes' facts.
 struct Plan {
     candidates: Vec<String>,
-    /// Addresses of all nodes, a line for each network.
+    /// For each shared network, the address of every node.
     links: Vec<BTreeMap<String, IpAddr>>,
 }
 
-pub fn setup(wanted: &Wanted, dry_run: bool, yes: bool) -> Result<Exit, Failure> {
-    let all = look(wanted)?;
-    let plan = plan(wanted, &all)?;
-    // A cluster of these machines may have been made half-way, or wholly.
-    let mut known: Vec<String> =
-        all.values().filter_map(|facts| facts.text.clone()).filter(|text| is_it(text, &wanted.nodes)).collect();
-    known.dedup();
-    if known.len() > 1 {
-        let why = "the machines have different files of this cluster: `hotspare push` on the one whose file is right";
-        return Err(nothing(&[why.into()]));
+pub fn setup(options: &SetupOptions, dry_run: bool, yes: bool) -> Result<Exit, Failure> {
+    let all = gather_facts(options)?;
+    let plan = plan(options, &all)?;
+    // An earlier run may have configured some or all of these nodes.
+    let mut existing: Vec<String> = all
+        .values()
+        .filter_map(|facts| facts.text.clone())
+        .filter(|text| has_same_nodes(text, &options.nodes))
+        .collect();
+    existing.dedup();
+    if existing.len() > 1 {
+        let why = "the nodes have different configurations; run `hotspare push` on the node that has the right one";
+        return Err(preflight_error(&[why.into()]));
     }
-    let known = known.pop();
-    let draft = known.clone().unwrap_or_else(|| {
-        text(
-            wanted,
-            (&plan, &all),
-            &|_| identity::format_key(&Key::generate()).1, /* nobody's, for a look at the file */
+    let existing = existing.pop();
+    let draft = existing.clone().unwrap_or_else(|| {
+        render_config(
+            options,
+            &plan,
+            &all,
+            &|_| identity::format_key(&Key::generate()).1, /* a placeholder for validation */
         )
     });
     check(&draft, &all)?;
-    print(told(wanted, &plan, &all, known.is_some()));
+    print(render_plan(options, &plan, &all, existing.is_some()));
     if dry_run {
         return Ok(Exit::Done);
     }
     if !yes {
-        confirm("Do this?")?;
+        confirm("Continue?")?;
     }
     let mut keys = BTreeMap::new();
-    for name in &wanted.nodes {
-        let NodeReply::Text { text } = of(name, &NodeRequest::Key)? else { continue };
+    for name in &options.nodes {
+        let NodeReply::Text { text } = call_node(name, &NodeRequest::Key)? else { continue };
         keys.insert(name.clone(), text);
     }
-    let text = match known {
-        // One of the machines may be new: this is how a cluster is made again from a copy of its file.
-        Some(known) => {
+    let text = match existing {
+        // A node may have been reinstalled. This is how a cluster is rebuilt from a copy of its configuration.
+        Some(existing) => {
             let mut document =
-                KdlDocument::parse_v2(&known).map_err(Exit::Config.why(format!("cannot read {PATH}")))?;
+                KdlDocument::parse_v2(&existing).map_err(Exit::Config.why(format!("cannot read {PATH}")))?;
             set_keys(&mut document, &keys);
             document.to_string()
         }
-        None => text(wanted, (&plan, &all), &|name| keys[name].clone()),
+        None => render_config(options, &plan, &all, &|name| keys[name].clone()),
     };
-    for name in &wanted.nodes {
-        eprintln!("hotspare: {name}: writes {PATH}");
-        of(name, &NodeRequest::Install { text: text.clone(), open: true })?;
+    for name in &options.nodes {
+        eprintln!("hotspare: {name}: writing {PATH}");
+        call_node(name, &NodeRequest::Install { text: text.clone(), open: true })?;
     }
-    for name in &wanted.nodes {
-        eprintln!("hotspare: {name}: starts");
+    for name in &options.nodes {
+        eprintln!("hotspare: {name}: starting");
         if all[name].runs && all[name].text.as_ref() != Some(&text) {
-            of(name, &NodeRequest::Apply)?;
+            call_node(name, &NodeRequest::Apply)?;
         }
-        of(name, &NodeRequest::Start)?;
+        call_node(name, &NodeRequest::Start)?;
     }
-    let leader = serves(&plan.candidates)?;
-    say!("{leader} serves. `hotspare status` on any node says more; the same file is on all of them: {PATH}");
+    let primary = wait_for_primary(&plan.candidates)?;
+    say!("{primary} is primary. The configuration is in {PATH} on every node. For details, run: hotspare status");
     Ok(Exit::Done)
 }
 
-fn of(name: &str, request: &NodeRequest) -> Result<NodeReply, Failure> {
+fn call_node(name: &str, request: &NodeRequest) -> Result<NodeReply, Failure> {
     call(name, request).map_err(|error: RemoteError| error.into_failure(name))
 }
 
-/// All machines, or what keeps one from being asked.
-fn look(wanted: &Wanted) -> Result<All, Failure> {
-    let addresses = wanted.addresses.iter().map(|net| net.ip().to_string()).collect();
-    let request = NodeRequest::Facts { units: wanted.units.clone(), addresses, port: PORT_DEFAULT };
-    let (mut all, mut wrong) = (All::new(), Vec::new());
-    for name in &wanted.nodes {
-        eprintln!("hotspare: looks at {name}");
+/// Gathers the facts of every node.
+fn gather_facts(options: &SetupOptions) -> Result<FactsByNode, Failure> {
+    let addresses = options.addresses.iter().map(|net| net.ip().to_string()).collect();
+    let request = NodeRequest::Facts { units: options.units.clone(), addresses, port: PORT_DEFAULT };
+    let (mut all, mut problems) = (FactsByNode::new(), Vec::new());
+    for name in &options.nodes {
+        eprintln!("hotspare: checking {name}");
         match call(name, &request) {
             Ok(NodeReply::Facts(facts)) => drop(all.insert(name.clone(), *facts)),
-            Ok(_) => wrong.push(format!("{name}: another release of hotspare is installed there")),
-            Err(error) => wrong.push(format!("{name}: {}", error.reason)),
+            Ok(_) => problems.push(format!("{name}: a different version of hotspare is installed")),
+            Err(error) => problems.push(format!("{name}: {}", error.reason)),
         }
     }
-    if wrong.is_empty() { Ok(all) } else { Err(nothing(&wrong)) }
+    if problems.is_empty() { Ok(all) } else { Err(preflight_error(&problems)) }
 }
 
-fn nothing(wrong: &[String]) -> Failure {
-    Failure::new(Exit::No, format!("nothing has changed:\n  {}", wrong.join("\n  ")))
+fn preflight_error(problems: &[String]) -> Failure {
+    Failure::new(Exit::No, format!("no changes were made:\n  {}", problems.join("\n  ")))
 }
 
-fn is_it(text: &str, nodes: &[String]) -> bool {
-    let mut wanted: Vec<&String> = nodes.iter().collect();
-    wanted.sort();
+fn has_same_nodes(text: &str, nodes: &[String]) -> bool {
+    let mut options: Vec<&String> = nodes.iter().collect();
+    options.sort();
     Config::parse(PATH, text).is_ok_and(|config| {
         let mut names: Vec<&String> = config.nodes.iter().map(|node| &node.name).collect();
         names.sort();
-        names == wanted
+        names == options
     })
 }
 
-/// Who may lead, and how the machines reach each other; or all that is in the way.
-fn plan(wanted: &Wanted, all: &All) -> Result<Plan, Failure> {
-    let mut wrong = Vec::new();
-    let votes_only = |name: &String| wanted.witnesses.contains(name);
+/// Chooses the candidates and links, or reports every problem found.
+fn plan(options: &SetupOptions, all: &FactsByNode) -> Result<Plan, Failure> {
+    let mut problems = Vec::new();
+    let is_witness = |name: &String| options.witnesses.contains(name);
     let has_all =
-        |name: &&String| !votes_only(name) && wanted.units.iter().all(|unit| all[*name].installed.contains(unit));
-    let mut candidates: Vec<String> = wanted.nodes.iter().filter(has_all).cloned().collect();
-    // Whoever runs it goes on.
-    candidates.sort_by_key(|name| !wanted.units.iter().any(|unit| all[name].active.contains(unit)));
+        |name: &&String| !is_witness(name) && options.units.iter().all(|unit| all[*name].installed.contains(unit));
+    let mut candidates: Vec<String> = options.nodes.iter().filter(has_all).cloned().collect();
+    // Prefer a node that already runs the service.
+    candidates.sort_by_key(|name| !options.units.iter().any(|unit| all[name].active.contains(unit)));
     if candidates.len() < 2 {
-        let there = if candidates.is_empty() { "none of them".into() } else { format!("{} alone", candidates[0]) };
-        wrong.push(format!(
-            "{} is installed on {there}: two machines have to be able to run it",
-            wanted.units.join(" and ")
-        ));
+        let there = if candidates.is_empty() { "no node".into() } else { format!("{} only", candidates[0]) };
+        problems
+            .push(format!("{} is installed on {there}; install it on at least two nodes", options.units.join(" and ")));
     }
-    if let Some(name) = wanted.witnesses.iter().find(|name| !wanted.nodes.contains(name)) {
-        wrong.push(format!("{name} votes, and is not among the machines: name it there, too"));
+    if let Some(name) = options.witnesses.iter().find(|name| !options.nodes.contains(name)) {
+        problems.push(format!("the witness {name} must also be in the list of nodes"));
     }
     let clocks: Vec<u64> = all.values().map(|facts| facts.clock).collect();
     if clocks
         .iter()
         .max()
         .zip(clocks.iter().min())
-        .is_some_and(|(most, least)| most - least > CLOCKS + wanted.nodes.len() as u64)
+        .is_some_and(|(most, least)| most - least > CLOCK_SKEW_MAX + options.nodes.len() as u64)
     {
         eprintln!(
-            "hotspare: the clocks of these machines differ: nothing depends on it, but their journals will not fit together (timedatectl)"
+            "hotspare: warning: the nodes' clocks differ. Failover is not affected, but log timestamps will not \
+             line up. Enable NTP with `timedatectl set-ntp true`."
         );
     }
     for (name, facts) in all {
         if facts.host != *name && facts.host.split('.').next() != Some(name) {
-            wrong.push(format!("{name} calls itself {}: hostnamectl hostname {name}", facts.host));
+            problems.push(format!("{name} has the host name {}; run there: hostnamectl hostname {name}", facts.host));
         }
         if facts.version != env!("CARGO_PKG_VERSION") {
-            wrong.push(format!(
-                "{name} has hotspare {}, and this machine {}",
+            problems.push(format!(
+                "{name} has hotspare {}, but this host has {}",
                 facts.version,
                 env!("CARGO_PKG_VERSION")
             ));
         }
         if facts.systemd < SYSTEMD_MIN {
-            wrong.push(format!("{name} has systemd {}; {SYSTEMD_MIN} is the oldest that will do", facts.systemd));
+            problems.push(format!("{name} has systemd {}, but {SYSTEMD_MIN} or later is required", facts.systemd));
         }
         if let Some(port) = facts.busy.first() {
-            wrong.push(format!("{name}: another program has UDP port {port} (ss -lunp)"));
+            problems.push(format!("{name}: UDP port {port} is in use (see `ss -lunp`)"));
         }
-        if facts.runs && facts.text.as_ref().is_some_and(|text| !is_it(text, &wanted.nodes)) {
-            wrong.push(format!(
-                "{name} is in a cluster of other machines: `hotspare push` changes that, `hotspare dissolve` ends it"
+        if facts.runs && facts.text.as_ref().is_some_and(|text| !has_same_nodes(text, &options.nodes)) {
+            problems.push(format!(
+                "{name} belongs to a cluster with other nodes; change it with `hotspare push` or remove it with \
+             `hotspare dissolve`"
             ));
         }
         if let Some(ip) = facts.taken.first().filter(|_| !all.values().any(|facts| facts.runs)) {
-            wrong.push(format!(
-                "somebody answers at {ip} already, as {name} sees it: end that, or choose another address"
+            problems.push(format!(
+                "{ip} is already in use (it answers pings from {name}); release it or choose another address"
             ));
         }
-        for net in &wanted.addresses {
+        for net in &options.addresses {
             if candidates.contains(name) && interface_for(facts, net).is_none() {
-                wrong.push(format!("no network card of {name} is in {}: give it an address there", net.network()));
+                problems
+                    .push(format!("{name} has no interface in {}; give it an address in that subnet", net.network()));
             }
         }
     }
-    let links = networks(&wanted.nodes, all);
+    let links = shared_networks(&options.nodes, all);
     if links.is_empty() {
-        wrong.push(
-            "the machines have no network in common: write the file by hand (--by-hand, /usr/share/doc/hotspare/configuration.md)".into(),
+        problems.push(
+            "the nodes share no subnet; write the configuration manually (see --by-hand and hotspare.kdl(5))".into(),
         );
     }
-    wrong.dedup();
-    if wrong.is_empty() { Ok(Plan { candidates, links }) } else { Err(nothing(&wrong)) }
+    problems.dedup();
+    if problems.is_empty() { Ok(Plan { candidates, links }) } else { Err(preflight_error(&problems)) }
 }
 
-/// Networks on which every machine has an address of its own, one for each card.
-fn networks(nodes: &[String], all: &All) -> Vec<BTreeMap<String, IpAddr>> {
-    let (mut found, mut cards) = (Vec::new(), Vec::new());
-    for (card, net) in all[&nodes[0]].networks() {
+/// Finds the networks in which every node has its own address, at most one per interface.
+fn shared_networks(nodes: &[String], all: &FactsByNode) -> Vec<BTreeMap<String, IpAddr>> {
+    let (mut found, mut interfaces) = (Vec::new(), Vec::new());
+    for (interface, net) in all[&nodes[0]].networks() {
         let mut members = BTreeMap::from([(nodes[0].clone(), net.ip())]);
         for name in &nodes[1..] {
             let own = |(_, other): &(&str, IpNetwork)| {
@@ -224,40 +229,40 @@ fn networks(nodes: &[String], all: &All) -> Vec<BTreeMap<String, IpAddr>> {
             let Some((_, other)) = all[name].networks().into_iter().find(own) else { break };
             members.insert(name.clone(), other.ip());
         }
-        if members.len() == nodes.len() && !cards.contains(&card) {
-            cards.push(card);
+        if members.len() == nodes.len() && !interfaces.contains(&interface) {
+            interfaces.push(interface);
             found.push(members);
         }
     }
     found
 }
 
-fn text(wanted: &Wanted, (plan, all): (&Plan, &All), key: &dyn Fn(&str) -> String) -> String {
-    let mut text = format!("cluster {}\n", quoted(wanted.cluster()));
-    for node in &wanted.nodes {
+fn render_config(options: &SetupOptions, plan: &Plan, all: &FactsByNode, key: &dyn Fn(&str) -> String) -> String {
+    let mut text = format!("cluster {}\n", quoted(options.cluster()));
+    for node in &options.nodes {
         let links: String = plan.links.iter().map(|network| format!("link \"{}\"; ", network[node])).collect();
         text.push_str(&format!("node {} key=\"{}\" {{ {links}}}\n", quoted(node), key(node)));
     }
-    // An even number would make no better majority.
-    if wanted.nodes.len().is_multiple_of(2) && wanted.nodes.len() > 2 {
+    // An even number of voters tolerates no more failures than one fewer.
+    if options.nodes.len().is_multiple_of(2) && options.nodes.len() > 2 {
         let last = plan.candidates.last();
         let voters: Vec<String> =
-            wanted.nodes.iter().filter(|name| Some(*name) != last).map(|name| quoted(name)).collect();
+            options.nodes.iter().filter(|name| Some(*name) != last).map(|name| quoted(name)).collect();
         text.push_str(&format!("voters {}\n", voters.join(" ")));
     }
     let candidates: Vec<String> = plan.candidates.iter().map(|name| quoted(name)).collect();
     text.push_str(&format!(
-        "group \"default\" {{\n    candidates {}    // the preferred one first\n",
+        "group \"default\" {{\n    candidates {}    // in order of preference\n",
         candidates.join(" ")
     ));
-    wanted.units.iter().for_each(|unit| text.push_str(&format!("    unit {}\n", quoted(unit))));
-    text + &addresses(wanted, plan, all) + "}\n"
+    options.units.iter().for_each(|unit| text.push_str(&format!("    unit {}\n", quoted(unit))));
+    text + &render_addresses(options, plan, all) + "}\n"
 }
 
-/// The addresses, each with the card that it goes to; by node, where that has another name there.
-fn addresses(wanted: &Wanted, plan: &Plan, all: &All) -> String {
+/// Renders the `address` lines, with overrides for nodes whose interface has a different name.
+fn render_addresses(options: &SetupOptions, plan: &Plan, all: &FactsByNode) -> String {
     let mut text = String::new();
-    for net in &wanted.addresses {
+    for net in &options.addresses {
         let on = |name: &String| interface_for(&all[name], net).unwrap_or_default().to_owned();
         let usual = on(&plan.candidates[0]);
         text.push_str(&format!("    address \"{net}\" interface={}\n", quoted(&usual)));
@@ -268,101 +273,109 @@ fn addresses(wanted: &Wanted, plan: &Plan, all: &All) -> String {
     text
 }
 
-/// Each machine reads the file, and says what of it would not work there.
-fn check(text: &str, all: &All) -> Result<(), Failure> {
+/// Validates the configuration on every node.
+fn check(text: &str, all: &FactsByNode) -> Result<(), Failure> {
     Config::parse(PATH, text)
-        .map_err(|problems| Failure::new(Exit::Config, format!("nothing has changed: {}", problems.render(false))))?;
-    let mut wrong = Vec::new();
+        .map_err(|problems| Failure::new(Exit::Config, format!("no changes were made: {}", problems.render(false))))?;
+    let mut problems = Vec::new();
     for name in all.keys() {
         match call(name, &NodeRequest::Check { text: text.into() }) {
-            Ok(NodeReply::Problems { lines }) => wrong.extend(lines.into_iter().map(|line| format!("{name}: {line}"))),
+            Ok(NodeReply::Problems { lines }) => {
+                problems.extend(lines.into_iter().map(|line| format!("{name}: {line}")))
+            }
             Ok(_) => {}
-            Err(error) => wrong.push(format!("{name}: {}", error.reason)),
+            Err(error) => problems.push(format!("{name}: {}", error.reason)),
         }
     }
-    if wrong.is_empty() { Ok(()) } else { Err(nothing(&wrong)) }
+    if problems.is_empty() { Ok(()) } else { Err(preflight_error(&problems)) }
 }
 
-/// What will be done, for whoever is asked.
-fn told(wanted: &Wanted, plan: &Plan, all: &All, known: bool) -> String {
+/// Describes the plan for the confirmation prompt.
+fn render_plan(options: &SetupOptions, plan: &Plan, all: &FactsByNode, existing: bool) -> String {
     let mut text = String::new();
-    let votes: Vec<&str> =
-        wanted.nodes.iter().filter(|name| !plan.candidates.contains(name)).map(String::as_str).collect();
-    text.push_str(&format!("{} may lead, {} first", plan.candidates.join(" and "), plan.candidates[0]));
-    text.push_str(&if votes.is_empty() { ".\n".into() } else { format!("; {} only votes.\n", votes.join(", ")) });
-    for unit in &wanted.units {
+    let witnesses: Vec<&str> =
+        options.nodes.iter().filter(|name| !plan.candidates.contains(name)).map(String::as_str).collect();
+    text.push_str(&format!("Candidates: {} ({} is preferred)", plan.candidates.join(" and "), plan.candidates[0]));
+    text.push_str(&if witnesses.is_empty() { ".\n".into() } else { format!(". Witness: {}.\n", witnesses.join(", ")) });
+    for unit in &options.units {
         let runs: Vec<&str> =
             all.iter().filter(|(_, facts)| facts.active.contains(unit)).map(|(name, _)| name.as_str()).collect();
         match runs.as_slice() {
-            [] => text.push_str(&format!("{unit} starts on {}.\n", plan.candidates[0])),
-            [one] => text.push_str(&format!("{unit} runs on {one}: it is restarted there once.\n")),
+            [] => text.push_str(&format!("{unit} will start on {}.\n", plan.candidates[0])),
+            [one] => text.push_str(&format!("{unit} will restart once on {one}.\n")),
             [one, others @ ..] => {
-                text.push_str(&format!("{unit} stops on {}, and is restarted once on {one}.\n", others.join(" and ")))
+                text.push_str(&format!("{unit} will stop on {} and restart once on {one}.\n", others.join(" and ")))
             }
         }
     }
     for (name, facts) in all {
         if let Some(firewall) = &facts.firewall {
-            text.push_str(&format!("{name}: {firewall} lets UDP {PORT_DEFAULT} to {} in.\n", PORT_DEFAULT + 2));
+            text.push_str(&format!(
+                "{name}: UDP ports {PORT_DEFAULT} to {} will be opened in {firewall}.\n",
+                PORT_DEFAULT + 2
+            ));
         }
     }
-    if known {
-        text.push_str(&format!("{PATH} is there already, and stays as it is.\n"));
+    if existing {
+        text.push_str(&format!("{PATH} already exists and will be kept.\n"));
     }
     text
 }
 
-/// Waits until the role is up on one of them.
-fn serves(candidates: &[String]) -> Result<String, Failure> {
+/// Waits until a candidate is primary, and returns its name.
+fn wait_for_primary(candidates: &[String]) -> Result<String, Failure> {
     let began = Instant::now();
-    let mut said = String::new();
+    let mut last_state = String::new();
     loop {
         let mut state = String::new();
         for name in candidates {
             let Ok(NodeReply::Text { text }) = call(name, &NodeRequest::Status) else { continue };
             let Ok(ControlReply::Status(status)) = serde_json::from_str(&text) else { continue };
-            // A file that was there may have another group than "default"; locks are nobody's to lead.
+            // An existing configuration may use another group name. Lock groups have no primary.
             let Some(group) = status.groups.iter().find(|group| group.role != "lock") else { continue };
             if group.role == "primary" {
                 return Ok(name.clone());
             }
             state = format!("{name}: {}", group.state);
         }
-        if state != said && !state.is_empty() {
+        if state != last_state && !state.is_empty() {
             eprintln!("hotspare: {state}");
-            said.clone_from(&state);
+            last_state.clone_from(&state);
         }
-        if began.elapsed() > PATIENCE {
-            let help = "`hotspare doctor` on each node says what is in the way; the same command may be run again";
+        if began.elapsed() > START_TIMEOUT {
+            let help = "Run `hotspare doctor` on each node, fix what it reports, and run this command again.";
             return Err(Failure::new(
                 Exit::TempFail,
-                format!("nobody serves after {} s ({said}): {help}", PATIENCE.as_secs()),
+                format!("no node became primary within {} s ({last_state})\n{help}", START_TIMEOUT.as_secs()),
             ));
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
-/// For machines that ssh does not connect.
-pub fn by_hand(wanted: &Wanted) -> Exit {
-    let nodes = wanted.nodes.join(", ");
+/// Prints instructions for nodes that cannot be reached with ssh.
+pub fn print_manual_steps(options: &SetupOptions) -> Exit {
+    let nodes = options.nodes.join(", ");
     let mut text = format!(
-        "On each of {nodes}:\n\n  hotspare keygen\n\nThen this file, with the keys that were printed, as {PATH} on all of them:\n\n"
+        "Run on each of {nodes}:\n\n  hotspare keygen\n\nSave this as {PATH} on every node, with the printed \
+             keys filled in:\n\n"
     );
-    text.push_str(&format!("cluster {}\n", quoted(wanted.cluster())));
-    for (n, node) in wanted.nodes.iter().enumerate() {
+    text.push_str(&format!("cluster {}\n", quoted(options.cluster())));
+    for (n, node) in options.nodes.iter().enumerate() {
         text.push_str(&format!("node {} key=\"KEY OF {node}\" {{ link \"ADDRESS {}\"; }}\n", quoted(node), n + 1));
     }
     let candidates: Vec<String> =
-        wanted.nodes.iter().filter(|name| !wanted.witnesses.contains(name)).map(|name| quoted(name)).collect();
+        options.nodes.iter().filter(|name| !options.witnesses.contains(name)).map(|name| quoted(name)).collect();
     text.push_str(&format!(
-        "group \"default\" {{\n    candidates {}    // those that have the service\n",
+        "group \"default\" {{\n    candidates {}    // the nodes that have the service\n",
         candidates.join(" ")
     ));
-    wanted.units.iter().for_each(|unit| text.push_str(&format!("    unit {}\n", quoted(unit))));
-    wanted.addresses.iter().for_each(|net| text.push_str(&format!("    address \"{net}\" interface=\"eth0\"\n")));
+    options.units.iter().for_each(|unit| text.push_str(&format!("    unit {}\n", quoted(unit))));
+    options.addresses.iter().for_each(|net| text.push_str(&format!("    address \"{net}\" interface=\"eth0\"\n")));
     text.push_str(&format!(
-        "}}\n\nOpen UDP {PORT_DEFAULT} to {} between them. Then on each:\n\n  hotspare check && systemctl daemon-reload && systemctl enable --now hotspare.target\n\nand `hotspare status` on one of them.\n",
+        "}}\n\nOpen UDP ports {PORT_DEFAULT} to {} between the nodes. Then run on each node:\n\n  hotspare \
+             check && systemctl daemon-reload && systemctl enable --now hotspare.target\n\nCheck the result with \
+             `hotspare status`.\n",
         PORT_DEFAULT + 2
     ));
     print(text);

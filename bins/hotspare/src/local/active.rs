@@ -6,28 +6,28 @@ use hotspare_local::{Client, ControlRequest, GATES, NodeStatus};
 use std::path::Path;
 use std::time::Duration;
 
-/// The file may have been changed in its place already: this is what the daemons go by.
+/// Returns the configuration that the daemons run with. The file may have been edited since.
 pub fn running_config() -> Option<Config> {
     let text = in_force::text(Path::new(PATH), Some(&digest()?)).ok()?;
     Config::parse(PATH, &hotspare_config::decode(&text).ok()?.text).ok()
 }
 
-/// That of the configuration that the lease client goes by.
+/// Returns the digest of the configuration that hotspare-leased runs with.
 pub fn digest() -> Option<String> {
     std::fs::read_to_string(Path::new(hotspare_local::page::FOLDER).join("digest")).ok()
 }
 
-/// What the file says, or why it changes nothing.
+/// Loads the configuration file, or explains why it is ignored.
 pub fn load_file() -> Result<Config, String> {
     hotspare_config::load(Path::new(PATH)).map_err(|error| match error {
         hotspare_config::LoadError::Mistakes(_) => {
-            format!("{PATH} has mistakes and changes nothing; `hotspare check` names them")
+            format!("{PATH} has errors and is ignored; run `hotspare check` to list them")
         }
         error => error.to_string(),
     })
 }
 
-/// What of the file is not in force on this node, one line each.
+/// Describes the changes in the file that are not active on this node.
 #[must_use]
 pub fn pending(status: &NodeStatus) -> Vec<String> {
     let config = match load_file() {
@@ -36,18 +36,18 @@ pub fn pending(status: &NodeStatus) -> Vec<String> {
     };
     let mut lines = Vec::new();
     if format!("{:016x}", config.digest) != status.config {
-        lines.push(format!("{PATH} has changed; `hotspare apply` puts it in force"));
+        lines.push(format!("{PATH} has changed; run `hotspare apply` to activate it"));
     }
     lines.extend(modes::unreadable(Path::new(PATH)));
     lines.extend(deferred_changes(&config));
     let other = drift(&status.config).map(|(_, names)| names.join(", ")).filter(|names| !names.is_empty());
     lines.extend(
-        other.map(|names| format!("{names} runs with another {PATH} than this node: hotspare apply there, or here")),
+        other.map(|names| format!("{PATH} differs on {names}; run `hotspare push` on the node that has the right one")),
     );
     lines
 }
 
-/// Groups whose units are those of an older file, because the role is held here.
+/// Describes the groups that keep their old units because this node is their primary.
 pub fn deferred_changes(config: &Config) -> Vec<String> {
     let changed = config.groups.iter().filter(|group| {
         let active = Path::new(GATES).join(format!("{}.kdl", group.name));
@@ -55,7 +55,7 @@ pub fn deferred_changes(config: &Config) -> Vec<String> {
         active.is_some_and(|active| active.group(&group.name).is_some_and(|held| held != *group))
     });
     let line = |group: &hotspare_config::Group| {
-        format!("{}: its change waits until the role moves (hotspare switchover {})", group.name, group.name)
+        format!("{}: the change takes effect at the next switchover (hotspare switchover {})", group.name, group.name)
     };
     changed.map(line).collect()
 }
@@ -68,13 +68,14 @@ pub fn voters_of(status: &NodeStatus) -> Vec<&str> {
     names
 }
 
-/// The voters do not go by the list that this node has in force: another one can only be better, and they see to it that it is.
+/// Checks whether a voter rejects this node's voter list. Changing the list is then allowed, because the voters
+/// validate the new one themselves.
 pub fn has_voter_mismatch(status: &NodeStatus) -> bool {
     status.groups.iter().flat_map(|group| &group.voters).any(|voter| voter.refuses)
 }
 
-/// How many links were heard, and the nodes that run with another file than `own`: its digest rides in every heartbeat.
-/// `None`: the heartbeat does not answer.
+/// Returns the number of links with heartbeats, and the nodes whose configuration digest differs from `own`. Returns
+/// `None` if hotspare-heartbeat does not respond.
 pub fn drift(own: &str) -> Option<(usize, Vec<String>)> {
     let mut client = Client::connect(Path::new(hotspare_local::HEARTBEAT), "hotspare-heartbeat").ok()?;
     let _ = client.patience(Some(Duration::from_secs(1)));

@@ -1,85 +1,87 @@
-//! Questions to the daemons of this machine: nobody is waited for for ever, and who looks on knows for whom.
+//! Requests to this node's daemons, with timeouts and progress messages.
 
 use hotspare_daemon::{Exit, Failure};
 use hotspare_local::{ARBITER, Client, ControlError, ControlReply, ControlRequest, NodeStatus};
 use std::path::Path;
 use std::time::Duration;
 
-/// How long a daemon may take to answer.
-const ANSWER: Duration = Duration::from_secs(10);
-/// How long a role may take to move: the lease client gives up a little earlier, and says why.
-const MOVE: Duration = Duration::from_secs(130);
+/// How long a daemon may take to reply.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a switchover may take. hotspare-leased times out slightly earlier and reports the cause.
+const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(130);
 
-/// Asks the lease client.
-pub fn call(question: &ControlRequest) -> Result<ControlReply, Failure> {
-    let mut client = Client::leased().map_err(failure)?;
-    let sent = client.send(question);
-    match question {
-        ControlRequest::Switchover { group, .. } => wait(&mut client, &format!("{group} to move"), MOVE)?,
-        _ => wait(&mut client, "hotspare-leased", ANSWER)?,
+/// Sends a request to hotspare-leased and returns its reply.
+pub fn call(request: &ControlRequest) -> Result<ControlReply, Failure> {
+    let mut client = Client::leased().map_err(to_failure)?;
+    let sent = client.send(request);
+    match request {
+        ControlRequest::Switchover { group, .. } => {
+            wait(&mut client, &format!("the switchover of {group}"), SWITCHOVER_TIMEOUT)?
+        }
+        _ => wait(&mut client, "hotspare-leased", REPLY_TIMEOUT)?,
     }
-    // Whoever is turned away is told why before he has asked.
+    // A rejected client is sent the reason before its request is read, so read it even if sending failed.
     match client.receive() {
-        Ok(ControlReply::Refused { reason, retry: true }) if !matches!(question, ControlRequest::Switchover { .. }) => {
+        Ok(ControlReply::Refused { reason, retry: true }) if !matches!(request, ControlRequest::Switchover { .. }) => {
             Err(Failure::new(Exit::TempFail, format!("refused: {reason}")))
         }
-        received => received.map_err(|error| failure(sent.err().unwrap_or(error))),
+        received => received.map_err(|error| to_failure(sent.err().unwrap_or(error))),
     }
 }
 
-/// What the lease client says to a question that it answers more than once; `hear` returns something when it has heard enough.
-pub fn follow<T>(question: &ControlRequest, mut hear: impl FnMut(ControlReply) -> Option<T>) -> Result<T, Failure> {
-    let mut client = Client::leased().map_err(failure)?;
-    client.send(question).map_err(failure)?;
+/// Sends a request that has several replies, and passes each to `on_reply` until that returns a value.
+pub fn follow<T>(request: &ControlRequest, mut on_reply: impl FnMut(ControlReply) -> Option<T>) -> Result<T, Failure> {
+    let mut client = Client::leased().map_err(to_failure)?;
+    client.send(request).map_err(to_failure)?;
     loop {
-        client.wait(MOVE, || {}).map_err(failure)?;
-        if let Some(enough) = hear(client.receive().map_err(failure)?) {
-            return Ok(enough);
+        client.wait(SWITCHOVER_TIMEOUT, || {}).map_err(to_failure)?;
+        if let Some(value) = on_reply(client.receive().map_err(to_failure)?) {
+            return Ok(value);
         }
     }
 }
 
-/// What was done, or why it was not.
-pub fn done(told: ControlReply) -> Result<String, Failure> {
-    match told {
+/// Converts a reply into its success message or an error.
+pub fn into_result(reply: ControlReply) -> Result<String, Failure> {
+    match reply {
         ControlReply::Done { text } => Ok(text),
         ControlReply::Refused { reason, retry } => {
             Err(Failure::new(if retry { Exit::TempFail } else { Exit::No }, format!("refused: {reason}")))
         }
         ControlReply::Error { reason, denied: true } => Err(Failure::new(Exit::NoPerm, reason)),
         ControlReply::Error { reason, .. } => Err(Failure::new(Exit::Usage, reason)),
-        other => Err(Failure::new(Exit::Protocol, format!("unexpected answer {other:?}"))),
+        other => Err(Failure::new(Exit::Protocol, format!("unexpected reply {other:?}"))),
     }
 }
 
-/// What the arbiter of this machine says, in JSON.
+/// Returns the status of this node's arbiter as JSON.
 pub fn arbiter_status() -> Result<String, Failure> {
-    let mut client = Client::connect(Path::new(ARBITER), "hotspare-arbiter").map_err(failure)?;
-    wait(&mut client, "hotspare-arbiter", ANSWER)?;
-    client.line().map_err(failure)
+    let mut client = Client::connect(Path::new(ARBITER), "hotspare-arbiter").map_err(to_failure)?;
+    wait(&mut client, "hotspare-arbiter", REPLY_TIMEOUT)?;
+    client.line().map_err(to_failure)
 }
 
-fn wait(client: &mut Client, what: &str, most: Duration) -> Result<(), Failure> {
-    let seconds = most.as_secs();
-    let waits = || eprintln!("hotspare: waiting for {what}, {seconds} s at most");
-    client.wait(most, waits).map_err(|error| match error {
+fn wait(client: &mut Client, what: &str, timeout: Duration) -> Result<(), Failure> {
+    let seconds = timeout.as_secs();
+    let waits = || eprintln!("hotspare: waiting for {what} (timeout {seconds} s)");
+    client.wait(timeout, waits).map_err(|error| match error {
         ControlError::Slow { .. } => {
-            Failure::new(Exit::TempFail, format!("waited {seconds} s for {what}, and goes on no longer"))
+            Failure::new(Exit::TempFail, format!("timed out after {seconds} s waiting for {what}"))
         }
-        error => failure(error),
+        error => to_failure(error),
     })
 }
 
-fn failure(error: ControlError) -> Failure {
+fn to_failure(error: ControlError) -> Failure {
     if let ControlError::Absent { daemon, .. } = &error
-        && let Some(why) = crate::local::node::not_needed(daemon)
+        && let Some(why) = crate::local::node::unused_daemon_message(daemon)
     {
         return Failure::new(Exit::Unavailable, why);
     }
     if let ControlError::Absent { .. } = &error
-        && let Some(why) = crate::local::node::cause()
+        && let Some(why) = crate::local::node::startup_problem()
     {
-        return Failure::new(Exit::Unavailable, format!("{error}. Before that: {why}"));
+        return Failure::new(Exit::Unavailable, format!("{error}\nFix this first: {why}"));
     }
     let exit = match &error {
         ControlError::Denied { .. } => Exit::NoPerm,

@@ -6,18 +6,19 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
-/// Puts `text` in place of the file, whole or not at all, with the owner and the mode that it had. A link is followed; one into the Nix store,
-/// which nobody writes to, is replaced, and where it led is returned.
+/// Atomically replaces the file's content, preserving its owner and mode. A symbolic link is followed, unless it points
+/// into the read-only Nix store: then the link itself is replaced, and its former target is returned.
 pub fn replace(path: &Path, text: &str) -> io::Result<Option<PathBuf>> {
     let real = std::fs::canonicalize(path)?;
     let before = std::fs::metadata(&real)?;
-    let (place, built) = if real.starts_with("/nix/store") { (path.to_owned(), Some(real)) } else { (real, None) };
-    let mode = if built.is_some() { 0o644 } else { before.mode() & 0o7777 };
-    whole::write_as(&place, text.as_bytes(), |file| {
+    let (target, store_path) =
+        if real.starts_with("/nix/store") { (path.to_owned(), Some(real)) } else { (real, None) };
+    let mode = if store_path.is_some() { 0o644 } else { before.mode() & 0o7777 };
+    whole::write_as(&target, text.as_bytes(), |file| {
         fchown(file, Some(before.uid()), Some(before.gid()))?;
         file.set_permissions(Permissions::from_mode(mode))
     })?;
-    Ok(built)
+    Ok(store_path)
 }
 
 #[cfg(test)]
@@ -25,9 +26,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_that_is_kept_elsewhere_is_changed_there() {
-        let folder = tempfile::tempdir().unwrap();
-        let (kept, link) = (folder.path().join("kept.kdl"), folder.path().join("cluster.kdl"));
+    fn a_symbolic_link_is_followed() {
+        let dir = tempfile::tempdir().unwrap();
+        let (kept, link) = (dir.path().join("kept.kdl"), dir.path().join("cluster.kdl"));
         std::fs::write(&kept, "before").unwrap();
         std::os::unix::fs::symlink(&kept, &link).unwrap();
         assert_eq!(replace(&link, "after").unwrap(), None);
@@ -36,9 +37,9 @@ mod tests {
     }
 
     #[test]
-    fn an_edit_keeps_the_mode_and_the_old_file_if_it_fails() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("cluster.kdl");
+    fn the_mode_is_preserved_and_a_failed_write_changes_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("cluster.kdl");
         std::fs::write(&file, "before").unwrap();
         for mode in [0o644, 0o640, 0o600] {
             std::fs::set_permissions(&file, Permissions::from_mode(mode)).unwrap();

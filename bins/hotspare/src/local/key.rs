@@ -4,8 +4,8 @@ use hotspare_daemon::{Exit, Failure, identity, whole};
 use hotspare_wire::Key;
 use std::path::Path;
 
-/// Makes a key at `out`, and says nothing.
-pub fn make(out: &Path) -> Result<(), Failure> {
+/// Generates a private key and writes it to `out`.
+pub fn generate(out: &Path) -> Result<(), Failure> {
     let private = identity::format_key(&Key::generate()).0;
     write(out, &private).map_err(Exit::CantCreate.why(format!("cannot write {}", out.display())))
 }

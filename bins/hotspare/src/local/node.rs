@@ -1,22 +1,22 @@
-//! What this machine is for, by the configuration: nobody is told to start a daemon that has nothing to do here.
+//! This node's part in the active configuration, and diagnostics for daemons that are not running.
 
 use hotspare_config::{Config, Node, PATH};
 use hotspare_daemon::{Exit, Failure, identity, in_force};
 use std::path::Path;
 
-/// The configuration in force, and this node's name in it.
+/// Returns the active configuration and this node's name in it.
 pub fn config_and_name() -> Option<(Config, String)> {
     let config = config()?;
     let me = identity::this_node(&config, None).ok()?.name.clone();
     Some((config, me))
 }
 
-/// The configuration in force.
+/// Returns the active configuration.
 pub fn config() -> Option<Config> {
     in_force::find(Path::new(PATH), hotspare_config::load).ok().map(|found| found.config)
 }
 
-/// The names of all that is `what`, one on a line; nothing where there is no configuration.
+/// Lists the configured `nodes`, `groups` or `volumes`, one per line.
 pub fn names(what: &str) -> String {
     let Some(config) = config() else { return String::new() };
     let names: Vec<&str> = match what {
@@ -28,7 +28,7 @@ pub fn names(what: &str) -> String {
     names.iter().map(|name| format!("{name}\n")).collect()
 }
 
-/// Whether this machine votes and leads nothing, so that only its arbiter can tell something.
+/// Checks whether this node is a voter but not a candidate, in which case only its arbiter has a status.
 pub fn is_witness() -> bool {
     let is_witness = |config: Config| {
         let me = identity::this_node(&config, None).ok()?;
@@ -37,71 +37,82 @@ pub fn is_witness() -> bool {
     config().and_then(is_witness).unwrap_or_default()
 }
 
-/// What it means that the lease client does not run here, if it should.
+/// Explains the effect of a stopped hotspare-leased, if this node needs it.
 pub fn missing_leased_message() -> Option<String> {
     let config = config()?;
     let me = identity::this_node(&config, None).ok()?;
     config.groups_of(&me.name).next()?;
-    let why = cause().unwrap_or_else(|| "systemctl enable --now hotspare.target".into());
-    Some(format!("hotspare-leased does not run here, so {} can take nothing over: {why}", me.name))
+    let why = startup_problem().unwrap_or_else(|| "systemctl enable --now hotspare.target".into());
+    Some(format!("hotspare-leased is not running, so {} cannot become primary: {why}", me.name))
 }
 
-/// What it means that neither daemon answers on a node that votes, and where to look instead.
+/// Explains that no daemon responds on this voter, and where to get the status instead.
 pub fn no_daemons_message() -> Option<String> {
     let (config, me) = config_and_name().filter(|(config, me)| config.voters.contains(me))?;
     let (dead, units) = match config.groups_of(&me).next() {
         Some(_) => ("hotspare-leased and hotspare-arbiter are", "hotspare-leased.service hotspare-arbiter.service"),
         None => ("hotspare-arbiter is", "hotspare-arbiter.service"),
     };
-    let mut text = format!("{dead} not running here, so {me} has no vote and knows nothing of the cluster");
-    text.extend(cause().map(|why| format!("\n  why    {why}")));
-    text += &format!("\n  next   systemctl start {units}");
-    text.extend(config.voters.iter().find(|voter| **voter != me).map(|other| format!("; hotspare status on {other}")));
+    let mut text = format!("{dead} not running, so {me} cannot vote or report the cluster status");
+    text.extend(startup_problem().map(|why| format!("\n  reason: {why}")));
+    text += &format!("\n  action: systemctl start {units}");
+    text.extend(
+        config
+            .voters
+            .iter()
+            .find(|voter| **voter != me)
+            .map(|other| format!("\nFor the cluster status, run on {other}: hotspare status")),
+    );
     Some(text)
 }
 
-/// What keeps every daemon from starting on this machine, as far as the caller may see it.
-pub fn cause() -> Option<String> {
+/// Returns a problem that prevents all daemons from starting, if the caller has permission to detect it.
+pub fn startup_problem() -> Option<String> {
     if nix::unistd::User::from_name("hotspare").is_ok_and(|user| user.is_none()) {
-        return Some("there is no user hotspare: systemd-sysusers makes it; then start the daemon again".into());
+        return Some("the user hotspare does not exist; run `systemd-sysusers` and start the daemon again".into());
     }
     if !Path::new(PATH).exists() && in_force::kept(Path::new(PATH)).iter().all(|kept| !kept.exists()) {
-        return Some(format!("this machine is in no cluster: `hotspare setup` makes one, or write {PATH}"));
+        return Some(format!("this host is not in a cluster; run `hotspare setup` or create {PATH}"));
     }
     let config = config()?;
     let me = identity::this_node(&config, None).ok()?;
     identity::key_of(&config, me).err().filter(|failure| failure.exit != Exit::NoPerm).map(|failure| failure.message)
 }
 
-/// Why `daemon` does not run here, if that is as it should be.
-pub fn not_needed(daemon: &str) -> Option<String> {
+/// Explains why `daemon` is not expected to run on this node.
+pub fn unused_daemon_message(daemon: &str) -> Option<String> {
     let config = config()?;
     match identity::this_node(&config, None) {
-        Ok(me) => has_no_use(&config, me, daemon),
-        // Only root can read the key that might say which one it is.
-        Err(nobody) => nix::unistd::geteuid().is_root().then(|| unknown_node_message(&nobody)),
+        Ok(me) => redirect_message(&config, me, daemon),
+        // Only root can read the key that might identify the node.
+        Err(failure) => nix::unistd::geteuid().is_root().then(|| unknown_node_message(&failure)),
     }
 }
 
-fn has_no_use(config: &Config, me: &Node, daemon: &str) -> Option<String> {
-    let mut leaders: Vec<&str> = config.groups.iter().flat_map(|group| &group.candidates).map(String::as_str).collect();
-    leaders.sort_unstable();
-    leaders.dedup();
-    let comes_back = config.forced.iter().any(|forced| forced.back.contains(&me.name));
+fn redirect_message(config: &Config, me: &Node, daemon: &str) -> Option<String> {
+    let mut candidates: Vec<&str> =
+        config.groups.iter().flat_map(|group| &group.candidates).map(String::as_str).collect();
+    candidates.sort_unstable();
+    candidates.dedup();
+    let is_rejoining = config.forced.iter().any(|forced| forced.back.contains(&me.name));
     match daemon {
-        "hotspare-leased" if !leaders.contains(&me.name.as_str()) => {
-            Some(format!("{} leads nothing and has no lease client: run this on {}", me.name, leaders.join(" or ")))
-        }
-        "hotspare-arbiter" if !config.voters.contains(&me.name) && !comes_back => {
-            Some(format!("{} does not vote and has no arbiter: run this on {}", me.name, config.voters.join(" or ")))
-        }
+        "hotspare-leased" if !candidates.contains(&me.name.as_str()) => Some(format!(
+            "{} is not a candidate and does not run hotspare-leased; run this on {}",
+            me.name,
+            candidates.join(" or ")
+        )),
+        "hotspare-arbiter" if !config.voters.contains(&me.name) && !is_rejoining => Some(format!(
+            "{} is not a voter and does not run hotspare-arbiter; run this on {}",
+            me.name,
+            config.voters.join(" or ")
+        )),
         _ => None,
     }
 }
 
-/// What a machine without a name in the cluster means.
+/// Explains the effect of this host not matching any configured node.
 pub fn unknown_node_message(failure: &Failure) -> String {
-    format!("the services of all groups stay down here: {}", failure.message)
+    format!("all cluster services are blocked on this host: {}", failure.message)
 }
 
 #[cfg(test)]
@@ -109,14 +120,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_has_no_use_for_a_daemon_is_sent_to_those_who_have() {
+    fn a_node_without_a_daemon_names_the_nodes_that_run_it() {
         let text = include_str!("../../../../kdl-examples/three-node.kdl");
         let text = text.replace("voters \"alpha\" \"beta\" \"witness\"", "voters \"witness\"");
         let config = Config::parse("three-node.kdl", &text).unwrap();
-        let told = |name: &str, daemon| has_no_use(&config, config.node(name).unwrap(), daemon);
-        assert!(told("witness", "hotspare-leased").is_some_and(|told| told.ends_with("run this on alpha or beta")));
-        assert!(told("alpha", "hotspare-arbiter").is_some_and(|told| told.ends_with("run this on witness")));
-        assert_eq!(told("alpha", "hotspare-leased"), None);
-        assert_eq!(told("witness", "hotspare-arbiter"), None);
+        let message = |name: &str, daemon| redirect_message(&config, config.node(name).unwrap(), daemon);
+        assert!(
+            message("witness", "hotspare-leased").is_some_and(|message| message.ends_with("run this on alpha or beta"))
+        );
+        assert!(message("alpha", "hotspare-arbiter").is_some_and(|message| message.ends_with("run this on witness")));
+        assert_eq!(message("alpha", "hotspare-leased"), None);
+        assert_eq!(message("witness", "hotspare-arbiter"), None);
     }
 }

@@ -3,7 +3,7 @@
 use hotspare_daemon::{Exit, Failure};
 use std::process::Command;
 
-/// What a program prints, if it runs and likes it.
+/// Runs a program and returns its standard output if it succeeds.
 pub fn output(program: &str, arguments: &[&str]) -> Option<String> {
     let done = Command::new(program).args(arguments).env("LC_ALL", "C").output().ok()?;
     done.status.success().then(|| String::from_utf8_lossy(&done.stdout).into_owned())

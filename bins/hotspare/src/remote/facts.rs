@@ -1,4 +1,4 @@
-//! What a machine says of itself before it is asked to do anything.
+//! Facts about a host, gathered before it is changed.
 
 use super::firewall;
 use crate::local::process::output;
@@ -14,30 +14,30 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub struct Facts {
     pub host: String,
     pub version: String,
-    /// Seconds since 1970.
+    /// Unix time in seconds.
     pub clock: u64,
     pub systemd: u32,
-    /// Network cards, each with an address and its prefix.
+    /// Interface names, each with an address and prefix length.
     networks: Vec<(String, String)>,
-    /// The configuration that is there, and whether anything goes by it.
+    /// The installed configuration, and whether the daemons are running.
     pub text: Option<String>,
     pub runs: bool,
     pub installed: Vec<String>,
     pub active: Vec<String>,
-    /// UDP ports that another program has.
+    /// Required UDP ports that another program has bound.
     pub busy: Vec<u16>,
-    /// The firewall that would keep the others out.
+    /// The firewall that would block the other nodes.
     pub firewall: Option<String>,
-    /// Addresses at which somebody answers.
+    /// Requested floating addresses that are already in use.
     pub taken: Vec<String>,
 }
 
 impl Facts {
     pub fn networks(&self) -> Vec<(&str, IpNetwork)> {
-        self.networks.iter().filter_map(|(card, net)| Some((card.as_str(), net.parse().ok()?))).collect()
+        self.networks.iter().filter_map(|(interface, net)| Some((interface.as_str(), net.parse().ok()?))).collect()
     }
 
-    pub fn look(units: &[String], addresses: &[String], port: u16) -> Result<Facts, Failure> {
+    pub fn gather(units: &[String], addresses: &[String], port: u16) -> Result<Facts, Failure> {
         let is = |word: &str, unit: &str| output("systemctl", &[word, "-q", "--", unit]).is_some();
         let loaded = |unit: &&String| {
             output("systemctl", &["show", "-p", "LoadState", "--value", "--", unit])
@@ -50,7 +50,7 @@ impl Facts {
             version: env!("CARGO_PKG_VERSION").into(),
             clock: SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()),
             systemd: version.split_whitespace().nth(1).and_then(|word| word.parse().ok()).unwrap_or(0),
-            networks: networks().into_iter().map(|(card, net)| (card, net.to_string())).collect(),
+            networks: networks().into_iter().map(|(interface, net)| (interface, net.to_string())).collect(),
             text: std::fs::read_to_string(Path::new(PATH)).ok(),
             runs,
             installed: units.iter().filter(loaded).cloned().collect(),
@@ -70,7 +70,7 @@ fn is_busy(port: u16) -> bool {
     UdpSocket::bind((Ipv6Addr::UNSPECIFIED, port)).is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse)
 }
 
-/// Addresses by which others may reach this machine.
+/// Lists the addresses at which other nodes can reach this host.
 fn networks() -> Vec<(String, IpNetwork)> {
     let network = |item: nix::ifaddrs::InterfaceAddress| {
         let (address, mask) = (item.address?, item.netmask?);
@@ -79,7 +79,7 @@ fn networks() -> Vec<(String, IpNetwork)> {
             _ => (address.as_sockaddr_in6()?.ip().into(), mask.as_sockaddr_in6()?.ip().into()),
         };
         let net = IpNetwork::with_netmask(pair.0, pair.1).ok()?;
-        // DHCPv6 gives single addresses; the network around them has 64 bits.
+        // DHCPv6 assigns /128 addresses from a /64 network.
         let net = if net.prefix() == 128 { IpNetwork::new(net.ip(), 64).ok()? } else { net };
         let local = net.ip().is_loopback() || matches!(net, IpNetwork::V6(net) if net.ip().is_unicast_link_local());
         (!local).then_some((item.interface_name, net))
@@ -87,8 +87,8 @@ fn networks() -> Vec<(String, IpNetwork)> {
     nix::ifaddrs::getifaddrs().into_iter().flatten().filter_map(network).collect()
 }
 
-/// The network card that `net` belongs on.
+/// Returns the interface whose subnet contains `net`.
 pub fn interface_for<'a>(facts: &'a Facts, net: &IpNetwork) -> Option<&'a str> {
     let same = |(_, known): &(&str, IpNetwork)| known.contains(net.ip()) && known.ip() != net.ip();
-    facts.networks().into_iter().find(same).map(|(card, _)| card)
+    facts.networks().into_iter().find(same).map(|(interface, _)| interface)
 }

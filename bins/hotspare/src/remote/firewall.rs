@@ -1,22 +1,22 @@
-//! A firewall of this machine that keeps the other nodes out: is there one, and how is it told.
+//! Detects a host firewall that blocks cluster traffic, and opens the required ports.
 
 use crate::local::process::output;
 use hotspare_config::Config;
 use serde_json::Value;
 use std::path::Path;
 
-/// Where Debian keeps the rules of nftables.service.
+/// The ruleset that Debian's nftables.service loads.
 const RULES: &str = "/etc/nftables.conf";
-/// The same with ours, to see whether nft would read it.
+/// A copy of the ruleset with hotspare's rules added, for a syntax check.
 const DRAFT: &str = "/run/hotspare-nftables.conf";
-/// By which our rules are known again.
+/// The comment that identifies hotspare's rules.
 const MARK: &str = "hotspare";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Firewall {
     Firewalld,
     Ufw,
-    /// Chains that drop what no rule lets in: family, table, name.
+    /// Input chains with a drop policy, each as "family table name".
     Nftables(Vec<String>),
 }
 
@@ -30,7 +30,7 @@ impl Firewall {
     }
 }
 
-/// The firewall that does not let in UDP to the three ports from `port` on.
+/// Returns the firewall that blocks the three UDP ports starting at `port`.
 pub fn blocking(port: u16) -> Option<Firewall> {
     let last = port + 2;
     if output("firewall-cmd", &["--state"]).is_some() {
@@ -40,11 +40,11 @@ pub fn blocking(port: u16) -> Option<Firewall> {
     if let Some(status) = output("ufw", &["status"]).filter(|status| status.contains("Status: active")) {
         return (!status.contains(&format!("{port}:{last}/udp"))).then_some(Firewall::Ufw);
     }
-    dropping(&output("nft", &["-j", "list", "ruleset"])?)
+    find_drop_chains(&output("nft", &["-j", "list", "ruleset"])?)
 }
 
-/// Finds it in what nft says in JSON.
-fn dropping(ruleset: &str) -> Option<Firewall> {
+/// Finds blocking chains in the JSON output of nft.
+fn find_drop_chains(ruleset: &str) -> Option<Firewall> {
     let ruleset: Value = serde_json::from_str(ruleset).ok()?;
     let all = ruleset["nftables"].as_array()?;
     if all.iter().any(|item| item["rule"]["comment"] == MARK) {
@@ -56,32 +56,29 @@ fn dropping(ruleset: &str) -> Option<Firewall> {
     (!chains.is_empty()).then_some(Firewall::Nftables(chains))
 }
 
-fn all(mut orders: impl Iterator<Item = bool>) -> Option<()> {
-    orders.all(|done| done).then_some(())
+fn all_succeed(mut results: impl Iterator<Item = bool>) -> Option<()> {
+    results.all(|done| done).then_some(())
 }
 
-/// Lets the other nodes in, to the daemons and to the volumes; what a person has to know of it.
-///
-/// # Errors
-/// If the firewall does not take it.
+/// Opens the ports of the daemons and volumes, and returns a message for the operator.
 pub fn open(firewall: &Firewall, config: &Config) -> Result<String, String> {
     let (port, last) = (config.port, config.port + 2);
     let tcp: Vec<String> = config.volumes().map(|(_, volume)| volume.port.to_string()).collect();
-    let said = |program: &str, words: &[&str]| output(program, words).is_some();
+    let succeeds = |program: &str, arguments: &[&str]| output(program, arguments).is_some();
     let mut more = String::new();
     let done = match firewall {
         Firewall::Firewalld => {
             let ports =
                 std::iter::once(format!("{port}-{last}/udp")).chain(tcp.iter().map(|port| format!("{port}/tcp")));
-            all(ports.map(|ports| {
+            all_succeed(ports.map(|ports| {
                 let add = format!("--add-port={ports}");
-                said("firewall-cmd", &[&add]) && said("firewall-cmd", &["--permanent", &add])
+                succeeds("firewall-cmd", &[&add]) && succeeds("firewall-cmd", &["--permanent", &add])
             }))
         }
         Firewall::Ufw => {
             let ports =
                 std::iter::once(format!("{port}:{last}/udp")).chain(tcp.iter().map(|port| format!("{port}/tcp")));
-            all(ports.map(|ports| said("ufw", &["allow", &ports, "comment", MARK])))
+            all_succeed(ports.map(|ports| succeeds("ufw", &["allow", &ports, "comment", MARK])))
         }
         Firewall::Nftables(chains) => {
             let mut rules = String::new();
@@ -92,21 +89,21 @@ pub fn open(firewall: &Firewall, config: &Config) -> Result<String, String> {
                     rules.push_str(&format!("insert rule {chain} tcp dport {{ {ports} }} accept comment \"{MARK}\"\n"));
                 }
             }
-            if !lasts(&rules) {
+            if !persist_rules(&rules) {
                 more = format!(
-                    ", until the next boot: write this where its rules are kept: {}",
+                    " until the next boot; add this to the persistent ruleset: {}",
                     rules.trim().replace('\n', "; ")
                 );
             }
-            all(rules.lines().map(|rule| said("nft", &[rule])))
+            all_succeed(rules.lines().map(|rule| succeeds("nft", &[rule])))
         }
     };
-    done.map(|()| format!("{} lets the other nodes in{more}", firewall.name()))
-        .ok_or_else(|| format!("{} did not open UDP {port} to {last}", firewall.name()))
+    done.map(|()| format!("opened the cluster ports in {}{more}", firewall.name()))
+        .ok_or_else(|| format!("cannot open UDP ports {port} to {last} in {}", firewall.name()))
 }
 
-/// Adds `rules` to those that are read at boot, if these are read there, and still can be with them.
-fn lasts(rules: &str) -> bool {
+/// Appends `rules` to the boot-time ruleset, if nftables.service is enabled and the result is valid.
+fn persist_rules(rules: &str) -> bool {
     let read = output("systemctl", &["is-enabled", "-q", "nftables.service"]).is_some();
     let Some(text) = std::fs::read_to_string(RULES).ok().filter(|_| read) else { return false };
     let good =
@@ -120,14 +117,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn chains_that_drop_are_found_until_they_have_our_rule() {
+    fn drop_chains_block_until_they_have_the_hotspare_rule() {
         let chain = r#"{"chain":{"family":"ip","table":"filter","name":"input","hook":"input","policy":"drop"}}"#;
         let other = chain.replace("\"ip\"", "\"ip6\"");
         let open = r#"{"chain":{"family":"inet","table":"nat","name":"in","hook":"input","policy":"accept"}}"#;
         let ours = r#"{"rule":{"family":"inet","table":"filter","chain":"input","comment":"hotspare"}}"#;
-        let found = dropping(&format!("{{\"nftables\":[{open},{chain},{other}]}}"));
+        let found = find_drop_chains(&format!("{{\"nftables\":[{open},{chain},{other}]}}"));
         assert_eq!(found.unwrap().name(), "nftables (ip filter input, ip6 filter input)");
-        assert_eq!(dropping(&format!("{{\"nftables\":[{open}]}}")), None);
-        assert_eq!(dropping(&format!("{{\"nftables\":[{chain},{ours}]}}")), None);
+        assert_eq!(find_drop_chains(&format!("{{\"nftables\":[{open}]}}")), None);
+        assert_eq!(find_drop_chains(&format!("{{\"nftables\":[{chain},{ours}]}}")), None);
     }
 }

@@ -6,50 +6,51 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "kebab-case")]
 pub enum NodeRequest {
-    /// Changes nothing.
+    /// Gathers facts about the host. Read-only.
     #[serde(rename = "look")]
     Facts {
         units: Vec<String>,
         addresses: Vec<String>,
         port: u16,
     },
-    /// What would be wrong with this configuration there; changes nothing.
+    /// Lists the problems that this configuration would have on the node. Read-only.
     Check {
         text: String,
     },
-    /// Would it move a role there? Changes nothing.
+    /// Fails if applying this configuration would disrupt a group. Read-only.
     #[serde(rename = "foresee")]
     Predict {
         text: String,
     },
-    /// The public key; the private one is made if there is none.
+    /// Returns the public key, after generating a key pair if there is none.
     Key,
-    /// The configuration that is in force there; nothing, if there is none.
+    /// Returns the active configuration, or an empty string.
     Read,
-    /// The groups that the machine leads, one on a line.
+    /// Lists the groups for which the node is primary, one per line.
     #[serde(rename = "leads")]
     PrimaryGroups,
-    /// Puts the configuration in its place, and opens the ports in a firewall that would block them.
+    /// Writes the configuration file and, with `open`, opens its ports in the firewall.
     Install {
         text: String,
         open: bool,
     },
     Apply,
-    /// Starts what this machine is for.
+    /// Enables and starts hotspare.target.
     Start,
     Status,
-    /// What the journal knows of the cluster, and of these units. Changes nothing.
+    /// Returns the journal records of hotspare and of these units. Read-only.
     Journal {
         units: Vec<String>,
     },
-    /// When this group came up there. Changes nothing.
+    /// Returns the times at which the node became primary for this group. Read-only.
     Moves {
         group: String,
     },
     Drill {
         act: DrillAction,
     },
-    /// Takes the machine out of its cluster. The services of the groups that it is to `keep` go on there as plain ones; no others start there at boot.
+    /// Removes the node from its cluster. The services of the groups in `keep` continue as ordinary services, and all
+    /// others are disabled.
     Leave {
         keep: Vec<String>,
     },
@@ -78,23 +79,23 @@ pub enum NodeReply {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "act", rename_all = "kebab-case")]
 pub enum DrillAction {
-    /// Of the node that leads, what a drill has to know. Changes nothing.
+    /// Gathers the facts about the primary that a drill needs. Read-only.
     #[serde(rename = "look")]
     Inspect { group: String },
-    /// Does the service answer there?
+    /// Checks once that the service is reachable from the node.
     #[serde(rename = "try")]
     Probe { client: String },
-    /// Says "asks", and goes on asking until nobody listens any more.
+    /// Prints "asks", then polls the service until standard input is closed.
     Sample { client: String },
-    /// As `hotspare switchover` there.
+    /// Runs `hotspare switchover`.
     #[serde(rename = "move")]
     Switchover { group: String },
-    /// The machine is reset.
+    /// Resets the machine.
     Power,
-    /// The machine hears and says nothing on the cluster's networks for so long.
+    /// Blocks all traffic on the cluster's links for this long.
     Link { seconds: u64 },
-    /// The lease client is killed.
+    /// Kills hotspare-leased.
     Daemon,
-    /// The disks of the volumes of the group answer nothing for so long.
+    /// Stalls the disks of the group's volumes for this long.
     Disk { group: String, seconds: u64 },
 }

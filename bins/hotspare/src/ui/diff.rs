@@ -1,12 +1,12 @@
 //! A line-based diff for previewing configuration changes.
 
-/// Pairs of lines that are compared: more would take seconds.
+/// The maximum number of line pairs to compare. More would take seconds.
 const LINES_MAX: usize = 1 << 22;
 
-/// The lines that are in one of two texts only, in their order.
+/// Returns the removed and added lines, in order.
 pub fn difference(before: &str, after: &str) -> String {
     let (mut old, mut new): (Vec<&str>, Vec<&str>) = (before.lines().collect(), after.lines().collect());
-    // What is the same at both ends is most of it, and the rest is compared line by line.
+    // Strip the common prefix and suffix, which are usually most of the text.
     let head = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
     (old, new) = (old.split_off(head), new.split_off(head));
     let tail = old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old == new).count();
@@ -15,7 +15,7 @@ pub fn difference(before: &str, after: &str) -> String {
     if old.len().saturating_mul(new.len()) > LINES_MAX {
         return format!("({} lines in place of {})\n", new.len(), old.len());
     }
-    // How many lines the rests from here on have in common.
+    // The length of the longest common subsequence of each pair of suffixes.
     let mut common = vec![vec![0; new.len() + 1]; old.len() + 1];
     for (i, j) in (0..old.len()).rev().flat_map(|i| (0..new.len()).rev().map(move |j| (i, j))) {
         let longest = common[i + 1][j].max(common[i][j + 1]);

@@ -3,7 +3,7 @@
 use hotspare_daemon::{Exit, Failure};
 use std::io::{self, IsTerminal};
 
-/// Asks a person at a terminal. A script has made up its mind.
+/// Asks for confirmation on a terminal. Without a terminal the answer is yes.
 pub fn confirm(question: &str) -> Result<(), Failure> {
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(());
@@ -13,6 +13,6 @@ pub fn confirm(question: &str) -> Result<(), Failure> {
     io::stdin().read_line(&mut answer).map_err(Exit::IoErr.why("cannot read the answer"))?;
     match answer.trim().to_lowercase().as_str() {
         "y" | "yes" => Ok(()),
-        _ => Err(Failure::new(Exit::No, "nothing has changed")),
+        _ => Err(Failure::new(Exit::No, "no changes were made")),
     }
 }
