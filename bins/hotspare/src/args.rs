@@ -4,9 +4,38 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
+/// The headings under which `--help` lists the commands.
+const GROUPS: [(&str, &[&str]); 7] = [
+    ("Monitoring", &["status", "health", "events", "timeline", "metrics", "notify"]),
+    ("Operation", &["switchover", "pause", "resume", "out", "back", "maintenance"]),
+    ("Configuration", &["check", "push", "apply", "config", "explain"]),
+    ("Nodes", &["setup", "add-node", "remove-node", "replace-node", "dissolve"]),
+    ("Volumes", &["volume", "replace-peer"]),
+    ("Testing and recovery", &["doctor", "what-if", "drill", "force"]),
+    ("Installation", &["install", "keygen"]),
+];
+
+/// Builds the top-level help, because clap cannot group subcommands. A command without a group is listed last.
+fn help_template() -> String {
+    let all = Command::augment_subcommands(clap::Command::new("hotspare"));
+    let visible = || all.get_subcommands().filter(|command| !command.is_hide_set()).map(clap::Command::get_name);
+    let other: Vec<&str> = visible().filter(|name| GROUPS.iter().all(|(_, names)| !names.contains(name))).collect();
+    let width = visible().map(str::len).max().unwrap_or_default();
+    let (header, literal) = (all.get_styles().get_header(), all.get_styles().get_literal());
+    let mut text = format!("{{about}}\n\n{{usage-heading}} {{usage}}\n\n{header}Commands:{header:#}");
+    for (heading, names) in GROUPS.into_iter().chain((!other.is_empty()).then_some(("Other", &other[..]))) {
+        text += &format!("\n {heading}\n");
+        for command in names.iter().filter_map(|name| all.find_subcommand(name)) {
+            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+            text += &format!("  {literal}{:width$}{literal:#}  {about}\n", command.get_name());
+        }
+    }
+    text + &format!("\n{header}Options:{header:#}\n{{options}}\n\nRun `hotspare help COMMAND` for details.")
+}
+
 /// Inspect and control a hotspare cluster.
 #[derive(Debug, Parser)]
-#[command(name = "hotspare", version)]
+#[command(name = "hotspare", version, help_template = help_template())]
 pub struct Args {
     #[command(subcommand)]
     pub command: Command,
@@ -210,7 +239,7 @@ pub enum Command {
     /// Recover from the permanent loss of quorum or replicas.
     ///
     /// Data that existed only on the lost nodes is lost. If one of them is still running, two nodes will be active at
-    /// once. Read the recovery guide in the manual first.
+    /// once. Read troubleshooting.md in the manual first.
     Force {
         /// Declare a powered-off node permanently lost. Repeat for each node.
         #[arg(long, value_name = "NODE", required_unless_present_any = ["back", "vote", "volume"])]

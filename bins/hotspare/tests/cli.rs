@@ -163,3 +163,11 @@ fn the_postgresql_umbrella_unit_is_refused_only_on_debian() {
     let checked = program().arg("check").arg(file.path()).assert().code(if debian { 78 } else { 0 });
     assert_eq!(utf8(&checked.get_output().stderr).contains("postgresql@17-main.service"), debian);
 }
+
+#[test]
+fn help_lists_every_command_in_a_group_on_one_short_line() {
+    let help = utf8(&program().arg("--help").assert().success().get_output().stdout);
+    assert!(help.contains("\n Monitoring\n  status "), "{help}");
+    assert!(!help.contains("\n Other\n"), "add the new command to GROUPS: {help}");
+    assert!(help.lines().all(|line| line.len() <= 80), "{help}");
+}
