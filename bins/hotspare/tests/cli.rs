@@ -125,7 +125,7 @@ fn install_adds_and_removes_the_support_files() {
 /// Names must not inject headers into the example mail hook, and the body must arrive unchanged.
 #[test]
 fn the_mail_hook_preserves_its_text() {
-    let script = include_str!("../../../integrations/notify/mail").replace("/usr/sbin/sendmail -i -t", "cat");
+    let script = include_str!("../../../integrations/notify/mail").replace("sendmail -i -t", "cat");
     let text = "DOWN C:\\new \\c 100 % $(id)\n.\nnext: \"ä\"";
     let mut mail = std::process::Command::new("sh");
     mail.args(["-c", &script]).env("HOTSPARE_CLUSTER", "a\\nBcc: b").env("HOTSPARE_GROUP", "default");

@@ -1,6 +1,6 @@
 //! Edits the configuration file, preserving its comments and formatting.
 
-use crate::local::file::replace;
+use crate::local::file::{override_read_only, replace};
 use crate::local::manual;
 use crate::ui::diff::difference;
 use crate::ui::prompt::confirm;
@@ -45,7 +45,16 @@ pub fn change_if(
     }
     Config::parse(PATH, &text).map_err(|problems| Failure::new(Exit::Config, problems.render(false)))?;
     approve(&before, &text)?;
-    let generated = replace(path, &text).map_err(Exit::CantCreate.why(format!("cannot write {PATH}")))?;
+    let written = match replace(path, &text) {
+        Err(error) if error.kind() == std::io::ErrorKind::ReadOnlyFilesystem => {
+            override_read_only(path, &text).map(|target| {
+                say!("{PATH} is read-only, so the change is mounted over it. To undo that, run: umount {PATH}");
+                Some(target)
+            })
+        }
+        result => result,
+    };
+    let generated = written.map_err(Exit::CantCreate.why(format!("cannot write {PATH}")))?;
     if let Some(generated) = generated {
         say!("{PATH} now overrides {} until the next boot or nixos-rebuild switch.", generated.display());
         say!("Make the same change in this node's NixOS configuration before then (see {}).", manual::page("nixos.md"));

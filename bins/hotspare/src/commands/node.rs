@@ -5,7 +5,7 @@ use crate::change::impact;
 use crate::checks;
 use crate::checks::components;
 use crate::local::control::call;
-use crate::local::{active, key};
+use crate::local::{active, file, key};
 use crate::remote::{Facts, NodeReply, NodeRequest, firewall};
 use crate::state::timeline;
 use hotspare_config::{Config, PATH};
@@ -45,12 +45,14 @@ fn handle(request: NodeRequest) -> Result<NodeReply, Failure> {
             Ok(NodeReply::Facts(Box::new(Facts::gather(&units, &addresses, port)?)))
         }
         NodeRequest::Check { text } => {
+            file::ensure_config_writable()?;
             let config = parse(&text)?;
             identity::this_node(&config, None)?;
             let _ = checks::held_by_the_gate(&config, None); // Prints warnings; its errors are also among the notes.
             Ok(NodeReply::Problems { lines: [components::missing(&config), checks::notes(&config)].concat() })
         }
         NodeRequest::Predict { text } => {
+            file::ensure_config_writable()?;
             let draft = Path::new("/run/hotspare-draft.kdl");
             whole::write(draft, text.as_bytes(), 0o600).map_err(Exit::CantCreate.why("cannot write a draft"))?;
             let seen = impact::predict(draft, call);
@@ -96,12 +98,7 @@ fn parse(text: &str) -> Result<Config, Failure> {
 fn install(text: &str, open: bool) -> Result<NodeReply, Failure> {
     let config = parse(text)?;
     let path = Path::new(PATH);
-    if std::fs::canonicalize(path).is_ok_and(|real| real.starts_with("/nix/store")) {
-        return Err(Failure::new(
-            Exit::No,
-            "its configuration is made by NixOS: change it there (/usr/share/doc/hotspare/nixos.md)",
-        ));
-    }
+    file::ensure_config_writable()?;
     if let Some(firewall) = firewall::blocking(config.port).filter(|_| open) {
         say!("{}", firewall::open(&firewall, &config).map_err(|why| Failure::new(Exit::No, why))?);
     }
@@ -109,11 +106,7 @@ fn install(text: &str, open: bool) -> Result<NodeReply, Failure> {
     path.parent().map_or(Ok(()), whole::folder).map_err(failed())?;
     // Preserve the owner and mode, unless they make the file unreadable for the daemons.
     let good = path.is_file() && modes::unreadable(path).is_none();
-    let result = if good {
-        crate::local::file::replace(path, text).map(drop)
-    } else {
-        whole::write(path, text.as_bytes(), 0o644)
-    };
+    let result = if good { file::replace(path, text).map(drop) } else { whole::write(path, text.as_bytes(), 0o644) };
     result.map_err(failed())?;
     Ok(NodeReply::Done)
 }

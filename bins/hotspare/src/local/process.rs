@@ -14,3 +14,14 @@ pub fn systemctl(arguments: &[&str]) -> Result<(), Failure> {
     let done = Command::new("systemctl").args(arguments).status().map_err(|error| failed(error.to_string()))?;
     if done.success() { Ok(()) } else { Err(failed(format!("{done}"))) }
 }
+
+/// Runs a program and returns its standard output. The error includes its standard error.
+pub fn run(program: &str, arguments: &[&str]) -> Result<String, Failure> {
+    let result = Command::new(program).args(arguments).output();
+    let result = result.map_err(Exit::Unavailable.why(format!("cannot run {program}")))?;
+    if result.status.success() {
+        return Ok(String::from_utf8_lossy(&result.stdout).into_owned());
+    }
+    let stderr = String::from_utf8_lossy(&result.stderr);
+    Err(Failure::new(Exit::No, format!("{program} failed ({}): {}", result.status, stderr.trim())))
+}
