@@ -28,7 +28,9 @@ fn print_explained(journalctl: &mut Command) -> std::io::Result<Exit> {
     let mut child = journalctl.stdout(Stdio::piped()).spawn()?;
     let lines = BufReader::new(child.stdout.take().expect("stdout is piped")).lines().map_while(Result::ok);
     for record in lines.filter_map(|line| serde_json::from_str(&line).ok()) {
-        if try_print(&render(&record)).is_err() {
+        let text = render(&record);
+        if !matches!(try_print(&text), Ok(true)) {
+            hotspare_daemon::print(text); // Records a write error for the exit status.
             child.kill()?;
             return child.wait().map(|_| Exit::Done);
         }
