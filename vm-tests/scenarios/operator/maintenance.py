@@ -5,7 +5,7 @@ alpha.wait_for_unit("cluster-up.service")
 alpha.wait_until_succeeds("hotspare status")
 
 with subtest("its role moves, and every node says why nobody could take over"):
-    assert "alpha is out" in alpha.succeed("hotspare out")
+    assert "alpha is in maintenance" in alpha.succeed("hotspare out")
     beta.succeed("systemctl is-active cluster-up.service")
     for node in (alpha, beta):
         node.wait_until_succeeds("(hotspare status || true) | grep 'why    alpha: out for maintenance'")
@@ -14,7 +14,7 @@ with subtest("its role moves, and every node says why nobody could take over"):
     alpha.wait_until_succeeds("journalctl -b -o cat -u cluster-lease | grep 'out for maintenance'")
 
 with subtest("the other one can't go as well: there it stays as it was"):
-    assert "beta is not out" in beta.fail("hotspare out 2>&1")
+    assert "cannot put beta into maintenance" in beta.fail("hotspare out 2>&1")
     beta.succeed("systemctl is-active cluster-up.service; test ! -e /var/lib/hotspare/out")
 
 with subtest("it stays out after a reboot, and when the other one loses its power"):

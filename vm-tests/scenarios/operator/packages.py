@@ -25,11 +25,11 @@ def seen() -> dict:
 
 with subtest("what is in the way is said, and nothing changes"):
     status, said = alpha.execute("hotspare setup alpha beta witness --address 192.0.2.1/24 --unit nginx.service 2>&1", timeout=60)
-    assert status == 1 and "nothing has changed" in said and "192.0.2.1 already" in said, said
+    assert status == 1 and "no changes were made" in said and "192.0.2.1 is already" in said, said
     status, said = alpha.execute("hotspare setup alpha gamma witness --unit nginx.service 2>&1", timeout=60)
-    assert status == 1 and "gamma: ssh does not get there" in said, said
+    assert status == 1 and "gamma: ssh failed" in said, said
     said = alpha.succeed("hotspare setup alpha beta witness --address 192.0.2.100/24 --unit nginx.service --dry-run 2>&1", timeout=60)
-    assert "witness only votes" in said and "nginx.service stops on beta, and is restarted once on alpha" in said, said
+    assert "Witness: witness" in said and "nginx.service will stop on beta and restart once on alpha" in said, said
     for node in (alpha, beta, witness):
         node.fail(f"ls {FILE} /etc/hotspare/node.key")
 
@@ -77,7 +77,7 @@ with subtest("a changed file is in force everywhere, or nowhere"):
     still(beta)
     alpha.succeed(f"sed -i 's/^cluster .*/cluster \"other\"/' {FILE}")
     status, said = alpha.execute("hotspare push 2>&1", timeout=120)
-    assert status == 1 and "nothing has changed" in said and "another name" in said, said
+    assert status == 1 and "no changes were made" in said and "cluster name" in said, said
     beta.succeed(f"grep nginx {FILE}")
     alpha.succeed(f"sed -i 's/^cluster .*/cluster \"nginx\"/' {FILE}; hotspare push", timeout=120)
 

@@ -94,5 +94,5 @@ with subtest("the heartbeat tells a script what it hears"):
     t.assertEqual(alpha.succeed("busctl get-property org.hotspare.Lease1 /org/hotspare/Lease1/group/default org.hotspare.Lease1 Role").strip(), 's "primary"')
 
 with subtest("the journal explains itself"):
-    said = alpha.succeed("journalctl --update-catalog; hotspare events -x --group default")
+    said = alpha.succeed("hotspare events -x --group default")
     assert "A majority of the voters granted the lease" in said, said

@@ -99,7 +99,7 @@ with subtest("it ends when the service is up on the other node, and tells what i
 def fails(asked, moved):
     status, said = asked.execute("hotspare switchover 2>&1")
     t.assertEqual(status, 1, said)
-    assert re.search(f"{moved}, but default has not come up there: nginx.service .exit-code. .`journalctl -u nginx.service` on beta", said), said
+    assert re.search(f"{moved}, but default failed to start: nginx.service .exit-code.\nFor details, run on beta: journalctl -u nginx.service", said), said
     alpha.wait_until_succeeds("hotspare status --json | grep '\"role\": \"primary\"'")
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'standby: backing off for another'")
 

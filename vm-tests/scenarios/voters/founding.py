@@ -33,7 +33,7 @@ with subtest("other voters (hotspare-arbiter(8)): refused while it runs; after a
         node.succeed("echo 'voters \"alpha\"' >> /etc/hotspare/cluster.kdl; hotspare check")
     status, text = alpha.execute("hotspare apply 2>&1")
     t.assertEqual(status, 1, text)
-    assert "the voters would change from alpha, beta, witness to alpha" in text, text
+    assert "cannot change the voters from alpha, beta, witness to alpha" in text, text
     alpha.require_unit_state("cluster-primary.target")
     for node in (alpha, beta, witness):
         node.execute("systemctl stop cluster-primary.target cluster-standby.target")
