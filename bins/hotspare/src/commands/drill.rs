@@ -1,7 +1,7 @@
-//! `hotspare drill`: a fault on the live cluster, on purpose, while a client on another node asks the service.
+//! `hotspare drill`: inject a fault into the live cluster while a client on another node measures the outage.
 //!
 //! ```text
-//!  look, tell, ask --> client begins --> fault --> protected again --> client ends --> measured against the budget, kept
+//!  plan, confirm --> start client --> inject fault --> wait for OK --> stop client --> compare with budget, record
 //! ```
 
 mod history;
@@ -23,16 +23,18 @@ use plan::Plan;
 use std::io::IsTerminal;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// What the client sees before and after is part of the picture.
+/// How long the client samples before the fault and after recovery.
 const AROUND: Duration = Duration::from_secs(1);
-/// What was said of a node counts for 3.5 s: before that nobody knows that it is gone.
+/// Reports are valid for 3.5 s, so the status does not show a lost node any sooner.
 const STALE: Duration = Duration::from_secs(4);
 const LOOK: Duration = Duration::from_millis(250);
-/// Whoever has not taken over from a dead node by then won't.
+/// If no node has taken over from a dead primary by then, none will.
 const QUICK: Duration = Duration::from_secs(30);
 
+/// Runs a drill, or lists past drills.
+///
 /// # Errors
-/// If it can't begin. Nothing has happened then.
+/// Fails if the drill cannot start, in which case no fault was injected.
 pub fn drill(args: &Drill) -> Result<Exit, Failure> {
     let Some(what) = args.what else { return history::list(args.json) };
     let ended = run(what, args);
@@ -47,10 +49,10 @@ pub fn drill(args: &Drill) -> Result<Exit, Failure> {
     ended.map(|(exit, _)| exit)
 }
 
-/// How it ended, and the last word.
+/// Runs one drill and returns its exit status and summary.
 fn run(what: Fault, args: &Drill) -> Result<(Exit, String), Failure> {
     if !nix::unistd::geteuid().is_root() {
-        return Err(Failure::new(Exit::NoPerm, "only root may do this"));
+        return Err(Failure::new(Exit::NoPerm, "this command requires root"));
     }
     let known = Known::ask()?;
     let plan = Plan::make(&known, what, args)?;
@@ -64,14 +66,17 @@ fn run(what: Fault, args: &Drill) -> Result<(Exit, String), Failure> {
     }
     if !args.yes {
         if !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal() {
-            return Err(Failure::new(Exit::Usage, "nothing has happened: without a terminal to ask on it takes --yes"));
+            return Err(Failure::new(
+                Exit::Usage,
+                "drill not started: cannot ask for confirmation without a terminal\nPass --yes to confirm.",
+            ));
         }
-        confirm("Do this now?")?;
+        confirm("Start the drill?")?;
     }
     let kept = plan.carry_out()?;
     let written = kept.keep();
     if args.json {
-        print(format!("{}\n", serde_json::to_string_pretty(&kept).map_err(Exit::Software.why("cannot encode"))?));
+        print(format!("{}\n", serde_json::to_string_pretty(&kept).map_err(Exit::Software.why("cannot encode JSON"))?));
     } else {
         kept.story.iter().for_each(|story| print(format!("{story} (hotspare timeline)\n")));
         print(format!("{}\n", kept.sum()));
@@ -85,9 +90,10 @@ impl Plan<'_> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let asks = NodeRequest::Drill { act: DrillAction::Sample { client: self.client.clone() } };
         let mut client = remote::spawn(&self.asked_by, &asks).map_err(|error| error.into_failure(&self.asked_by))?;
-        if client.line() != "asks" {
-            let why = client.finish().err().map_or_else(|| "it does not ask".into(), |error| error.reason);
-            return Err(Failure::new(Exit::Unavailable, format!("nothing has happened: {}: {why}", self.asked_by)));
+        if client.line() != client::READY_TOKEN {
+            let why =
+                client.finish().err().map_or_else(|| "the test client did not start".into(), |error| error.reason);
+            return Err(Failure::new(Exit::Unavailable, format!("drill not started: {}: {why}", self.asked_by)));
         }
         std::thread::sleep(AROUND);
         let mut kept = Kept {
@@ -112,7 +118,7 @@ impl Plan<'_> {
         Ok(kept)
     }
 
-    /// The fault, until all is well again, with the story of the move, or of the longer one of two; or why it isn't.
+    /// Injects the fault and waits for recovery. Returns the timeline of the takeover, or of the longer of two.
     fn act(&self, kept: &mut Kept) -> Result<Option<Story>, String> {
         eprintln!("hotspare: {}", self.event);
         self.have(self.act.clone())?;
@@ -124,7 +130,7 @@ impl Plan<'_> {
         }
         let mut stories = vec![self.story()];
         if self.returns {
-            eprintln!("hotspare: {} goes back to {}", kept.group, self.leader);
+            eprintln!("hotspare: switching {} back to {}", kept.group, self.leader);
             self.have(self.act.clone())?;
             self.settle(&kept.to, true, Duration::ZERO, self.most)?;
             stories.push(self.story());
@@ -132,17 +138,17 @@ impl Plan<'_> {
         Ok(stories.into_iter().flatten().max_by_key(|story| story.out_ms))
     }
 
-    /// The last move, by the journals of all nodes.
+    /// Returns the timeline of the last takeover.
     fn story(&self) -> Option<Story> {
         timeline::gather(self.config, self.group, None)
     }
 
-    /// What the outage consisted of. No journal says when a cable was pulled: the client knows.
+    /// Splits the outage that the client measured into its phases.
     fn parts(&self, story: &Story, outage_ms: u64) -> String {
         match story.start_ms() {
             Some(start) if self.what != Fault::Switchover => {
                 let (lead, start) = (seconds(outage_ms.saturating_sub(start)), seconds(start));
-                format!("{lead} until {} could lead, {start} until everything was up", story.to)
+                format!("{lead} until {} acquired the lease, {start} to start the group", story.to)
             }
             _ => story.sum(),
         }
@@ -153,13 +159,13 @@ impl Plan<'_> {
         done.map_err(|error| format!("{}: {}", self.leader, error.reason))
     }
 
-    /// Waits until the group is protected again, with `from` in its place; says who leads then.
+    /// Waits until the group is OK and `from` is eligible again, and returns the primary.
     fn settle(&self, from: &str, moves: bool, least: Duration, most: Duration) -> Result<String, String> {
         let (began, mut moved) = (Instant::now(), !moves);
         loop {
             let seen = self.look();
             moved |= seen.as_ref().and_then(|seen| seen.leader.as_ref()).is_some_and(|leader| leader != from);
-            // A machine that boots within its own lease goes on leading.
+            // A node that reboots within its own lease remains primary.
             moved |= self.what == Fault::Power && began.elapsed() > QUICK;
             if let Some(Seen { leader: Some(leader), protected: true, able, .. }) = &seen
                 && moved
@@ -170,7 +176,7 @@ impl Plan<'_> {
             }
             if began.elapsed() > most {
                 let said = seen.map_or_else(|| "hotspare status".into(), |seen| seen.said);
-                let what = if moved { "is not protected again" } else { "has not moved" };
+                let what = if moved { "has not returned to OK" } else { "has not failed over" };
                 return Err(format!(
                     "{} {what} after {}: {said}",
                     self.group.name,
@@ -181,7 +187,7 @@ impl Plan<'_> {
         }
     }
 
-    /// What this node knows of the group now; nothing, while its daemons don't answer.
+    /// Returns the current state of the group, or `None` while the local daemons do not respond.
     fn look(&self) -> Option<Seen> {
         let known = Known::ask().ok()?;
         let facts = known.facts();
@@ -196,27 +202,27 @@ impl Plan<'_> {
         })
     }
 
-    /// What the client has seen, against what is allowed.
+    /// Collects the client's measurement and compares it with the allowed outage.
     fn judge(&self, kept: &mut Kept, client: remote::PendingCall) {
         let text = client.finish().map_err(|error| error.reason).and_then(|reply| match reply {
             NodeReply::Text { text } => serde_json::from_str::<client::Seen>(&text).map_err(|error| error.to_string()),
-            other => Err(format!("unexpected answer {other:?}")),
+            other => Err(format!("unexpected reply {other:?}")),
         });
         match text {
             Ok(seen) => (kept.asked, kept.failed, kept.outage_ms) = (seen.asked, seen.failed, seen.outage_ms),
             Err(why) => {
-                kept.why.get_or_insert(format!("what {} saw is lost: {why}", self.asked_by));
+                kept.why.get_or_insert(format!("cannot collect the measurement from {}: {why}", self.asked_by));
             }
         }
         kept.passed = kept.why.is_none() && kept.outage_ms <= kept.allowed_ms;
     }
 }
 
-/// The group, as this node sees it.
+/// The group's progress towards recovery.
 struct Seen {
     leader: Option<String>,
     protected: bool,
-    /// Those that lead or could.
+    /// The primary and the eligible standbys.
     able: Vec<String>,
     said: String,
 }

@@ -1,4 +1,4 @@
-//! `hotspare metrics`: the facts of `hotspare status` for Prometheus and its like, as OpenMetrics.
+//! `hotspare metrics`: export the cluster status in OpenMetrics format.
 
 use crate::state::assessment::{Facts, Links};
 use crate::state::snapshot::{Known, links};
@@ -11,22 +11,22 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-/// Bytes of a request.
+/// Maximum size of an HTTP request in bytes.
 const REQUEST_MAX: u64 = 8192;
 
-/// `http`: standard input is a connection of somebody who asks by HTTP (hotspare-metrics.socket).
+/// Prints the metrics. With `http`, standard input and output are a connection from hotspare-metrics.socket.
 pub fn metrics(http: bool) -> Result<Exit, Failure> {
     if http {
         let mut lines = BufReader::new(std::io::stdin().lock().take(REQUEST_MAX)).lines();
         while lines.next().and_then(Result::ok).is_some_and(|line| !line.is_empty()) {}
     }
     let known = Known::ask();
-    // Unknown where nobody looks.
+    // The metric is omitted if hotspare-health.service is not running.
     let health = read(Path::new(FOUND)).ok();
     let health = health.map(|found| found.iter().map(|finding| finding.grade).max().unwrap_or_default());
     let text = known
         .as_ref()
-        .map(|known| render(&known.config, &known.me, (&known.facts(), &links()), health, SystemTime::now()));
+        .map(|known| render(&known.config, &known.me, &known.facts(), &links(), health, SystemTime::now()));
     match (http, text) {
         (false, text) => print(text.map_err(|failure| Failure::new(failure.exit, &failure.message))?),
         (true, Ok(text)) => respond("200 OK", "application/openmetrics-text; version=1.0.0; charset=utf-8", &text),
@@ -35,7 +35,7 @@ pub fn metrics(http: bool) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// As it is: what people read has no carriage returns. Whoever has hung up needs no answer.
+/// Writes an HTTP response, bypassing `print`, which escapes carriage returns. A closed connection is ignored.
 fn respond(status: &str, kind: &str, body: &str) {
     let length = body.len();
     let head =
@@ -43,7 +43,7 @@ fn respond(status: &str, kind: &str, body: &str) {
     let _ = std::io::stdout().write_all((head + body).as_bytes());
 }
 
-/// One kind of figure.
+/// A writer for the samples of one gauge.
 struct Gauge<'a> {
     text: &'a mut String,
     name: &'static str,
@@ -56,7 +56,7 @@ impl<'a> Gauge<'a> {
     }
 
     fn line(&mut self, labels: &[(&str, &str)], value: f64) {
-        // What the terminal would not get as it is comes first: its backslashes count as well.
+        // Escape control characters first, because the resulting backslashes need escaping too.
         let quoted = |text: &str| plain(text, false).replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
         let labels: Vec<_> = labels.iter().map(|(name, text)| format!("{name}=\"{}\"", quoted(text))).collect();
         let _ = writeln!(self.text, "hotspare_{}{{{}}} {value}", self.name, labels.join(","));
@@ -66,20 +66,20 @@ impl<'a> Gauge<'a> {
 fn render(
     config: &Config,
     me: &str,
-    (facts, links): (&[Facts], &[Links]),
+    facts: &[Facts],
+    links: &[Links],
     health: Option<Grade>,
     now: SystemTime,
 ) -> String {
     let (mut text, cluster) = (String::new(), ("cluster", config.cluster.as_str()));
-    let mut gauge =
-        Gauge::new(&mut text, "grade", "0: runs and is protected; 1: runs with less protection; 2: does not run");
+    let mut gauge = Gauge::new(&mut text, "grade", "Group status: 0 OK, 1 degraded, 2 down");
     for group in facts {
         let grade = group.answer(config, me, &|_| String::new()).grade;
         gauge.line(&[cluster, ("group", &group.group.name)], f64::from(grade as u8));
     }
     for (name, condition, help) in [
-        ("leads", Condition::Leads, "1: the group runs on this node"),
-        ("ready", Condition::Ready, "1: this node can take over"),
+        ("leads", Condition::Leads, "1 if the node is the primary of the group"),
+        ("ready", Condition::Ready, "1 if the node is an eligible standby"),
     ] {
         let mut gauge = Gauge::new(&mut text, name, help);
         for group in facts {
@@ -90,30 +90,34 @@ fn render(
         }
     }
     let leader = |group: &Facts| group.leader().cloned();
-    let mut gauge = Gauge::new(&mut text, "voter_answers", "1: this voter answers the node that leads");
+    let mut gauge = Gauge::new(&mut text, "voter_answers", "1 if the voter is reachable from the primary");
     if let Some(voters) = facts.iter().filter_map(leader).find_map(|seen| seen.voters) {
         for voter in &config.voters {
             gauge.line(&[cluster, ("node", voter)], f64::from(u8::from(voters.contains(voter))));
         }
     }
-    let mut gauge = Gauge::new(&mut text, "links_silent", "ways to this node over which nothing is heard here");
+    let mut gauge = Gauge::new(&mut text, "links_silent", "Number of links to the node that carry no heartbeats");
     for links in links {
         gauge.line(&[cluster, ("node", &links.node)], f64::from(u32::try_from(links.silent.len()).unwrap_or(u32::MAX)));
     }
     let moves: Vec<_> =
         facts.iter().filter_map(|group| Some((group.group.name.clone(), leader(group)?.moved?))).collect();
-    let mut gauge = Gauge::new(&mut text, "last_move_timestamp_seconds", "when the group came to the node that leads");
+    let mut gauge = Gauge::new(&mut text, "last_move_timestamp_seconds", "Time of the last failover or switchover");
     for (group, moved) in &moves {
         let at = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let at = at.saturating_sub(Duration::from_millis(moved.ms)).as_secs();
         gauge.line(&[cluster, ("group", group)], Duration::from_secs(at).as_secs_f64());
     }
-    let mut gauge = Gauge::new(&mut text, "last_outage_seconds", "for how long nobody led then, at most");
+    let mut gauge = Gauge::new(
+        &mut text,
+        "last_outage_seconds",
+        "Upper bound of the outage during the last failover or switchover",
+    );
     for (group, moved) in &moves {
         gauge.line(&[cluster, ("group", group)], Duration::from_millis(moved.out_ms).as_secs_f64());
     }
     if let Some(health) = health {
-        let help = "what hotspare health says on this node: 0 nothing, 1 a warning, 2 something bad";
+        let help = "Result of hotspare health: 0 healthy, 1 warning, 2 critical";
         Gauge::new(&mut text, "health", help).line(&[cluster, ("node", me)], f64::from(health as u8));
     }
     text + "# EOF\n"
@@ -125,7 +129,7 @@ mod tests {
     use crate::state::assessment::{Moved, Seen};
 
     #[test]
-    fn figures_are_one_for_each_group_and_node() {
+    fn exports_one_sample_per_group_and_node() {
         let config = Config::parse("three-node.kdl", include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
         let voters = Some(vec!["alpha".to_owned(), "beta".to_owned()]);
         let moved = Some(Moved { from: "beta".into(), ms: 60_000, out_ms: 900 });
@@ -143,7 +147,8 @@ mod tests {
         let text = render(
             &config,
             "alpha",
-            (&[facts], &[links]),
+            &[facts],
+            &[links],
             Some(Grade::Bad),
             SystemTime::UNIX_EPOCH + Duration::from_secs(100),
         );
@@ -167,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_things_are_called_a_figure_is_one_line_that_can_be_read() {
+    fn label_values_are_escaped() {
         crate::escaping_tests::samples::awkward(2, |words| {
             let mut text = String::new();
             Gauge { text: &mut text, name: "x" }.line(&[("cluster", &words[0]), ("node", &words[1])], 1.0);

@@ -1,7 +1,7 @@
-//! `hotspare notify`: somebody is told, by a program or a unit of his own, when a group has moved, is down, has less protection, or is well again.
+//! `hotspare notify`: run the user's hook when a group changes primary, goes down, degrades or recovers.
 //!
-//! It runs on every node and each sees the same; the first one in the file that is alive tells. That all is well again is told by whoever told of the
-//! trouble: one that was off itself knows of none.
+//! It runs on every node, and the first reachable node in the configuration sends the notification. A recovery is sent
+//! by the node that sent the alert, because a node that was down has not seen the problem.
 
 use crate::args::Notify;
 use crate::local::hook::{Hook, News};
@@ -13,23 +13,23 @@ use hotspare_daemon::{Exit, Failure, clock, whole};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A move takes a second or two, and is no outage worth a mail of its own.
+/// How long a grade must persist. The brief outage of a failover does not need its own notification.
 const STEADY: Duration = Duration::from_secs(10);
 
-/// What is told, and what the program gets to know.
+/// A change that is worth a notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Told {
     event: &'static str,
     from: String,
 }
 
-/// What was told of a group last, and what is seen of it now.
+/// The last notified state of a group, and the grade that is currently observed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Watched {
     grade: Grade,
     leader: String,
     seen: Option<(Grade, Stamp)>,
-    /// This node told of the trouble.
+    /// Whether this node sent the open alert.
     mine: bool,
 }
 
@@ -60,7 +60,7 @@ impl Watched {
         told
     }
 
-    /// Whether this node tells of `event`, if it `would`.
+    /// Returns whether this node sends `event`, given whether it is the elected sender.
     fn tells(&mut self, event: &str, would: bool) -> bool {
         match event {
             "back" => std::mem::take(&mut self.mine),
@@ -72,7 +72,7 @@ impl Watched {
         }
     }
 
-    /// As it survives a restart; not a reboot, since others have told of what was meanwhile.
+    /// Serialises the state. It survives a restart but not a reboot, during which other nodes notify.
     fn line(&self) -> String {
         format!("{} {} {}", self.grade as u8, u8::from(self.mine), self.leader)
     }
@@ -90,7 +90,7 @@ impl Watched {
     }
 }
 
-/// Runs until it is ended; with `test`, tells once that this is a test.
+/// Watches all groups until stopped, or sends one test notification.
 pub fn notify(args: &Notify) -> Result<Exit, Failure> {
     let hook = args.unit.as_deref().map_or(Hook::Program, Hook::Unit);
     hook.is_there()?;
@@ -101,7 +101,7 @@ pub fn notify(args: &Notify) -> Result<Exit, Failure> {
     }
     let mut groups: BTreeMap<String, Watched> = BTreeMap::new();
     loop {
-        // A daemon that restarts is back in a moment.
+        // Skip this round if the daemons are restarting.
         if let Ok(known) = Known::ask() {
             look(&known, hook, &args.on, &mut groups);
         }
@@ -109,7 +109,7 @@ pub fn notify(args: &Notify) -> Result<Exit, Failure> {
     }
 }
 
-/// `on`: the events that are wanted, if not all are.
+/// Checks every group once. `on` lists the events to send, or is empty for all.
 fn look(known: &Known, hook: Hook, on: &[String], groups: &mut BTreeMap<String, Watched>) {
     let (folder, cluster) = (hook.folder(), &known.config.cluster);
     let facts = known.facts();
@@ -122,25 +122,25 @@ fn look(known: &Known, hook: Hook, on: &[String], groups: &mut BTreeMap<String, 
         let watched = groups.entry(name.clone()).or_insert_with(recall);
         let before = watched.line();
         for told in watched.look(clock::now(), answer.grade, leader) {
-            // Of a move the one tells that leads: another one may not know yet who is gone.
+            // The new primary reports a takeover, because other nodes may not have noticed the failure yet.
             let tells = if told.event == "moved" { leader == Some(known.me.as_str()) } else { tells };
             let (event, node, text) = (told.event, leader.unwrap_or_default(), &answer.text());
             if watched.tells(event, tells)
                 && (on.is_empty() || on.iter().any(|wanted| wanted == event))
                 && let Err(why) = hook.run(&News { event, cluster, group: name, node, from: &told.from, text })
             {
-                eprintln!("{name}: nobody was told \"{}\": {why}", told.event);
+                eprintln!("{name}: cannot send the \"{}\" notification: {why}", told.event);
             }
         }
         if watched.line() != before
             && let Err(error) = whole::write(&path, watched.line().as_bytes(), 0o644)
         {
-            eprintln!("cannot write {}: {error}; after a restart something may be told twice", path.display());
+            eprintln!("cannot write {}: {error}; a restart may repeat a notification", path.display());
         }
     }
 }
 
-/// The first node that is alive as far as this one sees: a candidate, or else a voter.
+/// Returns the first reachable candidate, or else the first reachable voter.
 fn teller<'a>(config: &'a Config, me: &str, facts: &[Facts]) -> Option<&'a str> {
     let seen = || facts.iter().flat_map(|group| &group.seen);
     let speaks = |name: &str| seen().any(|seen| seen.name == name && seen.condition.is_some());
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_move_is_told_at_once_and_what_lasts_once() {
+    fn takeovers_are_immediate_and_grades_are_debounced() {
         let mut watched = Watched::default();
         let mut look = |second, grade, leader| {
             let told = watched.look(at(second), grade, leader);
@@ -177,12 +177,12 @@ mod tests {
         assert_eq!(look(52, Grade::Protected, Some("beta")), "", "it has not moved");
         assert_eq!(look(62, Grade::Protected, Some("beta")), "back ");
         assert_eq!(Watched::of(&watched.line()).line(), "0 0 beta");
-        assert!(!watched.tells("back", true), "another node told of the trouble");
+        assert!(!watched.tells("back", true), "another node sent the alert");
         assert!(watched.tells("down", true) && watched.tells("back", false) && !watched.tells("back", true));
     }
 
     #[test]
-    fn one_node_tells() {
+    fn all_nodes_elect_the_same_sender() {
         let config = Config::parse("three-node.kdl", include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
         let tells = |me: &str, alpha, beta| {
             let seen = |name: &str, condition| Seen { name: name.into(), condition, ..Seen::default() };

@@ -19,18 +19,18 @@ use std::io::IsTerminal;
 use std::path::Path;
 
 pub fn show_status(json: bool, verbose: bool) -> Result<Exit, Failure> {
-    // Scripts have read JSON on a machine that only votes since the first release, with and without --json.
-    // One that votes in other clusters alone has no file of its own.
+    // On a witness, piped output has been JSON since the first release, even without --json.
+    // A machine that votes only in other clusters has no configuration of its own.
     let ours = node::config().is_some();
     if ours && !json && !verbose && (std::io::stdout().is_terminal() || !node::is_witness()) {
         return snapshot::show();
     }
     let shown = show_details(json, verbose)?;
-    // Whoever asks for JSON judges by that.
+    // With --json, the grade is in the output and not in the exit status.
     Ok(if ours && verbose && !json { snapshot::exit(snapshot::look()?.0) } else { shown })
 }
 
-/// What an arbiter says, with what `hotspare status` says to people.
+/// Adds the assessments and notes to the arbiter's JSON status.
 fn with_answers(said: String) -> String {
     let (Ok(mut clusters), Some(config)) = (serde_json::from_str::<serde_json::Value>(&said), node::config()) else {
         return said;
@@ -44,7 +44,7 @@ fn with_answers(said: String) -> String {
     format!("{clusters}\n")
 }
 
-/// A machine that only votes has no lease client; its arbiter says what it knows.
+/// Shows the arbiter's status, for a node without a lease client.
 fn show_votes(json: bool, verbose: bool) -> Result<Exit, Failure> {
     let said = arbiter_status()?;
     let terminal = std::io::stdout().is_terminal();
@@ -52,7 +52,7 @@ fn show_votes(json: bool, verbose: bool) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// The keys of the first release come first, in their order: scripts may look for them with grep.
+/// The output of `--json`. The keys of the first release keep their order, because scripts may grep for them.
 #[derive(serde::Serialize)]
 struct Told<'a> {
     #[serde(flatten)]
@@ -62,25 +62,25 @@ struct Told<'a> {
 }
 
 fn show_details(json: bool, verbose: bool) -> Result<Exit, Failure> {
-    // Whoever may not look is told so when he asks.
+    // A permission error is reported by the request itself.
     let votes = Path::new(hotspare_local::ARBITER).try_exists().unwrap_or(true);
     if !Path::new(hotspare_local::LEASED).exists() && (votes || node::is_witness()) {
         let shown = show_votes(json, verbose)?;
         return node::missing_leased_message().map_or(Ok(shown), |why| Err(Failure::new(Exit::Unavailable, why)));
     }
     let asked = call(&ControlRequest::Status);
-    // A lease client that died leaves its socket; the arbiter knows all that `hotspare status` tells people then.
+    // A crashed lease client leaves its socket behind. The arbiter can still provide the assessments.
     if json && asked.as_ref().is_err_and(|failure| failure.exit == Exit::Unavailable) {
         let _ = show_votes(json, verbose);
     }
     let status = match asked? {
         ControlReply::Status(status) => status,
-        other => return Err(Failure::new(Exit::Protocol, format!("unexpected answer {other:?}"))),
+        other => return Err(Failure::new(Exit::Protocol, format!("unexpected reply {other:?}"))),
     };
     if json {
         let (answers, notes) = snapshot::told();
         let told = Told { status: &status, answers, notes };
-        print(format!("{}\n", serde_json::to_string_pretty(&told).map_err(Exit::Software.why("cannot encode"))?));
+        print(format!("{}\n", serde_json::to_string_pretty(&told).map_err(Exit::Software.why("cannot encode JSON"))?));
     } else {
         let dogs = Watchdog::all(Path::new(watchdog::FOLDER));
         print(verbose::render(

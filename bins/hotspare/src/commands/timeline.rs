@@ -8,20 +8,22 @@ mod list;
 
 pub use list::list;
 
-/// Shows the last move of `group`, or that to `epoch`.
+/// Shows the takeover of `group` in `epoch`, or the last one.
 pub fn show(group: &str, epoch: Option<u64>, json: bool, html: Option<&Path>) -> Result<Exit, Failure> {
     let (config, of) = find(group)?;
     let Some(story) = gather(&config, &of, epoch) else {
-        let why = format!("{group} has not moved, as far as these journals know (hotspare timeline {group} --list)");
+        let why = format!(
+            "the journals contain no failover or switchover of {group}\nList the recorded history with: hotspare timeline {group} --list"
+        );
         return Err(Failure::new(Exit::No, why));
     };
     if let Some(path) = html {
         let failed = Exit::CantCreate.why(format!("cannot write {}", path.display()));
-        // Not put in its place, as state is: that may be /dev/stdout, or a pipe.
+        // Do not replace the file atomically: the path may be /dev/stdout or a pipe.
         std::fs::write(path, page::render(&story)).map_err(failed)?;
     }
     if json {
-        print(format!("{}\n", serde_json::to_string_pretty(&story).map_err(Exit::Software.why("cannot encode"))?));
+        print(format!("{}\n", serde_json::to_string_pretty(&story).map_err(Exit::Software.why("cannot encode JSON"))?));
     } else {
         print(story.text());
     }

@@ -5,7 +5,7 @@ use crate::state::forecast::of_group;
 use crate::state::snapshot::Known;
 use hotspare_daemon::{Exit, Failure, print};
 
-/// Says for each group what `event` would do. Changes nothing.
+/// Prints the predicted effect of `event` on each group.
 pub fn what_if(event: &WhatIf) -> Result<Exit, Failure> {
     let known = Known::ask()?;
     let named: &[String] = match event {
@@ -16,7 +16,7 @@ pub fn what_if(event: &WhatIf) -> Result<Exit, Failure> {
         let all: Vec<_> = known.config.nodes.iter().map(|node| node.name.as_str()).collect();
         return Err(Failure::new(
             Exit::Usage,
-            format!("there is no node \"{unknown}\" (these are: {})", all.join(", ")),
+            format!("unknown node \"{unknown}\" (configured nodes: {})", all.join(", ")),
         ));
     }
     if let WhatIf::Fails { group } | WhatIf::Switchover { group } = event

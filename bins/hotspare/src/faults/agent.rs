@@ -1,4 +1,4 @@
-//! What a node does for a drill that runs on any of them: the one that leads has the fault, another one is the client.
+//! Executes drill requests on a node. The primary injects the fault, and another node runs the test client.
 
 use super::{client, inject};
 use crate::change::switchover;
@@ -15,24 +15,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// A client whose drill never comes to an end goes home.
+/// Time limit for the test client, in case the drill never stops it.
 const MOST: Duration = Duration::from_secs(30 * 60);
 
-/// What the leading node says of itself.
+/// Information about the primary that is needed to plan a drill.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Host {
     /// How long the group's own units took to start.
     pub start_ms: u64,
-    /// Where its services listen.
+    /// The TCP port that the group's services listen on.
     pub port: Option<u16>,
-    /// Disks that somebody unlocks at boot.
+    /// Whether a disk needs a passphrase at boot.
     pub locked: bool,
-    /// Why its links can't be cut.
+    /// The reason why a link fault cannot be injected, if any.
     pub uncut: Option<String>,
 }
 
 pub fn carry_out(act: DrillAction) -> Result<NodeReply, Failure> {
-    let unknown = || Failure::new(Exit::Config, "there is no configuration in force that this node is in");
+    let unknown = || Failure::new(Exit::Config, "this node or group is not in the active configuration");
     let (config, me) = node::config_and_name().ok_or_else(unknown)?;
     let text = |value: String| NodeReply::Text { text: value };
     match act {
@@ -46,7 +46,7 @@ pub fn carry_out(act: DrillAction) -> Result<NodeReply, Failure> {
         }
         DrillAction::Sample { client } => {
             let client = client::parse(&client)?;
-            say!("asks");
+            say!("{}", client::READY_TOKEN);
             Ok(text(serde_json::to_string(&client::sample(&client, ended())).expect("plain data")))
         }
         DrillAction::Switchover { group } => switchover::switchover(group, None).map(|_| NodeReply::Done),
@@ -60,21 +60,28 @@ pub fn carry_out(act: DrillAction) -> Result<NodeReply, Failure> {
         DrillAction::Disk { group, seconds } => {
             for volume in &config.group(&group).ok_or_else(unknown)?.volumes {
                 let why = || {
-                    Failure::new(Exit::No, format!("the disk of {} can't be stalled: does its copy run?", volume.name))
+                    Failure::new(
+                        Exit::No,
+                        format!(
+                            "cannot stall the disk of {0}\nCheck: systemctl status hotspare-replicate@{0}",
+                            volume.name
+                        ),
+                    )
                 };
                 output("hotspare-replicate", &["stall", &volume.name, &seconds.to_string()]).ok_or_else(why)?;
             }
             Ok(NodeReply::Done)
         }
         DrillAction::Daemon => {
-            output("systemctl", &["kill", "--signal=KILL", "hotspare-leased.service"])
-                .ok_or_else(|| Failure::new(Exit::No, "hotspare-leased.service can't be killed: does it run?"))?;
+            output("systemctl", &["kill", "--signal=KILL", "hotspare-leased.service"]).ok_or_else(|| {
+                Failure::new(Exit::No, "cannot kill hotspare-leased.service\nCheck: systemctl status hotspare-leased")
+            })?;
             Ok(NodeReply::Done)
         }
     }
 }
 
-/// Whether the other end of standard input has gone, or the time is over.
+/// Returns a predicate that becomes true when standard input closes or the time limit expires.
 fn ended() -> impl Fn() -> bool {
     let (gone, began) = (Arc::new(AtomicBool::new(false)), Instant::now());
     let seen = gone.clone();
@@ -96,7 +103,7 @@ fn look(config: &Config, me: &str, group: &Group) -> Host {
     }
 }
 
-/// From the beginning of its last start to the end.
+/// Returns the duration of the unit's last start.
 fn start_ms(unit: &str) -> Option<u64> {
     let times = ["--property=InactiveExitTimestampMonotonic", "--property=ActiveEnterTimestampMonotonic"];
     let said = output("systemctl", &["show", times[0], times[1], "--", unit])?;
@@ -105,7 +112,7 @@ fn start_ms(unit: &str) -> Option<u64> {
     Some(up.saturating_sub(began) / 1000)
 }
 
-/// A line of crypttab(5) without a key of its own waits for somebody who types.
+/// Returns whether a crypttab(5) entry prompts for a passphrase at boot.
 fn asks_at_boot(crypttab: &str) -> bool {
     let lines = crypttab.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     lines.map(|line| line.split_whitespace().collect::<Vec<_>>()).any(|words| {
@@ -116,7 +123,7 @@ fn asks_at_boot(crypttab: &str) -> bool {
     })
 }
 
-/// The lowest TCP port on which a process of these units listens for others.
+/// Returns the lowest non-loopback TCP port that a process of `units` listens on.
 fn port(units: &[String]) -> Option<u16> {
     let groups = units
         .iter()
@@ -126,7 +133,7 @@ fn port(units: &[String]) -> Option<u16> {
     listens(&output("ss", &["-Htlnp"])?, &processes)
 }
 
-/// Those in a control group and below it.
+/// Returns the PIDs in a control group and its descendants.
 fn processes(folder: &Path) -> Vec<String> {
     let own = std::fs::read_to_string(folder.join("cgroup.procs")).unwrap_or_default();
     let below = std::fs::read_dir(folder)
@@ -154,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_port_is_one_of_the_services_own_that_others_reach() {
+    fn picks_the_lowest_public_port_of_the_service() {
         let said = "\
 LISTEN 0 511 0.0.0.0:443 0.0.0.0:* users:((\"nginx\",pid=12,fd=6),(\"nginx\",pid=11,fd=6))
 LISTEN 0 511 [::]:80 [::]:* users:((\"nginx\",pid=12,fd=7))
@@ -166,7 +173,7 @@ LISTEN 0 511 127.0.0.1:25 0.0.0.0:* users:((\"nginx\",pid=12,fd=9))
     }
 
     #[test]
-    fn a_disk_that_waits_for_a_passphrase_is_told() {
+    fn detects_disks_that_need_a_passphrase() {
         assert!(asks_at_boot("# name device key\nroot UUID=ab none luks,discard\n") && asks_at_boot("data /dev/sdb\n"));
         assert!(
             !asks_at_boot("root UUID=ab none tpm2-device=auto\ndata /dev/sdb /etc/keys/data luks\n")

@@ -1,4 +1,4 @@
-//! The client of a drill: asks the service again and again from another machine, and says how long nobody answered.
+//! The test client of a drill, which polls the service from another node and measures the longest outage.
 
 use hotspare_config::{Group, ProbeKind};
 use hotspare_daemon::{Exit, Failure};
@@ -8,19 +8,21 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// From one question to the next. Many may be under way.
+/// The line that the test client prints once it is running. It is part of the protocol between nodes.
+pub const READY_TOKEN: &str = "asks";
+/// Time between requests. Requests may overlap.
 const EVERY: Duration = Duration::from_millis(15);
-/// An answer that takes longer is none.
+/// Time after which a request counts as failed.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// What was seen of the service.
+/// The test client's measurement.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seen {
     pub asked: u64,
     pub failed: u64,
-    /// The longest time without a good answer.
+    /// The longest interval without a successful response.
     pub outage_ms: u64,
-    /// What was wrong first.
+    /// The first error.
     pub why: String,
 }
 
@@ -43,7 +45,7 @@ impl Tally {
         }
     }
 
-    /// Answers may overtake each other.
+    /// Records the interval since the last success. Responses may arrive out of order.
     fn gap(&mut self, at: Instant) {
         let gap = at.saturating_duration_since(self.good).as_millis();
         self.seen.outage_ms = self.seen.outage_ms.max(u64::try_from(gap).unwrap_or(u64::MAX));
@@ -51,7 +53,7 @@ impl Tally {
     }
 }
 
-/// What a client asks: an http:// address, an address and port to connect to, or an address to ping.
+/// Parses a target: a URL, an address and port to connect to, or an address to ping.
 pub fn parse(text: &str) -> Result<Kind, Failure> {
     if text.starts_with("http://") {
         return Ok(Kind::Http { url: text.into() });
@@ -59,14 +61,12 @@ pub fn parse(text: &str) -> Result<Kind, Failure> {
     let address = || text.parse::<SocketAddr>().map(|address| Kind::Tcp { address });
     let ping = |_| text.parse::<IpAddr>().map(|address| Kind::Ping { address });
     address().or_else(ping).map_err(|_| {
-        let why = format!(
-            "--client {text}: this is neither an http:// address nor an address and port, for example 192.0.2.10:443"
-        );
+        let why = format!("invalid --client {text}: expected a URL, or an address and port such as 192.0.2.10:443");
         Failure::new(Exit::Usage, why)
     })
 }
 
-/// What clients of `group` ask, by its address: what its probes ask, or else the `port` on which its services listen.
+/// Derives a target on the group's address from its probes, or else from the `port` that its services listen on.
 pub fn of(group: &Group, port: Option<u16>) -> Option<String> {
     let address = group.addresses.first()?.net.ip();
     let probed = group.probes.iter().find_map(|probe| match &probe.kind {
@@ -83,12 +83,12 @@ pub fn of(group: &Group, port: Option<u16>) -> Option<String> {
     probed.or_else(listens).or_else(|| Some(address.to_string()))
 }
 
-/// One question.
+/// Sends one request.
 pub fn once(client: &Kind) -> Result<(), String> {
     hotspare_probe::ask(client, PATIENCE)
 }
 
-/// Asks until `over`.
+/// Polls the target until `over` returns true.
 pub fn sample(client: &Kind, mut over: impl FnMut() -> bool) -> Seen {
     let tally = Arc::new(Mutex::new(Tally { seen: Seen::default(), good: Instant::now() }));
     let mut next = Instant::now();
@@ -98,7 +98,7 @@ pub fn sample(client: &Kind, mut over: impl FnMut() -> bool) -> Seen {
             let answer = once(&client);
             shared.lock().unwrap_or_else(PoisonError::into_inner).note(Instant::now(), answer);
         };
-        // A machine that can start no thread now asks the next time.
+        // If no thread can be started, skip this sample.
         let _ = std::thread::Builder::new().spawn(ask);
         next = (next + EVERY).max(Instant::now());
         std::thread::sleep(next.saturating_duration_since(Instant::now()));
@@ -115,7 +115,7 @@ mod tests {
     use std::net::TcpListener;
 
     #[test]
-    fn the_outage_is_the_longest_time_without_a_good_answer() {
+    fn outage_is_the_longest_gap_between_successes() {
         let began = Instant::now();
         let at = |ms| began + Duration::from_millis(ms);
         let mut tally = Tally { seen: Seen::default(), good: began };
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_that_ends_is_missed() {
+    fn measures_a_service_that_stops() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let client = parse(&listener.local_addr().unwrap().to_string()).unwrap();
         assert_eq!(once(&client), Ok(()));
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_asks_what_the_probes_ask_at_the_address_of_the_group() {
+    fn default_target_is_the_probe_on_the_floating_address() {
         let text = include_str!("../../../../kdl-examples/three-node.kdl");
         let with = |probe: &str| {
             let text = text.replace("probe \"http\" \"http://127.0.0.1/\" fall=3", probe);

@@ -1,5 +1,5 @@
-//! The faults of a drill, on the node that has them. Each is a unit of its own, begins when whoever asked for it has his answer, and heals when its
-//! time is over or its process has gone, whatever becomes of the command, of ssh and of the daemons.
+//! Injects drill faults. Each runs as a transient unit, which reverts the fault when it times out or exits, regardless
+//! of the command, the SSH connection and the daemons.
 
 use crate::checks::host;
 use crate::local::process::output;
@@ -10,35 +10,35 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 pub const UNIT: &str = "hotspare-drill-fault";
-/// The answer is on its way for so long.
+/// Delay before the fault, so that the reply can reach the caller.
 const AHEAD: Duration = Duration::from_millis(500);
-/// What drops every packet, before and after all other rules.
+/// The nftables table that drops all packets.
 const TABLE: &str = "hotspare_drill";
 
-/// Starts `hotspare node WORDS` as a unit that is over after `seconds` at the latest, and then heals what it did.
+/// Starts `hotspare node ARGUMENTS` as a transient unit that reverts the fault after `seconds` at the latest.
 pub fn begin(words: &[&str], seconds: u64) -> Result<(), Failure> {
     let own = std::env::current_exe().map_err(Exit::OsErr.why("cannot find this program"))?;
     let own = own.display().to_string();
     let mut command = Command::new("systemd-run");
-    command.args(["--quiet", "--collect", &format!("--unit={UNIT}"), "--description=A fault for hotspare drill"]);
+    command.args(["--quiet", "--collect", &format!("--unit={UNIT}"), "--description=hotspare drill fault"]);
     command.arg(format!("--property=RuntimeMaxSec={}", seconds + 5));
     let heal = [&own, "node", "heal"].into_iter().chain(words.iter().copied()).map(hotspare_generator::text::word);
     command.arg(format!("--property=ExecStopPost={}", heal.collect::<Vec<_>>().join(" ")));
     let done = command.args(["--", &own, "node"]).args(words).output();
     let done = done.map_err(Exit::Unavailable.why("cannot run systemd-run"))?;
     let said = String::from_utf8_lossy(&done.stderr);
-    if said.contains("already") {
-        return Err(Failure::new(Exit::No, format!("another drill goes on here ({UNIT}.service)")));
+    if !done.status.success() && output("systemctl", &["is-active", UNIT]).is_some() {
+        return Err(Failure::new(Exit::No, format!("another drill is running on this node ({UNIT}.service)")));
     }
     if done.status.success() { Ok(()) } else { Err(Failure::new(Exit::OsErr, said.trim())) }
 }
 
-/// `hotspare node WORDS`: the fault itself, and its end.
+/// Implements `hotspare node ARGUMENTS`, which injects or reverts a fault.
 pub fn play(words: &[String]) -> Result<Exit, Failure> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let wrong = || Failure::new(Exit::Usage, format!("there is no fault \"{}\"", words.join(" ")));
+    let wrong = || Failure::new(Exit::Usage, format!("unknown fault \"{}\"", words.join(" ")));
     if !nix::unistd::geteuid().is_root() {
-        return Err(Failure::new(Exit::NoPerm, "only root may do this"));
+        return Err(Failure::new(Exit::NoPerm, "this command requires root"));
     }
     match words.as_slice() {
         ["heal", "power", ..] => {}
@@ -58,7 +58,7 @@ pub fn play(words: &[String]) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// The network cards on which `me` speaks to the others, after what can cut them.
+/// Returns the tool that can drop packets, followed by the interfaces of this node's cluster links.
 pub fn cutter(config: &Config, me: &Node) -> Result<Vec<String>, Failure> {
     let here = host::interfaces();
     let mut cards: Vec<String> =
@@ -66,7 +66,10 @@ pub fn cutter(config: &Config, me: &Node) -> Result<Vec<String>, Failure> {
     cards.sort();
     cards.dedup();
     if cards.is_empty() {
-        return Err(Failure::new(Exit::No, format!("no link of {} is on this machine (hotspare doctor)", me.name)));
+        return Err(Failure::new(
+            Exit::No,
+            format!("no link address of {} is configured on this machine\nRun: hotspare doctor", me.name),
+        ));
     }
     let names: Vec<&str> = cards.iter().map(String::as_str).collect();
     let tool = if cut("nft", &names, true).is_ok() {
@@ -74,22 +77,22 @@ pub fn cutter(config: &Config, me: &Node) -> Result<Vec<String>, Failure> {
     } else if cut("tc", &names, true).is_ok() {
         "tc"
     } else {
-        let why = format!("{}: neither nft nor tc can drop packets here: install the package nftables", config.cluster);
+        let why = format!("{}: cannot drop packets with nft or tc\nInstall the nftables package.", config.cluster);
         return Err(Failure::new(Exit::No, why));
     };
     Ok([vec![tool.to_owned()], cards].concat())
 }
 
-/// Drops all that comes and goes, ARP too; or only finds out whether that could be.
+/// Drops all traffic in both directions, including ARP. A dry run only checks that this is possible.
 fn cut(tool: &str, cards: &[&str], dry_run: bool) -> Result<(), String> {
     if tool == "nft" {
         return feed("nft", if dry_run { &["--check", "-f", "-"] } else { &["-f", "-"] }, &rules(cards));
     }
     for card in cards {
         let there = output("tc", &["qdisc", "show", "dev", card]).ok_or("tc does not work")?;
-        // Somebody else's filters would go with it.
+        // Reverting the fault would remove existing filters.
         if there.contains("clsact") || there.contains("ingress") {
-            return Err(format!("{card} has filters of its own"));
+            return Err(format!("{card} already has tc filters"));
         }
     }
     for card in cards.iter().filter(|_| !dry_run) {
@@ -112,7 +115,7 @@ fn rules(cards: &[&str]) -> String {
     format!("table netdev {TABLE} {{\n{}}}\n", cards.iter().enumerate().map(chain).collect::<String>())
 }
 
-/// What was never cut is not there to be mended.
+/// Removes the packet filters. Errors are ignored, because they may never have been installed.
 fn mend(tool: &str, cards: &[&str]) {
     if tool == "nft" {
         let _ = feed("nft", &["delete", "table", "netdev", TABLE], "");
@@ -141,18 +144,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_card_is_cut_both_ways() {
+    fn blocks_every_interface_in_both_directions() {
         let text = rules(&["eth0", "bond1.7"]);
         assert_eq!(text.matches("policy drop").count(), 4);
         assert!(text.contains("hook egress device \"bond1.7\"") && text.contains("chain ingress0 "), "{text}");
     }
 
     #[test]
-    fn what_is_no_fault_does_nothing() {
+    fn rejects_unknown_faults() {
         for words in [&["poweroff"][..], &["link", "soon", "nft"], &[]] {
             let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
             let exit = play(&words).unwrap_err().exit;
-            assert!(matches!(exit, Exit::Usage | Exit::NoPerm), "{exit:?}"); // whoever runs the tests
+            assert!(matches!(exit, Exit::Usage | Exit::NoPerm), "{exit:?}"); // Depends on the user.
         }
     }
 }

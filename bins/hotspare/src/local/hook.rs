@@ -1,4 +1,4 @@
-//! What the user has run for an event, and how that gets the facts.
+//! Runs the user's notification hook and passes it the event.
 
 use hotspare_config::Config;
 use hotspare_daemon::{Exit, Failure, plain, whole};
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 pub const PROGRAM: &str = "/etc/hotspare/notify";
-/// Seconds that it may take.
+/// Time limit for the hook, in seconds.
 const PATIENCE: &str = "60";
 
 #[derive(Default)]
@@ -33,7 +33,7 @@ impl News<'_> {
         ]
     }
 
-    /// For `EnvironmentFile=`, which reads double quotes as a shell does.
+    /// Formats the variables for `EnvironmentFile=`, which treats double quotes as a shell does.
     fn file(&self) -> String {
         let quoted = |text| {
             ["\\", "\"", "$", "`"]
@@ -47,20 +47,20 @@ impl News<'_> {
 #[derive(Clone, Copy)]
 pub enum Hook<'a> {
     Program,
-    /// A service, without its ending.
+    /// The name of a service, without the `.service` suffix.
     Unit(&'a str),
 }
 
 impl Hook<'_> {
-    /// A mistake shows when it is set up, and not in the night of the first event.
+    /// Checks that the hook can run, so that errors surface during setup and not at the first event.
     pub fn is_there(self) -> Result<(), Failure> {
         let why = match self {
             Hook::Program if Path::new(PROGRAM).exists() => return Ok(()),
             Hook::Program => format!(
-                "there is no {PROGRAM}: put a program there that tells you; examples are in /usr/share/doc/hotspare/notify"
+                "{PROGRAM} does not exist\nInstall a notification program there. Examples are in /usr/share/doc/hotspare/notify."
             ),
             Hook::Unit(_) if !geteuid().is_root() => {
-                return Err(Failure::new(Exit::NoPerm, "only root may start a unit"));
+                return Err(Failure::new(Exit::NoPerm, "starting a unit requires root"));
             }
             Hook::Unit(name) => {
                 let unit = format!("{name}.service");
@@ -70,13 +70,13 @@ impl Hook<'_> {
                 let asked = asked.map_err(Exit::OsErr.why("cannot run systemctl"))?;
                 let has = |line: &str| String::from_utf8_lossy(&asked.stdout).lines().any(|said| said == line);
                 if !asked.status.success() {
-                    let why = format!("cannot ask for {unit}: {}", String::from_utf8_lossy(&asked.stderr).trim());
+                    let why = format!("cannot query {unit}: {}", String::from_utf8_lossy(&asked.stderr).trim());
                     return Err(Failure::new(Exit::Unavailable, why));
                 } else if !has("LoadState=loaded") {
-                    format!("{unit} is not installed, masked, or has a mistake (systemctl status {unit})")
+                    format!("{unit} is not installed, is masked or is invalid\nCheck: systemctl status {unit}")
                 } else if !has("Type=oneshot") || has("RemainAfterExit=yes") {
                     format!(
-                        "{unit} would miss events while it is active: give it Type=oneshot, without RemainAfterExit="
+                        "{unit} would miss events while it is active\nSet Type=oneshot and remove RemainAfterExit=."
                     )
                 } else {
                     return Ok(());
@@ -86,7 +86,7 @@ impl Hook<'_> {
         Err(Failure::new(Exit::Config, why))
     }
 
-    /// Has what was told. That of a unit is root's: whoever writes its environment decides what it does.
+    /// Returns the state directory. For a unit it is owned by root, because the environment file controls the unit.
     pub fn folder(self) -> PathBuf {
         match self {
             Hook::Program => {
@@ -96,20 +96,20 @@ impl Hook<'_> {
         }
     }
 
-    /// Waits for its end, so that one event comes after the other.
+    /// Runs the hook and waits for it, so that events are delivered in order.
     pub fn run(self, news: &News) -> Result<(), String> {
         let Hook::Unit(name) = self else { return ended(PROGRAM, &mut program(news)) };
         let (unit, file) = (format!("{name}.service"), self.folder().join("event.env"));
         let written = whole::folder(&self.folder()).and_then(|()| whole::write(&file, news.file().as_bytes(), 0o644));
         written.map_err(|error| format!("cannot write {}: {error}", file.display()))?;
-        // A dead machine is an event in each of its groups, and process 1 allows five starts in ten seconds.
+        // A node failure raises one event per group, and systemd allows only five starts in ten seconds.
         let _ = Command::new("systemctl").args(["reset-failed", "--", &unit]).output();
-        // A start would only join a run that hangs since the event before.
+        // `start` would merely join a run that is still hanging from the previous event.
         ended(&unit, Command::new("timeout").args([PATIENCE, "systemctl", "restart", "--", &unit]))
     }
 }
 
-/// Root runs the program, if there is one, as hotspare-notify.service would.
+/// Runs the hook program, if it exists, as the user of hotspare-notify.service.
 pub fn unprivileged(news: &News) -> Result<(), String> {
     if !Path::new(PROGRAM).exists() {
         return Ok(());
@@ -130,15 +130,15 @@ fn program(news: &News) -> Command {
 fn ended(what: &str, command: &mut Command) -> Result<(), String> {
     match command.status().map_err(|error| format!("cannot run {what}: {error}"))? {
         status if status.success() => Ok(()),
-        status if status.code() == Some(124) => Err(format!("{what} did not end within {PATIENCE} s")),
-        status => Err(format!("{what} ended with {status}")),
+        status if status.code() == Some(124) => Err(format!("{what} timed out after {PATIENCE} s")),
+        status => Err(format!("{what} failed with {status}")),
     }
 }
 
-/// Tells of a drill that did not pass, as the user that hotspare-notify.service has. Who has no such program wants to hear nothing.
+/// Sends a notification about a failed drill, if a hook program is installed.
 pub fn of_drill(config: &Config, group: &str, text: &str) -> Result<(), Failure> {
     let news = News { event: "drill", cluster: &config.cluster, group, text, ..News::default() };
-    unprivileged(&news).map_err(|why| Failure::new(Exit::No, format!("{text}\nnobody was told: {why}")))
+    unprivileged(&news).map_err(|why| Failure::new(Exit::No, format!("{text}\ncannot send the notification: {why}")))
 }
 
 #[cfg(test)]
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_stay_one_value_in_the_environment_of_a_unit() {
+    fn environment_file_quotes_values() {
         crate::escaping_tests::samples::awkward(1, |words| {
             let script = News { text: &words[0], ..News::default() }.file() + "printf %s \"$HOTSPARE_TEXT\"";
             let read = Command::new("sh").args(["-c", &script]).output().unwrap();

@@ -1,8 +1,8 @@
-//! `hotspare status` for people: asks what runs on this machine what it knows of all others, and answers first.
+//! Collects the state of the cluster from the daemons on this node.
 
 use crate::local::control;
 use crate::local::node;
-use crate::state::assessment::{Facts, Failed, Grade, Links, Moved, Seen, render};
+use crate::state::assessment::{Facts, Failed, Grade, Links, Moved, QuorumLoss, Seen, render};
 use hotspare_config::{Config, Group, PATH};
 use hotspare_daemon::{Exit, Failure, modes, print};
 use hotspare_local::{ControlReply, ControlRequest, GroupStatus, NodeStatus};
@@ -13,10 +13,10 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-/// A candidate that said nothing for so long is silent: it reports every second.
+/// Age at which a report is stale. Candidates report every second.
 const SILENT_MS: u64 = 3500;
 
-/// The same in JSON: `answers` for each group that has a service, and `notes` besides; nothing where it isn't known.
+/// Returns the values of the JSON keys `answers` and `notes`. Both are empty if no daemon responds.
 pub fn told() -> (Vec<Value>, Vec<String>) {
     let Ok(known) = Known::ask() else { return Default::default() };
     let (links, deaf) = listen();
@@ -30,7 +30,7 @@ pub fn show() -> Result<Exit, Failure> {
     Ok(exit(grade))
 }
 
-/// The exit status of an answer.
+/// Returns the exit status for a grade.
 pub fn exit(grade: Grade) -> Exit {
     match grade {
         Grade::Protected => Exit::Done,
@@ -39,7 +39,7 @@ pub fn exit(grade: Grade) -> Exit {
     }
 }
 
-/// What the daemons of this machine know.
+/// The status replies of the local daemons at one point in time.
 pub struct Known {
     pub config: Config,
     pub me: String,
@@ -48,12 +48,14 @@ pub struct Known {
 }
 
 impl Known {
+    /// Queries the lease client and the arbiter.
+    ///
     /// # Errors
-    /// If none of them answers, or this user may not ask.
+    /// Fails if neither responds, or if access is denied.
     pub fn ask() -> Result<Known, Failure> {
         let leased = match control::call(&ControlRequest::Status) {
             Ok(ControlReply::Status(status)) => Ok(*status),
-            Ok(other) => Err(Failure::new(Exit::Protocol, format!("unexpected answer {other:?}"))),
+            Ok(other) => Err(Failure::new(Exit::Protocol, format!("unexpected reply from hotspare-leased: {other:?}"))),
             Err(failure) => Err(failure),
         };
         let votes = control::arbiter_status().ok().and_then(|said| serde_json::from_str::<Value>(&said).ok());
@@ -65,8 +67,9 @@ impl Known {
             }
             Err(_) => None,
         };
-        let config = node::config().ok_or_else(|| Failure::new(Exit::Config, "there is no configuration in force"))?;
-        // By the word of the daemons: the key that may say it is for root alone.
+        let config =
+            node::config().ok_or_else(|| Failure::new(Exit::Config, "this node has no active configuration"))?;
+        // Take the node name from the daemons, because the key that may determine it is readable only by root.
         let votes_as = || {
             let clusters = votes.iter().filter_map(Value::as_array).flatten();
             clusters.filter(|said| said["cluster"] == config.cluster).find_map(|said| said["node"].as_str())
@@ -75,7 +78,7 @@ impl Known {
         Ok(Known { config, me, leased, votes })
     }
 
-    /// Of each group that has a service.
+    /// Returns the state of each group that has a service.
     pub fn facts(&self) -> Vec<Facts<'_>> {
         let mut clusters = self.votes.iter().filter_map(Value::as_array).flatten();
         let cluster = clusters.find(|said| said["cluster"] == self.config.cluster);
@@ -83,20 +86,19 @@ impl Known {
         groups.filter_map(|group| facts(&self.config, &self.me, group, cluster, self.leased.as_ref())).collect()
     }
 
-    /// What `hotspare status` says below its table, and how bad that is: fence devices, daemons that are missing here, what waits.
+    /// Returns the graded notes shown below the table: fence devices, missing daemons and pending changes.
     pub fn notes(&self) -> Vec<(Grade, String)> {
         let Known { config, me, leased, votes } = self;
-        // Where one of two may go on only once the other is proven to be off, a device that fails is no protection.
+        // A two-node cluster relies on fencing for failover, so a failing device removes its redundancy.
         let fences = leased.iter().filter(|_| config.fence_votes()).flat_map(|status| &status.fences);
         let fences = fences.filter(|line| !line.wrong.is_empty()).map(|line| {
             let wrong = line.wrong.join("; ");
-            format!("DEGRADED the fence devices of {} fail: {wrong} (hotspare-fence test)", line.node)
+            format!("DEGRADED the fence devices of {} failed their test: {wrong} (hotspare-fence test)", line.node)
         });
         let missing = if leased.is_none() { node::missing_leased_message() } else { None };
         let mute = votes.is_none() && config.voters.contains(me);
-        let mute = mute.then(|| {
-            format!("hotspare-arbiter does not run here, so {me} has no vote: systemctl start hotspare-arbiter")
-        });
+        let mute = mute
+            .then(|| format!("hotspare-arbiter is not running, so {me} has no vote: systemctl start hotspare-arbiter"));
         let worse = fences.chain(missing.or(mute)).map(|note| (Grade::Unprotected, note));
         let wrong = || {
             crate::local::active::load_file().err().or_else(|| modes::unreadable(Path::new(PATH))).into_iter().collect()
@@ -108,22 +110,22 @@ impl Known {
     }
 }
 
-/// When something was that is so many milliseconds ago, as the clock on the wall has it.
+/// Formats the wall-clock time `ms` milliseconds ago.
 pub fn clock_time(ms: u64) -> String {
     let now = jiff::Zoned::now();
     let then = now.saturating_sub(Duration::from_millis(ms));
     then.strftime(if then.date() == now.date() { "%H:%M:%S" } else { "%b %-d %H:%M" }).to_string()
 }
 
-/// How well this cluster is, and the screen that says so.
+/// Returns the overall grade and the status screen.
 pub fn look() -> Result<(Grade, String), Failure> {
     let known = Known::ask()?;
     let facts = known.facts();
     let colour = std::io::stdout().is_terminal();
     let (links, deaf) = listen();
-    let (mut grade, mut text) = render(&known.config, &known.me, (&facts, &links), (&clock_time, colour));
+    let (mut grade, mut text) = render(&known.config, &known.me, &facts, &links, &clock_time, colour);
     if facts.is_empty() {
-        text.insert_str(0, "OK       no group has a service; locks: hotspare status -v\n");
+        text.insert_str(0, "OK       no group has a service; `hotspare status -v` lists locks\n");
     }
     for (worse, note) in known.notes() {
         grade = grade.max(worse);
@@ -133,14 +135,14 @@ pub fn look() -> Result<(Grade, String), Failure> {
     Ok((grade, text))
 }
 
-/// What this machine says of itself alone. What is bad for a group is in its answer, on every node.
-fn unwell(leads: bool) -> Vec<String> {
+/// Returns local health warnings. A candidate's critical findings appear in the group assessment instead.
+fn unwell(is_candidate: bool) -> Vec<String> {
     let found = hotspare_local::health::read(Path::new(hotspare_local::health::FOUND)).unwrap_or_default();
     let only_here = found.into_iter().filter(|finding| !leads || finding.grade < hotspare_local::health::Grade::Bad);
     only_here.map(|finding| format!("warning  {} ({})", finding.sentence(), finding.next)).collect()
 }
 
-/// What the arbiter has heard of a group, and what the lease client here knows besides; nothing, if neither has anything to do with it.
+/// Merges the arbiter's and the lease client's view of a group. Returns `None` if neither knows it.
 fn facts<'a>(
     config: &Config,
     me: &str,
@@ -161,7 +163,7 @@ fn facts<'a>(
             reported(name, report)
         }
         (Some(_), _) => Seen { name: name.clone(), ..Seen::default() },
-        // Of an earlier release, or silent since the arbiter here began.
+        // The node runs an earlier release, or has not reported since the arbiter started.
         (None, Some(here)) => known(name, me, here),
         (None, None) => {
             let holds = heard.is_some_and(|heard| heard["holder"] == *name);
@@ -169,9 +171,9 @@ fn facts<'a>(
             Seen { name: name.clone(), condition, ..Seen::default() }
         }
     });
-    let answering = |here: &GroupStatus| {
-        let refused = here.voters.iter().any(|voter| voter.refuses).then(|| here.state.clone());
-        (voters_of(here), refused)
+    let answering = |here: &GroupStatus| QuorumLoss {
+        reachable_voters: voters_of(here),
+        rejected: here.voters.iter().any(|voter| voter.refuses),
     };
     let copies = heard.map(|heard| words(&heard["copies"])).filter(|copies| !copies.is_empty());
     Some(Facts {
@@ -183,7 +185,7 @@ fn facts<'a>(
     })
 }
 
-/// It said that it leads, and another one has said so since: it is gone, and has not been silent for long enough to be told by that.
+/// Returns whether `report` comes from a former primary: it has not expired, but another primary has reported since.
 fn outdone<'a>(report: &Value, mut all: impl Iterator<Item = &'a Value>) -> bool {
     let leads = |report: &Value| report["condition"] == "leads" || report["condition"] == "lacks";
     leads(report) && all.any(|other| leads(other) && other["heard_ms"].as_u64() < report["heard_ms"].as_u64())
@@ -221,7 +223,7 @@ fn reported(name: &str, report: &Value) -> Seen {
     }
 }
 
-/// Where no arbiter runs here, or one that hears no reports: by the lease client of this node alone.
+/// Derives a candidate's state from the local lease client, for when the arbiter has no report.
 fn known(name: &str, me: &str, here: &GroupStatus) -> Seen {
     let line = here.candidates.iter().find(|line| line.name == name);
     let silent = |ms: Option<u64>| ms.is_none_or(|ms| ms >= SILENT_MS);
@@ -238,18 +240,18 @@ fn known(name: &str, me: &str, here: &GroupStatus) -> Seen {
     Seen { name: name.into(), condition, state, voters: Some(voters_of(here)), ..Seen::default() }
 }
 
-/// The ways to each node, by the heartbeats that arrive here; none where nothing listens for them.
+/// Returns the state of the links to each node, or nothing if the heartbeat daemon is not running.
 pub fn links() -> Vec<Links> {
     listen().0
 }
 
-/// The same, and a note if the heartbeat is installed and doesn't run. No failover needs it.
+/// Returns the link states, or a note if the optional heartbeat daemon is installed but stopped.
 fn listen() -> (Vec<Links>, Option<String>) {
     let Ok(asked) = Command::new("hotspare-heartbeat").args(["listen", "--once", "--json"]).output() else {
         return Default::default();
     };
     if asked.status.code() == Some(Exit::Unavailable as i32) {
-        let note = "hotspare-heartbeat does not run here, so links are not shown: systemctl start hotspare-heartbeat";
+        let note = "hotspare-heartbeat is not running, so links are not shown: systemctl start hotspare-heartbeat";
         return (Vec::new(), Some(note.into()));
     }
     let mut nodes: Vec<Links> = Vec::new();
@@ -268,7 +270,7 @@ fn listen() -> (Vec<Links>, Option<String>) {
     (nodes, None)
 }
 
-/// Groups whose writes wait, and for which copies: what the programs say that have them here.
+/// Returns a `(group, message)` pair for each local volume whose writes are waiting for a replica.
 pub fn waits(status: &NodeStatus) -> Vec<(String, String)> {
     let Ok(config) = hotspare_config::load(Path::new(hotspare_config::PATH)) else { return Vec::new() };
     let led =
@@ -280,7 +282,7 @@ pub fn waits(status: &NodeStatus) -> Vec<(String, String)> {
         let said: serde_json::Value = serde_json::from_slice(&asked.stdout).ok()?;
         let (node, since) = (said["waits"]["node"].as_str()?, said["waits"]["milliseconds"].as_u64()?);
         let since = std::time::Duration::from_millis(since).as_secs_f64();
-        Some((group, format!("writes to {volume} wait for the copy on {node}, for {since:.1} s by now")))
+        Some((group, format!("writes to {volume} have been waiting for the replica on {node} for {since:.1} s")))
     };
     volumes.filter_map(line).collect()
 }
@@ -290,7 +292,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_of_an_earlier_release_says_nothing_of_itself_and_leads_all_the_same() {
+    fn a_primary_of_an_earlier_release_is_recognised_without_a_report() {
         let config = Config::parse("three-node.kdl", include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
         let said = |heard_ms: u64| {
             let beta = serde_json::json!({"node": "beta", "heard_ms": heard_ms, "condition": "ready", "voters": ["alpha", "beta"]});
@@ -301,12 +303,12 @@ mod tests {
             facts.seen.iter().map(|seen| seen.condition).collect::<Vec<_>>()
         };
         assert_eq!(conditions(&said(10)), [Some(Condition::Leads), Some(Condition::Ready)]);
-        assert_eq!(conditions(&said(4000)), [Some(Condition::Leads), None], "what it said is old");
-        assert!(facts(&config, "gamma", &config.groups[0], None, None).is_none(), "nobody here knows anything of it");
+        assert_eq!(conditions(&said(4000)), [Some(Condition::Leads), None], "the report is stale");
+        assert!(facts(&config, "gamma", &config.groups[0], None, None).is_none(), "no local daemon knows the group");
     }
 
     #[test]
-    fn who_led_before_does_not_lead_beside_its_successor() {
+    fn a_former_primary_is_superseded_by_its_successor() {
         let said = |condition: &str, ms: u64| serde_json::json!({"condition": condition, "heard_ms": ms});
         let all = [said("leads", 1900), said("leads", 3), said("ready", 1)];
         assert_eq!(all.each_ref().map(|report| outdone(report, all.iter())), [true, false, false]);

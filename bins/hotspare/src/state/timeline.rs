@@ -1,4 +1,4 @@
-//! `hotspare timeline`: how a group moved, from the journals of all nodes: for whoever has to explain it.
+//! Reconstructs a failover or switchover from the journals of all nodes.
 
 pub mod page;
 
@@ -14,20 +14,20 @@ use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::process::Command;
 
-/// What process 1 says of units: started, stopped, failed.
+/// systemd's message IDs for unit state changes.
 const STARTED: &str = "39f53479d3a045ac8e11786248231fbf";
 const STOPPED: &str = "9d1aaa27d60140bd96365438aad20286";
 const FAILED: &str = "be02cf6855d2428ba40df7e9d022f03d";
-/// Records of one node that are looked at.
+/// Maximum number of records read from each node.
 const RECORDS: &str = "5000";
-/// How a move begins that nobody announced.
+/// The first event of a failover that the old primary did not log. Earlier Cockpit pages match on this text.
 const LAST_SIGN: &str = "last sign of life";
-/// An outage lasts this long at most; what was before is another story.
+/// How far from the lease grant to search for related records.
 const STORY_US: u64 = 600_000_000;
 const FIELDS: &str =
     "MESSAGE_ID,MESSAGE,UNIT,HOTSPARE_GROUP,HOTSPARE_EPOCH,HOTSPARE_NODE,HOTSPARE_PEER,HOTSPARE_REASON";
 
-/// A record of a journal, with what is asked of it.
+/// The relevant fields of a journal record.
 #[derive(Clone, Debug, Deserialize)]
 struct Record {
     #[serde(rename = "__REALTIME_TIMESTAMP", deserialize_with = "number")]
@@ -48,7 +48,7 @@ struct Record {
     peer: String,
     #[serde(rename = "HOTSPARE_REASON", default)]
     reason: String,
-    /// Whose journal it is from.
+    /// The node whose journal contains the record.
     #[serde(skip)]
     node: String,
 }
@@ -57,7 +57,7 @@ fn number<'de, D: serde::Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
     String::deserialize(from)?.parse().map_err(serde::de::Error::custom)
 }
 
-/// Something that happened, in milliseconds since nobody served any more.
+/// An event, timed in milliseconds since the start of the outage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Moment {
     pub ms: i64,
@@ -65,28 +65,28 @@ pub struct Moment {
     pub what: String,
 }
 
-/// One move of a group.
+/// One failover or switchover of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Story {
     pub cluster: String,
     pub group: String,
     pub epoch: u64,
-    /// Where it ran before, if that is known.
+    /// The previous primary, or empty if it is unknown.
     pub from: String,
     pub to: String,
-    /// When nobody served any more, in milliseconds since 1970.
+    /// Start of the outage, in milliseconds since the Unix epoch.
     pub began_ms: u64,
-    /// Until another node could lead, and until everything was up there.
+    /// Time until the new primary acquired the lease. `out_ms` is the time until the group was fully up.
     pub granted_ms: u64,
     pub out_ms: Option<u64>,
-    /// Until a client had an answer again, if one asked within a minute.
+    /// Time until the first response to a client, if there was one within a minute.
     pub answered_ms: Option<u64>,
     pub moments: Vec<Moment>,
     /// Nodes whose journal could not be read.
     pub away: Vec<String>,
 }
 
-/// The journal of this machine, as lines of JSON: what hotspare wrote, and what process 1 says of `units`.
+/// Returns hotspare's local journal records, and systemd's records about `units`, as JSON lines.
 pub fn journal(units: &[String]) -> Result<String, Failure> {
     let mut command = Command::new("journalctl");
     command.args(["--output=json", "--all", "--no-pager", "-n", RECORDS]);
@@ -104,24 +104,24 @@ pub fn moves_here(group: &str) -> Result<Vec<Move>, Failure> {
     Ok(all.into_iter().filter(|one| one.group == group).collect())
 }
 
-/// The configuration in force, and this group of it.
+/// Returns the active configuration and the named group.
 pub fn find(group: &str) -> Result<(Config, Group), Failure> {
-    let config = node::config().ok_or_else(|| Failure::new(Exit::Config, "there is no configuration in force"))?;
+    let config = node::config().ok_or_else(|| Failure::new(Exit::Config, "this node has no active configuration"))?;
     let Some(of) = config.group(group).cloned() else {
         let known: Vec<_> = config.groups.iter().map(|group| group.name.as_str()).collect();
-        let why = format!("there is no group \"{group}\" (these are: {})", known.join(", "));
+        let why = format!("unknown group \"{group}\" (configured groups: {})", known.join(", "));
         return Err(Failure::new(Exit::Usage, why));
     };
     Ok((config, of))
 }
 
-/// Milliseconds since 1970 on this machine's calendar.
+/// Formats milliseconds since the Unix epoch in the local time zone.
 pub fn date(ms: u64) -> String {
     let at = i64::try_from(ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
     at.map(|at| at.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string()).unwrap_or_default()
 }
 
-/// The last move of the group `of`, or that to `epoch`, by the journals of all nodes that answer.
+/// Builds the timeline of the takeover in `epoch`, or of the last one, from all reachable nodes.
 pub fn gather(config: &Config, of: &Group, epoch: Option<u64>) -> Option<Story> {
     let (mut records, mut away) = (Vec::new(), Vec::new());
     for node in &config.nodes {
@@ -129,7 +129,7 @@ pub fn gather(config: &Config, of: &Group, epoch: Option<u64>) -> Option<Story> 
             Ok(NodeReply::Text { text }) => records.extend(read(&text, &node.name)),
             Ok(_) => away.push(node.name.clone()),
             Err(error) => {
-                eprintln!("hotspare: without the journal of {}: {}", node.name, error.reason);
+                eprintln!("hotspare: cannot read the journal of {}: {}", node.name, error.reason);
                 away.push(node.name.clone());
             }
         }
@@ -144,7 +144,7 @@ fn read(text: &str, node: &str) -> Vec<Record> {
     records.map(|record| Record { node: node.to_owned(), ..record }).collect()
 }
 
-/// What happened, by records in the order of their time.
+/// Builds a timeline from records that are sorted by time.
 fn tell(config: &Config, group: &Group, epoch: Option<u64>, records: &[Record]) -> Option<Story> {
     let own = || records.iter().filter(|record| record.group == group.name);
     let number = |record: &Record| record.epoch.parse::<u64>().unwrap_or_default();
@@ -191,7 +191,7 @@ fn tell(config: &Config, group: &Group, epoch: Option<u64>, records: &[Record]) 
     })
 }
 
-/// When nobody served any more, and how that began: by the journal of the one that led, or else by when it was heard last.
+/// Returns the time and first event of the outage, from the old primary's journal or from when it was last seen.
 fn beginning(group: &Group, records: &[Record], granted: &Record, from: &str) -> (u64, String) {
     let near = |record: &&Record| record.at + STORY_US > granted.at;
     let before = || records.iter().filter(near).filter(|record| record.at <= granted.at && record.node == from);
@@ -213,23 +213,23 @@ fn beginning(group: &Group, records: &[Record], granted: &Record, from: &str) ->
     let heard = records.iter().filter(|record| record.peer == from && late.contains(&record.id.as_str()));
     let heard = heard.filter_map(silent).filter(|at| *at <= granted.at && at + STORY_US > granted.at).max();
     let wrote = before().map(|record| record.at).max();
-    // Heartbeats are optional. A suspicion comes a known time after the last renewal that the voters heard.
+    // Heartbeats are optional. A suspicion is logged a fixed time after the last renewal that reached the voters.
     let suspects = |record: &&Record| record.id == id::SUSPECTS && record.group == group.name && record.peer == from;
     let suspected = records.iter().filter(near).filter(suspects).rfind(|record| record.at <= granted.at);
     let unrenewed = u64::try_from((group.timetable.lease - group.timetable.nearly_over()).as_micros()).ok();
     let renewed = suspected.and_then(|record| record.at.checked_sub(unrenewed?));
     match heard.max(wrote).max(renewed) {
         Some(at) => (at, LAST_SIGN.into()),
-        None => (granted.at, "nothing is known of it".into()),
+        None => (granted.at, "no records of the previous primary".into()),
     }
 }
 
-/// What process 1 says of these is part of the story: a probe is up with the first good answer.
+/// Returns the units whose state changes are shown. A probe unit becomes active on its first success.
 fn told_of(group: &Group) -> Vec<String> {
     group.units.iter().cloned().chain((0..group.probes.len()).map(|n| group.probe_unit(n))).collect()
 }
 
-/// Whether the record is part of the story of a move.
+/// Returns whether the record belongs in the timeline.
 fn belongs(record: &Record, group: &Group) -> bool {
     let noise =
         [id::ARBITER_REGISTER, id::BID_STARTED, id::BID_LOST, id::REFRESHED, id::VOTER_BACK, id::ARBITER_JOINED];
@@ -240,7 +240,7 @@ fn belongs(record: &Record, group: &Group) -> bool {
 fn what(record: &Record, group: &str) -> String {
     let said = record.text.strip_prefix(&format!("{group}: ")).unwrap_or(&record.text);
     match record.id.as_str() {
-        STARTED if record.unit.starts_with("cluster-probe-") => format!("the service answers ({})", record.unit),
+        STARTED if record.unit.starts_with("cluster-probe-") => format!("probe succeeded ({})", record.unit),
         STARTED => format!("{} has started", record.unit),
         STOPPED => format!("{} has stopped", record.unit),
         FAILED => format!("{} has failed", record.unit),
@@ -259,35 +259,35 @@ impl Story {
     }
 
     pub fn title(&self) -> String {
-        let from = if self.from.is_empty() { "nowhere" } else { &self.from };
+        let from = if self.from.is_empty() { "(none)" } else { &self.from };
         format!("{}: {from} -> {}, {} (epoch {})", self.group, self.to, date(self.began_ms), self.epoch)
     }
 
-    /// From the moment when the node could lead.
+    /// Returns the time from the lease grant until the group was fully up.
     pub fn start_ms(&self) -> Option<u64> {
         Some(self.out_ms?.saturating_sub(self.granted_ms))
     }
 
-    /// How long it took, and what took it.
+    /// Summarises the outage and its phases.
     pub fn sum(&self) -> String {
         let span = |ms: u64| if ms < 1000 { format!("{ms} ms") } else { assessment::span(ms) };
-        // What was heard last may have been some time before the end.
-        let most = if self.moments.first().is_some_and(|first| first.what == LAST_SIGN) { " at most" } else { "" };
+        // The node may have kept serving for a moment after it was last seen.
+        let most = if self.moments.first().is_some_and(|first| first.what == LAST_SIGN) { "up to " } else { "" };
         let granted = span(self.granted_ms);
-        // Later on it was the client who took his time.
+        // A later first response only means that no client was waiting.
         let answered = self.answered_ms.filter(|ms| *ms <= self.out_ms.unwrap_or_default() + 1000);
-        let answered = answered.map(|ms| format!("; the first client had an answer after {}", span(ms)));
+        let answered = answered.map(|ms| format!("; first response to a client after {}", span(ms)));
         let answered = answered.unwrap_or_default();
         match self.out_ms {
             Some(out) => {
                 let start = span(self.start_ms().unwrap_or_default());
                 format!(
-                    "out for {}{most}: {granted} until {} could lead, {start} until everything was up{answered}",
+                    "outage {most}{}: {granted} until {} acquired the lease, {start} to start the group{answered}",
                     span(out),
                     self.to
                 )
             }
-            None => format!("{} could lead after {granted}, and not everything has come up there", self.to),
+            None => format!("{} acquired the lease after {granted}, but the group did not finish starting", self.to),
         }
     }
 }
@@ -296,7 +296,7 @@ impl Story {
 mod tests {
     use super::*;
 
-    /// As journals have it: a power cut, then a move that somebody asked for.
+    /// Journal records of an earlier release: a power cut, then a switchover.
     const RECORDS: &str = include_str!("timeline/records.txt");
 
     fn story(epoch: Option<u64>) -> Story {
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_power_cut_begins_when_the_node_was_heard_last() {
+    fn a_power_cut_starts_when_the_node_was_last_seen() {
         let story = story(Some(2));
         assert_eq!((story.from.as_str(), story.to.as_str()), ("alpha", "beta"));
         assert_eq!((story.granted_ms, story.out_ms), (1439, Some(1567)));
@@ -319,18 +319,18 @@ mod tests {
                 "1439 beta holds the lease, epoch 2, granted by a majority after 1522 ms",
                 "1443 beta gate: open, epoch 2",
                 "1541 beta nginx.service has started",
-                "1542 beta the service answers (cluster-probe-1.service)",
+                "1542 beta probe succeeded (cluster-probe-1.service)",
                 "1543 beta 192.0.2.100/24 on eth1: claimed",
                 "1548 beta 192.0.2.100/24 on eth1: the first client has an answer",
                 "1567 beta primary in epoch 2: everything is up after 127 ms",
             ]
         );
-        let said = "out for 1.6 s at most: 1.4 s until beta could lead, 128 ms until everything was up; the first client had an answer after 1.5 s";
+        let said = "outage up to 1.6 s: 1.4 s until beta acquired the lease, 128 ms to start the group; first response to a client after 1.5 s";
         assert_eq!(story.sum(), said);
     }
 
     #[test]
-    fn names_stay_text_on_the_page() {
+    fn html_escapes_names() {
         let page = |word: &str| {
             let mut story = story(Some(2));
             (story.group, story.to, story.away) = (word.into(), format!("to {word}"), vec![word.into()]);

@@ -1,25 +1,25 @@
-//! How drills ended: kept on the node where the command ran, in the journal too, and told to whoever wants to hear of a failure.
+//! Drill results, stored in a file and in the journal of the node that ran the command.
 
 use hotspare_daemon::{Exit, Failure, Priority, journal, message_id, print, whole};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 
-/// One result on a line, the oldest first.
+/// One JSON result per line, oldest first.
 const FILE: &str = "/var/lib/hotspare/drills";
-/// So many are kept.
+/// Number of results to retain.
 const MOST: usize = 100;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Kept {
-    /// In milliseconds since 1970.
+    /// Start time in milliseconds since the Unix epoch.
     pub began_ms: u64,
     pub what: String,
     pub group: String,
-    /// Which node led before, and which one after.
+    /// The primary before the drill. `to` is the primary afterwards.
     pub from: String,
     pub to: String,
-    /// Who asked the service, and what.
+    /// The node that ran the test client. `client` is the target of its requests.
     pub asked_by: String,
     pub client: String,
     pub asked: u64,
@@ -27,31 +27,31 @@ pub struct Kept {
     pub outage_ms: u64,
     pub allowed_ms: u64,
     pub passed: bool,
-    /// Whether the group was protected again at the end.
+    /// Whether the group returned to OK.
     pub protected: bool,
-    /// Why it has failed.
+    /// The reason for a failure.
     pub why: Option<String>,
-    /// What the outage consisted of, by the journals.
+    /// The phases of the outage, according to the journals.
     pub story: Option<String>,
 }
 
 impl Kept {
-    /// The last word.
+    /// Returns the one-line verdict.
     pub fn sum(&self) -> String {
         let why = self.why.iter().map(|why| format!(": {why}")).collect::<String>();
         let end = if self.passed { "passed" } else { "failed" };
         format!("outage {}, of {} allowed: {end}{why}", seconds(self.outage_ms), seconds(self.allowed_ms))
     }
 
-    /// Here and in the journal.
-    pub fn keep(&self) -> Result<(), Failure> {
+    /// Appends the result to the history file and the journal.
+    pub fn save(&self) -> Result<(), Failure> {
         let (group, what) = (&self.group, &self.what);
         let priority = if self.passed { Priority::Notice } else { Priority::Error };
         let fields =
             [("GROUP", group.clone()), ("NODE", self.to.clone()), ("PEER", self.from.clone()), ("REASON", self.sum())];
         let message = format!("{group}: drill {what}: {}", self.sum());
         if let Err(error) = journal::keep(message_id::DRILL, priority, message, &fields) {
-            eprintln!("hotspare: this is not in the journal: {error}");
+            eprintln!("hotspare: cannot log the result to the journal: {error}");
         }
         let path = Path::new(FILE);
         let text = added(&read(path)?, self);
@@ -59,17 +59,17 @@ impl Kept {
             path.parent().map_or(Ok(()), whole::folder)?;
             whole::write(path, text.as_bytes(), 0o644)
         };
-        put().map_err(Exit::CantCreate.why(format!("the result is not kept: cannot write {FILE}")))
+        put().map_err(Exit::CantCreate.why(format!("cannot save the result to {FILE}")))
     }
 }
 
-/// As people write it: 2 s, 1.42 s.
+/// Formats milliseconds as seconds without trailing zeros: 2 s, 1.42 s.
 pub fn seconds(ms: u64) -> String {
     let text = format!("{}.{:02}", ms / 1000, ms % 1000 / 10);
     format!("{} s", text.trim_end_matches('0').trim_end_matches('.'))
 }
 
-/// A damaged byte costs its own line, and what can't be read is not taken for empty.
+/// Reads the history. Invalid UTF-8 affects only its own line, and an unreadable file is an error.
 fn read(file: &Path) -> Result<String, Failure> {
     match std::fs::read(file) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -81,7 +81,7 @@ fn read(file: &Path) -> Result<String, Failure> {
 
 fn added(before: &str, kept: &Kept) -> String {
     let line = serde_json::to_string(kept).expect("plain data");
-    // Root reads this, and everybody what root writes: nothing else comes along.
+    // Copy only valid results, because root reads this path and writes a world-readable file.
     let known = before.lines().filter(|line| serde_json::from_str::<Kept>(line).is_ok());
     let lines: Vec<&str> = known.chain([line.as_str()]).collect();
     lines[lines.len().saturating_sub(MOST)..].iter().map(|line| format!("{line}\n")).collect()
@@ -92,7 +92,7 @@ pub fn list(json: bool) -> Result<Exit, Failure> {
     let text = read(Path::new(FILE))?;
     let all: Vec<Kept> = text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
     if json {
-        print(format!("{}\n", serde_json::to_string_pretty(&all).map_err(Exit::Software.why("cannot encode"))?));
+        print(format!("{}\n", serde_json::to_string_pretty(&all).map_err(Exit::Software.why("cannot encode JSON"))?));
     } else if all.is_empty() {
         print("no drill has been run from this node\n");
     } else {
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_word_is_one_line() {
+    fn summary_is_one_line() {
         assert_eq!(kept(1425).sum(), "outage 1.42 s, of 2.07 s allowed: passed");
         let failed = Kept { why: Some("beta does not serve".into()), ..kept(2100) };
         assert_eq!(failed.sum(), "outage 2.1 s, of 2.07 s allowed: failed: beta does not serve");
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_are_kept_and_stay_what_they_were() {
+    fn retains_the_newest_results() {
         let mut text = "damaged\n".to_owned();
         for n in 0..150 {
             text = added(&text, &kept(n));

@@ -1,4 +1,4 @@
-//! What a drill will touch, what could go wrong and who measures: all that can be known before anything happens.
+//! Plans a drill: the affected resources, the risks and the node that measures the outage.
 
 use super::history::seconds;
 use crate::args::{Drill, Fault, WhatIf};
@@ -12,12 +12,12 @@ use hotspare_config::{Config, Group};
 use hotspare_daemon::{Exit, Failure};
 use std::time::Duration;
 
-/// A machine may take so long to boot.
+/// Time allowed for a reboot.
 const BOOT: Duration = Duration::from_secs(600);
-/// A disk that answers nothing for longer has failed, by the word of hotspare-replicate; and it is silent for so long.
+/// Time after which hotspare-replicate treats an unresponsive disk as failed.
 const HUNG: Duration = hotspare_replicate::DISK_PATIENCE;
 const STALL: Duration = Duration::from_secs(20);
-/// Everything else comes back sooner.
+/// Time allowed for recovery from any fault other than a power cut.
 const BACK: Duration = Duration::from_secs(130);
 
 pub struct Plan<'a> {
@@ -25,39 +25,41 @@ pub struct Plan<'a> {
     pub group: &'a Group,
     pub what: Fault,
     pub leader: String,
-    /// Who asks the service meanwhile, and what.
+    /// The node that runs the test client. `client` is the target of its requests.
     pub asked_by: String,
     pub client: String,
     pub allowed_ms: u64,
     pub act: DrillAction,
-    /// What happens, in a sentence.
+    /// A one-line description of the fault.
     pub event: String,
-    /// All is not well before, and has to be then.
+    /// The earliest time at which the group counts as recovered.
     pub least: Duration,
     pub most: Duration,
-    /// The group goes back where it was.
+    /// Whether the group is switched back afterwards.
     pub returns: bool,
-    /// For whoever has to agree.
+    /// The plan as shown before confirmation.
     pub text: String,
 }
 
-/// The fault as it is typed.
+/// Returns the command-line name of a fault.
 pub fn word(what: Fault) -> String {
     what.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }
 
 fn no(why: impl std::fmt::Display) -> Failure {
-    Failure::new(Exit::No, format!("nothing has happened: {why}"))
+    Failure::new(Exit::No, format!("drill not started: {why}"))
 }
 
 impl<'a> Plan<'a> {
+    /// Checks the preconditions and builds the plan.
+    ///
     /// # Errors
-    /// If the cluster is not fit for it.
+    /// Fails if the drill cannot be run safely.
     pub fn make(known: &'a Known, what: Fault, args: &Drill) -> Result<Plan<'a>, Failure> {
         let (config, facts) = (&known.config, known.facts());
         let Some(of) = facts.iter().find(|facts| facts.group.name == args.group) else {
             let names: Vec<&str> = facts.iter().map(|facts| facts.group.name.as_str()).collect();
-            let why = format!("there is no group \"{}\" with a service (these are: {})", args.group, names.join(", "));
+            let why = format!("there is no group \"{}\" with a service (available: {})", args.group, names.join(", "));
             return Err(Failure::new(Exit::Usage, why));
         };
         fit(known, of)?;
@@ -75,13 +77,13 @@ impl<'a> Plan<'a> {
                 config.living().map(|node| node.name.as_str()).filter(|name| *name != leader).collect();
             let command = format!("hotspare drill {} {}", word(what), args.group);
             return Err(no(format!(
-                "{leader} leads {}, and this command would go with it: `{command}` on {}",
+                "{leader} is the primary of {}, so the fault would interrupt this command\nOn {}, run: {command}",
                 args.group,
                 others.join(" or ")
             )));
         }
         if what == Fault::Disk && of.group.volumes.is_empty() {
-            return Err(no(format!("{} has no volume, so no disk of its own to stall", args.group)));
+            return Err(no(format!("{} has no volume whose disk could be stalled", args.group)));
         }
         let host = host(&leader, &args.group)?;
         if let (Fault::Link, Some(why)) = (what, &host.uncut) {
@@ -89,7 +91,7 @@ impl<'a> Plan<'a> {
         }
         let client = args.client.clone().or_else(|| client::of(of.group, host.port));
         let client = client
-            .ok_or_else(|| no(format!("{} has no address: say with --client what its clients ask", args.group)))?;
+            .ok_or_else(|| no(format!("{} has no address\nSpecify the target to test with --client.", args.group)))?;
         client::parse(&client)?;
         let budget_ms = u64::try_from(of.group.outage_budget.as_millis()).unwrap_or(u64::MAX);
         let cut = of.group.outage_budget * 2 + Duration::from_secs(6);
@@ -118,17 +120,17 @@ impl<'a> Plan<'a> {
             leader,
             text: String::new(),
         };
-        plan.text = plan.tell((of, &facts), &also, &host);
+        plan.text = plan.tell(of, &facts, &also, &host);
         Ok(plan)
     }
 
-    fn tell(&self, (of, all): (&Facts, &[Facts]), also: &[&Facts], host: &agent::Host) -> String {
+    fn tell(&self, of: &Facts, all: &[Facts], also: &[&Facts], host: &agent::Host) -> String {
         let Plan { config, group, leader, .. } = self;
         let mut lines = vec![("", self.event.clone())];
         let addresses = group.addresses.iter().map(|address| address.net.to_string());
         let units: Vec<String> = group.units.iter().cloned().chain(addresses).collect();
-        lines.push(("touches", format!("{} of {}", units.join(", "), group.name)));
-        lines.extend(also.iter().map(|facts| ("", format!("{}, which {leader} leads too", facts.group.name))));
+        lines.push(("affects", format!("{} of {}", units.join(", "), group.name)));
+        lines.extend(also.iter().map(|facts| ("", format!("{}, which also runs on {leader}", facts.group.name))));
         let nodes = vec![leader.clone()];
         let then = match self.what {
             Fault::Switchover => Some(WhatIf::Switchover { group: group.name.clone() }),
@@ -137,24 +139,27 @@ impl<'a> Plan<'a> {
             Fault::Link => Some(WhatIf::CutOff { nodes }),
             Fault::Daemon => None,
         };
-        let then = then.map_or_else(|| "nothing may move".into(), |event| forecast::of_group(config, all, of, &event));
-        lines.push(("then", then));
+        let then = then.map_or_else(|| "no failover".into(), |event| forecast::of_group(config, all, of, &event));
+        lines.push(("expected", then));
         let budget = of.group.outage_budget.as_millis() as u64;
         lines.push((
             "outage",
             format!(
-                "{} at most: the budget of {}{}, and the services' own start",
+                "up to {}: the budget of {}{} plus the start time of the units",
                 seconds(self.allowed_ms),
                 seconds(budget),
-                if self.what == Fault::Disk { ", the 5 s that a disk may take" } else { "" }
+                if self.what == Fault::Disk { " plus the 5 s disk timeout" } else { "" }
             ),
         ));
-        let near =
-            if group.candidates.contains(&self.asked_by) { ", and may see less than a client elsewhere" } else { "" };
-        lines.push(("", format!("{} asks {} all the time{near}", self.asked_by, self.client)));
+        let near = if group.candidates.contains(&self.asked_by) {
+            "; as a candidate, it may measure less than a remote client"
+        } else {
+            ""
+        };
+        lines.push(("", format!("{} polls {} throughout{near}", self.asked_by, self.client)));
         lines
             .extend(self.risks(host).into_iter().enumerate().map(|(n, risk)| (if n == 0 { "risk" } else { "" }, risk)));
-        lines.push(("back", self.back()));
+        lines.push(("recovery", self.back()));
         let line = |(n, (head, text)): (usize, (&str, String))| {
             if n == 0 { format!("{text}\n") } else { format!("  {head:<9}{text}\n") }
         };
@@ -165,33 +170,29 @@ impl<'a> Plan<'a> {
         let (leader, name) = (&self.leader, &self.group.name);
         let mut risks = vec![match self.what {
             Fault::Daemon => {
-                format!("if it does not start again at once, {leader} stops {name}, and another node takes over")
+                format!("if the daemon does not restart immediately, {leader} stops {name} and another node takes over")
             }
             _ => {
-                format!("if {name} does not start on the other node, it is down until somebody acts (hotspare status)")
+                format!(
+                    "if {name} fails to start on the other node, it stays down until you intervene (hotspare status)"
+                )
             }
         }];
         if self.what == Fault::Power {
-            risks.push(format!("what programs on {leader} have not written to a disk is lost"));
+            risks.push(format!("data that programs on {leader} have not synced to disk is lost"));
             if host.locked {
-                risks.push(format!(
-                    "{leader} waits at boot for the passphrase of a disk (/etc/crypttab): somebody has to type it"
-                ));
+                risks.push(format!("{leader} needs a disk passphrase to be entered at boot (/etc/crypttab)"));
             }
         }
         if self.what == Fault::Disk {
-            risks.push(format!(
-                "programs that wait for the disk can't end before it answers: {leader} may reset itself"
-            ));
+            risks.push(format!("processes blocked on the disk cannot be killed, so {leader} may reset itself"));
         }
         if self.what == Fault::Link {
-            risks.push(format!("nobody reaches {leader} on these networks meanwhile, you neither"));
+            risks.push(format!("{leader} is unreachable on these networks during the drill, including over SSH"));
         }
         let fenced = self.config.node(leader).is_some_and(|node| !node.fences.is_empty());
         if fenced && matches!(self.what, Fault::Power | Fault::Link) {
-            risks.push(format!(
-                "the others may switch {leader} off by its fence device: `hotspare-fence on {leader}` then"
-            ));
+            risks.push(format!("{leader} may be fenced; if so, power it on with `hotspare-fence on {leader}`"));
         }
         risks
     }
@@ -199,46 +200,50 @@ impl<'a> Plan<'a> {
     fn back(&self) -> String {
         let (leader, name) = (&self.leader, &self.group.name);
         match self.what {
-            Fault::Switchover if self.returns => format!("{name} goes back to {leader} once that stands by"),
-            Fault::Switchover => format!("{name} stays where it went"),
-            Fault::Power => format!("{leader} boots by itself and stands by; this waits for it, 10 min at most"),
-            Fault::Link => format!("{leader} ends it by itself, whatever becomes of this command, and stands by"),
-            Fault::Daemon => "process 1 starts it again".into(),
-            Fault::Disk => format!("the disk answers again by itself, and {leader} stands by once its copy is equal"),
+            Fault::Switchover if self.returns => {
+                format!("{name} is switched back to {leader} once that node is eligible")
+            }
+            Fault::Switchover => format!("{name} stays on the new primary"),
+            Fault::Power => format!("{leader} reboots and becomes a standby; the drill waits up to 10 min for that"),
+            Fault::Link => {
+                format!("{leader} restores its links and becomes a standby, even if this command is interrupted")
+            }
+            Fault::Daemon => "systemd restarts the daemon".into(),
+            Fault::Disk => format!("the disk resumes automatically, and {leader} becomes a standby after a resync"),
         }
     }
 }
 
-/// Nothing is tried on a cluster that has nothing to spare.
+/// Refuses to drill a group that is not OK.
 fn fit(known: &Known, facts: &Facts) -> Result<(), Failure> {
     let answer = facts.answer(&known.config, &known.me, &clock_time);
     if answer.grade == Grade::Protected {
         return Ok(());
     }
-    Err(no(format!("{} is not protected now (hotspare status)\n{}", facts.group.name, answer.text())))
+    Err(no(format!("the status of {} is not OK\n{}", facts.group.name, answer.text())))
 }
 
 fn host(leader: &str, group: &str) -> Result<agent::Host, Failure> {
     let look = NodeRequest::Drill { act: DrillAction::Inspect { group: group.into() } };
     match remote::call(leader, &look).map_err(|error| error.into_failure(leader))? {
         NodeReply::Text { text } => {
-            serde_json::from_str(&text).map_err(Exit::Protocol.why(format!("{leader}: unexpected answer")))
+            serde_json::from_str(&text).map_err(Exit::Protocol.why(format!("{leader}: unexpected reply")))
         }
-        other => Err(Failure::new(Exit::Protocol, format!("{leader}: unexpected answer {other:?}"))),
+        other => Err(Failure::new(Exit::Protocol, format!("{leader}: unexpected reply {other:?}"))),
     }
 }
 
 fn event(what: Fault, leader: &str, group: &str, cut: Duration) -> String {
     match what {
-        Fault::Switchover => format!("{group} moves away from {leader}, in an orderly way"),
-        Fault::Power => format!("{leader} loses its power: it is reset at once, without a word to its disks"),
-        Fault::Link => format!("{leader} hears and says nothing on the cluster's networks for {} s", cut.as_secs()),
-        Fault::Daemon => format!("the lease client of {leader} is killed"),
-        Fault::Disk => format!("the disk of {group} on {leader} answers nothing for {} s", STALL.as_secs()),
+        Fault::Switchover => format!("{group} is switched over from {leader} to a standby"),
+        Fault::Power => format!("{leader} loses power: it is reset immediately, without syncing its disks"),
+        Fault::Link => format!("{leader} drops all packets on the cluster links for {} s", cut.as_secs()),
+        Fault::Daemon => format!("hotspare-leased is killed on {leader}"),
+        Fault::Disk => format!("the disk of {group} on {leader} stalls for {} s", STALL.as_secs()),
     }
 }
 
-/// The first that gets an answer: nodes that can't lead the group, then its candidates, the preferred ones last.
+/// Picks the first node that reaches the service: non-candidates first, then candidates from the least preferred.
 fn asker(config: &Config, group: &Group, leader: &str, client: &str) -> Result<String, Failure> {
     let able = |name: &&String| group.candidates.contains(name);
     let others: Vec<&String> = config.living().map(|node| &node.name).filter(|name| *name != leader).collect();
@@ -250,6 +255,6 @@ fn asker(config: &Config, group: &Group, leader: &str, client: &str) -> Result<S
             Err(error) => wrong.push(format!("{name}: {}", error.reason)),
         }
     }
-    let help = "if clients ask something else, say it with --client";
-    Err(no(format!("no other node gets an answer from {client}; {help}\n{}", wrong.join("\n"))))
+    let help = "If clients use a different target, specify it with --client.";
+    Err(no(format!("no other node gets a response from {client}\n{}\n{help}", wrong.join("\n"))))
 }

@@ -1,6 +1,6 @@
-//! `hotspare status --check`: as Nagios, Icinga and their like want it of a plugin, on every machine alike.
+//! `hotspare status --check`: output in the format of a Nagios or Icinga plugin.
 
-use crate::state::assessment::Grade;
+use crate::state::assessment::{Answer, Grade};
 use crate::state::snapshot::{Known, clock_time, exit};
 use hotspare_daemon::{Exit, print};
 use std::cmp::Reverse;
@@ -9,7 +9,10 @@ pub fn check() -> Exit {
     let (exit, text) = match Known::ask() {
         Ok(known) => {
             let answers = known.facts().into_iter().map(|group| group.answer(&known.config, &known.me, &clock_time));
-            judge(answers.map(|answer| (answer.grade, answer.text())).collect(), known.notes())
+            let line = |answer: Answer| {
+                (answer.grade, if answer.grade == Grade::Protected { answer.what } else { answer.text() })
+            };
+            judge(answers.map(line).collect(), known.notes())
         }
         Err(failure) => (Exit::Unknown, format!("UNKNOWN: {}\n", without_figures(&failure.message))),
     };
@@ -17,14 +20,14 @@ pub fn check() -> Exit {
     exit
 }
 
-/// The worst in the first line, with figures; below it all else that is wrong.
+/// Puts the worst problem and the performance data on the first line, and other problems below it.
 fn judge(mut said: Vec<(Grade, String)>, notes: Vec<(Grade, String)>) -> (Exit, String) {
     let count = |grade| said.iter().filter(|(of, _)| *of == grade).count();
     let [well, degraded, down] = [Grade::Protected, Grade::Unprotected, Grade::Down].map(count);
     let all_well = match said.as_slice() {
         [] => "no group has a service".into(),
-        [(_, only)] => only.trim_start_matches("OK ").to_owned(),
-        _ => format!("{well} groups run, and another node can take over each"),
+        [(_, only)] => only.clone(),
+        _ => format!("{well} groups are running, each with an eligible standby"),
     };
     said.extend(notes);
     said.retain(|(grade, _)| *grade > Grade::Protected);
@@ -40,7 +43,7 @@ fn judge(mut said: Vec<(Grade, String)>, notes: Vec<(Grade, String)>) -> (Exit, 
     (exit(grade), format!("{word}: {first} | protected={well} degraded={degraded} down={down}\n{rest}"))
 }
 
-/// What follows a bar is read as figures.
+/// Replaces `|`, which would start the performance data.
 fn without_figures(text: &str) -> String {
     text.replace('|', "\u{a6}")
 }
@@ -50,8 +53,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_worst_is_in_the_first_line_and_words_are_no_figures() {
-        let well = || (Grade::Protected, "OK a runs".to_owned());
+    fn worst_problem_comes_first_and_pipes_are_escaped() {
+        let well = || (Grade::Protected, "a runs".to_owned());
         let down = (Grade::Down, "DOWN b runs nowhere\nwhy: x|y=1".to_owned());
         let note = || vec![(Grade::Unprotected, "no vote".to_owned())];
         assert_eq!(judge(vec![well()], vec![]), (Exit::Done, "OK: a runs | protected=1 degraded=0 down=0\n".into()));

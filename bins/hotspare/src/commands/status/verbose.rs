@@ -1,11 +1,11 @@
-//! One screen: who leads, why, who votes, what is missing, what if.
+//! `hotspare status --verbose`: the lease client's detailed view of each group.
 
 use crate::ui::color::Paint;
 use hotspare_daemon::watchdog::{self, Watchdog};
 use hotspare_local::{GroupStatus, NodeStatus};
 use std::fmt::Write;
 
-/// `status` for a person; `pending`: what of the configuration is not in force; `waits`: what keeps a group's writes waiting; `dogs`: this machine's watchdogs; with `colour` for a terminal.
+/// Renders `status` with unapplied configuration changes, blocked writes per group and the local watchdogs.
 #[must_use]
 pub fn render(
     status: &NodeStatus,
@@ -17,7 +17,7 @@ pub fn render(
     let paint = Paint(colour);
     let mut text = format!("cluster {}, seen from {}\n", paint.bold(&status.cluster), paint.bold(&status.node));
     if status.paused {
-        let _ = writeln!(text, "{}", paint.warn("paused: nothing moves by itself (hotspare resume)"));
+        let _ = writeln!(text, "{}", paint.warn("paused: automatic failover is disabled (hotspare resume)"));
     }
     for line in pending {
         let _ = writeln!(text, "{}", paint.warn(&format!("pending: {line}")));
@@ -38,17 +38,17 @@ pub fn render(
     }
     for line in &status.fences {
         let found = match (line.tried_s, line.wrong.as_slice()) {
-            _ if line.shooting => paint.bad("is being switched off"),
-            (None, _) => paint.warn("its fence devices have not been tried since the boot (hotspare-fence test)"),
-            (Some(ago), []) => format!("can be switched off (tried {} ago)", minutes(ago)),
+            _ if line.shooting => paint.bad("fencing in progress"),
+            (None, _) => paint.warn("fence devices not tested since boot (hotspare-fence test)"),
+            (Some(ago), []) => format!("can be fenced (tested {} ago)", minutes(ago)),
             (Some(ago), wrong) => {
-                paint.bad(&format!("its fence devices fail (tried {} ago): {}", minutes(ago), wrong.join("; ")))
+                paint.bad(&format!("fence devices failed their test {} ago: {}", minutes(ago), wrong.join("; ")))
             }
         };
         let _ = writeln!(text, "fence  {}: {found}", line.node);
     }
     if status.groups.is_empty() {
-        text.push_str("\nthis node is no candidate of any group\n");
+        text.push_str("\nthis node is not a candidate of any group\n");
     }
     text
 }
@@ -60,32 +60,32 @@ fn one(group: &GroupStatus, paint: &Paint, text: &mut String) {
         other => paint.warn(other),
     };
     let _ = writeln!(text, "{}  {role}: {}", paint.bold(&group.name), group.state);
-    let holder = group.holder.as_deref().unwrap_or("nobody");
+    let holder = group.holder.as_deref().unwrap_or("none");
     let left = group.left_ms.map(|ms| format!(", lease {ms} of {} ms left", group.lease_ms)).unwrap_or_default();
-    let _ = writeln!(text, "  leads       {} (epoch {}{left})", paint.bold(holder), group.epoch);
+    let _ = writeln!(text, "  primary     {} (epoch {}{left})", paint.bold(holder), group.epoch);
     if !group.why.is_empty() {
-        let _ = writeln!(text, "  last        {}", group.why);
+        let _ = writeln!(text, "  last event  {}", group.why);
     }
     let voters: Vec<_> = group
         .voters
         .iter()
         .map(|voter| match (voter.answering, voter.silent_ms) {
-            _ if voter.refuses => paint.bad(&format!("{} (goes by other voters)", voter.name)),
+            _ if voter.refuses => paint.bad(&format!("{} (different voter list)", voter.name)),
             (true, _) => voter.name.clone(),
-            (false, Some(ms)) => paint.warn(&format!("{} (silent for {:.1} s)", voter.name, seconds(ms))),
-            (false, None) => paint.warn(&format!("{} (never heard)", voter.name)),
+            (false, Some(ms)) => paint.warn(&format!("{} (unreachable for {:.1} s)", voter.name, seconds(ms))),
+            (false, None) => paint.warn(&format!("{} (never seen)", voter.name)),
         })
         .collect();
     let answering = group.voters.iter().filter(|voter| voter.answering).count();
     let quorum = if group.quorum { "quorum".into() } else { paint.bad("NO QUORUM") };
     let all = group.voters.len();
-    let few = if answering < all { paint.warn(&format!("; {answering} of {all} answer")) } else { String::new() };
+    let few = if answering < all { paint.warn(&format!("; {answering} of {all} reachable")) } else { String::new() };
     let _ = writeln!(text, "  votes       {} ({quorum}){few}", voters.join(", "));
     let candidates: Vec<_> = group
         .candidates
         .iter()
         .map(|candidate| match (candidate.holder, candidate.ready) {
-            (true, _) => format!("{} (leads)", candidate.name),
+            (true, _) => format!("{} (primary)", candidate.name),
             (false, true) => format!("{} (ready)", candidate.name),
             (false, false) => paint.warn(&format!("{} (not ready)", candidate.name)),
         })
@@ -97,12 +97,12 @@ fn one(group: &GroupStatus, paint: &Paint, text: &mut String) {
             false => unit.clone(),
         };
         let all: Vec<_> = group.units.iter().map(shown).chain(group.addresses.iter().cloned()).collect();
-        let _ = writeln!(text, "  runs        {}", all.join(", "));
+        let _ = writeln!(text, "  resources   {}", all.join(", "));
     }
     if !group.copies.is_empty() {
-        let _ = writeln!(text, "  data        these copies count: {}", group.copies.join(", "));
+        let _ = writeln!(text, "  in sync     {}", group.copies.join(", "));
     }
-    let _ = writeln!(text, "  if this node died now: {}", group.if_this_node_died);
+    let _ = writeln!(text, "  if this node failed now: {}", group.if_this_node_died);
 }
 
 fn minutes(seconds: u64) -> String {
@@ -123,7 +123,7 @@ mod tests {
     use hotspare_local::{CandidateLine, FenceLine, VoterLine};
 
     #[test]
-    fn one_screen_says_it_all() {
+    fn renders_every_section() {
         let voter =
             |name: &str, answering| VoterLine { name: name.into(), answering, silent_ms: Some(4200), refuses: false };
         let candidate = |name: &str, ready, holder| CandidateLine { name: name.into(), ready, holder, silent_ms: None };
@@ -155,18 +155,18 @@ mod tests {
         };
         let expected = "\
 cluster demo, seen from alpha
-paused: nothing moves by itself (hotspare resume)
+paused: automatic failover is disabled (hotspare resume)
 
 default  standby: stands by for beta
-  leads       beta (epoch 7, lease 1500 of 1818 ms left)
-  last        handed over to beta, which leads in epoch 7
-  votes       alpha, beta, witness (silent for 4.2 s) (quorum); 2 of 3 answer
-  candidates  alpha (ready), beta (leads)
-  runs        nginx.service, web.service (stopped), 192.0.2.10/24@eth1
-  data        these copies count: alpha, beta
-  if this node died now: beta would lose its majority and stop
+  primary     beta (epoch 7, lease 1500 of 1818 ms left)
+  last event  handed over to beta, which leads in epoch 7
+  votes       alpha, beta, witness (unreachable for 4.2 s) (quorum); 2 of 3 reachable
+  candidates  alpha (ready), beta (primary)
+  resources   nginx.service, web.service (stopped), 192.0.2.10/24@eth1
+  in sync     alpha, beta
+  if this node failed now: beta would lose its majority and stop
 
-fence  beta: can be switched off (tried 2 h ago)
+fence  beta: can be fenced (tested 2 h ago)
 ";
         assert_eq!(render(&status, &[], &[], &[], false), expected);
         let waits = ("default".to_owned(), "writes to data wait for the copy on beta, for 1.2 s by now".to_owned());

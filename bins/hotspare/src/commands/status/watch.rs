@@ -1,16 +1,16 @@
-//! `hotspare status --watch`: the screen again every second, cut to the terminal so that the answer never scrolls away.
+//! `hotspare status --watch`: redraw every second, truncated so that the verdict never scrolls away.
 
 use crate::state::snapshot::{clock_time, look};
 use hotspare_daemon::{Exit, Failure, plain, try_print};
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
-/// Columns and rows of a terminal that doesn't say, as on a serial line.
+/// Columns and rows of a terminal that does not report its size, such as a serial console.
 const USUAL: (usize, usize) = (80, 24);
-/// A long line goes on below its text, not below its first word.
+/// Hanging indent for wrapped lines.
 const INDENT: &str = "         ";
 
-/// Until somebody ends it, or nobody reads any more. It goes on while the daemons are away: that is when people watch.
+/// Runs until interrupted or until the output is closed. It keeps running while the daemons are down.
 pub fn watch() -> Result<Exit, Failure> {
     let mut out = std::io::stdout();
     loop {
@@ -18,7 +18,7 @@ pub fn watch() -> Result<Exit, Failure> {
         if out.is_terminal() {
             let size =
                 terminal_size::terminal_size_of(&out).map_or(USUAL, |(wide, high)| (wide.0.into(), high.0.into()));
-            // Line over line: an empty screen in between would flicker.
+            // Overwrite line by line, because clearing the screen would flicker.
             let lines = fit(&plain(&text, true), &clock_time(0), size).join("\n\x1b[K");
             let shown = out.write_all(format!("\x1b[H\x1b[K{lines}\x1b[J").as_bytes()).and_then(|()| out.flush());
             shown.map_err(Exit::IoErr.why("cannot write the output"))?;
@@ -29,7 +29,7 @@ pub fn watch() -> Result<Exit, Failure> {
     }
 }
 
-/// The last line has the time: a screen that stands still is not taken for a cluster that is well.
+/// Wraps and truncates `text`. The last line shows the time, so that a frozen screen is recognisable.
 fn fit(text: &str, time: &str, (columns, rows): (usize, usize)) -> Vec<String> {
     let options = textwrap::Options::new(columns)
         .subsequent_indent(INDENT)
@@ -37,8 +37,8 @@ fn fit(text: &str, time: &str, (columns, rows): (usize, usize)) -> Vec<String> {
         .word_splitter(textwrap::WordSplitter::NoHyphenation);
     let mut lines: Vec<String> = text.lines().flat_map(|line| textwrap::wrap(line, &options)).map(Into::into).collect();
     let last = match lines.drain(rows.saturating_sub(1).min(lines.len())..).count() {
-        0 => format!("{time}, Ctrl-C ends"),
-        more => format!("{time}, Ctrl-C ends; {more} more lines in hotspare status"),
+        0 => format!("{time}, Ctrl-C to quit"),
+        more => format!("{time}, Ctrl-C to quit; {more} more lines in hotspare status"),
     };
     lines.push(last.chars().take(columns).collect());
     lines
@@ -49,13 +49,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_answer_stays_on_a_small_screen_and_commands_stay_whole() {
+    fn truncates_to_the_terminal_without_splitting_words() {
         let first = format!("\x1b[1;31mDOWN    \x1b[0m {}", "x".repeat(71));
         let text = format!("{first}\n  next   {} hotspare-arbiter\n{}", "y".repeat(60), "OK       more\n".repeat(63));
         let lines = fit(&text, "19:31:11", USUAL);
-        assert_eq!((lines.len(), &lines[0]), (24, &first), "a colour takes no room");
+        assert_eq!((lines.len(), &lines[0]), (24, &first), "colour codes have no width");
         assert_eq!(lines[2], "         hotspare-arbiter");
-        assert_eq!(lines[23], "19:31:11, Ctrl-C ends; 43 more lines in hotspare status");
+        assert_eq!(lines[23], "19:31:11, Ctrl-C to quit; 43 more lines in hotspare status");
         assert_eq!(fit(&text, "19:31:11", (5, 1)), ["19:31"]);
     }
 }

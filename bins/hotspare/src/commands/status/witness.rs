@@ -1,17 +1,17 @@
-//! `hotspare status` on a machine that only votes: what its arbiter knows.
+//! `hotspare status --verbose` on a witness: the arbiter's view.
 
 use crate::ui::color::Paint;
 use serde_json::Value;
 use std::fmt::Write;
 
-/// The arbiter's answer (JSON) for a person; as it came if it is not understood.
+/// Renders the arbiter's JSON status. Unrecognised input is returned unchanged.
 #[must_use]
 pub fn render(said: &str, colour: bool) -> String {
     let Ok(Value::Array(clusters)) = serde_json::from_str(said) else { return said.to_owned() };
     let (paint, mut text) = (Paint(colour), String::new());
     for cluster in &clusters {
         let (name, node) = (word(&cluster["cluster"]), word(&cluster["node"]));
-        let _ = writeln!(text, "cluster {}, seen from {}, which votes here", paint.bold(name), paint.bold(node));
+        let _ = writeln!(text, "cluster {}, seen from {} (voter)", paint.bold(name), paint.bold(node));
         for group in cluster["groups"].as_array().into_iter().flatten() {
             one(group, &paint, &mut text);
         }
@@ -30,28 +30,26 @@ fn names(value: &Value) -> String {
 fn one(group: &Value, paint: &Paint, text: &mut String) {
     let waits = names(&group["waits_for"]);
     let state = match (&group["refused"], &group["joining"]) {
-        (Value::String(why), _) => paint.bad(&format!("does not vote: {why}")),
+        (Value::String(why), _) => paint.bad(&format!("not voting: {why}")),
         (_, Value::String(_)) if waits.is_empty() => {
-            paint.warn("does not vote yet: it learns from the other voters, for 66 s")
+            paint.warn("not voting yet: learning from the other voters for 66 s")
         }
-        (_, Value::String(_)) => paint.warn(&format!("does not vote yet: waits for {waits}")),
-        _ if group["quarantine"] == true => {
-            paint.warn("grants nothing yet: it was restarted, and waits until what it may have granted is over")
-        }
-        _ => "votes".into(),
+        (_, Value::String(_)) => paint.warn(&format!("not voting yet: waiting for {waits}")),
+        _ if group["quarantine"] == true => paint.warn("quarantined after a restart until earlier leases have expired"),
+        _ => "voting".into(),
     };
     let _ = writeln!(text, "\n{}  {state}", paint.bold(word(&group["name"])));
     let Some(epoch) = group["epoch"].as_u64() else { return };
     let left = group["left_ms"].as_u64().map(|ms| format!(", lease {ms} ms left")).unwrap_or_default();
     let leads = match (group["holder"].as_str(), group["recorded"].as_str()) {
         (Some(holder), _) => paint.bold(holder),
-        (None, Some(last)) => format!("{}; the last was {last}", paint.bold("nobody")),
-        (None, None) => paint.bold("nobody"),
+        (None, Some(last)) => format!("{}; the last was {last}", paint.bold("none")),
+        (None, None) => paint.bold("none"),
     };
-    let _ = writeln!(text, "  leads       {leads} (epoch {epoch}{left})");
+    let _ = writeln!(text, "  primary     {leads} (epoch {epoch}{left})");
     let copies = names(&group["copies"]);
     if !copies.is_empty() {
-        let _ = writeln!(text, "  data        these copies count: {copies}");
+        let _ = writeln!(text, "  in sync     {copies}");
     }
 }
 
@@ -60,25 +58,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_voter_is_read_by_people() {
+    fn renders_every_voter_state() {
         let said = r#"[{"cluster":"shop","node":"witness","groups":[
             {"name":"default","epoch":7,"recorded":"beta","copies":["alpha","beta"],"holder":"beta","left_ms":1500,"quarantine":false},
             {"name":"mail","epoch":3,"recorded":"alpha","copies":[],"holder":null,"left_ms":null,"quarantine":true},
             {"name":"new","joining":"fresh","waits_for":["alpha"]},
             {"name":"odd","refused":"other voters"}]}]"#;
         let expected = "\
-cluster shop, seen from witness, which votes here
+cluster shop, seen from witness (voter)
 
-default  votes
-  leads       beta (epoch 7, lease 1500 ms left)
-  data        these copies count: alpha, beta
+default  voting
+  primary     beta (epoch 7, lease 1500 ms left)
+  in sync     alpha, beta
 
-mail  grants nothing yet: it was restarted, and waits until what it may have granted is over
-  leads       nobody; the last was alpha (epoch 3)
+mail  quarantined after a restart until earlier leases have expired
+  primary     none; the last was alpha (epoch 3)
 
-new  does not vote yet: waits for alpha
+new  not voting yet: waiting for alpha
 
-odd  does not vote: other voters
+odd  not voting: other voters
 ";
         assert_eq!(render(said, false), expected);
         assert_eq!(render("what?", false), "what?");

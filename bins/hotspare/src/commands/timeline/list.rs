@@ -1,4 +1,4 @@
-//! `hotspare timeline --list`: all moves of a group, from what each candidate has kept.
+//! `hotspare timeline --list`: merge the takeover history of all candidates.
 
 use crate::local::node;
 use crate::remote::{self, NodeReply, NodeRequest};
@@ -13,24 +13,24 @@ pub fn list(group: &str, json: bool) -> Result<Exit, Failure> {
         Some(me) if me == node => moves_here(group).map_err(|failure| failure.message),
         _ => match remote::call(node, &NodeRequest::Moves { group: group.into() }) {
             Ok(NodeReply::Moves { moves }) => Ok(moves),
-            Ok(other) => Err(format!("unexpected answer {other:?}")),
+            Ok(other) => Err(format!("unexpected reply {other:?}")),
             Err(error) => Err(error.reason),
         },
     };
-    let told = |node| ask(node).inspect_err(|why| eprintln!("hotspare: without the moves to {node}: {why}")).ok();
+    let told = |node| ask(node).inspect_err(|why| eprintln!("hotspare: cannot read the history of {node}: {why}")).ok();
     let told: Vec<Vec<Move>> = of.candidates.iter().filter_map(told).collect();
     if told.is_empty() {
         return Err(Failure::new(
             Exit::Unavailable,
-            format!("no candidate of {group} answers: run this on one of them"),
+            format!("no candidate of {group} is reachable\nRun this command on one of them."),
         ));
     }
     let mut all = told.concat();
     all.sort_by_key(|one| one.at_ms);
     if json {
-        print(format!("{}\n", serde_json::to_string_pretty(&all).map_err(Exit::Software.why("cannot encode"))?));
+        print(format!("{}\n", serde_json::to_string_pretty(&all).map_err(Exit::Software.why("cannot encode JSON"))?));
     } else if all.is_empty() {
-        print(format!("no move of {group} is known\n"));
+        print(format!("no takeover of {group} has been recorded\n"));
     } else {
         print(all.iter().map(line).collect::<String>());
     }
@@ -39,7 +39,7 @@ pub fn list(group: &str, json: bool) -> Result<Exit, Failure> {
 
 fn line(one: &Move) -> String {
     let what = match one.from.as_ref().zip(one.out_ms) {
-        Some((from, ms)) => format!("{from} -> {}, out for {} at most", one.to, span(ms)),
+        Some((from, ms)) => format!("{from} -> {}, outage up to {}", one.to, span(ms)),
         None => format!("started on {}", one.to),
     };
     format!("{}  epoch {}  {what}\n", date(one.at_ms), one.epoch)

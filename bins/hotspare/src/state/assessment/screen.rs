@@ -1,4 +1,4 @@
-//! The answers of all groups as people read them: the worst first, a line for each node, the last moves.
+//! Renders the status screen: assessments by severity, the node table and the last takeovers.
 
 use super::{Answer, At, Facts, Grade, Links, Seen, span, votes};
 use crate::ui::color::Paint;
@@ -6,16 +6,11 @@ use hotspare_config::Config;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// So many groups have a column each; more are counted.
+/// Maximum number of groups that get their own column. With more, the table shows counts.
 const COLUMNS: usize = 4;
 
-/// `links`: how many ways to a node work, where something listens for that.
-pub fn render(
-    config: &Config,
-    me: &str,
-    (facts, links): (&[Facts], &[Links]),
-    (at, colour): (At, bool),
-) -> (Grade, String) {
+/// Returns the worst grade and the screen. `links` is empty if the heartbeat daemon is not running.
+pub fn render(config: &Config, me: &str, facts: &[Facts], links: &[Links], at: At, colour: bool) -> (Grade, String) {
     let mut answers: Vec<Answer> = facts.iter().map(|group| group.answer(config, me, at)).collect();
     answers.sort_by_key(|answer| Reverse(answer.grade));
     let mut text: String = answers.iter().map(|answer| lines(answer, &Paint(colour))).collect();
@@ -32,8 +27,8 @@ fn lines(answer: &Answer, paint: &Paint) -> String {
         Grade::Down => paint.bad(&word),
     };
     let mut text = format!("{word} {}\n", answer.what);
-    text.extend(answer.why.iter().map(|why| format!("  why    {why}\n")));
-    text.extend(answer.next.iter().map(|next| format!("  next   {next}\n")));
+    text.extend(answer.why.iter().map(|why| format!("  reason: {why}\n")));
+    text.extend(answer.next.iter().map(|next| format!("  action: {next}\n")));
     text
 }
 
@@ -44,7 +39,7 @@ fn last_move(group: &Facts, named: bool, at: At) -> Option<String> {
     let failed = of(group, &moved.from).and_then(|seen| seen.failed.as_ref());
     let failed = failed.map(|failed| format!(", {} failed", failed.unit())).unwrap_or_default();
     let (at, out) = (at(moved.ms), span(moved.out_ms));
-    Some(format!("last move  {at} {name}{} -> {}{failed}, out for {out} at most\n", moved.from, leader.name))
+    Some(format!("last takeover  {at} {name}{} -> {}{failed}, outage up to {out}\n", moved.from, leader.name))
 }
 
 fn of<'a>(group: &'a Facts, node: &str) -> Option<&'a Seen> {
@@ -65,7 +60,7 @@ fn table(config: &Config, me: &str, facts: &[Facts], links: &[Links]) -> String 
         columns.extend(facts.iter().map(|group| column(&group.group.name, &|node| of(group, node).map(Seen::cell))));
     }
     let answering = facts.iter().find_map(Facts::answering);
-    columns.push(column("votes", &|node| Some(votes(config, answering, node).into())));
+    columns.push(column("votes", &|node| Some(votes(config, answering, node).replace("silent", "unreachable"))));
     if !links.is_empty() {
         columns.push(column("links", &|node| links.iter().find(|links| links.node == *node).map(Links::to_string)));
     }
@@ -73,11 +68,11 @@ fn table(config: &Config, me: &str, facts: &[Facts], links: &[Links]) -> String 
     (0..=config.nodes.len()).map(|n| format!("{}\n", row(n).trim_end())).collect()
 }
 
-/// In how many groups `node` is what.
+/// Counts the groups in which `node` has each role.
 fn counted(facts: &[Facts], node: &str) -> Option<String> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for seen in facts.iter().filter_map(|group| of(group, node)) {
-        *counts.entry(seen.word()).or_default() += 1;
+        *counts.entry(seen.role()).or_default() += 1;
     }
     let counts: Vec<_> = counts.iter().map(|(word, count)| format!("{word} {count}")).collect();
     (!counts.is_empty()).then(|| counts.join(", "))

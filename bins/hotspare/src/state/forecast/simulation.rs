@@ -1,4 +1,4 @@
-//! Voters and lease clients of one group in virtual time: the code of the daemons, with the nodes as they are.
+//! Runs the voters and lease clients of one group in virtual time.
 
 use crate::state::assessment::{Facts, Seen};
 use hotspare_config::{Config, Group};
@@ -9,32 +9,33 @@ use hotspare_core::{Epoch, NodeId};
 use hotspare_wire::Condition;
 use std::time::Duration;
 
-/// Whoever has not taken over by then waits for something that does not come by itself.
+/// If no node has taken over by then, none will without intervention.
 const PATIENCE_MS: u64 = 60_000;
 const STEP_MS: u64 = 10;
 
-/// Who would lead then, and how long after.
+/// The resulting primary and the time until it holds the lease.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Outcome {
     pub leader: Option<NodeId>,
     pub after_ms: u64,
-    /// When the one that led before would have stopped, by its own clock.
+    /// When the old primary would have stopped, by its own clock.
     pub stops_ms: Option<u64>,
 }
 
-/// The cluster as it is, on a desk; then `gone` are silent, and the node that leads is `told` something.
+/// Recreates the current state, then disconnects `gone` and passes `trigger` to the primary.
 pub fn play(
     config: &Config,
     facts: &Facts,
     leader: &str,
-    (gone, there): (&[String], Option<NodeId>),
+    gone: &[String],
+    there: Option<NodeId>,
     told: Option<Input>,
 ) -> Outcome {
     let ids = |names: &[String]| names.iter().map(|name| NodeId::of(name)).collect::<Vec<_>>();
     let group = facts.group;
     let (mut candidates, first) = (ids(&group.candidates), NodeId::of(leader));
     candidates.sort_by_key(|id| Some(*id) != there);
-    // A node's vote and its lease client may be silent without each other.
+    // A node's arbiter and lease client can fail independently, so they get separate IDs.
     let vote_of = |node: NodeId| NodeId(!node.0);
     let votes: Vec<NodeId> = config.voter_ids().into_iter().map(vote_of).collect();
     let voter = || Voter::new(candidates.clone(), group.timetable, (Register::default(), Memory::default()), None);
@@ -71,7 +72,7 @@ pub fn play(
         let leads = |id: &&NodeId| desk.phase(**id) == PhaseName::Held && !desk.cut.contains(id);
         outcome.leader = candidates.iter().find(|id| leads(id) && !(moves && **id == first)).copied();
         outcome.after_ms = after;
-        // Where nothing has to move, it has to last.
+        // If no takeover is expected, run to the end to confirm that the primary keeps its lease.
         if moves && outcome.leader.is_some() {
             break;
         }
@@ -92,7 +93,7 @@ fn lease(group: &Group, me: NodeId, candidates: &[NodeId], voters: &[NodeId]) ->
         automatic: true,
         prepares: group.standby_units.is_empty(),
         epoch_floor: Epoch(0),
-        // Whoever is ready has a copy that counts.
+        // A ready node already has an in-sync replica.
         data: None,
         abandoned: None,
         fence: None,

@@ -1,4 +1,4 @@
-//! The story as a page of its own, which needs no network: for a report, or to send around.
+//! Renders a timeline as a self-contained HTML page.
 
 use super::{Moment, Story};
 use std::fmt::Write;
@@ -8,7 +8,7 @@ h1{font-size:1.3em;margin:0 0 .2em}p{margin:.2em 0 1em}svg{width:100%;height:aut
 td,th{text-align:left;padding:.25em .8em .25em 0;border-bottom:1px solid #d8dee4;vertical-align:top}td:first-child{text-align:right;white-space:nowrap;\
 font-variant-numeric:tabular-nums}th{font-weight:600}small{color:#59636e}\
 @media(prefers-color-scheme:dark){body{background:#0d1117;color:#e6edf3}td,th{border-color:#30363d}svg text{fill:#e6edf3}small{color:#9198a1}}";
-/// Of the picture, in its own units.
+/// Chart dimensions in SVG user units.
 const LEFT: f64 = 110.0;
 const WIDTH: f64 = 940.0;
 const LANE: f64 = 44.0;
@@ -18,7 +18,7 @@ pub fn render(story: &Story) -> String {
     let mut text = format!(
         "<!doctype html>\n<html lang=\"en\"><meta charset=\"utf-8\"><meta name=\"viewport\" content=\"width=device-width\">\
          <title>{title}</title><style>{STYLE}</style>\n<h1>{title}</h1>\n<p>{}</p>\n{}\n\
-         <p><small>Green: it runs there. Yellow: it starts there. Red: nobody serves.</small></p>\n<table><tr><th>ms<th>node<th>what happened\n",
+         <p><small>Green: running. Yellow: starting. Red: outage.</small></p>\n<table><tr><th>ms<th>node<th>event\n",
         escape(&story.sum()),
         picture(story)
     );
@@ -27,12 +27,12 @@ pub fn render(story: &Story) -> String {
     }
     text.push_str("</table>\n");
     if !story.away.is_empty() {
-        let _ = writeln!(text, "<p><small>Without the journal of {}.</small></p>", escape(&story.away.join(" and ")));
+        let _ = writeln!(text, "<p><small>Journal unavailable: {}.</small></p>", escape(&story.away.join(", ")));
     }
     text + "</html>\n"
 }
 
-/// A lane for each node: where the group ran, where it started, and a mark for each moment.
+/// Draws one lane per node, with bars for the group's state and a dot for each event.
 fn picture(story: &Story) -> String {
     let mut nodes: Vec<&str> =
         [story.from.as_str(), story.to.as_str()].into_iter().filter(|name| !name.is_empty()).collect();
@@ -51,7 +51,7 @@ fn picture(story: &Story) -> String {
         format!("<svg viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" aria-label=\"{}\">\n", escape(&story.sum()));
     let granted = of(i64::try_from(story.granted_ms).unwrap_or(last));
     let up = story.out_ms.map_or(whole, |ms| of(i64::try_from(ms).unwrap_or(last)));
-    // Nobody serves.
+    // Shade the outage.
     let _ = writeln!(
         text,
         "<rect x=\"{:.1}\" y=\"4\" width=\"{:.1}\" height=\"{:.1}\" fill=\"#cf222e\" opacity=\".12\"/>",
@@ -70,12 +70,12 @@ fn picture(story: &Story) -> String {
             );
         };
         if *name == story.from {
-            bar(LEFT, x(0.0), "#2da44e", "runs here");
+            bar(LEFT, x(0.0), "#2da44e", "running");
         }
         if *name == story.to {
-            bar(x(granted), x(up), "#d4a72c", "starts here");
+            bar(x(granted), x(up), "#d4a72c", "starting");
             if story.out_ms.is_some() {
-                bar(x(up), WIDTH, "#2da44e", "runs here");
+                bar(x(up), WIDTH, "#2da44e", "running");
             }
         }
         let _ = writeln!(text, "<text x=\"0\" y=\"{:.1}\" font-size=\"15\">{}</text>", y + 15.0, escape(name));
@@ -101,7 +101,7 @@ fn picture(story: &Story) -> String {
     text + "</svg>"
 }
 
-/// Milliseconds of a story: far fewer than a float has digits for.
+/// Converts milliseconds to a float, clamping negative values to zero.
 fn of(ms: i64) -> f64 {
     std::time::Duration::from_millis(ms.max(0).unsigned_abs()).as_secs_f64() * 1000.0
 }
