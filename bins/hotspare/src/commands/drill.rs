@@ -13,10 +13,10 @@ use crate::local::hook;
 use crate::local::node;
 use crate::remote::{self, DrillAction, NodeReply, NodeRequest};
 use crate::state::assessment;
-use crate::state::snapshot::{Known, clock_time};
-use crate::state::timeline::{self, Story};
+use crate::state::snapshot::{Snapshot, clock_time};
+use crate::state::timeline::{self, Timeline};
 use crate::ui::prompt::confirm;
-use history::{Kept, seconds};
+use history::{DrillResult, seconds};
 use hotspare_daemon::{Exit, Failure, print};
 use hotspare_wire::Condition;
 use plan::Plan;
@@ -24,12 +24,12 @@ use std::io::IsTerminal;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// How long the client samples before the fault and after recovery.
-const AROUND: Duration = Duration::from_secs(1);
+const SAMPLE_MARGIN: Duration = Duration::from_secs(1);
 /// Reports are valid for 3.5 s, so the status does not show a lost node any sooner.
-const STALE: Duration = Duration::from_secs(4);
-const LOOK: Duration = Duration::from_millis(250);
+const REPORT_LIFETIME: Duration = Duration::from_secs(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// If no node has taken over from a dead primary by then, none will.
-const QUICK: Duration = Duration::from_secs(30);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs a drill, or lists past drills.
 ///
@@ -40,11 +40,11 @@ pub fn drill(args: &Drill) -> Result<Exit, Failure> {
     let ended = run(what, args);
     let failed = match &ended {
         Ok((Exit::Done, _)) => None,
-        Ok((_, said)) => Some(said),
+        Ok((_, summary)) => Some(summary),
         Err(failure) => Some(&failure.message),
     };
     if let (Some(why), Some(config), true) = (failed, node::config(), args.notify) {
-        hook::of_drill(&config, &args.group, &format!("drill {}: {why}", plan::word(what)))?;
+        hook::notify_failed_drill(&config, &args.group, &format!("drill {}: {why}", plan::fault_name(what)))?;
     }
     ended.map(|(exit, _)| exit)
 }
@@ -54,8 +54,8 @@ fn run(what: Fault, args: &Drill) -> Result<(Exit, String), Failure> {
     if !nix::unistd::geteuid().is_root() {
         return Err(Failure::new(Exit::NoPerm, "this command requires root"));
     }
-    let known = Known::ask()?;
-    let plan = Plan::make(&known, what, args)?;
+    let snapshot = Snapshot::collect()?;
+    let plan = Plan::new(&snapshot, what, args)?;
     if args.json {
         eprintln!("{}", plan.text.trim_end())
     } else {
@@ -73,20 +73,23 @@ fn run(what: Fault, args: &Drill) -> Result<(Exit, String), Failure> {
         }
         confirm("Start the drill?")?;
     }
-    let kept = plan.carry_out()?;
-    let written = kept.keep();
+    let result = plan.execute()?;
+    let written = result.save();
     if args.json {
-        print(format!("{}\n", serde_json::to_string_pretty(&kept).map_err(Exit::Software.why("cannot encode JSON"))?));
+        print(format!(
+            "{}\n",
+            serde_json::to_string_pretty(&result).map_err(Exit::Software.why("cannot encode JSON"))?
+        ));
     } else {
-        kept.story.iter().for_each(|story| print(format!("{story} (hotspare timeline)\n")));
-        print(format!("{}\n", kept.sum()));
+        result.story.iter().for_each(|story| print(format!("{story} (hotspare timeline)\n")));
+        print(format!("{}\n", result.summary()));
     }
     written?;
-    Ok((if kept.passed { Exit::Done } else { Exit::No }, kept.sum()))
+    Ok((if result.passed { Exit::Done } else { Exit::No }, result.summary()))
 }
 
 impl Plan<'_> {
-    fn carry_out(&self) -> Result<Kept, Failure> {
+    fn execute(&self) -> Result<DrillResult, Failure> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let asks = NodeRequest::Drill { act: DrillAction::Sample { client: self.client.clone() } };
         let mut client = remote::spawn(&self.asked_by, &asks).map_err(|error| error.into_failure(&self.asked_by))?;
@@ -95,134 +98,150 @@ impl Plan<'_> {
                 client.finish().err().map_or_else(|| "the test client did not start".into(), |error| error.reason);
             return Err(Failure::new(Exit::Unavailable, format!("drill not started: {}: {why}", self.asked_by)));
         }
-        std::thread::sleep(AROUND);
-        let mut kept = Kept {
+        std::thread::sleep(SAMPLE_MARGIN);
+        let mut result = DrillResult {
             began_ms: u64::try_from(now.as_millis()).unwrap_or_default(),
-            what: plan::word(self.what),
+            what: plan::fault_name(self.what),
             group: self.group.name.clone(),
-            from: self.leader.clone(),
-            to: self.leader.clone(),
+            from: self.primary.clone(),
+            to: self.primary.clone(),
             asked_by: self.asked_by.clone(),
             client: self.client.clone(),
             allowed_ms: self.allowed_ms,
-            ..Kept::default()
+            ..DrillResult::default()
         };
-        let story = self.act(&mut kept).unwrap_or_else(|why| {
-            kept.why = Some(why);
+        let story = self.inject_and_recover(&mut result).unwrap_or_else(|why| {
+            result.why = Some(why);
             None
         });
-        kept.protected = kept.why.is_none() || self.look().is_some_and(|seen| seen.protected);
-        std::thread::sleep(AROUND);
-        self.judge(&mut kept, client);
-        kept.story = story.map(|story| self.parts(&story, kept.outage_ms));
-        Ok(kept)
+        result.protected = result.why.is_none() || self.recovery_state().is_some_and(|candidate| candidate.protected);
+        std::thread::sleep(SAMPLE_MARGIN);
+        self.evaluate(&mut result, client);
+        result.story = story.map(|story| self.describe_phases(&story, result.outage_ms));
+        Ok(result)
     }
 
     /// Injects the fault and waits for recovery. Returns the timeline of the takeover, or of the longer of two.
-    fn act(&self, kept: &mut Kept) -> Result<Option<Story>, String> {
+    fn inject_and_recover(&self, result: &mut DrillResult) -> Result<Option<Timeline>, String> {
         eprintln!("hotspare: {}", self.event);
-        self.have(self.act.clone())?;
+        self.call_primary(self.act.clone())?;
         let moves = self.what != Fault::Daemon;
-        kept.to = self.settle(&self.leader, moves, self.least, self.most)?;
+        result.to = self.wait_for_recovery(&self.primary, moves, self.min_duration, self.timeout)?;
         if !moves {
-            let stayed = kept.to == self.leader;
-            return if stayed { Ok(None) } else { Err(format!("{} has moved to {}", kept.group, kept.to)) };
+            let stayed = result.to == self.primary;
+            return if stayed { Ok(None) } else { Err(format!("{} has moved to {}", result.group, result.to)) };
         }
-        let mut stories = vec![self.story()];
-        if self.returns {
-            eprintln!("hotspare: switching {} back to {}", kept.group, self.leader);
-            self.have(self.act.clone())?;
-            self.settle(&kept.to, true, Duration::ZERO, self.most)?;
-            stories.push(self.story());
+        let mut timelines = vec![self.last_timeline()];
+        if self.switch_back {
+            eprintln!("hotspare: switching {} back to {}", result.group, self.primary);
+            self.call_primary(self.act.clone())?;
+            self.wait_for_recovery(&result.to, true, Duration::ZERO, self.timeout)?;
+            timelines.push(self.last_timeline());
         }
-        Ok(stories.into_iter().flatten().max_by_key(|story| story.out_ms))
+        Ok(timelines.into_iter().flatten().max_by_key(|story| story.out_ms))
     }
 
     /// Returns the timeline of the last takeover.
-    fn story(&self) -> Option<Story> {
+    fn last_timeline(&self) -> Option<Timeline> {
         timeline::gather(self.config, self.group, None)
     }
 
     /// Splits the outage that the client measured into its phases.
-    fn parts(&self, story: &Story, outage_ms: u64) -> String {
+    fn describe_phases(&self, story: &Timeline, outage_ms: u64) -> String {
         match story.start_ms() {
             Some(start) if self.what != Fault::Switchover => {
                 let (lead, start) = (seconds(outage_ms.saturating_sub(start)), seconds(start));
                 format!("{lead} until {} acquired the lease, {start} to start the group", story.to)
             }
-            _ => story.sum(),
+            _ => story.summary(),
         }
     }
 
-    fn have(&self, act: DrillAction) -> Result<NodeReply, String> {
-        let done = remote::call(&self.leader, &NodeRequest::Drill { act });
-        done.map_err(|error| format!("{}: {}", self.leader, error.reason))
+    fn call_primary(&self, act: DrillAction) -> Result<NodeReply, String> {
+        let done = remote::call(&self.primary, &NodeRequest::Drill { act });
+        done.map_err(|error| format!("{}: {}", self.primary, error.reason))
     }
 
     /// Waits until the group is OK and `from` is eligible again, and returns the primary.
-    fn settle(&self, from: &str, moves: bool, least: Duration, most: Duration) -> Result<String, String> {
+    fn wait_for_recovery(
+        &self,
+        from: &str,
+        moves: bool,
+        min_duration: Duration,
+        timeout: Duration,
+    ) -> Result<String, String> {
         let (began, mut moved) = (Instant::now(), !moves);
         loop {
-            let seen = self.look();
-            moved |= seen.as_ref().and_then(|seen| seen.leader.as_ref()).is_some_and(|leader| leader != from);
+            let candidate = self.recovery_state();
+            moved |= candidate
+                .as_ref()
+                .and_then(|candidate| candidate.primary.as_ref())
+                .is_some_and(|primary| primary != from);
             // A node that reboots within its own lease remains primary.
-            moved |= self.what == Fault::Power && began.elapsed() > QUICK;
-            if let Some(Seen { leader: Some(leader), protected: true, able, .. }) = &seen
+            moved |= self.what == Fault::Power && began.elapsed() > TAKEOVER_TIMEOUT;
+            if let Some(RecoveryState { primary: Some(primary), protected: true, eligible, .. }) = &candidate
                 && moved
-                && able.iter().any(|name| name == from)
-                && began.elapsed() >= least
+                && eligible.iter().any(|name| name == from)
+                && began.elapsed() >= min_duration
             {
-                return Ok(leader.clone());
+                return Ok(primary.clone());
             }
-            if began.elapsed() > most {
-                let said = seen.map_or_else(|| "hotspare status".into(), |seen| seen.said);
+            if began.elapsed() > timeout {
+                let summary = candidate.map_or_else(|| "hotspare status".into(), |candidate| candidate.summary);
                 let what = if moved { "has not returned to OK" } else { "has not failed over" };
                 return Err(format!(
-                    "{} {what} after {}: {said}",
+                    "{} {what} after {}: {summary}",
                     self.group.name,
-                    assessment::span(most.as_millis() as u64)
+                    assessment::span(timeout.as_millis() as u64)
                 ));
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
     /// Returns the current state of the group, or `None` while the local daemons do not respond.
-    fn look(&self) -> Option<Seen> {
-        let known = Known::ask().ok()?;
-        let facts = known.facts();
-        let of = facts.iter().find(|facts| facts.group.name == self.group.name)?;
-        let answer = of.answer(&known.config, &known.me, &clock_time);
-        let able = of.seen.iter().filter(|seen| matches!(seen.condition, Some(Condition::Leads | Condition::Ready)));
-        Some(Seen {
-            leader: of.leader().map(|leader| leader.name.clone()),
-            protected: answer.grade == assessment::Grade::Protected,
-            able: able.map(|seen| seen.name.clone()).collect(),
-            said: answer.text().replace('\n', "; "),
+    fn recovery_state(&self) -> Option<RecoveryState> {
+        let snapshot = Snapshot::collect().ok()?;
+        let facts = snapshot.groups();
+        let state = facts.iter().find(|facts| facts.group.name == self.group.name)?;
+        let assessment = state.assess(&snapshot.config, &snapshot.me, &clock_time);
+        let eligible = state
+            .candidates
+            .iter()
+            .filter(|candidate| matches!(candidate.condition, Some(Condition::Leads | Condition::Ready)));
+        Some(RecoveryState {
+            primary: state.primary().map(|primary| primary.name.clone()),
+            protected: assessment.grade == assessment::Grade::Protected,
+            eligible: eligible.map(|candidate| candidate.name.clone()).collect(),
+            summary: assessment.text().replace('\n', "; "),
         })
     }
 
     /// Collects the client's measurement and compares it with the allowed outage.
-    fn judge(&self, kept: &mut Kept, client: remote::PendingCall) {
+    fn evaluate(&self, result: &mut DrillResult, client: remote::PendingCall) {
         let text = client.finish().map_err(|error| error.reason).and_then(|reply| match reply {
-            NodeReply::Text { text } => serde_json::from_str::<client::Seen>(&text).map_err(|error| error.to_string()),
+            NodeReply::Text { text } => {
+                serde_json::from_str::<client::Measurement>(&text).map_err(|error| error.to_string())
+            }
             other => Err(format!("unexpected reply {other:?}")),
         });
         match text {
-            Ok(seen) => (kept.asked, kept.failed, kept.outage_ms) = (seen.asked, seen.failed, seen.outage_ms),
+            Ok(measured) => {
+                (result.asked, result.failed, result.outage_ms) = (measured.asked, measured.failed, measured.outage_ms)
+            }
             Err(why) => {
-                kept.why.get_or_insert(format!("cannot collect the measurement from {}: {why}", self.asked_by));
+                result.why.get_or_insert(format!("cannot collect the measurement from {}: {why}", self.asked_by));
             }
         }
-        kept.passed = kept.why.is_none() && kept.outage_ms <= kept.allowed_ms;
+        result.passed = result.why.is_none() && result.outage_ms <= result.allowed_ms;
     }
 }
 
 /// The group's progress towards recovery.
-struct Seen {
-    leader: Option<String>,
+struct RecoveryState {
+    primary: Option<String>,
     protected: bool,
     /// The primary and the eligible standbys.
-    able: Vec<String>,
-    said: String,
+    eligible: Vec<String>,
+    summary: String,
 }

@@ -52,7 +52,7 @@ pub fn explain(config: &Config) -> String {
 }
 
 /// Describes the layers that take over when a component that enforces the deadlines fails.
-fn backstops(config: &Config, dogs: &[Watchdog]) -> String {
+fn backstops(config: &Config, watchdogs: &[Watchdog]) -> String {
     let (gate, daemon) = (hotspare_config::GATE_WATCHDOG.as_secs(), hotspare_config::DAEMON_WATCHDOG.as_secs());
     let mut text = String::from("if a component that enforces these deadlines fails\n");
     let _ = writeln!(
@@ -64,9 +64,9 @@ fn backstops(config: &Config, dogs: &[Watchdog]) -> String {
         "     at once  the gate is killed: its ExecStopPost= and cluster-prove.service kill the group and verify the stop"
     );
     let _ = writeln!(text, "      {gate} s  the gate hangs: systemd kills it, with the same result");
-    let (armed, words) = watchdog::summary(dogs);
+    let (armed, words) = watchdog::summary(watchdogs);
     let _ = writeln!(text, "    {}  systemd or the kernel hangs: {words}", if armed { "hardware" } else { "   never" });
-    let timeout = dogs.iter().find(|dog| dog.armed).map(|dog| dog.timeout);
+    let timeout = watchdogs.iter().find(|dog| dog.armed).map(|dog| dog.timeout);
     let late = |group: &&hotspare_config::Group| timeout.is_some_and(|timeout| timeout > group.timetable.believed());
     for group in config.groups.iter().filter(late) {
         let _ = writeln!(
@@ -86,13 +86,13 @@ mod tests {
     fn lists_the_deadlines_of_the_default_budget() {
         let text = include_str!("../../../../kdl-examples/vip-only.kdl");
         let config = hotspare_config::Config::parse("vip-only.kdl", text).unwrap();
-        let said = super::explain(&config);
+        let output = super::explain(&config);
         for line in [
             "default: outage budget 2000 ms, so the lease is 1818 ms",
             "    606 ms  the next renewal",
             "   1363 ms  all processes of the group are killed",
         ] {
-            assert!(said.contains(line), "{line:?} is missing in\n{said}");
+            assert!(output.contains(line), "{line:?} is missing in\n{output}");
         }
     }
 
@@ -106,11 +106,11 @@ mod tests {
             armed,
             timeout: std::time::Duration::from_secs(seconds),
         };
-        let said = super::backstops(&config, &[dog(true, 10)]);
+        let output = super::backstops(&config, &[dog(true, 10)]);
         assert!(
-            said.contains("watchdog0 (iTCO_wdt) is armed: 10 s")
-                && said.contains("longer than the stop deadline of default (1644 ms)"),
-            "{said}"
+            output.contains("watchdog0 (iTCO_wdt) is armed: 10 s")
+                && output.contains("longer than the stop deadline of default (1644 ms)"),
+            "{output}"
         );
         assert!(!super::backstops(&config, &[dog(true, 1)]).contains("longer than"));
         assert!(super::backstops(&config, &[dog(false, 10)]).contains("is not armed"));

@@ -1,7 +1,7 @@
 //! `hotspare metrics`: export the cluster status in OpenMetrics format.
 
-use crate::state::assessment::{Facts, Links};
-use crate::state::snapshot::{Known, links};
+use crate::state::assessment::{GroupState, LinkSummary};
+use crate::state::snapshot::{Snapshot, links};
 use hotspare_config::Config;
 use hotspare_daemon::{Exit, Failure, plain, print};
 use hotspare_local::health::{FOUND, Grade, read};
@@ -20,13 +20,13 @@ pub fn metrics(http: bool) -> Result<Exit, Failure> {
         let mut lines = BufReader::new(std::io::stdin().lock().take(REQUEST_MAX)).lines();
         while lines.next().and_then(Result::ok).is_some_and(|line| !line.is_empty()) {}
     }
-    let known = Known::ask();
+    let snapshot = Snapshot::collect();
     // The metric is omitted if hotspare-health.service is not running.
     let health = read(Path::new(FOUND)).ok();
     let health = health.map(|found| found.iter().map(|finding| finding.grade).max().unwrap_or_default());
-    let text = known
-        .as_ref()
-        .map(|known| render(&known.config, &known.me, &known.facts(), &links(), health, SystemTime::now()));
+    let text = snapshot.as_ref().map(|snapshot| {
+        render(&snapshot.config, &snapshot.me, &snapshot.groups(), &links(), health, SystemTime::now())
+    });
     match (http, text) {
         (false, text) => print(text.map_err(|failure| Failure::new(failure.exit, &failure.message))?),
         (true, Ok(text)) => respond("200 OK", "application/openmetrics-text; version=1.0.0; charset=utf-8", &text),
@@ -66,15 +66,15 @@ impl<'a> Gauge<'a> {
 fn render(
     config: &Config,
     me: &str,
-    facts: &[Facts],
-    links: &[Links],
+    facts: &[GroupState],
+    links: &[LinkSummary],
     health: Option<Grade>,
     now: SystemTime,
 ) -> String {
     let (mut text, cluster) = (String::new(), ("cluster", config.cluster.as_str()));
     let mut gauge = Gauge::new(&mut text, "grade", "Group status: 0 OK, 1 degraded, 2 down");
     for group in facts {
-        let grade = group.answer(config, me, &|_| String::new()).grade;
+        let grade = group.assess(config, me, &|_| String::new()).grade;
         gauge.line(&[cluster, ("group", &group.group.name)], f64::from(grade as u8));
     }
     for (name, condition, help) in [
@@ -83,15 +83,15 @@ fn render(
     ] {
         let mut gauge = Gauge::new(&mut text, name, help);
         for group in facts {
-            for seen in &group.seen {
-                let is = f64::from(u8::from(seen.condition == Some(condition)));
-                gauge.line(&[cluster, ("group", &group.group.name), ("node", &seen.name)], is);
+            for candidate in &group.candidates {
+                let is = f64::from(u8::from(candidate.condition == Some(condition)));
+                gauge.line(&[cluster, ("group", &group.group.name), ("node", &candidate.name)], is);
             }
         }
     }
-    let leader = |group: &Facts| group.leader().cloned();
+    let primary = |group: &GroupState| group.primary().cloned();
     let mut gauge = Gauge::new(&mut text, "voter_answers", "1 if the voter is reachable from the primary");
-    if let Some(voters) = facts.iter().filter_map(leader).find_map(|seen| seen.voters) {
+    if let Some(voters) = facts.iter().filter_map(primary).find_map(|candidate| candidate.voters) {
         for voter in &config.voters {
             gauge.line(&[cluster, ("node", voter)], f64::from(u8::from(voters.contains(voter))));
         }
@@ -101,7 +101,7 @@ fn render(
         gauge.line(&[cluster, ("node", &links.node)], f64::from(u32::try_from(links.silent.len()).unwrap_or(u32::MAX)));
     }
     let moves: Vec<_> =
-        facts.iter().filter_map(|group| Some((group.group.name.clone(), leader(group)?.moved?))).collect();
+        facts.iter().filter_map(|group| Some((group.group.name.clone(), primary(group)?.moved?))).collect();
     let mut gauge = Gauge::new(&mut text, "last_move_timestamp_seconds", "Time of the last failover or switchover");
     for (group, moved) in &moves {
         let at = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -126,24 +126,30 @@ fn render(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::assessment::{Moved, Seen};
+    use crate::state::assessment::{CandidateState, Takeover};
 
     #[test]
     fn exports_one_sample_per_group_and_node() {
         let config = Config::parse("three-node.kdl", include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
         let voters = Some(vec!["alpha".to_owned(), "beta".to_owned()]);
-        let moved = Some(Moved { from: "beta".into(), ms: 60_000, out_ms: 900 });
-        let alpha = Seen {
+        let moved = Some(Takeover { from: "beta".into(), ms: 60_000, out_ms: 900 });
+        let alpha = CandidateState {
             name: "alpha".into(),
             condition: Some(Condition::Leads),
             state: "leads".into(),
             moved,
             voters,
-            ..Seen::default()
+            ..CandidateState::default()
         };
-        let seen = vec![alpha, Seen { name: "beta".into(), ..Seen::default() }];
-        let facts = Facts { group: &config.groups[0], seen, served_ms: None, copies: Vec::new(), cut_off: None };
-        let links = Links { node: "beta".into(), all: 2, silent: vec!["a \"link\"".into()] };
+        let candidate = vec![alpha, CandidateState { name: "beta".into(), ..CandidateState::default() }];
+        let facts = GroupState {
+            group: &config.groups[0],
+            candidates: candidate,
+            served_ms: None,
+            copies: Vec::new(),
+            cut_off: None,
+        };
+        let links = LinkSummary { node: "beta".into(), all: 2, silent: vec!["a \"link\"".into()] };
         let text = render(
             &config,
             "alpha",

@@ -4,9 +4,9 @@
 //! by the node that sent the alert, because a node that was down has not seen the problem.
 
 use crate::args::Notify;
-use crate::local::hook::{Hook, News};
-use crate::state::assessment::{Facts, Grade};
-use crate::state::snapshot::Known;
+use crate::local::hook::{Hook, Notification};
+use crate::state::assessment::{Grade, GroupState};
+use crate::state::snapshot::Snapshot;
 use hotspare_config::Config;
 use hotspare_core::Stamp;
 use hotspare_daemon::{Exit, Failure, clock, whole};
@@ -14,126 +14,132 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long a grade must persist. The brief outage of a failover does not need its own notification.
-const STEADY: Duration = Duration::from_secs(10);
+const DEBOUNCE: Duration = Duration::from_secs(10);
 
 /// A change that is worth a notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Told {
+struct Transition {
     event: &'static str,
     from: String,
 }
 
 /// The last notified state of a group, and the grade that is currently observed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Watched {
+struct GroupWatch {
     grade: Grade,
-    leader: String,
-    seen: Option<(Grade, Stamp)>,
+    primary: String,
+    observed: Option<(Grade, Stamp)>,
     /// Whether this node sent the open alert.
-    mine: bool,
+    alert_sent: bool,
 }
 
-impl Default for Watched {
-    fn default() -> Watched {
-        Watched { grade: Grade::Protected, leader: String::new(), seen: None, mine: false }
+impl Default for GroupWatch {
+    fn default() -> GroupWatch {
+        GroupWatch { grade: Grade::Protected, primary: String::new(), observed: None, alert_sent: false }
     }
 }
 
-impl Watched {
-    fn look(&mut self, now: Stamp, grade: Grade, leader: Option<&str>) -> Vec<Told> {
-        let mut told = Vec::new();
-        if let Some(leader) = leader.filter(|leader| *leader != self.leader) {
-            let from = std::mem::replace(&mut self.leader, leader.to_owned());
-            told.extend((!from.is_empty()).then_some(Told { event: "moved", from }));
+impl GroupWatch {
+    fn poll(&mut self, now: Stamp, grade: Grade, primary: Option<&str>) -> Vec<Transition> {
+        let mut transitions = Vec::new();
+        if let Some(primary) = primary.filter(|primary| *primary != self.primary) {
+            let from = std::mem::replace(&mut self.primary, primary.to_owned());
+            transitions.extend((!from.is_empty()).then_some(Transition { event: "moved", from }));
         }
-        let since = self.seen.filter(|(seen, _)| *seen == grade).map_or(now, |(_, since)| since);
-        self.seen = Some((grade, since));
-        if grade != self.grade && now.longest_since(since) >= STEADY {
+        let since = self.observed.filter(|(candidate, _)| *candidate == grade).map_or(now, |(_, since)| since);
+        self.observed = Some((grade, since));
+        if grade != self.grade && now.longest_since(since) >= DEBOUNCE {
             self.grade = grade;
             let event = match grade {
                 Grade::Protected => "back",
                 Grade::Unprotected => "degraded",
                 Grade::Down => "down",
             };
-            told.push(Told { event, from: String::new() });
+            transitions.push(Transition { event, from: String::new() });
         }
-        told
+        transitions
     }
 
     /// Returns whether this node sends `event`, given whether it is the elected sender.
-    fn tells(&mut self, event: &str, would: bool) -> bool {
+    fn sends(&mut self, event: &str, elected: bool) -> bool {
         match event {
-            "back" => std::mem::take(&mut self.mine),
-            "moved" => would,
+            "back" => std::mem::take(&mut self.alert_sent),
+            "moved" => elected,
             _ => {
-                self.mine = would;
-                would
+                self.alert_sent = elected;
+                elected
             }
         }
     }
 
     /// Serialises the state. It survives a restart but not a reboot, during which other nodes notify.
-    fn line(&self) -> String {
-        format!("{} {} {}", self.grade as u8, u8::from(self.mine), self.leader)
+    fn serialize(&self) -> String {
+        format!("{} {} {}", self.grade as u8, u8::from(self.alert_sent), self.primary)
     }
 
-    fn of(line: &str) -> Watched {
+    fn parse(line: &str) -> GroupWatch {
         let mut words = line.split(' ');
-        let (grade, mine) = (words.next().unwrap_or_default(), words.next() == Some("1"));
-        let leader = words.next().unwrap_or_default();
+        let (grade, alert_sent) = (words.next().unwrap_or_default(), words.next() == Some("1"));
+        let primary = words.next().unwrap_or_default();
         let grade = match grade {
             "1" => Grade::Unprotected,
             "2" => Grade::Down,
             _ => Grade::Protected,
         };
-        Watched { grade, leader: leader.into(), seen: None, mine }
+        GroupWatch { grade, primary: primary.into(), observed: None, alert_sent }
     }
 }
 
 /// Watches all groups until stopped, or sends one test notification.
 pub fn notify(args: &Notify) -> Result<Exit, Failure> {
     let hook = args.unit.as_deref().map_or(Hook::Program, Hook::Unit);
-    hook.is_there()?;
+    hook.validate()?;
     if args.test {
-        let cluster = &Known::ask()?.config.cluster;
-        let news = News { event: "test", cluster, text: "this is a test of hotspare notify", ..News::default() };
-        return hook.run(&news).map(|()| Exit::Done).map_err(|why| Failure::new(Exit::No, why));
+        let cluster = &Snapshot::collect()?.config.cluster;
+        let notification = Notification {
+            event: "test",
+            cluster,
+            text: "this is a test of hotspare notify",
+            ..Notification::default()
+        };
+        return hook.run(&notification).map(|()| Exit::Done).map_err(|why| Failure::new(Exit::No, why));
     }
-    let mut groups: BTreeMap<String, Watched> = BTreeMap::new();
+    let mut groups: BTreeMap<String, GroupWatch> = BTreeMap::new();
     loop {
         // Skip this round if the daemons are restarting.
-        if let Ok(known) = Known::ask() {
-            look(&known, hook, &args.on, &mut groups);
+        if let Ok(snapshot) = Snapshot::collect() {
+            poll(&snapshot, hook, &args.on, &mut groups);
         }
         std::thread::sleep(Duration::from_secs(1));
     }
 }
 
 /// Checks every group once. `on` lists the events to send, or is empty for all.
-fn look(known: &Known, hook: Hook, on: &[String], groups: &mut BTreeMap<String, Watched>) {
-    let (folder, cluster) = (hook.folder(), &known.config.cluster);
-    let facts = known.facts();
-    let tells = teller(&known.config, &known.me, &facts) == Some(known.me.as_str());
+fn poll(snapshot: &Snapshot, hook: Hook, on: &[String], groups: &mut BTreeMap<String, GroupWatch>) {
+    let (folder, cluster) = (hook.state_directory(), &snapshot.config.cluster);
+    let facts = snapshot.groups();
+    let sends = elected_sender(&snapshot.config, &snapshot.me, &facts) == Some(snapshot.me.as_str());
     for group in &facts {
         let (name, path) = (&group.group.name, folder.join(&group.group.name));
-        let answer = group.answer(&known.config, &known.me, &crate::state::snapshot::clock_time);
-        let leader = group.leader().map(|seen| seen.name.as_str());
-        let recall = || Watched::of(&std::fs::read_to_string(&path).unwrap_or_default());
+        let assessment = group.assess(&snapshot.config, &snapshot.me, &crate::state::snapshot::clock_time);
+        let primary = group.primary().map(|candidate| candidate.name.as_str());
+        let recall = || GroupWatch::parse(&std::fs::read_to_string(&path).unwrap_or_default());
         let watched = groups.entry(name.clone()).or_insert_with(recall);
-        let before = watched.line();
-        for told in watched.look(clock::now(), answer.grade, leader) {
+        let before = watched.serialize();
+        for transitions in watched.poll(clock::now(), assessment.grade, primary) {
             // The new primary reports a takeover, because other nodes may not have noticed the failure yet.
-            let tells = if told.event == "moved" { leader == Some(known.me.as_str()) } else { tells };
-            let (event, node, text) = (told.event, leader.unwrap_or_default(), &answer.text());
-            if watched.tells(event, tells)
+            let sends = if transitions.event == "moved" { primary == Some(snapshot.me.as_str()) } else { sends };
+            let (event, node, text) = (transitions.event, primary.unwrap_or_default(), &assessment.text());
+            if watched.sends(event, sends)
                 && (on.is_empty() || on.iter().any(|wanted| wanted == event))
-                && let Err(why) = hook.run(&News { event, cluster, group: name, node, from: &told.from, text })
+                && let Err(why) =
+                    hook.run(&Notification { event, cluster, group: name, node, from: &transitions.from, text })
             {
-                eprintln!("{name}: cannot send the \"{}\" notification: {why}", told.event);
+                eprintln!("{name}: cannot send the \"{}\" notification: {why}", transitions.event);
             }
         }
-        if watched.line() != before
-            && let Err(error) = whole::write(&path, watched.line().as_bytes(), 0o644)
+        if watched.serialize() != before
+            && let Err(error) = whole::write(&path, watched.serialize().as_bytes(), 0o644)
         {
             eprintln!("cannot write {}: {error}; a restart may repeat a notification", path.display());
         }
@@ -141,10 +147,10 @@ fn look(known: &Known, hook: Hook, on: &[String], groups: &mut BTreeMap<String, 
 }
 
 /// Returns the first reachable candidate, or else the first reachable voter.
-fn teller<'a>(config: &'a Config, me: &str, facts: &[Facts]) -> Option<&'a str> {
-    let seen = || facts.iter().flat_map(|group| &group.seen);
-    let speaks = |name: &str| seen().any(|seen| seen.name == name && seen.condition.is_some());
-    let votes = |name: &str| seen().any(|seen| seen.voters.iter().flatten().any(|voter| voter == name));
+fn elected_sender<'a>(config: &'a Config, me: &str, facts: &[GroupState]) -> Option<&'a str> {
+    let candidate = || facts.iter().flat_map(|group| &group.candidates);
+    let speaks = |name: &str| candidate().any(|candidate| candidate.name == name && candidate.condition.is_some());
+    let votes = |name: &str| candidate().any(|candidate| candidate.voters.iter().flatten().any(|voter| voter == name));
     let names = || config.nodes.iter().map(|node| node.name.as_str());
     names().find(|name| speaks(name)).or_else(|| names().find(|name| *name == me || votes(name)))
 }
@@ -152,7 +158,7 @@ fn teller<'a>(config: &'a Config, me: &str, facts: &[Facts]) -> Option<&'a str> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::assessment::Seen;
+    use crate::state::assessment::CandidateState;
     use hotspare_wire::Condition;
 
     fn at(seconds: u64) -> Stamp {
@@ -161,39 +167,50 @@ mod tests {
 
     #[test]
     fn takeovers_are_immediate_and_grades_are_debounced() {
-        let mut watched = Watched::default();
-        let mut look = |second, grade, leader| {
-            let told = watched.look(at(second), grade, leader);
-            told.iter().map(|told| format!("{} {}", told.event, told.from)).collect::<Vec<_>>().join(", ")
+        let mut watched = GroupWatch::default();
+        let mut poll = |second, grade, primary| {
+            let transitions = watched.poll(at(second), grade, primary);
+            transitions
+                .iter()
+                .map(|transitions| format!("{} {}", transitions.event, transitions.from))
+                .collect::<Vec<_>>()
+                .join(", ")
         };
-        assert_eq!(look(0, Grade::Protected, Some("alpha")), "", "nothing was known before");
-        assert_eq!(look(1, Grade::Down, None), "");
-        assert_eq!(look(3, Grade::Unprotected, Some("beta")), "moved alpha");
-        assert_eq!(look(12, Grade::Unprotected, Some("beta")), "");
-        assert_eq!(look(13, Grade::Unprotected, Some("beta")), "degraded ");
-        assert_eq!(look(40, Grade::Unprotected, Some("beta")), "");
-        assert_eq!(look(41, Grade::Down, None), "");
-        assert_eq!(look(51, Grade::Down, None), "down ");
-        assert_eq!(look(52, Grade::Protected, Some("beta")), "", "it has not moved");
-        assert_eq!(look(62, Grade::Protected, Some("beta")), "back ");
-        assert_eq!(Watched::of(&watched.line()).line(), "0 0 beta");
-        assert!(!watched.tells("back", true), "another node sent the alert");
-        assert!(watched.tells("down", true) && watched.tells("back", false) && !watched.tells("back", true));
+        assert_eq!(poll(0, Grade::Protected, Some("alpha")), "", "nothing was known before");
+        assert_eq!(poll(1, Grade::Down, None), "");
+        assert_eq!(poll(3, Grade::Unprotected, Some("beta")), "moved alpha");
+        assert_eq!(poll(12, Grade::Unprotected, Some("beta")), "");
+        assert_eq!(poll(13, Grade::Unprotected, Some("beta")), "degraded ");
+        assert_eq!(poll(40, Grade::Unprotected, Some("beta")), "");
+        assert_eq!(poll(41, Grade::Down, None), "");
+        assert_eq!(poll(51, Grade::Down, None), "down ");
+        assert_eq!(poll(52, Grade::Protected, Some("beta")), "", "it has not moved");
+        assert_eq!(poll(62, Grade::Protected, Some("beta")), "back ");
+        assert_eq!(GroupWatch::parse(&watched.serialize()).serialize(), "0 0 beta");
+        assert!(!watched.sends("back", true), "another node sent the alert");
+        assert!(watched.sends("down", true) && watched.sends("back", false) && !watched.sends("back", true));
     }
 
     #[test]
     fn all_nodes_elect_the_same_sender() {
         let config = Config::parse("three-node.kdl", include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
-        let tells = |me: &str, alpha, beta| {
-            let seen = |name: &str, condition| Seen { name: name.into(), condition, ..Seen::default() };
-            let seen = vec![seen("alpha", alpha), seen("beta", beta)];
-            let facts = Facts { group: &config.groups[0], seen, served_ms: None, copies: Vec::new(), cut_off: None };
-            teller(&config, me, &[facts]).map(str::to_owned)
+        let sends = |me: &str, alpha, beta| {
+            let candidate =
+                |name: &str, condition| CandidateState { name: name.into(), condition, ..CandidateState::default() };
+            let candidate = vec![candidate("alpha", alpha), candidate("beta", beta)];
+            let facts = GroupState {
+                group: &config.groups[0],
+                candidates: candidate,
+                served_ms: None,
+                copies: Vec::new(),
+                cut_off: None,
+            };
+            elected_sender(&config, me, &[facts]).map(str::to_owned)
         };
         for me in ["alpha", "beta", "witness"] {
-            assert_eq!(tells(me, Some(Condition::Leads), Some(Condition::Ready)).as_deref(), Some("alpha"));
+            assert_eq!(sends(me, Some(Condition::Leads), Some(Condition::Ready)).as_deref(), Some("alpha"));
         }
-        assert_eq!(tells("witness", None, Some(Condition::Leads)).as_deref(), Some("beta"));
-        assert_eq!(tells("witness", None, None).as_deref(), Some("witness"));
+        assert_eq!(sends("witness", None, Some(Condition::Leads)).as_deref(), Some("beta"));
+        assert_eq!(sends("witness", None, None).as_deref(), Some("witness"));
     }
 }

@@ -27,17 +27,17 @@ pub fn show_status(json: bool, verbose: bool) -> Result<Exit, Failure> {
     }
     let shown = show_details(json, verbose)?;
     // With --json, the grade is in the output and not in the exit status.
-    Ok(if ours && verbose && !json { snapshot::exit(snapshot::look()?.0) } else { shown })
+    Ok(if ours && verbose && !json { snapshot::exit(snapshot::render_status()?.0) } else { shown })
 }
 
 /// Adds the assessments and notes to the arbiter's JSON status.
-fn with_answers(said: String) -> String {
-    let (Ok(mut clusters), Some(config)) = (serde_json::from_str::<serde_json::Value>(&said), node::config()) else {
-        return said;
+fn with_assessments(output: String) -> String {
+    let (Ok(mut clusters), Some(config)) = (serde_json::from_str::<serde_json::Value>(&output), node::config()) else {
+        return output;
     };
     for cluster in clusters.as_array_mut().into_iter().flatten().filter(|cluster| cluster["cluster"] == config.cluster)
     {
-        let (answers, notes) = snapshot::told();
+        let (answers, notes) = snapshot::assessments_json();
         cluster["answers"] = answers.into();
         cluster["notes"] = notes.into();
     }
@@ -45,16 +45,16 @@ fn with_answers(said: String) -> String {
 }
 
 /// Shows the arbiter's status, for a node without a lease client.
-fn show_votes(json: bool, verbose: bool) -> Result<Exit, Failure> {
-    let said = arbiter_status()?;
+fn show_arbiter_status(json: bool, verbose: bool) -> Result<Exit, Failure> {
+    let output = arbiter_status()?;
     let terminal = std::io::stdout().is_terminal();
-    print(if !json && (verbose || terminal) { witness::render(&said, terminal) } else { with_answers(said) });
+    print(if !json && (verbose || terminal) { witness::render(&output, terminal) } else { with_assessments(output) });
     Ok(Exit::Done)
 }
 
 /// The output of `--json`. The keys of the first release keep their order, because scripts may grep for them.
 #[derive(serde::Serialize)]
-struct Told<'a> {
+struct StatusJson<'a> {
     #[serde(flatten)]
     status: &'a NodeStatus,
     answers: Vec<serde_json::Value>,
@@ -65,29 +65,32 @@ fn show_details(json: bool, verbose: bool) -> Result<Exit, Failure> {
     // A permission error is reported by the request itself.
     let votes = Path::new(hotspare_local::ARBITER).try_exists().unwrap_or(true);
     if !Path::new(hotspare_local::LEASED).exists() && (votes || node::is_witness()) {
-        let shown = show_votes(json, verbose)?;
+        let shown = show_arbiter_status(json, verbose)?;
         return node::missing_leased_message().map_or(Ok(shown), |why| Err(Failure::new(Exit::Unavailable, why)));
     }
     let asked = call(&ControlRequest::Status);
     // A crashed lease client leaves its socket behind. The arbiter can still provide the assessments.
     if json && asked.as_ref().is_err_and(|failure| failure.exit == Exit::Unavailable) {
-        let _ = show_votes(json, verbose);
+        let _ = show_arbiter_status(json, verbose);
     }
     let status = match asked? {
         ControlReply::Status(status) => status,
         other => return Err(Failure::new(Exit::Protocol, format!("unexpected reply {other:?}"))),
     };
     if json {
-        let (answers, notes) = snapshot::told();
-        let told = Told { status: &status, answers, notes };
-        print(format!("{}\n", serde_json::to_string_pretty(&told).map_err(Exit::Software.why("cannot encode JSON"))?));
+        let (answers, notes) = snapshot::assessments_json();
+        let document = StatusJson { status: &status, answers, notes };
+        print(format!(
+            "{}\n",
+            serde_json::to_string_pretty(&document).map_err(Exit::Software.why("cannot encode JSON"))?
+        ));
     } else {
-        let dogs = Watchdog::all(Path::new(watchdog::FOLDER));
+        let watchdogs = Watchdog::all(Path::new(watchdog::FOLDER));
         print(verbose::render(
             &status,
             &active::pending(&status),
-            &snapshot::waits(&status),
-            &dogs,
+            &snapshot::blocked_writes(&status),
+            &watchdogs,
             std::io::stdout().is_terminal(),
         ));
     }

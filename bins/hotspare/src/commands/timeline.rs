@@ -11,7 +11,7 @@ pub use list::list;
 /// Shows the takeover of `group` in `epoch`, or the last one.
 pub fn show(group: &str, epoch: Option<u64>, json: bool, html: Option<&Path>) -> Result<Exit, Failure> {
     let (config, of) = find(group)?;
-    let Some(story) = gather(&config, &of, epoch) else {
+    let Some(timeline) = gather(&config, &of, epoch) else {
         let why = format!(
             "the journals contain no failover or switchover of {group}\nList the recorded history with: hotspare timeline {group} --list"
         );
@@ -20,12 +20,15 @@ pub fn show(group: &str, epoch: Option<u64>, json: bool, html: Option<&Path>) ->
     if let Some(path) = html {
         let failed = Exit::CantCreate.why(format!("cannot write {}", path.display()));
         // Do not replace the file atomically: the path may be /dev/stdout or a pipe.
-        std::fs::write(path, page::render(&story)).map_err(failed)?;
+        std::fs::write(path, page::render(&timeline)).map_err(failed)?;
     }
     if json {
-        print(format!("{}\n", serde_json::to_string_pretty(&story).map_err(Exit::Software.why("cannot encode JSON"))?));
+        print(format!(
+            "{}\n",
+            serde_json::to_string_pretty(&timeline).map_err(Exit::Software.why("cannot encode JSON"))?
+        ));
     } else {
-        print(story.text());
+        print(timeline.text());
     }
     Ok(Exit::Done)
 }

@@ -16,11 +16,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// Time limit for the test client, in case the drill never stops it.
-const MOST: Duration = Duration::from_secs(30 * 60);
+const CLIENT_TIME_LIMIT: Duration = Duration::from_secs(30 * 60);
 
 /// Information about the primary that is needed to plan a drill.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Host {
+pub struct PrimaryInfo {
     /// How long the group's own units took to start.
     pub start_ms: u64,
     /// The TCP port that the group's services listen on.
@@ -37,25 +37,26 @@ pub fn carry_out(act: DrillAction) -> Result<NodeReply, Failure> {
     let text = |value: String| NodeReply::Text { text: value };
     match act {
         DrillAction::Inspect { group } => {
-            let host = look(&config, &me, config.group(&group).ok_or_else(unknown)?);
+            let host = inspect(&config, &me, config.group(&group).ok_or_else(unknown)?);
             Ok(text(serde_json::to_string(&host).expect("plain data")))
         }
         DrillAction::Probe { client } => {
-            client::once(&client::parse(&client)?).map_err(|why| Failure::new(Exit::No, why))?;
+            client::check_once(&client::parse(&client)?).map_err(|why| Failure::new(Exit::No, why))?;
             Ok(NodeReply::Done)
         }
         DrillAction::Sample { client } => {
             let client = client::parse(&client)?;
             say!("{}", client::READY_TOKEN);
-            Ok(text(serde_json::to_string(&client::sample(&client, ended())).expect("plain data")))
+            Ok(text(serde_json::to_string(&client::sample(&client, stop_requested())).expect("plain data")))
         }
         DrillAction::Switchover { group } => switchover::switchover(group, None).map(|_| NodeReply::Done),
-        DrillAction::Power => inject::begin(&["power"], 60).map(|()| NodeReply::Done),
+        DrillAction::Power => inject::start(&["power"], 60).map(|()| NodeReply::Done),
         DrillAction::Link { seconds } => {
-            let cutter = inject::cutter(&config, config.node(&me).ok_or_else(unknown)?)?;
+            let link_fault_arguments = inject::link_fault_arguments(&config, config.node(&me).ok_or_else(unknown)?)?;
             let time = seconds.to_string();
-            let words: Vec<&str> = ["link", &time].into_iter().chain(cutter.iter().map(String::as_str)).collect();
-            inject::begin(&words, seconds).map(|()| NodeReply::Done)
+            let arguments: Vec<&str> =
+                ["link", &time].into_iter().chain(link_fault_arguments.iter().map(String::as_str)).collect();
+            inject::start(&arguments, seconds).map(|()| NodeReply::Done)
         }
         DrillAction::Disk { group, seconds } => {
             for volume in &config.group(&group).ok_or_else(unknown)?.volumes {
@@ -82,44 +83,48 @@ pub fn carry_out(act: DrillAction) -> Result<NodeReply, Failure> {
 }
 
 /// Returns a predicate that becomes true when standard input closes or the time limit expires.
-fn ended() -> impl Fn() -> bool {
+fn stop_requested() -> impl Fn() -> bool {
     let (gone, began) = (Arc::new(AtomicBool::new(false)), Instant::now());
     let seen = gone.clone();
     std::thread::spawn(move || {
         let _ = std::io::stdin().read_to_end(&mut Vec::new());
         seen.store(true, Ordering::Relaxed);
     });
-    move || gone.load(Ordering::Relaxed) || began.elapsed() > MOST
+    move || gone.load(Ordering::Relaxed) || began.elapsed() > CLIENT_TIME_LIMIT
 }
 
-fn look(config: &Config, me: &str, group: &Group) -> Host {
+fn inspect(config: &Config, me: &str, group: &Group) -> PrimaryInfo {
     let units: Vec<String> = group.storage_units().into_iter().chain(group.units.iter().cloned()).collect();
     let crypttab = std::fs::read_to_string("/etc/crypttab").unwrap_or_default();
-    Host {
+    PrimaryInfo {
         start_ms: units.iter().filter_map(|unit| start_ms(unit)).sum(),
         port: port(&group.units),
-        locked: asks_at_boot(&crypttab),
-        uncut: config.node(me).and_then(|me| inject::cutter(config, me).err()).map(|failure| failure.message),
+        locked: needs_passphrase(&crypttab),
+        uncut: config
+            .node(me)
+            .and_then(|me| inject::link_fault_arguments(config, me).err())
+            .map(|failure| failure.message),
     }
 }
 
 /// Returns the duration of the unit's last start.
 fn start_ms(unit: &str) -> Option<u64> {
     let times = ["--property=InactiveExitTimestampMonotonic", "--property=ActiveEnterTimestampMonotonic"];
-    let said = output("systemctl", &["show", times[0], times[1], "--", unit])?;
-    let of = |name: &str| said.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')?.parse::<u64>().ok());
+    let printed = output("systemctl", &["show", times[0], times[1], "--", unit])?;
+    let of =
+        |name: &str| printed.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')?.parse::<u64>().ok());
     let (began, up) = (of("InactiveExitTimestampMonotonic")?, of("ActiveEnterTimestampMonotonic")?);
     Some(up.saturating_sub(began) / 1000)
 }
 
 /// Returns whether a crypttab(5) entry prompts for a passphrase at boot.
-fn asks_at_boot(crypttab: &str) -> bool {
+fn needs_passphrase(crypttab: &str) -> bool {
     let lines = crypttab.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
-    lines.map(|line| line.split_whitespace().collect::<Vec<_>>()).any(|words| {
-        let options = words.get(3).copied().unwrap_or_default();
+    lines.map(|line| line.split_whitespace().collect::<Vec<_>>()).any(|arguments| {
+        let options = arguments.get(3).copied().unwrap_or_default();
         let by_itself =
             ["tpm2-device=", "fido2-device=", "pkcs11-uri=", "noauto"].iter().any(|word| options.contains(word));
-        matches!(words.get(2), None | Some(&("none" | "-"))) && !by_itself
+        matches!(arguments.get(2), None | Some(&("none" | "-"))) && !by_itself
     })
 }
 
@@ -128,15 +133,15 @@ fn port(units: &[String]) -> Option<u16> {
     let groups = units
         .iter()
         .filter_map(|unit| output("systemctl", &["show", "--property=ControlGroup", "--value", "--", unit]));
-    let folders = groups.filter_map(|group| cgroup::of_unit(group.trim()));
-    let processes: BTreeSet<String> = folders.flat_map(|folder| processes(&folder)).collect();
-    listens(&output("ss", &["-Htlnp"])?, &processes)
+    let directories = groups.filter_map(|group| cgroup::of_unit(group.trim()));
+    let processes: BTreeSet<String> = directories.flat_map(|directory| processes(&directory)).collect();
+    lowest_public_port(&output("ss", &["-Htlnp"])?, &processes)
 }
 
 /// Returns the PIDs in a control group and its descendants.
-fn processes(folder: &Path) -> Vec<String> {
-    let own = std::fs::read_to_string(folder.join("cgroup.procs")).unwrap_or_default();
-    let below = std::fs::read_dir(folder)
+fn processes(directory: &Path) -> Vec<String> {
+    let own = std::fs::read_to_string(directory.join("cgroup.procs")).unwrap_or_default();
+    let below = std::fs::read_dir(directory)
         .into_iter()
         .flatten()
         .flatten()
@@ -145,7 +150,7 @@ fn processes(folder: &Path) -> Vec<String> {
     own.lines().map(str::to_owned).chain(below.flat_map(|path| processes(&path))).collect()
 }
 
-fn listens(said: &str, processes: &BTreeSet<String>) -> Option<u16> {
+fn lowest_public_port(printed: &str, processes: &BTreeSet<String>) -> Option<u16> {
     let port = |line: &str| {
         let (address, port) = line.split_whitespace().nth(3)?.rsplit_once(':')?;
         let own =
@@ -153,7 +158,7 @@ fn listens(said: &str, processes: &BTreeSet<String>) -> Option<u16> {
         let for_others = !address.starts_with("127.") && !address.starts_with("[::1]");
         port.parse::<u16>().ok().filter(|_| own && for_others)
     };
-    said.lines().filter_map(port).min()
+    printed.lines().filter_map(port).min()
 }
 
 #[cfg(test)]
@@ -162,22 +167,25 @@ mod tests {
 
     #[test]
     fn picks_the_lowest_public_port_of_the_service() {
-        let said = "\
+        let printed = "\
 LISTEN 0 511 0.0.0.0:443 0.0.0.0:* users:((\"nginx\",pid=12,fd=6),(\"nginx\",pid=11,fd=6))
 LISTEN 0 511 [::]:80 [::]:* users:((\"nginx\",pid=12,fd=7))
 LISTEN 0 128 0.0.0.0:22 0.0.0.0:* users:((\"sshd\",pid=7,fd=3))
 LISTEN 0 511 127.0.0.1:25 0.0.0.0:* users:((\"nginx\",pid=12,fd=9))
 ";
-        assert_eq!(listens(said, &["12".to_owned()].into()), Some(80));
-        assert_eq!(listens(said, &["1".to_owned()].into()), None);
+        assert_eq!(lowest_public_port(printed, &["12".to_owned()].into()), Some(80));
+        assert_eq!(lowest_public_port(printed, &["1".to_owned()].into()), None);
     }
 
     #[test]
     fn detects_disks_that_need_a_passphrase() {
-        assert!(asks_at_boot("# name device key\nroot UUID=ab none luks,discard\n") && asks_at_boot("data /dev/sdb\n"));
         assert!(
-            !asks_at_boot("root UUID=ab none tpm2-device=auto\ndata /dev/sdb /etc/keys/data luks\n")
-                && !asks_at_boot("")
+            needs_passphrase("# name device key\nroot UUID=ab none luks,discard\n")
+                && needs_passphrase("data /dev/sdb\n")
+        );
+        assert!(
+            !needs_passphrase("root UUID=ab none tpm2-device=auto\ndata /dev/sdb /etc/keys/data luks\n")
+                && !needs_passphrase("")
         );
     }
 }

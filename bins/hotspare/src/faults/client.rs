@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 /// The line that the test client prints once it is running. It is part of the protocol between nodes.
 pub const READY_TOKEN: &str = "asks";
 /// Time between requests. Requests may overlap.
-const EVERY: Duration = Duration::from_millis(15);
+const INTERVAL: Duration = Duration::from_millis(15);
 /// Time after which a request counts as failed.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The test client's measurement.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seen {
+pub struct Measurement {
     pub asked: u64,
     pub failed: u64,
     /// The longest interval without a successful response.
@@ -27,29 +27,29 @@ pub struct Seen {
 }
 
 struct Tally {
-    seen: Seen,
-    good: Instant,
+    measurement: Measurement,
+    last_success: Instant,
 }
 
 impl Tally {
-    fn note(&mut self, at: Instant, answer: Result<(), String>) {
-        self.seen.asked += 1;
+    fn record(&mut self, at: Instant, answer: Result<(), String>) {
+        self.measurement.asked += 1;
         match answer {
-            Ok(()) => self.gap(at),
+            Ok(()) => self.close_gap(at),
             Err(why) => {
-                self.seen.failed += 1;
-                if self.seen.why.is_empty() {
-                    self.seen.why = why;
+                self.measurement.failed += 1;
+                if self.measurement.why.is_empty() {
+                    self.measurement.why = why;
                 }
             }
         }
     }
 
     /// Records the interval since the last success. Responses may arrive out of order.
-    fn gap(&mut self, at: Instant) {
-        let gap = at.saturating_duration_since(self.good).as_millis();
-        self.seen.outage_ms = self.seen.outage_ms.max(u64::try_from(gap).unwrap_or(u64::MAX));
-        self.good = self.good.max(at);
+    fn close_gap(&mut self, at: Instant) {
+        let gap = at.saturating_duration_since(self.last_success).as_millis();
+        self.measurement.outage_ms = self.measurement.outage_ms.max(u64::try_from(gap).unwrap_or(u64::MAX));
+        self.last_success = self.last_success.max(at);
     }
 }
 
@@ -67,7 +67,7 @@ pub fn parse(text: &str) -> Result<Kind, Failure> {
 }
 
 /// Derives a target on the group's address from its probes, or else from the `port` that its services listen on.
-pub fn of(group: &Group, port: Option<u16>) -> Option<String> {
+pub fn default_target(group: &Group, port: Option<u16>) -> Option<String> {
     let address = group.addresses.first()?.net.ip();
     let probed = group.probes.iter().find_map(|probe| match &probe.kind {
         ProbeKind::Http(url) => {
@@ -84,28 +84,28 @@ pub fn of(group: &Group, port: Option<u16>) -> Option<String> {
 }
 
 /// Sends one request.
-pub fn once(client: &Kind) -> Result<(), String> {
-    hotspare_probe::ask(client, PATIENCE)
+pub fn check_once(client: &Kind) -> Result<(), String> {
+    hotspare_probe::ask(client, TIMEOUT)
 }
 
 /// Polls the target until `over` returns true.
-pub fn sample(client: &Kind, mut over: impl FnMut() -> bool) -> Seen {
-    let tally = Arc::new(Mutex::new(Tally { seen: Seen::default(), good: Instant::now() }));
+pub fn sample(client: &Kind, mut over: impl FnMut() -> bool) -> Measurement {
+    let tally = Arc::new(Mutex::new(Tally { measurement: Measurement::default(), last_success: Instant::now() }));
     let mut next = Instant::now();
     while !over() {
         let (client, shared) = (client.clone(), tally.clone());
         let ask = move || {
-            let answer = once(&client);
-            shared.lock().unwrap_or_else(PoisonError::into_inner).note(Instant::now(), answer);
+            let answer = check_once(&client);
+            shared.lock().unwrap_or_else(PoisonError::into_inner).record(Instant::now(), answer);
         };
         // If no thread can be started, skip this sample.
         let _ = std::thread::Builder::new().spawn(ask);
-        next = (next + EVERY).max(Instant::now());
+        next = (next + INTERVAL).max(Instant::now());
         std::thread::sleep(next.saturating_duration_since(Instant::now()));
     }
     let mut tally = tally.lock().unwrap_or_else(PoisonError::into_inner);
-    tally.gap(Instant::now());
-    tally.seen.clone()
+    tally.close_gap(Instant::now());
+    tally.measurement.clone()
 }
 
 #[cfg(test)]
@@ -118,30 +118,35 @@ mod tests {
     fn outage_is_the_longest_gap_between_successes() {
         let began = Instant::now();
         let at = |ms| began + Duration::from_millis(ms);
-        let mut tally = Tally { seen: Seen::default(), good: began };
-        tally.note(at(10), Ok(()));
-        tally.note(at(500), Err("refused".into()));
-        tally.note(at(900), Err("no answer".into()));
-        tally.note(at(1310), Ok(()));
-        tally.note(at(1300), Ok(())); // overtaken
-        tally.gap(at(1400));
-        assert_eq!(tally.seen, Seen { asked: 5, failed: 2, outage_ms: 1300, why: "refused".into() });
-        tally.gap(at(3000));
-        assert_eq!(tally.seen.outage_ms, 1600, "it did not come back");
+        let mut tally = Tally { measurement: Measurement::default(), last_success: began };
+        tally.record(at(10), Ok(()));
+        tally.record(at(500), Err("refused".into()));
+        tally.record(at(900), Err("no answer".into()));
+        tally.record(at(1310), Ok(()));
+        tally.record(at(1300), Ok(())); // overtaken
+        tally.close_gap(at(1400));
+        assert_eq!(tally.measurement, Measurement { asked: 5, failed: 2, outage_ms: 1300, why: "refused".into() });
+        tally.close_gap(at(3000));
+        assert_eq!(tally.measurement.outage_ms, 1600, "it did not come back");
     }
 
     #[test]
     fn measures_a_service_that_stops() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let client = parse(&listener.local_addr().unwrap().to_string()).unwrap();
-        assert_eq!(once(&client), Ok(()));
+        assert_eq!(check_once(&client), Ok(()));
         let began = Instant::now();
         let mut listener = Some(listener);
-        let seen = sample(&client, || {
+        let measurement = sample(&client, || {
             listener.take_if(|_| began.elapsed() > Duration::from_millis(100));
             began.elapsed() > Duration::from_millis(400)
         });
-        assert!(seen.failed > 0 && seen.asked > seen.failed && (200..400).contains(&seen.outage_ms), "{seen:?}");
+        assert!(
+            measurement.failed > 0
+                && measurement.asked > measurement.failed
+                && (200..400).contains(&measurement.outage_ms),
+            "{measurement:?}"
+        );
     }
 
     #[test]
@@ -152,7 +157,7 @@ mod tests {
             let config =
                 Config::parse("three-node.kdl", &text).unwrap_or_else(|wrong| panic!("{}", wrong.render(false)));
             let address = config.groups[0].addresses[0].net.ip().to_string();
-            of(&config.groups[0], Some(5432)).unwrap().replace(&address, "ADDRESS")
+            default_target(&config.groups[0], Some(5432)).unwrap().replace(&address, "ADDRESS")
         };
         assert_eq!(with("probe \"http\" \"http://127.0.0.1:8080/health\""), "http://ADDRESS:8080/health");
         assert_eq!(with("probe \"tcp\" \"127.0.0.1:25\""), "ADDRESS:25");

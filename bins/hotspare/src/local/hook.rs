@@ -9,10 +9,10 @@ use std::process::Command;
 
 pub const PROGRAM: &str = "/etc/hotspare/notify";
 /// Time limit for the hook, in seconds.
-const PATIENCE: &str = "60";
+const TIMEOUT_SECONDS: &str = "60";
 
 #[derive(Default)]
-pub struct News<'a> {
+pub struct Notification<'a> {
     pub event: &'a str,
     pub cluster: &'a str,
     pub group: &'a str,
@@ -21,7 +21,7 @@ pub struct News<'a> {
     pub text: &'a str,
 }
 
-impl News<'_> {
+impl Notification<'_> {
     fn variables(&self) -> [(&str, &str); 6] {
         [
             ("HOTSPARE_EVENT", self.event),
@@ -53,7 +53,7 @@ pub enum Hook<'a> {
 
 impl Hook<'_> {
     /// Checks that the hook can run, so that errors surface during setup and not at the first event.
-    pub fn is_there(self) -> Result<(), Failure> {
+    pub fn validate(self) -> Result<(), Failure> {
         let why = match self {
             Hook::Program if Path::new(PROGRAM).exists() => return Ok(()),
             Hook::Program => format!(
@@ -87,7 +87,7 @@ impl Hook<'_> {
     }
 
     /// Returns the state directory. For a unit it is owned by root, because the environment file controls the unit.
-    pub fn folder(self) -> PathBuf {
+    pub fn state_directory(self) -> PathBuf {
         match self {
             Hook::Program => {
                 std::env::var_os("RUNTIME_DIRECTORY").unwrap_or_else(|| "/run/hotspare-notify".into()).into()
@@ -97,48 +97,51 @@ impl Hook<'_> {
     }
 
     /// Runs the hook and waits for it, so that events are delivered in order.
-    pub fn run(self, news: &News) -> Result<(), String> {
-        let Hook::Unit(name) = self else { return ended(PROGRAM, &mut program(news)) };
-        let (unit, file) = (format!("{name}.service"), self.folder().join("event.env"));
-        let written = whole::folder(&self.folder()).and_then(|()| whole::write(&file, news.file().as_bytes(), 0o644));
+    pub fn run(self, notification: &Notification) -> Result<(), String> {
+        let Hook::Unit(name) = self else { return run_to_completion(PROGRAM, &mut program(notification)) };
+        let (unit, file) = (format!("{name}.service"), self.state_directory().join("event.env"));
+        let written = whole::folder(&self.state_directory())
+            .and_then(|()| whole::write(&file, notification.file().as_bytes(), 0o644));
         written.map_err(|error| format!("cannot write {}: {error}", file.display()))?;
         // A node failure raises one event per group, and systemd allows only five starts in ten seconds.
         let _ = Command::new("systemctl").args(["reset-failed", "--", &unit]).output();
         // `start` would merely join a run that is still hanging from the previous event.
-        ended(&unit, Command::new("timeout").args([PATIENCE, "systemctl", "restart", "--", &unit]))
+        run_to_completion(&unit, Command::new("timeout").args([TIMEOUT_SECONDS, "systemctl", "restart", "--", &unit]))
     }
 }
 
 /// Runs the hook program, if it exists, as the user of hotspare-notify.service.
-pub fn unprivileged(news: &News) -> Result<(), String> {
+pub fn run_unprivileged(notification: &Notification) -> Result<(), String> {
     if !Path::new(PROGRAM).exists() {
         return Ok(());
     }
-    let mut program = program(news);
+    let mut program = program(notification);
     if let Some(user) = User::from_name("hotspare").ok().flatten() {
         program.uid(user.uid.as_raw()).gid(user.gid.as_raw()).env("HOME", user.dir).current_dir("/");
     }
-    ended(PROGRAM, &mut program)
+    run_to_completion(PROGRAM, &mut program)
 }
 
-fn program(news: &News) -> Command {
+fn program(notification: &Notification) -> Command {
     let mut program = Command::new("timeout");
-    program.args([PATIENCE, PROGRAM]).envs(news.variables());
+    program.args([TIMEOUT_SECONDS, PROGRAM]).envs(notification.variables());
     program
 }
 
-fn ended(what: &str, command: &mut Command) -> Result<(), String> {
+fn run_to_completion(what: &str, command: &mut Command) -> Result<(), String> {
     match command.status().map_err(|error| format!("cannot run {what}: {error}"))? {
         status if status.success() => Ok(()),
-        status if status.code() == Some(124) => Err(format!("{what} timed out after {PATIENCE} s")),
+        status if status.code() == Some(124) => Err(format!("{what} timed out after {TIMEOUT_SECONDS} s")),
         status => Err(format!("{what} failed with {status}")),
     }
 }
 
 /// Sends a notification about a failed drill, if a hook program is installed.
-pub fn of_drill(config: &Config, group: &str, text: &str) -> Result<(), Failure> {
-    let news = News { event: "drill", cluster: &config.cluster, group, text, ..News::default() };
-    unprivileged(&news).map_err(|why| Failure::new(Exit::No, format!("{text}\ncannot send the notification: {why}")))
+pub fn notify_failed_drill(config: &Config, group: &str, text: &str) -> Result<(), Failure> {
+    let notification =
+        Notification { event: "drill", cluster: &config.cluster, group, text, ..Notification::default() };
+    run_unprivileged(&notification)
+        .map_err(|why| Failure::new(Exit::No, format!("{text}\ncannot send the notification: {why}")))
 }
 
 #[cfg(test)]
@@ -148,7 +151,8 @@ mod tests {
     #[test]
     fn environment_file_quotes_values() {
         crate::escaping_tests::samples::awkward(1, |words| {
-            let script = News { text: &words[0], ..News::default() }.file() + "printf %s \"$HOTSPARE_TEXT\"";
+            let script =
+                Notification { text: &words[0], ..Notification::default() }.file() + "printf %s \"$HOTSPARE_TEXT\"";
             let read = Command::new("sh").args(["-c", &script]).output().unwrap();
             assert_eq!(String::from_utf8(read.stdout).unwrap(), plain(&words[0], false));
         });

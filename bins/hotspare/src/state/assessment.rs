@@ -11,29 +11,29 @@ use hotspare_wire::Condition;
 
 /// The reported state of a candidate.
 #[derive(Clone, Debug, Default)]
-pub struct Seen {
+pub struct CandidateState {
     pub name: String,
     /// `None` if the node has not reported recently.
     pub condition: Option<Condition>,
     /// The node's own description of its state.
     pub state: String,
     pub paused: bool,
-    pub failed: Option<Failed>,
-    pub moved: Option<Moved>,
+    pub failed: Option<UnitFailure>,
+    pub moved: Option<Takeover>,
     pub catching_up: Option<CatchingUp>,
     /// The voters that the node reaches, if it has reported them.
     pub voters: Option<Vec<String>>,
 }
 
 #[derive(Clone, Debug)]
-pub struct Failed {
+pub struct UnitFailure {
     pub what: String,
     pub ms: u64,
     pub retry_ms: u64,
 }
 
 #[derive(Clone, Debug)]
-pub struct Moved {
+pub struct Takeover {
     pub from: String,
     pub ms: u64,
     pub out_ms: u64,
@@ -41,9 +41,9 @@ pub struct Moved {
 
 /// The state of a group with services, as seen from this node.
 #[derive(Debug)]
-pub struct Facts<'a> {
+pub struct GroupState<'a> {
     pub group: &'a Group,
-    pub seen: Vec<Seen>,
+    pub candidates: Vec<CandidateState>,
     /// Time since the group was last fully up on any node.
     pub served_ms: Option<u64>,
     pub copies: Vec<String>,
@@ -60,14 +60,14 @@ pub struct QuorumLoss {
 
 /// The state of the links to one node.
 #[derive(serde::Serialize)]
-pub struct Links {
+pub struct LinkSummary {
     #[serde(skip)]
     pub node: String,
     pub all: usize,
     pub silent: Vec<String>,
 }
 
-impl std::fmt::Display for Links {
+impl std::fmt::Display for LinkSummary {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} of {}", self.all - self.silent.len(), self.all)?;
         if self.silent.is_empty() { Ok(()) } else { write!(f, ": {} down", self.silent.join(", ")) }
@@ -84,7 +84,7 @@ pub enum Grade {
 
 /// The verdict on one group.
 #[derive(Debug)]
-pub struct Answer {
+pub struct Assessment {
     pub grade: Grade,
     word: &'static str,
     pub what: String,
@@ -92,7 +92,7 @@ pub struct Answer {
     next: Option<String>,
 }
 
-impl Answer {
+impl Assessment {
     /// Returns the assessment as JSON.
     fn json(&self, group: &str) -> serde_json::Value {
         let grade = match self.grade {
@@ -100,7 +100,7 @@ impl Answer {
             Grade::Unprotected => "unprotected",
             Grade::Down => "down",
         };
-        let Answer { word, what, why, next, .. } = self;
+        let Assessment { word, what, why, next, .. } = self;
         serde_json::json!({"group": group, "grade": grade, "word": word, "what": what, "why": why, "next": next})
     }
 
@@ -113,56 +113,58 @@ impl Answer {
 }
 
 /// Formats a time that lies the given number of milliseconds in the past.
-type At<'a> = &'a dyn Fn(u64) -> String;
+type FormatTime<'a> = &'a dyn Fn(u64) -> String;
 
-impl Facts<'_> {
-    fn with(&self, condition: Condition) -> impl Iterator<Item = &Seen> {
-        self.seen.iter().filter(move |seen| seen.condition == Some(condition))
+impl GroupState<'_> {
+    fn with(&self, condition: Condition) -> impl Iterator<Item = &CandidateState> {
+        self.candidates.iter().filter(move |candidate| candidate.condition == Some(condition))
     }
 
-    pub fn leader(&self) -> Option<&Seen> {
+    pub fn primary(&self) -> Option<&CandidateState> {
         self.with(Condition::Leads).chain(self.with(Condition::Lacks)).next()
     }
 
     /// Returns the assessment, the node table and the last change of primary as JSON.
-    pub fn json(&self, config: &Config, me: &str, links: &[Links], at: At) -> serde_json::Value {
+    pub fn json(&self, config: &Config, me: &str, links: &[LinkSummary], at: FormatTime) -> serde_json::Value {
         let answering = self.answering();
         let node = |node: &hotspare_config::Node| {
-            let seen = self.seen.iter().find(|seen| seen.name == node.name);
+            let candidate = self.candidates.iter().find(|candidate| candidate.name == node.name);
             serde_json::json!({
                 "node": node.name,
-                "condition": seen.and_then(|seen| seen.condition).map(Condition::word),
-                "says": seen.map(Seen::legacy_cell),
-                "display": seen.map(Seen::cell),
-                "state": seen.map(|seen| &seen.state),
+                "condition": candidate.and_then(|candidate| candidate.condition).map(Condition::word),
+                "says": candidate.map(CandidateState::legacy_cell),
+                "display": candidate.map(CandidateState::cell),
+                "state": candidate.map(|candidate| &candidate.state),
                 "votes": votes(config, answering, &node.name),
                 "links": links.iter().find(|links| links.node == node.name),
             })
         };
-        let moved = self.leader().and_then(|seen| Some((&seen.name, seen.moved.as_ref()?)));
+        let moved = self.primary().and_then(|candidate| Some((&candidate.name, candidate.moved.as_ref()?)));
         let moved = moved.map(
             |(to, it)| serde_json::json!({"from": it.from, "to": to, "at": at(it.ms), "ms": it.ms, "out_ms": it.out_ms}),
         );
-        let mut said = self.answer(config, me, at).json(&self.group.name);
-        said["nodes"] = config.nodes.iter().map(node).collect();
-        said["moved"] = moved.into();
-        said["catching_up"] = serde_json::json!(self.leader().and_then(|seen| seen.catching_up.as_ref()));
-        said
+        let mut document = self.assess(config, me, at).json(&self.group.name);
+        document["nodes"] = config.nodes.iter().map(node).collect();
+        document["moved"] = moved.into();
+        document["catching_up"] =
+            serde_json::json!(self.primary().and_then(|candidate| candidate.catching_up.as_ref()));
+        document
     }
 
     /// Returns the reachable voters according to the primary, or else to any reporting candidate.
     fn answering(&self) -> Option<&Vec<String>> {
-        let told = self.leader().into_iter().chain(self.seen.iter().filter(|seen| seen.condition.is_some()));
-        told.filter_map(|seen| seen.voters.as_ref()).next()
+        let reporting =
+            self.primary().into_iter().chain(self.candidates.iter().filter(|candidate| candidate.condition.is_some()));
+        reporting.filter_map(|candidate| candidate.voters.as_ref()).next()
     }
 
     /// Assesses the group as seen from node `me`.
-    pub fn answer(&self, config: &Config, me: &str, at: At) -> Answer {
+    pub fn assess(&self, config: &Config, me: &str, at: FormatTime) -> Assessment {
         let name = &self.group.name;
         if let Some(QuorumLoss { reachable_voters: answering, rejected }) = &self.cut_off {
             let silent: Vec<_> = config.voters.iter().filter(|voter| !answering.contains(voter)).cloned().collect();
             let (few, all) = (answering.len(), config.voters.len());
-            return Answer {
+            return Assessment {
                 grade: Grade::Down,
                 word: "CUT OFF",
                 what: format!("{me} reaches {few} of {all} voters, so the state of {name} is unknown"),
@@ -178,53 +180,61 @@ impl Facts<'_> {
                 }),
             };
         }
-        match self.leader() {
-            Some(leader) => self.serves(config, leader),
-            None => self.down(at),
+        match self.primary() {
+            Some(primary) => self.assess_running(config, primary),
+            None => self.assess_down(at),
         }
     }
 
-    fn serves(&self, config: &Config, leader: &Seen) -> Answer {
-        let (name, on) = (&self.group.name, &leader.name);
+    fn assess_running(&self, config: &Config, primary: &CandidateState) -> Assessment {
+        let (name, on) = (&self.group.name, &primary.name);
         let unprotected =
-            |word, what, why, next| Answer { grade: Grade::Unprotected, word, what, why, next: Some(next) };
-        if leader.condition == Some(Condition::Lacks) {
+            |word, what, why, next| Assessment { grade: Grade::Unprotected, word, what, why, next: Some(next) };
+        if primary.condition == Some(Condition::Lacks) {
             let what = format!("{name} is only partly running on {on}");
             let next = Some(format!("on {on}, run `hotspare doctor`"));
-            return Answer { grade: Grade::Down, word: "DOWN", what, why: vec![leader.state.clone()], next };
+            return Assessment { grade: Grade::Down, word: "DOWN", what, why: vec![primary.state.clone()], next };
         }
-        if leader.paused {
+        if primary.paused {
             let what = format!("{name} runs on {on}, but automatic failover is paused");
             return unprotected("PAUSED", what, Vec::new(), "hotspare resume".into());
         }
-        if !leader.state.is_empty() && leader.state != "leads" {
+        if !primary.state.is_empty() && primary.state != "leads" {
             let what = format!("{name} runs on {on}, which reports a problem");
-            return unprotected("DEGRADED", what, vec![leader.state.clone()], leader.next());
+            return unprotected("DEGRADED", what, vec![primary.state.clone()], primary.action());
         }
         // A resync in progress also explains why there is no eligible standby.
-        if let Some(answer) = self.one_copy(leader).filter(|_| leader.catching_up.is_some()) {
-            return answer;
+        if let Some(assessment) = self.assess_replicas(primary).filter(|_| primary.catching_up.is_some()) {
+            return assessment;
         }
-        let others: Vec<&Seen> = self.seen.iter().filter(|seen| seen.name != *on).collect();
-        let ready: Vec<String> = self.with(Condition::Ready).map(|seen| seen.name.clone()).collect();
+        let others: Vec<&CandidateState> = self.candidates.iter().filter(|candidate| candidate.name != *on).collect();
+        let ready: Vec<String> = self.with(Condition::Ready).map(|candidate| candidate.name.clone()).collect();
         if ready.is_empty() {
             let what = format!("no standby: {name} runs on {on}, and no other node can take over");
-            let next = match others.iter().find(|seen| seen.condition.is_some()) {
-                Some(seen) => seen.next(),
+            let next = match others.iter().find(|candidate| candidate.condition.is_some()) {
+                Some(candidate) => candidate.action(),
                 None if others.is_empty() => "add a second candidate (see `hotspare add-node --help`)".into(),
                 None => format!("check the power and network of {}", others[0].name),
             };
-            let data = self.one_copy(leader).into_iter().flat_map(|answer| answer.why);
-            return unprotected("DEGRADED", what, others.iter().map(|seen| seen.trouble()).chain(data).collect(), next);
+            let data = self.assess_replicas(primary).into_iter().flat_map(|assessment| assessment.why);
+            return unprotected(
+                "DEGRADED",
+                what,
+                others.iter().map(|candidate| candidate.problem()).chain(data).collect(),
+                next,
+            );
         }
-        let unwell: Vec<&Seen> = self.with(Condition::Ready).filter(|seen| seen.unwell().is_some()).collect();
-        if let Some(first) = unwell.first() {
-            let names: Vec<_> = unwell.iter().map(|seen| seen.name.clone()).collect();
+        let health_problem: Vec<&CandidateState> =
+            self.with(Condition::Ready).filter(|candidate| candidate.health_problem().is_some()).collect();
+        if let Some(first) = health_problem.first() {
+            let names: Vec<_> = health_problem.iter().map(|candidate| candidate.name.clone()).collect();
             let what = format!("{name} runs on {on}, but {} unhealthy", are(&names));
-            let why = unwell.iter().filter_map(|seen| Some(format!("{}: {}", seen.name, seen.unwell()?)));
-            return unprotected("DEGRADED", what, why.collect(), first.next());
+            let why = health_problem
+                .iter()
+                .filter_map(|candidate| Some(format!("{}: {}", candidate.name, candidate.health_problem()?)));
+            return unprotected("DEGRADED", what, why.collect(), first.action());
         }
-        let voters = leader.voters.as_ref().filter(|_| !config.fence_votes());
+        let voters = primary.voters.as_ref().filter(|_| !config.fence_votes());
         let silent: Vec<String> = voters.map_or_else(Vec::new, |answering| {
             config.voters.iter().filter(|voter| !answering.contains(voter)).cloned().collect()
         });
@@ -234,20 +244,20 @@ impl Facts<'_> {
             let next = format!("check the power and network of {}", silent.join(" and "));
             return unprotected("DEGRADED", what, vec![format!("{} unreachable", are(&silent))], next);
         }
-        if let Some(answer) = self.one_copy(leader) {
-            return answer;
+        if let Some(assessment) = self.assess_replicas(primary) {
+            return assessment;
         }
         let what = format!("{name} runs on {on}, and {} can take over", ready.join(" or "));
-        Answer { grade: Grade::Protected, word: "OK", what, why: Vec::new(), next: None }
+        Assessment { grade: Grade::Protected, word: "OK", what, why: Vec::new(), next: None }
     }
 
     /// Reports a replicated volume that has only one replica in sync.
-    fn one_copy(&self, leader: &Seen) -> Option<Answer> {
+    fn assess_replicas(&self, primary: &CandidateState) -> Option<Assessment> {
         let volume = self.group.volumes.first().filter(|volume| volume.backings.len() > 1)?;
         let [only] = self.copies.as_slice() else { return None };
-        let (name, on) = (&self.group.name, &leader.name);
+        let (name, on) = (&self.group.name, &primary.name);
         let inspect = format!("on {on}, run `hotspare volume status {}`", volume.name);
-        let (so_far, next) = match &leader.catching_up {
+        let (so_far, next) = match &primary.catching_up {
             Some(copy) => {
                 let left = copy.seconds_left.map(|seconds| format!(", {} left", span(u64::from(seconds) * 1000)));
                 let next = format!("wait for {} to resync (for details: {inspect})", copy.node);
@@ -255,7 +265,7 @@ impl Facts<'_> {
             }
             None => (String::new(), inspect),
         };
-        Some(Answer {
+        Some(Assessment {
             grade: Grade::Unprotected,
             word: "DEGRADED",
             what: format!("one replica in sync{so_far}: {name} runs on {on}"),
@@ -264,57 +274,62 @@ impl Facts<'_> {
         })
     }
 
-    fn down(&self, at: At) -> Answer {
+    fn assess_down(&self, at: FormatTime) -> Assessment {
         let name = &self.group.name;
         let of = if name == "default" { String::new() } else { format!(" {name}") };
-        let down = |what, why, next| Answer { grade: Grade::Down, word: "DOWN", what, why, next };
-        if let Some(seen) = self.with(Condition::Starting).next() {
+        let down = |what, why, next| Assessment { grade: Grade::Down, word: "DOWN", what, why, next };
+        if let Some(candidate) = self.with(Condition::Starting).next() {
             let away = self
                 .with(Condition::Ready)
                 .next()
                 .map(|other| format!(", or run `hotspare switchover{of} --to {}`", other.name));
             let next = format!(
                 "if this takes too long, check `systemctl list-jobs` on {}{}",
-                seen.name,
+                candidate.name,
                 away.unwrap_or_default()
             );
-            return down(format!("{name} is starting on {}", seen.name), vec![seen.state.clone()], Some(next));
+            return down(
+                format!("{name} is starting on {}", candidate.name),
+                vec![candidate.state.clone()],
+                Some(next),
+            );
         }
         let since = self.served_ms.map(|ms| format!(" since {} ({})", at(ms), span(ms))).unwrap_or_default();
         // If no candidate reports at all, this node may be the one that is partitioned.
-        let deaf = self.seen.iter().all(|seen| seen.condition.is_none());
-        let what = format!("{name} {}{since}", if deaf { "has no reachable candidate" } else { "is not running" });
-        let mut failed: Vec<(&Seen, &Failed)> =
-            self.seen.iter().filter_map(|seen| Some((seen, seen.failed.as_ref()?))).collect();
+        let none_reachable = self.candidates.iter().all(|candidate| candidate.condition.is_none());
+        let what =
+            format!("{name} {}{since}", if none_reachable { "has no reachable candidate" } else { "is not running" });
+        let mut failed: Vec<(&CandidateState, &UnitFailure)> =
+            self.candidates.iter().filter_map(|candidate| Some((candidate, candidate.failed.as_ref()?))).collect();
         failed.sort_by_key(|(_, failed)| std::cmp::Reverse(failed.ms));
         if let Some((last, what_failed)) = failed.last() {
             let unit = what_failed.unit();
-            let why = failed
-                .iter()
-                .map(|(seen, failed)| format!("{} failed on {} ({})", failed.unit(), seen.name, at(failed.ms)));
+            let why = failed.iter().map(|(candidate, failed)| {
+                format!("{} failed on {} ({})", failed.unit(), candidate.name, at(failed.ms))
+            });
             let (why, node) = (why.collect(), &last.name);
             let next = format!(
                 "on {node}, check `journalctl -u {unit}` and fix the cause, then run `hotspare switchover{of} --to {node}`"
             );
             return down(what, why, Some(next));
         }
-        let heard = self.seen.iter().find(|seen| seen.condition.is_some());
+        let heard = self.candidates.iter().find(|candidate| candidate.condition.is_some());
         let next = match heard {
-            _ if self.seen.iter().any(|seen| seen.paused) => {
+            _ if self.candidates.iter().any(|candidate| candidate.paused) => {
                 format!("run `hotspare resume` or `hotspare switchover{of}`")
             }
-            Some(seen) => seen.next(),
+            Some(candidate) => candidate.action(),
             None => {
-                let names: Vec<_> = self.seen.iter().map(|seen| seen.name.as_str()).collect();
+                let names: Vec<_> = self.candidates.iter().map(|candidate| candidate.name.as_str()).collect();
                 format!("check the power and network of {}", names.join(" and "))
             }
         };
-        down(what, self.seen.iter().map(Seen::trouble).collect(), Some(next))
+        down(what, self.candidates.iter().map(CandidateState::problem).collect(), Some(next))
     }
 }
 
-impl Seen {
-    fn trouble(&self) -> String {
+impl CandidateState {
+    fn problem(&self) -> String {
         match (&self.failed, self.condition) {
             (Some(failed), _) => format!("{} failed on {}", failed.unit(), self.name),
             (None, None) => format!("{} is unreachable", self.name),
@@ -323,18 +338,18 @@ impl Seen {
     }
 
     /// Returns the action that is most likely to make the node eligible.
-    fn next(&self) -> String {
+    fn action(&self) -> String {
         if self.state == OUT {
             return format!("on {}, run `hotspare back`", self.name);
         }
-        if self.unwell().is_some() {
+        if self.health_problem().is_some() {
             return format!("on {}, run `hotspare health`", self.name);
         }
         format!("on {}, run `hotspare doctor`", self.name)
     }
 
     /// Returns the node's critical health findings.
-    fn unwell(&self) -> Option<&str> {
+    fn health_problem(&self) -> Option<&str> {
         self.state.split_once(NOT_WELL).map(|(_, what)| what)
     }
 
@@ -366,7 +381,7 @@ impl Seen {
     }
 }
 
-impl Failed {
+impl UnitFailure {
     /// Returns the name of the failed unit.
     fn unit(&self) -> &str {
         self.what.split(' ').next().filter(|unit| !unit.is_empty()).unwrap_or("a service")
@@ -400,17 +415,24 @@ pub fn span(ms: u64) -> String {
 mod tests {
     use super::*;
 
-    fn seen(name: &str, condition: Condition) -> Seen {
+    fn candidate(name: &str, condition: Condition) -> CandidateState {
         let voters = ["alpha", "beta", "witness"].map(str::to_owned).to_vec();
         let state = if condition == Condition::Leads { "leads".into() } else { "stands by for alpha".into() };
-        Seen { name: name.into(), condition: Some(condition), state, voters: Some(voters), ..Seen::default() }
+        CandidateState {
+            name: name.into(),
+            condition: Some(condition),
+            state,
+            voters: Some(voters),
+            ..CandidateState::default()
+        }
     }
 
-    fn shown(change: impl Fn(&mut Facts)) -> (Grade, String) {
+    fn rendered(change: impl Fn(&mut GroupState)) -> (Grade, String) {
         let config = Config::parse("three-node.kdl", include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
         let group = &config.groups[0];
-        let seen = vec![seen("alpha", Condition::Leads), seen("beta", Condition::Ready)];
-        let mut facts = Facts { group, seen, served_ms: Some(15_000), copies: Vec::new(), cut_off: None };
+        let candidate = vec![candidate("alpha", Condition::Leads), candidate("beta", Condition::Ready)];
+        let mut facts =
+            GroupState { group, candidates: candidate, served_ms: Some(15_000), copies: Vec::new(), cut_off: None };
         change(&mut facts);
         let at = |ms: u64| format!("{} s before", ms / 1000);
         render(&config, "beta", &[facts], &[], &at, false)
@@ -425,16 +447,16 @@ OK       default runs on alpha, and beta can take over
   beta *   standby  yes
   witness  -        yes
 ";
-        assert_eq!(shown(|_| {}), (Grade::Protected, expected.into()));
+        assert_eq!(rendered(|_| {}), (Grade::Protected, expected.into()));
     }
 
     #[test]
     fn failed_group_is_down_with_an_action() {
-        let failed = |ms| Some(Failed { what: "nginx.service (exit-code)".into(), ms, retry_ms: 122_000 - ms });
-        let (grade, text) = shown(|facts| {
-            facts.seen.iter_mut().for_each(|seen| seen.condition = Some(Condition::Unready));
-            facts.seen[0].failed = failed(21_000);
-            facts.seen[1].failed = failed(15_000);
+        let failed = |ms| Some(UnitFailure { what: "nginx.service (exit-code)".into(), ms, retry_ms: 122_000 - ms });
+        let (grade, text) = rendered(|facts| {
+            facts.candidates.iter_mut().for_each(|candidate| candidate.condition = Some(Condition::Unready));
+            facts.candidates[0].failed = failed(21_000);
+            facts.candidates[1].failed = failed(15_000);
         });
         let expected = "\
 DOWN     default is not running since 15 s before (15 s)
@@ -451,31 +473,34 @@ DOWN     default is not running since 15 s before (15 s)
 
     #[test]
     fn each_degradation_has_a_reason_and_an_action() {
-        let first = |change: &dyn Fn(&mut Facts)| {
-            let (grade, text) = shown(change);
+        let first = |change: &dyn Fn(&mut GroupState)| {
+            let (grade, text) = rendered(change);
             (grade, text.lines().take_while(|line| !line.starts_with("  node")).collect::<Vec<_>>().join("\n"))
         };
-        let (grade, text) = first(&|facts| facts.seen[1] = Seen { name: "beta".into(), ..Seen::default() });
+        let (grade, text) =
+            first(&|facts| facts.candidates[1] = CandidateState { name: "beta".into(), ..CandidateState::default() });
         assert_eq!(grade, Grade::Unprotected);
         assert_eq!(
             text,
             "DEGRADED no standby: default runs on alpha, and no other node can take over\n  reason: beta is unreachable\n  action: check the power and network of beta"
         );
-        let (grade, text) = first(&|facts| facts.seen.iter_mut().for_each(|seen| seen.condition = None));
+        let (grade, text) =
+            first(&|facts| facts.candidates.iter_mut().for_each(|candidate| candidate.condition = None));
         assert!(
             grade == Grade::Down
                 && text.contains("default has no reachable candidate")
                 && text.contains("network of alpha and beta"),
             "{text}"
         );
-        let (grade, text) = first(&|facts| facts.seen[0].paused = true);
+        let (grade, text) = first(&|facts| facts.candidates[0].paused = true);
         assert!(grade == Grade::Unprotected && text.ends_with("action: hotspare resume"), "{text}");
-        let (grade, text) = first(&|facts| facts.seen[0].voters = Some(vec!["alpha".into(), "beta".into()]));
+        let (grade, text) = first(&|facts| facts.candidates[0].voters = Some(vec!["alpha".into(), "beta".into()]));
         assert!(
             grade == Grade::Unprotected && text.contains("quorum at risk") && text.contains("network of witness"),
             "{text}"
         );
-        let (grade, text) = first(&|facts| facts.seen[1].state += "; not well: nginx.service: could not start here");
+        let (grade, text) =
+            first(&|facts| facts.candidates[1].state += "; not well: nginx.service: could not start here");
         assert_eq!(
             (grade, text.as_str()),
             (
@@ -483,15 +508,15 @@ DOWN     default is not running since 15 s before (15 s)
                 "DEGRADED default runs on alpha, but beta is unhealthy\n  reason: beta: nginx.service: could not start here\n  action: on beta, run `hotspare health`"
             )
         );
-        let (grade, text) = first(&|facts| facts.seen[0].state += "; not well: /var: 99 % full");
+        let (grade, text) = first(&|facts| facts.candidates[0].state += "; not well: /var: 99 % full");
         assert!(grade == Grade::Unprotected && text.ends_with("action: on alpha, run `hotspare health`"), "{text}");
         let (grade, text) =
             first(&|facts| facts.cut_off = Some(QuorumLoss { reachable_voters: vec!["beta".into()], rejected: false }));
         assert!(grade == Grade::Down && text.contains("CUT OFF  beta reaches 1 of 3 voters"), "{text}");
         let (grade, text) = first(&|facts| {
-            facts.seen[0].paused = true;
-            facts.seen[0].condition = Some(Condition::Lacks);
-            facts.seen[0].state = "leads; web.service does not run".into();
+            facts.candidates[0].paused = true;
+            facts.candidates[0].condition = Some(Condition::Lacks);
+            facts.candidates[0].state = "leads; web.service does not run".into();
         });
         assert!(grade == Grade::Down && text.contains("reason: leads; web.service does not run"), "{text}");
     }
@@ -499,17 +524,18 @@ DOWN     default is not running since 15 s before (15 s)
     #[test]
     fn json_keeps_its_released_values() {
         let config = Config::parse("three-node.kdl", include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
-        let mut alpha = seen("alpha", Condition::Leads);
-        alpha.moved = Some(Moved { from: "beta".into(), ms: 60_000, out_ms: 900 });
+        let mut alpha = candidate("alpha", Condition::Leads);
+        alpha.moved = Some(Takeover { from: "beta".into(), ms: 60_000, out_ms: 900 });
         alpha.voters = Some(vec!["alpha".into(), "witness".into()]);
-        let silent = Seen { name: "beta".into(), ..Seen::default() };
+        let silent = CandidateState { name: "beta".into(), ..CandidateState::default() };
         let group = &config.groups[0];
-        let facts = Facts { group, seen: vec![alpha, silent], served_ms: None, copies: Vec::new(), cut_off: None };
-        let said = facts.json(&config, "alpha", &[], &|ms| format!("{} s before", ms / 1000));
-        assert_eq!((&said["grade"], &said["word"]), (&"unprotected".into(), &"DEGRADED".into()));
+        let facts =
+            GroupState { group, candidates: vec![alpha, silent], served_ms: None, copies: Vec::new(), cut_off: None };
+        let document = facts.json(&config, "alpha", &[], &|ms| format!("{} s before", ms / 1000));
+        assert_eq!((&document["grade"], &document["word"]), (&"unprotected".into(), &"DEGRADED".into()));
         let cells = ["node", "says", "votes"];
         let nodes: Vec<_> =
-            said["nodes"].as_array().unwrap().iter().map(|node| cells.map(|cell| node[cell].as_str())).collect();
+            document["nodes"].as_array().unwrap().iter().map(|node| cells.map(|cell| node[cell].as_str())).collect();
         assert_eq!(
             nodes,
             [
@@ -518,14 +544,14 @@ DOWN     default is not running since 15 s before (15 s)
                 [Some("witness"), None, Some("yes")],
             ]
         );
-        assert_eq!((&said["moved"]["to"], &said["moved"]["at"]), (&"alpha".into(), &"60 s before".into()));
+        assert_eq!((&document["moved"]["to"], &document["moved"]["at"]), (&"alpha".into(), &"60 s before".into()));
     }
 
     #[test]
     fn shows_the_last_takeover() {
-        let (_, text) = shown(|facts| {
-            facts.seen[0].moved = Some(Moved { from: "beta".into(), ms: 60_000, out_ms: 900 });
-            facts.seen[1].failed = Some(Failed { what: "nginx.service".into(), ms: 61_000, retry_ms: 1000 });
+        let (_, text) = rendered(|facts| {
+            facts.candidates[0].moved = Some(Takeover { from: "beta".into(), ms: 60_000, out_ms: 900 });
+            facts.candidates[1].failed = Some(UnitFailure { what: "nginx.service".into(), ms: 61_000, retry_ms: 1000 });
         });
         assert!(
             text.ends_with("last takeover  60 s before beta -> alpha, nginx.service failed, outage up to 0.9 s\n"),
@@ -539,11 +565,12 @@ DOWN     default is not running since 15 s before (15 s)
             (0..63).map(|n| format!("group \"g{n}\" {{ candidates \"alpha\" \"beta\"; unit \"g{n}.service\"; }}\n"));
         let text = include_str!("../../../../kdl-examples/three-node.kdl").to_owned() + &more.collect::<String>();
         let config = Config::parse("many.kdl", &text).unwrap();
-        let well = vec![seen("alpha", Condition::Leads), seen("beta", Condition::Ready)];
-        let of = |group| Facts { group, seen: well.clone(), served_ms: None, copies: Vec::new(), cut_off: None };
+        let well = vec![candidate("alpha", Condition::Leads), candidate("beta", Condition::Ready)];
+        let of =
+            |group| GroupState { group, candidates: well.clone(), served_ms: None, copies: Vec::new(), cut_off: None };
         let mut facts: Vec<_> = config.groups.iter().filter(|group| !group.is_lock()).map(of).collect();
-        facts[63].seen[0].condition = Some(Condition::Unready);
-        facts[1].seen[0].moved = Some(Moved { from: "beta".into(), ms: 1, out_ms: 900 });
+        facts[63].candidates[0].condition = Some(Condition::Unready);
+        facts[1].candidates[0].moved = Some(Takeover { from: "beta".into(), ms: 1, out_ms: 900 });
         let (grade, text) = render(&config, "beta", &facts, &[], &|_| "12:00".into(), false);
         assert!(grade == Grade::Down && text.starts_with("DOWN     g62 is not running"), "{text}");
         assert!(text.contains("  alpha    not ready 1, primary 63  yes\n"), "{text}");

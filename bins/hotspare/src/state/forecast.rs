@@ -3,19 +3,19 @@
 mod simulation;
 
 use crate::args::WhatIf;
-use crate::state::assessment::{Facts, Seen, span};
+use crate::state::assessment::{CandidateState, GroupState, span};
 use hotspare_config::{Config, Group};
 use hotspare_core::lease::{Input, Request};
 use hotspare_core::placement::{self, Plan};
 use hotspare_core::{GroupId, NodeId};
 use hotspare_replicate::DISK_PATIENCE;
 use hotspare_wire::Condition;
-use simulation::{Outcome, play};
+use simulation::{Outcome, simulate};
 use std::collections::BTreeMap;
 
 impl WhatIf {
     /// Returns the nodes that become unreachable.
-    pub fn gone(&self) -> &[String] {
+    pub fn lost_nodes(&self) -> &[String] {
         match self {
             WhatIf::Lost { nodes } | WhatIf::CutOff { nodes } => nodes,
             _ => &[],
@@ -23,88 +23,117 @@ impl WhatIf {
     }
 
     /// Returns whether the primary releases the lease voluntarily. The last in-sync replica waits for its disk instead.
-    fn lets_go(&self, facts: &Facts) -> bool {
+    fn releases_lease(&self, facts: &GroupState) -> bool {
         match self {
             WhatIf::Fails { group } | WhatIf::Switchover { group } => *group == facts.group.name,
-            WhatIf::Stalled { node } => facts.copies.len() > 1 && facts.leader().is_some_and(|seen| seen.name == *node),
+            WhatIf::Stalled { node } => {
+                facts.copies.len() > 1 && facts.primary().is_some_and(|candidate| candidate.name == *node)
+            }
             WhatIf::Lost { .. } | WhatIf::CutOff { .. } => false,
         }
     }
 }
 
 /// Describes the effect of `event` on one group, taking the placement of all groups into account.
-pub fn of_group(config: &Config, all: &[Facts], of: &Facts, event: &WhatIf) -> String {
-    let told = match of.leader() {
-        Some(leader) => tell(config, of, leader, event, settled(config, all, event).get(&of.group.id).copied()),
+pub fn predict(config: &Config, all: &[GroupState], of: &GroupState, event: &WhatIf) -> String {
+    let trigger = match of.primary() {
+        Some(primary) => describe(config, of, primary, event, settled(config, all, event).get(&of.group.id).copied()),
         None => "is not running (see `hotspare status`)".into(),
     };
-    format!("{}: {told}", of.group.name)
+    format!("{}: {trigger}", of.group.name)
 }
 
 /// Returns the final primary of each group. Groups compete for capacity and may follow each other.
-fn settled(config: &Config, facts: &[Facts], event: &WhatIf) -> BTreeMap<GroupId, NodeId> {
-    let seen = facts.iter().map(|facts| {
-        let (group, leader) = (facts.group, facts.leader().map(|seen| seen.name.as_str()));
-        let gone =
-            |name: &str| event.gone().iter().any(|node| node == name) || event.lets_go(facts) && leader == Some(name);
-        let able = |seen: &&Seen| seen.condition == Some(Condition::Ready) || seen.state == hotspare_local::FULL;
-        let ready = facts.seen.iter().filter(|seen| able(seen) && !gone(&seen.name)).map(|seen| NodeId::of(&seen.name));
-        let leader = leader.filter(|name| !gone(name)).map(NodeId::of);
-        (group.id, group.wish(), placement::Seen { leader, ready: ready.collect(), up: leader.is_some() })
+fn settled(config: &Config, facts: &[GroupState], event: &WhatIf) -> BTreeMap<GroupId, NodeId> {
+    let candidate = facts.iter().map(|facts| {
+        let (group, primary) = (facts.group, facts.primary().map(|candidate| candidate.name.as_str()));
+        let lost_nodes = |name: &str| {
+            event.lost_nodes().iter().any(|node| node == name) || event.releases_lease(facts) && primary == Some(name)
+        };
+        let eligible = |candidate: &&CandidateState| {
+            candidate.condition == Some(Condition::Ready) || candidate.state == hotspare_local::FULL
+        };
+        let ready = facts
+            .candidates
+            .iter()
+            .filter(|candidate| eligible(candidate) && !lost_nodes(&candidate.name))
+            .map(|candidate| NodeId::of(&candidate.name));
+        let primary = primary.filter(|name| !lost_nodes(name)).map(NodeId::of);
+        (group.id, group.wish(), placement::Seen { leader: primary, ready: ready.collect(), up: primary.is_some() })
     });
-    Plan::new(&seen.collect::<Vec<_>>(), &config.rooms()).settled()
+    Plan::new(&candidate.collect::<Vec<_>>(), &config.rooms()).settled()
 }
 
 /// Describes the outcome for a running group whose final primary is `destination`.
-fn tell(config: &Config, facts: &Facts, leads: &Seen, event: &WhatIf, there: Option<NodeId>) -> String {
-    let (gone, leader, lets_go) = (event.gone(), &leads.name, event.lets_go(facts));
-    let asked = lets_go && matches!(event, WhatIf::Switchover { .. });
-    let full = facts.seen.iter().any(|seen| seen.state == hotspare_local::FULL && !gone.contains(&seen.name));
-    let stays = !gone.contains(leader) && !lets_go;
-    match there.map(|id| config.node_name(id)) {
-        Some(there) if stays && there != leader => {
+fn describe(
+    config: &Config,
+    facts: &GroupState,
+    leads: &CandidateState,
+    event: &WhatIf,
+    destination: Option<NodeId>,
+) -> String {
+    let (lost_nodes, primary, releases_lease) = (event.lost_nodes(), &leads.name, event.releases_lease(facts));
+    let asked = releases_lease && matches!(event, WhatIf::Switchover { .. });
+    let full = facts
+        .candidates
+        .iter()
+        .any(|candidate| candidate.state == hotspare_local::FULL && !lost_nodes.contains(&candidate.name));
+    let stays = !lost_nodes.contains(primary) && !releases_lease;
+    match destination.map(|id| config.node_name(id)) {
+        Some(destination) if stays && destination != primary => {
             return match &facts.group.follows {
-                Some(other) => format!("would follow {other} to {there}"),
-                None => format!("would be displaced by a higher-priority group and move to {there}"),
+                Some(other) => format!("would follow {other} to {destination}"),
+                None => format!("would be displaced by a higher-priority group and move to {destination}"),
             };
         }
         None if stays => return "would be displaced by a higher-priority group and stop".into(),
         None if asked && leads.paused => {
             return "failover is paused, so eligibility is only checked during the switchover".into();
         }
-        None if asked => return format!("{leader} would remain primary: no other candidate is ready"),
+        None if asked => return format!("{primary} would remain primary: no other candidate is ready"),
         None if full => return "no node would take over: higher-priority groups use all capacity".into(),
-        _ if stays && gone.is_empty() => return unmoved(facts, leader, event),
+        _ if stays && lost_nodes.is_empty() => return describe_unchanged(facts, primary, event),
         _ => {}
     }
-    if config.fence_votes() && gone.iter().any(|node| config.voters.contains(node)) {
-        return after_proof(facts, config.voters.iter().find(|voter| !gone.contains(voter)), leader, gone);
+    if config.fence_votes() && lost_nodes.iter().any(|node| config.voters.contains(node)) {
+        return describe_fencing(
+            facts,
+            config.voters.iter().find(|voter| !lost_nodes.contains(voter)),
+            primary,
+            lost_nodes,
+        );
     }
-    let told = if asked { Input::Request(Request { id: 1, to: there, ask: true }) } else { Input::GiveUp };
-    let outcome = play(config, facts, leader, gone, there, lets_go.then_some(told));
-    let stops = stops(facts.group, leader, event, &outcome);
-    match outcome.leader.map(|id| config.node_name(id)) {
-        Some(next) if next == leader => format!("{leader} would remain primary{}", spare(facts, gone, leader)),
+    let trigger = if asked { Input::Request(Request { id: 1, to: destination, ask: true }) } else { Input::GiveUp };
+    let outcome = simulate(config, facts, primary, lost_nodes, destination, releases_lease.then_some(trigger));
+    let stops = describe_stop(facts.group, primary, event, &outcome);
+    match outcome.primary.map(|id| config.node_name(id)) {
+        Some(next) if next == primary => {
+            format!("{primary} would remain primary{}", standby_warning(facts, lost_nodes, primary))
+        }
         Some(next) => {
             let (waits, out) = match event {
                 WhatIf::Stalled { node } => (DISK_PATIENCE.as_secs() * 1000, std::slice::from_ref(node)),
-                _ => (0, gone),
+                _ => (0, lost_nodes),
             };
-            let (after, starts) = (span(waits + outcome.after_ms), starts(facts.group));
+            let (after, starts) = (span(waits + outcome.after_ms), describe_start(facts.group));
             format!(
                 "{next} would take over after {after}, {starts}{stops}{}{}",
-                data(facts, gone),
-                spare(facts, out, next)
+                describe_data_loss(facts, lost_nodes),
+                standby_warning(facts, out, next)
             )
         }
         None => {
-            format!("no node would take over: {}{stops}{}", why_nobody(config, gone, leads.paused), data(facts, gone))
+            format!(
+                "no node would take over: {}{stops}{}",
+                no_takeover_reason(config, lost_nodes, leads.paused),
+                describe_data_loss(facts, lost_nodes)
+            )
         }
     }
 }
 
-fn why_nobody(config: &Config, gone: &[String], paused: bool) -> String {
-    let (left, all) = (config.voters.iter().filter(|voter| !gone.contains(voter)).count(), config.voters.len());
+fn no_takeover_reason(config: &Config, lost_nodes: &[String], paused: bool) -> String {
+    let (left, all) = (config.voters.iter().filter(|voter| !lost_nodes.contains(voter)).count(), config.voters.len());
     if left < hotspare_core::majority(all) {
         return format!("no quorum with {left} of {all} voters");
     }
@@ -112,15 +141,15 @@ fn why_nobody(config: &Config, gone: &[String], paused: bool) -> String {
 }
 
 /// Describes an event after which all nodes are reachable and the primary is unchanged.
-fn unmoved(facts: &Facts, leader: &str, event: &WhatIf) -> String {
+fn describe_unchanged(facts: &GroupState, primary: &str, event: &WhatIf) -> String {
     match event {
-        WhatIf::Stalled { node } if node == leader && !facts.group.volumes.is_empty() => {
-            format!("{leader} would wait for its disk, blocking the service: no other replica is in sync")
+        WhatIf::Stalled { node } if node == primary && !facts.group.volumes.is_empty() => {
+            format!("{primary} would wait for its disk, blocking the service: no other replica is in sync")
         }
         WhatIf::Stalled { node } if facts.copies.contains(node) => {
-            let spare = spare(facts, std::slice::from_ref(node), leader);
+            let spare = standby_warning(facts, std::slice::from_ref(node), primary);
             format!(
-                "{leader} would remain primary; writes would stall for a few seconds, then continue without the replica on {node}{spare}"
+                "{primary} would remain primary; writes would stall for a few seconds, then continue without the replica on {node}{spare}"
             )
         }
         _ => "nothing would change".into(),
@@ -128,57 +157,58 @@ fn unmoved(facts: &Facts, leader: &str, event: &WhatIf) -> String {
 }
 
 /// Describes the loss of one of two voters, where the survivor `other` has to wait for fencing.
-fn after_proof(facts: &Facts, other: Option<&String>, leader: &String, gone: &[String]) -> String {
-    let data = data(facts, gone);
-    let ready =
-        |name: &str| facts.seen.iter().any(|seen| seen.name == name && seen.condition == Some(Condition::Ready));
+fn describe_fencing(facts: &GroupState, other: Option<&String>, primary: &String, lost_nodes: &[String]) -> String {
+    let data = describe_data_loss(facts, lost_nodes);
+    let ready = |name: &str| {
+        facts.candidates.iter().any(|candidate| candidate.name == name && candidate.condition == Some(Condition::Ready))
+    };
     match other {
-        Some(_) if !gone.contains(leader) => {
-            format!("{leader} would remain primary once {} is fenced", gone.join(" and "))
+        Some(_) if !lost_nodes.contains(primary) => {
+            format!("{primary} would remain primary once {} is fenced", lost_nodes.join(" and "))
         }
         Some(other) if ready(other) => format!(
-            "{other} would take over once {leader} is fenced, by its fence device or manually (hotspare-fence confirm), {}{data}",
-            starts(facts.group)
+            "{other} would take over once {primary} is fenced, by its fence device or manually (hotspare-fence confirm), {}{data}",
+            describe_start(facts.group)
         ),
         _ => format!("no node would take over: no other candidate is ready{data}"),
     }
 }
 
 /// Returns the group's resources in start order.
-fn parts(group: &Group) -> impl DoubleEndedIterator<Item = String> {
+fn resources(group: &Group) -> impl DoubleEndedIterator<Item = String> {
     let volumes = group.volumes.iter().map(|volume| format!("the volume {}", volume.name));
     volumes.chain(group.units.iter().cloned()).chain(group.addresses.iter().map(|address| address.net.to_string()))
 }
 
 /// Describes what the new primary would start and stop.
-fn starts(group: &Group) -> String {
-    let starts = format!("and start {}", parts(group).collect::<Vec<_>>().join(", "));
+fn describe_start(group: &Group) -> String {
+    let starts = format!("and start {}", resources(group).collect::<Vec<_>>().join(", "));
     if group.standby_units.is_empty() { starts } else { format!("stop {}, {starts}", group.standby_units.join(", ")) }
 }
 
 /// Describes what the old primary would stop, unless it has lost power.
-fn stops(group: &Group, leader: &String, event: &WhatIf, outcome: &Outcome) -> String {
-    let parts = parts(group).rev().collect::<Vec<_>>().join(", ");
+fn describe_stop(group: &Group, primary: &String, event: &WhatIf, outcome: &Outcome) -> String {
+    let resources = resources(group).rev().collect::<Vec<_>>().join(", ");
     match (event, outcome.stops_ms) {
-        (WhatIf::Lost { nodes }, _) if nodes.contains(leader) => String::new(),
+        (WhatIf::Lost { nodes }, _) if nodes.contains(primary) => String::new(),
         (_, None) => String::new(),
-        (_, Some(_)) if event.gone().is_empty() => {
-            format!("; {leader} would stop {parts} first, which adds to the time")
+        (_, Some(_)) if event.lost_nodes().is_empty() => {
+            format!("; {primary} would stop {resources} first, which adds to the time")
         }
-        (_, Some(ms)) => format!("; {leader} would have stopped after {}: {parts}", span(ms)),
+        (_, Some(ms)) => format!("; {primary} would have stopped after {}: {resources}", span(ms)),
     }
 }
 
-/// Describes the data loss, if any, from losing the replicas on `gone`.
-fn data(facts: &Facts, gone: &[String]) -> String {
+/// Describes the data loss, if any, from losing the replicas on `lost_nodes`.
+fn describe_data_loss(facts: &GroupState, lost_nodes: &[String]) -> String {
     let copies = &facts.copies;
     if facts.group.volumes.is_empty() || copies.is_empty() {
         return String::new();
     }
-    if copies.iter().any(|node| !gone.contains(node)) {
+    if copies.iter().any(|node| !lost_nodes.contains(node)) {
         return "; no acknowledged write would be lost".into();
     }
-    let left: Vec<_> = facts.group.candidates.iter().filter(|node| !gone.contains(node)).cloned().collect();
+    let left: Vec<_> = facts.group.candidates.iter().filter(|node| !lost_nodes.contains(node)).cloned().collect();
     let lost =
         if left.is_empty() { "all data".into() } else { format!("writes not yet replicated to {}", left.join(" or ")) };
     let (has, disk) = if copies.len() == 1 { ("has", "that disk") } else { ("have", "these disks") };
@@ -186,9 +216,11 @@ fn data(facts: &Facts, gone: &[String]) -> String {
 }
 
 /// Returns a warning if no eligible standby would remain.
-fn spare(facts: &Facts, gone: &[String], leads: &str) -> &'static str {
-    let able = |condition| matches!(condition, Some(Condition::Ready | Condition::Leads));
-    let left = facts.seen.iter().any(|seen| able(seen.condition) && seen.name != leads && !gone.contains(&seen.name));
+fn standby_warning(facts: &GroupState, lost_nodes: &[String], leads: &str) -> &'static str {
+    let eligible = |condition| matches!(condition, Some(Condition::Ready | Condition::Leads));
+    let left = facts.candidates.iter().any(|candidate| {
+        eligible(candidate.condition) && candidate.name != leads && !lost_nodes.contains(&candidate.name)
+    });
     if left { "" } else { "; no standby would remain" }
 }
 
@@ -196,23 +228,24 @@ fn spare(facts: &Facts, gone: &[String], leads: &str) -> &'static str {
 mod tests {
     use super::*;
 
-    fn told(event: &WhatIf, beta: Condition) -> String {
-        told_by(include_str!("../../../../kdl-examples/three-node.kdl"), &[], event, beta)
+    fn forecast(event: &WhatIf, beta: Condition) -> String {
+        forecast_with(include_str!("../../../../kdl-examples/three-node.kdl"), &[], event, beta)
     }
 
-    fn told_by(file: &str, copies: &[&str], event: &WhatIf, beta: Condition) -> String {
+    fn forecast_with(file: &str, copies: &[&str], event: &WhatIf, beta: Condition) -> String {
         let config = Config::parse("cluster.kdl", file).unwrap();
         let copies = copies.iter().map(|name| (*name).to_owned()).collect();
-        let seen = |name: &str, condition| Seen {
+        let candidate = |name: &str, condition| CandidateState {
             name: name.into(),
             condition: Some(condition),
             voters: Some(config.voters.clone()),
-            ..Seen::default()
+            ..CandidateState::default()
         };
-        let seen = vec![seen("alpha", Condition::Leads), seen("beta", beta)];
-        let facts = Facts { group: &config.groups[0], seen, served_ms: None, copies, cut_off: None };
+        let candidate = vec![candidate("alpha", Condition::Leads), candidate("beta", beta)];
+        let facts =
+            GroupState { group: &config.groups[0], candidates: candidate, served_ms: None, copies, cut_off: None };
         let facts = [facts];
-        of_group(&config, &facts, &facts[0], event)
+        predict(&config, &facts, &facts[0], event)
     }
 
     fn lost(nodes: &[&str]) -> WhatIf {
@@ -221,38 +254,38 @@ mod tests {
 
     #[test]
     fn predicts_the_next_primary() {
-        let text = told(&lost(&["alpha"]), Condition::Ready);
+        let text = forecast(&lost(&["alpha"]), Condition::Ready);
         assert!(
             text.starts_with("default: beta would take over after 1.") && text.ends_with("no standby would remain"),
             "{text}"
         );
-        assert_eq!(told(&lost(&["witness"]), Condition::Ready), "default: alpha would remain primary");
+        assert_eq!(forecast(&lost(&["witness"]), Condition::Ready), "default: alpha would remain primary");
         assert_eq!(
-            told(&lost(&["beta"]), Condition::Ready),
+            forecast(&lost(&["beta"]), Condition::Ready),
             "default: alpha would remain primary; no standby would remain"
         );
         assert_eq!(
-            told(&lost(&["alpha"]), Condition::Unready),
+            forecast(&lost(&["alpha"]), Condition::Unready),
             "default: no node would take over: no other candidate is ready"
         );
-        let text = told(&lost(&["beta", "witness"]), Condition::Ready);
+        let text = forecast(&lost(&["beta", "witness"]), Condition::Ready);
         assert!(text.starts_with("default: no node would take over: no quorum with 1 of 3 voters"), "{text}");
-        let text = told(&WhatIf::Fails { group: "default".into() }, Condition::Ready);
+        let text = forecast(&WhatIf::Fails { group: "default".into() }, Condition::Ready);
         assert!(text.starts_with("default: beta would take over after 0."), "{text}");
-        let text = told(&WhatIf::CutOff { nodes: vec!["alpha".into()] }, Condition::Ready);
+        let text = forecast(&WhatIf::CutOff { nodes: vec!["alpha".into()] }, Condition::Ready);
         assert!(text.contains("alpha would have stopped after 1."), "{text}");
     }
 
     #[test]
     fn a_switchover_lists_what_stops_and_needs_a_successor() {
         let asked = WhatIf::Switchover { group: "default".into() };
-        let text = told(&asked, Condition::Ready);
+        let text = forecast(&asked, Condition::Ready);
         assert!(
             text.starts_with("default: beta would take over after 0.") && text.contains("nginx.service first"),
             "{text}"
         );
         assert_eq!(
-            told(&asked, Condition::Unready),
+            forecast(&asked, Condition::Unready),
             "default: alpha would remain primary: no other candidate is ready"
         );
     }
@@ -272,15 +305,16 @@ mod tests {
             (&["alpha"], stalled("alpha"), "alpha would wait for its disk"),
         ] {
             let text =
-                told_by(file, copies, &event, if copies == both { Condition::Ready } else { Condition::Unready });
+                forecast_with(file, copies, &event, if copies == both { Condition::Ready } else { Condition::Unready });
             assert!(text.contains(words), "{event:?}: {text}");
         }
     }
 
     #[test]
     fn fencing_does_not_promote_an_ineligible_node() {
-        let told = |beta| told_by(include_str!("../../../../kdl-examples/two-nodes.kdl"), &[], &lost(&["alpha"]), beta);
-        assert!(told(Condition::Ready).contains("beta would take over once alpha is fenced"));
-        assert!(told(Condition::Unready).contains("no node would take over"));
+        let forecast =
+            |beta| forecast_with(include_str!("../../../../kdl-examples/two-nodes.kdl"), &[], &lost(&["alpha"]), beta);
+        assert!(forecast(Condition::Ready).contains("beta would take over once alpha is fenced"));
+        assert!(forecast(Condition::Unready).contains("no node would take over"));
     }
 }

@@ -2,7 +2,9 @@
 
 use crate::local::control;
 use crate::local::node;
-use crate::state::assessment::{Facts, Failed, Grade, Links, Moved, QuorumLoss, Seen, render};
+use crate::state::assessment::{
+    CandidateState, Grade, GroupState, LinkSummary, QuorumLoss, Takeover, UnitFailure, render,
+};
 use hotspare_config::{Config, Group, PATH};
 use hotspare_daemon::{Exit, Failure, modes, print};
 use hotspare_local::{ControlReply, ControlRequest, GroupStatus, NodeStatus};
@@ -14,18 +16,19 @@ use std::process::Command;
 use std::time::Duration;
 
 /// Age at which a report is stale. Candidates report every second.
-const SILENT_MS: u64 = 3500;
+const REPORT_EXPIRY_MS: u64 = 3500;
 
 /// Returns the values of the JSON keys `answers` and `notes`. Both are empty if no daemon responds.
-pub fn told() -> (Vec<Value>, Vec<String>) {
-    let Ok(known) = Known::ask() else { return Default::default() };
-    let (links, deaf) = listen();
-    let answers = known.facts().iter().map(|group| group.json(&known.config, &known.me, &links, &clock_time)).collect();
-    (answers, known.notes().into_iter().map(|(_, note)| note).chain(deaf).collect())
+pub fn assessments_json() -> (Vec<Value>, Vec<String>) {
+    let Ok(snapshot) = Snapshot::collect() else { return Default::default() };
+    let (links, heartbeat_note) = query_links();
+    let answers =
+        snapshot.groups().iter().map(|group| group.json(&snapshot.config, &snapshot.me, &links, &clock_time)).collect();
+    (answers, snapshot.notes().into_iter().map(|(_, note)| note).chain(heartbeat_note).collect())
 }
 
 pub fn show() -> Result<Exit, Failure> {
-    let (grade, text) = look()?;
+    let (grade, text) = render_status()?;
     print(text);
     Ok(exit(grade))
 }
@@ -40,29 +43,29 @@ pub fn exit(grade: Grade) -> Exit {
 }
 
 /// The status replies of the local daemons at one point in time.
-pub struct Known {
+pub struct Snapshot {
     pub config: Config,
     pub me: String,
     leased: Option<NodeStatus>,
-    votes: Option<Value>,
+    arbiter: Option<Value>,
 }
 
-impl Known {
+impl Snapshot {
     /// Queries the lease client and the arbiter.
     ///
     /// # Errors
     /// Fails if neither responds, or if access is denied.
-    pub fn ask() -> Result<Known, Failure> {
+    pub fn collect() -> Result<Snapshot, Failure> {
         let leased = match control::call(&ControlRequest::Status) {
             Ok(ControlReply::Status(status)) => Ok(*status),
             Ok(other) => Err(Failure::new(Exit::Protocol, format!("unexpected reply from hotspare-leased: {other:?}"))),
             Err(failure) => Err(failure),
         };
-        let votes = control::arbiter_status().ok().and_then(|said| serde_json::from_str::<Value>(&said).ok());
+        let arbiter = control::arbiter_status().ok().and_then(|reply| serde_json::from_str::<Value>(&reply).ok());
         let leased = match leased {
             Ok(status) => Some(status),
             Err(failure) if failure.exit != Exit::Unavailable => return Err(failure),
-            Err(failure) if votes.is_none() => {
+            Err(failure) if arbiter.is_none() => {
                 return Err(Failure::new(failure.exit, node::no_daemons_message().unwrap_or(failure.message)));
             }
             Err(_) => None,
@@ -71,24 +74,24 @@ impl Known {
             node::config().ok_or_else(|| Failure::new(Exit::Config, "this node has no active configuration"))?;
         // Take the node name from the daemons, because the key that may determine it is readable only by root.
         let votes_as = || {
-            let clusters = votes.iter().filter_map(Value::as_array).flatten();
-            clusters.filter(|said| said["cluster"] == config.cluster).find_map(|said| said["node"].as_str())
+            let clusters = arbiter.iter().filter_map(Value::as_array).flatten();
+            clusters.filter(|reply| reply["cluster"] == config.cluster).find_map(|reply| reply["node"].as_str())
         };
         let me = leased.as_ref().map(|status| status.node.as_str()).or_else(votes_as).unwrap_or_default().to_owned();
-        Ok(Known { config, me, leased, votes })
+        Ok(Snapshot { config, me, leased, arbiter })
     }
 
     /// Returns the state of each group that has a service.
-    pub fn facts(&self) -> Vec<Facts<'_>> {
-        let mut clusters = self.votes.iter().filter_map(Value::as_array).flatten();
-        let cluster = clusters.find(|said| said["cluster"] == self.config.cluster);
+    pub fn groups(&self) -> Vec<GroupState<'_>> {
+        let mut clusters = self.arbiter.iter().filter_map(Value::as_array).flatten();
+        let cluster = clusters.find(|reply| reply["cluster"] == self.config.cluster);
         let groups = self.config.groups.iter().filter(|group| !group.is_lock());
         groups.filter_map(|group| facts(&self.config, &self.me, group, cluster, self.leased.as_ref())).collect()
     }
 
     /// Returns the graded notes shown below the table: fence devices, missing daemons and pending changes.
     pub fn notes(&self) -> Vec<(Grade, String)> {
-        let Known { config, me, leased, votes } = self;
+        let Snapshot { config, me, leased, arbiter } = self;
         // A two-node cluster relies on fencing for failover, so a failing device removes its redundancy.
         let fences = leased.iter().filter(|_| config.fence_votes()).flat_map(|status| &status.fences);
         let fences = fences.filter(|line| !line.wrong.is_empty()).map(|line| {
@@ -96,17 +99,17 @@ impl Known {
             format!("DEGRADED the fence devices of {} failed their test: {wrong} (hotspare-fence test)", line.node)
         });
         let missing = if leased.is_none() { node::missing_leased_message() } else { None };
-        let mute = votes.is_none() && config.voters.contains(me);
-        let mute = mute
+        let arbiter_note = arbiter.is_none() && config.voters.contains(me);
+        let arbiter_note = arbiter_note
             .then(|| format!("hotspare-arbiter is not running, so {me} has no vote: systemctl start hotspare-arbiter"));
-        let worse = fences.chain(missing.or(mute)).map(|note| (Grade::Unprotected, note));
+        let worse = fences.chain(missing.or(arbiter_note)).map(|note| (Grade::Unprotected, note));
         let wrong = || {
             crate::local::active::load_file().err().or_else(|| modes::unreadable(Path::new(PATH))).into_iter().collect()
         };
         let pending = leased.as_ref().map_or_else(wrong, crate::local::active::pending);
-        let waits = leased.iter().flat_map(waits).map(|(_, line)| line);
+        let waits = leased.iter().flat_map(blocked_writes).map(|(_, line)| line);
         let more = pending.into_iter().map(|line| format!("pending  {line}")).chain(waits);
-        worse.chain(more.chain(unwell(leased.is_some())).map(|note| (Grade::Protected, note))).collect()
+        worse.chain(more.chain(health_warnings(leased.is_some())).map(|note| (Grade::Protected, note))).collect()
     }
 }
 
@@ -118,27 +121,28 @@ pub fn clock_time(ms: u64) -> String {
 }
 
 /// Returns the overall grade and the status screen.
-pub fn look() -> Result<(Grade, String), Failure> {
-    let known = Known::ask()?;
-    let facts = known.facts();
+pub fn render_status() -> Result<(Grade, String), Failure> {
+    let snapshot = Snapshot::collect()?;
+    let facts = snapshot.groups();
     let colour = std::io::stdout().is_terminal();
-    let (links, deaf) = listen();
-    let (mut grade, mut text) = render(&known.config, &known.me, &facts, &links, &clock_time, colour);
+    let (links, heartbeat_note) = query_links();
+    let (mut grade, mut text) = render(&snapshot.config, &snapshot.me, &facts, &links, &clock_time, colour);
     if facts.is_empty() {
         text.insert_str(0, "OK       no group has a service; `hotspare status -v` lists locks\n");
     }
-    for (worse, note) in known.notes() {
+    for (worse, note) in snapshot.notes() {
         grade = grade.max(worse);
         text.push_str(&format!("{note}\n"));
     }
-    text.extend(deaf.map(|note| note + "\n"));
+    text.extend(heartbeat_note.map(|note| note + "\n"));
     Ok((grade, text))
 }
 
 /// Returns local health warnings. A candidate's critical findings appear in the group assessment instead.
-fn unwell(is_candidate: bool) -> Vec<String> {
+fn health_warnings(is_candidate: bool) -> Vec<String> {
     let found = hotspare_local::health::read(Path::new(hotspare_local::health::FOUND)).unwrap_or_default();
-    let only_here = found.into_iter().filter(|finding| !leads || finding.grade < hotspare_local::health::Grade::Bad);
+    let only_here =
+        found.into_iter().filter(|finding| !is_candidate || finding.grade < hotspare_local::health::Grade::Bad);
     only_here.map(|finding| format!("warning  {} ({})", finding.sentence(), finding.next)).collect()
 }
 
@@ -149,44 +153,47 @@ fn facts<'a>(
     group: &'a Group,
     cluster: Option<&Value>,
     leased: Option<&NodeStatus>,
-) -> Option<Facts<'a>> {
+) -> Option<GroupState<'a>> {
     let here = leased.and_then(|status| status.groups.iter().find(|line| line.name == group.name));
-    let heard = cluster.and_then(|said| said["groups"].as_array()?.iter().find(|line| line["name"] == group.name));
-    if here.is_none() && heard.is_none() {
+    let arbiter_view =
+        cluster.and_then(|reply| reply["groups"].as_array()?.iter().find(|line| line["name"] == group.name));
+    if here.is_none() && arbiter_view.is_none() {
         return None;
     }
-    let reports = || heard.and_then(|heard| heard["reports"].as_array()).into_iter().flatten();
-    let seen = group.candidates.iter().map(|name| match (reports().find(|report| report["node"] == *name), here) {
-        (Some(report), _)
-            if report["heard_ms"].as_u64().is_some_and(|ms| ms < SILENT_MS) && !outdone(report, reports()) =>
-        {
-            reported(name, report)
-        }
-        (Some(_), _) => Seen { name: name.clone(), ..Seen::default() },
-        // The node runs an earlier release, or has not reported since the arbiter started.
-        (None, Some(here)) => known(name, me, here),
-        (None, None) => {
-            let holds = heard.is_some_and(|heard| heard["holder"] == *name);
-            let condition = holds.then_some(Condition::Leads);
-            Seen { name: name.clone(), condition, ..Seen::default() }
-        }
-    });
+    let reports = || arbiter_view.and_then(|arbiter_view| arbiter_view["reports"].as_array()).into_iter().flatten();
+    let candidate =
+        group.candidates.iter().map(|name| match (reports().find(|report| report["node"] == *name), here) {
+            (Some(report), _)
+                if report["heard_ms"].as_u64().is_some_and(|ms| ms < REPORT_EXPIRY_MS)
+                    && !is_superseded(report, reports()) =>
+            {
+                from_report(name, report)
+            }
+            (Some(_), _) => CandidateState { name: name.clone(), ..CandidateState::default() },
+            // The node runs an earlier release, or has not reported since the arbiter started.
+            (None, Some(here)) => from_lease_client(name, me, here),
+            (None, None) => {
+                let holds = arbiter_view.is_some_and(|arbiter_view| arbiter_view["holder"] == *name);
+                let condition = holds.then_some(Condition::Leads);
+                CandidateState { name: name.clone(), condition, ..CandidateState::default() }
+            }
+        });
     let answering = |here: &GroupStatus| QuorumLoss {
         reachable_voters: voters_of(here),
         rejected: here.voters.iter().any(|voter| voter.refuses),
     };
-    let copies = heard.map(|heard| words(&heard["copies"])).filter(|copies| !copies.is_empty());
-    Some(Facts {
+    let copies = arbiter_view.map(|arbiter_view| strings(&arbiter_view["copies"])).filter(|copies| !copies.is_empty());
+    Some(GroupState {
         group,
-        seen: seen.collect(),
-        served_ms: heard.and_then(|heard| heard["served_ms"].as_u64()),
+        candidates: candidate.collect(),
+        served_ms: arbiter_view.and_then(|arbiter_view| arbiter_view["served_ms"].as_u64()),
         copies: copies.or(here.map(|here| here.copies.clone())).unwrap_or_default(),
         cut_off: here.filter(|here| !here.quorum && config.voters.len() > 1).map(answering),
     })
 }
 
 /// Returns whether `report` comes from a former primary: it has not expired, but another primary has reported since.
-fn outdone<'a>(report: &Value, mut all: impl Iterator<Item = &'a Value>) -> bool {
+fn is_superseded<'a>(report: &Value, mut all: impl Iterator<Item = &'a Value>) -> bool {
     let leads = |report: &Value| report["condition"] == "leads" || report["condition"] == "lacks";
     leads(report) && all.any(|other| leads(other) && other["heard_ms"].as_u64() < report["heard_ms"].as_u64())
 }
@@ -195,38 +202,38 @@ fn voters_of(here: &GroupStatus) -> Vec<String> {
     here.voters.iter().filter(|voter| voter.answering && !voter.refuses).map(|voter| voter.name.clone()).collect()
 }
 
-fn words(value: &Value) -> Vec<String> {
+fn strings(value: &Value) -> Vec<String> {
     value.as_array().into_iter().flatten().filter_map(|word| Some(word.as_str()?.to_owned())).collect()
 }
 
-fn reported(name: &str, report: &Value) -> Seen {
+fn from_report(name: &str, report: &Value) -> CandidateState {
     let ms = |value: &Value| value.as_u64().unwrap_or_default();
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let (failed, moved) = (&report["failed"], &report["moved"]);
-    Seen {
+    CandidateState {
         name: name.into(),
         condition: Condition::of(report["condition"].as_str().unwrap_or_default()),
         state: text(&report["state"]),
         paused: report["paused"] == true,
-        failed: failed.is_object().then(|| Failed {
+        failed: failed.is_object().then(|| UnitFailure {
             what: text(&failed["what"]),
             ms: ms(&failed["ms"]),
             retry_ms: ms(&failed["retry_ms"]),
         }),
-        moved: moved.is_object().then(|| Moved {
+        moved: moved.is_object().then(|| Takeover {
             from: text(&moved["from"]),
             ms: ms(&moved["ms"]),
             out_ms: ms(&moved["out_ms"]),
         }),
         catching_up: serde_json::from_value(report["catching_up"].clone()).ok(),
-        voters: Some(words(&report["voters"])),
+        voters: Some(strings(&report["voters"])),
     }
 }
 
 /// Derives a candidate's state from the local lease client, for when the arbiter has no report.
-fn known(name: &str, me: &str, here: &GroupStatus) -> Seen {
+fn from_lease_client(name: &str, me: &str, here: &GroupStatus) -> CandidateState {
     let line = here.candidates.iter().find(|line| line.name == name);
-    let silent = |ms: Option<u64>| ms.is_none_or(|ms| ms >= SILENT_MS);
+    let silent = |ms: Option<u64>| ms.is_none_or(|ms| ms >= REPORT_EXPIRY_MS);
     let condition = match line {
         Some(_) if name == me && here.role == "starting" => Some(Condition::Starting),
         Some(_) if name == me && here.role == "stopping" => Some(Condition::Stopping),
@@ -237,16 +244,16 @@ fn known(name: &str, me: &str, here: &GroupStatus) -> Seen {
         None => None,
     };
     let state = if name == me { here.state.clone() } else { String::new() };
-    Seen { name: name.into(), condition, state, voters: Some(voters_of(here)), ..Seen::default() }
+    CandidateState { name: name.into(), condition, state, voters: Some(voters_of(here)), ..CandidateState::default() }
 }
 
 /// Returns the state of the links to each node, or nothing if the heartbeat daemon is not running.
-pub fn links() -> Vec<Links> {
-    listen().0
+pub fn links() -> Vec<LinkSummary> {
+    query_links().0
 }
 
 /// Returns the link states, or a note if the optional heartbeat daemon is installed but stopped.
-fn listen() -> (Vec<Links>, Option<String>) {
+fn query_links() -> (Vec<LinkSummary>, Option<String>) {
     let Ok(asked) = Command::new("hotspare-heartbeat").args(["listen", "--once", "--json"]).output() else {
         return Default::default();
     };
@@ -254,12 +261,12 @@ fn listen() -> (Vec<Links>, Option<String>) {
         let note = "hotspare-heartbeat is not running, so links are not shown: systemctl start hotspare-heartbeat";
         return (Vec::new(), Some(note.into()));
     }
-    let mut nodes: Vec<Links> = Vec::new();
+    let mut nodes: Vec<LinkSummary> = Vec::new();
     for line in String::from_utf8_lossy(&asked.stdout).lines() {
         let Ok(link) = serde_json::from_str::<Value>(line) else { continue };
         let (Some(peer), Some(name)) = (link["peer"].as_str(), link["link"].as_str()) else { continue };
         if nodes.last().is_none_or(|last| last.node != peer) {
-            nodes.push(Links { node: peer.into(), all: 0, silent: Vec::new() });
+            nodes.push(LinkSummary { node: peer.into(), all: 0, silent: Vec::new() });
         }
         let last = nodes.last_mut().expect("it was pushed");
         last.all += 1;
@@ -271,7 +278,7 @@ fn listen() -> (Vec<Links>, Option<String>) {
 }
 
 /// Returns a `(group, message)` pair for each local volume whose writes are waiting for a replica.
-pub fn waits(status: &NodeStatus) -> Vec<(String, String)> {
+pub fn blocked_writes(status: &NodeStatus) -> Vec<(String, String)> {
     let Ok(config) = hotspare_config::load(Path::new(hotspare_config::PATH)) else { return Vec::new() };
     let led =
         status.groups.iter().filter(|group| group.role == "primary").filter_map(|group| config.group(&group.name));
@@ -279,8 +286,8 @@ pub fn waits(status: &NodeStatus) -> Vec<(String, String)> {
     let line = |(group, volume): (String, &str)| {
         let asked =
             std::process::Command::new("hotspare-replicate").args(["status", volume, "--json"]).output().ok()?;
-        let said: serde_json::Value = serde_json::from_slice(&asked.stdout).ok()?;
-        let (node, since) = (said["waits"]["node"].as_str()?, said["waits"]["milliseconds"].as_u64()?);
+        let reply: serde_json::Value = serde_json::from_slice(&asked.stdout).ok()?;
+        let (node, since) = (reply["waits"]["node"].as_str()?, reply["waits"]["milliseconds"].as_u64()?);
         let since = std::time::Duration::from_millis(since).as_secs_f64();
         Some((group, format!("writes to {volume} have been waiting for the replica on {node} for {since:.1} s")))
     };
@@ -294,23 +301,23 @@ mod tests {
     #[test]
     fn a_primary_of_an_earlier_release_is_recognised_without_a_report() {
         let config = Config::parse("three-node.kdl", include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
-        let said = |heard_ms: u64| {
+        let reply = |heard_ms: u64| {
             let beta = serde_json::json!({"node": "beta", "heard_ms": heard_ms, "condition": "ready", "voters": ["alpha", "beta"]});
             serde_json::json!({"groups": [{"name": "default", "holder": "alpha", "reports": [beta]}]})
         };
-        let conditions = |said: &Value| {
-            let facts = facts(&config, "witness", &config.groups[0], Some(said), None).unwrap();
-            facts.seen.iter().map(|seen| seen.condition).collect::<Vec<_>>()
+        let conditions = |reply: &Value| {
+            let facts = facts(&config, "witness", &config.groups[0], Some(reply), None).unwrap();
+            facts.candidates.iter().map(|candidate| candidate.condition).collect::<Vec<_>>()
         };
-        assert_eq!(conditions(&said(10)), [Some(Condition::Leads), Some(Condition::Ready)]);
-        assert_eq!(conditions(&said(4000)), [Some(Condition::Leads), None], "the report is stale");
+        assert_eq!(conditions(&reply(10)), [Some(Condition::Leads), Some(Condition::Ready)]);
+        assert_eq!(conditions(&reply(4000)), [Some(Condition::Leads), None], "the report is stale");
         assert!(facts(&config, "gamma", &config.groups[0], None, None).is_none(), "no local daemon knows the group");
     }
 
     #[test]
     fn a_former_primary_is_superseded_by_its_successor() {
-        let said = |condition: &str, ms: u64| serde_json::json!({"condition": condition, "heard_ms": ms});
-        let all = [said("leads", 1900), said("leads", 3), said("ready", 1)];
-        assert_eq!(all.each_ref().map(|report| outdone(report, all.iter())), [true, false, false]);
+        let reply = |condition: &str, ms: u64| serde_json::json!({"condition": condition, "heard_ms": ms});
+        let all = [reply("leads", 1900), reply("leads", 3), reply("ready", 1)];
+        assert_eq!(all.each_ref().map(|report| is_superseded(report, all.iter())), [true, false, false]);
     }
 }

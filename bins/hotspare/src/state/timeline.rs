@@ -21,9 +21,9 @@ const FAILED: &str = "be02cf6855d2428ba40df7e9d022f03d";
 /// Maximum number of records read from each node.
 const RECORDS: &str = "5000";
 /// The first event of a failover that the old primary did not log. Earlier Cockpit pages match on this text.
-const LAST_SIGN: &str = "last sign of life";
+const LAST_SEEN: &str = "last sign of life";
 /// How far from the lease grant to search for related records.
-const STORY_US: u64 = 600_000_000;
+const SEARCH_WINDOW_US: u64 = 600_000_000;
 const FIELDS: &str =
     "MESSAGE_ID,MESSAGE,UNIT,HOTSPARE_GROUP,HOTSPARE_EPOCH,HOTSPARE_NODE,HOTSPARE_PEER,HOTSPARE_REASON";
 
@@ -59,7 +59,7 @@ fn number<'de, D: serde::Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
 
 /// An event, timed in milliseconds since the start of the outage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Moment {
+pub struct TimelineEvent {
     pub ms: i64,
     pub node: String,
     pub what: String,
@@ -67,7 +67,7 @@ pub struct Moment {
 
 /// One failover or switchover of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Story {
+pub struct Timeline {
     pub cluster: String,
     pub group: String,
     pub epoch: u64,
@@ -81,7 +81,7 @@ pub struct Story {
     pub out_ms: Option<u64>,
     /// Time until the first response to a client, if there was one within a minute.
     pub answered_ms: Option<u64>,
-    pub moments: Vec<Moment>,
+    pub moments: Vec<TimelineEvent>,
     /// Nodes whose journal could not be read.
     pub away: Vec<String>,
 }
@@ -122,10 +122,10 @@ pub fn date(ms: u64) -> String {
 }
 
 /// Builds the timeline of the takeover in `epoch`, or of the last one, from all reachable nodes.
-pub fn gather(config: &Config, of: &Group, epoch: Option<u64>) -> Option<Story> {
+pub fn gather(config: &Config, of: &Group, epoch: Option<u64>) -> Option<Timeline> {
     let (mut records, mut away) = (Vec::new(), Vec::new());
     for node in &config.nodes {
-        match remote::call(&node.name, &NodeRequest::Journal { units: told_of(of) }) {
+        match remote::call(&node.name, &NodeRequest::Journal { units: relevant_units(of) }) {
             Ok(NodeReply::Text { text }) => records.extend(read(&text, &node.name)),
             Ok(_) => away.push(node.name.clone()),
             Err(error) => {
@@ -135,8 +135,8 @@ pub fn gather(config: &Config, of: &Group, epoch: Option<u64>) -> Option<Story> 
         }
     }
     records.sort_by_key(|record| record.at);
-    let story = tell(config, of, epoch, &records)?;
-    Some(Story { away, ..story })
+    let timeline = build(config, of, epoch, &records)?;
+    Some(Timeline { away, ..timeline })
 }
 
 fn read(text: &str, node: &str) -> Vec<Record> {
@@ -145,7 +145,7 @@ fn read(text: &str, node: &str) -> Vec<Record> {
 }
 
 /// Builds a timeline from records that are sorted by time.
-fn tell(config: &Config, group: &Group, epoch: Option<u64>, records: &[Record]) -> Option<Story> {
+fn build(config: &Config, group: &Group, epoch: Option<u64>, records: &[Record]) -> Option<Timeline> {
     let own = || records.iter().filter(|record| record.group == group.name);
     let number = |record: &Record| record.epoch.parse::<u64>().unwrap_or_default();
     let wanted = |record: &&Record| epoch.map_or(number(record) > 1, |epoch| number(record) == epoch);
@@ -162,21 +162,21 @@ fn tell(config: &Config, group: &Group, epoch: Option<u64>, records: &[Record]) 
     let answered = own().find(|record| {
         record.id == id::ADDRESS_ANSWERS && record.node == granted.node && (granted.at..next).contains(&record.at)
     });
-    let (began, first) = beginning(group, records, granted, &from);
-    let end = up.map_or(granted.at + STORY_US, |up| up.at);
+    let (began, first) = outage_start(group, records, granted, &from);
+    let end = up.map_or(granted.at + SEARCH_WINDOW_US, |up| up.at);
     let ms =
         |at: u64| i64::try_from(at).unwrap_or(i64::MAX).saturating_sub(i64::try_from(began).unwrap_or(i64::MAX)) / 1000;
-    let mut moments = vec![Moment { ms: 0, node: from.clone(), what: first }];
-    let told = records.iter().filter(|record| (began..=end).contains(&record.at) && belongs(record, group));
-    let told = told.chain(answered.filter(|record| record.at > end));
-    moments.extend(told.map(|record| Moment {
+    let mut moments = vec![TimelineEvent { ms: 0, node: from.clone(), what: first }];
+    let entries = records.iter().filter(|record| (began..=end).contains(&record.at) && is_relevant(record, group));
+    let entries = entries.chain(answered.filter(|record| record.at > end));
+    moments.extend(entries.map(|record| TimelineEvent {
         ms: ms(record.at),
         node: record.node.clone(),
-        what: what(record, &group.name),
+        what: describe(record, &group.name),
     }));
     moments.dedup_by(|next, before| next.what == before.what && next.node == before.node);
     let since = |at: u64| at.saturating_sub(began) / 1000;
-    Some(Story {
+    Some(Timeline {
         cluster: config.cluster.clone(),
         group: group.name.clone(),
         epoch,
@@ -192,8 +192,8 @@ fn tell(config: &Config, group: &Group, epoch: Option<u64>, records: &[Record]) 
 }
 
 /// Returns the time and first event of the outage, from the old primary's journal or from when it was last seen.
-fn beginning(group: &Group, records: &[Record], granted: &Record, from: &str) -> (u64, String) {
-    let near = |record: &&Record| record.at + STORY_US > granted.at;
+fn outage_start(group: &Group, records: &[Record], granted: &Record, from: &str) -> (u64, String) {
+    let near = |record: &&Record| record.at + SEARCH_WINDOW_US > granted.at;
     let before = || records.iter().filter(near).filter(|record| record.at <= granted.at && record.node == from);
     let ends = [id::YIELDING, id::LOST, id::GATE_BEGIN_STOP, id::RELEASED];
     let last_up = before().rfind(|record| record.group == group.name && record.id == id::ROLE_UP).map_or(0, |up| up.at);
@@ -202,7 +202,7 @@ fn beginning(group: &Group, records: &[Record], granted: &Record, from: &str) ->
             || record.at > last_up && record.id == FAILED && group.units.contains(&record.unit)
     });
     if let Some(end) = end {
-        return (end.at, what(end, &group.name));
+        return (end.at, describe(end, &group.name));
     }
     let silent = |record: &Record| {
         let seconds = record.reason.strip_prefix("silent for ")?.strip_suffix('s')?.parse::<f64>().ok()?;
@@ -211,7 +211,7 @@ fn beginning(group: &Group, records: &[Record], granted: &Record, from: &str) ->
     };
     let late = [id::PEER_LATE, id::PEER_DEAD];
     let heard = records.iter().filter(|record| record.peer == from && late.contains(&record.id.as_str()));
-    let heard = heard.filter_map(silent).filter(|at| *at <= granted.at && at + STORY_US > granted.at).max();
+    let heard = heard.filter_map(silent).filter(|at| *at <= granted.at && at + SEARCH_WINDOW_US > granted.at).max();
     let wrote = before().map(|record| record.at).max();
     // Heartbeats are optional. A suspicion is logged a fixed time after the last renewal that reached the voters.
     let suspects = |record: &&Record| record.id == id::SUSPECTS && record.group == group.name && record.peer == from;
@@ -219,43 +219,43 @@ fn beginning(group: &Group, records: &[Record], granted: &Record, from: &str) ->
     let unrenewed = u64::try_from((group.timetable.lease - group.timetable.nearly_over()).as_micros()).ok();
     let renewed = suspected.and_then(|record| record.at.checked_sub(unrenewed?));
     match heard.max(wrote).max(renewed) {
-        Some(at) => (at, LAST_SIGN.into()),
+        Some(at) => (at, LAST_SEEN.into()),
         None => (granted.at, "no records of the previous primary".into()),
     }
 }
 
 /// Returns the units whose state changes are shown. A probe unit becomes active on its first success.
-fn told_of(group: &Group) -> Vec<String> {
+fn relevant_units(group: &Group) -> Vec<String> {
     group.units.iter().cloned().chain((0..group.probes.len()).map(|n| group.probe_unit(n))).collect()
 }
 
 /// Returns whether the record belongs in the timeline.
-fn belongs(record: &Record, group: &Group) -> bool {
+fn is_relevant(record: &Record, group: &Group) -> bool {
     let noise =
         [id::ARBITER_REGISTER, id::BID_STARTED, id::BID_LOST, id::REFRESHED, id::VOTER_BACK, id::ARBITER_JOINED];
-    let unit = [STARTED, STOPPED, FAILED].contains(&record.id.as_str()) && told_of(group).contains(&record.unit);
+    let unit = [STARTED, STOPPED, FAILED].contains(&record.id.as_str()) && relevant_units(group).contains(&record.unit);
     unit && !record.text.contains("skipped") || record.group == group.name && !noise.contains(&record.id.as_str())
 }
 
-fn what(record: &Record, group: &str) -> String {
-    let said = record.text.strip_prefix(&format!("{group}: ")).unwrap_or(&record.text);
+fn describe(record: &Record, group: &str) -> String {
+    let message = record.text.strip_prefix(&format!("{group}: ")).unwrap_or(&record.text);
     match record.id.as_str() {
         STARTED if record.unit.starts_with("cluster-probe-") => format!("probe succeeded ({})", record.unit),
         STARTED => format!("{} has started", record.unit),
         STOPPED => format!("{} has stopped", record.unit),
         FAILED => format!("{} has failed", record.unit),
-        _ => said.to_owned(),
+        _ => message.to_owned(),
     }
 }
 
-impl Story {
+impl Timeline {
     pub fn text(&self) -> String {
         let mut text = format!("{}\n", self.title());
         let width = self.moments.iter().map(|moment| moment.node.len()).max().unwrap_or_default();
-        for Moment { ms, node, what } in &self.moments {
+        for TimelineEvent { ms, node, what } in &self.moments {
             text += &format!("{ms:>7} ms  {node:<width$}  {what}\n");
         }
-        text + &self.sum() + "\n"
+        text + &self.summary() + "\n"
     }
 
     pub fn title(&self) -> String {
@@ -269,10 +269,10 @@ impl Story {
     }
 
     /// Summarises the outage and its phases.
-    pub fn sum(&self) -> String {
+    pub fn summary(&self) -> String {
         let span = |ms: u64| if ms < 1000 { format!("{ms} ms") } else { assessment::span(ms) };
         // The node may have kept serving for a moment after it was last seen.
-        let most = if self.moments.first().is_some_and(|first| first.what == LAST_SIGN) { "up to " } else { "" };
+        let most = if self.moments.first().is_some_and(|first| first.what == LAST_SEEN) { "up to " } else { "" };
         let granted = span(self.granted_ms);
         // A later first response only means that no client was waiting.
         let answered = self.answered_ms.filter(|ms| *ms <= self.out_ms.unwrap_or_default() + 1000);
@@ -299,21 +299,21 @@ mod tests {
     /// Journal records of an earlier release: a power cut, then a switchover.
     const RECORDS: &str = include_str!("timeline/records.txt");
 
-    fn story(epoch: Option<u64>) -> Story {
+    fn timeline(epoch: Option<u64>) -> Timeline {
         let config = Config::parse("three-node.kdl", include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
         let lines = RECORDS.lines().filter_map(|line| line.split_once(' '));
         let records: Vec<Record> = lines.flat_map(|(node, line)| read(line, node)).collect();
-        tell(&config, &config.groups[0], epoch, &records).unwrap()
+        build(&config, &config.groups[0], epoch, &records).unwrap()
     }
 
     #[test]
     fn a_power_cut_starts_when_the_node_was_last_seen() {
-        let story = story(Some(2));
-        assert_eq!((story.from.as_str(), story.to.as_str()), ("alpha", "beta"));
-        assert_eq!((story.granted_ms, story.out_ms), (1439, Some(1567)));
-        let told: Vec<_> = story.moments.iter().map(|it| format!("{} {} {}", it.ms, it.node, it.what)).collect();
+        let timeline = timeline(Some(2));
+        assert_eq!((timeline.from.as_str(), timeline.to.as_str()), ("alpha", "beta"));
+        assert_eq!((timeline.granted_ms, timeline.out_ms), (1439, Some(1567)));
+        let entries: Vec<_> = timeline.moments.iter().map(|it| format!("{} {} {}", it.ms, it.node, it.what)).collect();
         assert_eq!(
-            told,
+            entries,
             [
                 "0 alpha last sign of life",
                 "1439 beta holds the lease, epoch 2, granted by a majority after 1522 ms",
@@ -325,17 +325,17 @@ mod tests {
                 "1567 beta primary in epoch 2: everything is up after 127 ms",
             ]
         );
-        let said = "outage up to 1.6 s: 1.4 s until beta acquired the lease, 128 ms to start the group; first response to a client after 1.5 s";
-        assert_eq!(story.sum(), said);
+        let message = "outage up to 1.6 s: 1.4 s until beta acquired the lease, 128 ms to start the group; first response to a client after 1.5 s";
+        assert_eq!(timeline.summary(), message);
     }
 
     #[test]
     fn html_escapes_names() {
         let page = |word: &str| {
-            let mut story = story(Some(2));
-            (story.group, story.to, story.away) = (word.into(), format!("to {word}"), vec![word.into()]);
-            story.moments[0].what = word.into();
-            page::render(&story)
+            let mut timeline = timeline(Some(2));
+            (timeline.group, timeline.to, timeline.away) = (word.into(), format!("to {word}"), vec![word.into()]);
+            timeline.moments[0].what = word.into();
+            page::render(&timeline)
         };
         let marks = |page: String| page.chars().filter(|letter| "<>\"".contains(*letter)).collect::<String>();
         let plain = marks(page("w"));

@@ -7,11 +7,11 @@ use std::path::Path;
 /// One JSON result per line, oldest first.
 const FILE: &str = "/var/lib/hotspare/drills";
 /// Number of results to retain.
-const MOST: usize = 100;
+const HISTORY_MAX: usize = 100;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Kept {
+pub struct DrillResult {
     /// Start time in milliseconds since the Unix epoch.
     pub began_ms: u64,
     pub what: String,
@@ -35,9 +35,9 @@ pub struct Kept {
     pub story: Option<String>,
 }
 
-impl Kept {
+impl DrillResult {
     /// Returns the one-line verdict.
-    pub fn sum(&self) -> String {
+    pub fn summary(&self) -> String {
         let why = self.why.iter().map(|why| format!(": {why}")).collect::<String>();
         let end = if self.passed { "passed" } else { "failed" };
         format!("outage {}, of {} allowed: {end}{why}", seconds(self.outage_ms), seconds(self.allowed_ms))
@@ -47,14 +47,18 @@ impl Kept {
     pub fn save(&self) -> Result<(), Failure> {
         let (group, what) = (&self.group, &self.what);
         let priority = if self.passed { Priority::Notice } else { Priority::Error };
-        let fields =
-            [("GROUP", group.clone()), ("NODE", self.to.clone()), ("PEER", self.from.clone()), ("REASON", self.sum())];
-        let message = format!("{group}: drill {what}: {}", self.sum());
+        let fields = [
+            ("GROUP", group.clone()),
+            ("NODE", self.to.clone()),
+            ("PEER", self.from.clone()),
+            ("REASON", self.summary()),
+        ];
+        let message = format!("{group}: drill {what}: {}", self.summary());
         if let Err(error) = journal::keep(message_id::DRILL, priority, message, &fields) {
             eprintln!("hotspare: cannot log the result to the journal: {error}");
         }
         let path = Path::new(FILE);
-        let text = added(&read(path)?, self);
+        let text = append(&read(path)?, self);
         let put = || {
             path.parent().map_or(Ok(()), whole::folder)?;
             whole::write(path, text.as_bytes(), 0o644)
@@ -79,18 +83,18 @@ fn read(file: &Path) -> Result<String, Failure> {
     }
 }
 
-fn added(before: &str, kept: &Kept) -> String {
-    let line = serde_json::to_string(kept).expect("plain data");
+fn append(before: &str, result: &DrillResult) -> String {
+    let line = serde_json::to_string(result).expect("plain data");
     // Copy only valid results, because root reads this path and writes a world-readable file.
-    let known = before.lines().filter(|line| serde_json::from_str::<Kept>(line).is_ok());
+    let known = before.lines().filter(|line| serde_json::from_str::<DrillResult>(line).is_ok());
     let lines: Vec<&str> = known.chain([line.as_str()]).collect();
-    lines[lines.len().saturating_sub(MOST)..].iter().map(|line| format!("{line}\n")).collect()
+    lines[lines.len().saturating_sub(HISTORY_MAX)..].iter().map(|line| format!("{line}\n")).collect()
 }
 
 /// `hotspare drill --list`
 pub fn list(json: bool) -> Result<Exit, Failure> {
     let text = read(Path::new(FILE))?;
-    let all: Vec<Kept> = text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
+    let all: Vec<DrillResult> = text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
     if json {
         print(format!("{}\n", serde_json::to_string_pretty(&all).map_err(Exit::Software.why("cannot encode JSON"))?));
     } else if all.is_empty() {
@@ -101,26 +105,32 @@ pub fn list(json: bool) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-fn line(kept: &Kept) -> String {
-    let at = i64::try_from(kept.began_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+fn line(result: &DrillResult) -> String {
+    let at = i64::try_from(result.began_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
     let at = at.map(|at| at.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M").to_string());
-    let Kept { what, group, from, to, .. } = kept;
-    format!("{}  {what:<10}  {group}: {from} -> {to}  {}\n", at.unwrap_or_default(), kept.sum())
+    let DrillResult { what, group, from, to, .. } = result;
+    format!("{}  {what:<10}  {group}: {from} -> {to}  {}\n", at.unwrap_or_default(), result.summary())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn kept(outage_ms: u64) -> Kept {
-        Kept { what: "power".into(), outage_ms, allowed_ms: 2070, passed: outage_ms <= 2070, ..Kept::default() }
+    fn result(outage_ms: u64) -> DrillResult {
+        DrillResult {
+            what: "power".into(),
+            outage_ms,
+            allowed_ms: 2070,
+            passed: outage_ms <= 2070,
+            ..DrillResult::default()
+        }
     }
 
     #[test]
     fn summary_is_one_line() {
-        assert_eq!(kept(1425).sum(), "outage 1.42 s, of 2.07 s allowed: passed");
-        let failed = Kept { why: Some("beta does not serve".into()), ..kept(2100) };
-        assert_eq!(failed.sum(), "outage 2.1 s, of 2.07 s allowed: failed: beta does not serve");
+        assert_eq!(result(1425).summary(), "outage 1.42 s, of 2.07 s allowed: passed");
+        let failed = DrillResult { why: Some("beta does not serve".into()), ..result(2100) };
+        assert_eq!(failed.summary(), "outage 2.1 s, of 2.07 s allowed: failed: beta does not serve");
         assert_eq!((seconds(2000), seconds(0), seconds(30)), ("2 s".into(), "0 s".into(), "0.03 s".into()));
     }
 
@@ -128,11 +138,11 @@ mod tests {
     fn retains_the_newest_results() {
         let mut text = "damaged\n".to_owned();
         for n in 0..150 {
-            text = added(&text, &kept(n));
+            text = append(&text, &result(n));
         }
-        let read: Vec<Kept> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-        assert_eq!((read.len(), &read[0], &read[99]), (MOST, &kept(50), &kept(149)));
-        let grown: Kept = serde_json::from_str(r#"{"what":"link","more":1}"#).unwrap();
+        let read: Vec<DrillResult> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+        assert_eq!((read.len(), &read[0], &read[99]), (HISTORY_MAX, &result(50), &result(149)));
+        let grown: DrillResult = serde_json::from_str(r#"{"what":"link","more":1}"#).unwrap();
         assert_eq!(grown.what, "link", "another release wrote it");
     }
 }

@@ -11,7 +11,7 @@ pub fn render(
     status: &NodeStatus,
     pending: &[String],
     waits: &[(String, String)],
-    dogs: &[Watchdog],
+    watchdogs: &[Watchdog],
     colour: bool,
 ) -> String {
     let paint = Paint(colour);
@@ -24,25 +24,25 @@ pub fn render(
     }
     for group in &status.groups {
         text.push('\n');
-        one(group, &paint, &mut text);
+        render_group(group, &paint, &mut text);
         for (_, line) in waits.iter().filter(|(name, _)| *name == group.name) {
             let _ = writeln!(text, "  {}", paint.bad(line));
         }
     }
-    if !status.fences.is_empty() || !dogs.is_empty() {
+    if !status.fences.is_empty() || !watchdogs.is_empty() {
         text.push('\n');
     }
-    if !dogs.is_empty() {
-        let (armed, words) = watchdog::summary(dogs);
+    if !watchdogs.is_empty() {
+        let (armed, words) = watchdog::summary(watchdogs);
         let _ = writeln!(text, "self   {}", if armed { words } else { paint.warn(&words) });
     }
     for line in &status.fences {
         let found = match (line.tried_s, line.wrong.as_slice()) {
             _ if line.shooting => paint.bad("fencing in progress"),
             (None, _) => paint.warn("fence devices not tested since boot (hotspare-fence test)"),
-            (Some(ago), []) => format!("can be fenced (tested {} ago)", minutes(ago)),
+            (Some(ago), []) => format!("can be fenced (tested {} ago)", format_age(ago)),
             (Some(ago), wrong) => {
-                paint.bad(&format!("fence devices failed their test {} ago: {}", minutes(ago), wrong.join("; ")))
+                paint.bad(&format!("fence devices failed their test {} ago: {}", format_age(ago), wrong.join("; ")))
             }
         };
         let _ = writeln!(text, "fence  {}: {found}", line.node);
@@ -53,7 +53,7 @@ pub fn render(
     text
 }
 
-fn one(group: &GroupStatus, paint: &Paint, text: &mut String) {
+fn render_group(group: &GroupStatus, paint: &Paint, text: &mut String) {
     let role = match group.role.as_str() {
         "primary" => paint.good("primary"),
         "standby" | "lock" | "holder" => group.role.clone(),
@@ -105,7 +105,7 @@ fn one(group: &GroupStatus, paint: &Paint, text: &mut String) {
     let _ = writeln!(text, "  if this node failed now: {}", group.if_this_node_died);
 }
 
-fn minutes(seconds: u64) -> String {
+fn format_age(seconds: u64) -> String {
     match seconds {
         0..120 => format!("{seconds} s"),
         120..7200 => format!("{} min", seconds / 60),

@@ -1,12 +1,12 @@
 //! `hotspare status --watch`: redraw every second, truncated so that the verdict never scrolls away.
 
-use crate::state::snapshot::{clock_time, look};
+use crate::state::snapshot::{clock_time, render_status};
 use hotspare_daemon::{Exit, Failure, plain, try_print};
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
 /// Columns and rows of a terminal that does not report its size, such as a serial console.
-const USUAL: (usize, usize) = (80, 24);
+const DEFAULT_SIZE: (usize, usize) = (80, 24);
 /// Hanging indent for wrapped lines.
 const INDENT: &str = "         ";
 
@@ -14,10 +14,10 @@ const INDENT: &str = "         ";
 pub fn watch() -> Result<Exit, Failure> {
     let mut out = std::io::stdout();
     loop {
-        let text = look().map_or_else(|failure| format!("UNKNOWN  {}\n", failure.message), |(_, text)| text);
+        let text = render_status().map_or_else(|failure| format!("UNKNOWN  {}\n", failure.message), |(_, text)| text);
         if out.is_terminal() {
-            let size =
-                terminal_size::terminal_size_of(&out).map_or(USUAL, |(wide, high)| (wide.0.into(), high.0.into()));
+            let size = terminal_size::terminal_size_of(&out)
+                .map_or(DEFAULT_SIZE, |(wide, high)| (wide.0.into(), high.0.into()));
             // Overwrite line by line, because clearing the screen would flicker.
             let lines = fit(&plain(&text, true), &clock_time(0), size).join("\n\x1b[K");
             let shown = out.write_all(format!("\x1b[H\x1b[K{lines}\x1b[J").as_bytes()).and_then(|()| out.flush());
@@ -52,7 +52,7 @@ mod tests {
     fn truncates_to_the_terminal_without_splitting_words() {
         let first = format!("\x1b[1;31mDOWN    \x1b[0m {}", "x".repeat(71));
         let text = format!("{first}\n  next   {} hotspare-arbiter\n{}", "y".repeat(60), "OK       more\n".repeat(63));
-        let lines = fit(&text, "19:31:11", USUAL);
+        let lines = fit(&text, "19:31:11", DEFAULT_SIZE);
         assert_eq!((lines.len(), &lines[0]), (24, &first), "colour codes have no width");
         assert_eq!(lines[2], "         hotspare-arbiter");
         assert_eq!(lines[23], "19:31:11, Ctrl-C to quit; 43 more lines in hotspare status");

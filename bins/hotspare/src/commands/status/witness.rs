@@ -6,14 +6,14 @@ use std::fmt::Write;
 
 /// Renders the arbiter's JSON status. Unrecognised input is returned unchanged.
 #[must_use]
-pub fn render(said: &str, colour: bool) -> String {
-    let Ok(Value::Array(clusters)) = serde_json::from_str(said) else { return said.to_owned() };
+pub fn render(output: &str, colour: bool) -> String {
+    let Ok(Value::Array(clusters)) = serde_json::from_str(output) else { return output.to_owned() };
     let (paint, mut text) = (Paint(colour), String::new());
     for cluster in &clusters {
         let (name, node) = (word(&cluster["cluster"]), word(&cluster["node"]));
         let _ = writeln!(text, "cluster {}, seen from {} (voter)", paint.bold(name), paint.bold(node));
         for group in cluster["groups"].as_array().into_iter().flatten() {
-            one(group, &paint, &mut text);
+            render_group(group, &paint, &mut text);
         }
     }
     text
@@ -27,7 +27,7 @@ fn names(value: &Value) -> String {
     value.as_array().into_iter().flatten().map(word).collect::<Vec<_>>().join(", ")
 }
 
-fn one(group: &Value, paint: &Paint, text: &mut String) {
+fn render_group(group: &Value, paint: &Paint, text: &mut String) {
     let waits = names(&group["waits_for"]);
     let state = match (&group["refused"], &group["joining"]) {
         (Value::String(why), _) => paint.bad(&format!("not voting: {why}")),
@@ -59,7 +59,7 @@ mod tests {
 
     #[test]
     fn renders_every_voter_state() {
-        let said = r#"[{"cluster":"shop","node":"witness","groups":[
+        let output = r#"[{"cluster":"shop","node":"witness","groups":[
             {"name":"default","epoch":7,"recorded":"beta","copies":["alpha","beta"],"holder":"beta","left_ms":1500,"quarantine":false},
             {"name":"mail","epoch":3,"recorded":"alpha","copies":[],"holder":null,"left_ms":null,"quarantine":true},
             {"name":"new","joining":"fresh","waits_for":["alpha"]},
@@ -78,7 +78,7 @@ new  not voting yet: waiting for alpha
 
 odd  not voting: other voters
 ";
-        assert_eq!(render(said, false), expected);
+        assert_eq!(render(output, false), expected);
         assert_eq!(render("what?", false), "what?");
     }
 }

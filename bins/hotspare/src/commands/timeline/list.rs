@@ -17,15 +17,16 @@ pub fn list(group: &str, json: bool) -> Result<Exit, Failure> {
             Err(error) => Err(error.reason),
         },
     };
-    let told = |node| ask(node).inspect_err(|why| eprintln!("hotspare: cannot read the history of {node}: {why}")).ok();
-    let told: Vec<Vec<Move>> = of.candidates.iter().filter_map(told).collect();
-    if told.is_empty() {
+    let entries =
+        |node| ask(node).inspect_err(|why| eprintln!("hotspare: cannot read the history of {node}: {why}")).ok();
+    let entries: Vec<Vec<Move>> = of.candidates.iter().filter_map(entries).collect();
+    if entries.is_empty() {
         return Err(Failure::new(
             Exit::Unavailable,
             format!("no candidate of {group} is reachable\nRun this command on one of them."),
         ));
     }
-    let mut all = told.concat();
+    let mut all = entries.concat();
     all.sort_by_key(|one| one.at_ms);
     if json {
         print(format!("{}\n", serde_json::to_string_pretty(&all).map_err(Exit::Software.why("cannot encode JSON"))?));

@@ -1,6 +1,6 @@
 //! Runs the voters and lease clients of one group in virtual time.
 
-use crate::state::assessment::{Facts, Seen};
+use crate::state::assessment::{CandidateState, GroupState};
 use hotspare_config::{Config, Group};
 use hotspare_core::desk::Desk;
 use hotspare_core::lease::{Input, LeaseConfig, PhaseName};
@@ -10,31 +10,31 @@ use hotspare_wire::Condition;
 use std::time::Duration;
 
 /// If no node has taken over by then, none will without intervention.
-const PATIENCE_MS: u64 = 60_000;
+const TIME_LIMIT_MS: u64 = 60_000;
 const STEP_MS: u64 = 10;
 
 /// The resulting primary and the time until it holds the lease.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Outcome {
-    pub leader: Option<NodeId>,
+    pub primary: Option<NodeId>,
     pub after_ms: u64,
     /// When the old primary would have stopped, by its own clock.
     pub stops_ms: Option<u64>,
 }
 
-/// Recreates the current state, then disconnects `gone` and passes `trigger` to the primary.
-pub fn play(
+/// Recreates the current state, then disconnects `lost_nodes` and passes `trigger` to the primary.
+pub fn simulate(
     config: &Config,
-    facts: &Facts,
-    leader: &str,
-    gone: &[String],
-    there: Option<NodeId>,
-    told: Option<Input>,
+    facts: &GroupState,
+    primary: &str,
+    lost_nodes: &[String],
+    destination: Option<NodeId>,
+    trigger: Option<Input>,
 ) -> Outcome {
     let ids = |names: &[String]| names.iter().map(|name| NodeId::of(name)).collect::<Vec<_>>();
     let group = facts.group;
-    let (mut candidates, first) = (ids(&group.candidates), NodeId::of(leader));
-    candidates.sort_by_key(|id| Some(*id) != there);
+    let (mut candidates, first) = (ids(&group.candidates), NodeId::of(primary));
+    candidates.sort_by_key(|id| Some(*id) != destination);
     // A node's arbiter and lease client can fail independently, so they get separate IDs.
     let vote_of = |node: NodeId| NodeId(!node.0);
     let votes: Vec<NodeId> = config.voter_ids().into_iter().map(vote_of).collect();
@@ -42,38 +42,40 @@ pub fn play(
     let voters = votes.iter().map(|id| (*id, voter())).collect();
     let configs = candidates.iter().map(|me| lease(group, *me, &candidates, &votes));
     let mut desk = Desk::on(voters, configs.collect());
-    if let Some(answering) = facts.leader().and_then(|seen| seen.voters.as_ref()) {
-        let silent = config.voters.iter().filter(|voter| !answering.contains(voter) && *voter != leader);
+    if let Some(answering) = facts.primary().and_then(|candidate| candidate.voters.as_ref()) {
+        let silent = config.voters.iter().filter(|voter| !answering.contains(voter) && *voter != primary);
         desk.cut.extend(silent.map(|name| vote_of(NodeId::of(name))));
     }
     desk.input(first, Input::Standby(true));
-    desk.run(PATIENCE_MS);
-    let able = |seen: &&Seen| seen.condition == Some(Condition::Ready) || there == Some(NodeId::of(&seen.name));
-    for seen in facts.seen.iter().filter(|seen| able(seen) && seen.name != leader) {
-        desk.input(NodeId::of(&seen.name), Input::Standby(true));
+    desk.run(TIME_LIMIT_MS);
+    let eligible = |candidate: &&CandidateState| {
+        candidate.condition == Some(Condition::Ready) || destination == Some(NodeId::of(&candidate.name))
+    };
+    for candidate in facts.candidates.iter().filter(|candidate| eligible(candidate) && candidate.name != primary) {
+        desk.input(NodeId::of(&candidate.name), Input::Standby(true));
     }
-    if facts.seen.iter().any(|seen| seen.paused) {
+    if facts.candidates.iter().any(|candidate| candidate.paused) {
         desk.input(first, Input::Pause(true));
     }
-    desk.run(PATIENCE_MS);
+    desk.run(TIME_LIMIT_MS);
     let began = desk.ms();
-    desk.cut.extend(ids(gone).into_iter().flat_map(|id| [id, vote_of(id)]));
-    let moves = told.is_some() || gone.iter().any(|name| name == leader);
-    if let Some(input) = told {
+    desk.cut.extend(ids(lost_nodes).into_iter().flat_map(|id| [id, vote_of(id)]));
+    let moves = trigger.is_some() || lost_nodes.iter().any(|name| name == primary);
+    if let Some(input) = trigger {
         desk.input(first, input);
     }
-    let mut outcome = Outcome { leader: None, after_ms: 0, stops_ms: None };
-    while desk.ms() < began + PATIENCE_MS {
+    let mut outcome = Outcome { primary: None, after_ms: 0, stops_ms: None };
+    while desk.ms() < began + TIME_LIMIT_MS {
         desk.run(STEP_MS);
         let after = desk.ms() - began;
         if desk.phase(first) != PhaseName::Held {
             outcome.stops_ms.get_or_insert(after);
         }
         let leads = |id: &&NodeId| desk.phase(**id) == PhaseName::Held && !desk.cut.contains(id);
-        outcome.leader = candidates.iter().find(|id| leads(id) && !(moves && **id == first)).copied();
+        outcome.primary = candidates.iter().find(|id| leads(id) && !(moves && **id == first)).copied();
         outcome.after_ms = after;
         // If no takeover is expected, run to the end to confirm that the primary keeps its lease.
-        if moves && outcome.leader.is_some() {
+        if moves && outcome.primary.is_some() {
             break;
         }
     }

@@ -1,6 +1,6 @@
 //! Renders a timeline as a self-contained HTML page.
 
-use super::{Moment, Story};
+use super::{Timeline, TimelineEvent};
 use std::fmt::Write;
 
 const STYLE: &str = "body{font:15px/1.5 system-ui,sans-serif;color:#1b1f24;max-width:960px;margin:2em auto;padding:0 1em}\
@@ -13,44 +13,44 @@ const LEFT: f64 = 110.0;
 const WIDTH: f64 = 940.0;
 const LANE: f64 = 44.0;
 
-pub fn render(story: &Story) -> String {
-    let title = escape(&story.title());
+pub fn render(timeline: &Timeline) -> String {
+    let title = escape(&timeline.title());
     let mut text = format!(
         "<!doctype html>\n<html lang=\"en\"><meta charset=\"utf-8\"><meta name=\"viewport\" content=\"width=device-width\">\
          <title>{title}</title><style>{STYLE}</style>\n<h1>{title}</h1>\n<p>{}</p>\n{}\n\
          <p><small>Green: running. Yellow: starting. Red: outage.</small></p>\n<table><tr><th>ms<th>node<th>event\n",
-        escape(&story.sum()),
-        picture(story)
+        escape(&timeline.summary()),
+        chart(timeline)
     );
-    for Moment { ms, node, what } in &story.moments {
+    for TimelineEvent { ms, node, what } in &timeline.moments {
         let _ = writeln!(text, "<tr><td>{ms}<td>{}<td>{}", escape(node), escape(what));
     }
     text.push_str("</table>\n");
-    if !story.away.is_empty() {
-        let _ = writeln!(text, "<p><small>Journal unavailable: {}.</small></p>", escape(&story.away.join(", ")));
+    if !timeline.away.is_empty() {
+        let _ = writeln!(text, "<p><small>Journal unavailable: {}.</small></p>", escape(&timeline.away.join(", ")));
     }
     text + "</html>\n"
 }
 
 /// Draws one lane per node, with bars for the group's state and a dot for each event.
-fn picture(story: &Story) -> String {
+fn chart(timeline: &Timeline) -> String {
     let mut nodes: Vec<&str> =
-        [story.from.as_str(), story.to.as_str()].into_iter().filter(|name| !name.is_empty()).collect();
-    nodes.extend(story.moments.iter().map(|moment| moment.node.as_str()));
+        [timeline.from.as_str(), timeline.to.as_str()].into_iter().filter(|name| !name.is_empty()).collect();
+    nodes.extend(timeline.moments.iter().map(|moment| moment.node.as_str()));
     let mut lanes: Vec<&str> = Vec::new();
     nodes.into_iter().for_each(|name| {
         if !lanes.contains(&name) {
             lanes.push(name)
         }
     });
-    let last = story.moments.iter().map(|moment| moment.ms).max().unwrap_or_default().max(1);
-    let (whole, margin) = (of(last), of(last) * 0.12);
+    let last = timeline.moments.iter().map(|moment| moment.ms).max().unwrap_or_default().max(1);
+    let (whole, margin) = (to_float(last), to_float(last) * 0.12);
     let x = |ms: f64| LEFT + (ms + margin) / (whole + 2.0 * margin) * (WIDTH - LEFT);
     let (height, bottom) = (lanes.len() as f64 * LANE + 40.0, lanes.len() as f64 * LANE + 8.0);
     let mut text =
-        format!("<svg viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" aria-label=\"{}\">\n", escape(&story.sum()));
-    let granted = of(i64::try_from(story.granted_ms).unwrap_or(last));
-    let up = story.out_ms.map_or(whole, |ms| of(i64::try_from(ms).unwrap_or(last)));
+        format!("<svg viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" aria-label=\"{}\">\n", escape(&timeline.summary()));
+    let granted = to_float(i64::try_from(timeline.granted_ms).unwrap_or(last));
+    let up = timeline.out_ms.map_or(whole, |ms| to_float(i64::try_from(ms).unwrap_or(last)));
     // Shade the outage.
     let _ = writeln!(
         text,
@@ -69,21 +69,21 @@ fn picture(story: &Story) -> String {
                 (to - from).max(2.0)
             );
         };
-        if *name == story.from {
+        if *name == timeline.from {
             bar(LEFT, x(0.0), "#2da44e", "running");
         }
-        if *name == story.to {
+        if *name == timeline.to {
             bar(x(granted), x(up), "#d4a72c", "starting");
-            if story.out_ms.is_some() {
+            if timeline.out_ms.is_some() {
                 bar(x(up), WIDTH, "#2da44e", "running");
             }
         }
         let _ = writeln!(text, "<text x=\"0\" y=\"{:.1}\" font-size=\"15\">{}</text>", y + 15.0, escape(name));
-        for moment in story.moments.iter().filter(|moment| moment.node == *name) {
+        for moment in timeline.moments.iter().filter(|moment| moment.node == *name) {
             let _ = writeln!(
                 text,
                 "<circle cx=\"{:.1}\" cy=\"{:.1}\" r=\"4\" fill=\"#0969da\" stroke=\"#fff\"><title>{} ms: {}</title></circle>",
-                x(of(moment.ms)),
+                x(to_float(moment.ms)),
                 y + 10.0,
                 moment.ms,
                 escape(&moment.what)
@@ -102,7 +102,7 @@ fn picture(story: &Story) -> String {
 }
 
 /// Converts milliseconds to a float, clamping negative values to zero.
-fn of(ms: i64) -> f64 {
+fn to_float(ms: i64) -> f64 {
     std::time::Duration::from_millis(ms.max(0).unsigned_abs()).as_secs_f64() * 1000.0
 }
 
