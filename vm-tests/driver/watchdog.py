@@ -53,7 +53,7 @@ def dies_with_its_power_on(leader, other, subtest, dog: tuple[str, str, str], ho
     module, title, last_words = dog
     with subtest(f"{module}: whether a watchdog is armed is said, and whether it fits"):
         arm(leader, module, title, SLOW)
-        assert "longer than default can wait" in leader.succeed("hotspare explain timing")
+        assert "longer than the stop deadline of default" in leader.succeed("hotspare explain timing")
         leader.require_unit_state("cluster-up.service")
 
     with subtest("nothing runs there any more: the other node leads"):

@@ -23,7 +23,7 @@ def ready(node, other):
 
 
 alpha.wait_until_succeeds("(hotspare status -v || true) | grep -E '(alpha|beta) .ready.'")
-if "leads       beta" in alpha.succeed("hotspare status -v || true"):
+if "primary     beta" in alpha.succeed("hotspare status -v || true"):
     alpha.succeed("hotspare switchover")
 leads(alpha, beta)
 ready(beta, alpha)

@@ -23,7 +23,7 @@ with subtest("it goes to beta, and from there nowhere: the group stays where it 
     alpha.unblock()
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'reached the hourly failover limit; waiting for an operator'")
     beta.block()
-    alpha.wait_until_succeeds("(hotspare status -v || true) | sed -n '/^default /,/^$/p' | grep 'leads       nobody'")
+    alpha.wait_until_succeeds("(hotspare status -v || true) | sed -n '/^default /,/^$/p' | grep 'primary     none'")
     alpha.require_unit_state("cluster-standby.target")
     client.fail("curl -sf --max-time 1 http://vip/who")
 

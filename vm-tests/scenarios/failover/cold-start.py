@@ -19,5 +19,5 @@ with subtest("the other one runs nothing of it"):
 with subtest("both booted without failed units that matter, and the epoch is the first"):
     alpha.succeed("systemctl is-system-running --wait")
     status = alpha.succeed("hotspare status -v || true")
-    assert "leads       alpha (epoch 1" in status, status
+    assert "primary     alpha (epoch 1" in status, status
     t.assertEqual(beta.succeed("systemctl is-failed nginx.service || true").strip(), "inactive")

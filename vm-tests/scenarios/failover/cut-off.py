@@ -18,7 +18,7 @@ with subtest("one network of two is cut: nothing moves"):
     alpha.require_unit_state("cluster-primary.target")
     alpha.unblock_network(2)
     beta.wait_until_succeeds("hotspare-heartbeat listen --once | grep '198.51.100.1 ' | grep 'alive, receives our heartbeats'")
-    assert "leads       alpha (epoch 1" in alpha.succeed("hotspare status -v || true")
+    assert "primary     alpha (epoch 1" in alpha.succeed("hotspare status -v || true")
 
 with subtest("cut off from everyone: the other side leads, and by then nothing runs here"):
     client.succeed("systemd-run -q --unit=watcher -p Type=notify lab-client 192.0.2.100:80 --out /tmp/seen")
@@ -42,6 +42,6 @@ with subtest("the cut heals: it is standby"):
 
 with subtest("the arbiter is lost: nothing moves, and the standby says what that means"):
     witness.crash()
-    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'witness (silent for'")
+    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'witness (unreachable for'")
     beta.require_unit_state("cluster-primary.target")
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'beta would lose its majority and stop'")

@@ -23,7 +23,7 @@ with subtest("leased killed on the primary: it takes its lease up again and noth
     alpha.wait_until_succeeds("journalctl -o cat _SYSTEMD_UNIT=hotspare-leased.service | grep 'resumed the lease of epoch 1'")
     alpha.wait_until_succeeds("hotspare status --json | grep '\"role\": \"primary\"'")
     t.assertEqual(alpha.get_unit_property("nginx.service", "MainPID"), pid)
-    assert "leads       alpha (epoch 1" in alpha.wait_until_succeeds("hotspare status -v || true")
+    assert "primary     alpha (epoch 1" in alpha.wait_until_succeeds("hotspare status -v || true")
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'beta (ready)'")
 
 with subtest("the gate killed on the primary: the role moves, in order"):

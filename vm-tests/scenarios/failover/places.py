@@ -47,7 +47,7 @@ with subtest("it follows when that one moves"):
 with subtest("what would happen is told before"):
     alpha.wait_until_succeeds("hotspare status --json | jq -e 'all(.answers[]; any(.nodes[]; .condition == \"leads\"))'")  # the last moves are reported
     said = alpha.succeed("hotspare what-if lost beta")
-    for line in ("default: alpha would lead", "log: alpha would lead", "vital: witness would lead", f"{spread}: would make room for a more important group, and go to alpha"):
+    for line in ("default: alpha would take over", "log: alpha would take over", "vital: witness would take over", f"{spread}: would be displaced by a higher-priority group and move to alpha"):
         assert line in said, said
 
 with subtest("nothing makes room for it while the cluster is paused"):

@@ -21,7 +21,7 @@ with subtest("power returns: nothing moves"):
     beta.require_unit_state("cluster-primary.target")
     alpha.fail("systemctl is-active nginx.service cluster-lease.service")
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'standby for beta'")
-    assert "leads       beta (epoch 2" in alpha.succeed("hotspare status -v || true")
+    assert "primary     beta (epoch 2" in alpha.succeed("hotspare status -v || true")
 
 with subtest("what the client saw: one node, then the other, and never both"):
     client.succeed("systemctl stop watcher")

@@ -12,7 +12,7 @@ with subtest("full: nothing moves, and each voter goes on writing down what it o
         written = node.succeed(f"cat {owed}").strip()
         node.wait_until_succeeds(f"grep . {owed} | grep -vxF '{written}'")
     alpha.fail("journalctl -o cat --no-pager -u hotspare-arbiter | grep 'cannot write'")
-    assert "leads       alpha (epoch 1" in beta.succeed("hotspare status -v || true")
+    assert "primary     alpha (epoch 1" in beta.succeed("hotspare status -v || true")
     assert " KiB are left: where there are none no gate can open" in alpha.fail("hotspare doctor")
 
 with subtest("given back: handed over as ever, since what the gate kept makes room for its proof"):
@@ -27,7 +27,7 @@ with subtest("a lease client that cannot have its page says so, and is not kille
     alpha.succeed("systemctl start --no-block hotspare-leased")
     alpha.wait_until_succeeds("journalctl -o cat --no-pager -u hotspare-leased | grep 'page.*No space left on device'")
     alpha.fail("journalctl -o cat --no-pager | grep -iE 'SIGBUS|dumped|status=.*/BUS'")
-    assert "leads       beta (epoch 2" in beta.succeed("hotspare status -v || true")
+    assert "primary     beta (epoch 2" in beta.succeed("hotspare status -v || true")
 
 with subtest("with room again it stands by, and leads when it is asked to"):
     alpha.succeed("systemctl stop hotspare-leased; umount /run/hotspare; rm /run/full; systemctl start hotspare-leased")

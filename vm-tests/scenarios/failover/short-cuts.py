@@ -22,7 +22,7 @@ def left():
 def unchanged():
     for unit, pid in pids.items():
         t.assertEqual(alpha.get_unit_property(unit, "MainPID"), pid, unit)
-    assert "leads       alpha (epoch 1" in alpha.succeed("hotspare status -v || true")
+    assert "primary     alpha (epoch 1" in alpha.succeed("hotspare status -v || true")
     t.assertEqual(told(KILL), 0)
 
 

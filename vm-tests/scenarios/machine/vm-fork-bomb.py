@@ -18,7 +18,7 @@ with subtest("thirty processes fork as fast as they can, for a dozen renewals: n
     for _ in range(12):
         seen = witness.succeed(RENEWED).strip()
         witness.wait_until_fails(f"{RENEWED} | grep -xF '{seen}'", timeout=SLOW)
-    assert "leads       alpha (epoch 1" in beta.succeed("hotspare status -v || true")
+    assert "primary     alpha (epoch 1" in beta.succeed("hotspare status -v || true")
     alpha.wait_until_succeeds(FULL, timeout=SLOW)
 
 with subtest("cut off: all of it is dead when the other node leads, and nobody rebooted"):

@@ -38,7 +38,7 @@ def does(command: str) -> None:
     for address in ("192.0.2.100", "2001:db8:1::100"):
         alpha.wait_until_succeeds(f"ip -o addr show dev eth1 to {address} | grep .", timeout=SLOW)
     client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who | grep -x alpha", timeout=SLOW)
-    assert "leads       alpha (epoch 1" in beta.succeed("hotspare status -v || true")
+    assert "primary     alpha (epoch 1" in beta.succeed("hotspare status -v || true")
 
 
 with subtest("NetworkManager"):

@@ -15,12 +15,12 @@ create_copies(alpha, beta)
 
 with subtest("the second copy comes over a slow line"):
     for node in (alpha, beta, witness):
-        line = "DEGRADED one copy of data, [0-9]+ %, [0-9.]+ (s|min|h) left: default runs on alpha"
+        line = "DEGRADED one replica in sync, resync at [0-9]+ %, [0-9.]+ (s|min|h) left: default runs on alpha"
         log.info(node.wait_until_succeeds(f"(hotspare status --check || true) | grep -E '{line}'", timeout=60).strip())
     (answer,) = json.loads(beta.succeed("hotspare status --json"))["answers"]
-    assert answer["next"].startswith("wait: beta gets what it lacks"), answer
+    assert answer["next"].startswith("wait for beta to resync"), answer
     beta.wait_until_succeeds(f"hotspare status --json | jq -e '.answers[0].catching_up.percent > {answer['catching_up']['percent']}'")
-    assert "only alpha has all that was acknowledged" in witness.succeed("hotspare what-if lost alpha")
+    assert "only alpha has all acknowledged writes" in witness.succeed("hotspare what-if lost alpha")
     assert "alpha would wait for its disk" in witness.succeed("hotspare what-if stalled alpha")
 
 with subtest("it has everything"):
@@ -28,4 +28,4 @@ with subtest("it has everything"):
     witness.wait_until_succeeds("hotspare status --check", timeout=90)
     beta.wait_until_succeeds("hotspare status --json | jq -e '.answers[0].catching_up == null'")
     said = witness.succeed("hotspare what-if stalled alpha")
-    assert "beta would lead after 5." in said and "nothing that was acknowledged would be lost" in said, said
+    assert "beta would take over after 5." in said and "no acknowledged write would be lost" in said, said

@@ -40,15 +40,15 @@ with subtest("it serves, and somebody can take over"):
 with subtest("what would happen is told by every node, before it happens"):
     for node in (alpha, beta, witness):
         said = node.succeed("hotspare what-if lost alpha")
-        assert "default: beta would lead after 1." in said and "start nginx.service, 192.0.2.100/24" in said, said
-        assert "alpha would go on" in node.succeed("hotspare what-if cut-off witness")
-    assert "nobody would lead: 1 of 3 voters" in beta.succeed("hotspare what-if lost alpha witness")
-    assert "there is no node" in beta.fail("hotspare what-if lost gamma 2>&1")
+        assert "default: beta would take over after 1." in said and "start nginx.service, 192.0.2.100/24" in said, said
+        assert "alpha would remain primary" in node.succeed("hotspare what-if cut-off witness")
+    assert "no node would take over: no quorum with 1 of 3 voters" in beta.succeed("hotspare what-if lost alpha witness")
+    assert "unknown node" in beta.fail("hotspare what-if lost gamma 2>&1")
 
 with subtest("nobody could take over"):
     beta.crash()
-    text = all_say(1, "no spare: default runs on alpha", "DEGRADED", "beta is silent", "start beta")
-    alpha.succeed("hotspare status --json | jq -e '.answers[0] | .grade == \"unprotected\" and (.why | index(\"beta is silent\")) != null'")
+    text = all_say(1, "no standby: default runs on alpha", "DEGRADED", "beta is unreachable", "network of beta")
+    alpha.succeed("hotspare status --json | jq -e '.answers[0] | .grade == \"unprotected\" and (.why | index(\"beta is unreachable\")) != null'")
     witness.succeed("hotspare status --json | jq -e '.[0].answers[0].grade == \"unprotected\"'")
     beta.start()
     all_say(0, "default runs on alpha, and beta can take over")
@@ -61,13 +61,13 @@ with subtest("moves are paused"):
 
 with subtest("it fails on both nodes: it runs nowhere, and the last line is what brings it back"):
     alpha.succeed("touch /run/broken; systemctl kill -s KILL --kill-whom=main nginx.service")
-    text = all_say(1, "no spare: default runs on beta", "nginx.service failed on alpha")
-    assert "alpha -> beta, nginx.service failed, out for" in beta.succeed("hotspare status || true")
+    text = all_say(1, "no standby: default runs on beta", "nginx.service failed on alpha")
+    assert "alpha -> beta, nginx.service failed, outage up to" in beta.succeed("hotspare status || true")
     beta.succeed("touch /run/broken; systemctl kill -s KILL --kill-whom=main nginx.service")
-    text = all_say(2, "default runs nowhere since", "DOWN", "nginx.service failed on alpha (", "nginx.service failed on beta (")
-    command = re.search("next +journalctl -u nginx.service on beta; mend it; (.*)", text)[1]
+    text = all_say(2, "default is not running since", "DOWN", "nginx.service failed on alpha (", "nginx.service failed on beta (")
+    command = re.search("action: on beta, check `journalctl -u nginx.service` and fix the cause, then run `(.*)`", text)[1]
     beta.succeed(f"rm /run/broken; systemctl reset-failed nginx; {command}")
-    all_say(1, "no spare: default runs on beta")
+    all_say(1, "no standby: default runs on beta")
 
 with subtest("a node without a majority says that it knows nothing of the others, and which daemon is gone"):
     alpha.block()
@@ -76,14 +76,14 @@ with subtest("a node without a majority says that it knows nothing of the others
     beta.wait_until_succeeds("hotspare status --json | jq -e 'all(.groups[].voters[]; .answering)'")
     beta.succeed("systemctl stop hotspare-arbiter")
     beta.wait_until_succeeds("(hotspare status || true) | grep 'default runs on beta'")
-    assert "hotspare-arbiter does not run here, so beta has no vote" in beta.execute("hotspare status")[1]
+    assert "hotspare-arbiter is not running, so beta has no vote" in beta.execute("hotspare status")[1]
 
 with subtest("each daemon that is dead here is named, and who watches goes on seeing"):
     alpha.succeed("systemd-run -q --unit=watch -E PATH script -qfc 'stty cols 80 rows 24; hotspare status --watch' /tmp/screens")
     alpha.succeed("systemctl stop hotspare-leased hotspare-heartbeat")
     for how in ("", "--json"):
         said = alpha.execute(f"hotspare status {how}")[1]
-        assert "hotspare-leased does not run here" in said and "hotspare-heartbeat does not run here" in said, said
+        assert "hotspare-leased does not run here" in said and "hotspare-heartbeat is not running" in said, said
     beta.succeed("systemctl start hotspare-arbiter")
     alpha.succeed("systemctl stop hotspare-arbiter")
     status, said = alpha.execute("hotspare status --check")

@@ -31,7 +31,7 @@ def ended(node) -> None:
 with subtest("it says what it would do, and does nothing without consent"):
     status, said = witness.execute("hotspare drill power 2>&1 </dev/null", timeout=60)
     log.info(said)
-    assert status == 64 and "--yes" in said and "alpha loses its power" in said and "nginx.service" in said and "witness asks 192.0.2.100:80" in said, said
+    assert status == 64 and "--yes" in said and "alpha loses power" in said and "nginx.service" in said and "witness polls 192.0.2.100:80" in said, said
     log.info(witness.succeed("hotspare drill link --dry-run", timeout=60))
     alpha.succeed("systemctl is-active cluster-up.service")
     t.assertEqual(witness.succeed("hotspare drill --list --json").strip(), "[]")
@@ -54,7 +54,7 @@ with subtest("the leading node hears nothing and says nothing for a while"):
     judged(witness, "link", ("alpha", "beta"))
 
 with subtest("nobody cuts himself off"):
-    assert "`hotspare drill link default` on alpha or witness" in beta.fail("hotspare drill link --yes 2>&1", timeout=60)
+    assert "On alpha or witness, run: hotspare drill link default" in beta.fail("hotspare drill link --yes 2>&1", timeout=60)
 
 with subtest("the power cut: the node boots by itself, and stands by"):
     begin(witness, "power")
@@ -75,7 +75,7 @@ with subtest("a cut link heals, though the command, the daemons and the very pro
         witness.succeed("chmod 755 /etc/hotspare/notify")
         witness.fail("systemctl start hotspare-drill.service")
         told = witness.succeed("cat /tmp/told")
-        assert told.startswith("hotspare drill default: drill switchover: nothing has happened: default is not protected now"), told
+        assert told.startswith("hotspare drill default: drill switchover: drill not started: the status of default is not OK"), told
     witness.fail("ping -c 1 -W 0.2 alpha")
     alpha.succeed("systemctl kill -s KILL hotspare-drill-fault")
     witness.wait_until_succeeds("ping -c 1 -W 0.2 alpha", timeout=3)

@@ -22,7 +22,7 @@ for node in (alpha, beta):
 
 with subtest("a configuration that the standby's service refuses: found without starting anything, and told on the leader"):
     beta.succeed("echo nonsense > /etc/nginx/conf.d/broken.conf; systemctl start hotspare-doctor.service")
-    status(alpha, "no spare: default runs on alpha", "nginx.service: could not start here: unexpected end of file", "hotspare health on beta")
+    status(alpha, "no standby: default runs on alpha", "nginx.service: could not start here: unexpected end of file", "on beta, run `hotspare health`")
     beta.fail("systemctl is-active nginx")
     assert "/usr/sbin/nginx -t -q" in beta.fail("hotspare health")
     beta.succeed("rm /etc/nginx/conf.d/broken.conf; hotspare doctor --start")
@@ -37,7 +37,7 @@ with subtest("a warning is told there alone, and moves nothing"):
 with subtest("a file system that is full: the group leaves, and every node says why it doesn't come back"):
     alpha.succeed("mkdir /var/lib/shop; mount -t tmpfs -o size=4m tmpfs /var/lib/shop; head -c 4M /dev/zero > /var/lib/shop/log || true")
     beta.wait_for_unit("cluster-up.service")
-    status(beta, "no spare", "alpha: ", "/var/lib/shop: 100 % full", "hotspare health on alpha")
+    status(beta, "no standby", "alpha: ", "/var/lib/shop: 100 % full", "on alpha, run `hotspare health`")
     assert "this node is unhealthy (/var/lib/shop: 100 % full" in alpha.succeed("hotspare events")
     assert json.loads(alpha.execute("hotspare health --json")[1])[0]["grade"] == "bad"
 
@@ -51,7 +51,7 @@ with subtest("without that line a check that turns bad is told, and nothing move
         node.succeed("sed -i 's/health \"move\"//' /etc/hotspare/cluster.kdl; hotspare apply")
     beta.wait_until_succeeds("hotspare status")
     check(beta, "queue", "echo 9000 mails wait; exit 2")
-    status(alpha, "DEGRADED default runs on beta, not as it should", "queue: 9000 mails wait", "hotspare health on beta")
+    status(alpha, "DEGRADED default runs on beta, which reports a problem", "queue: 9000 mails wait", "on beta, run `hotspare health`")
     beta.succeed("rm /etc/hotspare/health.d/queue")
     alpha.wait_until_succeeds("hotspare status")
     beta.succeed("systemctl is-active cluster-up.service")

@@ -26,13 +26,13 @@ with subtest("the primary loses its power: the other one tells of the move, and 
     alpha.crash()
     beta.wait_until_succeeds(f"{SAID} | grep -x 'told: moved default alpha beta'")
     beta.wait_until_succeeds(f"{SAID} | grep 'told: degraded default'")
-    assert "no spare" in beta.succeed(SAID)
+    assert "no standby" in beta.succeed(SAID)
 
 with subtest("both are gone: the witness tells"):
     beta.crash()
     witness.wait_until_succeeds(f"{SAID} | grep 'told: down default'")
-    assert "start alpha or beta" in witness.succeed(SAID)
-    witness.wait_until_succeeds("grep '^next: start alpha or beta' /var/log/paged")
+    assert "network of alpha and beta" in witness.succeed(SAID)
+    witness.wait_until_succeeds("grep '^action: check the power and network of alpha and beta' /var/log/paged")
 
 with subtest("they are back, and one of them says so"):
     alpha.start()

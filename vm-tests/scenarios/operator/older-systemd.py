@@ -20,7 +20,7 @@ def stays(node, epoch: int) -> None:
     node.wait_until_succeeds("systemctl is-active nginx cluster-address-1")
     client.wait_until_succeeds(f"curl -sf --max-time 1 http://vip/who | grep -x {node.name}")
     node.wait_until_succeeds(f"(hotspare status -v || true) | grep 'primary: leads$'")
-    assert f"leads       {node.name} (epoch {epoch}," in node.succeed("hotspare status -v || true")
+    assert f"primary     {node.name} (epoch {epoch}," in node.succeed("hotspare status -v || true")
 
 
 with subtest("the service and the program that has the address are killed: each comes back, and nothing moves"):

@@ -47,7 +47,7 @@ with subtest("missing rights"):
     for command in ("hotspare switchover", "hotspare pause", "hotspare resume", "hotspare apply", "hotspare force --lost beta --reason 'gone for good'", "hotspare-lease hold jobs -- true"):
         says(alpha, f"runuser -u nobody -- {command}", 77, "only root")
     says(alpha, "runuser -u nobody -- vip-claim 192.0.2.99/24 --interface eth1", 77, "CAP_NET")
-    assert "leads       alpha" in alpha.succeed("runuser -u nobody -- hotspare status -v || true")
+    assert "primary     alpha" in alpha.succeed("runuser -u nobody -- hotspare status -v || true")
 
 with subtest("no daemon"):
     for command in ("hotspare status", "hotspare switchover", "hotspare pause", "hotspare-lease hold jobs -- true"):
@@ -70,7 +70,7 @@ with subtest("the configuration of another cluster: a stranger is not heard, and
     beta.succeed("cp /etc/hotspare/cluster.kdl /root/good.kdl; sed -i 's/^cluster \"lab\"/cluster \"other\"/' /etc/hotspare/cluster.kdl; systemctl restart hotspare-leased hotspare-heartbeat")
     beta.wait_until_succeeds("(hotspare status -v || true) | grep -E 'no quorum: 0 of 3 voters answer'")
     beta.wait_until_succeeds("(hotspare doctor || true) | grep 'warn  voter: alpha does not answer'")
-    alpha.succeed("(hotspare status -v || true) | grep 'leads       alpha'")
+    alpha.succeed("(hotspare status -v || true) | grep 'primary     alpha'")
     beta.succeed("cp /root/good.kdl /etc/hotspare/cluster.kdl; systemctl restart hotspare-leased hotspare-heartbeat")
     beta.wait_until_succeeds("hotspare status --json | grep '\"ready\": true'")
 

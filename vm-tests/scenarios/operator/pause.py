@@ -9,7 +9,7 @@ with subtest("paused, and moved away by an operator at once, while the service t
     alpha.succeed(f"mkfifo /run/go; mkdir -p $(dirname {slow}); printf '[Service]\\nExecStop=\\nExecStop=/bin/sh -c \"touch /run/stopping; read go < /run/go\"\\n' > {slow}; systemctl daemon-reload")
     alpha.succeed("hotspare pause; systemd-run -q --unit=moves hotspare switchover")
     alpha.wait_for_file("/run/stopping")
-    beta.wait_until_succeeds("(hotspare status -v || true) | grep '^paused: nothing moves by itself'")
+    beta.wait_until_succeeds("(hotspare status -v || true) | grep '^paused: automatic failover is disabled'")
     alpha.succeed(f"echo > /run/go; rm {slow}")
     beta.wait_for_unit("cluster-up.service")
     alpha.wait_until_succeeds("journalctl -o cat --no-pager -u moves | grep 'beta is now primary'")
@@ -25,14 +25,14 @@ with subtest("and back, long after the pause"):
 
 with subtest("every candidate hears of it, and keeps its lease"):
     beta.succeed("hotspare pause")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep '^paused: nothing moves by itself'")
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep '^paused: automatic failover is disabled'")
     alpha.require_unit_state("cluster-primary.target")
 
 with subtest("a restarted daemon and a rebooted standby remember"):
     alpha.succeed("systemctl restart hotspare-leased")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep '^paused: nothing moves by itself'")
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep '^paused: automatic failover is disabled'")
     beta.reboot()
-    beta.wait_until_succeeds("(hotspare status -v || true) | grep '^paused: nothing moves by itself'")
+    beta.wait_until_succeeds("(hotspare status -v || true) | grep '^paused: automatic failover is disabled'")
 
 with subtest("an operator stops the role: it is told as that, and not as a service that ran without it"):
     alpha.wait_until_succeeds("hotspare status --json | jq -e 'all(.groups[0].voters[]; .answering and .silent_ms < 400)'")  # or beta's return is the last news
@@ -44,7 +44,7 @@ with subtest("an operator stops the role: it is told as that, and not as a servi
 
 with subtest("the primary loses its power: nobody takes over"):
     alpha.crash()
-    beta.wait_until_succeeds("(hotspare status -v || true) | sed -n '/^default /,/^$/p' | grep 'leads       nobody'")
+    beta.wait_until_succeeds("(hotspare status -v || true) | sed -n '/^default /,/^$/p' | grep 'primary     none'")
     beta.wait_until_succeeds("hotspare-heartbeat listen --once | grep '192.0.2.1 ' | grep dead")
     beta.require_unit_state("cluster-standby.target")
     beta.fail("systemctl is-active cluster-lease.service")
@@ -55,7 +55,7 @@ with subtest("an operator moves it all the same"):
 
 with subtest("resumed, it moves again"):
     alpha.start()
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep '^paused: nothing moves by itself'")
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep '^paused: automatic failover is disabled'")
     alpha.wait_for_unit("cluster-standby.target")
     alpha.succeed("hotspare resume")
     beta.wait_until_fails("(hotspare status -v || true) | grep '^paused'")

@@ -12,7 +12,7 @@ client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who | grep -x beta"
 
 with subtest("while the old primary is off, the others know enough"):
     said = beta.succeed("hotspare timeline 2>&1", timeout=60)
-    assert "without the journal of alpha" in said and "default: alpha -> beta" in said, said
+    assert "cannot read the journal of alpha" in said and "default: alpha -> beta" in said, said
     assert "last sign of life" in said and "suspects alpha" in said, said
     log.info(said)
 
@@ -39,7 +39,7 @@ with subtest("an orderly move begins when the first node stops"):
 with subtest("the last move outlives the lease client, and all moves outlive a power cut that takes the journals"):
     alpha.wait_until_succeeds("grep '\"from\":\"beta\"' /var/lib/hotspare/moves")
     alpha.succeed("systemctl restart hotspare-leased; systemctl restart hotspare-arbiter")
-    alpha.wait_until_succeeds("(hotspare status || true) | grep 'last move .* beta -> alpha'")
+    alpha.wait_until_succeeds("(hotspare status || true) | grep 'last takeover .* beta -> alpha'")
     t.assertEqual(len(json.loads(witness.succeed("hotspare timeline --list --json", timeout=60))), 3)
     for node in (beta, alpha):
         node.succeed("rm -rf /var/log/journal")

@@ -37,7 +37,7 @@ with subtest("a member that has another daemon run something is refused, with th
 
 with subtest("a start that never ends: status says what to type, and that brings the role back"):
     beta.succeed("touch /run/hangs; systemctl start --no-block cluster-primary.target")
-    alpha.wait_until_succeeds("(hotspare status || true) | grep 'list-jobs on beta; hotspare switchover --to alpha'")
+    alpha.wait_until_succeeds("(hotspare status || true) | grep 'list-jobs. on beta, or run .hotspare switchover --to alpha'")
     alpha.wait_until_succeeds("hotspare switchover --to alpha", timeout=60)
     beta.succeed("rm /run/hangs; ! pgrep -fx 'sleep 100.'")
     wait_equal(alpha, beta)

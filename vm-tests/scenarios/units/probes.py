@@ -22,15 +22,15 @@ with subtest("one bad answer moves nothing"):
     alpha.succeed("touch /run/once")
     alpha.wait_until_succeeds("journalctl -o cat --no-pager -u cluster-probe-2 | grep '1 of 2 in a row'")
     alpha.succeed("rm /run/once")
-    alpha.wait_until_succeeds("systemctl show -p StatusText --value cluster-probe-2 | grep -x good")
-    assert "leads       alpha (epoch 1" in alpha.succeed("hotspare status -v || true")
+    alpha.wait_until_succeeds("systemctl show -p StatusText --value cluster-probe-2 | grep -x healthy")
+    assert "primary     alpha (epoch 1" in alpha.succeed("hotspare status -v || true")
 
 with subtest("a package stops the service and starts it later: the probe finds nobody, and nothing moves"):
     alpha.succeed("systemctl stop nginx.service")
     alpha.wait_until_succeeds("journalctl -o cat --no-pager | grep 'somebody has stopped a service of the role'")
     alpha.succeed("systemctl start nginx.service")
     alpha.wait_until_succeeds("systemctl is-active cluster-probe-1.service")
-    assert "leads       alpha (epoch 1" in alpha.succeed("hotspare status -v || true")
+    assert "primary     alpha (epoch 1" in alpha.succeed("hotspare status -v || true")
 
 with subtest("the service hangs: the probe notices, the other node leads, and this one says why"):
     alpha.succeed("systemctl kill -s STOP nginx.service")

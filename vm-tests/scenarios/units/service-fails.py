@@ -23,7 +23,7 @@ with subtest("it crashes once: systemd restarts it and nothing moves"):
     alpha.succeed("systemctl kill -s KILL --kill-whom=main nginx.service")
     alpha.wait_until_succeeds(f"systemctl show -p MainPID --value nginx.service | grep -vx -e 0 -e {pid}")
     t.assertEqual(client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who").strip(), "alpha")
-    assert "leads       alpha (epoch 1" in alpha.succeed("hotspare status -v || true")
+    assert "primary     alpha (epoch 1" in alpha.succeed("hotspare status -v || true")
     alpha.wait_until_succeeds("grep 'Destination=org.freedesktop.systemd1 .*Member=Ping' /run/pings")
 
 with subtest("it fails for good: the other node leads, and this one abstains, with the reason"):
@@ -39,7 +39,7 @@ with subtest("and on the last candidate: the group stays down, loudly"):
     beta.succeed("touch /run/broken; systemctl kill -s KILL --kill-whom=main nginx.service")
     beta.wait_until_succeeds("journalctl -o cat --no-pager MESSAGE_ID=c5d31d8b7a6c4cf39eff514a7cc2b6ff | grep .")  # NOBODY_LEFT
     t.assertEqual(record(beta, "c5d31d8b7a6c4cf39eff514a7cc2b6ff").count("failed permanently in epoch 2 and no other candidate is ready: the group stays down"), 1)
-    beta.wait_until_succeeds("(hotspare status -v || true) | sed -n '/^default /,/^$/p' | grep 'leads       nobody'")
+    beta.wait_until_succeeds("(hotspare status -v || true) | sed -n '/^default /,/^$/p' | grep 'primary     none'")
     client.fail("curl -sf --max-time 1 http://vip/who")
 
 with subtest("mended, an operator brings it back at once"):

@@ -26,7 +26,7 @@ with subtest("removed, and installed again"):
 with subtest("empty, as after a power cut, and nobody else is left: nobody leads, and the node that could says why"):
     is_not_ready(f"touch {FILE}; systemctl daemon-reload")
     alpha.crash()
-    beta.wait_until_succeeds("(hotspare status -v || true) | sed -n '/^default /,/^$/p' | grep 'leads       nobody'")
+    beta.wait_until_succeeds("(hotspare status -v || true) | sed -n '/^default /,/^$/p' | grep 'primary     none'")
     beta.fail("systemctl is-active cluster-lease.service cluster-primary.target")
 
 with subtest("mended, it leads"):

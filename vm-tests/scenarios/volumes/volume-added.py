@@ -14,7 +14,7 @@ text = alpha.succeed(f"cat {FILE}").replace('unit "writer.service"', 'volume "lo
 
 with subtest("the standby's copy is away, so that the primary's alone counts"):
     beta.succeed("systemctl stop hotspare-replicate@data")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'these copies count: alpha$'")
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'in sync     alpha$'")
 
 with subtest("the new file is everywhere, and nothing moves; the copy begins where the role is"):
     for node in (alpha, beta, witness):
@@ -29,7 +29,7 @@ with subtest("the new file is everywhere, and nothing moves; the copy begins whe
 with subtest("the other node cannot come back with its first copy alone"):
     beta.succeed("hotspare apply; systemctl start hotspare-replicate@data")
     alpha.wait_until_succeeds("hotspare-replicate status data --json | jq -e '.copies[] | select(.node == \"beta\" and .joined)'", timeout=60)
-    alpha.succeed("(hotspare status -v || true) | grep 'these copies count: alpha$'")
+    alpha.succeed("(hotspare status -v || true) | grep 'in sync     alpha$'")
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'hotspare-replicate status log;'")
 
 with subtest("the role begins anew with both: an outage as long as the service's own start"):

@@ -15,7 +15,7 @@ wait_writes(alpha)
 with subtest("nothing arrives, and nobody hangs up"):
     beta.succeed(DROP.format("meta l4proto tcp"))
     cut = time.monotonic()
-    alpha.wait_until_succeeds("(hotspare status || true) | grep 'writes to data wait for the copy on beta, for'")
+    alpha.wait_until_succeeds("(hotspare status || true) | grep 'writes to data have been waiting for the replica on beta for'")
     wait_writes(alpha)
     log.info(f"writes went on after {time.monotonic() - cut:.1f} s")
     alpha.wait_until_succeeds("(hotspare status || true) | grep 'only alpha has everything'")

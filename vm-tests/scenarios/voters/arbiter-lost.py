@@ -13,10 +13,10 @@ with subtest("the arbiter loses its power: a warning, and nothing moves"):
     witness.crash()
     alpha.wait_until_succeeds(f"journalctl -o cat --no-pager --after-cursor='{since}' MESSAGE_ID=df8bb0fc8efa5771650d3e7e41abf66f PRIORITY=4 | grep 'voter witness is unreachable; 2 of 3 are'")
     for node in (alpha, beta):
-        node.wait_until_succeeds("(hotspare status -v || true) | grep 'witness (silent for'")
+        node.wait_until_succeeds("(hotspare status -v || true) | grep 'witness (unreachable for'")
     t.assertEqual(alpha.get_unit_property("nginx.service", "MainPID"), pid)
-    assert "leads       alpha (epoch 1" in alpha.succeed("hotspare status -v || true")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'if this node died now: no failover'")  # its groups notice one by one
+    assert "primary     alpha (epoch 1" in alpha.succeed("hotspare status -v || true")
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'if this node failed now: no failover'")  # its groups notice one by one
 
 with subtest("its voter is restarted, and so is that of the primary: nothing moves"):
     alpha.succeed("systemctl restart hotspare-arbiter")
