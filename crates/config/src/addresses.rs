@@ -1,4 +1,4 @@
-//! IP addresses and interfaces: how people write them, and which of them can do what a cluster wants of them.
+//! Parsing and validation of IP addresses and interface names.
 
 use crate::fields::complain;
 use crate::problem::{Problem, suggest};
@@ -9,21 +9,21 @@ use miette::SourceSpan;
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-/// What is wrong, and what would be right.
+/// An error message and the suggested fix.
 type Wrong = (String, String);
 
 fn wrong<T>(message: String, help: impl Into<String>) -> Result<T, Wrong> {
     Err((message, help.into()))
 }
 
-/// An address without anything else. `None`: it is none, for no reason that is known here.
+/// Parses a bare IP address. Returns `None` if `text` is not an address and no specific cause can be named.
 fn ip(text: &str) -> Result<Option<IpAddr>, Wrong> {
     let word = text.trim().trim_start_matches('[').trim_end_matches(']');
     if let Ok(ip) = word.parse::<IpAddr>() {
         return match ip {
             IpAddr::V6(six) if six.to_ipv4_mapped().is_some() => {
                 let four = six.to_ipv4_mapped().unwrap_or(Ipv4Addr::UNSPECIFIED);
-                wrong(format!("\"{word}\" is an IPv4 address in the clothes of IPv6"), format!("write \"{four}\""))
+                wrong(format!("\"{word}\" is an IPv4-mapped IPv6 address"), format!("write \"{four}\""))
             }
             _ => Ok(Some(ip)),
         };
@@ -31,30 +31,30 @@ fn ip(text: &str) -> Result<Option<IpAddr>, Wrong> {
     if let Some((inner, zone)) = word.split_once('%')
         && inner.parse::<Ipv6Addr>().is_ok()
     {
-        let help = "give an address of the network that the nodes share; one with an interface means nothing elsewhere";
-        return wrong(format!("\"{inner}\" is link-local: it belongs to the interface {zone}"), help);
+        let help = "use a routable address; an interface scope is only meaningful on one machine";
+        return wrong(format!("\"{inner}\" is a link-local address scoped to interface {zone}"), help);
     }
     if let Ok(with_port) = word.parse::<SocketAddr>() {
         let help =
-            format!("write \"{}\"; the ports are those of the cluster: cluster \"demo\" port=7400", with_port.ip());
-        return wrong(format!("\"{word}\" has a port"), help);
+            format!("write \"{}\"; ports are set for the whole cluster: cluster \"demo\" port=7400", with_port.ip());
+        return wrong(format!("\"{word}\" must not include a port"), help);
     }
     let parts: Vec<&str> = word.split('.').collect();
     if parts.len() == 4 && parts.iter().all(|part| part.parse::<u8>().is_ok()) {
         let plain: Vec<String> =
             parts.iter().filter_map(|part| part.parse::<u8>().ok()).map(|n| n.to_string()).collect();
-        let message = format!("\"{word}\" has leading zeros, and some programs take such numbers for octal ones");
+        let message = format!("\"{word}\" has leading zeros, which some programs read as octal");
         return wrong(message, format!("write \"{}\"", plain.join(".")));
     }
     Ok(None)
 }
 
-/// The addresses by which the others reach `node`.
+/// Validates the addresses at which peers reach `node`.
 pub fn links(node: &RawNode, before: &[Node], problems: &mut Vec<Problem>) -> Vec<IpAddr> {
     let name = &node.name.value;
     if node.links.is_empty() {
-        let help = "add its address, and a second one on another network if there is one: link \"192.0.2.1\"";
-        complain(problems, node.name.span, format!("the node \"{name}\" has no link"), help);
+        let help = "add one link for each network that the nodes share: link \"192.0.2.1\"";
+        complain(problems, node.name.span, format!("node \"{name}\" has no link"), help);
     }
     let mut links = Vec::new();
     for link in &node.links {
@@ -62,10 +62,10 @@ pub fn links(node: &RawNode, before: &[Node], problems: &mut Vec<Problem>) -> Ve
             Err((message, help)) => complain(problems, link.span, message, help),
             Ok(address) => {
                 if links.contains(&address) {
-                    complain(problems, link.span, format!("{address} is there twice"), "one link for each network");
+                    complain(problems, link.span, format!("duplicate link {address}"), "list each address once");
                 } else if let Some(other) = before.iter().find(|other| other.links.contains(&address)) {
-                    let message = format!("{address} belongs to \"{}\" already", other.name);
-                    complain(problems, link.span, message, "each machine has its own addresses");
+                    let message = format!("{address} is already a link of node \"{}\"", other.name);
+                    complain(problems, link.span, message, "give each node its own addresses");
                 }
                 links.push(address);
             }
@@ -74,7 +74,7 @@ pub fn links(node: &RawNode, before: &[Node], problems: &mut Vec<Problem>) -> Ve
     links
 }
 
-/// `ip address` shows an address with its prefix length, and so it is copied.
+/// Parses a link. A prefix length is ignored, because addresses are often pasted from `ip address`.
 fn link_of(text: &str) -> Result<IpAddr, Wrong> {
     let bare =
         text.rsplit_once('/').filter(|(_, length)| length.trim().parse::<u8>().is_ok_and(|length| length <= 128));
@@ -83,20 +83,20 @@ fn link_of(text: &str) -> Result<IpAddr, Wrong> {
         if parts.len() > 1 && parts.iter().all(|part| part.parse::<IpAddr>().is_ok()) {
             let lines: Vec<String> = parts.iter().map(|part| format!("link \"{part}\"")).collect();
             return wrong(
-                format!("\"{text}\" are several addresses"),
-                format!("a link for each: {}", lines.join("; ")),
+                format!("\"{text}\" contains several addresses"),
+                format!("use one link per address: {}", lines.join("; ")),
             );
         }
-        let help = "an IPv4 or IPv6 address without prefix or port; host names may need a network to resolve";
+        let help = "use an IPv4 or IPv6 address; host names are not supported because DNS may be down during a failover";
         return wrong(format!("\"{text}\" is not an IP address"), help);
     };
     if address.is_unspecified() || address.is_multicast() || address == Ipv4Addr::BROADCAST {
-        return wrong(format!("{address} is no address of one machine"), "give the machine's own address");
+        return wrong(format!("{address} is not a unicast address"), "use the node's own address");
     }
     if is_link_local(address) {
         let message =
-            format!("{address} is link-local: without an interface it says nothing, and nothing is sent there");
-        return wrong(message, "give the node an address of its own on that network");
+            format!("{address} is link-local and cannot be reached without an interface scope");
+        return wrong(message, "use a routable address of the node");
     }
     Ok(address)
 }
@@ -108,7 +108,7 @@ fn is_link_local(address: IpAddr) -> bool {
     }
 }
 
-/// A loopback address leads to the machine itself. Nodes that have no other are all on one machine, as in a test.
+/// Rejects loopback links, unless every link is one, as in a single-machine test cluster.
 pub fn no_loopback(raw: &[RawNode], nodes: &[Node], problems: &mut Vec<Problem>) {
     if nodes.iter().flat_map(|node| &node.links).all(IpAddr::is_loopback) {
         return;
@@ -116,79 +116,79 @@ pub fn no_loopback(raw: &[RawNode], nodes: &[Node], problems: &mut Vec<Problem>)
     for link in raw.iter().flat_map(|node| &node.links) {
         if link_of(&link.value).is_ok_and(|address| address.is_loopback()) {
             let message =
-                format!("\"{}\" is a loopback address: on every other node it is that node itself", link.value);
+                format!("\"{}\" is a loopback address, which other nodes cannot reach", link.value);
             let help =
-                "give the address that the others reach it by (`ip address` shows it; /etc/hosts may have another one)";
+                "use the address that `ip address` shows; the entry in /etc/hosts may differ";
             complain(problems, link.span, message, help);
         }
     }
 }
 
-/// An address with the length of its prefix, or its netmask.
+/// Parses an address with a prefix length or a netmask.
 fn net(text: &str) -> Result<IpNetwork, Wrong> {
     let text = text.trim();
     let (address, length) = text.split_once(['/', ' ']).unwrap_or((text, ""));
     let length = length.trim_start_matches([' ', '/']).trim_end();
     let found = ip(address)?;
     let Some(address) = found else {
-        return wrong(format!("\"{text}\" is not an address"), "an address and its prefix length: \"192.0.2.10/24\"");
+        return wrong(format!("\"{text}\" is not an IP address"), "use CIDR notation: \"192.0.2.10/24\"");
     };
     if length.is_empty() {
         let usual = if address.is_ipv4() { 24 } else { 64 };
-        let help = format!("the one of its network: \"{address}/{usual}\"");
+        let help = format!("add the prefix length of its subnet: \"{address}/{usual}\"");
         return wrong(format!("{address} has no prefix length"), help);
     }
     let mask =
         length.parse::<Ipv4Addr>().ok().map(u32::from).filter(|mask| mask.leading_ones() + mask.trailing_zeros() == 32);
     let mask = mask.filter(|_| address.is_ipv4()).and_then(|mask| u8::try_from(mask.leading_ones()).ok());
     let net = length.parse().ok().or(mask).and_then(|length| IpNetwork::new(address, length).ok());
-    let help = "an address and its prefix length: \"192.0.2.10/24\"";
-    net.ok_or_else(|| (format!("\"{text}\" is not an address"), help.into()))
+    let help = "use CIDR notation: \"192.0.2.10/24\"";
+    net.ok_or_else(|| (format!("\"{text}\" has an invalid prefix length"), help.into()))
 }
 
-/// Why `net` cannot be an address that moves.
+/// Returns the reason why `net` cannot be a floating address, if there is one.
 fn stays(net: IpNetwork) -> Option<Wrong> {
-    let (ip, help) = (net.ip(), "give a unicast address of the clients' network".to_owned());
+    let (ip, help) = (net.ip(), "use an unused unicast address in the clients' subnet".to_owned());
     let whole = if net.is_ipv4() { 31 } else { 127 };
     let last = |net: IpNetwork| net.is_ipv4() && ip == net.broadcast();
     let (network, length) = (net.network(), net.prefix());
     if ip.is_unspecified() || ip.is_multicast() || ip.is_loopback() {
-        Some((format!("{net} cannot move between machines"), help))
+        Some((format!("{net} cannot be a floating address"), help))
     } else if is_link_local(ip) {
-        Some((format!("{net} cannot move between machines: link-local addresses belong to one interface"), help))
+        Some((format!("{net} is link-local and cannot be a floating address"), help))
     } else if length == 0 {
         Some((
-            format!("{net} is in a network of all addresses"),
-            "write the prefix length of the clients' network".into(),
+            format!("{net} has a prefix length of zero"),
+            "use the prefix length of the clients' subnet".into(),
         ))
     } else if length < whole && ip == network {
-        Some((format!("{ip} is the network {network}/{length} itself, and no address in it"), help))
+        Some((format!("{ip} is the network address of {network}/{length}"), help))
     } else if length < whole && last(net) {
-        Some((format!("{ip} is the broadcast address of the network {network}/{length}"), help))
+        Some((format!("{ip} is the broadcast address of {network}/{length}"), help))
     } else {
         None
     }
 }
 
-/// The name of an interface. `ip link` adds the number of its other end (`eth0@if5`), ifconfig a label (`eth0:1`).
+/// Parses an interface name, dropping the peer index of `ip link` (`eth0@if5`) or an ifconfig alias (`eth0:1`).
 fn interface(text: &str) -> Result<String, Wrong> {
     let word = text.trim();
     if let Some((name, below)) =
         word.split_once('@').filter(|(name, below)| !name.is_empty() && !below.starts_with("if"))
     {
-        let message = format!("this names two interfaces: `ip link` shows after the @ that {name} is on {below}");
+        let message = format!("the @ suffix is not part of the interface name; it only shows that {below} is the parent of {name}");
         return wrong(message, format!("write interface=\"{name}\""));
     }
     let name = word.split(['@', ':']).next().unwrap_or_default();
     let odd = |c: char| c.is_whitespace() || c.is_control() || "/%\"'\\$".contains(c);
     if name.is_empty() || name.len() > 127 || word.contains(odd) || name == "." || name == ".." {
-        let help = "the name that `ip link` shows after the number, or an alternative one (altname)";
-        return wrong(format!("\"{text}\" is not an interface name"), help);
+        let help = "use a name or altname that `ip link` shows";
+        return wrong(format!("\"{text}\" is not a valid interface name"), help);
     }
     Ok(name.to_owned())
 }
 
-/// Complains about what is wrong, and returns the rest.
+/// Returns the value, or reports the error at `span`.
 fn sound<T>(found: Result<T, Wrong>, span: SourceSpan, problems: &mut Vec<Problem>) -> Option<T> {
     found.map_err(|(message, help)| complain(problems, span, message, help)).ok()
 }
@@ -199,21 +199,21 @@ fn one(raw: &RawAddress, problems: &mut Vec<Problem>) -> Option<(IpNetwork, Stri
         complain(problems, raw.net.span, message, help);
     }
     let Some(given) = &raw.interface else {
-        complain(problems, raw.net.span, "the address has no interface", "say where it goes: interface=\"eth0\"");
+        complain(problems, raw.net.span, "the address has no interface", "add the interface: interface=\"eth0\"");
         return None;
     };
     let interface = sound(interface(&given.value), given.span, problems);
     Some((net?, interface?))
 }
 
-/// The addresses of a group. Like the `backing` of a volume, the interface may be another one on some nodes, in lines of their own.
+/// Validates the floating addresses of a group. An additional line with `node=` overrides the interface on that node.
 pub fn of_group(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Address> {
     let mut all: Vec<Address> = Vec::new();
     let mut places: HashMap<IpAddr, usize> = HashMap::new();
     let candidates: Vec<&str> = group.candidates.iter().map(|candidate| candidate.value.as_str()).collect();
     for raw in &group.addresses {
         if let Some(on) = raw.on.as_ref().filter(|on| !candidates.contains(&on.value.as_str())) {
-            let message = format!("\"{}\" is no candidate of \"{}\"", on.value, group.name.value);
+            let message = format!("\"{}\" is not a candidate of group \"{}\"", on.value, group.name.value);
             complain(problems, on.span, message, suggest(&on.value, &candidates));
         }
         let Some((net, interface)) = one(raw, problems) else { continue };
@@ -223,14 +223,14 @@ pub fn of_group(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Address> {
         }
         let address = &mut all[place];
         if address.net != net {
-            let help = format!("the same on each node: \"{}\"", address.net);
-            complain(problems, raw.net.span, format!("{} has another prefix length before", net.ip()), help);
+            let help = format!("use the same prefix length on every node: \"{}\"", address.net);
+            complain(problems, raw.net.span, format!("{} is listed with different prefix lengths", net.ip()), help);
         }
         match &raw.on {
-            None => address.interface = interface, // a second one belongs to a group already: see `unique_across`
+            None => address.interface = interface, // `check_exclusive_resources` reports duplicates.
             Some(on) => {
                 if address.interfaces.insert(on.value.clone(), interface).is_some() {
-                    let message = format!("a second interface for {} on \"{}\"", net.ip(), on.value);
+                    let message = format!("duplicate interface for {} on node \"{}\"", net.ip(), on.value);
                     complain(problems, on.span, message, "keep one of the two");
                 }
             }
@@ -240,17 +240,17 @@ pub fn of_group(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Address> {
         let without = |node: &&&str| address.interface.is_empty() && !address.interfaces.contains_key(**node);
         if let Some(node) = candidates.iter().find(without) {
             let message = format!("{} has no interface on \"{node}\"", address.net.ip());
-            let help = "a line for all nodes, interface=\"eth0\", or one for each: interface=\"eth0\" node=\"alpha\"";
+            let help = "add a line without node= as the default, or one line per node: interface=\"eth0\" node=\"alpha\"";
             complain(problems, group.name.span, message, help);
         }
         if address.interface.is_empty() {
-            address.interface = address.interfaces.values().next().cloned().unwrap_or_default(); // for a node under a new name
+            address.interface = address.interfaces.values().next().cloned().unwrap_or_default(); // Used by a renamed node.
         }
     }
     all
 }
 
-/// A group's address moves; a node's own must not.
+/// Rejects a floating address that is also a node's link.
 pub fn no_links(groups: &[RawGroup], nodes: &[Node], problems: &mut Vec<Problem>) {
     let links: HashMap<IpAddr, &str> =
         nodes.iter().flat_map(|node| node.links.iter().map(|link| (*link, node.name.as_str()))).collect();
@@ -258,13 +258,13 @@ pub fn no_links(groups: &[RawGroup], nodes: &[Node], problems: &mut Vec<Problem>
         let ip = net(&address.net.value).map(|net| net.ip());
         if let Some(node) = ip.ok().and_then(|ip| links.get(&ip)) {
             let message =
-                format!("\"{}\" is the link of \"{node}\", which would lose it when the role moves", address.net.value);
-            complain(problems, address.net.span, message, "give the group an address that no machine has");
+                format!("\"{}\" is a link of node \"{node}\", which would lose it in a failover", address.net.value);
+            complain(problems, address.net.span, message, "use an address that is not assigned to any machine");
         }
     }
 }
 
-/// The same for all ways to write one address.
+/// Returns the canonical spelling of an address, for comparisons.
 pub fn identity(text: &str) -> String {
     net(text).map_or_else(|_| text.split('/').next().unwrap_or_default().to_owned(), |net| net.ip().to_string())
 }
@@ -274,7 +274,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read_as_people_write_them() {
+    fn common_address_notations_are_accepted() {
         for text in [
             "192.0.2.10/24",
             "192.0.2.10/255.255.255.0",
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_cannot_move_is_refused() {
+    fn unusable_floating_addresses_are_rejected() {
         let why = |text: &str| stays(net(text).unwrap()).map(|(message, _)| message).unwrap_or_default();
         for (text, word) in [
             ("192.0.2.0/24", "network"),

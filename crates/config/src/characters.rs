@@ -1,10 +1,10 @@
-//! Characters that look like others, or like nothing: what editors, web pages and word processors put in place of plain ones.
+//! Detection of invisible and look-alike characters introduced by editors, web pages and word processors.
 
-/// Quotes that stand for `"`.
+/// Typographic variants of `"`.
 const DOUBLE: &str = "“”„‟«»″‶＂❝❞〝〞〟「」『』";
-/// Quotes that stand for `'`.
+/// Typographic variants of `'`.
 const SINGLE: &str = "´‘’‚‛′‵＇‹›";
-/// Letters of other alphabets that look as one of ours does, and ours.
+/// Cyrillic and Greek homoglyphs, and the Latin letters that they resemble.
 const TWINS: (&str, &str) =
     ("асеорхуіѕјһԁԛԝАВЕКМНОРСТХУЅІЈαορνικτΑΒΕΖΗΙΚΜΝΟΡΤΥΧ", "aceopxyisjhdqwABEKMHOPCTXYSIJaopviktABEZHIKMNOPTYX");
 
@@ -16,10 +16,10 @@ pub fn is_blank(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\u{a0}' | '\u{1680}' | '\u{2000}'..='\u{200a}' | '\u{202f}' | '\u{205f}' | '\u{3000}')
 }
 
-/// Takes no room on the screen.
+/// Whether `c` is rendered with zero width.
 pub fn is_unseen(c: char) -> bool {
     let marks = matches!(c, '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{180e}' | '\u{feff}' | '\u{fe00}'..='\u{fe0f}');
-    // The first is how files of DOS end.
+    // U+001A is the DOS end-of-file marker.
     marks || matches!(c, '\u{1a}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}')
 }
 
@@ -31,7 +31,7 @@ pub fn is_single_quote(c: char) -> bool {
     matches!(c, '\'' | '`') || (!c.is_ascii() && SINGLE.contains(c))
 }
 
-/// The plain character that `c` was meant to be: of full-width letters and of dashes.
+/// Maps full-width forms and typographic dashes to ASCII.
 pub fn plain(c: char) -> char {
     match c {
         '\u{ff01}'..='\u{ff5e}' => char::from_u32(u32::from(c) - 0xfee0).unwrap_or(c),
@@ -44,14 +44,14 @@ fn is_dash(c: char) -> bool {
     matches!(c, '\u{2010}'..='\u{2015}' | '\u{2212}' | '\u{fe58}' | '\u{fe63}')
 }
 
-/// A dash that stands for a plain one in `text`, a name or an option of a program: a word processor makes one of `-` or `--`.
+/// Finds a typographic dash in a name or command-line option. Returns a description and the fix.
 pub fn dash(text: &str) -> Option<(String, &'static str)> {
     let word = !text.contains(|c: char| c == '/' || is_blank(c));
     let found = text.chars().find(|c| is_dash(*c)).filter(|_| word && text.contains(|c: char| c.is_ascii_alphabetic()));
-    found.map(|c| (format!("a typographic dash (\"{c}\", U+{:04X})", u32::from(c)), "type a plain one: -"))
+    found.map(|c| (format!("a typographic dash (\"{c}\", U+{:04X})", u32::from(c)), "replace it with an ASCII hyphen: -"))
 }
 
-/// Text as a terminal can show it: whatever would steer it, or is not seen, by its number.
+/// Makes `text` safe for a terminal by replacing control and invisible characters with their code points.
 pub fn shown(text: &str) -> String {
     if text.bytes().all(|byte| byte == b'\n' || (b' '..=b'~').contains(&byte)) {
         return text.to_owned();
@@ -60,41 +60,41 @@ pub fn shown(text: &str) -> String {
     text.chars().map(|c| if odd(c) { format!("<U+{:04X}>", u32::from(c)) } else { c.to_string() }).collect()
 }
 
-/// What is in `text` that nobody typed on purpose, in words, and what to do about it.
+/// Finds a character that was probably pasted by accident. Returns a description and the fix.
 pub fn oddity(text: &str) -> Option<(String, &'static str)> {
     if text.is_ascii() && !text.contains(|c: char| c.is_ascii_control() || c == '&') {
         return None;
     }
     let number = |c: char| format!("U+{:04X}", u32::from(c));
     if let Some(c) = text.chars().find(|c| is_unseen(*c)) {
-        return Some((format!("an invisible character ({})", number(c)), "type the word anew, without copying it"));
+        return Some((format!("an invisible character ({})", number(c)), "retype the value instead of pasting it"));
     }
     if let Some(c) = text.chars().find(|c| is_blank(*c) && !matches!(c, ' ' | '\t')) {
-        let name = if matches!(c, '\u{a0}' | '\u{202f}') { "a no-break space" } else { "an unusual space" };
+        let name = if matches!(c, '\u{a0}' | '\u{202f}') { "a no-break space" } else { "a non-ASCII space" };
         return Some((format!("{name} ({})", number(c)), "remove it, or type a plain space"));
     }
     if let Some(c) = text.chars().find(|c| c.is_control() && !matches!(c, '\t' | '\n' | '\r')) {
         return Some((format!("a control character ({})", number(c)), "remove it"));
     }
     if text.contains(is_double_quote) || text.starts_with(is_typographic) || text.ends_with(is_typographic) {
-        let help = "a word processor, a chat or a web page has put them there: only the straight quotes \" belong around a value";
+        let help = "remove them; values are enclosed in straight double quotes (\") only";
         return Some(("typographic quotes".into(), help));
     }
     if let Some(c) = text.chars().find(|c| ('\u{ff01}'..='\u{ff5e}').contains(c)) {
-        return Some((format!("a full-width letter (\"{c}\", {})", number(c)), "type it anew, with plain letters"));
+        return Some((format!("a full-width character (\"{c}\", {})", number(c)), "retype the value in ASCII"));
     }
     if ["&quot;", "&amp;", "&nbsp;", "&lt;", "&gt;", "&#"].iter().any(|entity| text.contains(entity)) {
-        return Some(("HTML (`&...;`)".into(), "copy the text of the page, not its source"));
+        return Some(("an HTML entity (`&...;`)".into(), "copy the rendered page, not its source"));
     }
     let twin = text.split(|c: char| !c.is_alphanumeric()).find_map(|word| {
         let ours = word.contains(|c: char| c.is_ascii_alphabetic());
         word.chars().find(|c| ours && TWINS.0.contains(*c))
     });
-    let help = "type the word anew: this letter looks like one of ours, and is another";
-    twin.map(|c| (format!("a letter of another alphabet (\"{c}\", {})", number(c)), help))
+    let help = "retype the value; this character only looks like a Latin letter";
+    twin.map(|c| (format!("a Cyrillic or Greek letter (\"{c}\", {})", number(c)), help))
 }
 
-/// `text` without its oddities, for those who look at it next.
+/// Removes or replaces suspicious characters, so that later checks do not report the same cause again.
 pub fn cleaned(text: &str) -> String {
     let odd = |c: &char| is_unseen(*c) || c.is_control() || is_double_quote(*c);
     let ours = |c: char| TWINS.0.chars().zip(TWINS.1.chars()).find(|(twin, _)| *twin == c).map_or(c, |(_, ours)| ours);

@@ -1,4 +1,4 @@
-//! Refuses what there is too much of, and leaves it out: whatever looks at the rest takes a time that is known.
+//! Enforces the limits on list lengths. Excess items are reported and dropped, which bounds the validation time.
 
 use crate::fields::{Spanned, complain};
 use crate::limits;
@@ -7,17 +7,17 @@ use crate::schema::{Raw, RawGroup, RawNode};
 use miette::SourceSpan;
 use std::collections::BTreeMap;
 
-/// Volumes and shared disks that are looked at; what is wrong with so many is said elsewhere.
+/// Maximum number of volumes, and of shared disks, that are validated. Exceeding the volume limit is reported later.
 const DISKS: usize = 65;
 
 pub fn cut(raw: &mut Raw, problems: &mut Vec<Problem>) {
-    let help = "make two clusters of it; an arbiter may serve both";
-    few(&mut raw.nodes, (limits::NODES, "nodes", help), |node| node.name.span, problems);
-    few(&mut raw.groups, (limits::GROUPS, "groups", help), |group| group.name.span, problems);
+    let help = "split the cluster in two; one witness can serve both";
+    limit_list(&mut raw.nodes, limits::NODES, "nodes", help, |node| node.name.span, problems);
+    limit_list(&mut raw.groups, limits::GROUPS, "groups", help, |group| group.name.span, problems);
     names(&mut raw.voters, "voters", problems);
     if let Some(forced) = &mut raw.forced {
         for list in [&mut forced.lost, &mut forced.back, &mut forced.votes] {
-            names(list, "nodes here", problems);
+            names(list, "nodes in this list", problems);
         }
     }
     raw.nodes.iter_mut().for_each(|node| of_node(node, problems));
@@ -31,7 +31,7 @@ pub fn cut(raw: &mut Raw, problems: &mut Vec<Problem>) {
     roles(&raw.groups, problems);
 }
 
-/// Locks cost a node next to nothing; a role has units of its own there, whether it leads or not.
+/// Limits service groups per node. Unlike a lock, each has systemd units on every candidate.
 fn roles(groups: &[RawGroup], problems: &mut Vec<Problem>) {
     let mut of_node: BTreeMap<&str, usize> = BTreeMap::new();
     for group in groups.iter().filter(|group| !group.units.is_empty() || !group.addresses.is_empty()) {
@@ -41,45 +41,45 @@ fn roles(groups: &[RawGroup], problems: &mut Vec<Problem>) {
             if *roles == limits::ROLES + 1 {
                 let message =
                     format!("more than {} groups with units or addresses on \"{}\"", limits::ROLES, candidate.value);
-                complain(problems, candidate.span, message, "put what may move together into one group, or add nodes");
+                complain(problems, candidate.span, message, "merge services that can fail over together into one group, or add nodes");
             }
         }
     }
 }
 
 fn of_node(node: &mut RawNode, problems: &mut Vec<Problem>) {
-    few(&mut node.links, (limits::LINKS, "links of a node", "one for each network"), |link| link.span, problems);
+    limit_list(&mut node.links, limits::LINKS, "links on one node", "use one link per network", |link| link.span, problems);
     let span = node.name.span;
-    few(&mut node.fences, (limits::LINKS, "`fence` lines of a node", "leave out the weakest"), |_| span, problems);
+    let help = "remove the least reliable methods";
+    limit_list(&mut node.fences, limits::LINKS, "`fence` lines on one node", help, |_| span, problems);
 }
 
 fn of_group(group: &mut RawGroup, problems: &mut Vec<Problem>) {
     names(&mut group.candidates, "candidates", problems);
-    let help = "put some of them into a group of their own, or under one unit that starts them";
+    let help = "split the group, or list a target that pulls the units in";
     for list in [&mut group.units, &mut group.standby_units] {
-        few(list, (limits::UNITS, "units of a group", help), |unit| unit.span, problems);
+        limit_list(list, limits::UNITS, "units in one group", help, |unit| unit.span, problems);
     }
-    let help = "put some of them into a group of their own, or route a network to one address";
-    let limit = (limits::ADDRESSES, "addresses of a group", help);
-    few(&mut group.addresses, limit, |address| address.net.span, problems);
+    let help = "split the group, or route a subnet to one address";
+    limit_list(&mut group.addresses, limits::ADDRESSES, "addresses in one group", help, |address| address.net.span, problems);
     for volume in &mut group.volumes {
-        let limit = (limits::NODES, "`backing` lines of a volume", "one for each node at most");
+        let help = "use at most one per node";
         let span = volume.name.span;
-        few(&mut volume.backings, limit, |_| span, problems);
+        limit_list(&mut volume.backings, limits::NODES, "`backing` lines in one volume", help, |_| span, problems);
     }
     for list in [&mut group.probes, &mut group.uplinks] {
-        let limit = (limits::PROBES, "probes of a group", "one program can ask several things: probe \"exec\"");
-        few(list, limit, |probe| probe.span, problems);
+        let help = "combine several checks in one script: probe \"exec\" \"/path/to/script\"";
+        limit_list(list, limits::PROBES, "probes in one group", help, |probe| probe.span, problems);
     }
 }
 
 fn names(list: &mut Vec<Spanned<String>>, what: &str, problems: &mut Vec<Problem>) {
-    few(list, (limits::NODES, what, "there are no more nodes than that"), |name| name.span, problems);
+    limit_list(list, limits::NODES, what, "a cluster cannot have more nodes than that", |name| name.span, problems);
 }
 
-fn few<T>(
+fn limit_list<T>(
     list: &mut Vec<T>,
-    (most, what, help): (usize, &str, &str),
+    most: usize, what: &str, help: &str,
     span: impl Fn(&T) -> SourceSpan,
     problems: &mut Vec<Problem>,
 ) {

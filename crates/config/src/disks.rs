@@ -1,4 +1,4 @@
-//! What a `shared` disk must satisfy, and the `mount` of a disk or a volume.
+//! Validation of shared disks, the heartbeat disk and mounts.
 
 use crate::fields::{Spanned, complain};
 use crate::problem::{Problem, suggest};
@@ -6,7 +6,7 @@ use crate::schema::{Raw, RawGroup, RawMount};
 use crate::{Group, SharedDisk};
 use std::path::PathBuf;
 
-/// Where a file system is mounted.
+/// A file system that is mounted on the primary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mount {
     pub place: String,
@@ -15,14 +15,14 @@ pub struct Mount {
 }
 
 impl Mount {
-    /// Its unit.
+    /// Returns the name of the mount unit.
     #[must_use]
     pub fn unit(&self) -> String {
         unit_of_path(&self.place, "mount")
     }
 }
 
-/// The unit that systemd has for a path, named as `systemd-escape --path` does it.
+/// Returns the unit name for `path`, escaped like `systemd-escape --path`.
 #[must_use]
 pub fn unit_of_path(path: &str, kind: &str) -> String {
     let escape = |(n, byte): (usize, u8)| match byte {
@@ -43,57 +43,57 @@ pub fn shared(raw: &[RawGroup], groups: &mut [Group], problems: &mut Vec<Problem
             let (path, span) = (disk.device.value.as_str(), disk.device.span);
             let device = path.starts_with("/dev/") && !path.contains(|c: char| c.is_whitespace() || c.is_control());
             if !device {
-                let help = "a whole disk that all candidates see, by a name that stays: \"/dev/disk/by-id/wwn-0x600140500000001\"";
-                complain(problems, span, format!("\"{path}\" is not the path of a disk"), help);
+                let help = "use the persistent name of a whole disk that all candidates see: \"/dev/disk/by-id/wwn-0x600140500000001\"";
+                complain(problems, span, format!("\"{path}\" is not a valid disk path"), help);
             }
             if taken.contains(&path) {
-                let help = "a disk is one group's, and a copy of a volume has a disk of its own";
-                complain(problems, span, format!("\"{path}\" is used already"), help);
+                let help = "a shared disk belongs to one group and cannot also back a volume";
+                complain(problems, span, format!("\"{path}\" is already in use"), help);
             }
             if group.is_lock() {
                 let help =
-                    "a group without units and addresses is a lock for scripts, and nothing of it runs: give it a unit";
-                complain(problems, span, format!("nobody would use the disk of \"{}\"", group.name), help);
+                    "add a unit or an address; without either, the group is only a lock for scripts";
+                complain(problems, span, format!("lock group \"{}\" cannot have a shared disk", group.name), help);
             }
             taken.push(path);
-            let mount = mount(&disk.mounts, &format!("the disk \"{path}\""), problems);
+            let mount = mount(&disk.mounts, &format!("disk \"{path}\""), problems);
             group.shared.push(SharedDisk { device: PathBuf::from(path), mount });
         }
     }
 }
 
-/// The disk that heartbeats are written to, if there is one.
+/// Validates the optional heartbeat disk.
 pub fn of_heartbeats(raw: &Raw, problems: &mut Vec<Problem>) -> Option<PathBuf> {
     let disk = raw.heartbeat.disks.first()?;
     if let [_, second, ..] = raw.heartbeat.disks.as_slice() {
         complain(
             problems,
             second.span,
-            "a second disk for heartbeats",
-            "one: it is a link beside those of the network",
+            "more than one heartbeat disk",
+            "keep only one `disk` line",
         );
     }
     let path = disk.value.as_str();
     if !path.starts_with('/') || path.contains(|c: char| c.is_whitespace() || c.is_control()) {
-        let help = "a disk of a MiB or more that all nodes see, by a name that stays: \"/dev/disk/by-id/wwn-0x600140500000001\"";
-        complain(problems, disk.span, format!("\"{path}\" is not the path of a disk"), help);
+        let help = "use the persistent name of a disk of at least 1 MiB that all nodes see: \"/dev/disk/by-id/wwn-0x600140500000001\"";
+        complain(problems, disk.span, format!("\"{path}\" is not a valid disk path"), help);
     }
     let unit = crate::unit_of_path(path, "device");
     if unit.len() > crate::limits::UNIT {
-        let message = format!("systemd's name for this disk would have {} letters", unit.len());
-        complain(problems, disk.span, message, "another of its names under /dev/disk, with fewer dashes");
+        let message = format!("the device unit name for this disk is too long ({} characters)", unit.len());
+        complain(problems, disk.span, message, "use another of its names under /dev/disk, with fewer dashes");
     }
     let data = raw.groups.iter().flat_map(|group| {
         let backings = group.volumes.iter().flat_map(|volume| &volume.backings).map(|backing| &backing.path);
         backings.chain(group.shared.iter().map(|disk| &disk.device))
     });
     if data.into_iter().any(|other| other.value == path) {
-        complain(problems, disk.span, format!("there are data on \"{path}\""), "heartbeats take a disk of their own");
+        complain(problems, disk.span, format!("\"{path}\" is already used for data"), "use a dedicated disk for heartbeats");
     }
     Some(PathBuf::from(path))
 }
 
-/// A directory is one file system's, on each node.
+/// Rejects two file systems with the same mount point on one node.
 pub fn places(groups: &[RawGroup], problems: &mut Vec<Problem>) {
     fn place(of: &Spanned<String>) -> &str {
         of.value.trim_end_matches('/')
@@ -104,29 +104,29 @@ pub fn places(groups: &[RawGroup], problems: &mut Vec<Problem>) {
     };
     let mut seen: Vec<(&RawGroup, &Spanned<String>)> = Vec::new();
     for group in groups {
-        // A volume that is mounted twice is complained about already, and so is a disk.
+        // Additional mounts of the same volume or disk have already been reported.
         let of_volumes = group.volumes.iter().filter_map(|volume| volume.mounts.first());
         for mount in of_volumes.chain(group.shared.iter().filter_map(|disk| disk.mounts.first())) {
             if seen.iter().any(|(other, taken)| place(taken) == place(&mount.place) && meet(group, other)) {
-                let message = format!("another file system is mounted on \"{}\"", mount.place.value);
-                complain(problems, mount.place.span, message, "a directory of its own for each");
+                let message = format!("mount point \"{}\" is already in use", mount.place.value);
+                complain(problems, mount.place.span, message, "give each file system its own mount point");
             }
             seen.push((group, &mount.place));
         }
     }
 }
 
-/// File systems that are for one machine at a time, and that are known to come back after a power cut.
+/// Single-host file systems that are known to recover after a power failure.
 const FILE_SYSTEMS: [&str; 3] = ["ext4", "xfs", "btrfs"];
-/// A file system there would hide what the machine needs.
+/// Top-level directories that a mount must not hide.
 const TAKEN: [&str; 10] = ["bin", "boot", "dev", "etc", "lib", "proc", "run", "sbin", "sys", "usr"];
 
-/// The one `mount` of `whose`: a volume, or a shared disk.
+/// Validates the `mount` of a volume or shared disk. `whose` names it in errors.
 pub fn mount(mounts: &[RawMount], whose: &str, problems: &mut Vec<Problem>) -> Option<Mount> {
     let raw = mounts.first()?;
     if let [_, second, ..] = mounts {
         let message = format!("{whose} is mounted twice");
-        complain(problems, second.place.span, message, "one place; others can be bind mounts of your own");
+        complain(problems, second.place.span, message, "keep one `mount`, and use bind mounts for other locations");
     }
     let place = raw.place.value.trim_end_matches('/').to_owned();
     let mut parts = place.split('/').skip(1);
@@ -135,26 +135,26 @@ pub fn mount(mounts: &[RawMount], whose: &str, problems: &mut Vec<Problem>) -> O
     let first = parts.next().unwrap_or_default();
     let inside = parts.clone().next().is_some();
     if !place.starts_with('/') || !plain(first) || !parts.all(plain) {
-        let help = "a directory in full, of letters, digits and - _ . in each part: \"/srv/data\"";
-        complain(problems, raw.place.span, format!("\"{}\" is no place for a file system", raw.place.value), help);
+        let help = "use an absolute path made of letters, digits and - _ . such as \"/srv/data\"";
+        complain(problems, raw.place.span, format!("\"{}\" is not a valid mount point", raw.place.value), help);
     } else if TAKEN.contains(&first) || (first == "var" && !inside) {
-        let help = "\"/srv/data\", or \"/var/lib/postgresql\"";
-        complain(problems, raw.place.span, format!("\"{place}\" belongs to the machine"), help);
+        let help = "use a data directory such as \"/srv/data\" or \"/var/lib/postgresql\"";
+        complain(problems, raw.place.span, format!("cannot mount on the system directory \"{place}\""), help);
     }
     let unit = crate::unit_of_path(&place, "mount");
     if unit.len() > crate::limits::UNIT {
-        let help = "a shorter directory, with fewer dashes: systemd writes \\x2d for each in the name of its unit";
-        let message = format!("systemd's name for this directory would have {} letters", unit.len());
+        let help = "use a shorter path or fewer dashes; systemd escapes each dash as \\x2d";
+        let message = format!("the mount unit name for this directory is too long ({} characters)", unit.len());
         complain(problems, raw.place.span, message, help);
     }
     let kind = raw.kind.as_ref();
     match kind {
         None => {
-            let help = "type=\"ext4\"; it is made with `hotspare-replicate create --first --format ext4`";
-            complain(problems, raw.place.span, "which file system is it?", help);
+            let help = "add the type: type=\"ext4\"";
+            complain(problems, raw.place.span, "`mount` has no file system type", help);
         }
         Some(kind) if !FILE_SYSTEMS.contains(&kind.value.as_str()) => {
-            let message = format!("\"{}\" is no file system for a volume", kind.value);
+            let message = format!("unsupported file system \"{}\"", kind.value);
             complain(problems, kind.span, message, suggest(&kind.value, &FILE_SYSTEMS));
         }
         Some(_) => {}
@@ -162,7 +162,7 @@ pub fn mount(mounts: &[RawMount], whose: &str, problems: &mut Vec<Problem>) -> O
     let options = raw.options.as_ref().filter(|options| {
         let odd = options.value.is_empty() || options.value.contains(|c: char| c.is_whitespace() || c.is_control());
         if odd {
-            complain(problems, options.span, "these are no mount options", "as for mount(8): \"noatime,discard\"");
+            complain(problems, options.span, "invalid mount options", "use a comma-separated list as in mount(8): \"noatime,discard\"");
         }
         !odd
     });
@@ -175,7 +175,7 @@ mod tests {
     use crate::Config;
 
     #[test]
-    fn the_same_directory_on_other_machines_is_another_one() {
+    fn groups_on_different_nodes_can_use_the_same_mount_point() {
         let text = include_str!("../../../kdl-examples/shared-disk.kdl");
         let more = r#"group "other" { candidates "CANDIDATE"; shared "/dev/sdx" { mount "/srv/files" type="ext4"; }; unit "other.service"; }"#;
         let with = |candidate| Config::parse("two.kdl", &format!("{text}\n{}", more.replace("CANDIDATE", candidate)));

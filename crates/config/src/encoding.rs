@@ -1,28 +1,28 @@
-//! Bytes as editors save them, to text.
+//! Reads the configuration file and decodes it to text.
 
 use crate::limits;
 
-/// A file's text.
+/// The decoded contents of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Text {
     pub text: String,
-    /// It is in one of the old encodings with a byte for a letter: which one, nobody can say.
+    /// The file is not Unicode and was assumed to be Windows-1252.
     pub old: bool,
 }
 
-/// Reads UTF-8, UTF-16 with or without its mark, and the old encodings of Western Europe.
+/// Decodes UTF-8, UTF-16 with or without a byte-order mark, and Windows-1252.
 ///
 /// # Errors
-/// What the file is instead.
+/// Returns the reason if `bytes` is not text in one of these encodings.
 pub fn decode(bytes: &[u8]) -> Result<Text, String> {
     let wide = |start: usize, unit: fn([u8; 2]) -> u16| {
         let units = bytes[start..].chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
         let text = char::decode_utf16(units).collect::<Result<String, _>>();
         text.map(|text| Text { text, old: false })
-            .map_err(|_| "it begins as UTF-16, and is not: save it as UTF-8".into())
+            .map_err(|_| "the file is invalid UTF-16; save it as UTF-8".into())
     };
     match bytes {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => return Err("it is in UTF-32: save it as UTF-8".into()),
+        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => return Err("the file is encoded in UTF-32; save it as UTF-8".into()),
         [0xff, 0xfe, ..] => return wide(2, u16::from_le_bytes),
         [0xfe, 0xff, ..] => return wide(2, u16::from_be_bytes),
         [first, 0, second, 0, ..] if *first != 0 && *second != 0 => return wide(0, u16::from_le_bytes),
@@ -31,7 +31,7 @@ pub fn decode(bytes: &[u8]) -> Result<Text, String> {
     }
     if let Some(zero) = bytes.iter().position(|byte| *byte == 0) {
         let line = 1 + bytes[..zero].iter().filter(|byte| **byte == b'\n').count();
-        return Err(format!("it is no text: line {line} has a byte that is zero"));
+        return Err(format!("not a text file: line {line} contains a NUL byte"));
     }
     match std::str::from_utf8(bytes) {
         Ok(text) => Ok(Text { text: text.to_owned(), old: false }),
@@ -39,7 +39,7 @@ pub fn decode(bytes: &[u8]) -> Result<Text, String> {
     }
 }
 
-/// Windows-1252, which is Latin-1 but for these.
+/// Decodes one byte of Windows-1252, which differs from Latin-1 only in 0x80 to 0x9f.
 fn western(byte: u8) -> char {
     const HIGH: [char; 32] = [
         '€', '\u{81}', '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', '\u{8d}', 'Ž', '\u{8f}', '\u{90}', '‘',
@@ -51,20 +51,20 @@ fn western(byte: u8) -> char {
     }
 }
 
-/// Reads at most as much as is allowed; a pipe or a device may have no end, or nobody who writes to it.
+/// Reads a file up to the size limit, without hanging on an endless device or a FIFO that has no writer.
 ///
 /// # Errors
-/// If the file cannot be read, or is larger.
+/// Fails if the file cannot be read or exceeds the limit.
 pub fn read(path: &std::path::Path) -> std::io::Result<Vec<u8>> {
     use rustix::fs::{Mode, OFlags, fcntl_setfl, open};
     use std::io::Read;
     let file = open(path, OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty())?;
-    fcntl_setfl(&file, OFlags::empty())?; // who does write may take the time that it takes
+    fcntl_setfl(&file, OFlags::empty())?; // Block if a FIFO does have a writer.
     let mut bytes = Vec::new();
     let most = limits::FILE as u64;
     std::fs::File::from(file).take(most + 1).read_to_end(&mut bytes)?;
     if bytes.len() > limits::FILE {
-        let message = format!("it is larger than {} KiB, and no configuration is", most >> 10);
+        let message = format!("the file is larger than the limit of {} KiB", most >> 10);
         return Err(std::io::Error::new(std::io::ErrorKind::FileTooLarge, message));
     }
     Ok(bytes)

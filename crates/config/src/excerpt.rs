@@ -1,17 +1,17 @@
-//! The lines that a mistake is shown with: few of a long file, and little of a long line, in a time that does not grow with either.
+//! Source excerpts for diagnostics. Their size and rendering time are independent of file and line length.
 
 use crate::characters::is_unseen;
 use miette::{MietteError, MietteSpanContents, SourceCode, SourceSpan, SpanContents};
 
-/// Bytes before and after a mistake.
+/// Maximum number of bytes shown before and after an error.
 const ROOM: usize = 400;
 
-/// A file, as a terminal can show it: whatever would steer it is a question mark.
+/// Source text in which control and invisible characters are replaced with question marks.
 #[derive(Clone, Debug)]
 pub struct Excerpt {
     name: String,
     text: String,
-    /// Where lines begin.
+    /// The byte offset of each line.
     lines: Vec<usize>,
 }
 
@@ -37,14 +37,14 @@ impl Excerpt {
         &self.name
     }
 
-    /// A span that is in the text, and short.
+    /// Clamps `span` to the text and to the maximum excerpt length.
     pub fn clip(&self, span: SourceSpan) -> SourceSpan {
         let start = self.text.floor_char_boundary(span.offset());
         let end = self.text.floor_char_boundary((start + span.len().min(ROOM)).min(self.text.len()));
         (start..end).into()
     }
 
-    /// The number of the line with this place, from 0.
+    /// Returns the zero-based number of the line that contains offset `at`.
     fn line(&self, at: usize) -> usize {
         self.lines.partition_point(|start| *start <= at).saturating_sub(1)
     }
@@ -66,7 +66,7 @@ impl SourceCode for Excerpt {
         let found = window.read_span(&(start - from, span.len()).into(), before, after)?;
         let (inner, line) = (found.span().offset() + from, found.line() + self.line(from));
         let data = &self.text.as_bytes()[inner..inner + found.data().len()];
-        // Only the first line may have lost its beginning.
+        // Only the first line can be truncated at its start.
         let cut = if line == self.line(from) && before == 0 { from - self.lines[self.line(from)] } else { 0 };
         let place = (inner, data.len()).into();
         let contents = MietteSpanContents::new_named(

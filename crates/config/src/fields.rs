@@ -1,4 +1,4 @@
-//! Reading one KDL node: its arguments and properties, each taken once, what is left over reported.
+//! Typed access to the arguments and properties of a KDL node.
 
 use crate::characters::shown;
 use crate::problem::{Problem, suggest};
@@ -7,14 +7,14 @@ use crate::tree::{Entry, Node, Value};
 use miette::SourceSpan;
 use std::time::Duration;
 
-/// A value and where it stands.
+/// A value with its location in the source.
 #[derive(Clone, Debug)]
 pub struct Spanned<T> {
     pub value: T,
     pub span: SourceSpan,
 }
 
-/// The span of the node's name: what a mistake about the node as a whole points at.
+/// Returns the span of the node's name, which errors about the whole node point at.
 pub fn name_span(node: &Node) -> SourceSpan {
     node.name().span()
 }
@@ -23,7 +23,7 @@ pub fn complain(problems: &mut Vec<Problem>, span: SourceSpan, message: impl Int
     problems.push(Problem { span, message: line(&message.into()), help: line(&help.into()) });
 }
 
-/// What users wrote is repeated as far as it can be read.
+/// Shortens and escapes a message that quotes user input, so that it prints as one line.
 pub fn line(text: &str) -> String {
     const MOST: usize = 600;
     if text.len() <= MOST {
@@ -57,69 +57,70 @@ fn text(entry: &Entry, what: &str, problems: &mut Vec<Problem>) -> Option<Spanne
     Some(Spanned { value: text.to_owned(), span: entry.span() })
 }
 
-/// The arguments of `node`, all strings, at least `least` and at most `most`.
+/// Returns the string arguments of `node`, and reports an error unless their number is within `count`.
 pub fn arguments(
     node: &Node,
-    (least, most): (usize, usize),
+    count: std::ops::RangeInclusive<usize>,
     what: &str,
     problems: &mut Vec<Problem>,
 ) -> Vec<Spanned<String>> {
     let entries: Vec<&Entry> = node.entries().iter().filter(|entry| entry.name().is_none()).collect();
     let name = node.name().value();
+    let (least, most) = count.into_inner();
     if entries.len() < least {
         complain(
             problems,
             name_span(node),
-            format!("`{name}` needs {what}"),
+            format!("`{name}` requires {what}"),
             format!("for example: {}", example(name)),
         );
     }
     if let Some(extra) = entries.get(most) {
-        let message = format!("`{name}` takes {what} and nothing more");
-        let help = if REPEATED.contains(&name) { "a line for each, or remove this" } else { "remove this" };
+        let message = format!("unexpected argument: `{name}` takes {what}");
+        let help = if REPEATED.contains(&name) { "use one line per value, or remove this" } else { "remove this" };
         complain(problems, extra.span(), message, help);
     }
     let found = entries.iter().take(most).filter_map(|entry| text(entry, what, problems));
     if LISTS.contains(&name) { found.flat_map(split).collect() } else { found.collect() }
 }
 
-/// Nodes that there may be several of, with one value each.
+/// Keywords that take one value and can be repeated.
 const REPEATED: [&str; 3] = ["unit", "standby-unit", "link"];
-/// Nodes that take names of nodes, as many as there are.
+/// Keywords that take a list of node names.
 const LISTS: [&str; 6] = ["candidates", "voters", "lost", "back", "votes", "asynchronous"];
 
-/// `"alpha, beta"` are two names: none has a comma or a blank.
+/// Splits `"alpha, beta"` into two names. Node names never contain commas or spaces.
 fn split(names: Spanned<String>) -> Vec<Spanned<String>> {
     let parts = names.value.split([',', ';', ' ', '\t']).filter(|part| !part.is_empty());
     let all: Vec<_> = parts.map(|part| Spanned { value: part.to_owned(), span: names.span }).collect();
     if all.is_empty() { vec![names] } else { all }
 }
 
-/// Refuses children where there are none.
+/// Reports an error if `node` has children.
 pub fn no_children(node: &Node, problems: &mut Vec<Problem>) {
     if node.iter_children().next().is_some() {
         let name = node.name().value();
         complain(
             problems,
             name_span(node),
-            format!("`{name}` has no children"),
-            "remove the braces and what is in them",
+            format!("`{name}` does not take a block"),
+            "remove the braces and their contents",
         );
     }
 }
 
-/// The string property `key`.
+/// Returns the property `key` as a string.
 pub fn property(node: &Node, key: &str, problems: &mut Vec<Problem>) -> Option<Spanned<String>> {
     text(node.entry(key)?, &format!("`{key}`"), problems)
 }
 
-/// The property `key` as a span of time.
+/// Returns the property `key` as a duration.
 pub fn span_property(node: &Node, key: &str, problems: &mut Vec<Problem>) -> Option<Spanned<Duration>> {
     let entry = node.entry(key)?;
     span_entry(entry, &format!("`{key}`"), problems)
 }
 
-/// The property `key` as an integer.
+/// Returns the property `key` as an integer.
 pub fn integer_property(node: &Node, key: &str, problems: &mut Vec<Problem>) -> Option<Spanned<i128>> {
     let entry = node.entry(key)?;
     let value = entry.value().as_integer();
@@ -135,7 +136,7 @@ pub fn integer_property(node: &Node, key: &str, problems: &mut Vec<Problem>) -> 
     value.map(|value| Spanned { value, span: entry.span() })
 }
 
-/// The only argument of `node` as an integer.
+/// Returns the only argument of `node` as an integer.
 pub fn number_argument(node: &Node, problems: &mut Vec<Problem>) -> Option<Spanned<i128>> {
     let name = node.name().value();
     no_children(node, problems);
@@ -145,41 +146,41 @@ pub fn number_argument(node: &Node, problems: &mut Vec<Problem>) -> Option<Spann
         entries.next().and_then(|entry| Some(Spanned { value: entry.value().as_integer()?, span: entry.span() }));
     if number.is_none() || entries.next().is_some() {
         let help = format!("for example: {}", example(name));
-        complain(problems, name_span(node), format!("`{name}` needs one integer"), help);
+        complain(problems, name_span(node), format!("`{name}` requires one integer"), help);
         return None;
     }
     number
 }
 
-/// The only argument of `node` as a span of time.
+/// Returns the only argument of `node` as a duration.
 pub fn span_argument(node: &Node, problems: &mut Vec<Problem>) -> Option<Spanned<Duration>> {
     let name = node.name().value();
     no_children(node, problems);
     only_properties(node, &[], problems);
     let Some(entry) = node.entries().iter().find(|entry| entry.name().is_none()) else {
         let help = format!("for example: {}", example(name));
-        complain(problems, name_span(node), format!("`{name}` needs a span of time"), help);
+        complain(problems, name_span(node), format!("`{name}` requires a duration"), help);
         return None;
     };
     span_entry(entry, &format!("`{name}`"), problems)
 }
 
 fn span_entry(entry: &Entry, what: &str, problems: &mut Vec<Problem>) -> Option<Spanned<Duration>> {
-    let help = "a number and a unit in quotes: \"500ms\", \"2s\", \"1min\"";
+    let help = "use a number and a unit in quotes: \"500ms\", \"1.5s\", \"1min\"";
     if let Some(number) = entry.value().as_integer() {
-        let help = format!("say which unit: \"{number}s\" or \"{number}ms\"");
-        complain(problems, entry.span(), format!("{what} is a span of time without a unit"), help);
+        let help = format!("add a unit: \"{number}s\" or \"{number}ms\"");
+        complain(problems, entry.span(), format!("{what} is a duration without a unit"), help);
         return None;
     }
     let found = match entry.value() {
         Value::String(text) | Value::Float(text) => span(text),
         _ => Err(help.to_owned()),
     };
-    let found = found.map_err(|help| complain(problems, entry.span(), format!("{what} is not a span of time"), help));
+    let found = found.map_err(|help| complain(problems, entry.span(), format!("{what} is not a valid duration"), help));
     found.ok().map(|value| Spanned { value, span: entry.span() })
 }
 
-/// Reports every property of `node` that is not in `known`, and every one given twice.
+/// Reports unknown and duplicate properties of `node`.
 pub fn only_properties(node: &Node, known: &[&str], problems: &mut Vec<Problem>) {
     let mut seen = Vec::new();
     for entry in node.entries() {
@@ -212,7 +213,7 @@ pub fn example(node: &str) -> &'static str {
         "probe" => "probe \"http\" \"http://127.0.0.1/health\"",
         "fence" => "fence \"agent\" \"fence_ipmilan\" { option \"ip\" \"203.0.113.5\"; secret \"password\" \"ipmi\"; }",
         "option" => "option \"ip\" \"203.0.113.5\"",
-        "secret" => "secret \"password\" \"NAME OF A CREDENTIAL\"",
+        "secret" => "secret \"password\" \"CREDENTIAL_NAME\"",
         "follows" | "apart" => "follows \"database\"",
         "priority" => "priority 10",
         "moves-per-hour" => "moves-per-hour 10",

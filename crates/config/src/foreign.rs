@@ -1,19 +1,19 @@
-//! A file in another language, or no configuration at all: one sentence says so, in place of a mistake for each of its lines.
+//! Recognises files in other formats, so that they get one error instead of one per line.
 
 use crate::characters::{is_blank, is_newline, is_unseen};
 use crate::problem::Problem;
 use crate::schema::is_top;
 use crate::tree::Tree;
 
-/// Only so many lines are looked at.
+/// The number of lines that are examined.
 const LINES: usize = 60;
-const EXAMPLE: &str = "a configuration of hotspare is in KDL, and its lines look like this: node \"alpha\" key=\"...\" { link \"192.0.2.1\"; }";
+const EXAMPLE: &str = "hotspare is configured in KDL, for example: node \"alpha\" key=\"...\" { link \"192.0.2.1\"; }";
 
-/// What `text` is, if it is no configuration. Asked only about files with mistakes.
+/// Returns an error if `text` is not a hotspare configuration at all. Only called for files with errors.
 pub fn what(text: &str, tree: &Tree) -> Option<Problem> {
     if let Some(at) = text.find('\u{1b}') {
-        let message = "this was copied from a terminal, with the codes of its colours".into();
-        let help = "copy it without them: cat instead of a program that colours, or sed 's/\\x1b\\[[0-9;]*m//g'".into();
+        let message = "the file contains terminal colour codes".into();
+        let help = "remove them with: sed 's/\\x1b\\[[0-9;]*m//g'".into();
         return Some(Problem { span: (at, 1).into(), message, help });
     }
     let found = language(text, |at| tree.comments.iter().take(LINES * 2).any(|comment| comment.contains(&at)));
@@ -21,16 +21,16 @@ pub fn what(text: &str, tree: &Tree) -> Option<Problem> {
         return found;
     }
     let first = tree.nodes.first()?.name();
-    let message = format!("no line of this file belongs to a configuration: this one begins with `{}`", first.value());
+    let message = format!("this is not a hotspare configuration: it starts with `{}` and has no known keyword", first.value());
     Some(Problem { span: first.span(), message: crate::fields::line(&message), help: EXAMPLE.into() })
 }
 
-/// An empty file, or one with comments only.
+/// Returns the error for a file that is empty or contains only comments.
 pub fn nothing() -> Problem {
-    Problem { span: (0, 0).into(), message: "there is nothing in this file".into(), help: EXAMPLE.into() }
+    Problem { span: (0, 0).into(), message: "the configuration is empty".into(), help: EXAMPLE.into() }
 }
 
-/// The language, and where it can be seen first.
+/// Identifies the format and the first line that reveals it.
 fn language(text: &str, is_comment: impl Fn(usize) -> bool) -> Option<Problem> {
     let mut at = 0;
     let mut lines = Vec::new();
@@ -59,14 +59,14 @@ fn of_first_line(line: &str, second: &str) -> Option<&'static str> {
     let (json, list) = (line.starts_with('{'), line.starts_with('['));
     match () {
         () if (json || list) && inside.starts_with(['"', '}', '{', '[']) => Some("JSON"),
-        () if json && line.starts_with("{\\rtf") => Some("a document of a word processor (RTF)"),
-        () if json => Some("a Nix expression, or something else in braces (on NixOS the module writes this file)"),
+        () if json && line.starts_with("{\\rtf") => Some("an RTF document"),
+        () if json => Some("a Nix expression or similar (on NixOS, the module generates this file)"),
         () if begins(&["#!"]) => Some("a script"),
         () if begins(&["<!DOCTYPE html", "<!doctype html", "<html", "<HTML"]) => Some("a web page (HTML)"),
         () if begins(&["<?xml", "<"]) && !begins(&["<!--", "<<<"]) => Some("XML"),
         () if begins(&["---", "%YAML"]) && !begins(&["-----", "--- "]) => Some("YAML"),
         () if begins(&["-----BEGIN"]) => Some("a key or a certificate (PEM)"),
-        () if begins(&["diff ", "--- ", "@@ "]) => Some("a patch, the difference of two files"),
+        () if begins(&["diff ", "--- ", "@@ "]) => Some("a patch"),
         () if is_log(line) => Some("a log file"),
         () => None,
     }
@@ -81,26 +81,26 @@ fn of_line(line: &str) -> Option<&'static str> {
         _ if after.is_some_and(|after| after.is_empty() || after.starts_with([';', '#'])) => {
             Some("an INI or TOML file (it has sections in brackets)")
         }
-        "vrrp_instance" | "vrrp_script" | "virtual_server" | "global_defs" => Some("a configuration of keepalived"),
-        "totem" | "nodelist" | "quorum" if line.ends_with('{') => Some("a configuration of corosync"),
-        "primitive" | "ms" | "colocation" => Some("a configuration of Pacemaker (crm)"),
+        "vrrp_instance" | "vrrp_script" | "virtual_server" | "global_defs" => Some("a keepalived configuration"),
+        "totem" | "nodelist" | "quorum" if line.ends_with('{') => Some("a Corosync configuration"),
+        "primitive" | "ms" | "colocation" => Some("a Pacemaker (crm) configuration"),
         "<<<<<<<" | ">>>>>>>" | "=======" => {
-            Some("two versions of a file that git could not merge (<<<<<<<, =======, >>>>>>>)")
+            Some("an unresolved git merge conflict (<<<<<<<, =======, >>>>>>>)")
         }
         _ if line.contains("&quot;") && !line.contains('"') => {
-            Some("the source of a web page (&quot; stands for a quote there)")
+            Some("HTML source (quotes are written as &quot;)")
         }
-        _ if line.starts_with("> ") => Some("a quotation from a mail (its lines begin with >)"),
+        _ if line.starts_with("> ") => Some("a quoted email (lines begin with >)"),
         _ if line.starts_with('+') => Some("a patch (its lines begin with + or -)"),
-        _ if line.starts_with("$ ") => Some("a copy of a terminal (a line begins with its prompt)"),
+        _ if line.starts_with("$ ") => Some("a terminal transcript (a line begins with a shell prompt)"),
         _ if line.len() > word.len() && is_number(word.trim_end_matches([':', '.', '|'])) => {
-            Some("a listing with the number of each line")
+            Some("a listing with line numbers")
         }
-        _ if line.starts_with("```") => Some("a piece of a Markdown page (the lines with ``` do not belong here)"),
+        _ if line.starts_with("```") => Some("Markdown (it contains ``` fences)"),
         _ if word == "-" && line.len() > 1 => Some("YAML (a line begins with a dash)"),
         _ if line.strip_suffix(':').is_some_and(key) => Some("YAML (a line ends with a colon)"),
         _ if line.starts_with("services.") || line.ends_with("= {") => {
-            Some("a Nix expression (on NixOS the module writes this file)")
+            Some("a Nix expression (on NixOS, the module generates this file)")
         }
         _ => None,
     }
@@ -110,7 +110,7 @@ fn is_number(word: &str) -> bool {
     !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// A date or a time at the beginning, as syslog, ISO 8601 and the kernel write them.
+/// Whether `line` starts with a syslog, ISO 8601 or kernel timestamp.
 fn is_log(line: &str) -> bool {
     let shape: String = line.chars().take(16).map(|c| if c.is_ascii_digit() { '0' } else { c }).collect();
     let month = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];

@@ -1,9 +1,9 @@
-//! The words of the file, and how else they are written.
+//! The configuration's keywords and their accepted spellings.
 
 use crate::characters::plain;
 
-/// Names of nodes and properties.
-const ALL: [&str; 57] = [
+/// All KDL node and property names.
+const ALL: &[&str] = &[
     "abandon",
     "address",
     "apart",
@@ -63,7 +63,7 @@ const ALL: [&str; 57] = [
     "votes",
 ];
 
-/// Nodes with a fixed number of arguments: what follows them without `=` can only be a property.
+/// Keywords with a fixed number of arguments, and their properties. For these, a missing `=` is unambiguous.
 const PROPERTIES: [(&str, &[&str]); 7] = [
     ("address", &["interface", "node"]),
     ("backing", &["node", "metadata"]),
@@ -74,7 +74,7 @@ const PROPERTIES: [(&str, &[&str]); 7] = [
     ("forced", &["count", "reason"]),
 ];
 
-/// The keyword that `word` is but for capitals, dashes and underscores.
+/// Returns the keyword that matches `word`, ignoring case, dashes and underscores.
 pub fn canonical(word: &str) -> Option<&'static str> {
     let first = plain(word.chars().next()?).to_ascii_lowercase();
     let mut known = ALL.iter().filter(|known| known.starts_with(first));
@@ -87,7 +87,7 @@ pub fn canonical(word: &str) -> Option<&'static str> {
     known.find(same).copied()
 }
 
-/// Whether a node of this name has a property `key`, and no argument that could be called so.
+/// Whether `key` can only be a property of `node`, and never an argument.
 pub fn takes(node: &str, key: &str) -> bool {
     PROPERTIES.iter().any(|(name, keys)| *name == node && keys.contains(&key))
 }

@@ -1,11 +1,9 @@
-//! The configuration file: KDL v2 text in, a checked [`Config`] or *all* its mistakes out.
+//! Parses and validates the cluster configuration, returning a [`Config`] or every error in the file.
 //!
 //! ```text
-//!  bytes --encoding--> text --tree--> nodes --schema--> raw values --rules--> Config
-//!                               \______________\___________________/
-//!                     every mistake: span, what is wrong, what would be right
+//! bytes --encoding--> text --syntax--> KDL document --schema--> raw values --rules--> Config
 //! ```
-//! Parsing takes a `&str`; only [`load`] touches a file.
+//! Each stage reports errors with a location, a cause and a suggested fix.
 #![forbid(unsafe_code)]
 
 mod addresses;
@@ -46,45 +44,45 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Where every program looks for the file.
+/// The default path of the configuration.
 pub const PATH: &str = "/etc/hotspare/cluster.kdl";
-/// UDP port of the heartbeat; the arbiter listens on the next one, the lease client on the one after.
+/// The default heartbeat UDP port. The arbiter uses the next port, and the lease client the one after that.
 pub const PORT_DEFAULT: u16 = 7400;
 
-/// A gate that has not said for so long that it lives is killed, and its proof given by another process.
+/// The gate's watchdog timeout. When it expires, the gate is killed and another process verifies that the role stopped.
 pub const GATE_WATCHDOG: Duration = Duration::from_secs(10);
-/// The same for the daemons that decide; their units are in units/system.
+/// The watchdog timeout of the arbiter and the lease client, as set in units/system.
 pub const DAEMON_WATCHDOG: Duration = Duration::from_secs(5);
 
-/// A configuration without mistakes.
+/// A validated cluster configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     pub cluster: String,
     pub port: u16,
     pub nodes: Vec<Node>,
-    /// Names of the nodes that vote: without those that are lost.
+    /// The names of the voters, excluding nodes that were declared lost.
     pub voters: Vec<String>,
-    /// An operator has gone on without a majority.
+    /// Set if an operator forced the cluster to continue without a quorum.
     pub forced: Option<Forced>,
     pub groups: Vec<Group>,
     pub heartbeat: HeartbeatTimes,
-    /// A disk that all nodes see, and write their heartbeats to as well.
+    /// A shared disk that serves as an additional heartbeat path.
     pub disk: Option<PathBuf>,
-    /// A digest of the text, to compare nodes by.
+    /// A hash of the source text, used to detect differences between nodes.
     pub digest: u64,
 }
 
-/// What an operator said when a majority was gone for good (`hotspare force`).
+/// The quorum override that `hotspare force` records after the permanent loss of a majority.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Forced {
-    /// How often this has happened to the cluster.
+    /// The number of overrides in the cluster's history.
     pub count: u32,
     pub reason: String,
-    /// Nodes that were gone: nobody counted their votes, listened to them or let them lead.
+    /// Nodes declared lost. They cannot vote or become primary, and their messages are ignored.
     pub lost: Vec<String>,
-    /// Those of them that have been made anew: they may lead, and learn what a voter has to know.
+    /// Lost nodes that were rebuilt. They are eligible again and are catching up on voter state.
     pub back: Vec<String>,
-    /// Those of them that vote again.
+    /// Rebuilt nodes that vote again.
     pub votes: Vec<String>,
 }
 
@@ -95,61 +93,61 @@ impl Forced {
     }
 }
 
-/// A machine of the cluster.
+/// A cluster member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
     pub name: String,
     pub id: NodeId,
     pub key: [u8; 32],
-    /// Its addresses, one for each network it shares with the others.
+    /// One address for each network that it shares with its peers.
     pub links: Vec<IpAddr>,
-    /// How others switch it off.
+    /// The methods that peers use to fence it.
     pub fences: Vec<Fence>,
-    /// How many groups it may lead at a time; `None`: any number.
+    /// The maximum number of groups for which it is primary at once. `None` means unlimited.
     pub room: Option<usize>,
 }
 
-/// A way to switch a node off.
+/// A method of fencing a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fence {
     pub kind: FenceKind,
-    /// All of a level must succeed; if they do not, the next one is tried.
+    /// All methods of a level must succeed. Otherwise, the next level is tried.
     pub level: u8,
-    /// For each thing that it is asked to do.
+    /// The timeout for each action.
     pub timeout: Duration,
-    /// What an agent is told, by the names that its metadata has for it.
+    /// The fence agent's parameters.
     pub options: BTreeMap<String, String>,
-    /// The same, with the names of systemd credentials that have the values.
+    /// Secret parameters, mapped to the systemd credentials that hold their values.
     pub secrets: BTreeMap<String, String>,
 }
 
-/// What is run.
+/// The mechanism of a fence method.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FenceKind {
-    /// A fence agent of the ClusterLabs kind, on the PATH or in full.
+    /// A ClusterLabs fence agent, given by name or absolute path.
     Agent(String),
-    /// A program, its arguments, and then what it is to do.
+    /// A program and its arguments. The action is appended as the last argument.
     Run(Vec<String>),
-    /// Nothing: an order on the disk of the heartbeats, which the node obeys.
+    /// A poison pill on the heartbeat disk, which makes the node reset itself.
     Pill,
 }
 
-/// What is known of a node that was to be off, the strongest first.
+/// Evidence that a node was fenced, strongest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Proof {
-    /// Asked afterwards, every device of a level said that there is no power.
+    /// Every device of a level reported afterwards that the power is off.
     PowerOff,
-    /// The node has obeyed an order to reset itself, and says so from its next boot.
+    /// The node reset itself on a poison pill and confirmed this after rebooting.
     Reset,
-    /// Somebody says that he has seen it.
+    /// An operator confirmed that the node is off.
     Human,
 }
 
 impl Proof {
-    /// All there are.
+    /// Every kind of proof.
     pub const ALL: [Proof; 3] = [Proof::PowerOff, Proof::Reset, Proof::Human];
 
-    /// As the file and the journal have it.
+    /// Returns the name used in the configuration and the journal.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -165,43 +163,43 @@ impl Proof {
     }
 }
 
-/// What moves as one.
+/// A set of units, addresses and storage that fails over together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
     pub name: String,
     pub id: GroupId,
-    /// Names of the nodes that may lead it, in order of preference.
+    /// The nodes that can become primary, in order of preference.
     pub candidates: Vec<String>,
-    /// The one number: the longest a power cut may cost, without the start of the service itself.
+    /// The longest outage that a power failure may cause, excluding the service's own start-up time.
     pub outage_budget: Duration,
     pub timetable: Timetable,
     pub failback: bool,
-    /// A machine with a bad grade is not ready, and hands over if it leads.
+    /// Whether an unhealthy node is ineligible and gives up the primary role.
     pub health_moves: bool,
     pub boot_grace: Duration,
     pub hold_down: Duration,
-    /// How often a node takes the role within an hour without being asked; 0: no limit.
+    /// The maximum number of automatic takeovers per node and hour. Zero means unlimited.
     pub moves_per_hour: usize,
     pub addresses: Vec<Address>,
     /// The user's units that run on the primary, started in this order and stopped in reverse.
     pub units: Vec<String>,
-    /// What is asked of the service, to find out whether it does its work.
+    /// Health checks of the service.
     pub probes: Vec<Probe>,
-    /// What is asked on every candidate, to find out whether it reaches its clients; one that answers is enough.
+    /// Connectivity checks that run on every candidate. One success is sufficient.
     pub uplinks: Vec<Probe>,
     /// The user's units that run on the standby.
     pub standby_units: Vec<String>,
-    /// What the primary has, and the others have a copy of.
+    /// The replicated volumes.
     pub volumes: Vec<Volume>,
-    /// What ends a lease early; anything, if nothing is said.
+    /// The fencing proofs that end a lease early. Defaults to all.
     pub proofs: Vec<Proof>,
     /// Disks that all candidates see, and that only the primary may write to.
     pub shared: Vec<SharedDisk>,
-    /// The group that it runs beside.
+    /// The group that this one is colocated with.
     pub follows: Option<String>,
-    /// The groups that it keeps away from; if none is named, all.
+    /// Groups that should run on other nodes. An empty list means all groups.
     pub apart: Option<Vec<String>>,
-    /// Who goes first where there is no room for all.
+    /// Groups with a higher priority are placed first when capacity is short.
     pub priority: i32,
 }
 
@@ -213,67 +211,68 @@ pub struct SharedDisk {
     pub mount: Option<Mount>,
 }
 
-/// A block device with a copy on each candidate.
+/// A block device with a replica on each candidate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Volume {
     pub name: String,
-    /// Names it on disk and on the wire.
+    /// Identifies the volume on disk and on the wire.
     pub id: u64,
-    /// The TCP port on which copies speak to each other.
+    /// The TCP port for replication.
     pub port: u16,
-    /// Where the copy of each candidate is.
+    /// The backing storage of each candidate's replica.
     pub backings: BTreeMap<String, Place>,
-    /// How its user gets at it.
+    /// The interface through which applications access the volume.
     pub frontend: Frontend,
     /// The file system on it.
     pub mount: Option<Mount>,
-    /// What an operator has given up (`hotspare force --volume`).
+    /// Data loss that an operator accepted with `hotspare force --volume`.
     pub abandon: Option<Abandon>,
-    /// Copies that nobody waits for.
+    /// Replicas that writes do not wait for.
     pub asynchronous: Asynchronous,
 }
 
-/// Where a copy is.
+/// The backing storage of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     /// A block device or a file.
     pub path: PathBuf,
-    /// The file with its metadata, if that is not at the end of the other.
+    /// An external metadata file. By default, metadata is stored at the end of the backing device.
     pub metadata: Option<PathBuf>,
 }
 
-/// Copies that are behind, and how far they may be.
+/// The asynchronous replicas of a volume and their lag limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Asynchronous {
-    /// On these nodes; none, mostly.
+    /// The nodes whose replicas are asynchronous. Usually empty.
     pub nodes: Vec<String>,
-    /// What was written so long ago and is not there leaves the copy behind.
+    /// A replica that lags by more than this time is disconnected and resynced later.
     pub lag: Duration,
-    /// So do more bytes than these; they are kept in memory.
+    /// The same limit in bytes. The backlog is held in memory.
     pub lag_bytes: u64,
 }
 
 impl Volume {
-    /// The unit that has it ready while the role is here.
+    /// Returns the unit that provides the volume on the primary.
     #[must_use]
     pub fn unit(&self) -> String {
         format!("hotspare-volume@{}.service", self.name)
     }
 }
 
-/// No copy that counts is left, and an operator takes one that does not: what it lacks is lost, and all others are made anew.
+/// An operator's decision to promote an out-of-date replica because no in-sync replica is left. The writes that it
+/// missed are lost, and all other replicas are fully resynced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Abandon {
-    /// The data that is given up. Once there is another generation, this says nothing any more.
+    /// The abandoned data generation. The decision has no effect once a new generation exists.
     pub generation: u64,
-    /// Whose copy is the beginning of the next one.
+    /// The node whose replica starts the next generation.
     pub to: String,
 }
 
-/// How the user of a volume gets at it.
+/// The interface through which applications access a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Frontend {
-    /// A block device: ublk's where the kernel can all that is needed, NBD's otherwise.
+    /// A block device: ublk if the kernel has the required features, otherwise NBD.
     Device,
     /// A block device of the kernel's ublk driver.
     Ublk,
@@ -283,46 +282,46 @@ pub enum Frontend {
     Socket,
 }
 
-/// A question to the service, asked again and again on the primary.
+/// A periodic check of the service or of an uplink.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Probe {
     pub kind: ProbeKind,
     pub interval: Duration,
-    /// An answer that takes longer is bad.
+    /// A check that takes longer fails.
     pub timeout: Duration,
-    /// So many good answers in a row make it good.
+    /// The number of consecutive successes that make the probe healthy.
     pub rise: u32,
-    /// So many bad answers in a row make it bad.
+    /// The number of consecutive failures that make the probe unhealthy.
     pub fall: u32,
-    /// Who runs a program; `None`: a user made for it.
+    /// The user that runs an `exec` probe. `None` selects a dynamic user.
     pub user: Option<String>,
 }
 
-/// What is asked.
+/// The protocol and target of a probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProbeKind {
-    /// Send an ICMP echo request to this.
+    /// Sends an ICMP echo request.
     Ping(IpAddr),
-    /// GET this; good from 200 to 399.
+    /// Sends a GET request and expects a status from 200 to 399.
     Http(String),
-    /// Connect to this.
+    /// Opens a TCP connection.
     Tcp(SocketAddr),
-    /// Run this program with these arguments; good if it exits with 0.
+    /// Runs a command and expects exit status 0.
     Exec(Vec<String>),
 }
 
-/// An address that the primary has.
+/// A floating IP address, assigned to the primary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
     pub net: IpNetwork,
-    /// On every node that has no other one for it.
+    /// The default interface.
     pub interface: String,
-    /// By the names of nodes.
+    /// Interface overrides by node name.
     pub interfaces: BTreeMap<String, String>,
 }
 
 impl Address {
-    /// The interface that gets it on `node`.
+    /// Returns the interface that carries the address on `node`.
     #[must_use]
     pub fn interface_on(&self, node: &str) -> &str {
         self.interfaces.get(node).unwrap_or(&self.interface)
@@ -330,13 +329,13 @@ impl Address {
 }
 
 impl Group {
-    /// How much later than one node another may notice that the uplinks are gone: each asks at its own moments.
+    /// Returns the maximum time between two nodes detecting the same uplink failure. Their checks are not synchronised.
     #[must_use]
     pub fn uplink_lag(&self) -> Duration {
         self.uplinks.iter().map(|uplink| uplink.interval + uplink.timeout).max().unwrap_or_default()
     }
 
-    /// The group as `node` has it, whose interfaces may have names of their own.
+    /// Returns the group with the interface overrides of `node` applied.
     #[must_use]
     pub fn on(&self, node: &str) -> Group {
         let mut group = self.clone();
@@ -356,38 +355,38 @@ impl Group {
         }
     }
 
-    /// The path units by which process 1 starts and stops the role here (docs/design.md); a lock has none.
+    /// Returns the path units through which systemd starts and stops the role. A lock has none.
     #[must_use]
     pub fn path_units(&self) -> Vec<String> {
         let stems = ["cluster-take", "cluster-yield"].iter().filter(|_| !self.is_lock());
         stems.map(|stem| self.unit_name(stem, "path")).collect()
     }
 
-    /// The unit that asks the `n`th probe, counted from 0.
+    /// Returns the unit that runs probe `n` (zero-based).
     #[must_use]
     pub fn probe_unit(&self, n: usize) -> String {
         self.unit_name(&format!("cluster-probe-{}", n + 1), "service")
     }
 
-    /// The unit that asks the `n`th of what tells whether this node reaches its clients, counted from 0.
+    /// Returns the unit that runs uplink check `n` (zero-based).
     #[must_use]
     pub fn uplink_unit(&self, n: usize) -> String {
         self.unit_name(&format!("cluster-uplink-{}", n + 1), "service")
     }
 
-    /// The unit that has the `n`th shared disk reserved while the role is here, counted from 0.
+    /// Returns the unit that holds the reservation of shared disk `n` (zero-based) on the primary.
     #[must_use]
     pub fn disk_unit(&self, n: usize) -> String {
         self.unit_name(&format!("cluster-disk-{}", n + 1), "service")
     }
 
-    /// The unit that is active on a node that stands by once the `n`th shared disk could be claimed there, counted from 0.
+    /// Returns the unit that becomes active on a standby once shared disk `n` (zero-based) could be reserved there.
     #[must_use]
     pub fn disk_free_unit(&self, n: usize) -> String {
         self.unit_name(&format!("cluster-disk-free-{}", n + 1), "service")
     }
 
-    /// The units of the volumes, the disks, and what is mounted from them, in the order in which they start.
+    /// Returns the volume, disk and mount units in start order.
     #[must_use]
     pub fn storage_units(&self) -> Vec<String> {
         let volumes = self.volumes.iter();
@@ -397,7 +396,7 @@ impl Group {
         volumes.chain(disks).flatten().collect()
     }
 
-    /// A group that runs nothing is a lock for scripts: taken only by `hotspare-lease hold`.
+    /// Whether the group has no units or addresses. Such a group is a lock that only `hotspare-lease hold` acquires.
     #[must_use]
     pub fn is_lock(&self) -> bool {
         self.units.is_empty() && self.addresses.is_empty()
@@ -405,15 +404,14 @@ impl Group {
 }
 
 impl Config {
-    /// Checks `text`; `name` is what the mistakes call the file.
+    /// Parses and validates `text`. `name` is the file name shown in errors.
     ///
     /// # Errors
-    /// All mistakes at once.
+    /// Returns every error in the text.
     pub fn parse(name: &str, text: &str) -> Result<Config, Problems> {
         Config::of(name, text, false)
     }
 
-    /// `old`: the text was in an old encoding.
     fn of(name: &str, text: &str, old: bool) -> Result<Config, Problems> {
         let mut tree = tree::read(text, old);
         let mut problems = std::mem::take(&mut tree.problems);
@@ -436,7 +434,7 @@ impl Config {
         }
     }
 
-    /// The name of this cluster on the disk of its heartbeats.
+    /// Returns the identifier of this cluster on the heartbeat disk.
     #[must_use]
     pub fn disk_id(&self) -> u64 {
         hotspare_core::id::fnv1a(self.cluster.as_bytes())
@@ -448,24 +446,25 @@ impl Config {
         self.nodes.iter().find(|node| node.name == name)
     }
 
-    /// Whether the node called `name` was declared gone for good, and has not come back.
+    /// Whether the node was declared permanently lost and has not rejoined.
     #[must_use]
     pub fn is_lost(&self, name: &str) -> bool {
         self.forced.as_ref().is_some_and(|forced| forced.is_out(name, &forced.back))
     }
 
-    /// The nodes that are not lost: the only ones that anybody talks to.
+    /// Returns the nodes that are not lost. Only these take part in the protocol.
     pub fn living(&self) -> impl Iterator<Item = &Node> {
         self.nodes.iter().filter(|node| !self.is_lost(&node.name))
     }
 
-    /// How often an operator has declared nodes lost.
+    /// Returns the number of quorum overrides so far.
     #[must_use]
     pub fn era(&self) -> u32 {
         self.forced.as_ref().map_or(0, |forced| forced.count)
     }
 
-    /// Epochs begin above this: tokens of nodes that are gone may be higher than any the others know of.
+    /// Returns the lower bound for new epochs. Lost nodes may have issued higher fencing tokens than the survivors
+    /// know.
     #[must_use]
     pub fn epoch_floor(&self) -> Epoch {
         Epoch(u64::from(self.era()) << 32)
@@ -483,7 +482,7 @@ impl Config {
         self.groups.iter().find(|group| group.name == name)
     }
 
-    /// The shortest step (a twelfth of a lease) of any group: what everything that is waited for is measured by.
+    /// Returns the shortest step (a twelfth of a lease) of any group, from which network timeouts are derived.
     #[must_use]
     pub fn shortest_step(&self) -> Duration {
         self.groups.iter().map(|group| group.timetable.step()).min().unwrap_or(Duration::from_millis(100))
@@ -495,13 +494,13 @@ impl Config {
         self.voters.iter().map(|name| NodeId::of(name)).collect()
     }
 
-    /// The nodes that others can switch off.
+    /// Returns the nodes that have a fence method.
     pub fn fenceable(&self) -> impl Iterator<Item = &Node> {
         self.living().filter(|node| !node.fences.is_empty())
     }
 
-    /// F3: there are two voters, each can switch the other off, and one that is proven to be off counts as granted. Not while `force`
-    /// has made two of them.
+    /// F3: whether the cluster has two voters that can fence each other, so that a fenced voter counts as granting.
+    /// This does not apply while `force` has reduced a larger cluster to two voters.
     #[must_use]
     pub fn fence_votes(&self) -> bool {
         let can = |name: &String| self.node(name).is_some_and(|node| !node.fences.is_empty());
@@ -520,18 +519,18 @@ impl Config {
         self.groups.iter().flat_map(|group| group.volumes.iter().map(move |volume| (group, volume)))
     }
 
-    /// The groups that `node` may lead.
+    /// Returns the groups of which `node` is a candidate.
     pub fn groups_of<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a Group> {
         self.groups.iter().filter(move |group| group.candidates.iter().any(|candidate| candidate == node))
     }
 }
 
-/// Why a file could not be used.
+/// An error from loading a configuration file.
 #[derive(Debug, miette::Diagnostic)]
 pub enum LoadError {
-    /// It could not be read.
+    /// The file could not be read.
     Unreadable { path: String, source: std::io::Error },
-    /// It has mistakes.
+    /// The file is not a valid configuration.
     #[diagnostic(transparent)]
     Mistakes(Problems),
 }
@@ -542,7 +541,7 @@ impl std::fmt::Display for LoadError {
             LoadError::Unreadable { path, source } if source.kind() == std::io::ErrorKind::PermissionDenied => {
                 write!(
                     f,
-                    "cannot read the configuration {path}: only root may (chmod a+r {path}, and a+x its folder: the daemons are not root)"
+                    "cannot read the configuration {path}: permission denied\nThe daemons do not run as root. Make its directory world-searchable and run: chmod a+r {path}"
                 )
             }
             LoadError::Unreadable { path, source } => write!(f, "cannot read the configuration {path}: {source}"),
@@ -556,16 +555,16 @@ impl std::error::Error for LoadError {}
 /// Reads and checks the file at `path`.
 ///
 /// # Errors
-/// If it cannot be read, or has mistakes.
+/// Fails if the file is unreadable or invalid.
 pub fn load(path: &Path) -> Result<Config, LoadError> {
     let unreadable = |source| LoadError::Unreadable { path: path.display().to_string(), source };
     load_from(path, &encoding::read(path).map_err(unreadable)?)
 }
 
-/// Checks `bytes`, which were read from `path`: whoever writes to it meanwhile changes nothing.
+/// Parses and validates `bytes`, which the caller has read from `path`.
 ///
 /// # Errors
-/// If they are no text, or have mistakes.
+/// Fails if `bytes` is not text or not a valid configuration.
 pub fn load_from(path: &Path, bytes: &[u8]) -> Result<Config, LoadError> {
     let name = path.display().to_string();
     let unreadable = |source| LoadError::Unreadable { path: name.clone(), source };
@@ -573,10 +572,11 @@ pub fn load_from(path: &Path, bytes: &[u8]) -> Result<Config, LoadError> {
     Config::of(&name, &text.text, text.old).map_err(LoadError::Mistakes)
 }
 
-/// The file at `path` in KDL as a library reads it, for commands that change it: as it is, or with the same meaning and the same comments.
+/// Returns the file at `path` as standard KDL, with typing errors repaired and comments kept, for commands that edit
+/// it.
 ///
 /// # Errors
-/// If it cannot be read, or has mistakes.
+/// Fails if the file is unreadable or invalid.
 pub fn standard(path: &Path) -> Result<String, LoadError> {
     load(path)?;
     let unreadable = |source| LoadError::Unreadable { path: path.display().to_string(), source };

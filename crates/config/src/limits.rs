@@ -1,33 +1,33 @@
-//! How much of everything there may be: well above what people bring, and little enough that a wrong file is refused at once.
+//! Size limits. They are well above real configurations, and low enough that a wrong file is rejected quickly.
 //!
-//! `docs/configuration.md` has them for users; a test compares.
+//! A test compares them with `docs/configuration.md`.
 
-/// Bytes of the file.
+/// File size in bytes.
 pub const FILE: usize = 512 << 10;
-/// Names and values in it. Each may be a mistake and cost a microsecond, while process 1 waits for the generator.
+/// Names and values in the file. This bounds the parsing time, during which systemd waits for the generator.
 pub const WORDS: usize = 50_000;
-/// Braces within braces; a configuration needs four.
+/// Nesting depth of blocks. A configuration needs four levels.
 pub const DEPTH: usize = 16;
-/// More would not fit the timers of one daemon and was never tried.
+/// Nodes per cluster. More would overload the timers of one daemon, and is untested.
 pub const NODES: usize = 64;
-/// The arbiter has an open file for each group, the lease client a few.
+/// Groups per cluster. Each costs the arbiter one file descriptor and the lease client several.
 pub const GROUPS: usize = 512;
-/// Groups with units or addresses of which a node is a candidate: with more, process 1 of two cores can't start all in time after a failure.
+/// Service groups per candidate. With more, systemd on two cores cannot start them all in time after a failure.
 pub const ROLES: usize = 200;
-/// Links, and ways to switch it off, of a node.
+/// Links per node, and fence methods per node.
 pub const LINKS: usize = 32;
-/// Options of a fence device, and its secrets.
+/// Options per fence method, and secrets per fence method.
 pub const OPTIONS: usize = 64;
-/// Units of a group; also those of its standby.
+/// Units per group, and standby units per group.
 pub const UNITS: usize = 256;
 pub const ADDRESSES: usize = 256;
-/// Probes of a group; also its uplinks.
+/// Probes per group, and uplink checks per group.
 pub const PROBES: usize = 64;
-/// Letters of a unit's name: with `.d` after it, it still has to be the name of a folder.
+/// Length of a unit name. With `.d` appended, it must still be a valid directory name.
 pub const UNIT: usize = 250;
-/// Bytes of the cluster's name.
+/// Length of the cluster name in bytes.
 pub const CLUSTER: usize = 255;
-/// Bytes of any text in quotes, reasons among them.
+/// Length of a string value in bytes.
 pub const TEXT: usize = 4096;
-/// Mistakes that are shown; of the others their number is said.
+/// Errors that are shown in full. The rest are only counted.
 pub const SHOWN: usize = 20;

@@ -1,4 +1,4 @@
-//! Which groups go together, which keep apart, and which are more important.
+//! Validation of placement rules: colocation, anti-affinity, priority and node capacity.
 
 use crate::fields::{Spanned, complain};
 use crate::limits::GROUPS;
@@ -9,11 +9,11 @@ use hotspare_core::placement::Wish;
 use hotspare_core::{GroupId, NodeId};
 use std::collections::{BTreeMap, HashSet};
 
-/// Lower ones than this and higher ones are typing errors.
+/// The largest absolute priority. Anything beyond it is assumed to be a typing error.
 const PRIORITY: i128 = 1000;
 
 impl Group {
-    /// Where it shall go.
+    /// Returns the group's placement rules.
     #[must_use]
     pub fn wish(&self) -> Wish {
         Wish {
@@ -26,26 +26,26 @@ impl Group {
 }
 
 impl Config {
-    /// How many groups each node may lead, where that is limited.
+    /// Returns the group capacity of each node that has a limit.
     #[must_use]
     pub fn rooms(&self) -> BTreeMap<NodeId, usize> {
         self.nodes.iter().filter_map(|node| Some((node.id, node.room?))).collect()
     }
 }
 
-/// How many groups the node may lead at a time.
+/// Validates `room`, the number of groups for which the node can be primary at once.
 pub fn room(node: &RawNode, problems: &mut Vec<Problem>) -> Option<usize> {
     let written = node.room.as_ref()?;
     let room = usize::try_from(written.value).ok().filter(|room| (1..=GROUPS).contains(room));
     if room.is_none() {
-        let help = format!("1 to {GROUPS}: how many groups this machine may run at a time; without it any number");
+        let help = format!("use 1 to {GROUPS} groups, or omit `room` for no limit");
         complain(problems, written.span, "`room` is out of range", help);
     }
     room
 }
 
 pub fn places(raw: &[RawGroup], groups: &mut [Group], problems: &mut Vec<Problem>) {
-    // What isn't said by any group takes no time.
+    // Most configurations have no placement rules.
     if raw.iter().all(|group| group.follows.is_none() && group.apart.is_none() && group.priority.is_none()) {
         return;
     }
@@ -57,7 +57,7 @@ pub fn places(raw: &[RawGroup], groups: &mut [Group], problems: &mut Vec<Problem
             match i32::try_from(written.value).ok().filter(|_| written.value.abs() <= PRIORITY) {
                 Some(priority) => groups[n].priority = priority,
                 None => {
-                    let help = format!("-{PRIORITY} to {PRIORITY}: more is more important, the default is 0");
+                    let help = format!("use -{PRIORITY} to {PRIORITY}; higher values are placed first, and the default is 0");
                     complain(problems, written.span, "`priority` is out of range", help);
                 }
             }
@@ -66,7 +66,7 @@ pub fn places(raw: &[RawGroup], groups: &mut [Group], problems: &mut Vec<Problem
             let is_known = known.contains(named.value.as_str()) && named.value != name;
             if !is_known {
                 let others: Vec<&str> = services.iter().map(String::as_str).filter(|other| *other != name).collect();
-                let message = format!("there is no other group \"{}\" with a service", named.value);
+                let message = format!("\"{}\" is not another group with units or addresses", named.value);
                 complain(problems, named.span, message, suggest(&named.value, &others));
             }
             is_known.then(|| named.value.clone())
@@ -77,18 +77,18 @@ pub fn places(raw: &[RawGroup], groups: &mut [Group], problems: &mut Vec<Problem
     followers(raw, groups, problems);
 }
 
-/// A group that is followed stays where it is: chains would go round in circles.
+/// Validates `follows`. Chains are rejected because they could form cycles.
 fn followers(raw: &[RawGroup], groups: &[Group], problems: &mut Vec<Problem>) {
     for (raw, group) in raw.iter().zip(groups) {
         let (Some(written), Some(follows)) = (&raw.follows, &group.follows) else { continue };
         let Some(other) = groups.iter().find(|other| other.name == *follows) else { continue };
         let complaint = if let Some(third) = &other.follows {
-            Some((format!("\"{follows}\" follows \"{third}\" itself"), "let both follow the same group".to_owned()))
+            Some((format!("`follows` cannot be chained: \"{follows}\" already follows \"{third}\""), "make both groups follow the same group".to_owned()))
         } else if group.apart.as_ref().is_some_and(|apart| apart.contains(follows)) {
-            Some((format!("it cannot follow \"{follows}\" and keep apart from it"), "keep one of the two".into()))
+            Some((format!("`follows` and `apart` both name \"{follows}\""), "keep one of the two".into()))
         } else if !group.candidates.iter().any(|node| other.candidates.contains(node)) {
-            let help = format!("name one of {}", other.candidates.join(", "));
-            Some((format!("\"{follows}\" never runs on a candidate of \"{}\"", group.name), help))
+            let help = format!("add one of these candidates: {}", other.candidates.join(", "));
+            Some((format!("groups \"{follows}\" and \"{}\" have no candidate in common", group.name), help))
         } else {
             None
         };

@@ -1,19 +1,19 @@
-//! Spans of time and numbers of bytes, as people write them.
+//! Parsing of durations and byte sizes.
 
 use std::time::Duration;
 
-const HELP: &str = "a number and a unit in quotes: \"500ms\", \"2s\", \"1min\"";
+const HELP: &str = "use a number and a unit in quotes: \"500ms\", \"1.5s\", \"1min\"";
 
-/// Reads a span of time as systemd writes it: `"1500ms"`, `"1.5s"`, `"1min 30s"`.
+/// Parses a duration in systemd's syntax: `"1500ms"`, `"1.5s"`, `"1min 30s"`.
 #[must_use]
 pub fn parse_span(text: &str) -> Option<Duration> {
     span(text).ok()
 }
 
-/// Reads a span of time.
+/// Parses a duration.
 ///
 /// # Errors
-/// What would be right.
+/// Returns a suggested fix.
 pub fn span(text: &str) -> Result<Duration, String> {
     let between = |c: char| c == ',' || c.is_whitespace();
     let mut rest = text.trim();
@@ -24,7 +24,7 @@ pub fn span(text: &str) -> Result<Duration, String> {
         let after = after.trim_start();
         let (word, more) = after.split_at(after.find(|c: char| !c.is_alphabetic()).unwrap_or(after.len()));
         if word.is_empty() && after.is_empty() && number.starts_with(|c: char| c.is_ascii_digit()) {
-            return Err(format!("say which unit: \"{number}s\" or \"{number}ms\""));
+            return Err(format!("add a unit: \"{number}s\" or \"{number}ms\""));
         }
         total = total.saturating_add(times(number, unit(word).ok_or(HELP)?)?);
         rest = more.trim_start_matches(between);
@@ -33,7 +33,7 @@ pub fn span(text: &str) -> Result<Duration, String> {
     total.map(Duration::from_nanos).ok_or_else(|| HELP.to_owned())
 }
 
-/// `number` units of so many nanoseconds. Half of the world writes 1,5 for one and a half.
+/// Multiplies the decimal `number` by `unit` nanoseconds. A decimal comma is accepted.
 fn times(number: &str, unit: u128) -> Result<u128, String> {
     let (whole, part) = number.split_once(['.', ',']).unwrap_or((number, "0"));
     let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit()) && (1..=9).contains(&text.len());
@@ -42,14 +42,14 @@ fn times(number: &str, unit: u128) -> Result<u128, String> {
     }
     if part.len() == 3 && !whole.trim_start_matches('0').is_empty() {
         return Err(format!(
-            "\"{number}\" is {whole}{part} to some, and a little more than {whole} to others: write it without a mark"
+            "\"{number}\" could be {whole}{part} or a decimal fraction; write it without a separator"
         ));
     }
     let value = |text: &str| text.parse::<u128>().unwrap_or(0);
     Ok(value(whole) * unit + value(part) * unit / 10_u128.pow(u32::try_from(part.len()).expect("at most 9")))
 }
 
-/// Nanoseconds of a unit, by the names that systemd has for it. `M` is a month there.
+/// Returns the length of a systemd time unit in nanoseconds. `M` is rejected because systemd reads it as months.
 fn unit(word: &str) -> Option<u128> {
     let seconds = |seconds: u128| Some(seconds * 1_000_000_000);
     match word.to_lowercase().as_str() {
@@ -64,7 +64,7 @@ fn unit(word: &str) -> Option<u128> {
     }
 }
 
-/// Reads a number of bytes: `"4096"`, `"64MiB"`, `"1GiB"`.
+/// Parses a byte size: `"4096"`, `"64MiB"`, `"1GiB"`.
 #[must_use]
 pub fn parse_bytes(text: &str) -> Option<u64> {
     let text = text.trim();
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_span_is_read_in_every_way_that_means_one_thing() {
+    fn unambiguous_duration_notations_are_accepted() {
         for text in [
             "1500ms",
             "1.5s",
@@ -105,7 +105,7 @@ mod tests {
             assert_eq!(parse_span(text), None, "{text}");
         }
         assert!(span("2").unwrap_err().contains("\"2s\""));
-        assert!(span("1,500ms").unwrap_err().contains("without a mark"));
+        assert!(span("1,500ms").unwrap_err().contains("without a separator"));
         assert_eq!(parse_span("0.500s"), Some(Duration::from_millis(500)));
     }
 }

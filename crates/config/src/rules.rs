@@ -1,4 +1,4 @@
-//! What the values must satisfy, and the defaults of what was not said.
+//! Validates raw values and applies defaults.
 
 use crate::fields::{Spanned, complain};
 use crate::limits::{CLUSTER, SHOWN, UNIT};
@@ -12,10 +12,10 @@ use miette::SourceSpan;
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-/// A hint, never the judge: oftener would cost more of an idle machine than it tells.
+/// The default heartbeat interval. Heartbeats are only advisory, so a shorter one is not worth the idle CPU time.
 const BEAT: Duration = Duration::from_millis(500);
 const BOOT_GRACE: Duration = Duration::from_secs(10);
-/// A role that came by itself more often than this has a problem that moving does not solve.
+/// A group that fails over more often than this has a problem that failover does not solve.
 const MOVES_PER_HOUR: usize = 10;
 const HOLD_DOWN: Duration = Duration::from_secs(10);
 
@@ -23,15 +23,15 @@ pub fn check(raw: Raw, text: &str, problems: &mut Vec<Problem>) -> Option<Config
     let top = SourceSpan::from((0, text.lines().next().map_or(0, str::len)));
     let cluster = raw.cluster.as_ref().map(|name| name.value.clone());
     let odd = |name: &&Spanned<String>| {
-        let part = |part: std::path::Component<'_>| matches!(part, std::path::Component::Normal(_)); // registers are in a folder of that name
+        let part = |part: std::path::Component<'_>| matches!(part, std::path::Component::Normal(_)); // The name becomes the register directory.
         name.value.trim().is_empty()
             || name.value.contains(char::is_control)
             || name.value.len() > CLUSTER
             || !std::path::Path::new(&name.value).components().all(part)
     };
     if let Some(name) = raw.cluster.as_ref().filter(odd) {
-        let help = format!("a word or two, on one line, at most {CLUSTER} bytes: cluster \"demo\"");
-        complain(problems, name.span, "this cannot name a cluster", help);
+        let help = format!("use a short name on one line, at most {CLUSTER} bytes: cluster \"demo\"");
+        complain(problems, name.span, "invalid cluster name", help);
     }
     if cluster.is_none() && !problems.iter().any(|problem| problem.message.contains("`cluster`")) {
         complain(problems, top, "the cluster has no name", "add a line: cluster \"demo\"");
@@ -41,7 +41,7 @@ pub fn check(raw: Raw, text: &str, problems: &mut Vec<Problem>) -> Option<Config
         complain(
             problems,
             top,
-            "no nodes",
+            "the cluster has no nodes",
             "add one line for each machine: node \"alpha\" key=\"...\" { link \"192.0.2.1\"; }",
         );
     }
@@ -57,8 +57,8 @@ pub fn check(raw: Raw, text: &str, problems: &mut Vec<Problem>) -> Option<Config
         complain(
             problems,
             top,
-            "no groups",
-            "say what is to be kept running: group \"default\" { candidates \"alpha\" \"beta\"; }",
+            "the cluster has no groups",
+            "add a group for your service: group \"default\" { candidates \"alpha\" \"beta\"; }",
         );
     }
     let port = raw.port.as_ref().map_or(Some(PORT_DEFAULT), |port| {
@@ -68,7 +68,7 @@ pub fn check(raw: Raw, text: &str, problems: &mut Vec<Problem>) -> Option<Config
                 problems,
                 port.span,
                 "`port` is out of range",
-                "1 to 65533: this port and the two after it are used",
+                "use 1 to 65533; the next two ports are also used",
             );
         }
         value
@@ -91,7 +91,7 @@ pub fn check(raw: Raw, text: &str, problems: &mut Vec<Problem>) -> Option<Config
     })
 }
 
-/// Names become file names, unit names and journal fields.
+/// Validates a host name. It is also used in file names, unit names and journal fields.
 fn good_name(name: &Spanned<String>, what: &str, problems: &mut Vec<Problem>) {
     let fits = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
     let text = &name.value;
@@ -100,29 +100,29 @@ fn good_name(name: &Spanned<String>, what: &str, problems: &mut Vec<Problem>) {
         || !text.chars().all(fits)
         || !text.starts_with(|c: char| c.is_ascii_alphanumeric())
     {
-        let help = "letters, digits, dashes and dots, at most 63, as the machine's host name";
-        complain(problems, name.span, format!("{what} \"{text}\" is not a host name"), help);
+        let help = "use the machine's host name: at most 63 letters, digits, dashes and dots";
+        complain(problems, name.span, format!("{what} \"{text}\" is not a valid host name"), help);
     }
 }
 
 fn nodes(raw: &[RawNode], disk: bool, problems: &mut Vec<Problem>) -> Vec<Node> {
     let mut nodes: Vec<Node> = Vec::new();
     for node in raw {
-        good_name(&node.name, "the node", problems);
+        good_name(&node.name, "node name", problems);
         let name = node.name.value.clone();
         let id = NodeId::of(&name);
         if nodes.iter().any(|other| other.name == name) {
             complain(
                 problems,
                 node.name.span,
-                format!("the node \"{name}\" is there twice"),
-                "every node has a name of its own",
+                format!("duplicate node \"{name}\""),
+                "give each node a unique name",
             );
         } else if id == NodeId::default() || nodes.iter().any(|other| other.id == id) {
             complain(
                 problems,
                 node.name.span,
-                format!("the name \"{name}\" collides with another"),
+                format!("node name \"{name}\" hashes to an ID that is already in use"),
                 "choose another name for this node",
             );
         }
@@ -140,25 +140,25 @@ fn key(node: &RawNode, before: &[Node], problems: &mut Vec<Problem>) -> Option<[
     let name = &node.name.value;
     let make = format!("run `hotspare keygen` on {name} and put the key it prints here: key=\"...\"");
     let Some(text) = &node.key else {
-        complain(problems, node.name.span, format!("the node \"{name}\" has no key"), make);
+        complain(problems, node.name.span, format!("node \"{name}\" has no key"), make);
         return None;
     };
     let Some(key) = crate::key_of(&text.value) else {
-        complain(problems, text.span, "this is not a public key (32 bytes in base64, 44 characters)", make);
+        complain(problems, text.span, "invalid public key: expected 32 bytes in base64 (44 characters)", make);
         return None;
     };
     if let Some(other) = before.iter().find(|other| other.key == key) {
         let message = format!("\"{name}\" has the same key as \"{}\"", other.name);
-        complain(problems, text.span, message, "every node has a key of its own: run `hotspare keygen` on each");
+        complain(problems, text.span, message, "run `hotspare keygen` on each node to give it its own key");
     }
     Some(key)
 }
 
 fn known_node(name: &Spanned<String>, names: &[&str], problems: &mut Vec<Problem>) {
     if !names.contains(&name.value.as_str()) {
-        // Only the first ones are shown, and looking for what was meant takes time.
+        // Suggestions are expensive, and only the first errors are shown.
         let help = if problems.len() < 10 * SHOWN { suggest(&name.value, names) } else { String::new() };
-        complain(problems, name.span, format!("there is no node \"{}\"", name.value), help);
+        complain(problems, name.span, format!("unknown node \"{}\"", name.value), help);
     }
 }
 
@@ -166,62 +166,62 @@ fn no_repeats(list: &[Spanned<String>], what: &str, problems: &mut Vec<Problem>)
     let mut seen = HashSet::new();
     for item in list {
         if !seen.insert(&item.value) {
-            complain(problems, item.span, format!("{what} \"{}\" is there twice", item.value), "remove one of the two");
+            complain(problems, item.span, format!("duplicate {what} \"{}\"", item.value), "remove one of the two");
         }
     }
 }
 
-/// What is lost neither votes nor leads; somebody has to be left who does.
+/// Validates `forced` and removes lost nodes from the candidates. A voter and one candidate per group must remain.
 fn forced(raw: &RawForced, voters: &[String], groups: &mut [Group], problems: &mut Vec<Problem>) -> Option<Forced> {
     let before = problems.len();
     let names: Vec<&str> = voters.iter().map(String::as_str).collect();
     for name in raw.lost.iter().filter(|name| !names.contains(&name.value.as_str())) {
-        let message = format!("\"{}\" does not vote: a majority is not missing because of it", name.value);
+        let message = format!("\"{}\" cannot be declared lost because it is not a voter", name.value);
         complain(problems, name.span, message, suggest(&name.value, &names));
     }
     for (list, of, what) in [(&raw.back, &raw.lost, "lost"), (&raw.votes, &raw.back, "back")] {
         let known: Vec<&str> = of.iter().map(|name| name.value.as_str()).collect();
         for name in list.iter().filter(|name| !known.contains(&name.value.as_str())) {
-            complain(problems, name.span, format!("\"{}\" was not {what}", name.value), suggest(&name.value, &known));
+            complain(problems, name.span, format!("\"{}\" is not listed under `{what}`", name.value), suggest(&name.value, &known));
         }
     }
-    [&raw.lost, &raw.back, &raw.votes].into_iter().for_each(|list| no_repeats(list, "the node", problems));
+    [&raw.lost, &raw.back, &raw.votes].into_iter().for_each(|list| no_repeats(list, "node", problems));
     let example =
         "`hotspare force` writes this: forced count=1 reason=\"fire in room 2\" { lost \"beta\" \"witness\"; }";
     let count = raw.count.as_ref().and_then(|count| u32::try_from(count.value).ok()).filter(|count| *count > 0);
     if count.is_none() {
-        complain(problems, raw.span, "`forced` needs `count`, how often this has happened", example);
+        complain(problems, raw.span, "`forced` requires `count`, the number of quorum overrides so far", example);
     }
     let reason = raw.reason.as_ref().map(|reason| reason.value.clone()).filter(|reason| !reason.trim().is_empty());
     if reason.is_none() {
-        complain(problems, raw.span, "`forced` needs a reason", example);
+        complain(problems, raw.span, "`forced` requires `reason`", example);
     }
     let texts = |list: &[Spanned<String>]| list.iter().map(|name| name.value.clone()).collect();
     let (lost, back, votes) = (texts(&raw.lost), texts(&raw.back), texts(&raw.votes));
     let forced = Forced { count: count.unwrap_or(1), reason: reason.clone().unwrap_or_default(), lost, back, votes };
     if voters.iter().all(|voter| forced.is_out(voter, &forced.votes)) {
-        complain(problems, raw.span, "everybody who votes is lost", "leave out who is there");
+        complain(problems, raw.span, "all voters are declared lost", "remove the surviving nodes from `lost`");
     }
     for group in groups {
         group.candidates.retain(|candidate| !forced.is_out(candidate, &forced.back));
         if group.candidates.is_empty() {
-            let help = "name another candidate, or remove the group";
-            complain(problems, raw.span, format!("every candidate of \"{}\" is lost", group.name), help);
+            let help = "add another candidate, or remove the group";
+            complain(problems, raw.span, format!("all candidates of group \"{}\" are declared lost", group.name), help);
         }
     }
     (problems.len() == before).then_some(forced)
 }
 
-/// An odd number of them; or two that can switch each other off, and nobody else leads (F3).
+/// Validates the voters: an odd number, or two that can fence each other and are the only candidates (F3).
 fn voters(raw: &Raw, names: &[&str], nodes: &[Node], problems: &mut Vec<Problem>) -> Vec<String> {
     raw.voters.iter().for_each(|voter| known_node(voter, names, problems));
-    no_repeats(&raw.voters, "the voter", problems);
+    no_repeats(&raw.voters, "voter", problems);
     let voters: Vec<String> = match raw.voters_span {
         Some(_) => raw.voters.iter().map(|voter| voter.value.clone()).collect(),
         None => names.iter().map(ToString::to_string).collect(),
     };
     let span = raw.voters_span.or_else(|| raw.nodes.last().map(|node| node.name.span));
-    // A pill is nothing to one without power.
+    // A node that has lost power cannot acknowledge a poison pill.
     let can = |name: &String| {
         let of_node = nodes.iter().filter(|node| node.name == *name).flat_map(|node| &node.fences);
         of_node.into_iter().any(|fence| fence.kind != FenceKind::Pill)
@@ -229,11 +229,11 @@ fn voters(raw: &Raw, names: &[&str], nodes: &[Node], problems: &mut Vec<Problem>
     if voters.len() == 2 && voters.iter().all(can) {
         for candidate in raw.groups.iter().flat_map(|group| &group.candidates) {
             if names.contains(&candidate.value.as_str()) && !voters.contains(&candidate.value) {
-                let help = "where two voters switch each other off, these two lead, and nobody else: let it vote as well, or leave it out";
+                let help = "in a two-voter cluster only voters can be candidates; add it to `voters` or remove it here";
                 complain(
                     problems,
                     candidate.span,
-                    format!("the candidate \"{}\" does not vote", candidate.value),
+                    format!("candidate \"{}\" is not a voter", candidate.value),
                     help,
                 );
             }
@@ -244,10 +244,10 @@ fn voters(raw: &Raw, names: &[&str], nodes: &[Node], problems: &mut Vec<Problem>
         && voters.len().is_multiple_of(2)
         && !voters.is_empty()
     {
-        let message = format!("{} voters: the loss of half of them would stop the cluster", voters.len());
-        let help = "an odd number of nodes must vote; a third small machine that only votes is enough (see hotspare-arbiter(8)), \
-                    or name the voters: voters \"alpha\" \"beta\" \"witness\"; two that can switch each other off are enough \
-                    as well: a `fence` for each (see hotspare-fence(8))";
+        let message = format!("even number of voters ({}): losing half of them would stop the cluster", voters.len());
+        let help = "add a witness (see hotspare-arbiter(8)), or select an odd number of nodes: \
+                    voters \"alpha\" \"beta\" \"witness\"; two voters are enough if each has a `fence` method \
+                    (see hotspare-fence(8))";
         complain(problems, span, message, help);
     }
     voters
@@ -262,21 +262,21 @@ fn groups(raw: &[RawGroup], names: &[&str], problems: &mut Vec<Problem>) -> Vec<
             && name.len() <= 32;
         if !good {
             let help =
-                "a small letter, then small letters, digits and _ (a dash would nest systemd slices), at most 32";
-            complain(problems, group.name.span, format!("\"{name}\" cannot name a group"), help);
+                "use at most 32 lowercase letters, digits and _, starting with a letter (a dash would nest systemd slices)";
+            complain(problems, group.name.span, format!("\"{name}\" is not a valid group name"), help);
         }
         if groups.iter().any(|other| other.name == *name) {
             complain(
                 problems,
                 group.name.span,
-                format!("the group \"{name}\" is there twice"),
-                "every group has a name of its own",
+                format!("duplicate group \"{name}\""),
+                "give each group a unique name",
             );
         } else if groups.iter().any(|other| other.id == GroupId::of(name)) {
             complain(
                 problems,
                 group.name.span,
-                format!("the name \"{name}\" collides with another"),
+                format!("group name \"{name}\" hashes to an ID that is already in use"),
                 "choose another name",
             );
         }
@@ -289,22 +289,22 @@ fn groups(raw: &[RawGroup], names: &[&str], problems: &mut Vec<Problem>) -> Vec<
 fn one_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) -> Group {
     let name = group.name.value.clone();
     if group.candidates.is_empty() {
-        let help = "name the nodes that may run it, the preferred one first: candidates \"alpha\" \"beta\"";
-        complain(problems, group.name.span, format!("the group \"{name}\" has no candidates"), help);
+        let help = "list the nodes that can run it, in order of preference: candidates \"alpha\" \"beta\"";
+        complain(problems, group.name.span, format!("group \"{name}\" has no candidates"), help);
     }
     group.candidates.iter().for_each(|candidate| known_node(candidate, names, problems));
-    no_repeats(&group.candidates, "the candidate", problems);
+    no_repeats(&group.candidates, "candidate", problems);
     let budget = group.outage_budget.as_ref().map_or(BUDGET_DEFAULT, |budget| budget.value);
     let timetable = Timetable::for_budget(budget);
     if let (None, Some(written)) = (timetable, &group.outage_budget) {
-        let help = "from \"550ms\" to \"66s\"; the default is \"2s\" (see `hotspare explain timing`)";
-        complain(problems, written.span, "this outage budget is not on offer", help);
+        let help = "use \"550ms\" to \"66s\"; the default is \"2s\" (see `hotspare explain timing`)";
+        complain(problems, written.span, "`outage-budget` is out of range", help);
     }
     let failback = is_second("failback", group.failback.as_ref(), ["manual", "auto"], problems);
     let health_moves = is_second("health", group.health.as_ref(), ["tell", "move"], problems);
     if let (Some(health), true, true) = (&group.health, group.units.is_empty(), group.addresses.is_empty()) {
-        let help = "a group without units and addresses is a lock for scripts, and never moves by itself";
-        complain(problems, health.span, format!("\"{name}\" has nothing that could move"), help);
+        let help = "add a unit or an address; without either, the group is only a lock for scripts";
+        complain(problems, health.span, format!("lock group \"{name}\" cannot have a `health` policy"), help);
     }
     for unit in group.units.iter().chain(&group.standby_units) {
         good_unit(unit, problems);
@@ -312,15 +312,15 @@ fn one_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) -> G
     for unit in &group.standby_units {
         if group.units.iter().any(|other| other.value == unit.value) {
             let help =
-                "a unit that both roles need belongs to neither: leave it out, or give the group a promote oneshot";
-            complain(problems, unit.span, format!("\"{}\" is a unit of both roles", unit.value), help);
+                "enable a unit that both roles need outside hotspare, and list only a oneshot unit that promotes it";
+            complain(problems, unit.span, format!("\"{}\" is both a `unit` and a `standby-unit`", unit.value), help);
         }
     }
     Group {
         id: GroupId::of(&name),
         candidates: group.candidates.iter().map(|candidate| candidate.value.clone()).collect(),
         outage_budget: budget,
-        timetable: timetable.unwrap_or_else(|| Timetable::for_budget(BUDGET_DEFAULT).expect("on offer")),
+        timetable: timetable.unwrap_or_else(|| Timetable::for_budget(BUDGET_DEFAULT).expect("the default is in range")),
         failback,
         health_moves,
         boot_grace: group.boot_grace.as_ref().map_or(BOOT_GRACE, |grace| grace.value),
@@ -341,11 +341,11 @@ fn one_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) -> G
     }
 }
 
-/// Whether a choice of two fell on the second; the first is the default.
+/// Validates a two-way choice and returns whether the second value was chosen. The first is the default.
 fn is_second(line: &str, given: Option<&Spanned<String>>, words: [&str; 2], problems: &mut Vec<Problem>) -> bool {
     if let Some(word) = given.filter(|word| !words.contains(&word.value.as_str())) {
         let help = suggest(&word.value, &words);
-        complain(problems, word.span, format!("`{line}` cannot be \"{}\"", word.value), help);
+        complain(problems, word.span, format!("invalid value \"{}\" for `{line}`", word.value), help);
     }
     given.is_some_and(|word| word.value == words[1])
 }
@@ -353,7 +353,7 @@ fn is_second(line: &str, given: Option<&Spanned<String>>, words: [&str; 2], prob
 fn moves_per_hour(group: &RawGroup, problems: &mut Vec<Problem>) -> usize {
     let Some(written) = &group.moves_per_hour else { return MOVES_PER_HOUR };
     usize::try_from(written.value).ok().filter(|moves| *moves <= 1000).unwrap_or_else(|| {
-        let help = "0 to 1000; 0 means no limit, the default is 10";
+        let help = "use 0 to 1000; 0 means no limit, and the default is 10";
         complain(problems, written.span, "`moves-per-hour` is out of range", help);
         MOVES_PER_HOUR
     })
@@ -361,57 +361,57 @@ fn moves_per_hour(group: &RawGroup, problems: &mut Vec<Problem>) -> usize {
 
 const SUFFIXES: [&str; 5] = [".service", ".socket", ".timer", ".path", ".target"];
 
-/// The table of units in docs/configuration.md, as far as a name alone tells.
+/// Checks that a unit name is valid and of a type that a group can manage.
 fn good_unit(unit: &Spanned<String>, problems: &mut Vec<Problem>) {
     let name = &unit.value;
     let fits = |c: char| c.is_ascii_alphanumeric() || ":-_.\\@".contains(c);
     let (message, help): (String, String) = if !name.chars().all(fits) || name.is_empty() {
-        (format!("\"{name}\" is not the name of a unit"), instead(name))
+        (format!("\"{name}\" is not a valid unit name"), instead(name))
     } else if name.len() > UNIT {
-        (format!("the name of this unit has {} letters", name.len()), format!("at most {UNIT}, as systemd has it"))
+        (format!("the unit name is too long ({} characters)", name.len()), format!("use at most {UNIT} characters"))
     } else if name.ends_with(".mount") || name.ends_with(".automount") {
         (
-            format!("\"{name}\": a file system that moves is on a volume, or on a shared disk"),
-            "leave it out, and write `mount \"/srv/data\" type=\"ext4\"` into the group's `volume` or `shared` disk"
+            format!("\"{name}\": mount units cannot be listed in a group"),
+            "add `mount \"/srv/data\" type=\"ext4\"` to the group's `volume` or `shared` disk instead"
                 .into(),
         )
     } else if [".slice", ".scope", ".swap", ".device"].iter().any(|kind| name.ends_with(kind)) {
-        (format!("\"{name}\" is no unit that a role can start"), format!("one that ends in {}", SUFFIXES.join(", ")))
+        (format!("\"{name}\" has an unsupported unit type"), format!("use one of: {}", SUFFIXES.join(", ")))
     } else if !SUFFIXES.iter().any(|suffix| name.ends_with(suffix)) {
         let small = SUFFIXES.iter().any(|suffix| name.to_lowercase().ends_with(suffix));
         let full = if small { name.to_lowercase() } else { format!("{name}.service") };
-        (format!("\"{name}\" has no unit type"), format!("write it in full: \"{full}\""))
+        (format!("\"{name}\" has no unit type"), format!("add the suffix: \"{full}\""))
     } else if name.contains("@.") {
         let instance = name.replace("@.", "@main.");
         (format!("\"{name}\" is a template without an instance"), format!("name the instance: \"{instance}\""))
     } else if name.starts_with("cluster-") || name.starts_with("hotspare") {
-        (format!("\"{name}\" belongs to hotspare itself"), "list your own units only".into())
+        (format!("\"{name}\" uses a prefix that is reserved for hotspare's units"), "list your own units only".into())
     } else {
         return;
     };
     complain(problems, unit.span, message, help);
 }
 
-/// What would be right in place of a path, or of several names in one.
+/// Suggests a fix for a unit that was given as a path or as a list.
 fn instead(name: &str) -> String {
     let known = |part: &str| SUFFIXES.iter().any(|suffix| part.len() > suffix.len() && part.ends_with(suffix));
     let parts: Vec<&str> = name.split([' ', '\t', ',']).filter(|part| !part.is_empty()).collect();
     match name.rsplit_once('/') {
-        Some((_, file)) if known(file) => format!("its name alone: \"{file}\""),
+        Some((_, file)) if known(file) => format!("use the name without the directory: \"{file}\""),
         None if parts.len() > 1 && parts.iter().all(|part| known(part)) => {
             let lines: Vec<String> = parts.iter().map(|part| format!("unit \"{part}\"")).collect();
-            format!("a line for each: {}", lines.join("; "))
+            format!("use one line per unit: {}", lines.join("; "))
         }
         _ => "for example \"nginx.service\"".into(),
     }
 }
 
-/// An address or a unit belongs to one group.
+/// Checks that each address and unit belongs to only one group.
 fn unique_across(groups: &[RawGroup], problems: &mut Vec<Problem>) {
     let mut seen: HashMap<String, (&str, bool)> = HashMap::new();
     for group in groups {
         let name = group.name.value.as_str();
-        // One address may have several lines in its group, for nodes with other interfaces.
+        // Within its group, an address can be repeated to override the interface on a node.
         let addresses = group.addresses.iter().map(|address| {
             let ip = crate::addresses::identity(&address.net.value);
             (Spanned { value: ip, span: address.net.span }, address.on.is_some())
@@ -419,8 +419,8 @@ fn unique_across(groups: &[RawGroup], problems: &mut Vec<Problem>) {
         for (item, apart) in addresses.chain(group.units.iter().map(|unit| (unit.clone(), false))) {
             match seen.get(&item.value) {
                 Some((owner, other)) if *owner != name || !(apart || *other) => {
-                    let message = format!("\"{}\" belongs to the group \"{owner}\" already", item.value);
-                    complain(problems, item.span, message, "a unit or an address moves with one group");
+                    let message = format!("\"{}\" already belongs to group \"{owner}\"", item.value);
+                    complain(problems, item.span, message, "list each unit and address once, in one group");
                 }
                 Some(_) => {}
                 None => {
@@ -446,18 +446,18 @@ fn heartbeat(raw: &RawHeartbeat, problems: &mut Vec<Problem>) -> Option<Heartbea
             complain(
                 problems,
                 span,
-                "the interval of the heartbeat is too long",
-                "at most \"2s\": the default is \"500ms\"",
+                "the heartbeat interval is too long",
+                "use at most \"2s\"; the default is \"500ms\"",
             );
             return None;
         }
         if times.interval < Duration::from_millis(10) {
-            complain(problems, span, "the interval of the heartbeat is too short", "at least \"10ms\"");
+            complain(problems, span, "the heartbeat interval is too short", "use at least \"10ms\"");
             return None;
         }
         if !(times.interval < times.late && times.late < times.dead) {
             let message = format!(
-                "interval {:?}, late {:?}, dead {:?}: each must be longer than the one before",
+                "heartbeat times must increase, but interval is {:?}, late is {:?} and dead is {:?}",
                 times.interval, times.late, times.dead
             );
             complain(problems, span, message, "for example: interval=\"100ms\" late=\"300ms\" dead=\"1s\"");

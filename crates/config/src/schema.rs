@@ -1,4 +1,4 @@
-//! The shape of the file: which nodes there are, what they take. What the values mean is the business of `rules`.
+//! Maps the KDL document to raw values, checking keywords, argument counts and types. `rules` validates the values.
 
 use crate::fields::{
     Spanned, arguments, complain, example, integer_property, name_span, no_children, number_argument, only_properties,
@@ -10,7 +10,7 @@ use crate::tree::{Node, Tree};
 use miette::SourceSpan;
 use std::time::Duration;
 
-/// The file as written.
+/// The configuration as written, before validation and defaults.
 pub struct Raw {
     pub cluster: Option<Spanned<String>>,
     pub port: Option<Spanned<i128>>,
@@ -49,7 +49,7 @@ pub struct RawNode {
 }
 
 pub struct RawFence {
-    /// The kind, then what it takes.
+    /// The method, followed by its arguments.
     pub words: Vec<Spanned<String>>,
     pub level: Option<Spanned<i128>>,
     pub timeout: Option<Spanned<Duration>>,
@@ -76,7 +76,7 @@ pub struct RawGroup {
     pub shared: Vec<RawDisk>,
     pub proofs: Vec<Spanned<String>>,
     pub follows: Option<Spanned<String>>,
-    /// Without a name: all others.
+    /// An empty list means all other groups.
     pub apart: Option<Vec<Spanned<String>>>,
     pub priority: Option<Spanned<i128>>,
 }
@@ -94,7 +94,7 @@ pub struct RawBacking {
 
 pub struct RawVolume {
     pub name: Spanned<String>,
-    /// A path, and on which node; without one on all that have no line of their own.
+    /// An entry without a node is the default for all candidates.
     pub backings: Vec<RawBacking>,
     pub frontend: Option<Spanned<String>>,
     pub mounts: Vec<RawMount>,
@@ -122,7 +122,7 @@ pub struct RawMount {
 
 pub struct RawProbe {
     pub span: SourceSpan,
-    /// The kind, then what it takes.
+    /// The probe type, followed by its arguments.
     pub words: Vec<Spanned<String>>,
     pub interval: Option<Spanned<Duration>>,
     pub timeout: Option<Spanned<Duration>>,
@@ -134,14 +134,14 @@ pub struct RawProbe {
 pub struct RawAddress {
     pub net: Spanned<String>,
     pub interface: Option<Spanned<String>>,
-    /// The node that has this interface for it; none: all that have no line of their own.
+    /// The node that this line applies to. `None` makes it the default for all nodes.
     pub on: Option<Spanned<String>>,
 }
 
-const TOP: [&str; 6] = ["cluster", "heartbeat", "node", "voters", "group", "forced"];
-const VOLUME: [&str; 5] = ["backing", "frontend", "mount", "asynchronous", "abandon"];
+const TOP: &[&str] = &["cluster", "heartbeat", "node", "voters", "group", "forced"];
+const VOLUME: &[&str] = &["backing", "frontend", "mount", "asynchronous", "abandon"];
 const FORCED: [&str; 3] = ["lost", "back", "votes"];
-const GROUP: [&str; 18] = [
+const GROUP: &[&str] = &[
     "candidates",
     "outage-budget",
     "failback",
@@ -162,12 +162,12 @@ const GROUP: [&str; 18] = [
     "priority",
 ];
 
-/// Whether the file has a node of this name.
+/// Whether `name` is a top-level keyword.
 pub fn is_top(name: &str) -> bool {
     TOP.contains(&name)
 }
 
-/// Sorts a tree into [`Raw`].
+/// Extracts the raw configuration from a parsed document.
 pub fn read(tree: &Tree, problems: &mut Vec<Problem>) -> Raw {
     let mut raw = Raw {
         cluster: None,
@@ -187,14 +187,14 @@ pub fn read(tree: &Tree, problems: &mut Vec<Problem>) -> Raw {
             "voters" if once.first(node, problems) => {
                 only_properties(node, &[], problems);
                 no_children(node, problems);
-                raw.voters = arguments(node, (1, usize::MAX), "the names of the nodes that vote", problems);
+                raw.voters = arguments(node, 1..=usize::MAX, "the names of the voters", problems);
                 raw.voters_span = Some(name_span(node));
             }
             "forced" if once.first(node, problems) => raw.forced = Some(forced(node, problems)),
             "node" => raw.nodes.extend(machine(node, problems)),
             "group" => raw.groups.extend(group(node, problems)),
             "cluster" | "heartbeat" | "voters" | "forced" => {}
-            other => unknown(node, other, &TOP, "the file", problems),
+            other => unknown(node, other, TOP, "the configuration", problems),
         }
     }
     raw
@@ -204,13 +204,13 @@ pub fn read(tree: &Tree, problems: &mut Vec<Problem>) -> Raw {
 struct Once(Vec<String>);
 
 impl Once {
-    /// True for the first node of a name; complains about every further one.
+    /// Returns true for the first occurrence of a keyword, and reports any later one.
     fn first(&mut self, node: &Node, problems: &mut Vec<Problem>) -> bool {
         let name = node.name().value();
         if self.0.iter().any(|seen| seen == name) {
             let list = ["candidates", "voters", "lost", "back", "votes"].contains(&name);
             let help =
-                if list { format!("all of them on one line: {}", example(name)) } else { "keep one of the two".into() };
+                if list { format!("list all names on one line: {}", example(name)) } else { "keep one of the two".into() };
             complain(problems, name_span(node), format!("`{name}` is given twice"), help);
             return false;
         }
@@ -220,28 +220,28 @@ impl Once {
 }
 
 fn unknown(node: &Node, name: &str, known: &[&str], place: &str, problems: &mut Vec<Problem>) {
-    // Looking for what was meant takes time, and is seen for the first ones only.
+    // Suggestions are expensive, and only the first errors are shown.
     let help = if problems.len() < limits::SHOWN { suggest(name, known) } else { String::new() };
-    complain(problems, name_span(node), format!("{place} has no node `{name}`"), help);
+    complain(problems, name_span(node), format!("unknown keyword `{name}` in {place}"), help);
 }
 
 fn cluster(node: &Node, raw: &mut Raw, problems: &mut Vec<Problem>) {
     only_properties(node, &["port"], problems);
     no_children(node, problems);
-    raw.cluster = arguments(node, (1, 1), "the name of the cluster", problems).pop();
+    raw.cluster = arguments(node, 1..=1, "the name of the cluster", problems).pop();
     raw.port = integer_property(node, "port", problems);
 }
 
 fn heartbeat(node: &Node, problems: &mut Vec<Problem>) -> RawHeartbeat {
     only_properties(node, &["interval", "late", "dead", "boot-grace"], problems);
-    arguments(node, (0, 0), "properties only", problems);
+    arguments(node, 0..=0, "properties only", problems);
     let mut disks = Vec::new();
     for child in node.iter_children() {
         match child.name().value() {
             "disk" => {
                 only_properties(child, &[], problems);
                 no_children(child, problems);
-                disks.extend(arguments(child, (1, 1), "the path of one disk", problems));
+                disks.extend(arguments(child, 1..=1, "the path of one disk", problems));
             }
             other => unknown(child, other, &["disk"], "`heartbeat`", problems),
         }
@@ -257,7 +257,7 @@ fn heartbeat(node: &Node, problems: &mut Vec<Problem>) -> RawHeartbeat {
 
 fn forced(node: &Node, problems: &mut Vec<Problem>) -> RawForced {
     only_properties(node, &["count", "reason"], problems);
-    arguments(node, (0, 0), "properties only", problems);
+    arguments(node, 0..=0, "properties only", problems);
     let count = integer_property(node, "count", problems);
     let reason = property(node, "reason", problems);
     let mut forced =
@@ -271,7 +271,7 @@ fn forced(node: &Node, problems: &mut Vec<Problem>) -> RawForced {
         }
         only_properties(child, &[], problems);
         no_children(child, problems);
-        let names = arguments(child, (1, usize::MAX), "the names of nodes", problems);
+        let names = arguments(child, 1..=usize::MAX, "node names", problems);
         if once.first(child, problems) {
             match name {
                 "lost" => forced.lost = names,
@@ -285,7 +285,7 @@ fn forced(node: &Node, problems: &mut Vec<Problem>) -> RawForced {
 
 fn machine(node: &Node, problems: &mut Vec<Problem>) -> Option<RawNode> {
     only_properties(node, &["key", "room"], problems);
-    let name = arguments(node, (1, 1), "the host name of one machine", problems).pop();
+    let name = arguments(node, 1..=1, "one host name", problems).pop();
     let (key, room) = (property(node, "key", problems), integer_property(node, "room", problems));
     let (mut links, mut fences) = (Vec::new(), Vec::new());
     for child in node.iter_children() {
@@ -293,7 +293,7 @@ fn machine(node: &Node, problems: &mut Vec<Problem>) -> Option<RawNode> {
             "link" => {
                 only_properties(child, &[], problems);
                 no_children(child, problems);
-                links.extend(arguments(child, (1, 1), "one IP address", problems));
+                links.extend(arguments(child, 1..=1, "one IP address", problems));
             }
             "fence" => fences.push(fence(child, problems)),
             other => unknown(child, other, &["link", "fence"], "`node`", problems),
@@ -304,7 +304,7 @@ fn machine(node: &Node, problems: &mut Vec<Problem>) -> Option<RawNode> {
 
 fn fence(node: &Node, problems: &mut Vec<Problem>) -> RawFence {
     only_properties(node, &["level", "timeout"], problems);
-    let words = arguments(node, (1, usize::MAX), "\"agent\" or \"run\" and the program, or \"pill\"", problems);
+    let words = arguments(node, 1..=usize::MAX, "\"agent\" or \"run\" and the program, or \"pill\"", problems);
     let (level, timeout) = (integer_property(node, "level", problems), span_property(node, "timeout", problems));
     let (mut options, mut secrets) = (Vec::<(Spanned<String>, _)>::new(), Vec::<(Spanned<String>, _)>::new());
     for child in node.iter_children() {
@@ -319,8 +319,8 @@ fn fence(node: &Node, problems: &mut Vec<Problem>) -> RawFence {
         no_children(child, problems);
         let many = list.len() + child.entries().len().saturating_sub(1) > limits::OPTIONS;
         if many {
-            let message = format!("more than {} options or secrets of a fence device", limits::OPTIONS);
-            complain(problems, name_span(child), message, "no agent has so many");
+            let message = format!("more than {} options or secrets in one fence method", limits::OPTIONS);
+            complain(problems, name_span(child), message, "remove those that the agent does not need");
             break;
         }
         for (key, value) in pairs(child, problems) {
@@ -333,11 +333,11 @@ fn fence(node: &Node, problems: &mut Vec<Problem>) -> RawFence {
     RawFence { words, level, timeout, options, secrets }
 }
 
-/// `option "ip" "203.0.113.5"`, which some write as `option ip="203.0.113.5"`.
+/// Reads `option "ip" "203.0.113.5"` or the equivalent `option ip="203.0.113.5"`.
 fn pairs(node: &Node, problems: &mut Vec<Problem>) -> Vec<(Spanned<String>, Spanned<String>)> {
     if node.entries().is_empty() || node.entries().iter().any(|entry| entry.name().is_none()) {
         only_properties(node, &[], problems);
-        let pair: Result<[_; 2], _> = arguments(node, (2, 2), "a name and a value", problems).try_into();
+        let pair: Result<[_; 2], _> = arguments(node, 2..=2, "a name and a value", problems).try_into();
         return pair.into_iter().map(|[key, value]| (key, value)).collect();
     }
     let names = node.entries().iter().filter_map(|entry| entry.name());
@@ -350,7 +350,7 @@ fn pairs(node: &Node, problems: &mut Vec<Problem>) -> Vec<(Spanned<String>, Span
 
 fn group(node: &Node, problems: &mut Vec<Problem>) -> Option<RawGroup> {
     only_properties(node, &[], problems);
-    let name = arguments(node, (1, 1), "one name", problems).pop();
+    let name = arguments(node, 1..=1, "one name", problems).pop();
     let mut group = RawGroup {
         name: Spanned { value: String::new(), span: name_span(node) },
         candidates: Vec::new(),
@@ -377,7 +377,7 @@ fn group(node: &Node, problems: &mut Vec<Problem>) -> Option<RawGroup> {
         let name = child.name().value();
         let repeatable = matches!(name, "address" | "unit" | "probe" | "uplink" | "standby-unit" | "volume" | "shared");
         if !GROUP.contains(&name) {
-            unknown(child, name, &GROUP, "`group`", problems);
+            unknown(child, name, GROUP, "`group`", problems);
         } else if repeatable || once.first(child, problems) {
             group_child(child, name, &mut group, problems);
         }
@@ -391,7 +391,7 @@ fn probe(node: &Node, takes: &'static str, problems: &mut Vec<Problem>) -> RawPr
     no_children(node, problems);
     RawProbe {
         span: name_span(node),
-        words: arguments(node, (2, usize::MAX), takes, problems),
+        words: arguments(node, 2..=usize::MAX, takes, problems),
         interval: span_property(node, "interval", problems),
         timeout: span_property(node, "timeout", problems),
         rise: integer_property(node, "rise", problems),
@@ -402,7 +402,7 @@ fn probe(node: &Node, takes: &'static str, problems: &mut Vec<Problem>) -> RawPr
 
 fn volume(node: &Node, problems: &mut Vec<Problem>) -> Option<RawVolume> {
     only_properties(node, &[], problems);
-    let name = arguments(node, (1, 1), "one name", problems).pop();
+    let name = arguments(node, 1..=1, "one name", problems).pop();
     let (mut backings, mut frontend, mut mounts, mut abandon) = (Vec::new(), None, Vec::new(), None);
     let mut asynchronous = None;
     let mut once = Once::default();
@@ -413,30 +413,30 @@ fn volume(node: &Node, problems: &mut Vec<Problem>) -> Option<RawVolume> {
                 only_properties(child, &["lag", "lag-bytes"], problems);
                 no_children(child, problems);
                 let (lag, bytes) = (span_property(child, "lag", problems), property(child, "lag-bytes", problems));
-                let nodes = arguments(child, (1, usize::MAX), "the names of candidates", problems);
+                let nodes = arguments(child, 1..=usize::MAX, "the names of candidates", problems);
                 asynchronous = Some(RawAsynchronous { nodes, lag, bytes });
             }
             "abandon" => {
                 only_properties(child, &["for", "reason"], problems);
                 no_children(child, problems);
                 let [to, reason] = ["for", "reason"].map(|key| property(child, key, problems));
-                let generation = arguments(child, (1, 1), "the generation that is given up", problems).pop();
+                let generation = arguments(child, 1..=1, "the generation to abandon", problems).pop();
                 abandon = generation.map(|generation| RawAbandon { generation, to, reason });
             }
             "frontend" => {
                 only_properties(child, &[], problems);
                 no_children(child, problems);
-                frontend = arguments(child, (1, 1), "\"ublk\", \"nbd\" or \"socket\"", problems).pop();
+                frontend = arguments(child, 1..=1, "\"ublk\", \"nbd\" or \"socket\"", problems).pop();
             }
             "mount" => mounts.extend(mount(child, problems)),
             "backing" => {
                 only_properties(child, &["node", "metadata"], problems);
                 no_children(child, problems);
                 let [on, metadata] = ["node", "metadata"].map(|key| property(child, key, problems));
-                let path = arguments(child, (1, 1), "the path of one block device or file", problems).pop();
+                let path = arguments(child, 1..=1, "the path of one block device or file", problems).pop();
                 backings.extend(path.map(|path| RawBacking { path, on, metadata }));
             }
-            other => unknown(child, other, &VOLUME, "`volume`", problems),
+            other => unknown(child, other, VOLUME, "`volume`", problems),
         }
     }
     Some(RawVolume { name: name?, backings, frontend, mounts, abandon, asynchronous })
@@ -446,13 +446,13 @@ fn mount(node: &Node, problems: &mut Vec<Problem>) -> Option<RawMount> {
     only_properties(node, &["type", "options"], problems);
     no_children(node, problems);
     let [kind, options] = ["type", "options"].map(|key| property(node, key, problems));
-    let place = arguments(node, (1, 1), "the directory", problems).pop();
+    let place = arguments(node, 1..=1, "one mount point", problems).pop();
     place.map(|place| RawMount { place, kind, options })
 }
 
 fn shared(node: &Node, problems: &mut Vec<Problem>) -> Option<RawDisk> {
     only_properties(node, &[], problems);
-    let device = arguments(node, (1, 1), "the path of one disk", problems).pop();
+    let device = arguments(node, 1..=1, "the path of one disk", problems).pop();
     let mut mounts = Vec::new();
     for child in node.iter_children() {
         match child.name().value() {
@@ -470,9 +470,9 @@ fn group_child(child: &Node, name: &str, group: &mut RawGroup, problems: &mut Ve
         "hold-down" => group.hold_down = span_argument(child, problems),
         "moves-per-hour" => group.moves_per_hour = number_argument(child, problems),
         "priority" => group.priority = number_argument(child, problems),
-        "probe" => group.probes.push(probe(child, "\"http\", \"tcp\" or \"exec\", and what to ask", problems)),
+        "probe" => group.probes.push(probe(child, "a type (\"http\", \"tcp\" or \"exec\") and a target", problems)),
         "uplink" => {
-            group.uplinks.push(probe(child, "\"ping\", \"tcp\", \"http\" or \"exec\", and what to ask", problems))
+            group.uplinks.push(probe(child, "a type (\"ping\", \"tcp\", \"http\" or \"exec\") and a target", problems))
         }
         "volume" => group.volumes.extend(volume(child, problems)),
         "shared" => group.shared.extend(shared(child, problems)),
@@ -480,7 +480,7 @@ fn group_child(child: &Node, name: &str, group: &mut RawGroup, problems: &mut Ve
             only_properties(child, &["interface", "node"], problems);
             no_children(child, problems);
             let [interface, on] = ["interface", "node"].map(|key| property(child, key, problems));
-            let net = arguments(child, (1, 1), "one address with its prefix length", problems).pop();
+            let net = arguments(child, 1..=1, "one address with its prefix length", problems).pop();
             group.addresses.extend(net.map(|net| RawAddress { net, interface, on }));
         }
         _ => {
@@ -489,15 +489,15 @@ fn group_child(child: &Node, name: &str, group: &mut RawGroup, problems: &mut Ve
             match name {
                 "candidates" => {
                     group.candidates =
-                        arguments(child, (1, usize::MAX), "the names of nodes, the preferred one first", problems);
+                        arguments(child, 1..=usize::MAX, "node names in order of preference", problems);
                 }
-                "proof" => group.proofs = arguments(child, (1, usize::MAX), "what ends a lease early", problems),
-                "failback" => group.failback = arguments(child, (1, 1), "\"manual\" or \"auto\"", problems).pop(),
-                "follows" => group.follows = arguments(child, (1, 1), "the name of one group", problems).pop(),
-                "apart" => group.apart = Some(arguments(child, (0, usize::MAX), "the names of groups", problems)),
-                "health" => group.health = arguments(child, (1, 1), "\"tell\" or \"move\"", problems).pop(),
-                "unit" => group.units.extend(arguments(child, (1, 1), "the name of one unit", problems)),
-                _ => group.standby_units.extend(arguments(child, (1, 1), "the name of one unit", problems)),
+                "proof" => group.proofs = arguments(child, 1..=usize::MAX, "the accepted fencing proofs", problems),
+                "failback" => group.failback = arguments(child, 1..=1, "\"manual\" or \"auto\"", problems).pop(),
+                "follows" => group.follows = arguments(child, 1..=1, "the name of one group", problems).pop(),
+                "apart" => group.apart = Some(arguments(child, 0..=usize::MAX, "the names of groups", problems)),
+                "health" => group.health = arguments(child, 1..=1, "\"tell\" or \"move\"", problems).pop(),
+                "unit" => group.units.extend(arguments(child, 1..=1, "the name of one unit", problems)),
+                _ => group.standby_units.extend(arguments(child, 1..=1, "the name of one unit", problems)),
             }
         }
     }

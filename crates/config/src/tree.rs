@@ -526,7 +526,7 @@ mod tests {
     fn what_kdl_allows_is_read_as_kdl() {
         let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
         let mut same = 0;
-        for folder in [root.join("../../kdl-examples"), root.join("tests/mistakes")] {
+        for folder in [root.join("../../kdl-examples"), root.join("tests/invalid")] {
             for file in std::fs::read_dir(folder).unwrap() {
                 same += usize::from(std::fs::read_to_string(file.unwrap().path()).is_ok_and(|text| compare(&text)));
             }

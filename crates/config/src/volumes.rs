@@ -1,4 +1,4 @@
-//! What a `volume` must satisfy: a name, and a place for its copy on every node that may lead.
+//! Validation and defaults for `volume`.
 
 use crate::disks::mount;
 use crate::fields::{Spanned, complain};
@@ -10,13 +10,13 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// UDP ports of the cluster come first, TCP ports of volumes after them.
+/// The number of UDP ports that precede the volumes' default TCP ports.
 const PORTS_BEFORE: u16 = 3;
 /// The places for other copies in a copy's metadata (`hotspare_volume::layout::PEERS_MAX`), and itself.
 const COPIES_MAX: usize = 8;
-/// The devices of volumes, where they are served.
+/// The directory in which volume devices appear.
 const SERVED: &str = "/dev/hotspare";
-/// As many as fit the ports that a firewall is asked to open.
+/// Volumes per cluster. This bounds the port range that a firewall has to open.
 const VOLUMES_MAX: usize = 64;
 
 pub fn volumes(cluster: &str, raw: &[RawGroup], port: u16, groups: &mut [Group], problems: &mut Vec<Problem>) {
@@ -24,27 +24,27 @@ pub fn volumes(cluster: &str, raw: &[RawGroup], port: u16, groups: &mut [Group],
     for (raw, group) in raw.iter().zip(groups) {
         if let (Some(volume), true) = (raw.volumes.first(), group.is_lock()) {
             let help =
-                "a group without units and addresses is a lock for scripts, and nothing of it runs: give it a unit";
-            complain(problems, volume.name.span, format!("nobody would use the volume of \"{}\"", group.name), help);
+                "add a unit or an address; without either, the group is only a lock for scripts";
+            complain(problems, volume.name.span, format!("lock group \"{}\" cannot have a volume", group.name), help);
         }
         for volume in &raw.volumes {
             good_name(&volume.name, &names, problems);
             names.push(&volume.name.value);
             if names.len() > VOLUMES_MAX {
-                complain(problems, volume.name.span, "too many volumes", format!("at most {VOLUMES_MAX} in a cluster"));
+                complain(problems, volume.name.span, "too many volumes", format!("a cluster can have at most {VOLUMES_MAX}"));
             }
             let offset = u16::try_from(names.len()).unwrap_or(u16::MAX) - 1 + PORTS_BEFORE;
             let Some(port) = port.checked_add(offset) else {
-                complain(problems, volume.name.span, "there is no port left for it", "a lower `port` of the cluster");
+                complain(problems, volume.name.span, "no TCP port is left for this volume", "lower the cluster's `port`");
                 continue;
             };
             let name = volume.name.value.clone();
             let id = Volume::id_of(cluster, &name);
-            let mounted = format!("the volume \"{name}\"");
+            let mounted = format!("volume \"{name}\"");
             let (frontend, mount) = (frontend(volume, problems), mount(&volume.mounts, &mounted, problems));
             if let (Frontend::Socket, Some(mount)) = (frontend, volume.mounts.first()) {
-                let help = "a file system is on a block device: leave `frontend` out";
-                complain(problems, mount.place.span, "only a socket, and a file system on it", help);
+                let help = "remove `frontend`; a file system needs a block device";
+                complain(problems, mount.place.span, "a volume with frontend \"socket\" cannot be mounted", help);
             }
             let backings = backings(volume, raw, problems);
             let abandon = abandon(volume, raw, problems);
@@ -57,7 +57,7 @@ pub fn volumes(cluster: &str, raw: &[RawGroup], port: u16, groups: &mut [Group],
 }
 
 impl Volume {
-    /// Names the volume `name` of `cluster` on disks and between nodes.
+    /// Returns the identifier of a volume on disk and on the wire.
     #[must_use]
     pub fn id_of(cluster: &str, name: &str) -> u64 {
         fnv1a(format!("{cluster}/{name}").as_bytes())
@@ -69,13 +69,13 @@ fn frontend(volume: &RawVolume, problems: &mut Vec<Problem>) -> Frontend {
     let Some(word) = &volume.frontend else { return Frontend::Device };
     let found = known.iter().find(|(name, _)| *name == word.value).map(|(_, frontend)| *frontend);
     if found.is_none() {
-        let message = format!("\"{}\" is no way to get at a volume", word.value);
+        let message = format!("unknown frontend \"{}\"", word.value);
         complain(problems, word.span, message, suggest(&word.value, &known.map(|(name, _)| name)));
     }
     found.unwrap_or(Frontend::Device)
 }
 
-/// How far a copy may be behind, if nothing else is said.
+/// The default lag limit of an asynchronous replica.
 const LAG: Duration = Duration::from_secs(30);
 const LAG_BYTES: u64 = 64 << 20;
 
@@ -85,61 +85,61 @@ fn asynchronous(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem
     let known: Vec<&str> = group.candidates.iter().map(|candidate| candidate.value.as_str()).collect();
     for node in &raw.nodes {
         if !known.contains(&node.value.as_str()) {
-            let message = format!("\"{}\" is no candidate of \"{}\"", node.value, group.name.value);
+            let message = format!("\"{}\" is not a candidate of group \"{}\"", node.value, group.name.value);
             complain(problems, node.span, message, suggest(&node.value, &known));
         } else if known.first() == Some(&node.value.as_str()) {
-            let message = format!("\"{}\" leads first, and its copy would be behind", node.value);
-            complain(problems, node.span, message, "put a candidate first whose copy is waited for");
+            let message = format!("the preferred candidate \"{}\" cannot be asynchronous", node.value);
+            complain(problems, node.span, message, "list a candidate with a synchronous replica first");
         } else if all.nodes.contains(&node.value) {
-            complain(problems, node.span, format!("\"{}\" is there twice", node.value), "keep one of the two");
+            complain(problems, node.span, format!("duplicate node \"{}\"", node.value), "keep one of the two");
         } else {
             all.nodes.push(node.value.clone());
         }
     }
     if let Some(lag) = &raw.lag {
         if !(Duration::from_secs(1)..=Duration::from_hours(1)).contains(&lag.value) {
-            let help = "from one second to one hour: \"30s\"";
-            complain(problems, lag.span, "a copy cannot be so far behind and still follow", help);
+            let help = "use \"1s\" to \"1h\"; the default is \"30s\"";
+            complain(problems, lag.span, "`lag` is out of range", help);
         }
         all.lag = lag.value;
     }
     if let Some(raw) = &raw.bytes {
         let bytes = parse_bytes(&raw.value).filter(|bytes| (1 << 20..=1 << 30).contains(bytes));
         if bytes.is_none() {
-            let help = "from 1MiB to 1GiB, as they are kept in memory: \"64MiB\"";
-            complain(problems, raw.span, format!("\"{}\" is not how many bytes a copy may be behind", raw.value), help);
+            let help = "use \"1MiB\" to \"1GiB\"; the backlog is held in memory, and the default is \"64MiB\"";
+            complain(problems, raw.span, format!("invalid value \"{}\" for `lag-bytes`", raw.value), help);
         }
         all.lag_bytes = bytes.unwrap_or(LAG_BYTES);
     }
     all
 }
 
-/// What `hotspare force --volume` has written.
+/// Validates the `abandon` line that `hotspare force --volume` writes.
 fn abandon(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem>) -> Option<Abandon> {
     let raw = volume.abandon.as_ref()?;
     let span = raw.generation.span;
     let example = "`hotspare force --volume` writes this: abandon \"67ef3285556f4d4b\" for=\"alpha\" reason=\"beta has burned down\"";
     let generation = u64::from_str_radix(&raw.generation.value, 16).ok().filter(|generation| *generation != 0);
     if generation.is_none() {
-        complain(problems, span, format!("\"{}\" is no generation of a volume", raw.generation.value), example);
+        complain(problems, span, format!("\"{}\" is not a valid volume generation", raw.generation.value), example);
     }
     let known: Vec<&str> = group.candidates.iter().map(|candidate| candidate.value.as_str()).collect();
     let to = raw.to.as_ref();
     match to {
-        None => complain(problems, span, "`abandon` needs `for`: whose copy counts from now on", example),
+        None => complain(problems, span, "`abandon` requires `for`, the node whose replica becomes authoritative", example),
         Some(to) if !known.contains(&to.value.as_str()) => {
-            let message = format!("\"{}\" is no candidate of \"{}\"", to.value, group.name.value);
+            let message = format!("\"{}\" is not a candidate of group \"{}\"", to.value, group.name.value);
             complain(problems, to.span, message, suggest(&to.value, &known));
         }
         Some(_) => {}
     }
     if raw.reason.as_ref().is_none_or(|reason| reason.value.trim().is_empty()) {
-        complain(problems, span, "`abandon` needs a reason", example);
+        complain(problems, span, "`abandon` requires `reason`", example);
     }
     Some(Abandon { generation: generation?, to: to?.value.clone() })
 }
 
-/// D0: a node leads with all of its copies or with none. So they are given up together, and nobody waits for any of them or for all.
+/// D0: a node is primary for all volumes of a group or for none, so they must agree on `abandon` and `asynchronous`.
 fn all_or_none(raw: &RawGroup, group: &Group, problems: &mut Vec<Problem>) {
     let Some((first, others)) = group.volumes.split_first() else { return };
     let given_up = |volume: &Volume| volume.abandon.clone().map(|abandon| (abandon.generation, abandon.to));
@@ -148,14 +148,14 @@ fn all_or_none(raw: &RawGroup, group: &Group, problems: &mut Vec<Problem>) {
         let Some(raw) = raw.volumes.iter().find(|raw| raw.name.value == other.name) else { continue };
         let names = format!("\"{}\" and \"{}\"", first.name, other.name);
         if given_up(first) != given_up(other) {
-            let help = "one `abandon` with the same generation and node in each volume of the group, as `hotspare force --volume` writes it";
-            complain(problems, raw.name.span, format!("{names} do not give up the same"), help);
+            let help = "use the same generation and node in every volume of the group, as `hotspare force --volume` does";
+            complain(problems, raw.name.span, format!("volumes {names} have different `abandon` settings"), help);
         }
         if far(first) != far(other) {
             let help =
-                "the same `asynchronous` nodes in each volume of the group; or put the volume into a group of its own";
+                "list the same nodes in every volume of the group, or move the volume to its own group";
             let message = format!(
-                "{names} are not asynchronous on the same nodes, and a node leads with all of them or with none"
+                "volumes {names} fail over together but have different `asynchronous` nodes"
             );
             complain(problems, raw.name.span, message, help);
         }
@@ -166,12 +166,12 @@ fn good_name(name: &Spanned<String>, names: &[&str], problems: &mut Vec<Problem>
     let text = &name.value;
     let letters = text.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_');
     if !text.starts_with(|c: char| c.is_ascii_lowercase()) || !letters || text.len() > 32 {
-        let help = "a small letter, then small letters, digits and _, at most 32";
-        complain(problems, name.span, format!("\"{text}\" cannot name a volume"), help);
+        let help = "use at most 32 lowercase letters, digits and _, starting with a letter";
+        complain(problems, name.span, format!("\"{text}\" is not a valid volume name"), help);
     }
     if names.contains(&text.as_str()) {
-        let help = "every volume of the cluster has a name of its own";
-        complain(problems, name.span, format!("the volume \"{text}\" is there twice"), help);
+        let help = "volume names must be unique in the cluster";
+        complain(problems, name.span, format!("duplicate volume \"{text}\""), help);
     }
 }
 
@@ -179,23 +179,23 @@ fn backings(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem>) -
     let candidates: Vec<&str> = group.candidates.iter().map(|candidate| candidate.value.as_str()).collect();
     let (mut everywhere, mut places) = (None, BTreeMap::new());
     if let Some(extra) = group.candidates.get(COPIES_MAX) {
-        let help = format!("at most {COPIES_MAX}: each of them keeps what may differ on every other");
-        complain(problems, extra.span, format!("more than {COPIES_MAX} copies of \"{}\"", volume.name.value), help);
+        let help = format!("every candidate holds a replica; list at most {COPIES_MAX} candidates");
+        complain(problems, extra.span, format!("volume \"{}\" has more than {COPIES_MAX} replicas", volume.name.value), help);
     }
     for RawBacking { path, on, metadata } in &volume.backings {
-        let help = "where it is, in full: \"/dev/vg0/data\"; /dev/disk/by-id/... stays the same across reboots";
+        let help = "use a name that persists across reboots, such as \"/dev/vg0/data\" or one in /dev/disk/by-id";
         is_path(path, "device or file", help, problems);
         if Path::new(&path.value).components().collect::<PathBuf>().starts_with(SERVED) {
-            let help = "`backing` is the disk below: \"/dev/vg0/data\"";
+            let help = "use the underlying disk, such as \"/dev/vg0/data\"";
             complain(
                 problems,
                 path.span,
-                format!("{SERVED} is where volumes are served, not what they are kept on"),
+                format!("devices in {SERVED} are replicated volumes and cannot be used as backing storage"),
                 help,
             );
         }
         if let Some(metadata) = metadata {
-            let help = "a file in full, on a disk that stays: \"/var/lib/hotspare-replicate/data.metadata\"";
+            let help = "use a file on persistent storage: \"/var/lib/hotspare-replicate/data.metadata\"";
             is_path(metadata, "file", help, problems);
         }
         let place = || Place {
@@ -204,18 +204,18 @@ fn backings(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem>) -
         };
         match on {
             None if everywhere.is_some() => {
-                let help = "one line for all nodes, further ones with node=\"...\"";
-                complain(problems, path.span, "a second `backing` for all nodes", help);
+                let help = "keep one default line, and add node=\"...\" to the others";
+                complain(problems, path.span, "duplicate default `backing`", help);
             }
             None => everywhere = Some(place()),
             Some(node) if !candidates.contains(&node.value.as_str()) => {
-                let message = format!("\"{}\" is no candidate of \"{}\"", node.value, group.name.value);
+                let message = format!("\"{}\" is not a candidate of group \"{}\"", node.value, group.name.value);
                 complain(problems, node.span, message, suggest(&node.value, &candidates));
             }
             Some(node) => {
                 if places.insert(node.value.clone(), place()).is_some() {
-                    let message = format!("a second `backing` for \"{}\"", node.value);
-                    complain(problems, node.span, message, "a node has one copy");
+                    let message = format!("duplicate `backing` for node \"{}\"", node.value);
+                    complain(problems, node.span, message, "keep one of the two");
                 }
             }
         }
@@ -224,8 +224,8 @@ fn backings(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem>) -
         if let Some(place) = everywhere.as_ref().filter(|_| !places.contains_key(candidate)) {
             places.insert(candidate.to_owned(), place.clone());
         } else if !places.contains_key(candidate) {
-            let message = format!("the volume \"{}\" has no place on \"{candidate}\"", volume.name.value);
-            let help = "backing \"/dev/...\" for all nodes, or one with node=\"...\" for each";
+            let message = format!("volume \"{}\" has no backing device on \"{candidate}\"", volume.name.value);
+            let help = "add backing \"/dev/...\" as the default, or one line with node=\"...\" per candidate";
             complain(problems, volume.name.span, message, help);
         }
     }
@@ -234,11 +234,11 @@ fn backings(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem>) -
 
 fn is_path(path: &Spanned<String>, of: &str, help: &str, problems: &mut Vec<Problem>) {
     if !path.value.starts_with('/') || path.value.contains(|c: char| c.is_control()) {
-        complain(problems, path.span, format!("\"{}\" is not the path of a {of}", path.value), help);
+        complain(problems, path.span, format!("\"{}\" is not an absolute path to a {of}", path.value), help);
     }
 }
 
-/// Two copies on one device would be the end of both; so would be a copy and somebody's metadata.
+/// Rejects a path that is used for two replicas, or for a replica and metadata. Both would be corrupted.
 fn same_place(groups: &[RawGroup], problems: &mut Vec<Problem>) {
     let mut seen: Vec<(&str, Option<&str>, (&str, bool))> = Vec::new();
     for volume in groups.iter().flat_map(|group| &group.volumes) {
@@ -251,12 +251,12 @@ fn same_place(groups: &[RawGroup], problems: &mut Vec<Problem>) {
                     *other == path.value && (*place == on || place.is_none() || on.is_none()) && *whose != me
                 };
                 if let Some((.., (other, _))) = seen.iter().find(meets) {
-                    let message = format!("\"{}\" is the place of the volume \"{other}\" already", path.value);
+                    let message = format!("\"{}\" is already used by volume \"{other}\"", path.value);
                     complain(
                         problems,
                         path.span,
                         message,
-                        "every volume has a device or file of its own, and so has its metadata",
+                        "use a separate device or file for each volume and for its metadata",
                     );
                 }
                 seen.push((&path.value, on, me));

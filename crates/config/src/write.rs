@@ -85,7 +85,7 @@ mod tests {
         let text = super::text(&tree, &typed);
         assert!(kdl::KdlDocument::parse_v2(&text).is_ok(), "{text}");
         assert!(
-            text.contains("candidates \"alpha\" \"beta\"") && text.contains("// the preferred one first"),
+            text.contains("candidates \"alpha\" \"beta\"") && text.contains("// in order of preference"),
             "{text}"
         );
         let (mut one, other) = (Config::parse("one", &typed).unwrap(), Config::parse("other", &text).unwrap());

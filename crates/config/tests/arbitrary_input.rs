@@ -1,4 +1,4 @@
-//! Whatever somebody has put into the file, it is read or refused: a daemon that dies of it is started again, and reads it again.
+//! Arbitrary input is accepted or rejected without a panic, which would put a daemon into a restart loop.
 
 #[path = "../../../tests/words/mod.rs"]
 mod words;
@@ -14,7 +14,7 @@ fn is_read_or_refused(text: &str) {
 }
 
 #[test]
-fn nothing_that_is_put_into_the_file_is_the_end_of_a_program() {
+fn arbitrary_input_never_panics() {
     words::awkward(6, |words| {
         let places = GOOD.len() / words.len();
         for (n, word) in words.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! What people type and editors save in place of the clean file, and what can mean one thing only.
+//! Unambiguous typing errors and editor encodings produce the same configuration as the clean file.
 
 use hotspare_config::{Config, decode, load};
 
@@ -6,12 +6,12 @@ const CLEAN: &str = include_str!("../../../kdl-examples/three-node.kdl");
 
 fn read(name: &str, text: &str) -> Config {
     let mut config = Config::parse(name, text).unwrap_or_else(|problems| panic!("{}", problems.render(false)));
-    config.digest = 0; // of the text, which differs
+    config.digest = 0; // The source texts differ.
     config
 }
 
 #[test]
-fn one_meaning_is_taken() {
+fn unambiguous_typing_errors_are_repaired() {
     let (unit, lead) = ("unit \"nginx.service\"", "candidates \"alpha\" \"beta\"");
     let (budget, group) = ("outage-budget \"2s\"", "group \"default\" {");
     let address = "address \"192.0.2.10/24\" interface=\"eth0\"";
@@ -117,7 +117,7 @@ fn one_meaning_is_taken() {
 }
 
 #[test]
-fn an_interface_has_its_own_name_on_a_node() {
+fn interfaces_can_be_overridden_per_node() {
     let one = "address \"192.0.2.10/24\" interface=\"eth0\"";
     let more = format!("{one}\n    address \"192.0.2.10/24\" interface=\"ens18\" node=\"beta\"");
     let each = format!("{one} node=\"alpha\"\n    address \"192.0.2.10/24\" interface=\"ens18\" node=\"beta\"");
@@ -131,7 +131,7 @@ fn an_interface_has_its_own_name_on_a_node() {
 }
 
 #[test]
-fn editors_save_in_many_encodings() {
+fn common_encodings_are_decoded() {
     let folder = std::env::temp_dir().join(format!("hotspare-typed-{}", std::process::id()));
     std::fs::create_dir_all(&folder).unwrap();
     let wide = |text: &str, unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();

@@ -1,13 +1,13 @@
-//! Golden diagnostics: each file in `mistakes/` has mistakes, and beside it stands what is said about them.
+//! Golden diagnostics: each invalid `.kdl` file in `invalid/` has its expected report in a `.txt` file.
 //!
-//! `UPDATE=1 cargo test -p hotspare-config` writes the expectations anew; review the difference.
+//! `UPDATE=1 cargo test -p hotspare-config` regenerates the reports. Review the diff afterwards.
 
 use hotspare_config::Config;
 use std::path::Path;
 
 #[test]
-fn every_mistake_is_explained() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/mistakes");
+fn diagnostics_match_the_golden_files() {
+    let folder = Path::new(env!("tests/invalid")).join("tests/mistakes");
     let mut count = 0;
     let mut wrong = Vec::new();
     for entry in std::fs::read_dir(&folder).unwrap() {
@@ -31,12 +31,12 @@ fn every_mistake_is_explained() {
             wrong.push(format!("{name}:\n{said}"));
         }
     }
-    assert!(count >= 40, "only {count} kinds of mistakes");
+    assert!(count >= 40, "only {count} invalid files were found");
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 #[test]
-fn the_examples_and_every_block_of_the_docs_are_right() {
+fn examples_and_documentation_snippets_are_valid() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut texts = Vec::new();
     for entry in std::fs::read_dir(root.join("kdl-examples")).unwrap() {
@@ -66,9 +66,8 @@ fn the_example_with_an_address_only_is_short() {
     assert_eq!(config.voters.len(), 3);
 }
 
-/// What is read first and refused at once, and what is told of it.
 #[test]
-fn a_file_that_is_too_much_is_refused_in_a_few_words() {
+fn oversized_input_gets_a_short_report() {
     let head = include_str!("../../../kdl-examples/vip-only.kdl");
     let many = |line: &str, count: usize| -> String { (0..count).map(|n| line.replace('N', &n.to_string())).collect() };
     let group = |inside: String| format!("{head}\ngroup \"more\" {{ candidates \"alpha\"\n{inside}}}\n");
@@ -92,7 +91,7 @@ fn a_file_that_is_too_much_is_refused_in_a_few_words() {
             "more than 64 options",
         ),
         (group(many("address \"2001:db8::N/64\" interface=\"eth0\"\n", 300)), "more than 256 addresses"),
-        (format!("{head}{}", many("nothing N\n", 1000)), "the file has no node `nothing`"),
+        (format!("{head}{}", many("nothing N\n", 1000)), "unknown keyword `nothing`"),
         (many("Dec 18 23:54:15 alpha kernel: N\n", 20_000), "this is a log file, not KDL"),
     ];
     for (text, wanted) in cases {
