@@ -1,6 +1,6 @@
 //! Parsing and validation of IP addresses and interface names.
 
-use crate::fields::complain;
+use crate::fields::report;
 use crate::problem::{Problem, suggest};
 use crate::schema::{RawAddress, RawGroup, RawNode};
 use crate::{Address, Node};
@@ -10,20 +10,20 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// An error message and the suggested fix.
-type Wrong = (String, String);
+type ParseError = (String, String);
 
-fn wrong<T>(message: String, help: impl Into<String>) -> Result<T, Wrong> {
+fn parse_error<T>(message: String, help: impl Into<String>) -> Result<T, ParseError> {
     Err((message, help.into()))
 }
 
 /// Parses a bare IP address. Returns `None` if `text` is not an address and no specific cause can be named.
-fn ip(text: &str) -> Result<Option<IpAddr>, Wrong> {
+fn ip(text: &str) -> Result<Option<IpAddr>, ParseError> {
     let word = text.trim().trim_start_matches('[').trim_end_matches(']');
     if let Ok(ip) = word.parse::<IpAddr>() {
         return match ip {
             IpAddr::V6(six) if six.to_ipv4_mapped().is_some() => {
                 let four = six.to_ipv4_mapped().unwrap_or(Ipv4Addr::UNSPECIFIED);
-                wrong(format!("\"{word}\" is an IPv4-mapped IPv6 address"), format!("write \"{four}\""))
+                parse_error(format!("\"{word}\" is an IPv4-mapped IPv6 address"), format!("write \"{four}\""))
             }
             _ => Ok(Some(ip)),
         };
@@ -32,19 +32,19 @@ fn ip(text: &str) -> Result<Option<IpAddr>, Wrong> {
         && inner.parse::<Ipv6Addr>().is_ok()
     {
         let help = "use a routable address; an interface scope is only meaningful on one machine";
-        return wrong(format!("\"{inner}\" is a link-local address scoped to interface {zone}"), help);
+        return parse_error(format!("\"{inner}\" is a link-local address scoped to interface {zone}"), help);
     }
     if let Ok(with_port) = word.parse::<SocketAddr>() {
         let help =
             format!("write \"{}\"; ports are set for the whole cluster: cluster \"demo\" port=7400", with_port.ip());
-        return wrong(format!("\"{word}\" must not include a port"), help);
+        return parse_error(format!("\"{word}\" must not include a port"), help);
     }
     let parts: Vec<&str> = word.split('.').collect();
     if parts.len() == 4 && parts.iter().all(|part| part.parse::<u8>().is_ok()) {
         let plain: Vec<String> =
             parts.iter().filter_map(|part| part.parse::<u8>().ok()).map(|n| n.to_string()).collect();
         let message = format!("\"{word}\" has leading zeros, which some programs read as octal");
-        return wrong(message, format!("write \"{}\"", plain.join(".")));
+        return parse_error(message, format!("write \"{}\"", plain.join(".")));
     }
     Ok(None)
 }
@@ -54,18 +54,18 @@ pub fn links(node: &RawNode, before: &[Node], problems: &mut Vec<Problem>) -> Ve
     let name = &node.name.value;
     if node.links.is_empty() {
         let help = "add one link for each network that the nodes share: link \"192.0.2.1\"";
-        complain(problems, node.name.span, format!("node \"{name}\" has no link"), help);
+        report(problems, node.name.span, format!("node \"{name}\" has no link"), help);
     }
     let mut links = Vec::new();
     for link in &node.links {
-        match link_of(&link.value) {
-            Err((message, help)) => complain(problems, link.span, message, help),
+        match parse_link(&link.value) {
+            Err((message, help)) => report(problems, link.span, message, help),
             Ok(address) => {
                 if links.contains(&address) {
-                    complain(problems, link.span, format!("duplicate link {address}"), "list each address once");
+                    report(problems, link.span, format!("duplicate link {address}"), "list each address once");
                 } else if let Some(other) = before.iter().find(|other| other.links.contains(&address)) {
                     let message = format!("{address} is already a link of node \"{}\"", other.name);
-                    complain(problems, link.span, message, "give each node its own addresses");
+                    report(problems, link.span, message, "give each node its own addresses");
                 }
                 links.push(address);
             }
@@ -75,28 +75,28 @@ pub fn links(node: &RawNode, before: &[Node], problems: &mut Vec<Problem>) -> Ve
 }
 
 /// Parses a link. A prefix length is ignored, because addresses are often pasted from `ip address`.
-fn link_of(text: &str) -> Result<IpAddr, Wrong> {
+fn parse_link(text: &str) -> Result<IpAddr, ParseError> {
     let bare =
         text.rsplit_once('/').filter(|(_, length)| length.trim().parse::<u8>().is_ok_and(|length| length <= 128));
     let Some(address) = ip(bare.map_or(text, |(address, _)| address))? else {
         let parts: Vec<&str> = text.split([',', ';', ' ']).filter(|part| !part.is_empty()).collect();
         if parts.len() > 1 && parts.iter().all(|part| part.parse::<IpAddr>().is_ok()) {
             let lines: Vec<String> = parts.iter().map(|part| format!("link \"{part}\"")).collect();
-            return wrong(
+            return parse_error(
                 format!("\"{text}\" contains several addresses"),
                 format!("use one link per address: {}", lines.join("; ")),
             );
         }
         let help = "use an IPv4 or IPv6 address; host names are not supported because DNS may be down during a failover";
-        return wrong(format!("\"{text}\" is not an IP address"), help);
+        return parse_error(format!("\"{text}\" is not an IP address"), help);
     };
     if address.is_unspecified() || address.is_multicast() || address == Ipv4Addr::BROADCAST {
-        return wrong(format!("{address} is not a unicast address"), "use the node's own address");
+        return parse_error(format!("{address} is not a unicast address"), "use the node's own address");
     }
     if is_link_local(address) {
         let message =
             format!("{address} is link-local and cannot be reached without an interface scope");
-        return wrong(message, "use a routable address of the node");
+        return parse_error(message, "use a routable address of the node");
     }
     Ok(address)
 }
@@ -109,34 +109,34 @@ fn is_link_local(address: IpAddr) -> bool {
 }
 
 /// Rejects loopback links, unless every link is one, as in a single-machine test cluster.
-pub fn no_loopback(raw: &[RawNode], nodes: &[Node], problems: &mut Vec<Problem>) {
+pub fn reject_loopback_links(raw: &[RawNode], nodes: &[Node], problems: &mut Vec<Problem>) {
     if nodes.iter().flat_map(|node| &node.links).all(IpAddr::is_loopback) {
         return;
     }
     for link in raw.iter().flat_map(|node| &node.links) {
-        if link_of(&link.value).is_ok_and(|address| address.is_loopback()) {
+        if parse_link(&link.value).is_ok_and(|address| address.is_loopback()) {
             let message =
                 format!("\"{}\" is a loopback address, which other nodes cannot reach", link.value);
             let help =
                 "use the address that `ip address` shows; the entry in /etc/hosts may differ";
-            complain(problems, link.span, message, help);
+            report(problems, link.span, message, help);
         }
     }
 }
 
 /// Parses an address with a prefix length or a netmask.
-fn net(text: &str) -> Result<IpNetwork, Wrong> {
+fn net(text: &str) -> Result<IpNetwork, ParseError> {
     let text = text.trim();
     let (address, length) = text.split_once(['/', ' ']).unwrap_or((text, ""));
     let length = length.trim_start_matches([' ', '/']).trim_end();
     let found = ip(address)?;
     let Some(address) = found else {
-        return wrong(format!("\"{text}\" is not an IP address"), "use CIDR notation: \"192.0.2.10/24\"");
+        return parse_error(format!("\"{text}\" is not an IP address"), "use CIDR notation: \"192.0.2.10/24\"");
     };
     if length.is_empty() {
         let usual = if address.is_ipv4() { 24 } else { 64 };
         let help = format!("add the prefix length of its subnet: \"{address}/{usual}\"");
-        return wrong(format!("{address} has no prefix length"), help);
+        return parse_error(format!("{address} has no prefix length"), help);
     }
     let mask =
         length.parse::<Ipv4Addr>().ok().map(u32::from).filter(|mask| mask.leading_ones() + mask.trailing_zeros() == 32);
@@ -147,7 +147,7 @@ fn net(text: &str) -> Result<IpNetwork, Wrong> {
 }
 
 /// Returns the reason why `net` cannot be a floating address, if there is one.
-fn stays(net: IpNetwork) -> Option<Wrong> {
+fn check_floating(net: IpNetwork) -> Option<ParseError> {
     let (ip, help) = (net.ip(), "use an unused unicast address in the clients' subnet".to_owned());
     let whole = if net.is_ipv4() { 31 } else { 127 };
     let last = |net: IpNetwork| net.is_ipv4() && ip == net.broadcast();
@@ -171,52 +171,52 @@ fn stays(net: IpNetwork) -> Option<Wrong> {
 }
 
 /// Parses an interface name, dropping the peer index of `ip link` (`eth0@if5`) or an ifconfig alias (`eth0:1`).
-fn interface(text: &str) -> Result<String, Wrong> {
+fn interface(text: &str) -> Result<String, ParseError> {
     let word = text.trim();
     if let Some((name, below)) =
         word.split_once('@').filter(|(name, below)| !name.is_empty() && !below.starts_with("if"))
     {
         let message = format!("the @ suffix is not part of the interface name; it only shows that {below} is the parent of {name}");
-        return wrong(message, format!("write interface=\"{name}\""));
+        return parse_error(message, format!("write interface=\"{name}\""));
     }
     let name = word.split(['@', ':']).next().unwrap_or_default();
     let odd = |c: char| c.is_whitespace() || c.is_control() || "/%\"'\\$".contains(c);
     if name.is_empty() || name.len() > 127 || word.contains(odd) || name == "." || name == ".." {
         let help = "use a name or altname that `ip link` shows";
-        return wrong(format!("\"{text}\" is not a valid interface name"), help);
+        return parse_error(format!("\"{text}\" is not a valid interface name"), help);
     }
     Ok(name.to_owned())
 }
 
 /// Returns the value, or reports the error at `span`.
-fn sound<T>(found: Result<T, Wrong>, span: SourceSpan, problems: &mut Vec<Problem>) -> Option<T> {
-    found.map_err(|(message, help)| complain(problems, span, message, help)).ok()
+fn ok_or_report<T>(found: Result<T, ParseError>, span: SourceSpan, problems: &mut Vec<Problem>) -> Option<T> {
+    found.map_err(|(message, help)| report(problems, span, message, help)).ok()
 }
 
-fn one(raw: &RawAddress, problems: &mut Vec<Problem>) -> Option<(IpNetwork, String)> {
-    let net = sound(net(&raw.net.value), raw.net.span, problems);
-    if let Some((message, help)) = net.and_then(stays) {
-        complain(problems, raw.net.span, message, help);
+fn parse_address_line(raw: &RawAddress, problems: &mut Vec<Problem>) -> Option<(IpNetwork, String)> {
+    let net = ok_or_report(net(&raw.net.value), raw.net.span, problems);
+    if let Some((message, help)) = net.and_then(check_floating) {
+        report(problems, raw.net.span, message, help);
     }
     let Some(given) = &raw.interface else {
-        complain(problems, raw.net.span, "the address has no interface", "add the interface: interface=\"eth0\"");
+        report(problems, raw.net.span, "the address has no interface", "add the interface: interface=\"eth0\"");
         return None;
     };
-    let interface = sound(interface(&given.value), given.span, problems);
+    let interface = ok_or_report(interface(&given.value), given.span, problems);
     Some((net?, interface?))
 }
 
 /// Validates the floating addresses of a group. An additional line with `node=` overrides the interface on that node.
-pub fn of_group(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Address> {
+pub fn floating_addresses(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Address> {
     let mut all: Vec<Address> = Vec::new();
     let mut places: HashMap<IpAddr, usize> = HashMap::new();
     let candidates: Vec<&str> = group.candidates.iter().map(|candidate| candidate.value.as_str()).collect();
     for raw in &group.addresses {
         if let Some(on) = raw.on.as_ref().filter(|on| !candidates.contains(&on.value.as_str())) {
             let message = format!("\"{}\" is not a candidate of group \"{}\"", on.value, group.name.value);
-            complain(problems, on.span, message, suggest(&on.value, &candidates));
+            report(problems, on.span, message, suggest(&on.value, &candidates));
         }
-        let Some((net, interface)) = one(raw, problems) else { continue };
+        let Some((net, interface)) = parse_address_line(raw, problems) else { continue };
         let place = *places.entry(net.ip()).or_insert(all.len());
         if place == all.len() {
             all.push(Address { net, interface: String::new(), interfaces: BTreeMap::new() });
@@ -224,14 +224,14 @@ pub fn of_group(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Address> {
         let address = &mut all[place];
         if address.net != net {
             let help = format!("use the same prefix length on every node: \"{}\"", address.net);
-            complain(problems, raw.net.span, format!("{} is listed with different prefix lengths", net.ip()), help);
+            report(problems, raw.net.span, format!("{} is listed with different prefix lengths", net.ip()), help);
         }
         match &raw.on {
             None => address.interface = interface, // `check_exclusive_resources` reports duplicates.
             Some(on) => {
                 if address.interfaces.insert(on.value.clone(), interface).is_some() {
                     let message = format!("duplicate interface for {} on node \"{}\"", net.ip(), on.value);
-                    complain(problems, on.span, message, "keep one of the two");
+                    report(problems, on.span, message, "keep one of the two");
                 }
             }
         }
@@ -241,7 +241,7 @@ pub fn of_group(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Address> {
         if let Some(node) = candidates.iter().find(without) {
             let message = format!("{} has no interface on \"{node}\"", address.net.ip());
             let help = "add a line without node= as the default, or one line per node: interface=\"eth0\" node=\"alpha\"";
-            complain(problems, group.name.span, message, help);
+            report(problems, group.name.span, message, help);
         }
         if address.interface.is_empty() {
             address.interface = address.interfaces.values().next().cloned().unwrap_or_default(); // Used by a renamed node.
@@ -251,7 +251,7 @@ pub fn of_group(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Address> {
 }
 
 /// Rejects a floating address that is also a node's link.
-pub fn no_links(groups: &[RawGroup], nodes: &[Node], problems: &mut Vec<Problem>) {
+pub fn reject_link_conflicts(groups: &[RawGroup], nodes: &[Node], problems: &mut Vec<Problem>) {
     let links: HashMap<IpAddr, &str> =
         nodes.iter().flat_map(|node| node.links.iter().map(|link| (*link, node.name.as_str()))).collect();
     for address in groups.iter().flat_map(|group| &group.addresses) {
@@ -259,13 +259,13 @@ pub fn no_links(groups: &[RawGroup], nodes: &[Node], problems: &mut Vec<Problem>
         if let Some(node) = ip.ok().and_then(|ip| links.get(&ip)) {
             let message =
                 format!("\"{}\" is a link of node \"{node}\", which would lose it in a failover", address.net.value);
-            complain(problems, address.net.span, message, "use an address that is not assigned to any machine");
+            report(problems, address.net.span, message, "use an address that is not assigned to any machine");
         }
     }
 }
 
 /// Returns the canonical spelling of an address, for comparisons.
-pub fn identity(text: &str) -> String {
+pub fn canonical_ip(text: &str) -> String {
     net(text).map_or_else(|_| text.split('/').next().unwrap_or_default().to_owned(), |net| net.ip().to_string())
 }
 
@@ -288,7 +288,7 @@ mod tests {
             assert_eq!(net(text).unwrap().to_string(), "2001:db8::10/64", "{text}");
         }
         for text in ["192.0.2.1", "192.0.2.1/24", "[192.0.2.1]"] {
-            assert_eq!(link_of(text).unwrap().to_string(), "192.0.2.1", "{text}");
+            assert_eq!(parse_link(text).unwrap().to_string(), "192.0.2.1", "{text}");
         }
         for text in
             ["192.0.2.10/255.0.255.0", "192.0.2.10/33", "192.0.2.010/24", "x/24", "192.0.2.10", "::ffff:192.0.2.1/96"]
@@ -296,13 +296,13 @@ mod tests {
             assert!(net(text).is_err(), "{text}");
         }
         for text in ["192.0.2.1:7400", "fe80::1%eth0", "fe80::1", "169.254.0.1", "alpha.example", "255.255.255.255"] {
-            assert!(link_of(text).is_err(), "{text}");
+            assert!(parse_link(text).is_err(), "{text}");
         }
     }
 
     #[test]
     fn unusable_floating_addresses_are_rejected() {
-        let why = |text: &str| stays(net(text).unwrap()).map(|(message, _)| message).unwrap_or_default();
+        let why = |text: &str| check_floating(net(text).unwrap()).map(|(message, _)| message).unwrap_or_default();
         for (text, word) in [
             ("192.0.2.0/24", "network"),
             ("192.0.2.255/24", "broadcast"),

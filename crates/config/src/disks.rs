@@ -1,8 +1,8 @@
 //! Validation of shared disks, the heartbeat disk and mounts.
 
-use crate::fields::{Spanned, complain};
+use crate::fields::{Spanned, report};
 use crate::problem::{Problem, suggest};
-use crate::schema::{Raw, RawGroup, RawMount};
+use crate::schema::{RawConfig, RawGroup, RawMount};
 use crate::{Group, SharedDisk};
 use std::path::PathBuf;
 
@@ -44,16 +44,16 @@ pub fn shared(raw: &[RawGroup], groups: &mut [Group], problems: &mut Vec<Problem
             let device = path.starts_with("/dev/") && !path.contains(|c: char| c.is_whitespace() || c.is_control());
             if !device {
                 let help = "use the persistent name of a whole disk that all candidates see: \"/dev/disk/by-id/wwn-0x600140500000001\"";
-                complain(problems, span, format!("\"{path}\" is not a valid disk path"), help);
+                report(problems, span, format!("\"{path}\" is not a valid disk path"), help);
             }
             if taken.contains(&path) {
                 let help = "a shared disk belongs to one group and cannot also back a volume";
-                complain(problems, span, format!("\"{path}\" is already in use"), help);
+                report(problems, span, format!("\"{path}\" is already in use"), help);
             }
             if group.is_lock() {
                 let help =
                     "add a unit or an address; without either, the group is only a lock for scripts";
-                complain(problems, span, format!("lock group \"{}\" cannot have a shared disk", group.name), help);
+                report(problems, span, format!("lock group \"{}\" cannot have a shared disk", group.name), help);
             }
             taken.push(path);
             let mount = mount(&disk.mounts, &format!("disk \"{path}\""), problems);
@@ -63,10 +63,10 @@ pub fn shared(raw: &[RawGroup], groups: &mut [Group], problems: &mut Vec<Problem
 }
 
 /// Validates the optional heartbeat disk.
-pub fn of_heartbeats(raw: &Raw, problems: &mut Vec<Problem>) -> Option<PathBuf> {
+pub fn heartbeat_disk(raw: &RawConfig, problems: &mut Vec<Problem>) -> Option<PathBuf> {
     let disk = raw.heartbeat.disks.first()?;
     if let [_, second, ..] = raw.heartbeat.disks.as_slice() {
-        complain(
+        report(
             problems,
             second.span,
             "more than one heartbeat disk",
@@ -76,29 +76,29 @@ pub fn of_heartbeats(raw: &Raw, problems: &mut Vec<Problem>) -> Option<PathBuf> 
     let path = disk.value.as_str();
     if !path.starts_with('/') || path.contains(|c: char| c.is_whitespace() || c.is_control()) {
         let help = "use the persistent name of a disk of at least 1 MiB that all nodes see: \"/dev/disk/by-id/wwn-0x600140500000001\"";
-        complain(problems, disk.span, format!("\"{path}\" is not a valid disk path"), help);
+        report(problems, disk.span, format!("\"{path}\" is not a valid disk path"), help);
     }
     let unit = crate::unit_of_path(path, "device");
     if unit.len() > crate::limits::UNIT {
         let message = format!("the device unit name for this disk is too long ({} characters)", unit.len());
-        complain(problems, disk.span, message, "use another of its names under /dev/disk, with fewer dashes");
+        report(problems, disk.span, message, "use another of its names under /dev/disk, with fewer dashes");
     }
     let data = raw.groups.iter().flat_map(|group| {
         let backings = group.volumes.iter().flat_map(|volume| &volume.backings).map(|backing| &backing.path);
         backings.chain(group.shared.iter().map(|disk| &disk.device))
     });
     if data.into_iter().any(|other| other.value == path) {
-        complain(problems, disk.span, format!("\"{path}\" is already used for data"), "use a dedicated disk for heartbeats");
+        report(problems, disk.span, format!("\"{path}\" is already used for data"), "use a dedicated disk for heartbeats");
     }
     Some(PathBuf::from(path))
 }
 
 /// Rejects two file systems with the same mount point on one node.
-pub fn places(groups: &[RawGroup], problems: &mut Vec<Problem>) {
+pub fn check_mount_points(groups: &[RawGroup], problems: &mut Vec<Problem>) {
     fn place(of: &Spanned<String>) -> &str {
         of.value.trim_end_matches('/')
     }
-    let meet = |one: &RawGroup, other: &RawGroup| {
+    let share_a_node = |one: &RawGroup, other: &RawGroup| {
         let mut nodes = one.candidates.iter();
         nodes.any(|node| other.candidates.iter().any(|candidate| candidate.value == node.value))
     };
@@ -107,9 +107,9 @@ pub fn places(groups: &[RawGroup], problems: &mut Vec<Problem>) {
         // Additional mounts of the same volume or disk have already been reported.
         let of_volumes = group.volumes.iter().filter_map(|volume| volume.mounts.first());
         for mount in of_volumes.chain(group.shared.iter().filter_map(|disk| disk.mounts.first())) {
-            if seen.iter().any(|(other, taken)| place(taken) == place(&mount.place) && meet(group, other)) {
+            if seen.iter().any(|(other, taken)| place(taken) == place(&mount.place) && share_a_node(group, other)) {
                 let message = format!("mount point \"{}\" is already in use", mount.place.value);
-                complain(problems, mount.place.span, message, "give each file system its own mount point");
+                report(problems, mount.place.span, message, "give each file system its own mount point");
             }
             seen.push((group, &mount.place));
         }
@@ -119,14 +119,14 @@ pub fn places(groups: &[RawGroup], problems: &mut Vec<Problem>) {
 /// Single-host file systems that are known to recover after a power failure.
 const FILE_SYSTEMS: [&str; 3] = ["ext4", "xfs", "btrfs"];
 /// Top-level directories that a mount must not hide.
-const TAKEN: [&str; 10] = ["bin", "boot", "dev", "etc", "lib", "proc", "run", "sbin", "sys", "usr"];
+const SYSTEM_DIRECTORIES: [&str; 10] = ["bin", "boot", "dev", "etc", "lib", "proc", "run", "sbin", "sys", "usr"];
 
-/// Validates the `mount` of a volume or shared disk. `whose` names it in errors.
-pub fn mount(mounts: &[RawMount], whose: &str, problems: &mut Vec<Problem>) -> Option<Mount> {
+/// Validates the `mount` of a volume or shared disk. `owner` names it in errors.
+pub fn mount(mounts: &[RawMount], owner: &str, problems: &mut Vec<Problem>) -> Option<Mount> {
     let raw = mounts.first()?;
     if let [_, second, ..] = mounts {
-        let message = format!("{whose} is mounted twice");
-        complain(problems, second.place.span, message, "keep one `mount`, and use bind mounts for other locations");
+        let message = format!("{owner} is mounted twice");
+        report(problems, second.place.span, message, "keep one `mount`, and use bind mounts for other locations");
     }
     let place = raw.place.value.trim_end_matches('/').to_owned();
     let mut parts = place.split('/').skip(1);
@@ -136,33 +136,33 @@ pub fn mount(mounts: &[RawMount], whose: &str, problems: &mut Vec<Problem>) -> O
     let inside = parts.clone().next().is_some();
     if !place.starts_with('/') || !plain(first) || !parts.all(plain) {
         let help = "use an absolute path made of letters, digits and - _ . such as \"/srv/data\"";
-        complain(problems, raw.place.span, format!("\"{}\" is not a valid mount point", raw.place.value), help);
-    } else if TAKEN.contains(&first) || (first == "var" && !inside) {
+        report(problems, raw.place.span, format!("\"{}\" is not a valid mount point", raw.place.value), help);
+    } else if SYSTEM_DIRECTORIES.contains(&first) || (first == "var" && !inside) {
         let help = "use a data directory such as \"/srv/data\" or \"/var/lib/postgresql\"";
-        complain(problems, raw.place.span, format!("cannot mount on the system directory \"{place}\""), help);
+        report(problems, raw.place.span, format!("cannot mount on the system directory \"{place}\""), help);
     }
     let unit = crate::unit_of_path(&place, "mount");
     if unit.len() > crate::limits::UNIT {
         let help = "use a shorter path or fewer dashes; systemd escapes each dash as \\x2d";
         let message = format!("the mount unit name for this directory is too long ({} characters)", unit.len());
-        complain(problems, raw.place.span, message, help);
+        report(problems, raw.place.span, message, help);
     }
     let kind = raw.kind.as_ref();
     match kind {
         None => {
             let help = "add the type: type=\"ext4\"";
-            complain(problems, raw.place.span, "`mount` has no file system type", help);
+            report(problems, raw.place.span, "`mount` has no file system type", help);
         }
         Some(kind) if !FILE_SYSTEMS.contains(&kind.value.as_str()) => {
             let message = format!("unsupported file system \"{}\"", kind.value);
-            complain(problems, kind.span, message, suggest(&kind.value, &FILE_SYSTEMS));
+            report(problems, kind.span, message, suggest(&kind.value, &FILE_SYSTEMS));
         }
         Some(_) => {}
     }
     let options = raw.options.as_ref().filter(|options| {
         let odd = options.value.is_empty() || options.value.contains(|c: char| c.is_whitespace() || c.is_control());
         if odd {
-            complain(problems, options.span, "invalid mount options", "use a comma-separated list as in mount(8): \"noatime,discard\"");
+            report(problems, options.span, "invalid mount options", "use a comma-separated list as in mount(8): \"noatime,discard\"");
         }
         !odd
     });

@@ -7,7 +7,7 @@ use crate::limits;
 pub struct Text {
     pub text: String,
     /// The file is not Unicode and was assumed to be Windows-1252.
-    pub old: bool,
+    pub legacy_encoding: bool,
 }
 
 /// Decodes UTF-8, UTF-16 with or without a byte-order mark, and Windows-1252.
@@ -18,7 +18,7 @@ pub fn decode(bytes: &[u8]) -> Result<Text, String> {
     let wide = |start: usize, unit: fn([u8; 2]) -> u16| {
         let units = bytes[start..].chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
         let text = char::decode_utf16(units).collect::<Result<String, _>>();
-        text.map(|text| Text { text, old: false })
+        text.map(|text| Text { text, legacy_encoding: false })
             .map_err(|_| "the file is invalid UTF-16; save it as UTF-8".into())
     };
     match bytes {
@@ -34,13 +34,13 @@ pub fn decode(bytes: &[u8]) -> Result<Text, String> {
         return Err(format!("not a text file: line {line} contains a NUL byte"));
     }
     match std::str::from_utf8(bytes) {
-        Ok(text) => Ok(Text { text: text.to_owned(), old: false }),
-        Err(_) => Ok(Text { text: bytes.iter().map(|byte| western(*byte)).collect(), old: true }),
+        Ok(text) => Ok(Text { text: text.to_owned(), legacy_encoding: false }),
+        Err(_) => Ok(Text { text: bytes.iter().map(|byte| decode_windows_1252(*byte)).collect(), legacy_encoding: true }),
     }
 }
 
 /// Decodes one byte of Windows-1252, which differs from Latin-1 only in 0x80 to 0x9f.
-fn western(byte: u8) -> char {
+fn decode_windows_1252(byte: u8) -> char {
     const HIGH: [char; 32] = [
         '€', '\u{81}', '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', '\u{8d}', 'Ž', '\u{8f}', '\u{90}', '‘',
         '’', '“', '”', '•', '–', '—', '˜', '™', 'š', '›', 'œ', '\u{9d}', 'ž', 'Ÿ',
@@ -89,7 +89,7 @@ mod tests {
         ];
         for (n, bytes) in all.iter().enumerate() {
             let found = decode(bytes).unwrap();
-            assert_eq!((found.text.as_str(), found.old), (text, n == 5), "number {n}");
+            assert_eq!((found.text.as_str(), found.legacy_encoding), (text, n == 5), "number {n}");
         }
         assert!(decode(b"\x7fELF\x02\x01\x01\0\0\0").is_err());
         assert!(decode(&[0x1f, 0x8b, 8, 0, 0, 0]).is_err());

@@ -1,10 +1,10 @@
 //! Source excerpts for diagnostics. Their size and rendering time are independent of file and line length.
 
-use crate::characters::is_unseen;
+use crate::characters::is_invisible;
 use miette::{MietteError, MietteSpanContents, SourceCode, SourceSpan, SpanContents};
 
 /// Maximum number of bytes shown before and after an error.
-const ROOM: usize = 400;
+const CONTEXT_BYTES: usize = 400;
 
 /// Source text in which control and invisible characters are replaced with question marks.
 #[derive(Clone, Debug)]
@@ -25,12 +25,12 @@ impl Excerpt {
                 '\r' if !text[n + 1..].starts_with('\n') => plain.push('\n'),
                 '\n' | '\t' | '\r' => plain.push(c),
                 '\u{feff}' if n == 0 => plain.push(c),
-                _ if c.is_control() || is_unseen(c) => (0..c.len_utf8()).for_each(|_| plain.push('?')),
+                _ if c.is_control() || is_invisible(c) => (0..c.len_utf8()).for_each(|_| plain.push('?')),
                 _ => plain.push(c),
             }
         }
         let lines = std::iter::once(0).chain(plain.match_indices('\n').map(|(n, _)| n + 1)).collect();
-        Excerpt { name: crate::characters::shown(name), text: plain, lines }
+        Excerpt { name: crate::characters::escape_for_terminal(name), text: plain, lines }
     }
 
     pub fn name(&self) -> &str {
@@ -40,7 +40,7 @@ impl Excerpt {
     /// Clamps `span` to the text and to the maximum excerpt length.
     pub fn clip(&self, span: SourceSpan) -> SourceSpan {
         let start = self.text.floor_char_boundary(span.offset());
-        let end = self.text.floor_char_boundary((start + span.len().min(ROOM)).min(self.text.len()));
+        let end = self.text.floor_char_boundary((start + span.len().min(CONTEXT_BYTES)).min(self.text.len()));
         (start..end).into()
     }
 
@@ -59,9 +59,9 @@ impl SourceCode for Excerpt {
     ) -> Result<Box<dyn SpanContents<'a> + 'a>, MietteError> {
         let (start, end) = (span.offset(), span.offset() + span.len());
         let (first, last) = (self.line(start).saturating_sub(before), self.line(end) + after + 1);
-        let from = self.lines[first].max(self.text.floor_char_boundary(start.saturating_sub(ROOM)));
+        let from = self.lines[first].max(self.text.floor_char_boundary(start.saturating_sub(CONTEXT_BYTES)));
         let to = self.lines.get(last).copied().unwrap_or(self.text.len());
-        let to = to.min(self.text.ceil_char_boundary((end + ROOM).min(self.text.len()))).max(end);
+        let to = to.min(self.text.ceil_char_boundary((end + CONTEXT_BYTES).min(self.text.len()))).max(end);
         let window = &self.text.as_bytes()[from..to];
         let found = window.read_span(&(start - from, span.len()).into(), before, after)?;
         let (inner, line) = (found.span().offset() + from, found.line() + self.line(from));

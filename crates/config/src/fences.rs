@@ -1,6 +1,6 @@
 //! Validation and defaults for `fence` and `proof`.
 
-use crate::fields::{Spanned, complain};
+use crate::fields::{Spanned, report};
 use crate::problem::{Problem, suggest};
 use crate::schema::{RawFence, RawNode};
 use crate::{Fence, FenceKind, Proof};
@@ -14,12 +14,12 @@ const KINDS: [&str; 3] = ["agent", "run", "pill"];
 /// Fence agent options that hold secrets.
 const SECRETS: [&str; 6] = ["password", "passwd", "secret", "secret_key", "snmp_priv_passwd", "token"];
 /// Fence agent options that hotspare-fence sets itself.
-const OURS: [&str; 3] = ["action", "nodename", "option"];
+const RESERVED_OPTIONS: [&str; 3] = ["action", "nodename", "option"];
 
 /// Fabric fencing agents, which disable a port or storage path but leave the node running. The list comes from the
 /// metadata of fence-agents 4.16 (`<action name="on" automatic="1"/>`). Other agents are detected from their metadata
 /// when they are tested or used.
-const CUTTERS: [&str; 7] =
+const FABRIC_AGENTS: [&str; 7] =
     ["fence_brocade", "fence_cisco_mds", "fence_compute", "fence_ifmib", "fence_mpath", "fence_sanbox2", "fence_scsi"];
 
 impl Fence {
@@ -27,13 +27,13 @@ impl Fence {
     #[must_use]
     pub fn cuts_only(&self) -> bool {
         let FenceKind::Agent(program) = &self.kind else { return false };
-        CUTTERS.contains(&program.rsplit('/').next().unwrap_or_default())
+        FABRIC_AGENTS.contains(&program.rsplit('/').next().unwrap_or_default())
     }
 }
 
 /// Validates the fence methods of a node. `disk` is true if the cluster has a heartbeat disk.
 pub fn fences(node: &RawNode, disk: bool, problems: &mut Vec<Problem>) -> Vec<Fence> {
-    node.fences.iter().filter_map(|fence| one(fence, disk, problems)).collect()
+    node.fences.iter().filter_map(|fence| parse_fence(fence, disk, problems)).collect()
 }
 
 /// Validates the kinds of fencing proof that a group accepts.
@@ -43,10 +43,10 @@ pub fn proofs(raw: &[Spanned<String>], problems: &mut Vec<Problem>) -> Vec<Proof
         match Proof::of(&word.value) {
             None => {
                 let message = format!("unknown fencing proof \"{}\"", word.value);
-                complain(problems, word.span, message, suggest(&word.value, &Proof::ALL.map(Proof::word)));
+                report(problems, word.span, message, suggest(&word.value, &Proof::ALL.map(Proof::word)));
             }
             Some(proof) if proofs.contains(&proof) => {
-                complain(problems, word.span, format!("duplicate proof \"{}\"", word.value), "remove one of the two");
+                report(problems, word.span, format!("duplicate proof \"{}\"", word.value), "remove one of the two");
             }
             Some(proof) => proofs.push(proof),
         }
@@ -54,16 +54,16 @@ pub fn proofs(raw: &[Spanned<String>], problems: &mut Vec<Problem>) -> Vec<Proof
     if raw.is_empty() { Proof::ALL.to_vec() } else { proofs }
 }
 
-fn one(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Option<Fence> {
-    let kind = kind(raw, disk, problems);
+fn parse_fence(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Option<Fence> {
+    let kind = parse_kind(raw, disk, problems);
     let timeout = raw.timeout.as_ref().map_or(TIMEOUT, |timeout| timeout.value);
     if let Some(given) = raw.timeout.as_ref().filter(|_| !(TIMEOUTS.0..=TIMEOUTS.1).contains(&timeout)) {
-        complain(problems, given.span, "`timeout` is out of range", "use \"1s\" to \"10min\"");
+        report(problems, given.span, "`timeout` is out of range", "use \"1s\" to \"10min\"");
     }
     let level = raw.level.as_ref().map_or(1, |level| level.value);
     if let Some(given) = raw.level.as_ref().filter(|_| !LEVELS.contains(&level)) {
         let help = "use 1 to 9; the next level is tried unless all methods of a level succeed";
-        complain(problems, given.span, "`level` is out of range", help);
+        report(problems, given.span, "`level` is out of range", help);
     }
     let (mut options, mut secrets) = (BTreeMap::new(), BTreeMap::new());
     for (list, all) in [(&raw.options, &mut options), (&raw.secrets, &mut secrets)] {
@@ -72,14 +72,14 @@ fn one(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Option<Fence>
                 Some(FenceKind::Run(_)) => {
                     let help =
                         "pass arguments instead: fence \"run\" \"/path\" \"argument\"; the program must read its own secrets";
-                    complain(problems, key.span, "fence \"run\" takes no options", help);
+                    report(problems, key.span, "fence \"run\" takes no options", help);
                 }
-                Some(FenceKind::Pill) => complain(problems, key.span, "fence \"pill\" takes no options", "remove this"),
+                Some(FenceKind::Pill) => report(problems, key.span, "fence \"pill\" takes no options", "remove this"),
                 _ => {}
             }
-            good_key(key, problems);
+            check_option_name(key, problems);
             if value.value.chars().any(char::is_control) {
-                complain(problems, value.span, "the value contains a control character", "fence agents only accept single-line values");
+                report(problems, value.span, "the value contains a control character", "fence agents only accept single-line values");
             }
             all.insert(key.value.clone(), value.value.clone());
         }
@@ -87,54 +87,54 @@ fn one(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Option<Fence>
     for (key, _) in &raw.options {
         if SECRETS.contains(&key.value.as_str()) {
             let help = format!("store it in a systemd credential: secret \"{}\" \"NAME\"", key.value);
-            complain(problems, key.span, format!("\"{}\" is a secret, but the configuration is world-readable", key.value), help);
+            report(problems, key.span, format!("\"{}\" is a secret, but the configuration is world-readable", key.value), help);
         }
     }
     for (key, name) in &raw.secrets {
         let good = !name.value.is_empty() && name.value.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
         if !good || name.value.starts_with('.') {
             let help = "use the name of a file in /etc/credstore, made of letters, digits and - _ .";
-            complain(problems, name.span, format!("\"{}\" is not a valid credential name", name.value), help);
+            report(problems, name.span, format!("\"{}\" is not a valid credential name", name.value), help);
         }
         if options.contains_key(&key.value) {
-            complain(problems, key.span, format!("`{}` is given twice", key.value), "keep one of the two");
+            report(problems, key.span, format!("`{}` is given twice", key.value), "keep one of the two");
         }
     }
     let level = u8::try_from(level).unwrap_or(1);
     Some(Fence { kind: kind?, level, timeout, options, secrets })
 }
 
-fn good_key(key: &Spanned<String>, problems: &mut Vec<Problem>) {
+fn check_option_name(key: &Spanned<String>, problems: &mut Vec<Problem>) {
     let text = key.value.as_str();
-    if OURS.contains(&text) {
-        complain(problems, key.span, format!("option `{text}` is set by hotspare-fence"), "remove this");
+    if RESERVED_OPTIONS.contains(&text) {
+        report(problems, key.span, format!("option `{text}` is set by hotspare-fence"), "remove this");
     } else if text.is_empty() || !text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-') {
         let help = "use a parameter name from the agent's man page, such as ip, username or plug";
-        complain(problems, key.span, format!("\"{text}\" is not a valid option name"), help);
+        report(problems, key.span, format!("\"{text}\" is not a valid option name"), help);
     }
 }
 
-fn kind(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Option<FenceKind> {
-    let (kind, words) = raw.words.split_first()?;
+fn parse_kind(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Option<FenceKind> {
+    let (kind, arguments) = raw.arguments.split_first()?;
     if kind.value == "pill" {
-        if let Some(extra) = words.first() {
-            complain(problems, extra.span, "fence \"pill\" takes no arguments", "remove this");
+        if let Some(extra) = arguments.first() {
+            report(problems, extra.span, "fence \"pill\" takes no arguments", "remove this");
         }
         if !disk {
             let help = "add a disk that all nodes see: heartbeat { disk \"/dev/disk/by-id/...\"; }";
-            complain(problems, kind.span, "fence \"pill\" requires a heartbeat disk", help);
+            report(problems, kind.span, "fence \"pill\" requires a heartbeat disk", help);
         }
         return Some(FenceKind::Pill);
     }
-    let [program, more @ ..] = words else {
+    let [program, more @ ..] = arguments else {
         let help = "fence \"agent\" \"fence_ipmilan\" { ... }, or fence \"run\" \"/path/to/program\"";
-        complain(problems, kind.span, format!("fence \"{}\" requires a program", kind.value), help);
+        report(problems, kind.span, format!("fence \"{}\" requires a program", kind.value), help);
         return None;
     };
     match kind.value.as_str() {
         "agent" => {
             if let Some(extra) = more.first() {
-                complain(
+                report(
                     problems,
                     extra.span,
                     "a fence agent takes no arguments",
@@ -146,24 +146,24 @@ fn kind(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Option<Fence
             let whole = program.value == name || program.value.starts_with('/');
             if !name.starts_with("fence_") || !plain || !whole {
                 let help = "use a name such as \"fence_ipmilan\", or for other programs: fence \"run\" \"/path/to/program\"";
-                complain(problems, program.span, format!("\"{}\" is not a valid fence agent name", program.value), help);
+                report(problems, program.span, format!("\"{}\" is not a valid fence agent name", program.value), help);
             }
             Some(FenceKind::Agent(program.value.clone()))
         }
         "run" => {
             if !program.value.starts_with('/') {
                 let help = "for example: \"/usr/local/sbin/power\"";
-                complain(problems, program.span, format!("program \"{}\" is not an absolute path", program.value), help);
+                report(problems, program.span, format!("program \"{}\" is not an absolute path", program.value), help);
             }
-            let words = &raw.words[1..];
-            if let Some(word) = words.iter().find(|word| word.value.contains(char::is_control)) {
-                complain(problems, word.span, "the argument contains a control character", "move the command into a script");
+            let arguments = &raw.arguments[1..];
+            if let Some(word) = arguments.iter().find(|word| word.value.contains(char::is_control)) {
+                report(problems, word.span, "the argument contains a control character", "move the command into a script");
             }
-            Some(FenceKind::Run(words.iter().map(|word| word.value.clone()).collect()))
+            Some(FenceKind::Run(arguments.iter().map(|word| word.value.clone()).collect()))
         }
         other => {
             let message = format!("unknown fence method \"{other}\"");
-            complain(problems, kind.span, message, suggest(other, &KINDS));
+            report(problems, kind.span, message, suggest(other, &KINDS));
             None
         }
     }

@@ -1,8 +1,8 @@
 //! Typed access to the arguments and properties of a KDL node.
 
-use crate::characters::shown;
+use crate::characters::escape_for_terminal;
 use crate::problem::{Problem, suggest};
-use crate::quantities::span;
+use crate::quantities::duration;
 use crate::tree::{Entry, Node, Value};
 use miette::SourceSpan;
 use std::time::Duration;
@@ -19,21 +19,21 @@ pub fn name_span(node: &Node) -> SourceSpan {
     node.name().span()
 }
 
-pub fn complain(problems: &mut Vec<Problem>, span: SourceSpan, message: impl Into<String>, help: impl Into<String>) {
-    problems.push(Problem { span, message: line(&message.into()), help: line(&help.into()) });
+pub fn report(problems: &mut Vec<Problem>, span: SourceSpan, message: impl Into<String>, help: impl Into<String>) {
+    problems.push(Problem { span, message: printable_line(&message.into()), help: printable_line(&help.into()) });
 }
 
 /// Shortens and escapes a message that quotes user input, so that it prints as one line.
-pub fn line(text: &str) -> String {
-    const MOST: usize = 600;
-    if text.len() <= MOST {
-        return shown(text).replace('\n', "<U+000A>");
+pub fn printable_line(text: &str) -> String {
+    const MAX_BYTES: usize = 600;
+    if text.len() <= MAX_BYTES {
+        return escape_for_terminal(text).replace('\n', "<U+000A>");
     }
-    let (start, end) = (text.floor_char_boundary(MOST / 2), text.ceil_char_boundary(text.len() - MOST / 2));
-    shown(&format!("{} ... {}", &text[..start], &text[end..])).replace('\n', "<U+000A>")
+    let (start, end) = (text.floor_char_boundary(MAX_BYTES / 2), text.ceil_char_boundary(text.len() - MAX_BYTES / 2));
+    escape_for_terminal(&format!("{} ... {}", &text[..start], &text[end..])).replace('\n', "<U+000A>")
 }
 
-fn kind_of(value: &Value) -> &'static str {
+fn type_name(value: &Value) -> &'static str {
     match value {
         Value::String(_) => "a string",
         Value::Integer(_) => "an integer",
@@ -43,10 +43,10 @@ fn kind_of(value: &Value) -> &'static str {
     }
 }
 
-fn text(entry: &Entry, what: &str, problems: &mut Vec<Problem>) -> Option<Spanned<String>> {
+fn string_value(entry: &Entry, what: &str, problems: &mut Vec<Problem>) -> Option<Spanned<String>> {
     let Some(text) = entry.value().as_string() else {
-        let (found, written) = (kind_of(entry.value()), entry.value());
-        complain(
+        let (found, written) = (type_name(entry.value()), entry.value());
+        report(
             problems,
             entry.span(),
             format!("{what} must be a string, not {found}"),
@@ -66,21 +66,21 @@ pub fn arguments(
 ) -> Vec<Spanned<String>> {
     let entries: Vec<&Entry> = node.entries().iter().filter(|entry| entry.name().is_none()).collect();
     let name = node.name().value();
-    let (least, most) = count.into_inner();
-    if entries.len() < least {
-        complain(
+    let (min, max) = count.into_inner();
+    if entries.len() < min {
+        report(
             problems,
             name_span(node),
             format!("`{name}` requires {what}"),
             format!("for example: {}", example(name)),
         );
     }
-    if let Some(extra) = entries.get(most) {
+    if let Some(extra) = entries.get(max) {
         let message = format!("unexpected argument: `{name}` takes {what}");
         let help = if REPEATED.contains(&name) { "use one line per value, or remove this" } else { "remove this" };
-        complain(problems, extra.span(), message, help);
+        report(problems, extra.span(), message, help);
     }
-    let found = entries.iter().take(most).filter_map(|entry| text(entry, what, problems));
+    let found = entries.iter().take(max).filter_map(|entry| string_value(entry, what, problems));
     if LISTS.contains(&name) { found.flat_map(split).collect() } else { found.collect() }
 }
 
@@ -97,10 +97,10 @@ fn split(names: Spanned<String>) -> Vec<Spanned<String>> {
 }
 
 /// Reports an error if `node` has children.
-pub fn no_children(node: &Node, problems: &mut Vec<Problem>) {
+pub fn reject_children(node: &Node, problems: &mut Vec<Problem>) {
     if node.iter_children().next().is_some() {
         let name = node.name().value();
-        complain(
+        report(
             problems,
             name_span(node),
             format!("`{name}` does not take a block"),
@@ -111,13 +111,13 @@ pub fn no_children(node: &Node, problems: &mut Vec<Problem>) {
 
 /// Returns the property `key` as a string.
 pub fn property(node: &Node, key: &str, problems: &mut Vec<Problem>) -> Option<Spanned<String>> {
-    text(node.entry(key)?, &format!("`{key}`"), problems)
+    string_value(node.entry(key)?, &format!("`{key}`"), problems)
 }
 
 /// Returns the property `key` as a duration.
-pub fn span_property(node: &Node, key: &str, problems: &mut Vec<Problem>) -> Option<Spanned<Duration>> {
+pub fn duration_property(node: &Node, key: &str, problems: &mut Vec<Problem>) -> Option<Spanned<Duration>> {
     let entry = node.entry(key)?;
-    span_entry(entry, &format!("`{key}`"), problems)
+    duration_entry(entry, &format!("`{key}`"), problems)
 }
 
 /// Returns the property `key` as an integer.
@@ -126,7 +126,7 @@ pub fn integer_property(node: &Node, key: &str, problems: &mut Vec<Problem>) -> 
     let value = entry.value().as_integer();
     if value.is_none() {
         let example = if key == "port" { 7400 } else { 1 };
-        complain(
+        report(
             problems,
             entry.span(),
             format!("`{key}` must be an integer"),
@@ -137,51 +137,51 @@ pub fn integer_property(node: &Node, key: &str, problems: &mut Vec<Problem>) -> 
 }
 
 /// Returns the only argument of `node` as an integer.
-pub fn number_argument(node: &Node, problems: &mut Vec<Problem>) -> Option<Spanned<i128>> {
+pub fn integer_argument(node: &Node, problems: &mut Vec<Problem>) -> Option<Spanned<i128>> {
     let name = node.name().value();
-    no_children(node, problems);
-    only_properties(node, &[], problems);
+    reject_children(node, problems);
+    check_properties(node, &[], problems);
     let mut entries = node.entries().iter().filter(|entry| entry.name().is_none());
     let number =
         entries.next().and_then(|entry| Some(Spanned { value: entry.value().as_integer()?, span: entry.span() }));
     if number.is_none() || entries.next().is_some() {
         let help = format!("for example: {}", example(name));
-        complain(problems, name_span(node), format!("`{name}` requires one integer"), help);
+        report(problems, name_span(node), format!("`{name}` requires one integer"), help);
         return None;
     }
     number
 }
 
 /// Returns the only argument of `node` as a duration.
-pub fn span_argument(node: &Node, problems: &mut Vec<Problem>) -> Option<Spanned<Duration>> {
+pub fn duration_argument(node: &Node, problems: &mut Vec<Problem>) -> Option<Spanned<Duration>> {
     let name = node.name().value();
-    no_children(node, problems);
-    only_properties(node, &[], problems);
+    reject_children(node, problems);
+    check_properties(node, &[], problems);
     let Some(entry) = node.entries().iter().find(|entry| entry.name().is_none()) else {
         let help = format!("for example: {}", example(name));
-        complain(problems, name_span(node), format!("`{name}` requires a duration"), help);
+        report(problems, name_span(node), format!("`{name}` requires a duration"), help);
         return None;
     };
-    span_entry(entry, &format!("`{name}`"), problems)
+    duration_entry(entry, &format!("`{name}`"), problems)
 }
 
-fn span_entry(entry: &Entry, what: &str, problems: &mut Vec<Problem>) -> Option<Spanned<Duration>> {
+fn duration_entry(entry: &Entry, what: &str, problems: &mut Vec<Problem>) -> Option<Spanned<Duration>> {
     let help = "use a number and a unit in quotes: \"500ms\", \"1.5s\", \"1min\"";
     if let Some(number) = entry.value().as_integer() {
         let help = format!("add a unit: \"{number}s\" or \"{number}ms\"");
-        complain(problems, entry.span(), format!("{what} is a duration without a unit"), help);
+        report(problems, entry.span(), format!("{what} is a duration without a unit"), help);
         return None;
     }
     let found = match entry.value() {
-        Value::String(text) | Value::Float(text) => span(text),
+        Value::String(text) | Value::Float(text) => duration(text),
         _ => Err(help.to_owned()),
     };
-    let found = found.map_err(|help| complain(problems, entry.span(), format!("{what} is not a valid duration"), help));
+    let found = found.map_err(|help| report(problems, entry.span(), format!("{what} is not a valid duration"), help));
     found.ok().map(|value| Spanned { value, span: entry.span() })
 }
 
 /// Reports unknown and duplicate properties of `node`.
-pub fn only_properties(node: &Node, known: &[&str], problems: &mut Vec<Problem>) {
+pub fn check_properties(node: &Node, known: &[&str], problems: &mut Vec<Problem>) {
     let mut seen = Vec::new();
     for entry in node.entries() {
         let Some(name) = entry.name() else { continue };
@@ -189,9 +189,9 @@ pub fn only_properties(node: &Node, known: &[&str], problems: &mut Vec<Problem>)
         if !known.contains(&key) {
             let message = format!("`{}` has no property `{key}`", node.name().value());
             let help = if known.is_empty() { "remove this".into() } else { suggest(key, known) };
-            complain(problems, entry.span(), message, help);
+            report(problems, entry.span(), message, help);
         } else if seen.contains(&key) {
-            complain(problems, entry.span(), format!("`{key}` is given twice"), "keep one of the two");
+            report(problems, entry.span(), format!("`{key}` is given twice"), "keep one of the two");
         }
         seen.push(key);
     }

@@ -1,6 +1,6 @@
 //! Parsing of base64 keys.
 
-use crate::characters::{is_blank, is_double_quote, is_single_quote, is_unseen};
+use crate::characters::{is_blank, is_double_quote, is_single_quote, is_invisible};
 use base64::Engine;
 use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
@@ -9,7 +9,7 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 #[must_use]
 pub fn key_of(text: &str) -> Option<[u8; 32]> {
     let around = |c: char| {
-        c == '"' || c.is_whitespace() || is_blank(c) || is_unseen(c) || is_double_quote(c) || is_single_quote(c)
+        c == '"' || c.is_whitespace() || is_blank(c) || is_invisible(c) || is_double_quote(c) || is_single_quote(c)
     };
     let mut word = text.trim_matches(around).replace('-', "+").replace('_', "/");
     word.retain(|c| !c.is_whitespace()); // Email clients wrap long lines.

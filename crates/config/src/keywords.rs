@@ -1,6 +1,6 @@
 //! The configuration's keywords and their accepted spellings.
 
-use crate::characters::plain;
+use crate::characters::to_ascii;
 
 /// All KDL node and property names.
 const ALL: &[&str] = &[
@@ -76,11 +76,11 @@ const PROPERTIES: [(&str, &[&str]); 7] = [
 
 /// Returns the keyword that matches `word`, ignoring case, dashes and underscores.
 pub fn canonical(word: &str) -> Option<&'static str> {
-    let first = plain(word.chars().next()?).to_ascii_lowercase();
+    let first = to_ascii(word.chars().next()?).to_ascii_lowercase();
     let mut known = ALL.iter().filter(|known| known.starts_with(first));
     let same = |known: &&&str| {
         let mut ours = known.bytes().filter(|byte| *byte != b'-');
-        let mut theirs = word.chars().map(plain).filter(|c| !matches!(c, '-' | '_'));
+        let mut theirs = word.chars().map(to_ascii).filter(|c| !matches!(c, '-' | '_'));
         theirs.all(|c| ours.next().is_some_and(|byte| char::from(byte) == c.to_ascii_lowercase()))
             && ours.next().is_none()
     };
@@ -88,7 +88,7 @@ pub fn canonical(word: &str) -> Option<&'static str> {
 }
 
 /// Whether `key` can only be a property of `node`, and never an argument.
-pub fn takes(node: &str, key: &str) -> bool {
+pub fn has_property(node: &str, key: &str) -> bool {
     PROPERTIES.iter().any(|(name, keys)| *name == node && keys.contains(&key))
 }
 

@@ -8,17 +8,17 @@
 
 mod addresses;
 mod characters;
-mod counts;
+mod list_limits;
 mod disks;
 mod encoding;
 mod excerpt;
 mod fences;
 mod fields;
-mod foreign;
+mod other_formats;
 mod keys;
 mod keywords;
 pub mod limits;
-mod places;
+mod placement;
 mod probes;
 mod problem;
 mod quantities;
@@ -88,7 +88,7 @@ pub struct Forced {
 
 impl Forced {
     /// Whether `name` was lost and is not on `list`.
-    fn is_out(&self, name: &str, list: &[String]) -> bool {
+    fn is_excluded(&self, name: &str, list: &[String]) -> bool {
         self.lost.iter().any(|lost| lost == name) && !list.iter().any(|back| back == name)
     }
 }
@@ -409,25 +409,25 @@ impl Config {
     /// # Errors
     /// Returns every error in the text.
     pub fn parse(name: &str, text: &str) -> Result<Config, Problems> {
-        Config::of(name, text, false)
+        Config::parse_decoded(name, text, false)
     }
 
-    fn of(name: &str, text: &str, old: bool) -> Result<Config, Problems> {
-        let mut tree = tree::read(text, old);
+    fn parse_decoded(name: &str, text: &str, legacy_encoding: bool) -> Result<Config, Problems> {
+        let mut tree = tree::read(text, legacy_encoding);
         let mut problems = std::mem::take(&mut tree.problems);
-        let stranger = tree.nodes.iter().find(|node| !schema::is_top(node.name().value()));
-        if let Some(other) = (stranger.is_some() || !problems.is_empty()).then(|| foreign::what(text, &tree)).flatten()
+        let unknown = tree.nodes.iter().find(|node| !schema::is_top_level(node.name().value()));
+        if let Some(other) = (unknown.is_some() || !problems.is_empty()).then(|| other_formats::detect(text, &tree)).flatten()
         {
             return Err(Problems::new(name, text, vec![other]));
         }
         if tree.nodes.is_empty() && problems.is_empty() {
-            problems.push(foreign::nothing());
+            problems.push(other_formats::empty_file());
         }
         if tree.broken || tree.nodes.is_empty() {
             return Err(Problems::new(name, text, problems));
         }
         let mut raw = schema::read(&tree, &mut problems);
-        counts::cut(&mut raw, &mut problems);
+        list_limits::enforce(&mut raw, &mut problems);
         match rules::check(raw, text, &mut problems) {
             Some(config) if problems.is_empty() => Ok(config),
             _ => Err(Problems::new(name, text, problems)),
@@ -449,7 +449,7 @@ impl Config {
     /// Whether the node was declared permanently lost and has not rejoined.
     #[must_use]
     pub fn is_lost(&self, name: &str) -> bool {
-        self.forced.as_ref().is_some_and(|forced| forced.is_out(name, &forced.back))
+        self.forced.as_ref().is_some_and(|forced| forced.is_excluded(name, &forced.back))
     }
 
     /// Returns the nodes that are not lost. Only these take part in the protocol.
@@ -569,7 +569,7 @@ pub fn load_from(path: &Path, bytes: &[u8]) -> Result<Config, LoadError> {
     let name = path.display().to_string();
     let unreadable = |source| LoadError::Unreadable { path: name.clone(), source };
     let text = decode(bytes).map_err(|what| unreadable(std::io::Error::new(std::io::ErrorKind::InvalidData, what)))?;
-    Config::of(&name, &text.text, text.old).map_err(LoadError::Mistakes)
+    Config::parse_decoded(&name, &text.text, text.legacy_encoding).map_err(LoadError::Mistakes)
 }
 
 /// Returns the file at `path` as standard KDL, with typing errors repaired and comments kept, for commands that edit

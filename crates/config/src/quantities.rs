@@ -7,14 +7,14 @@ const HELP: &str = "use a number and a unit in quotes: \"500ms\", \"1.5s\", \"1m
 /// Parses a duration in systemd's syntax: `"1500ms"`, `"1.5s"`, `"1min 30s"`.
 #[must_use]
 pub fn parse_span(text: &str) -> Option<Duration> {
-    span(text).ok()
+    duration(text).ok()
 }
 
 /// Parses a duration.
 ///
 /// # Errors
 /// Returns a suggested fix.
-pub fn span(text: &str) -> Result<Duration, String> {
+pub fn duration(text: &str) -> Result<Duration, String> {
     let between = |c: char| c == ',' || c.is_whitespace();
     let mut rest = text.trim();
     let mut total: u128 = 0;
@@ -26,7 +26,7 @@ pub fn span(text: &str) -> Result<Duration, String> {
         if word.is_empty() && after.is_empty() && number.starts_with(|c: char| c.is_ascii_digit()) {
             return Err(format!("add a unit: \"{number}s\" or \"{number}ms\""));
         }
-        total = total.saturating_add(times(number, unit(word).ok_or(HELP)?)?);
+        total = total.saturating_add(scale(number, unit_nanos(word).ok_or(HELP)?)?);
         rest = more.trim_start_matches(between);
     }
     let total = u64::try_from(total).ok().filter(|_| !text.trim().is_empty());
@@ -34,7 +34,7 @@ pub fn span(text: &str) -> Result<Duration, String> {
 }
 
 /// Multiplies the decimal `number` by `unit` nanoseconds. A decimal comma is accepted.
-fn times(number: &str, unit: u128) -> Result<u128, String> {
+fn scale(number: &str, unit: u128) -> Result<u128, String> {
     let (whole, part) = number.split_once(['.', ',']).unwrap_or((number, "0"));
     let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit()) && (1..=9).contains(&text.len());
     if !digits(part) || !(digits(whole) || whole.is_empty() && number.len() > 1) {
@@ -50,7 +50,7 @@ fn times(number: &str, unit: u128) -> Result<u128, String> {
 }
 
 /// Returns the length of a systemd time unit in nanoseconds. `M` is rejected because systemd reads it as months.
-fn unit(word: &str) -> Option<u128> {
+fn unit_nanos(word: &str) -> Option<u128> {
     let seconds = |seconds: u128| Some(seconds * 1_000_000_000);
     match word.to_lowercase().as_str() {
         _ if word == "M" => None,
@@ -104,8 +104,8 @@ mod tests {
         {
             assert_eq!(parse_span(text), None, "{text}");
         }
-        assert!(span("2").unwrap_err().contains("\"2s\""));
-        assert!(span("1,500ms").unwrap_err().contains("without a separator"));
+        assert!(duration("2").unwrap_err().contains("\"2s\""));
+        assert!(duration("1,500ms").unwrap_err().contains("without a separator"));
         assert_eq!(parse_span("0.500s"), Some(Duration::from_millis(500)));
     }
 }

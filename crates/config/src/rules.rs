@@ -1,9 +1,9 @@
 //! Validates raw values and applies defaults.
 
-use crate::fields::{Spanned, complain};
+use crate::fields::{Spanned, report};
 use crate::limits::{CLUSTER, SHOWN, UNIT};
 use crate::problem::{Problem, suggest};
-use crate::schema::{Raw, RawForced, RawGroup, RawHeartbeat, RawNode};
+use crate::schema::{RawConfig, RawForced, RawGroup, RawHeartbeat, RawNode};
 use crate::{Config, FenceKind, Forced, Group, Node, PORT_DEFAULT};
 use hotspare_core::heartbeat::HeartbeatTimes;
 use hotspare_core::timetable::BUDGET_DEFAULT;
@@ -13,13 +13,13 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 /// The default heartbeat interval. Heartbeats are only advisory, so a shorter one is not worth the idle CPU time.
-const BEAT: Duration = Duration::from_millis(500);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 const BOOT_GRACE: Duration = Duration::from_secs(10);
 /// A group that fails over more often than this has a problem that failover does not solve.
 const MOVES_PER_HOUR: usize = 10;
 const HOLD_DOWN: Duration = Duration::from_secs(10);
 
-pub fn check(raw: Raw, text: &str, problems: &mut Vec<Problem>) -> Option<Config> {
+pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<Config> {
     let top = SourceSpan::from((0, text.lines().next().map_or(0, str::len)));
     let cluster = raw.cluster.as_ref().map(|name| name.value.clone());
     let odd = |name: &&Spanned<String>| {
@@ -31,14 +31,14 @@ pub fn check(raw: Raw, text: &str, problems: &mut Vec<Problem>) -> Option<Config
     };
     if let Some(name) = raw.cluster.as_ref().filter(odd) {
         let help = format!("use a short name on one line, at most {CLUSTER} bytes: cluster \"demo\"");
-        complain(problems, name.span, "invalid cluster name", help);
+        report(problems, name.span, "invalid cluster name", help);
     }
     if cluster.is_none() && !problems.iter().any(|problem| problem.message.contains("`cluster`")) {
-        complain(problems, top, "the cluster has no name", "add a line: cluster \"demo\"");
+        report(problems, top, "the cluster has no name", "add a line: cluster \"demo\"");
     }
     let nodes = nodes(&raw.nodes, !raw.heartbeat.disks.is_empty(), problems);
     if raw.nodes.is_empty() {
-        complain(
+        report(
             problems,
             top,
             "the cluster has no nodes",
@@ -48,13 +48,13 @@ pub fn check(raw: Raw, text: &str, problems: &mut Vec<Problem>) -> Option<Config
     let names: Vec<&str> = raw.nodes.iter().map(|node| node.name.value.as_str()).collect();
     let mut voters = voters(&raw, &names, &nodes, problems);
     let mut groups = groups(&raw.groups, &names, problems);
-    crate::addresses::no_links(&raw.groups, &nodes, problems);
+    crate::addresses::reject_link_conflicts(&raw.groups, &nodes, problems);
     let forced = raw.forced.as_ref().and_then(|raw| forced(raw, &voters, &mut groups, problems));
     if let Some(forced) = &forced {
-        voters.retain(|voter| !forced.is_out(voter, &forced.votes));
+        voters.retain(|voter| !forced.is_excluded(voter, &forced.votes));
     }
     if raw.groups.is_empty() {
-        complain(
+        report(
             problems,
             top,
             "the cluster has no groups",
@@ -64,7 +64,7 @@ pub fn check(raw: Raw, text: &str, problems: &mut Vec<Problem>) -> Option<Config
     let port = raw.port.as_ref().map_or(Some(PORT_DEFAULT), |port| {
         let value = u16::try_from(port.value).ok().filter(|port| (1..=65533).contains(port));
         if value.is_none() {
-            complain(
+            report(
                 problems,
                 port.span,
                 "`port` is out of range",
@@ -76,8 +76,8 @@ pub fn check(raw: Raw, text: &str, problems: &mut Vec<Problem>) -> Option<Config
     let name = cluster.as_deref().unwrap_or_default();
     crate::volumes::volumes(name, &raw.groups, port.unwrap_or(PORT_DEFAULT), &mut groups, problems);
     crate::disks::shared(&raw.groups, &mut groups, problems);
-    crate::disks::places(&raw.groups, problems);
-    crate::places::places(&raw.groups, &mut groups, problems);
+    crate::disks::check_mount_points(&raw.groups, problems);
+    crate::placement::apply_rules(&raw.groups, &mut groups, problems);
     Some(Config {
         cluster: cluster?,
         port: port?,
@@ -86,13 +86,13 @@ pub fn check(raw: Raw, text: &str, problems: &mut Vec<Problem>) -> Option<Config
         forced,
         groups,
         heartbeat: heartbeat(&raw.heartbeat, problems)?,
-        disk: crate::disks::of_heartbeats(&raw, problems),
+        disk: crate::disks::heartbeat_disk(&raw, problems),
         digest: fnv1a(text.as_bytes()),
     })
 }
 
 /// Validates a host name. It is also used in file names, unit names and journal fields.
-fn good_name(name: &Spanned<String>, what: &str, problems: &mut Vec<Problem>) {
+fn check_host_name(name: &Spanned<String>, what: &str, problems: &mut Vec<Problem>) {
     let fits = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
     let text = &name.value;
     if text.is_empty()
@@ -101,25 +101,25 @@ fn good_name(name: &Spanned<String>, what: &str, problems: &mut Vec<Problem>) {
         || !text.starts_with(|c: char| c.is_ascii_alphanumeric())
     {
         let help = "use the machine's host name: at most 63 letters, digits, dashes and dots";
-        complain(problems, name.span, format!("{what} \"{text}\" is not a valid host name"), help);
+        report(problems, name.span, format!("{what} \"{text}\" is not a valid host name"), help);
     }
 }
 
 fn nodes(raw: &[RawNode], disk: bool, problems: &mut Vec<Problem>) -> Vec<Node> {
     let mut nodes: Vec<Node> = Vec::new();
     for node in raw {
-        good_name(&node.name, "node name", problems);
+        check_host_name(&node.name, "node name", problems);
         let name = node.name.value.clone();
         let id = NodeId::of(&name);
         if nodes.iter().any(|other| other.name == name) {
-            complain(
+            report(
                 problems,
                 node.name.span,
                 format!("duplicate node \"{name}\""),
                 "give each node a unique name",
             );
         } else if id == NodeId::default() || nodes.iter().any(|other| other.id == id) {
-            complain(
+            report(
                 problems,
                 node.name.span,
                 format!("node name \"{name}\" hashes to an ID that is already in use"),
@@ -129,10 +129,10 @@ fn nodes(raw: &[RawNode], disk: bool, problems: &mut Vec<Problem>) -> Vec<Node> 
         let key = key(node, &nodes, problems);
         let links = crate::addresses::links(node, &nodes, problems);
         let fences = crate::fences::fences(node, disk, problems);
-        let room = crate::places::room(node, problems);
+        let room = crate::placement::capacity(node, problems);
         nodes.push(Node { name, id, key: key.unwrap_or_default(), links, fences, room });
     }
-    crate::addresses::no_loopback(raw, &nodes, problems);
+    crate::addresses::reject_loopback_links(raw, &nodes, problems);
     nodes
 }
 
@@ -140,33 +140,33 @@ fn key(node: &RawNode, before: &[Node], problems: &mut Vec<Problem>) -> Option<[
     let name = &node.name.value;
     let make = format!("run `hotspare keygen` on {name} and put the key it prints here: key=\"...\"");
     let Some(text) = &node.key else {
-        complain(problems, node.name.span, format!("node \"{name}\" has no key"), make);
+        report(problems, node.name.span, format!("node \"{name}\" has no key"), make);
         return None;
     };
     let Some(key) = crate::key_of(&text.value) else {
-        complain(problems, text.span, "invalid public key: expected 32 bytes in base64 (44 characters)", make);
+        report(problems, text.span, "invalid public key: expected 32 bytes in base64 (44 characters)", make);
         return None;
     };
     if let Some(other) = before.iter().find(|other| other.key == key) {
         let message = format!("\"{name}\" has the same key as \"{}\"", other.name);
-        complain(problems, text.span, message, "run `hotspare keygen` on each node to give it its own key");
+        report(problems, text.span, message, "run `hotspare keygen` on each node to give it its own key");
     }
     Some(key)
 }
 
-fn known_node(name: &Spanned<String>, names: &[&str], problems: &mut Vec<Problem>) {
+fn check_node_exists(name: &Spanned<String>, names: &[&str], problems: &mut Vec<Problem>) {
     if !names.contains(&name.value.as_str()) {
         // Suggestions are expensive, and only the first errors are shown.
         let help = if problems.len() < 10 * SHOWN { suggest(&name.value, names) } else { String::new() };
-        complain(problems, name.span, format!("unknown node \"{}\"", name.value), help);
+        report(problems, name.span, format!("unknown node \"{}\"", name.value), help);
     }
 }
 
-fn no_repeats(list: &[Spanned<String>], what: &str, problems: &mut Vec<Problem>) {
+fn reject_duplicates(list: &[Spanned<String>], what: &str, problems: &mut Vec<Problem>) {
     let mut seen = HashSet::new();
     for item in list {
         if !seen.insert(&item.value) {
-            complain(problems, item.span, format!("duplicate {what} \"{}\"", item.value), "remove one of the two");
+            report(problems, item.span, format!("duplicate {what} \"{}\"", item.value), "remove one of the two");
         }
     }
 }
@@ -177,45 +177,45 @@ fn forced(raw: &RawForced, voters: &[String], groups: &mut [Group], problems: &m
     let names: Vec<&str> = voters.iter().map(String::as_str).collect();
     for name in raw.lost.iter().filter(|name| !names.contains(&name.value.as_str())) {
         let message = format!("\"{}\" cannot be declared lost because it is not a voter", name.value);
-        complain(problems, name.span, message, suggest(&name.value, &names));
+        report(problems, name.span, message, suggest(&name.value, &names));
     }
     for (list, of, what) in [(&raw.back, &raw.lost, "lost"), (&raw.votes, &raw.back, "back")] {
         let known: Vec<&str> = of.iter().map(|name| name.value.as_str()).collect();
         for name in list.iter().filter(|name| !known.contains(&name.value.as_str())) {
-            complain(problems, name.span, format!("\"{}\" is not listed under `{what}`", name.value), suggest(&name.value, &known));
+            report(problems, name.span, format!("\"{}\" is not listed under `{what}`", name.value), suggest(&name.value, &known));
         }
     }
-    [&raw.lost, &raw.back, &raw.votes].into_iter().for_each(|list| no_repeats(list, "node", problems));
+    [&raw.lost, &raw.back, &raw.votes].into_iter().for_each(|list| reject_duplicates(list, "node", problems));
     let example =
         "`hotspare force` writes this: forced count=1 reason=\"fire in room 2\" { lost \"beta\" \"witness\"; }";
     let count = raw.count.as_ref().and_then(|count| u32::try_from(count.value).ok()).filter(|count| *count > 0);
     if count.is_none() {
-        complain(problems, raw.span, "`forced` requires `count`, the number of quorum overrides so far", example);
+        report(problems, raw.span, "`forced` requires `count`, the number of quorum overrides so far", example);
     }
     let reason = raw.reason.as_ref().map(|reason| reason.value.clone()).filter(|reason| !reason.trim().is_empty());
     if reason.is_none() {
-        complain(problems, raw.span, "`forced` requires `reason`", example);
+        report(problems, raw.span, "`forced` requires `reason`", example);
     }
     let texts = |list: &[Spanned<String>]| list.iter().map(|name| name.value.clone()).collect();
     let (lost, back, votes) = (texts(&raw.lost), texts(&raw.back), texts(&raw.votes));
     let forced = Forced { count: count.unwrap_or(1), reason: reason.clone().unwrap_or_default(), lost, back, votes };
-    if voters.iter().all(|voter| forced.is_out(voter, &forced.votes)) {
-        complain(problems, raw.span, "all voters are declared lost", "remove the surviving nodes from `lost`");
+    if voters.iter().all(|voter| forced.is_excluded(voter, &forced.votes)) {
+        report(problems, raw.span, "all voters are declared lost", "remove the surviving nodes from `lost`");
     }
     for group in groups {
-        group.candidates.retain(|candidate| !forced.is_out(candidate, &forced.back));
+        group.candidates.retain(|candidate| !forced.is_excluded(candidate, &forced.back));
         if group.candidates.is_empty() {
             let help = "add another candidate, or remove the group";
-            complain(problems, raw.span, format!("all candidates of group \"{}\" are declared lost", group.name), help);
+            report(problems, raw.span, format!("all candidates of group \"{}\" are declared lost", group.name), help);
         }
     }
     (problems.len() == before).then_some(forced)
 }
 
 /// Validates the voters: an odd number, or two that can fence each other and are the only candidates (F3).
-fn voters(raw: &Raw, names: &[&str], nodes: &[Node], problems: &mut Vec<Problem>) -> Vec<String> {
-    raw.voters.iter().for_each(|voter| known_node(voter, names, problems));
-    no_repeats(&raw.voters, "voter", problems);
+fn voters(raw: &RawConfig, names: &[&str], nodes: &[Node], problems: &mut Vec<Problem>) -> Vec<String> {
+    raw.voters.iter().for_each(|voter| check_node_exists(voter, names, problems));
+    reject_duplicates(&raw.voters, "voter", problems);
     let voters: Vec<String> = match raw.voters_span {
         Some(_) => raw.voters.iter().map(|voter| voter.value.clone()).collect(),
         None => names.iter().map(ToString::to_string).collect(),
@@ -230,7 +230,7 @@ fn voters(raw: &Raw, names: &[&str], nodes: &[Node], problems: &mut Vec<Problem>
         for candidate in raw.groups.iter().flat_map(|group| &group.candidates) {
             if names.contains(&candidate.value.as_str()) && !voters.contains(&candidate.value) {
                 let help = "in a two-voter cluster only voters can be candidates; add it to `voters` or remove it here";
-                complain(
+                report(
                     problems,
                     candidate.span,
                     format!("candidate \"{}\" is not a voter", candidate.value),
@@ -248,7 +248,7 @@ fn voters(raw: &Raw, names: &[&str], nodes: &[Node], problems: &mut Vec<Problem>
         let help = "add a witness (see hotspare-arbiter(8)), or select an odd number of nodes: \
                     voters \"alpha\" \"beta\" \"witness\"; two voters are enough if each has a `fence` method \
                     (see hotspare-fence(8))";
-        complain(problems, span, message, help);
+        report(problems, span, message, help);
     }
     voters
 }
@@ -263,57 +263,57 @@ fn groups(raw: &[RawGroup], names: &[&str], problems: &mut Vec<Problem>) -> Vec<
         if !good {
             let help =
                 "use at most 32 lowercase letters, digits and _, starting with a letter (a dash would nest systemd slices)";
-            complain(problems, group.name.span, format!("\"{name}\" is not a valid group name"), help);
+            report(problems, group.name.span, format!("\"{name}\" is not a valid group name"), help);
         }
         if groups.iter().any(|other| other.name == *name) {
-            complain(
+            report(
                 problems,
                 group.name.span,
                 format!("duplicate group \"{name}\""),
                 "give each group a unique name",
             );
         } else if groups.iter().any(|other| other.id == GroupId::of(name)) {
-            complain(
+            report(
                 problems,
                 group.name.span,
                 format!("group name \"{name}\" hashes to an ID that is already in use"),
                 "choose another name",
             );
         }
-        groups.push(one_group(group, names, problems));
+        groups.push(parse_group(group, names, problems));
     }
-    unique_across(raw, problems);
+    check_exclusive_resources(raw, problems);
     groups
 }
 
-fn one_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) -> Group {
+fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) -> Group {
     let name = group.name.value.clone();
     if group.candidates.is_empty() {
         let help = "list the nodes that can run it, in order of preference: candidates \"alpha\" \"beta\"";
-        complain(problems, group.name.span, format!("group \"{name}\" has no candidates"), help);
+        report(problems, group.name.span, format!("group \"{name}\" has no candidates"), help);
     }
-    group.candidates.iter().for_each(|candidate| known_node(candidate, names, problems));
-    no_repeats(&group.candidates, "candidate", problems);
+    group.candidates.iter().for_each(|candidate| check_node_exists(candidate, names, problems));
+    reject_duplicates(&group.candidates, "candidate", problems);
     let budget = group.outage_budget.as_ref().map_or(BUDGET_DEFAULT, |budget| budget.value);
     let timetable = Timetable::for_budget(budget);
     if let (None, Some(written)) = (timetable, &group.outage_budget) {
         let help = "use \"550ms\" to \"66s\"; the default is \"2s\" (see `hotspare explain timing`)";
-        complain(problems, written.span, "`outage-budget` is out of range", help);
+        report(problems, written.span, "`outage-budget` is out of range", help);
     }
-    let failback = is_second("failback", group.failback.as_ref(), ["manual", "auto"], problems);
-    let health_moves = is_second("health", group.health.as_ref(), ["tell", "move"], problems);
+    let failback = parse_choice("failback", group.failback.as_ref(), ["manual", "auto"], problems);
+    let health_moves = parse_choice("health", group.health.as_ref(), ["tell", "move"], problems);
     if let (Some(health), true, true) = (&group.health, group.units.is_empty(), group.addresses.is_empty()) {
         let help = "add a unit or an address; without either, the group is only a lock for scripts";
-        complain(problems, health.span, format!("lock group \"{name}\" cannot have a `health` policy"), help);
+        report(problems, health.span, format!("lock group \"{name}\" cannot have a `health` policy"), help);
     }
     for unit in group.units.iter().chain(&group.standby_units) {
-        good_unit(unit, problems);
+        check_unit_name(unit, problems);
     }
     for unit in &group.standby_units {
         if group.units.iter().any(|other| other.value == unit.value) {
             let help =
                 "enable a unit that both roles need outside hotspare, and list only a oneshot unit that promotes it";
-            complain(problems, unit.span, format!("\"{}\" is both a `unit` and a `standby-unit`", unit.value), help);
+            report(problems, unit.span, format!("\"{}\" is both a `unit` and a `standby-unit`", unit.value), help);
         }
     }
     Group {
@@ -326,7 +326,7 @@ fn one_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) -> G
         boot_grace: group.boot_grace.as_ref().map_or(BOOT_GRACE, |grace| grace.value),
         moves_per_hour: moves_per_hour(group, problems),
         hold_down: group.hold_down.as_ref().map_or(HOLD_DOWN, |down| down.value),
-        addresses: crate::addresses::of_group(group, problems),
+        addresses: crate::addresses::floating_addresses(group, problems),
         volumes: Vec::new(),
         shared: Vec::new(),
         proofs: crate::fences::proofs(&group.proofs, problems),
@@ -342,10 +342,10 @@ fn one_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) -> G
 }
 
 /// Validates a two-way choice and returns whether the second value was chosen. The first is the default.
-fn is_second(line: &str, given: Option<&Spanned<String>>, words: [&str; 2], problems: &mut Vec<Problem>) -> bool {
+fn parse_choice(line: &str, given: Option<&Spanned<String>>, words: [&str; 2], problems: &mut Vec<Problem>) -> bool {
     if let Some(word) = given.filter(|word| !words.contains(&word.value.as_str())) {
         let help = suggest(&word.value, &words);
-        complain(problems, word.span, format!("invalid value \"{}\" for `{line}`", word.value), help);
+        report(problems, word.span, format!("invalid value \"{}\" for `{line}`", word.value), help);
     }
     given.is_some_and(|word| word.value == words[1])
 }
@@ -354,7 +354,7 @@ fn moves_per_hour(group: &RawGroup, problems: &mut Vec<Problem>) -> usize {
     let Some(written) = &group.moves_per_hour else { return MOVES_PER_HOUR };
     usize::try_from(written.value).ok().filter(|moves| *moves <= 1000).unwrap_or_else(|| {
         let help = "use 0 to 1000; 0 means no limit, and the default is 10";
-        complain(problems, written.span, "`moves-per-hour` is out of range", help);
+        report(problems, written.span, "`moves-per-hour` is out of range", help);
         MOVES_PER_HOUR
     })
 }
@@ -362,11 +362,11 @@ fn moves_per_hour(group: &RawGroup, problems: &mut Vec<Problem>) -> usize {
 const SUFFIXES: [&str; 5] = [".service", ".socket", ".timer", ".path", ".target"];
 
 /// Checks that a unit name is valid and of a type that a group can manage.
-fn good_unit(unit: &Spanned<String>, problems: &mut Vec<Problem>) {
+fn check_unit_name(unit: &Spanned<String>, problems: &mut Vec<Problem>) {
     let name = &unit.value;
     let fits = |c: char| c.is_ascii_alphanumeric() || ":-_.\\@".contains(c);
     let (message, help): (String, String) = if !name.chars().all(fits) || name.is_empty() {
-        (format!("\"{name}\" is not a valid unit name"), instead(name))
+        (format!("\"{name}\" is not a valid unit name"), suggest_unit_name(name))
     } else if name.len() > UNIT {
         (format!("the unit name is too long ({} characters)", name.len()), format!("use at most {UNIT} characters"))
     } else if name.ends_with(".mount") || name.ends_with(".automount") {
@@ -389,11 +389,11 @@ fn good_unit(unit: &Spanned<String>, problems: &mut Vec<Problem>) {
     } else {
         return;
     };
-    complain(problems, unit.span, message, help);
+    report(problems, unit.span, message, help);
 }
 
 /// Suggests a fix for a unit that was given as a path or as a list.
-fn instead(name: &str) -> String {
+fn suggest_unit_name(name: &str) -> String {
     let known = |part: &str| SUFFIXES.iter().any(|suffix| part.len() > suffix.len() && part.ends_with(suffix));
     let parts: Vec<&str> = name.split([' ', '\t', ',']).filter(|part| !part.is_empty()).collect();
     match name.rsplit_once('/') {
@@ -407,20 +407,20 @@ fn instead(name: &str) -> String {
 }
 
 /// Checks that each address and unit belongs to only one group.
-fn unique_across(groups: &[RawGroup], problems: &mut Vec<Problem>) {
+fn check_exclusive_resources(groups: &[RawGroup], problems: &mut Vec<Problem>) {
     let mut seen: HashMap<String, (&str, bool)> = HashMap::new();
     for group in groups {
         let name = group.name.value.as_str();
         // Within its group, an address can be repeated to override the interface on a node.
         let addresses = group.addresses.iter().map(|address| {
-            let ip = crate::addresses::identity(&address.net.value);
+            let ip = crate::addresses::canonical_ip(&address.net.value);
             (Spanned { value: ip, span: address.net.span }, address.on.is_some())
         });
         for (item, apart) in addresses.chain(group.units.iter().map(|unit| (unit.clone(), false))) {
             match seen.get(&item.value) {
                 Some((owner, other)) if *owner != name || !(apart || *other) => {
                     let message = format!("\"{}\" already belongs to group \"{owner}\"", item.value);
-                    complain(problems, item.span, message, "list each unit and address once, in one group");
+                    report(problems, item.span, message, "list each unit and address once, in one group");
                 }
                 Some(_) => {}
                 None => {
@@ -434,16 +434,16 @@ fn unique_across(groups: &[RawGroup], problems: &mut Vec<Problem>) {
 fn heartbeat(raw: &RawHeartbeat, problems: &mut Vec<Problem>) -> Option<HeartbeatTimes> {
     let or = |span: &Option<Spanned<Duration>>, default| span.as_ref().map_or(default, |span| span.value);
     let times = HeartbeatTimes {
-        interval: or(&raw.interval, BEAT),
-        late: or(&raw.late, or(&raw.interval, BEAT) * 3),
-        dead: or(&raw.dead, or(&raw.interval, BEAT) * 10),
+        interval: or(&raw.interval, HEARTBEAT_INTERVAL),
+        late: or(&raw.late, or(&raw.interval, HEARTBEAT_INTERVAL) * 3),
+        dead: or(&raw.dead, or(&raw.interval, HEARTBEAT_INTERVAL) * 10),
         boot_grace: or(&raw.boot_grace, BOOT_GRACE),
     };
     let given = [&raw.interval, &raw.late, &raw.dead];
     let span = given.into_iter().flatten().next().map(|span| span.span);
     if let Some(span) = span {
         if times.interval > Duration::from_secs(2) {
-            complain(
+            report(
                 problems,
                 span,
                 "the heartbeat interval is too long",
@@ -452,7 +452,7 @@ fn heartbeat(raw: &RawHeartbeat, problems: &mut Vec<Problem>) -> Option<Heartbea
             return None;
         }
         if times.interval < Duration::from_millis(10) {
-            complain(problems, span, "the heartbeat interval is too short", "use at least \"10ms\"");
+            report(problems, span, "the heartbeat interval is too short", "use at least \"10ms\"");
             return None;
         }
         if !(times.interval < times.late && times.late < times.dead) {
@@ -460,7 +460,7 @@ fn heartbeat(raw: &RawHeartbeat, problems: &mut Vec<Problem>) -> Option<Heartbea
                 "heartbeat times must increase, but interval is {:?}, late is {:?} and dead is {:?}",
                 times.interval, times.late, times.dead
             );
-            complain(problems, span, message, "for example: interval=\"100ms\" late=\"300ms\" dead=\"1s\"");
+            report(problems, span, message, "for example: interval=\"100ms\" late=\"300ms\" dead=\"1s\"");
             return None;
         }
     }

@@ -1,9 +1,9 @@
 //! The letters of the file: blanks, comments, strings and words, as KDL has them and as people type them.
 
 use crate::characters::{
-    cleaned, dash, is_blank, is_double_quote, is_newline, is_single_quote, is_unseen, oddity, plain,
+    sanitize, find_typographic_dash, is_blank, is_double_quote, is_newline, is_single_quote, is_invisible, find_suspicious, to_ascii,
 };
-use crate::fields::complain;
+use crate::fields::report;
 use crate::limits;
 use crate::problem::Problem;
 use miette::SourceSpan;
@@ -16,7 +16,7 @@ pub struct Scan<'a> {
     /// Where the line begins.
     pub line: usize,
     /// The text was in an old encoding: its letters beyond ASCII are a guess.
-    pub old: bool,
+    pub legacy_encoding: bool,
     /// Something was not as KDL has it, and was taken for what it was meant to be.
     pub bent: bool,
     /// What follows cannot be told apart any more.
@@ -30,12 +30,12 @@ pub struct Scan<'a> {
 }
 
 impl<'a> Scan<'a> {
-    pub fn new(text: &'a str, old: bool) -> Scan<'a> {
+    pub fn new(text: &'a str, legacy_encoding: bool) -> Scan<'a> {
         Scan {
             text,
             at: 0,
             line: 0,
-            old,
+            legacy_encoding,
             bent: false,
             broken: false,
             problems: Vec::new(),
@@ -51,7 +51,7 @@ impl<'a> Scan<'a> {
 
     /// The next character, or the plain one that it stands for.
     pub fn peek(&self) -> Option<char> {
-        self.rest().chars().next().map(plain)
+        self.rest().chars().next().map(to_ascii)
     }
 
     pub fn bump(&mut self) {
@@ -66,7 +66,7 @@ impl<'a> Scan<'a> {
 
     /// A mistake after which nothing else can be said.
     pub fn stop(&mut self, span: Range<usize>, message: impl Into<String>, help: impl Into<String>) {
-        complain(&mut self.problems, span.into(), message, help);
+        report(&mut self.problems, span.into(), message, help);
         self.broken = true;
     }
 
@@ -78,7 +78,7 @@ impl<'a> Scan<'a> {
             None if kinds > limits::SHOWN => {} // nobody is told of so many
             None => {
                 self.repeated.push((message.clone(), self.problems.len(), 0));
-                complain(&mut self.problems, span.into(), message, help);
+                report(&mut self.problems, span.into(), message, help);
             }
         }
     }
@@ -109,7 +109,7 @@ impl<'a> Scan<'a> {
                 let line = self.rest().find(is_newline).unwrap_or(self.rest().len());
                 self.at += line;
                 self.newline();
-            } else if is_blank(c) || is_unseen(c) || matches!(c, ',' | '，' | '、') {
+            } else if is_blank(c) || is_invisible(c) || matches!(c, ',' | '，' | '、') {
                 self.bent |= !is_blank(c) && self.at > 0;
                 self.at += c.len_utf8();
             } else {
@@ -125,7 +125,7 @@ impl<'a> Scan<'a> {
 
     /// Whether nothing but a comment comes after this backslash.
     fn continued(&self) -> bool {
-        let after = self.rest()[1..].trim_start_matches(|c| is_blank(c) || is_unseen(c));
+        let after = self.rest()[1..].trim_start_matches(|c| is_blank(c) || is_invisible(c));
         after.is_empty() || after.starts_with(is_newline) || after.starts_with("//")
     }
 
@@ -254,7 +254,7 @@ impl<'a> Scan<'a> {
         if marks > 0 || !text.contains('\\') {
             return text;
         }
-        let mut inner = Scan::new(&text, self.old);
+        let mut inner = Scan::new(&text, self.legacy_encoding);
         let value = inner.unescape(0..text.len());
         for problem in inner.finish() {
             self.stop(start..start + 3, problem.message, problem.help);
@@ -301,8 +301,8 @@ impl<'a> Scan<'a> {
             let ends = is_newline(c)
                 || is_blank(c)
                 || is_double_quote(c)
-                || matches!(plain(c), '{' | '}' | ';' | '"')
-                || (plain(c) == '=' && !whole)
+                || matches!(to_ascii(c), '{' | '}' | ';' | '"')
+                || (to_ascii(c) == '=' && !whole)
                 || (c == ',' && last());
             if (comment || ends) && self.at > start {
                 break;
@@ -314,7 +314,7 @@ impl<'a> Scan<'a> {
         if raw.is_ascii() {
             return raw.to_owned();
         }
-        let word: String = raw.chars().filter(|c| !is_unseen(*c)).map(plain).collect();
+        let word: String = raw.chars().filter(|c| !is_invisible(*c)).map(to_ascii).collect();
         self.bent |= word != raw;
         word
     }
@@ -323,16 +323,16 @@ impl<'a> Scan<'a> {
     /// `words`: it may be a few words for people.
     pub fn look(&mut self, span: SourceSpan, value: &mut String, words: bool) {
         let (inside, span) = (&self.text[self.inside.clone()], span.offset()..span.offset() + span.len());
-        if self.old && !inside.is_ascii() {
+        if self.legacy_encoding && !inside.is_ascii() {
             let help = "save the file as UTF-8; in comments it does not matter";
             self.once(span, "this is not in UTF-8, but in an old encoding (Latin-1, Windows-1252)".into(), help);
         } else if value.len() > limits::TEXT {
             let message = format!("a value of {} bytes", value.len());
-            complain(&mut self.problems, span.into(), message, format!("at most {}", limits::TEXT));
+            report(&mut self.problems, span.into(), message, format!("at most {}", limits::TEXT));
             value.truncate(value.floor_char_boundary(60));
-        } else if let Some((what, help)) = oddity(inside).or_else(|| dash(inside).filter(|_| !words)) {
+        } else if let Some((what, help)) = find_suspicious(inside).or_else(|| find_typographic_dash(inside).filter(|_| !words)) {
             self.once(span, format!("{what} in a value"), help);
-            *value = cleaned(value);
+            *value = sanitize(value);
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Maps the KDL document to raw values, checking keywords, argument counts and types. `rules` validates the values.
 
 use crate::fields::{
-    Spanned, arguments, complain, example, integer_property, name_span, no_children, number_argument, only_properties,
-    property, span_argument, span_property,
+    Spanned, arguments, report, example, integer_property, name_span, reject_children, integer_argument, check_properties,
+    property, duration_argument, duration_property,
 };
 use crate::limits;
 use crate::problem::{Problem, suggest};
@@ -11,7 +11,7 @@ use miette::SourceSpan;
 use std::time::Duration;
 
 /// The configuration as written, before validation and defaults.
-pub struct Raw {
+pub struct RawConfig {
     pub cluster: Option<Spanned<String>>,
     pub port: Option<Spanned<i128>>,
     pub nodes: Vec<RawNode>,
@@ -50,7 +50,7 @@ pub struct RawNode {
 
 pub struct RawFence {
     /// The method, followed by its arguments.
-    pub words: Vec<Spanned<String>>,
+    pub arguments: Vec<Spanned<String>>,
     pub level: Option<Spanned<i128>>,
     pub timeout: Option<Spanned<Duration>>,
     /// Keys and values.
@@ -123,7 +123,7 @@ pub struct RawMount {
 pub struct RawProbe {
     pub span: SourceSpan,
     /// The probe type, followed by its arguments.
-    pub words: Vec<Spanned<String>>,
+    pub arguments: Vec<Spanned<String>>,
     pub interval: Option<Spanned<Duration>>,
     pub timeout: Option<Spanned<Duration>>,
     pub rise: Option<Spanned<i128>>,
@@ -138,7 +138,7 @@ pub struct RawAddress {
     pub on: Option<Spanned<String>>,
 }
 
-const TOP: &[&str] = &["cluster", "heartbeat", "node", "voters", "group", "forced"];
+const TOP_LEVEL: &[&str] = &["cluster", "heartbeat", "node", "voters", "group", "forced"];
 const VOLUME: &[&str] = &["backing", "frontend", "mount", "asynchronous", "abandon"];
 const FORCED: [&str; 3] = ["lost", "back", "votes"];
 const GROUP: &[&str] = &[
@@ -163,13 +163,13 @@ const GROUP: &[&str] = &[
 ];
 
 /// Whether `name` is a top-level keyword.
-pub fn is_top(name: &str) -> bool {
-    TOP.contains(&name)
+pub fn is_top_level(name: &str) -> bool {
+    TOP_LEVEL.contains(&name)
 }
 
 /// Extracts the raw configuration from a parsed document.
-pub fn read(tree: &Tree, problems: &mut Vec<Problem>) -> Raw {
-    let mut raw = Raw {
+pub fn read(tree: &Tree, problems: &mut Vec<Problem>) -> RawConfig {
+    let mut raw = RawConfig {
         cluster: None,
         port: None,
         nodes: Vec::new(),
@@ -179,31 +179,31 @@ pub fn read(tree: &Tree, problems: &mut Vec<Problem>) -> Raw {
         forced: None,
         heartbeat: RawHeartbeat::default(),
     };
-    let mut once = Once::default();
+    let mut keywords = SeenKeywords::default();
     for node in &tree.nodes {
         match node.name().value() {
-            "cluster" if once.first(node, problems) => cluster(node, &mut raw, problems),
-            "heartbeat" if once.first(node, problems) => raw.heartbeat = heartbeat(node, problems),
-            "voters" if once.first(node, problems) => {
-                only_properties(node, &[], problems);
-                no_children(node, problems);
+            "cluster" if keywords.first(node, problems) => cluster(node, &mut raw, problems),
+            "heartbeat" if keywords.first(node, problems) => raw.heartbeat = heartbeat(node, problems),
+            "voters" if keywords.first(node, problems) => {
+                check_properties(node, &[], problems);
+                reject_children(node, problems);
                 raw.voters = arguments(node, 1..=usize::MAX, "the names of the voters", problems);
                 raw.voters_span = Some(name_span(node));
             }
-            "forced" if once.first(node, problems) => raw.forced = Some(forced(node, problems)),
-            "node" => raw.nodes.extend(machine(node, problems)),
+            "forced" if keywords.first(node, problems) => raw.forced = Some(forced(node, problems)),
+            "node" => raw.nodes.extend(cluster_node(node, problems)),
             "group" => raw.groups.extend(group(node, problems)),
             "cluster" | "heartbeat" | "voters" | "forced" => {}
-            other => unknown(node, other, TOP, "the configuration", problems),
+            other => report_unknown(node, other, TOP_LEVEL, "the configuration", problems),
         }
     }
     raw
 }
 
 #[derive(Default)]
-struct Once(Vec<String>);
+struct SeenKeywords(Vec<String>);
 
-impl Once {
+impl SeenKeywords {
     /// Returns true for the first occurrence of a keyword, and reports any later one.
     fn first(&mut self, node: &Node, problems: &mut Vec<Problem>) -> bool {
         let name = node.name().value();
@@ -211,7 +211,7 @@ impl Once {
             let list = ["candidates", "voters", "lost", "back", "votes"].contains(&name);
             let help =
                 if list { format!("list all names on one line: {}", example(name)) } else { "keep one of the two".into() };
-            complain(problems, name_span(node), format!("`{name}` is given twice"), help);
+            report(problems, name_span(node), format!("`{name}` is given twice"), help);
             return false;
         }
         self.0.push(name.to_owned());
@@ -219,60 +219,60 @@ impl Once {
     }
 }
 
-fn unknown(node: &Node, name: &str, known: &[&str], place: &str, problems: &mut Vec<Problem>) {
+fn report_unknown(node: &Node, name: &str, known: &[&str], place: &str, problems: &mut Vec<Problem>) {
     // Suggestions are expensive, and only the first errors are shown.
     let help = if problems.len() < limits::SHOWN { suggest(name, known) } else { String::new() };
-    complain(problems, name_span(node), format!("unknown keyword `{name}` in {place}"), help);
+    report(problems, name_span(node), format!("unknown keyword `{name}` in {place}"), help);
 }
 
-fn cluster(node: &Node, raw: &mut Raw, problems: &mut Vec<Problem>) {
-    only_properties(node, &["port"], problems);
-    no_children(node, problems);
+fn cluster(node: &Node, raw: &mut RawConfig, problems: &mut Vec<Problem>) {
+    check_properties(node, &["port"], problems);
+    reject_children(node, problems);
     raw.cluster = arguments(node, 1..=1, "the name of the cluster", problems).pop();
     raw.port = integer_property(node, "port", problems);
 }
 
 fn heartbeat(node: &Node, problems: &mut Vec<Problem>) -> RawHeartbeat {
-    only_properties(node, &["interval", "late", "dead", "boot-grace"], problems);
+    check_properties(node, &["interval", "late", "dead", "boot-grace"], problems);
     arguments(node, 0..=0, "properties only", problems);
     let mut disks = Vec::new();
     for child in node.iter_children() {
         match child.name().value() {
             "disk" => {
-                only_properties(child, &[], problems);
-                no_children(child, problems);
+                check_properties(child, &[], problems);
+                reject_children(child, problems);
                 disks.extend(arguments(child, 1..=1, "the path of one disk", problems));
             }
-            other => unknown(child, other, &["disk"], "`heartbeat`", problems),
+            other => report_unknown(child, other, &["disk"], "`heartbeat`", problems),
         }
     }
     RawHeartbeat {
-        interval: span_property(node, "interval", problems),
-        late: span_property(node, "late", problems),
-        dead: span_property(node, "dead", problems),
-        boot_grace: span_property(node, "boot-grace", problems),
+        interval: duration_property(node, "interval", problems),
+        late: duration_property(node, "late", problems),
+        dead: duration_property(node, "dead", problems),
+        boot_grace: duration_property(node, "boot-grace", problems),
         disks,
     }
 }
 
 fn forced(node: &Node, problems: &mut Vec<Problem>) -> RawForced {
-    only_properties(node, &["count", "reason"], problems);
+    check_properties(node, &["count", "reason"], problems);
     arguments(node, 0..=0, "properties only", problems);
     let count = integer_property(node, "count", problems);
     let reason = property(node, "reason", problems);
     let mut forced =
         RawForced { span: name_span(node), count, reason, lost: Vec::new(), back: Vec::new(), votes: Vec::new() };
-    let mut once = Once::default();
+    let mut keywords = SeenKeywords::default();
     for child in node.iter_children() {
         let name = child.name().value();
         if !FORCED.contains(&name) {
-            unknown(child, name, &FORCED, "`forced`", problems);
+            report_unknown(child, name, &FORCED, "`forced`", problems);
             continue;
         }
-        only_properties(child, &[], problems);
-        no_children(child, problems);
+        check_properties(child, &[], problems);
+        reject_children(child, problems);
         let names = arguments(child, 1..=usize::MAX, "node names", problems);
-        if once.first(child, problems) {
+        if keywords.first(child, problems) {
             match name {
                 "lost" => forced.lost = names,
                 "back" => forced.back = names,
@@ -283,60 +283,60 @@ fn forced(node: &Node, problems: &mut Vec<Problem>) -> RawForced {
     forced
 }
 
-fn machine(node: &Node, problems: &mut Vec<Problem>) -> Option<RawNode> {
-    only_properties(node, &["key", "room"], problems);
+fn cluster_node(node: &Node, problems: &mut Vec<Problem>) -> Option<RawNode> {
+    check_properties(node, &["key", "room"], problems);
     let name = arguments(node, 1..=1, "one host name", problems).pop();
     let (key, room) = (property(node, "key", problems), integer_property(node, "room", problems));
     let (mut links, mut fences) = (Vec::new(), Vec::new());
     for child in node.iter_children() {
         match child.name().value() {
             "link" => {
-                only_properties(child, &[], problems);
-                no_children(child, problems);
+                check_properties(child, &[], problems);
+                reject_children(child, problems);
                 links.extend(arguments(child, 1..=1, "one IP address", problems));
             }
             "fence" => fences.push(fence(child, problems)),
-            other => unknown(child, other, &["link", "fence"], "`node`", problems),
+            other => report_unknown(child, other, &["link", "fence"], "`node`", problems),
         }
     }
     Some(RawNode { name: name?, key, links, fences, room })
 }
 
 fn fence(node: &Node, problems: &mut Vec<Problem>) -> RawFence {
-    only_properties(node, &["level", "timeout"], problems);
-    let words = arguments(node, 1..=usize::MAX, "\"agent\" or \"run\" and the program, or \"pill\"", problems);
-    let (level, timeout) = (integer_property(node, "level", problems), span_property(node, "timeout", problems));
+    check_properties(node, &["level", "timeout"], problems);
+    let arguments = arguments(node, 1..=usize::MAX, "\"agent\" or \"run\" and the program, or \"pill\"", problems);
+    let (level, timeout) = (integer_property(node, "level", problems), duration_property(node, "timeout", problems));
     let (mut options, mut secrets) = (Vec::<(Spanned<String>, _)>::new(), Vec::<(Spanned<String>, _)>::new());
     for child in node.iter_children() {
         let list = match child.name().value() {
             "option" => &mut options,
             "secret" => &mut secrets,
             other => {
-                unknown(child, other, &["option", "secret"], "`fence`", problems);
+                report_unknown(child, other, &["option", "secret"], "`fence`", problems);
                 continue;
             }
         };
-        no_children(child, problems);
+        reject_children(child, problems);
         let many = list.len() + child.entries().len().saturating_sub(1) > limits::OPTIONS;
         if many {
             let message = format!("more than {} options or secrets in one fence method", limits::OPTIONS);
-            complain(problems, name_span(child), message, "remove those that the agent does not need");
+            report(problems, name_span(child), message, "remove those that the agent does not need");
             break;
         }
         for (key, value) in pairs(child, problems) {
             if list.iter().any(|(other, _)| other.value == key.value) {
-                complain(problems, key.span, format!("`{}` is given twice", key.value), "keep one of the two");
+                report(problems, key.span, format!("`{}` is given twice", key.value), "keep one of the two");
             }
             list.push((key, value));
         }
     }
-    RawFence { words, level, timeout, options, secrets }
+    RawFence { arguments, level, timeout, options, secrets }
 }
 
 /// Reads `option "ip" "203.0.113.5"` or the equivalent `option ip="203.0.113.5"`.
 fn pairs(node: &Node, problems: &mut Vec<Problem>) -> Vec<(Spanned<String>, Spanned<String>)> {
     if node.entries().is_empty() || node.entries().iter().any(|entry| entry.name().is_none()) {
-        only_properties(node, &[], problems);
+        check_properties(node, &[], problems);
         let pair: Result<[_; 2], _> = arguments(node, 2..=2, "a name and a value", problems).try_into();
         return pair.into_iter().map(|[key, value]| (key, value)).collect();
     }
@@ -349,7 +349,7 @@ fn pairs(node: &Node, problems: &mut Vec<Problem>) -> Vec<(Spanned<String>, Span
 }
 
 fn group(node: &Node, problems: &mut Vec<Problem>) -> Option<RawGroup> {
-    only_properties(node, &[], problems);
+    check_properties(node, &[], problems);
     let name = arguments(node, 1..=1, "one name", problems).pop();
     let mut group = RawGroup {
         name: Spanned { value: String::new(), span: name_span(node) },
@@ -372,13 +372,13 @@ fn group(node: &Node, problems: &mut Vec<Problem>) -> Option<RawGroup> {
         apart: None,
         priority: None,
     };
-    let mut once = Once::default();
+    let mut keywords = SeenKeywords::default();
     for child in node.iter_children() {
         let name = child.name().value();
         let repeatable = matches!(name, "address" | "unit" | "probe" | "uplink" | "standby-unit" | "volume" | "shared");
         if !GROUP.contains(&name) {
-            unknown(child, name, GROUP, "`group`", problems);
-        } else if repeatable || once.first(child, problems) {
+            report_unknown(child, name, GROUP, "`group`", problems);
+        } else if repeatable || keywords.first(child, problems) {
             group_child(child, name, &mut group, problems);
         }
     }
@@ -387,13 +387,13 @@ fn group(node: &Node, problems: &mut Vec<Problem>) -> Option<RawGroup> {
 }
 
 fn probe(node: &Node, takes: &'static str, problems: &mut Vec<Problem>) -> RawProbe {
-    only_properties(node, &["interval", "timeout", "rise", "fall", "user"], problems);
-    no_children(node, problems);
+    check_properties(node, &["interval", "timeout", "rise", "fall", "user"], problems);
+    reject_children(node, problems);
     RawProbe {
         span: name_span(node),
-        words: arguments(node, 2..=usize::MAX, takes, problems),
-        interval: span_property(node, "interval", problems),
-        timeout: span_property(node, "timeout", problems),
+        arguments: arguments(node, 2..=usize::MAX, takes, problems),
+        interval: duration_property(node, "interval", problems),
+        timeout: duration_property(node, "timeout", problems),
         rise: integer_property(node, "rise", problems),
         fall: integer_property(node, "fall", problems),
         user: property(node, "user", problems),
@@ -401,63 +401,63 @@ fn probe(node: &Node, takes: &'static str, problems: &mut Vec<Problem>) -> RawPr
 }
 
 fn volume(node: &Node, problems: &mut Vec<Problem>) -> Option<RawVolume> {
-    only_properties(node, &[], problems);
+    check_properties(node, &[], problems);
     let name = arguments(node, 1..=1, "one name", problems).pop();
     let (mut backings, mut frontend, mut mounts, mut abandon) = (Vec::new(), None, Vec::new(), None);
     let mut asynchronous = None;
-    let mut once = Once::default();
+    let mut keywords = SeenKeywords::default();
     for child in node.iter_children() {
         match child.name().value() {
-            "frontend" | "abandon" | "asynchronous" if !once.first(child, problems) => {}
+            "frontend" | "abandon" | "asynchronous" if !keywords.first(child, problems) => {}
             "asynchronous" => {
-                only_properties(child, &["lag", "lag-bytes"], problems);
-                no_children(child, problems);
-                let (lag, bytes) = (span_property(child, "lag", problems), property(child, "lag-bytes", problems));
+                check_properties(child, &["lag", "lag-bytes"], problems);
+                reject_children(child, problems);
+                let (lag, bytes) = (duration_property(child, "lag", problems), property(child, "lag-bytes", problems));
                 let nodes = arguments(child, 1..=usize::MAX, "the names of candidates", problems);
                 asynchronous = Some(RawAsynchronous { nodes, lag, bytes });
             }
             "abandon" => {
-                only_properties(child, &["for", "reason"], problems);
-                no_children(child, problems);
+                check_properties(child, &["for", "reason"], problems);
+                reject_children(child, problems);
                 let [to, reason] = ["for", "reason"].map(|key| property(child, key, problems));
                 let generation = arguments(child, 1..=1, "the generation to abandon", problems).pop();
                 abandon = generation.map(|generation| RawAbandon { generation, to, reason });
             }
             "frontend" => {
-                only_properties(child, &[], problems);
-                no_children(child, problems);
+                check_properties(child, &[], problems);
+                reject_children(child, problems);
                 frontend = arguments(child, 1..=1, "\"ublk\", \"nbd\" or \"socket\"", problems).pop();
             }
             "mount" => mounts.extend(mount(child, problems)),
             "backing" => {
-                only_properties(child, &["node", "metadata"], problems);
-                no_children(child, problems);
+                check_properties(child, &["node", "metadata"], problems);
+                reject_children(child, problems);
                 let [on, metadata] = ["node", "metadata"].map(|key| property(child, key, problems));
                 let path = arguments(child, 1..=1, "the path of one block device or file", problems).pop();
                 backings.extend(path.map(|path| RawBacking { path, on, metadata }));
             }
-            other => unknown(child, other, VOLUME, "`volume`", problems),
+            other => report_unknown(child, other, VOLUME, "`volume`", problems),
         }
     }
     Some(RawVolume { name: name?, backings, frontend, mounts, abandon, asynchronous })
 }
 
 fn mount(node: &Node, problems: &mut Vec<Problem>) -> Option<RawMount> {
-    only_properties(node, &["type", "options"], problems);
-    no_children(node, problems);
+    check_properties(node, &["type", "options"], problems);
+    reject_children(node, problems);
     let [kind, options] = ["type", "options"].map(|key| property(node, key, problems));
     let place = arguments(node, 1..=1, "one mount point", problems).pop();
     place.map(|place| RawMount { place, kind, options })
 }
 
 fn shared(node: &Node, problems: &mut Vec<Problem>) -> Option<RawDisk> {
-    only_properties(node, &[], problems);
+    check_properties(node, &[], problems);
     let device = arguments(node, 1..=1, "the path of one disk", problems).pop();
     let mut mounts = Vec::new();
     for child in node.iter_children() {
         match child.name().value() {
             "mount" => mounts.extend(mount(child, problems)),
-            other => unknown(child, other, &["mount"], "`shared`", problems),
+            other => report_unknown(child, other, &["mount"], "`shared`", problems),
         }
     }
     device.map(|device| RawDisk { device, mounts })
@@ -465,11 +465,11 @@ fn shared(node: &Node, problems: &mut Vec<Problem>) -> Option<RawDisk> {
 
 fn group_child(child: &Node, name: &str, group: &mut RawGroup, problems: &mut Vec<Problem>) {
     match name {
-        "outage-budget" => group.outage_budget = span_argument(child, problems),
-        "boot-grace" => group.boot_grace = span_argument(child, problems),
-        "hold-down" => group.hold_down = span_argument(child, problems),
-        "moves-per-hour" => group.moves_per_hour = number_argument(child, problems),
-        "priority" => group.priority = number_argument(child, problems),
+        "outage-budget" => group.outage_budget = duration_argument(child, problems),
+        "boot-grace" => group.boot_grace = duration_argument(child, problems),
+        "hold-down" => group.hold_down = duration_argument(child, problems),
+        "moves-per-hour" => group.moves_per_hour = integer_argument(child, problems),
+        "priority" => group.priority = integer_argument(child, problems),
         "probe" => group.probes.push(probe(child, "a type (\"http\", \"tcp\" or \"exec\") and a target", problems)),
         "uplink" => {
             group.uplinks.push(probe(child, "a type (\"ping\", \"tcp\", \"http\" or \"exec\") and a target", problems))
@@ -477,15 +477,15 @@ fn group_child(child: &Node, name: &str, group: &mut RawGroup, problems: &mut Ve
         "volume" => group.volumes.extend(volume(child, problems)),
         "shared" => group.shared.extend(shared(child, problems)),
         "address" => {
-            only_properties(child, &["interface", "node"], problems);
-            no_children(child, problems);
+            check_properties(child, &["interface", "node"], problems);
+            reject_children(child, problems);
             let [interface, on] = ["interface", "node"].map(|key| property(child, key, problems));
             let net = arguments(child, 1..=1, "one address with its prefix length", problems).pop();
             group.addresses.extend(net.map(|net| RawAddress { net, interface, on }));
         }
         _ => {
-            only_properties(child, &[], problems);
-            no_children(child, problems);
+            check_properties(child, &[], problems);
+            reject_children(child, problems);
             match name {
                 "candidates" => {
                     group.candidates =

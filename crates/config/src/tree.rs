@@ -4,11 +4,11 @@
 //! time that grows no faster than the file, a depth that cannot end the process, and one mistake for one cause.
 
 use crate::characters::{is_blank, is_double_quote, is_newline, is_single_quote};
-use crate::keywords::{canonical, takes};
+use crate::keywords::{canonical, has_property};
 use crate::limits;
 use crate::problem::Problem;
 use crate::scan::Scan;
-use crate::schema::is_top;
+use crate::schema::is_top_level;
 use miette::SourceSpan;
 
 /// A word and where it stands.
@@ -113,7 +113,7 @@ impl Node {
     /// Takes what stands on the next line, `other`, for its own: that begins with a property or a value.
     fn take(&mut self, other: Node) {
         let Node { name, mut entries, children } = other;
-        match entries.first_mut().filter(|first| first.name.is_none() && takes(&self.name.value, &name.value)) {
+        match entries.first_mut().filter(|first| first.name.is_none() && has_property(&self.name.value, &name.value)) {
             Some(first) => first.name = Some(name),
             None => self.entries.push(Entry { span: name.span, value: Value::String(name.value), name: None }),
         }
@@ -133,9 +133,9 @@ pub struct Tree {
     pub comments: Vec<std::ops::Range<usize>>,
 }
 
-/// Reads `text`; `old`: it was in an old encoding.
-pub fn read(text: &str, old: bool) -> Tree {
-    let mut reader = Reader { scan: Scan::new(text, old), open: Vec::new(), suspect: None, words: 0 };
+/// Reads `text`; `legacy_encoding`: it was in an old encoding.
+pub fn read(text: &str, legacy_encoding: bool) -> Tree {
+    let mut reader = Reader { scan: Scan::new(text, legacy_encoding), open: Vec::new(), suspect: None, words: 0 };
     let nodes = reader.nodes();
     let problems = reader.scan.finish();
     let Scan { broken, bent, comments, .. } = reader.scan;
@@ -161,7 +161,7 @@ impl Reader<'_> {
         let mut nodes: Vec<Node> = Vec::new();
         while !self.scan.broken {
             self.between();
-            if self.open.is_empty() && nodes.len() == STRANGERS && !nodes.iter().any(|node| is_top(&node.name.value)) {
+            if self.open.is_empty() && nodes.len() == STRANGERS && !nodes.iter().any(|node| is_top_level(&node.name.value)) {
                 break; // `foreign` says what it is
             }
             match self.scan.peek() {
@@ -193,7 +193,7 @@ impl Reader<'_> {
     fn goes_on(&mut self, last: &Node, node: &Node) -> bool {
         let (name, start) = (&node.name.value, node.name.span.offset());
         let quoted = self.scan.text[start..].starts_with(|c| c == '"' || is_double_quote(c) || is_single_quote(c));
-        let property = takes(&last.name.value, name) && !is_top(name) && !node.entries.is_empty();
+        let property = has_property(&last.name.value, name) && !is_top_level(name) && !node.entries.is_empty();
         let more = last.children.is_none() && !last.entries.is_empty();
         let found = more && if quoted { canonical(name).is_none() } else { property };
         self.scan.bent |= found;
@@ -330,7 +330,7 @@ impl Reader<'_> {
             if (equals || bare) && !["option", "secret"].contains(&node.name.value.as_str()) {
                 self.canonical(&mut key);
             }
-            if equals || (bare && takes(&node.name.value, &key) && (colon || !node.entries.is_empty())) {
+            if equals || (bare && has_property(&node.name.value, &key) && (colon || !node.entries.is_empty())) {
                 self.scan.bent |= !equals;
                 if equals || self.scan.peek() == Some(':') {
                     self.scan.bump();
@@ -418,8 +418,8 @@ impl Reader<'_> {
                 word.pop();
             }
         }
-        let old = ["true", "false", "null"].contains(&word.as_str()).then(|| keyword(&word)).flatten();
-        old.or_else(|| number(&word)).unwrap_or(Value::String(word))
+        let legacy_encoding = ["true", "false", "null"].contains(&word.as_str()).then(|| keyword(&word)).flatten();
+        legacy_encoding.or_else(|| number(&word)).unwrap_or(Value::String(word))
     }
 
     fn canonical(&mut self, word: &mut String) {

@@ -1,7 +1,7 @@
 //! Validation and defaults for `volume`.
 
 use crate::disks::mount;
-use crate::fields::{Spanned, complain};
+use crate::fields::{Spanned, report};
 use crate::problem::{Problem, suggest};
 use crate::schema::{RawBacking, RawGroup, RawVolume};
 use crate::{Abandon, Asynchronous, Frontend, Group, Place, Volume, parse_bytes};
@@ -15,7 +15,7 @@ const PORTS_BEFORE: u16 = 3;
 /// The places for other copies in a copy's metadata (`hotspare_volume::layout::PEERS_MAX`), and itself.
 const COPIES_MAX: usize = 8;
 /// The directory in which volume devices appear.
-const SERVED: &str = "/dev/hotspare";
+const DEVICE_DIRECTORY: &str = "/dev/hotspare";
 /// Volumes per cluster. This bounds the port range that a firewall has to open.
 const VOLUMES_MAX: usize = 64;
 
@@ -25,17 +25,17 @@ pub fn volumes(cluster: &str, raw: &[RawGroup], port: u16, groups: &mut [Group],
         if let (Some(volume), true) = (raw.volumes.first(), group.is_lock()) {
             let help =
                 "add a unit or an address; without either, the group is only a lock for scripts";
-            complain(problems, volume.name.span, format!("lock group \"{}\" cannot have a volume", group.name), help);
+            report(problems, volume.name.span, format!("lock group \"{}\" cannot have a volume", group.name), help);
         }
         for volume in &raw.volumes {
-            good_name(&volume.name, &names, problems);
+            check_name(&volume.name, &names, problems);
             names.push(&volume.name.value);
             if names.len() > VOLUMES_MAX {
-                complain(problems, volume.name.span, "too many volumes", format!("a cluster can have at most {VOLUMES_MAX}"));
+                report(problems, volume.name.span, "too many volumes", format!("a cluster can have at most {VOLUMES_MAX}"));
             }
             let offset = u16::try_from(names.len()).unwrap_or(u16::MAX) - 1 + PORTS_BEFORE;
             let Some(port) = port.checked_add(offset) else {
-                complain(problems, volume.name.span, "no TCP port is left for this volume", "lower the cluster's `port`");
+                report(problems, volume.name.span, "no TCP port is left for this volume", "lower the cluster's `port`");
                 continue;
             };
             let name = volume.name.value.clone();
@@ -44,16 +44,16 @@ pub fn volumes(cluster: &str, raw: &[RawGroup], port: u16, groups: &mut [Group],
             let (frontend, mount) = (frontend(volume, problems), mount(&volume.mounts, &mounted, problems));
             if let (Frontend::Socket, Some(mount)) = (frontend, volume.mounts.first()) {
                 let help = "remove `frontend`; a file system needs a block device";
-                complain(problems, mount.place.span, "a volume with frontend \"socket\" cannot be mounted", help);
+                report(problems, mount.place.span, "a volume with frontend \"socket\" cannot be mounted", help);
             }
             let backings = backings(volume, raw, problems);
             let abandon = abandon(volume, raw, problems);
             let asynchronous = asynchronous(volume, raw, problems);
             group.volumes.push(Volume { name, id, port, backings, frontend, mount, abandon, asynchronous });
         }
-        all_or_none(raw, group, problems);
+        check_group_consistency(raw, group, problems);
     }
-    same_place(raw, problems);
+    reject_shared_paths(raw, problems);
 }
 
 impl Volume {
@@ -70,7 +70,7 @@ fn frontend(volume: &RawVolume, problems: &mut Vec<Problem>) -> Frontend {
     let found = known.iter().find(|(name, _)| *name == word.value).map(|(_, frontend)| *frontend);
     if found.is_none() {
         let message = format!("unknown frontend \"{}\"", word.value);
-        complain(problems, word.span, message, suggest(&word.value, &known.map(|(name, _)| name)));
+        report(problems, word.span, message, suggest(&word.value, &known.map(|(name, _)| name)));
     }
     found.unwrap_or(Frontend::Device)
 }
@@ -86,12 +86,12 @@ fn asynchronous(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem
     for node in &raw.nodes {
         if !known.contains(&node.value.as_str()) {
             let message = format!("\"{}\" is not a candidate of group \"{}\"", node.value, group.name.value);
-            complain(problems, node.span, message, suggest(&node.value, &known));
+            report(problems, node.span, message, suggest(&node.value, &known));
         } else if known.first() == Some(&node.value.as_str()) {
             let message = format!("the preferred candidate \"{}\" cannot be asynchronous", node.value);
-            complain(problems, node.span, message, "list a candidate with a synchronous replica first");
+            report(problems, node.span, message, "list a candidate with a synchronous replica first");
         } else if all.nodes.contains(&node.value) {
-            complain(problems, node.span, format!("duplicate node \"{}\"", node.value), "keep one of the two");
+            report(problems, node.span, format!("duplicate node \"{}\"", node.value), "keep one of the two");
         } else {
             all.nodes.push(node.value.clone());
         }
@@ -99,7 +99,7 @@ fn asynchronous(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem
     if let Some(lag) = &raw.lag {
         if !(Duration::from_secs(1)..=Duration::from_hours(1)).contains(&lag.value) {
             let help = "use \"1s\" to \"1h\"; the default is \"30s\"";
-            complain(problems, lag.span, "`lag` is out of range", help);
+            report(problems, lag.span, "`lag` is out of range", help);
         }
         all.lag = lag.value;
     }
@@ -107,7 +107,7 @@ fn asynchronous(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem
         let bytes = parse_bytes(&raw.value).filter(|bytes| (1 << 20..=1 << 30).contains(bytes));
         if bytes.is_none() {
             let help = "use \"1MiB\" to \"1GiB\"; the backlog is held in memory, and the default is \"64MiB\"";
-            complain(problems, raw.span, format!("invalid value \"{}\" for `lag-bytes`", raw.value), help);
+            report(problems, raw.span, format!("invalid value \"{}\" for `lag-bytes`", raw.value), help);
         }
         all.lag_bytes = bytes.unwrap_or(LAG_BYTES);
     }
@@ -121,57 +121,57 @@ fn abandon(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem>) ->
     let example = "`hotspare force --volume` writes this: abandon \"67ef3285556f4d4b\" for=\"alpha\" reason=\"beta has burned down\"";
     let generation = u64::from_str_radix(&raw.generation.value, 16).ok().filter(|generation| *generation != 0);
     if generation.is_none() {
-        complain(problems, span, format!("\"{}\" is not a valid volume generation", raw.generation.value), example);
+        report(problems, span, format!("\"{}\" is not a valid volume generation", raw.generation.value), example);
     }
     let known: Vec<&str> = group.candidates.iter().map(|candidate| candidate.value.as_str()).collect();
     let to = raw.to.as_ref();
     match to {
-        None => complain(problems, span, "`abandon` requires `for`, the node whose replica becomes authoritative", example),
+        None => report(problems, span, "`abandon` requires `for`, the node whose replica becomes authoritative", example),
         Some(to) if !known.contains(&to.value.as_str()) => {
             let message = format!("\"{}\" is not a candidate of group \"{}\"", to.value, group.name.value);
-            complain(problems, to.span, message, suggest(&to.value, &known));
+            report(problems, to.span, message, suggest(&to.value, &known));
         }
         Some(_) => {}
     }
     if raw.reason.as_ref().is_none_or(|reason| reason.value.trim().is_empty()) {
-        complain(problems, span, "`abandon` requires `reason`", example);
+        report(problems, span, "`abandon` requires `reason`", example);
     }
     Some(Abandon { generation: generation?, to: to?.value.clone() })
 }
 
 /// D0: a node is primary for all volumes of a group or for none, so they must agree on `abandon` and `asynchronous`.
-fn all_or_none(raw: &RawGroup, group: &Group, problems: &mut Vec<Problem>) {
+fn check_group_consistency(raw: &RawGroup, group: &Group, problems: &mut Vec<Problem>) {
     let Some((first, others)) = group.volumes.split_first() else { return };
-    let given_up = |volume: &Volume| volume.abandon.clone().map(|abandon| (abandon.generation, abandon.to));
-    let far = |volume: &Volume| volume.asynchronous.nodes.iter().cloned().collect::<std::collections::BTreeSet<_>>();
+    let abandoned = |volume: &Volume| volume.abandon.clone().map(|abandon| (abandon.generation, abandon.to));
+    let asynchronous_nodes = |volume: &Volume| volume.asynchronous.nodes.iter().cloned().collect::<std::collections::BTreeSet<_>>();
     for other in others {
         let Some(raw) = raw.volumes.iter().find(|raw| raw.name.value == other.name) else { continue };
         let names = format!("\"{}\" and \"{}\"", first.name, other.name);
-        if given_up(first) != given_up(other) {
+        if abandoned(first) != abandoned(other) {
             let help = "use the same generation and node in every volume of the group, as `hotspare force --volume` does";
-            complain(problems, raw.name.span, format!("volumes {names} have different `abandon` settings"), help);
+            report(problems, raw.name.span, format!("volumes {names} have different `abandon` settings"), help);
         }
-        if far(first) != far(other) {
+        if asynchronous_nodes(first) != asynchronous_nodes(other) {
             let help =
                 "list the same nodes in every volume of the group, or move the volume to its own group";
             let message = format!(
                 "volumes {names} fail over together but have different `asynchronous` nodes"
             );
-            complain(problems, raw.name.span, message, help);
+            report(problems, raw.name.span, message, help);
         }
     }
 }
 
-fn good_name(name: &Spanned<String>, names: &[&str], problems: &mut Vec<Problem>) {
+fn check_name(name: &Spanned<String>, names: &[&str], problems: &mut Vec<Problem>) {
     let text = &name.value;
     let letters = text.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_');
     if !text.starts_with(|c: char| c.is_ascii_lowercase()) || !letters || text.len() > 32 {
         let help = "use at most 32 lowercase letters, digits and _, starting with a letter";
-        complain(problems, name.span, format!("\"{text}\" is not a valid volume name"), help);
+        report(problems, name.span, format!("\"{text}\" is not a valid volume name"), help);
     }
     if names.contains(&text.as_str()) {
         let help = "volume names must be unique in the cluster";
-        complain(problems, name.span, format!("duplicate volume \"{text}\""), help);
+        report(problems, name.span, format!("duplicate volume \"{text}\""), help);
     }
 }
 
@@ -180,23 +180,23 @@ fn backings(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem>) -
     let (mut everywhere, mut places) = (None, BTreeMap::new());
     if let Some(extra) = group.candidates.get(COPIES_MAX) {
         let help = format!("every candidate holds a replica; list at most {COPIES_MAX} candidates");
-        complain(problems, extra.span, format!("volume \"{}\" has more than {COPIES_MAX} replicas", volume.name.value), help);
+        report(problems, extra.span, format!("volume \"{}\" has more than {COPIES_MAX} replicas", volume.name.value), help);
     }
     for RawBacking { path, on, metadata } in &volume.backings {
         let help = "use a name that persists across reboots, such as \"/dev/vg0/data\" or one in /dev/disk/by-id";
-        is_path(path, "device or file", help, problems);
-        if Path::new(&path.value).components().collect::<PathBuf>().starts_with(SERVED) {
+        check_path(path, "device or file", help, problems);
+        if Path::new(&path.value).components().collect::<PathBuf>().starts_with(DEVICE_DIRECTORY) {
             let help = "use the underlying disk, such as \"/dev/vg0/data\"";
-            complain(
+            report(
                 problems,
                 path.span,
-                format!("devices in {SERVED} are replicated volumes and cannot be used as backing storage"),
+                format!("devices in {DEVICE_DIRECTORY} are replicated volumes and cannot be used as backing storage"),
                 help,
             );
         }
         if let Some(metadata) = metadata {
             let help = "use a file on persistent storage: \"/var/lib/hotspare-replicate/data.metadata\"";
-            is_path(metadata, "file", help, problems);
+            check_path(metadata, "file", help, problems);
         }
         let place = || Place {
             path: PathBuf::from(&path.value),
@@ -205,17 +205,17 @@ fn backings(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem>) -
         match on {
             None if everywhere.is_some() => {
                 let help = "keep one default line, and add node=\"...\" to the others";
-                complain(problems, path.span, "duplicate default `backing`", help);
+                report(problems, path.span, "duplicate default `backing`", help);
             }
             None => everywhere = Some(place()),
             Some(node) if !candidates.contains(&node.value.as_str()) => {
                 let message = format!("\"{}\" is not a candidate of group \"{}\"", node.value, group.name.value);
-                complain(problems, node.span, message, suggest(&node.value, &candidates));
+                report(problems, node.span, message, suggest(&node.value, &candidates));
             }
             Some(node) => {
                 if places.insert(node.value.clone(), place()).is_some() {
                     let message = format!("duplicate `backing` for node \"{}\"", node.value);
-                    complain(problems, node.span, message, "keep one of the two");
+                    report(problems, node.span, message, "keep one of the two");
                 }
             }
         }
@@ -226,20 +226,20 @@ fn backings(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem>) -
         } else if !places.contains_key(candidate) {
             let message = format!("volume \"{}\" has no backing device on \"{candidate}\"", volume.name.value);
             let help = "add backing \"/dev/...\" as the default, or one line with node=\"...\" per candidate";
-            complain(problems, volume.name.span, message, help);
+            report(problems, volume.name.span, message, help);
         }
     }
     places
 }
 
-fn is_path(path: &Spanned<String>, of: &str, help: &str, problems: &mut Vec<Problem>) {
+fn check_path(path: &Spanned<String>, of: &str, help: &str, problems: &mut Vec<Problem>) {
     if !path.value.starts_with('/') || path.value.contains(|c: char| c.is_control()) {
-        complain(problems, path.span, format!("\"{}\" is not an absolute path to a {of}", path.value), help);
+        report(problems, path.span, format!("\"{}\" is not an absolute path to a {of}", path.value), help);
     }
 }
 
 /// Rejects a path that is used for two replicas, or for a replica and metadata. Both would be corrupted.
-fn same_place(groups: &[RawGroup], problems: &mut Vec<Problem>) {
+fn reject_shared_paths(groups: &[RawGroup], problems: &mut Vec<Problem>) {
     let mut seen: Vec<(&str, Option<&str>, (&str, bool))> = Vec::new();
     for volume in groups.iter().flat_map(|group| &group.volumes) {
         for backing in &volume.backings {
@@ -252,7 +252,7 @@ fn same_place(groups: &[RawGroup], problems: &mut Vec<Problem>) {
                 };
                 if let Some((.., (other, _))) = seen.iter().find(meets) {
                     let message = format!("\"{}\" is already used by volume \"{other}\"", path.value);
-                    complain(
+                    report(
                         problems,
                         path.span,
                         message,

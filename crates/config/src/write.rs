@@ -1,6 +1,6 @@
 //! A tree as KDL, with the comments that stood between its nodes.
 
-use crate::characters::{is_newline, oddity};
+use crate::characters::{is_newline, find_suspicious};
 use crate::tree::{Entry, Node, Tree, Value};
 
 /// `text` is what the tree was read from.
@@ -59,7 +59,7 @@ fn one(entry: &Entry) -> String {
 /// purpose.
 #[must_use]
 pub fn quoted(text: &str) -> String {
-    let odd = oddity(text).is_some();
+    let odd = find_suspicious(text).is_some();
     let escaped = text.chars().map(|c| match c {
         '"' | '\\' => format!("\\{c}"),
         '\n' => "\\n".into(),

@@ -7,10 +7,10 @@ use std::path::Path;
 
 #[test]
 fn diagnostics_match_the_golden_files() {
-    let folder = Path::new(env!("tests/invalid")).join("tests/mistakes");
+    let directory = Path::new(env!("tests/invalid")).join("tests/mistakes");
     let mut count = 0;
     let mut wrong = Vec::new();
-    for entry in std::fs::read_dir(&folder).unwrap() {
+    for entry in std::fs::read_dir(&directory).unwrap() {
         let path = entry.unwrap().path();
         if path.extension().is_none_or(|extension| extension != "kdl") {
             continue;
@@ -23,12 +23,12 @@ fn diagnostics_match_the_golden_files() {
             assert!(!problem.help.is_empty(), "{name}: `{}` comes without help", problem.message);
             assert!(problem.span.offset() + problem.span.len() <= text.len(), "{name}: span outside the file");
         }
-        let said = problems.render(false);
+        let report = problems.render(false);
         let golden = path.with_extension("txt");
         if std::env::var_os("UPDATE").is_some() {
-            std::fs::write(&golden, &said).unwrap();
-        } else if std::fs::read_to_string(&golden).unwrap_or_default() != said {
-            wrong.push(format!("{name}:\n{said}"));
+            std::fs::write(&golden, &report).unwrap();
+        } else if std::fs::read_to_string(&golden).unwrap_or_default() != report {
+            wrong.push(format!("{name}:\n{report}"));
         }
     }
     assert!(count >= 40, "only {count} invalid files were found");
@@ -96,10 +96,10 @@ fn oversized_input_gets_a_short_report() {
     ];
     for (text, wanted) in cases {
         let problems = Config::parse("cluster.kdl", &text).unwrap_err();
-        let said = problems.render(false);
-        assert!(said.contains(wanted), "{wanted}: {said}");
-        assert!(said.len() < 20_000, "{wanted}: {} bytes", said.len());
+        let report = problems.render(false);
+        assert!(report.contains(wanted), "{wanted}: {report}");
+        assert!(report.len() < 20_000, "{wanted}: {} bytes", report.len());
         let more = problems.problems.len().saturating_sub(20);
-        assert_eq!(said.contains(&format!("... and {more} more")), more > 0, "{wanted}: {said}");
+        assert_eq!(report.contains(&format!("... and {more} more")), more > 0, "{wanted}: {report}");
     }
 }

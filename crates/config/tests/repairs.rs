@@ -132,8 +132,8 @@ fn interfaces_can_be_overridden_per_node() {
 
 #[test]
 fn common_encodings_are_decoded() {
-    let folder = std::env::temp_dir().join(format!("hotspare-typed-{}", std::process::id()));
-    std::fs::create_dir_all(&folder).unwrap();
+    let directory = std::env::temp_dir().join(format!("hotspare-typed-{}", std::process::id()));
+    std::fs::create_dir_all(&directory).unwrap();
     let wide = |text: &str, unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
     let german = CLEAN.replace("// Two", "// für Two");
     let old: Vec<u8> = german.chars().map(|c| u8::try_from(u32::from(c)).unwrap()).collect();
@@ -152,7 +152,7 @@ fn common_encodings_are_decoded() {
         ("huge", vec![b' '; 600 << 10], false),
     ];
     for (name, bytes, good) in files {
-        let file = folder.join(name);
+        let file = directory.join(name);
         std::fs::write(&file, &bytes).unwrap();
         let found = load(&file);
         assert_eq!(found.is_ok(), good, "{name}: {found:?}");
@@ -161,6 +161,6 @@ fn common_encodings_are_decoded() {
             assert_eq!(config, read("clean", CLEAN), "{name}");
         }
     }
-    std::fs::remove_dir_all(&folder).unwrap();
+    std::fs::remove_dir_all(&directory).unwrap();
     assert!(decode(b"").is_ok());
 }

@@ -1,6 +1,6 @@
 //! Validation of placement rules: colocation, anti-affinity, priority and node capacity.
 
-use crate::fields::{Spanned, complain};
+use crate::fields::{Spanned, report};
 use crate::limits::GROUPS;
 use crate::problem::{Problem, suggest};
 use crate::schema::{RawGroup, RawNode};
@@ -10,7 +10,7 @@ use hotspare_core::{GroupId, NodeId};
 use std::collections::{BTreeMap, HashSet};
 
 /// The largest absolute priority. Anything beyond it is assumed to be a typing error.
-const PRIORITY: i128 = 1000;
+const PRIORITY_MAX: i128 = 1000;
 
 impl Group {
     /// Returns the group's placement rules.
@@ -34,17 +34,17 @@ impl Config {
 }
 
 /// Validates `room`, the number of groups for which the node can be primary at once.
-pub fn room(node: &RawNode, problems: &mut Vec<Problem>) -> Option<usize> {
+pub fn capacity(node: &RawNode, problems: &mut Vec<Problem>) -> Option<usize> {
     let written = node.room.as_ref()?;
     let room = usize::try_from(written.value).ok().filter(|room| (1..=GROUPS).contains(room));
     if room.is_none() {
         let help = format!("use 1 to {GROUPS} groups, or omit `room` for no limit");
-        complain(problems, written.span, "`room` is out of range", help);
+        report(problems, written.span, "`room` is out of range", help);
     }
     room
 }
 
-pub fn places(raw: &[RawGroup], groups: &mut [Group], problems: &mut Vec<Problem>) {
+pub fn apply_rules(raw: &[RawGroup], groups: &mut [Group], problems: &mut Vec<Problem>) {
     // Most configurations have no placement rules.
     if raw.iter().all(|group| group.follows.is_none() && group.apart.is_none() && group.priority.is_none()) {
         return;
@@ -54,11 +54,11 @@ pub fn places(raw: &[RawGroup], groups: &mut [Group], problems: &mut Vec<Problem
     for (n, raw_group) in raw.iter().enumerate() {
         let name = raw_group.name.value.as_str();
         if let Some(written) = &raw_group.priority {
-            match i32::try_from(written.value).ok().filter(|_| written.value.abs() <= PRIORITY) {
+            match i32::try_from(written.value).ok().filter(|_| written.value.abs() <= PRIORITY_MAX) {
                 Some(priority) => groups[n].priority = priority,
                 None => {
-                    let help = format!("use -{PRIORITY} to {PRIORITY}; higher values are placed first, and the default is 0");
-                    complain(problems, written.span, "`priority` is out of range", help);
+                    let help = format!("use -{PRIORITY_MAX} to {PRIORITY_MAX}; higher values are placed first, and the default is 0");
+                    report(problems, written.span, "`priority` is out of range", help);
                 }
             }
         }
@@ -67,18 +67,18 @@ pub fn places(raw: &[RawGroup], groups: &mut [Group], problems: &mut Vec<Problem
             if !is_known {
                 let others: Vec<&str> = services.iter().map(String::as_str).filter(|other| *other != name).collect();
                 let message = format!("\"{}\" is not another group with units or addresses", named.value);
-                complain(problems, named.span, message, suggest(&named.value, &others));
+                report(problems, named.span, message, suggest(&named.value, &others));
             }
             is_known.then(|| named.value.clone())
         };
         groups[n].follows = raw_group.follows.as_ref().and_then(&mut other);
         groups[n].apart = raw_group.apart.as_ref().map(|named| named.iter().filter_map(&mut other).collect());
     }
-    followers(raw, groups, problems);
+    check_follows(raw, groups, problems);
 }
 
 /// Validates `follows`. Chains are rejected because they could form cycles.
-fn followers(raw: &[RawGroup], groups: &[Group], problems: &mut Vec<Problem>) {
+fn check_follows(raw: &[RawGroup], groups: &[Group], problems: &mut Vec<Problem>) {
     for (raw, group) in raw.iter().zip(groups) {
         let (Some(written), Some(follows)) = (&raw.follows, &group.follows) else { continue };
         let Some(other) = groups.iter().find(|other| other.name == *follows) else { continue };
@@ -93,7 +93,7 @@ fn followers(raw: &[RawGroup], groups: &[Group], problems: &mut Vec<Problem>) {
             None
         };
         if let Some((message, help)) = complaint {
-            complain(problems, written.span, message, help);
+            report(problems, written.span, message, help);
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Recognises files in other formats, so that they get one error instead of one per line.
 
-use crate::characters::{is_blank, is_newline, is_unseen};
+use crate::characters::{is_blank, is_newline, is_invisible};
 use crate::problem::Problem;
-use crate::schema::is_top;
+use crate::schema::is_top_level;
 use crate::tree::Tree;
 
 /// The number of lines that are examined.
@@ -10,32 +10,32 @@ const LINES: usize = 60;
 const EXAMPLE: &str = "hotspare is configured in KDL, for example: node \"alpha\" key=\"...\" { link \"192.0.2.1\"; }";
 
 /// Returns an error if `text` is not a hotspare configuration at all. Only called for files with errors.
-pub fn what(text: &str, tree: &Tree) -> Option<Problem> {
+pub fn detect(text: &str, tree: &Tree) -> Option<Problem> {
     if let Some(at) = text.find('\u{1b}') {
         let message = "the file contains terminal colour codes".into();
         let help = "remove them with: sed 's/\\x1b\\[[0-9;]*m//g'".into();
         return Some(Problem { span: (at, 1).into(), message, help });
     }
-    let found = language(text, |at| tree.comments.iter().take(LINES * 2).any(|comment| comment.contains(&at)));
-    if found.is_some() || tree.nodes.len() < 3 || tree.nodes.iter().any(|node| is_top(node.name().value())) {
+    let found = detect_format(text, |at| tree.comments.iter().take(LINES * 2).any(|comment| comment.contains(&at)));
+    if found.is_some() || tree.nodes.len() < 3 || tree.nodes.iter().any(|node| is_top_level(node.name().value())) {
         return found;
     }
     let first = tree.nodes.first()?.name();
     let message = format!("this is not a hotspare configuration: it starts with `{}` and has no known keyword", first.value());
-    Some(Problem { span: first.span(), message: crate::fields::line(&message), help: EXAMPLE.into() })
+    Some(Problem { span: first.span(), message: crate::fields::printable_line(&message), help: EXAMPLE.into() })
 }
 
 /// Returns the error for a file that is empty or contains only comments.
-pub fn nothing() -> Problem {
+pub fn empty_file() -> Problem {
     Problem { span: (0, 0).into(), message: "the configuration is empty".into(), help: EXAMPLE.into() }
 }
 
 /// Identifies the format and the first line that reveals it.
-fn language(text: &str, is_comment: impl Fn(usize) -> bool) -> Option<Problem> {
+fn detect_format(text: &str, is_comment: impl Fn(usize) -> bool) -> Option<Problem> {
     let mut at = 0;
     let mut lines = Vec::new();
     for line in text.split_inclusive(is_newline).take(LINES) {
-        let plain = line.trim_matches(|c| is_blank(c) || is_newline(c) || is_unseen(c));
+        let plain = line.trim_matches(|c| is_blank(c) || is_newline(c) || is_invisible(c));
         let start = at + line.find(plain).unwrap_or(0);
         if !plain.is_empty() && !is_comment(start) {
             lines.push((start, plain));
@@ -43,14 +43,14 @@ fn language(text: &str, is_comment: impl Fn(usize) -> bool) -> Option<Problem> {
         at += line.len();
     }
     let (first_at, first) = *lines.first()?;
-    let whole = of_first_line(first, lines.get(1).map_or("", |(_, line)| line)).map(|name| (first_at, first, name));
-    let found = whole.or_else(|| lines.iter().find_map(|(at, line)| Some((*at, *line, of_line(line)?))));
+    let whole = format_from_header(first, lines.get(1).map_or("", |(_, line)| line)).map(|name| (first_at, first, name));
+    let found = whole.or_else(|| lines.iter().find_map(|(at, line)| Some((*at, *line, format_from_line(line)?))));
     let (at, line, name) = found?;
     let length = line.char_indices().nth(80).map_or(line.len(), |(end, _)| end);
     Some(Problem { span: (at, length).into(), message: format!("this is {name}, not KDL"), help: EXAMPLE.into() })
 }
 
-fn of_first_line(line: &str, second: &str) -> Option<&'static str> {
+fn format_from_header(line: &str, second: &str) -> Option<&'static str> {
     let mut letters = line.chars();
     letters.next();
     let after = letters.as_str().trim_start_matches(is_blank);
@@ -72,7 +72,7 @@ fn of_first_line(line: &str, second: &str) -> Option<&'static str> {
     }
 }
 
-fn of_line(line: &str) -> Option<&'static str> {
+fn format_from_line(line: &str) -> Option<&'static str> {
     let word = line.split(|c: char| is_blank(c) || c == '{').next().unwrap_or_default();
     let section = line.strip_prefix('[').and_then(|rest| rest.split_once(']'));
     let after = section.map(|(_, after)| after.trim_start_matches([' ', '\t', ']']));
@@ -144,9 +144,9 @@ mod tests {
             ("cluster \"demo\"\n<<<<<<< HEAD", "git"),
         ];
         for (text, name) in all {
-            let found = language(text, |_| false).map(|problem| problem.message).unwrap_or_default();
+            let found = detect_format(text, |_| false).map(|problem| problem.message).unwrap_or_default();
             assert!(found.contains(name), "{text}: {found}");
         }
-        assert_eq!(language("clustr \"demo\"\nnode \"alpha\" {\n}", |_| false), None);
+        assert_eq!(detect_format("clustr \"demo\"\nnode \"alpha\" {\n}", |_| false), None);
     }
 }
