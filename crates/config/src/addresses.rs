@@ -87,15 +87,15 @@ fn parse_link(text: &str) -> Result<IpAddr, ParseError> {
                 format!("use one link per address: {}", lines.join("; ")),
             );
         }
-        let help = "use an IPv4 or IPv6 address; host names are not supported because DNS may be down during a failover";
+        let help =
+            "use an IPv4 or IPv6 address; host names are not supported because DNS may be down during a failover";
         return parse_error(format!("\"{text}\" is not an IP address"), help);
     };
     if address.is_unspecified() || address.is_multicast() || address == Ipv4Addr::BROADCAST {
         return parse_error(format!("{address} is not a unicast address"), "use the node's own address");
     }
     if is_link_local(address) {
-        let message =
-            format!("{address} is link-local and cannot be reached without an interface scope");
+        let message = format!("{address} is link-local and cannot be reached without an interface scope");
         return parse_error(message, "use a routable address of the node");
     }
     Ok(address)
@@ -115,10 +115,8 @@ pub fn reject_loopback_links(raw: &[RawNode], nodes: &[Node], problems: &mut Vec
     }
     for link in raw.iter().flat_map(|node| &node.links) {
         if parse_link(&link.value).is_ok_and(|address| address.is_loopback()) {
-            let message =
-                format!("\"{}\" is a loopback address, which other nodes cannot reach", link.value);
-            let help =
-                "use the address that `ip address` shows; the entry in /etc/hosts may differ";
+            let message = format!("\"{}\" is a loopback address, which other nodes cannot reach", link.value);
+            let help = "use the address that `ip address` shows; the entry in /etc/hosts may differ";
             report(problems, link.span, message, help);
         }
     }
@@ -157,10 +155,7 @@ fn check_floating(net: IpNetwork) -> Option<ParseError> {
     } else if is_link_local(ip) {
         Some((format!("{net} is link-local and cannot be a floating address"), help))
     } else if length == 0 {
-        Some((
-            format!("{net} has a prefix length of zero"),
-            "use the prefix length of the clients' subnet".into(),
-        ))
+        Some((format!("{net} has a prefix length of zero"), "use the prefix length of the clients' subnet".into()))
     } else if length < whole && ip == network {
         Some((format!("{ip} is the network address of {network}/{length}"), help))
     } else if length < whole && last(net) {
@@ -176,7 +171,9 @@ fn interface(text: &str) -> Result<String, ParseError> {
     if let Some((name, below)) =
         word.split_once('@').filter(|(name, below)| !name.is_empty() && !below.starts_with("if"))
     {
-        let message = format!("the @ suffix is not part of the interface name; it only shows that {below} is the parent of {name}");
+        let message = format!(
+            "the @ suffix is not part of the interface name; it only shows that {below} is the parent of {name}"
+        );
         return parse_error(message, format!("write interface=\"{name}\""));
     }
     let name = word.split(['@', ':']).next().unwrap_or_default();
@@ -240,7 +237,8 @@ pub fn floating_addresses(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<
         let without = |node: &&&str| address.interface.is_empty() && !address.interfaces.contains_key(**node);
         if let Some(node) = candidates.iter().find(without) {
             let message = format!("{} has no interface on \"{node}\"", address.net.ip());
-            let help = "add a line without node= as the default, or one line per node: interface=\"eth0\" node=\"alpha\"";
+            let help =
+                "add a line without node= as the default, or one line per node: interface=\"eth0\" node=\"alpha\"";
             report(problems, group.name.span, message, help);
         }
         if address.interface.is_empty() {

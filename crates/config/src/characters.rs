@@ -48,7 +48,9 @@ fn is_dash(c: char) -> bool {
 pub fn find_typographic_dash(text: &str) -> Option<(String, &'static str)> {
     let word = !text.contains(|c: char| c == '/' || is_blank(c));
     let found = text.chars().find(|c| is_dash(*c)).filter(|_| word && text.contains(|c: char| c.is_ascii_alphabetic()));
-    found.map(|c| (format!("a typographic dash (\"{c}\", U+{:04X})", u32::from(c)), "replace it with an ASCII hyphen: -"))
+    found.map(|c| {
+        (format!("a typographic dash (\"{c}\", U+{:04X})", u32::from(c)), "replace it with an ASCII hyphen: -")
+    })
 }
 
 /// Makes `text` safe for a terminal by replacing control and invisible characters with their code points.
@@ -97,7 +99,9 @@ pub fn find_suspicious(text: &str) -> Option<(String, &'static str)> {
 /// Removes or replaces suspicious characters, so that later checks do not report the same cause again.
 pub fn sanitize(text: &str) -> String {
     let odd = |c: &char| is_invisible(*c) || c.is_control() || is_double_quote(*c);
-    let ours = |c: char| HOMOGLYPHS.0.chars().zip(HOMOGLYPHS.1.chars()).find(|(twin, _)| *twin == c).map_or(c, |(_, ours)| ours);
+    let ours = |c: char| {
+        HOMOGLYPHS.0.chars().zip(HOMOGLYPHS.1.chars()).find(|(twin, _)| *twin == c).map_or(c, |(_, ours)| ours)
+    };
     let text: String = text.chars().filter(|c| !odd(c)).map(to_ascii).map(ours).collect();
     text.trim_matches(|c| is_blank(c) || is_typographic(c)).to_owned()
 }

@@ -51,8 +51,7 @@ pub fn shared(raw: &[RawGroup], groups: &mut [Group], problems: &mut Vec<Problem
                 report(problems, span, format!("\"{path}\" is already in use"), help);
             }
             if group.is_lock() {
-                let help =
-                    "add a unit or an address; without either, the group is only a lock for scripts";
+                let help = "add a unit or an address; without either, the group is only a lock for scripts";
                 report(problems, span, format!("lock group \"{}\" cannot have a shared disk", group.name), help);
             }
             taken.push(path);
@@ -66,12 +65,7 @@ pub fn shared(raw: &[RawGroup], groups: &mut [Group], problems: &mut Vec<Problem
 pub fn heartbeat_disk(raw: &RawConfig, problems: &mut Vec<Problem>) -> Option<PathBuf> {
     let disk = raw.heartbeat.disks.first()?;
     if let [_, second, ..] = raw.heartbeat.disks.as_slice() {
-        report(
-            problems,
-            second.span,
-            "more than one heartbeat disk",
-            "keep only one `disk` line",
-        );
+        report(problems, second.span, "more than one heartbeat disk", "keep only one `disk` line");
     }
     let path = disk.value.as_str();
     if !path.starts_with('/') || path.contains(|c: char| c.is_whitespace() || c.is_control()) {
@@ -88,7 +82,12 @@ pub fn heartbeat_disk(raw: &RawConfig, problems: &mut Vec<Problem>) -> Option<Pa
         backings.chain(group.shared.iter().map(|disk| &disk.device))
     });
     if data.into_iter().any(|other| other.value == path) {
-        report(problems, disk.span, format!("\"{path}\" is already used for data"), "use a dedicated disk for heartbeats");
+        report(
+            problems,
+            disk.span,
+            format!("\"{path}\" is already used for data"),
+            "use a dedicated disk for heartbeats",
+        );
     }
     Some(PathBuf::from(path))
 }
@@ -162,7 +161,12 @@ pub fn mount(mounts: &[RawMount], owner: &str, problems: &mut Vec<Problem>) -> O
     let options = raw.options.as_ref().filter(|options| {
         let odd = options.value.is_empty() || options.value.contains(|c: char| c.is_whitespace() || c.is_control());
         if odd {
-            report(problems, options.span, "invalid mount options", "use a comma-separated list as in mount(8): \"noatime,discard\"");
+            report(
+                problems,
+                options.span,
+                "invalid mount options",
+                "use a comma-separated list as in mount(8): \"noatime,discard\"",
+            );
         }
         !odd
     });

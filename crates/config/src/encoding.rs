@@ -22,7 +22,9 @@ pub fn decode(bytes: &[u8]) -> Result<Text, String> {
             .map_err(|_| "the file is invalid UTF-16; save it as UTF-8".into())
     };
     match bytes {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => return Err("the file is encoded in UTF-32; save it as UTF-8".into()),
+        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => {
+            return Err("the file is encoded in UTF-32; save it as UTF-8".into());
+        }
         [0xff, 0xfe, ..] => return wide(2, u16::from_le_bytes),
         [0xfe, 0xff, ..] => return wide(2, u16::from_be_bytes),
         [first, 0, second, 0, ..] if *first != 0 && *second != 0 => return wide(0, u16::from_le_bytes),
@@ -35,7 +37,9 @@ pub fn decode(bytes: &[u8]) -> Result<Text, String> {
     }
     match std::str::from_utf8(bytes) {
         Ok(text) => Ok(Text { text: text.to_owned(), legacy_encoding: false }),
-        Err(_) => Ok(Text { text: bytes.iter().map(|byte| decode_windows_1252(*byte)).collect(), legacy_encoding: true }),
+        Err(_) => {
+            Ok(Text { text: bytes.iter().map(|byte| decode_windows_1252(*byte)).collect(), legacy_encoding: true })
+        }
     }
 }
 

@@ -70,8 +70,7 @@ fn parse_fence(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Optio
         for (key, value) in list {
             match kind {
                 Some(FenceKind::Run(_)) => {
-                    let help =
-                        "pass arguments instead: fence \"run\" \"/path\" \"argument\"; the program must read its own secrets";
+                    let help = "pass arguments instead: fence \"run\" \"/path\" \"argument\"; the program must read its own secrets";
                     report(problems, key.span, "fence \"run\" takes no options", help);
                 }
                 Some(FenceKind::Pill) => report(problems, key.span, "fence \"pill\" takes no options", "remove this"),
@@ -79,7 +78,12 @@ fn parse_fence(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Optio
             }
             check_option_name(key, problems);
             if value.value.chars().any(char::is_control) {
-                report(problems, value.span, "the value contains a control character", "fence agents only accept single-line values");
+                report(
+                    problems,
+                    value.span,
+                    "the value contains a control character",
+                    "fence agents only accept single-line values",
+                );
             }
             all.insert(key.value.clone(), value.value.clone());
         }
@@ -87,7 +91,12 @@ fn parse_fence(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Optio
     for (key, _) in &raw.options {
         if SECRETS.contains(&key.value.as_str()) {
             let help = format!("store it in a systemd credential: secret \"{}\" \"NAME\"", key.value);
-            report(problems, key.span, format!("\"{}\" is a secret, but the configuration is world-readable", key.value), help);
+            report(
+                problems,
+                key.span,
+                format!("\"{}\" is a secret, but the configuration is world-readable", key.value),
+                help,
+            );
         }
     }
     for (key, name) in &raw.secrets {
@@ -145,7 +154,8 @@ fn parse_kind(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Option
             let plain = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-');
             let whole = program.value == name || program.value.starts_with('/');
             if !name.starts_with("fence_") || !plain || !whole {
-                let help = "use a name such as \"fence_ipmilan\", or for other programs: fence \"run\" \"/path/to/program\"";
+                let help =
+                    "use a name such as \"fence_ipmilan\", or for other programs: fence \"run\" \"/path/to/program\"";
                 report(problems, program.span, format!("\"{}\" is not a valid fence agent name", program.value), help);
             }
             Some(FenceKind::Agent(program.value.clone()))
@@ -157,7 +167,12 @@ fn parse_kind(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Option
             }
             let arguments = &raw.arguments[1..];
             if let Some(word) = arguments.iter().find(|word| word.value.contains(char::is_control)) {
-                report(problems, word.span, "the argument contains a control character", "move the command into a script");
+                report(
+                    problems,
+                    word.span,
+                    "the argument contains a control character",
+                    "move the command into a script",
+                );
             }
             Some(FenceKind::Run(arguments.iter().map(|word| word.value.clone()).collect()))
         }

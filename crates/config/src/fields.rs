@@ -3,7 +3,7 @@
 use crate::characters::escape_for_terminal;
 use crate::problem::{Problem, suggest};
 use crate::quantities::duration;
-use crate::tree::{Entry, Node, Value};
+use kdl::{KdlEntry, KdlNode, KdlValue};
 use miette::SourceSpan;
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ pub struct Spanned<T> {
 }
 
 /// Returns the span of the node's name, which errors about the whole node point at.
-pub fn name_span(node: &Node) -> SourceSpan {
+pub fn name_span(node: &KdlNode) -> SourceSpan {
     node.name().span()
 }
 
@@ -33,19 +33,19 @@ pub fn printable_line(text: &str) -> String {
     escape_for_terminal(&format!("{} ... {}", &text[..start], &text[end..])).replace('\n', "<U+000A>")
 }
 
-fn type_name(value: &Value) -> &'static str {
+fn type_name(value: &KdlValue) -> &'static str {
     match value {
-        Value::String(_) => "a string",
-        Value::Integer(_) => "an integer",
-        Value::Float(_) => "a number",
-        Value::Bool(_) => "a boolean",
-        Value::Null => "null",
+        KdlValue::String(_) => "a string",
+        KdlValue::Integer(_) => "an integer",
+        KdlValue::Float(_) => "a number",
+        KdlValue::Bool(_) => "a boolean",
+        KdlValue::Null => "null",
     }
 }
 
-fn string_value(entry: &Entry, what: &str, problems: &mut Vec<Problem>) -> Option<Spanned<String>> {
+fn string_value(entry: &KdlEntry, what: &str, problems: &mut Vec<Problem>) -> Option<Spanned<String>> {
     let Some(text) = entry.value().as_string() else {
-        let (found, written) = (type_name(entry.value()), entry.value());
+        let (found, written) = (type_name(entry.value()), entry.value().to_string().replace('#', ""));
         report(
             problems,
             entry.span(),
@@ -59,12 +59,12 @@ fn string_value(entry: &Entry, what: &str, problems: &mut Vec<Problem>) -> Optio
 
 /// Returns the string arguments of `node`, and reports an error unless their number is within `count`.
 pub fn arguments(
-    node: &Node,
+    node: &KdlNode,
     count: std::ops::RangeInclusive<usize>,
     what: &str,
     problems: &mut Vec<Problem>,
 ) -> Vec<Spanned<String>> {
-    let entries: Vec<&Entry> = node.entries().iter().filter(|entry| entry.name().is_none()).collect();
+    let entries: Vec<&KdlEntry> = node.entries().iter().filter(|entry| entry.name().is_none()).collect();
     let name = node.name().value();
     let (min, max) = count.into_inner();
     if entries.len() < min {
@@ -97,7 +97,7 @@ fn split(names: Spanned<String>) -> Vec<Spanned<String>> {
 }
 
 /// Reports an error if `node` has children.
-pub fn reject_children(node: &Node, problems: &mut Vec<Problem>) {
+pub fn reject_children(node: &KdlNode, problems: &mut Vec<Problem>) {
     if node.iter_children().next().is_some() {
         let name = node.name().value();
         report(
@@ -110,34 +110,29 @@ pub fn reject_children(node: &Node, problems: &mut Vec<Problem>) {
 }
 
 /// Returns the property `key` as a string.
-pub fn property(node: &Node, key: &str, problems: &mut Vec<Problem>) -> Option<Spanned<String>> {
+pub fn property(node: &KdlNode, key: &str, problems: &mut Vec<Problem>) -> Option<Spanned<String>> {
     string_value(node.entry(key)?, &format!("`{key}`"), problems)
 }
 
 /// Returns the property `key` as a duration.
-pub fn duration_property(node: &Node, key: &str, problems: &mut Vec<Problem>) -> Option<Spanned<Duration>> {
+pub fn duration_property(node: &KdlNode, key: &str, problems: &mut Vec<Problem>) -> Option<Spanned<Duration>> {
     let entry = node.entry(key)?;
     duration_entry(entry, &format!("`{key}`"), problems)
 }
 
 /// Returns the property `key` as an integer.
-pub fn integer_property(node: &Node, key: &str, problems: &mut Vec<Problem>) -> Option<Spanned<i128>> {
+pub fn integer_property(node: &KdlNode, key: &str, problems: &mut Vec<Problem>) -> Option<Spanned<i128>> {
     let entry = node.entry(key)?;
     let value = entry.value().as_integer();
     if value.is_none() {
         let example = if key == "port" { 7400 } else { 1 };
-        report(
-            problems,
-            entry.span(),
-            format!("`{key}` must be an integer"),
-            format!("for example: {key}={example}"),
-        );
+        report(problems, entry.span(), format!("`{key}` must be an integer"), format!("for example: {key}={example}"));
     }
     value.map(|value| Spanned { value, span: entry.span() })
 }
 
 /// Returns the only argument of `node` as an integer.
-pub fn integer_argument(node: &Node, problems: &mut Vec<Problem>) -> Option<Spanned<i128>> {
+pub fn integer_argument(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<Spanned<i128>> {
     let name = node.name().value();
     reject_children(node, problems);
     check_properties(node, &[], problems);
@@ -153,7 +148,7 @@ pub fn integer_argument(node: &Node, problems: &mut Vec<Problem>) -> Option<Span
 }
 
 /// Returns the only argument of `node` as a duration.
-pub fn duration_argument(node: &Node, problems: &mut Vec<Problem>) -> Option<Spanned<Duration>> {
+pub fn duration_argument(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<Spanned<Duration>> {
     let name = node.name().value();
     reject_children(node, problems);
     check_properties(node, &[], problems);
@@ -165,7 +160,7 @@ pub fn duration_argument(node: &Node, problems: &mut Vec<Problem>) -> Option<Spa
     duration_entry(entry, &format!("`{name}`"), problems)
 }
 
-fn duration_entry(entry: &Entry, what: &str, problems: &mut Vec<Problem>) -> Option<Spanned<Duration>> {
+fn duration_entry(entry: &KdlEntry, what: &str, problems: &mut Vec<Problem>) -> Option<Spanned<Duration>> {
     let help = "use a number and a unit in quotes: \"500ms\", \"1.5s\", \"1min\"";
     if let Some(number) = entry.value().as_integer() {
         let help = format!("add a unit: \"{number}s\" or \"{number}ms\"");
@@ -173,7 +168,8 @@ fn duration_entry(entry: &Entry, what: &str, problems: &mut Vec<Problem>) -> Opt
         return None;
     }
     let found = match entry.value() {
-        Value::String(text) | Value::Float(text) => duration(text),
+        KdlValue::String(text) => duration(text),
+        KdlValue::Float(number) => duration(&number.to_string()),
         _ => Err(help.to_owned()),
     };
     let found = found.map_err(|help| report(problems, entry.span(), format!("{what} is not a valid duration"), help));
@@ -181,7 +177,7 @@ fn duration_entry(entry: &Entry, what: &str, problems: &mut Vec<Problem>) -> Opt
 }
 
 /// Reports unknown and duplicate properties of `node`.
-pub fn check_properties(node: &Node, known: &[&str], problems: &mut Vec<Problem>) {
+pub fn check_properties(node: &KdlNode, known: &[&str], problems: &mut Vec<Problem>) {
     let mut seen = Vec::new();
     for entry in node.entries() {
         let Some(name) = entry.name() else { continue };

@@ -1,6 +1,6 @@
 //! Parsing of base64 keys.
 
-use crate::characters::{is_blank, is_double_quote, is_single_quote, is_invisible};
+use crate::characters::{is_blank, is_double_quote, is_invisible, is_single_quote};
 use base64::Engine;
 use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};

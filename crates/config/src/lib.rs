@@ -8,33 +8,31 @@
 
 mod addresses;
 mod characters;
-mod list_limits;
 mod disks;
 mod encoding;
 mod excerpt;
 mod fences;
 mod fields;
-mod other_formats;
 mod keys;
 mod keywords;
 pub mod limits;
+mod list_limits;
+mod other_formats;
 mod placement;
 mod probes;
 mod problem;
 mod quantities;
 mod rules;
-mod scan;
 mod schema;
-mod tree;
+mod syntax;
 mod volumes;
-mod write;
 
 pub use disks::{Mount, unit_of_path};
 pub use encoding::{Text, decode, read};
 pub use keys::key_of;
 pub use problem::{Problem, Problems};
 pub use quantities::{parse_bytes, parse_span};
-pub use write::quoted;
+pub use syntax::quoted;
 
 use hotspare_core::heartbeat::HeartbeatTimes;
 use hotspare_core::{Epoch, GroupId, NodeId, Timetable};
@@ -413,20 +411,19 @@ impl Config {
     }
 
     fn parse_decoded(name: &str, text: &str, legacy_encoding: bool) -> Result<Config, Problems> {
-        let mut tree = tree::read(text, legacy_encoding);
-        let mut problems = std::mem::take(&mut tree.problems);
-        let unknown = tree.nodes.iter().find(|node| !schema::is_top_level(node.name().value()));
-        if let Some(other) = (unknown.is_some() || !problems.is_empty()).then(|| other_formats::detect(text, &tree)).flatten()
-        {
-            return Err(Problems::new(name, text, vec![other]));
+        let mut repaired = syntax::repair(text, legacy_encoding);
+        if let Some(problem) = other_formats::detect(text, &repaired) {
+            return Err(Problems::new(name, text, vec![problem]));
         }
-        if tree.nodes.is_empty() && problems.is_empty() {
-            problems.push(other_formats::empty_file());
-        }
-        if tree.broken || tree.nodes.is_empty() {
+        let document = syntax::parse(text, &mut repaired);
+        let mut problems = repaired.problems;
+        let Some(document) = document.filter(|document| !document.nodes().is_empty()) else {
+            if problems.is_empty() {
+                problems.push(other_formats::empty_file());
+            }
             return Err(Problems::new(name, text, problems));
-        }
-        let mut raw = schema::read(&tree, &mut problems);
+        };
+        let mut raw = schema::read(&document, &mut problems);
         list_limits::enforce(&mut raw, &mut problems);
         match rules::check(raw, text, &mut problems) {
             Some(config) if problems.is_empty() => Ok(config),
@@ -582,6 +579,5 @@ pub fn standard(path: &Path) -> Result<String, LoadError> {
     let unreadable = |source| LoadError::Unreadable { path: path.display().to_string(), source };
     let bytes = encoding::read(path).map_err(unreadable)?;
     let text = decode(&bytes).map_err(|what| unreadable(std::io::Error::other(what)))?.text;
-    let tree = tree::read(&text, false);
-    Ok(if tree.bent { write::text(&tree, &text) } else { text })
+    Ok(syntax::standardize(&text))
 }

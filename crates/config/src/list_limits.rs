@@ -41,14 +41,26 @@ fn limit_service_groups(groups: &[RawGroup], problems: &mut Vec<Problem>) {
             if *roles == limits::ROLES + 1 {
                 let message =
                     format!("more than {} groups with units or addresses on \"{}\"", limits::ROLES, candidate.value);
-                report(problems, candidate.span, message, "merge services that can fail over together into one group, or add nodes");
+                report(
+                    problems,
+                    candidate.span,
+                    message,
+                    "merge services that can fail over together into one group, or add nodes",
+                );
             }
         }
     }
 }
 
 fn limit_node(node: &mut RawNode, problems: &mut Vec<Problem>) {
-    limit_list(&mut node.links, limits::LINKS, "links on one node", "use one link per network", |link| link.span, problems);
+    limit_list(
+        &mut node.links,
+        limits::LINKS,
+        "links on one node",
+        "use one link per network",
+        |link| link.span,
+        problems,
+    );
     let span = node.name.span;
     let help = "remove the least reliable methods";
     limit_list(&mut node.fences, limits::LINKS, "`fence` lines on one node", help, |_| span, problems);
@@ -61,7 +73,14 @@ fn limit_group(group: &mut RawGroup, problems: &mut Vec<Problem>) {
         limit_list(list, limits::UNITS, "units in one group", help, |unit| unit.span, problems);
     }
     let help = "split the group, or route a subnet to one address";
-    limit_list(&mut group.addresses, limits::ADDRESSES, "addresses in one group", help, |address| address.net.span, problems);
+    limit_list(
+        &mut group.addresses,
+        limits::ADDRESSES,
+        "addresses in one group",
+        help,
+        |address| address.net.span,
+        problems,
+    );
     for volume in &mut group.volumes {
         let help = "use at most one per node";
         let span = volume.name.span;
@@ -79,7 +98,9 @@ fn limit_names(list: &mut Vec<Spanned<String>>, what: &str, problems: &mut Vec<P
 
 fn limit_list<T>(
     list: &mut Vec<T>,
-    max: usize, what: &str, help: &str,
+    max: usize,
+    what: &str,
+    help: &str,
     span: impl Fn(&T) -> SourceSpan,
     problems: &mut Vec<Problem>,
 ) {

@@ -1,28 +1,33 @@
 //! Recognises files in other formats, so that they get one error instead of one per line.
 
-use crate::characters::{is_blank, is_newline, is_invisible};
+use crate::characters::{is_blank, is_invisible, is_newline};
 use crate::problem::Problem;
 use crate::schema::is_top_level;
-use crate::tree::Tree;
+use crate::syntax::Repaired;
 
 /// The number of lines that are examined.
 const LINES: usize = 60;
 const EXAMPLE: &str = "hotspare is configured in KDL, for example: node \"alpha\" key=\"...\" { link \"192.0.2.1\"; }";
 
-/// Returns an error if `text` is not a hotspare configuration at all. Only called for files with errors.
-pub fn detect(text: &str, tree: &Tree) -> Option<Problem> {
+/// Returns an error if `text` is not a hotspare configuration at all.
+pub fn detect(text: &str, repaired: &Repaired) -> Option<Problem> {
+    let names = &repaired.top_level;
+    if repaired.problems.is_empty() && names.iter().all(|name| is_top_level(&name.value)) {
+        return None;
+    }
     if let Some(at) = text.find('\u{1b}') {
         let message = "the file contains terminal colour codes".into();
         let help = "remove them with: sed 's/\\x1b\\[[0-9;]*m//g'".into();
         return Some(Problem { span: (at, 1).into(), message, help });
     }
-    let found = detect_format(text, |at| tree.comments.iter().take(LINES * 2).any(|comment| comment.contains(&at)));
-    if found.is_some() || tree.nodes.len() < 3 || tree.nodes.iter().any(|node| is_top_level(node.name().value())) {
+    let found = detect_format(text, |at| repaired.comments.iter().take(LINES * 2).any(|comment| comment.contains(&at)));
+    if found.is_some() || names.len() < 3 || names.iter().any(|name| is_top_level(&name.value)) {
         return found;
     }
-    let first = tree.nodes.first()?.name();
-    let message = format!("this is not a hotspare configuration: it starts with `{}` and has no known keyword", first.value());
-    Some(Problem { span: first.span(), message: crate::fields::printable_line(&message), help: EXAMPLE.into() })
+    let first = names.first()?;
+    let message =
+        format!("this is not a hotspare configuration: it starts with `{}` and has no known keyword", first.value);
+    Some(Problem { span: first.span, message: crate::fields::printable_line(&message), help: EXAMPLE.into() })
 }
 
 /// Returns the error for a file that is empty or contains only comments.
@@ -43,7 +48,8 @@ fn detect_format(text: &str, is_comment: impl Fn(usize) -> bool) -> Option<Probl
         at += line.len();
     }
     let (first_at, first) = *lines.first()?;
-    let whole = format_from_header(first, lines.get(1).map_or("", |(_, line)| line)).map(|name| (first_at, first, name));
+    let whole =
+        format_from_header(first, lines.get(1).map_or("", |(_, line)| line)).map(|name| (first_at, first, name));
     let found = whole.or_else(|| lines.iter().find_map(|(at, line)| Some((*at, *line, format_from_line(line)?))));
     let (at, line, name) = found?;
     let length = line.char_indices().nth(80).map_or(line.len(), |(end, _)| end);
@@ -84,12 +90,8 @@ fn format_from_line(line: &str) -> Option<&'static str> {
         "vrrp_instance" | "vrrp_script" | "virtual_server" | "global_defs" => Some("a keepalived configuration"),
         "totem" | "nodelist" | "quorum" if line.ends_with('{') => Some("a Corosync configuration"),
         "primitive" | "ms" | "colocation" => Some("a Pacemaker (crm) configuration"),
-        "<<<<<<<" | ">>>>>>>" | "=======" => {
-            Some("an unresolved git merge conflict (<<<<<<<, =======, >>>>>>>)")
-        }
-        _ if line.contains("&quot;") && !line.contains('"') => {
-            Some("HTML source (quotes are written as &quot;)")
-        }
+        "<<<<<<<" | ">>>>>>>" | "=======" => Some("an unresolved git merge conflict (<<<<<<<, =======, >>>>>>>)"),
+        _ if line.contains("&quot;") && !line.contains('"') => Some("HTML source (quotes are written as &quot;)"),
         _ if line.starts_with("> ") => Some("a quoted email (lines begin with >)"),
         _ if line.starts_with('+') => Some("a patch (its lines begin with + or -)"),
         _ if line.starts_with("$ ") => Some("a terminal transcript (a line begins with a shell prompt)"),

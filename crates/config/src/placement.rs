@@ -57,7 +57,9 @@ pub fn apply_rules(raw: &[RawGroup], groups: &mut [Group], problems: &mut Vec<Pr
             match i32::try_from(written.value).ok().filter(|_| written.value.abs() <= PRIORITY_MAX) {
                 Some(priority) => groups[n].priority = priority,
                 None => {
-                    let help = format!("use -{PRIORITY_MAX} to {PRIORITY_MAX}; higher values are placed first, and the default is 0");
+                    let help = format!(
+                        "use -{PRIORITY_MAX} to {PRIORITY_MAX}; higher values are placed first, and the default is 0"
+                    );
                     report(problems, written.span, "`priority` is out of range", help);
                 }
             }
@@ -83,7 +85,10 @@ fn check_follows(raw: &[RawGroup], groups: &[Group], problems: &mut Vec<Problem>
         let (Some(written), Some(follows)) = (&raw.follows, &group.follows) else { continue };
         let Some(other) = groups.iter().find(|other| other.name == *follows) else { continue };
         let complaint = if let Some(third) = &other.follows {
-            Some((format!("`follows` cannot be chained: \"{follows}\" already follows \"{third}\""), "make both groups follow the same group".to_owned()))
+            Some((
+                format!("`follows` cannot be chained: \"{follows}\" already follows \"{third}\""),
+                "make both groups follow the same group".to_owned(),
+            ))
         } else if group.apart.as_ref().is_some_and(|apart| apart.contains(follows)) {
             Some((format!("`follows` and `apart` both name \"{follows}\""), "keep one of the two".into()))
         } else if !group.candidates.iter().any(|node| other.candidates.contains(node)) {

@@ -101,7 +101,12 @@ fn parse_kind(raw: &RawProbe, kinds: &[&str], problems: &mut Vec<Problem>) -> Op
             }
             let arguments = raw.arguments.iter().skip(1);
             if let Some(word) = arguments.clone().find(|word| word.value.contains(char::is_control)) {
-                report(problems, word.span, "the argument contains a control character", "move the command into a script");
+                report(
+                    problems,
+                    word.span,
+                    "the argument contains a control character",
+                    "move the command into a script",
+                );
             }
             Some(ProbeKind::Exec(arguments.map(|word| word.value.clone()).collect()))
         }

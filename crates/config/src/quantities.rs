@@ -41,9 +41,7 @@ fn scale(number: &str, unit: u128) -> Result<u128, String> {
         return Err(HELP.into());
     }
     if part.len() == 3 && !whole.trim_start_matches('0').is_empty() {
-        return Err(format!(
-            "\"{number}\" could be {whole}{part} or a decimal fraction; write it without a separator"
-        ));
+        return Err(format!("\"{number}\" could be {whole}{part} or a decimal fraction; write it without a separator"));
     }
     let value = |text: &str| text.parse::<u128>().unwrap_or(0);
     Ok(value(whole) * unit + value(part) * unit / 10_u128.pow(u32::try_from(part.len()).expect("at most 9")))

@@ -64,12 +64,7 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
     let port = raw.port.as_ref().map_or(Some(PORT_DEFAULT), |port| {
         let value = u16::try_from(port.value).ok().filter(|port| (1..=65533).contains(port));
         if value.is_none() {
-            report(
-                problems,
-                port.span,
-                "`port` is out of range",
-                "use 1 to 65533; the next two ports are also used",
-            );
+            report(problems, port.span, "`port` is out of range", "use 1 to 65533; the next two ports are also used");
         }
         value
     });
@@ -112,12 +107,7 @@ fn nodes(raw: &[RawNode], disk: bool, problems: &mut Vec<Problem>) -> Vec<Node> 
         let name = node.name.value.clone();
         let id = NodeId::of(&name);
         if nodes.iter().any(|other| other.name == name) {
-            report(
-                problems,
-                node.name.span,
-                format!("duplicate node \"{name}\""),
-                "give each node a unique name",
-            );
+            report(problems, node.name.span, format!("duplicate node \"{name}\""), "give each node a unique name");
         } else if id == NodeId::default() || nodes.iter().any(|other| other.id == id) {
             report(
                 problems,
@@ -182,7 +172,12 @@ fn forced(raw: &RawForced, voters: &[String], groups: &mut [Group], problems: &m
     for (list, of, what) in [(&raw.back, &raw.lost, "lost"), (&raw.votes, &raw.back, "back")] {
         let known: Vec<&str> = of.iter().map(|name| name.value.as_str()).collect();
         for name in list.iter().filter(|name| !known.contains(&name.value.as_str())) {
-            report(problems, name.span, format!("\"{}\" is not listed under `{what}`", name.value), suggest(&name.value, &known));
+            report(
+                problems,
+                name.span,
+                format!("\"{}\" is not listed under `{what}`", name.value),
+                suggest(&name.value, &known),
+            );
         }
     }
     [&raw.lost, &raw.back, &raw.votes].into_iter().for_each(|list| reject_duplicates(list, "node", problems));
@@ -230,12 +225,7 @@ fn voters(raw: &RawConfig, names: &[&str], nodes: &[Node], problems: &mut Vec<Pr
         for candidate in raw.groups.iter().flat_map(|group| &group.candidates) {
             if names.contains(&candidate.value.as_str()) && !voters.contains(&candidate.value) {
                 let help = "in a two-voter cluster only voters can be candidates; add it to `voters` or remove it here";
-                report(
-                    problems,
-                    candidate.span,
-                    format!("candidate \"{}\" is not a voter", candidate.value),
-                    help,
-                );
+                report(problems, candidate.span, format!("candidate \"{}\" is not a voter", candidate.value), help);
             }
         }
         return voters;
@@ -261,17 +251,11 @@ fn groups(raw: &[RawGroup], names: &[&str], problems: &mut Vec<Problem>) -> Vec<
             && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_')
             && name.len() <= 32;
         if !good {
-            let help =
-                "use at most 32 lowercase letters, digits and _, starting with a letter (a dash would nest systemd slices)";
+            let help = "use at most 32 lowercase letters, digits and _, starting with a letter (a dash would nest systemd slices)";
             report(problems, group.name.span, format!("\"{name}\" is not a valid group name"), help);
         }
         if groups.iter().any(|other| other.name == *name) {
-            report(
-                problems,
-                group.name.span,
-                format!("duplicate group \"{name}\""),
-                "give each group a unique name",
-            );
+            report(problems, group.name.span, format!("duplicate group \"{name}\""), "give each group a unique name");
         } else if groups.iter().any(|other| other.id == GroupId::of(name)) {
             report(
                 problems,
@@ -372,8 +356,7 @@ fn check_unit_name(unit: &Spanned<String>, problems: &mut Vec<Problem>) {
     } else if name.ends_with(".mount") || name.ends_with(".automount") {
         (
             format!("\"{name}\": mount units cannot be listed in a group"),
-            "add `mount \"/srv/data\" type=\"ext4\"` to the group's `volume` or `shared` disk instead"
-                .into(),
+            "add `mount \"/srv/data\" type=\"ext4\"` to the group's `volume` or `shared` disk instead".into(),
         )
     } else if [".slice", ".scope", ".swap", ".device"].iter().any(|kind| name.ends_with(kind)) {
         (format!("\"{name}\" has an unsupported unit type"), format!("use one of: {}", SUFFIXES.join(", ")))

@@ -1,12 +1,12 @@
 //! Maps the KDL document to raw values, checking keywords, argument counts and types. `rules` validates the values.
 
 use crate::fields::{
-    Spanned, arguments, report, example, integer_property, name_span, reject_children, integer_argument, check_properties,
-    property, duration_argument, duration_property,
+    Spanned, arguments, check_properties, duration_argument, duration_property, example, integer_argument,
+    integer_property, name_span, property, reject_children, report,
 };
 use crate::limits;
 use crate::problem::{Problem, suggest};
-use crate::tree::{Node, Tree};
+use kdl::{KdlDocument, KdlNode};
 use miette::SourceSpan;
 use std::time::Duration;
 
@@ -168,7 +168,7 @@ pub fn is_top_level(name: &str) -> bool {
 }
 
 /// Extracts the raw configuration from a parsed document.
-pub fn read(tree: &Tree, problems: &mut Vec<Problem>) -> RawConfig {
+pub fn read(document: &KdlDocument, problems: &mut Vec<Problem>) -> RawConfig {
     let mut raw = RawConfig {
         cluster: None,
         port: None,
@@ -180,7 +180,7 @@ pub fn read(tree: &Tree, problems: &mut Vec<Problem>) -> RawConfig {
         heartbeat: RawHeartbeat::default(),
     };
     let mut keywords = SeenKeywords::default();
-    for node in &tree.nodes {
+    for node in document.nodes() {
         match node.name().value() {
             "cluster" if keywords.first(node, problems) => cluster(node, &mut raw, problems),
             "heartbeat" if keywords.first(node, problems) => raw.heartbeat = heartbeat(node, problems),
@@ -205,12 +205,15 @@ struct SeenKeywords(Vec<String>);
 
 impl SeenKeywords {
     /// Returns true for the first occurrence of a keyword, and reports any later one.
-    fn first(&mut self, node: &Node, problems: &mut Vec<Problem>) -> bool {
+    fn first(&mut self, node: &KdlNode, problems: &mut Vec<Problem>) -> bool {
         let name = node.name().value();
         if self.0.iter().any(|seen| seen == name) {
             let list = ["candidates", "voters", "lost", "back", "votes"].contains(&name);
-            let help =
-                if list { format!("list all names on one line: {}", example(name)) } else { "keep one of the two".into() };
+            let help = if list {
+                format!("list all names on one line: {}", example(name))
+            } else {
+                "keep one of the two".into()
+            };
             report(problems, name_span(node), format!("`{name}` is given twice"), help);
             return false;
         }
@@ -219,20 +222,20 @@ impl SeenKeywords {
     }
 }
 
-fn report_unknown(node: &Node, name: &str, known: &[&str], place: &str, problems: &mut Vec<Problem>) {
+fn report_unknown(node: &KdlNode, name: &str, known: &[&str], place: &str, problems: &mut Vec<Problem>) {
     // Suggestions are expensive, and only the first errors are shown.
     let help = if problems.len() < limits::SHOWN { suggest(name, known) } else { String::new() };
     report(problems, name_span(node), format!("unknown keyword `{name}` in {place}"), help);
 }
 
-fn cluster(node: &Node, raw: &mut RawConfig, problems: &mut Vec<Problem>) {
+fn cluster(node: &KdlNode, raw: &mut RawConfig, problems: &mut Vec<Problem>) {
     check_properties(node, &["port"], problems);
     reject_children(node, problems);
     raw.cluster = arguments(node, 1..=1, "the name of the cluster", problems).pop();
     raw.port = integer_property(node, "port", problems);
 }
 
-fn heartbeat(node: &Node, problems: &mut Vec<Problem>) -> RawHeartbeat {
+fn heartbeat(node: &KdlNode, problems: &mut Vec<Problem>) -> RawHeartbeat {
     check_properties(node, &["interval", "late", "dead", "boot-grace"], problems);
     arguments(node, 0..=0, "properties only", problems);
     let mut disks = Vec::new();
@@ -255,7 +258,7 @@ fn heartbeat(node: &Node, problems: &mut Vec<Problem>) -> RawHeartbeat {
     }
 }
 
-fn forced(node: &Node, problems: &mut Vec<Problem>) -> RawForced {
+fn forced(node: &KdlNode, problems: &mut Vec<Problem>) -> RawForced {
     check_properties(node, &["count", "reason"], problems);
     arguments(node, 0..=0, "properties only", problems);
     let count = integer_property(node, "count", problems);
@@ -283,7 +286,7 @@ fn forced(node: &Node, problems: &mut Vec<Problem>) -> RawForced {
     forced
 }
 
-fn cluster_node(node: &Node, problems: &mut Vec<Problem>) -> Option<RawNode> {
+fn cluster_node(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawNode> {
     check_properties(node, &["key", "room"], problems);
     let name = arguments(node, 1..=1, "one host name", problems).pop();
     let (key, room) = (property(node, "key", problems), integer_property(node, "room", problems));
@@ -302,9 +305,9 @@ fn cluster_node(node: &Node, problems: &mut Vec<Problem>) -> Option<RawNode> {
     Some(RawNode { name: name?, key, links, fences, room })
 }
 
-fn fence(node: &Node, problems: &mut Vec<Problem>) -> RawFence {
+fn fence(node: &KdlNode, problems: &mut Vec<Problem>) -> RawFence {
     check_properties(node, &["level", "timeout"], problems);
-    let arguments = arguments(node, 1..=usize::MAX, "\"agent\" or \"run\" and the program, or \"pill\"", problems);
+    let method = arguments(node, 1..=usize::MAX, "\"agent\" or \"run\" and the program, or \"pill\"", problems);
     let (level, timeout) = (integer_property(node, "level", problems), duration_property(node, "timeout", problems));
     let (mut options, mut secrets) = (Vec::<(Spanned<String>, _)>::new(), Vec::<(Spanned<String>, _)>::new());
     for child in node.iter_children() {
@@ -330,25 +333,25 @@ fn fence(node: &Node, problems: &mut Vec<Problem>) -> RawFence {
             list.push((key, value));
         }
     }
-    RawFence { arguments, level, timeout, options, secrets }
+    RawFence { arguments: method, level, timeout, options, secrets }
 }
 
 /// Reads `option "ip" "203.0.113.5"` or the equivalent `option ip="203.0.113.5"`.
-fn pairs(node: &Node, problems: &mut Vec<Problem>) -> Vec<(Spanned<String>, Spanned<String>)> {
+fn pairs(node: &KdlNode, problems: &mut Vec<Problem>) -> Vec<(Spanned<String>, Spanned<String>)> {
     if node.entries().is_empty() || node.entries().iter().any(|entry| entry.name().is_none()) {
         check_properties(node, &[], problems);
         let pair: Result<[_; 2], _> = arguments(node, 2..=2, "a name and a value", problems).try_into();
         return pair.into_iter().map(|[key, value]| (key, value)).collect();
     }
     let names = node.entries().iter().filter_map(|entry| entry.name());
-    let pair = |name: &crate::tree::Word| {
+    let pair = |name: &kdl::KdlIdentifier| {
         let key = Spanned { value: name.value().to_owned(), span: name.span() };
         Some((key, property(node, name.value(), problems)?))
     };
     names.filter_map(pair).collect()
 }
 
-fn group(node: &Node, problems: &mut Vec<Problem>) -> Option<RawGroup> {
+fn group(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawGroup> {
     check_properties(node, &[], problems);
     let name = arguments(node, 1..=1, "one name", problems).pop();
     let mut group = RawGroup {
@@ -386,7 +389,7 @@ fn group(node: &Node, problems: &mut Vec<Problem>) -> Option<RawGroup> {
     Some(group)
 }
 
-fn probe(node: &Node, takes: &'static str, problems: &mut Vec<Problem>) -> RawProbe {
+fn probe(node: &KdlNode, takes: &'static str, problems: &mut Vec<Problem>) -> RawProbe {
     check_properties(node, &["interval", "timeout", "rise", "fall", "user"], problems);
     reject_children(node, problems);
     RawProbe {
@@ -400,7 +403,7 @@ fn probe(node: &Node, takes: &'static str, problems: &mut Vec<Problem>) -> RawPr
     }
 }
 
-fn volume(node: &Node, problems: &mut Vec<Problem>) -> Option<RawVolume> {
+fn volume(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawVolume> {
     check_properties(node, &[], problems);
     let name = arguments(node, 1..=1, "one name", problems).pop();
     let (mut backings, mut frontend, mut mounts, mut abandon) = (Vec::new(), None, Vec::new(), None);
@@ -442,7 +445,7 @@ fn volume(node: &Node, problems: &mut Vec<Problem>) -> Option<RawVolume> {
     Some(RawVolume { name: name?, backings, frontend, mounts, abandon, asynchronous })
 }
 
-fn mount(node: &Node, problems: &mut Vec<Problem>) -> Option<RawMount> {
+fn mount(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawMount> {
     check_properties(node, &["type", "options"], problems);
     reject_children(node, problems);
     let [kind, options] = ["type", "options"].map(|key| property(node, key, problems));
@@ -450,7 +453,7 @@ fn mount(node: &Node, problems: &mut Vec<Problem>) -> Option<RawMount> {
     place.map(|place| RawMount { place, kind, options })
 }
 
-fn shared(node: &Node, problems: &mut Vec<Problem>) -> Option<RawDisk> {
+fn shared(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawDisk> {
     check_properties(node, &[], problems);
     let device = arguments(node, 1..=1, "the path of one disk", problems).pop();
     let mut mounts = Vec::new();
@@ -463,7 +466,7 @@ fn shared(node: &Node, problems: &mut Vec<Problem>) -> Option<RawDisk> {
     device.map(|device| RawDisk { device, mounts })
 }
 
-fn group_child(child: &Node, name: &str, group: &mut RawGroup, problems: &mut Vec<Problem>) {
+fn group_child(child: &KdlNode, name: &str, group: &mut RawGroup, problems: &mut Vec<Problem>) {
     match name {
         "outage-budget" => group.outage_budget = duration_argument(child, problems),
         "boot-grace" => group.boot_grace = duration_argument(child, problems),
@@ -488,8 +491,7 @@ fn group_child(child: &Node, name: &str, group: &mut RawGroup, problems: &mut Ve
             reject_children(child, problems);
             match name {
                 "candidates" => {
-                    group.candidates =
-                        arguments(child, 1..=usize::MAX, "node names in order of preference", problems);
+                    group.candidates = arguments(child, 1..=usize::MAX, "node names in order of preference", problems);
                 }
                 "proof" => group.proofs = arguments(child, 1..=usize::MAX, "the accepted fencing proofs", problems),
                 "failback" => group.failback = arguments(child, 1..=1, "\"manual\" or \"auto\"", problems).pop(),

@@ -23,15 +23,19 @@ pub fn volumes(cluster: &str, raw: &[RawGroup], port: u16, groups: &mut [Group],
     let mut names: Vec<&str> = Vec::new();
     for (raw, group) in raw.iter().zip(groups) {
         if let (Some(volume), true) = (raw.volumes.first(), group.is_lock()) {
-            let help =
-                "add a unit or an address; without either, the group is only a lock for scripts";
+            let help = "add a unit or an address; without either, the group is only a lock for scripts";
             report(problems, volume.name.span, format!("lock group \"{}\" cannot have a volume", group.name), help);
         }
         for volume in &raw.volumes {
             check_name(&volume.name, &names, problems);
             names.push(&volume.name.value);
             if names.len() > VOLUMES_MAX {
-                report(problems, volume.name.span, "too many volumes", format!("a cluster can have at most {VOLUMES_MAX}"));
+                report(
+                    problems,
+                    volume.name.span,
+                    "too many volumes",
+                    format!("a cluster can have at most {VOLUMES_MAX}"),
+                );
             }
             let offset = u16::try_from(names.len()).unwrap_or(u16::MAX) - 1 + PORTS_BEFORE;
             let Some(port) = port.checked_add(offset) else {
@@ -126,7 +130,9 @@ fn abandon(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem>) ->
     let known: Vec<&str> = group.candidates.iter().map(|candidate| candidate.value.as_str()).collect();
     let to = raw.to.as_ref();
     match to {
-        None => report(problems, span, "`abandon` requires `for`, the node whose replica becomes authoritative", example),
+        None => {
+            report(problems, span, "`abandon` requires `for`, the node whose replica becomes authoritative", example)
+        }
         Some(to) if !known.contains(&to.value.as_str()) => {
             let message = format!("\"{}\" is not a candidate of group \"{}\"", to.value, group.name.value);
             report(problems, to.span, message, suggest(&to.value, &known));
@@ -143,20 +149,19 @@ fn abandon(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem>) ->
 fn check_group_consistency(raw: &RawGroup, group: &Group, problems: &mut Vec<Problem>) {
     let Some((first, others)) = group.volumes.split_first() else { return };
     let abandoned = |volume: &Volume| volume.abandon.clone().map(|abandon| (abandon.generation, abandon.to));
-    let asynchronous_nodes = |volume: &Volume| volume.asynchronous.nodes.iter().cloned().collect::<std::collections::BTreeSet<_>>();
+    let asynchronous_nodes =
+        |volume: &Volume| volume.asynchronous.nodes.iter().cloned().collect::<std::collections::BTreeSet<_>>();
     for other in others {
         let Some(raw) = raw.volumes.iter().find(|raw| raw.name.value == other.name) else { continue };
         let names = format!("\"{}\" and \"{}\"", first.name, other.name);
         if abandoned(first) != abandoned(other) {
-            let help = "use the same generation and node in every volume of the group, as `hotspare force --volume` does";
+            let help =
+                "use the same generation and node in every volume of the group, as `hotspare force --volume` does";
             report(problems, raw.name.span, format!("volumes {names} have different `abandon` settings"), help);
         }
         if asynchronous_nodes(first) != asynchronous_nodes(other) {
-            let help =
-                "list the same nodes in every volume of the group, or move the volume to its own group";
-            let message = format!(
-                "volumes {names} fail over together but have different `asynchronous` nodes"
-            );
+            let help = "list the same nodes in every volume of the group, or move the volume to its own group";
+            let message = format!("volumes {names} fail over together but have different `asynchronous` nodes");
             report(problems, raw.name.span, message, help);
         }
     }
@@ -180,7 +185,12 @@ fn backings(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem>) -
     let (mut everywhere, mut places) = (None, BTreeMap::new());
     if let Some(extra) = group.candidates.get(COPIES_MAX) {
         let help = format!("every candidate holds a replica; list at most {COPIES_MAX} candidates");
-        report(problems, extra.span, format!("volume \"{}\" has more than {COPIES_MAX} replicas", volume.name.value), help);
+        report(
+            problems,
+            extra.span,
+            format!("volume \"{}\" has more than {COPIES_MAX} replicas", volume.name.value),
+            help,
+        );
     }
     for RawBacking { path, on, metadata } in &volume.backings {
         let help = "use a name that persists across reboots, such as \"/dev/vg0/data\" or one in /dev/disk/by-id";

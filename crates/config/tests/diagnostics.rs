@@ -72,10 +72,10 @@ fn oversized_input_gets_a_short_report() {
     let many = |line: &str, count: usize| -> String { (0..count).map(|n| line.replace('N', &n.to_string())).collect() };
     let group = |inside: String| format!("{head}\ngroup \"more\" {{ candidates \"alpha\"\n{inside}}}\n");
     let cases = [
-        (format!("{head}{}", "u\n".repeat(250_000)), "more than 50000 words"),
-        (format!("{head}voters {}", "ä ".repeat(100_000)), "more than 50000 words"),
-        (format!("{head}{}", "a { ".repeat(10_000)), "more than 16 braces"),
-        (format!("{head}{}", "/* ".repeat(10_000)), "this comment does not end"),
+        (format!("{head}{}", "u\n".repeat(250_000)), "more than 50000 names and values"),
+        (format!("{head}voters {}", "ä ".repeat(100_000)), "more than 50000 names and values"),
+        (format!("{head}{}", "a { ".repeat(10_000)), "more than 16 levels"),
+        (format!("{head}{}", "/* ".repeat(10_000)), "unterminated comment"),
         (format!("{head}{}", many("group \"gN\" { candidates \"alpha\"; }\n", 1100)), "more than 512 groups"),
         (
             format!("{head}{}", many("group \"gN\" { candidates \"alpha\"; unit \"uN.service\"; }\n", 201)),
