@@ -94,6 +94,7 @@ pub struct RawBacking {
 
 pub struct RawVolume {
     pub name: Spanned<String>,
+    pub port: Option<Spanned<i128>>,
     /// An entry without a node is the default for all candidates.
     pub backings: Vec<RawBacking>,
     pub frontend: Option<Spanned<String>>,
@@ -404,7 +405,8 @@ fn probe(node: &KdlNode, takes: &'static str, problems: &mut Vec<Problem>) -> Ra
 }
 
 fn volume(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawVolume> {
-    check_properties(node, &[], problems);
+    check_properties(node, &["port"], problems);
+    let port = integer_property(node, "port", problems);
     let name = arguments(node, 1..=1, "one name", problems).pop();
     let (mut backings, mut frontend, mut mounts, mut abandon) = (Vec::new(), None, Vec::new(), None);
     let mut asynchronous = None;
@@ -442,7 +444,7 @@ fn volume(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawVolume> {
             other => report_unknown(child, other, VOLUME, "`volume`", problems),
         }
     }
-    Some(RawVolume { name: name?, backings, frontend, mounts, abandon, asynchronous })
+    Some(RawVolume { name: name?, port, backings, frontend, mounts, abandon, asynchronous })
 }
 
 fn mount(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawMount> {

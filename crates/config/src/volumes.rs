@@ -5,21 +5,19 @@ use crate::fields::{Spanned, report};
 use crate::problem::{Problem, suggest};
 use crate::schema::{RawBacking, RawGroup, RawVolume};
 use crate::{Abandon, Asynchronous, Frontend, Group, Place, Volume, parse_bytes};
+use hotspare_core::copies::COPIES_MAX;
 use hotspare_core::id::fnv1a;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The number of UDP ports that precede the volumes' default TCP ports.
-const PORTS_BEFORE: u16 = 3;
-/// The places for other copies in a copy's metadata (`hotspare_volume::layout::PEERS_MAX`), and itself.
-const COPIES_MAX: usize = 8;
 /// The directory in which volume devices appear.
 const DEVICE_DIRECTORY: &str = "/dev/hotspare";
 /// Volumes per cluster. This bounds the port range that a firewall has to open.
 const VOLUMES_MAX: usize = 64;
 
 pub fn volumes(cluster: &str, raw: &[RawGroup], port: u16, groups: &mut [Group], problems: &mut Vec<Problem>) {
+    let ports = crate::ports::assign(raw, port, problems);
     let mut names: Vec<&str> = Vec::new();
     for (raw, group) in raw.iter().zip(groups) {
         if let (Some(volume), true) = (raw.volumes.first(), group.is_lock()) {
@@ -37,11 +35,7 @@ pub fn volumes(cluster: &str, raw: &[RawGroup], port: u16, groups: &mut [Group],
                     format!("a cluster can have at most {VOLUMES_MAX}"),
                 );
             }
-            let offset = u16::try_from(names.len()).unwrap_or(u16::MAX) - 1 + PORTS_BEFORE;
-            let Some(port) = port.checked_add(offset) else {
-                report(problems, volume.name.span, "no TCP port is left for this volume", "lower the cluster's `port`");
-                continue;
-            };
+            let Some(&port) = ports.get(volume.name.value.as_str()) else { continue };
             let name = volume.name.value.clone();
             let id = Volume::id_of(cluster, &name);
             let mounted = format!("volume \"{name}\"");

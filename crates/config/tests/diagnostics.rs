@@ -7,7 +7,7 @@ use std::path::Path;
 
 #[test]
 fn diagnostics_match_the_golden_files() {
-    let directory = Path::new(env!("tests/invalid")).join("tests/mistakes");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/invalid");
     let mut count = 0;
     let mut wrong = Vec::new();
     for entry in std::fs::read_dir(&directory).unwrap() {
@@ -102,4 +102,19 @@ fn oversized_input_gets_a_short_report() {
         let more = problems.problems.len().saturating_sub(20);
         assert_eq!(report.contains(&format!("... and {more} more")), more > 0, "{wanted}: {report}");
     }
+}
+
+#[test]
+fn a_volume_has_no_more_replicas_than_the_in_sync_set_holds() {
+    let with_replicas = |count: usize| {
+        let nodes: String = (1..=count)
+            .map(|n| format!("node n{n} key=\"{n}{}=\" {{ link \"192.0.2.{n}\"; }}\n", "A".repeat(42)))
+            .collect();
+        let names: String = (1..=count).map(|n| format!(" n{n}")).collect();
+        let group =
+            format!("group default {{ candidates{names}; unit a.service; volume data {{ backing \"/dev/a\"; }}; }}");
+        Config::parse("cluster.kdl", &format!("cluster demo\n{nodes}voters n1 n2 n3\n{group}"))
+    };
+    with_replicas(7).unwrap();
+    assert_eq!(with_replicas(8).unwrap_err().problems[0].message, "volume \"data\" has more than 7 replicas");
 }
