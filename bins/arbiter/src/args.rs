@@ -1,26 +1,26 @@
 use clap::Parser;
 use std::path::PathBuf;
 
-/// Votes on who may lead: the voter of one or many hotspare clusters.
+/// Vote on leases in one or more hotspare clusters
 ///
-/// Keeps one small durable register per group. Needs no privileges, no bus and no other daemon. Every voting node
-/// runs one; a third machine that runs only this is enough to make two nodes a safe cluster.
+/// The arbiter stores one small register per group on disk. It needs no privileges, D-Bus or other daemon. Every voter
+/// runs one. A witness that runs only the arbiter gives two nodes a safe quorum.
 #[derive(Debug, Parser)]
 #[command(name = "hotspare-arbiter", version)]
 pub struct Args {
-    /// The configuration; give it once for each cluster to vote in.
+    /// Configuration file; repeat to vote in several clusters
     #[arg(long, value_name = "FILE", default_value = "/etc/hotspare/cluster.kdl")]
     pub config: Vec<PathBuf>,
-    /// Read every *.kdl file of this folder as well, one cluster each.
+    /// Also vote in the cluster of each *.kdl file in this directory
     #[arg(long, value_name = "DIR", default_value = "/etc/hotspare/clusters.d")]
     pub config_dir: PathBuf,
-    /// The node of the configuration that this machine is [default: the host name].
+    /// Name of this node in the configuration [default: the host name]
     #[arg(long, value_name = "NAME")]
     pub node: Option<String>,
-    /// Where the registers are kept [default: $STATE_DIRECTORY].
+    /// Directory for the registers [default: $STATE_DIRECTORY]
     #[arg(long, value_name = "DIR")]
     pub state: Option<PathBuf>,
-    /// Check configuration, key and registers, and exit.
+    /// Check the configuration, key and registers, then exit
     #[arg(long)]
     pub check: bool,
 }

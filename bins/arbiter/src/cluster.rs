@@ -1,4 +1,4 @@
-//! The voter's part in one cluster: its sessions, its groups, its registers.
+//! The voter of one cluster: routes messages between the encrypted sessions and the voters of its groups.
 
 use crate::seat::{Role, Seat};
 use hotspare_config::{Config, Node};
@@ -16,7 +16,7 @@ use std::path::Path;
 use std::time::Duration;
 
 const NO_BALLOT: Ballot = Ballot { counter: 0, node: NodeId(0), nonce: 0 };
-/// What a lease client hears that goes by another list of voters (V5).
+/// The reply to a lease client that is configured with a different voter list (V5).
 const OTHER_VOTERS: FromVoter =
     FromVoter::Refused { ballot: NO_BALLOT, promised: NO_BALLOT, why: Refusal::OtherVoters, live: None };
 
@@ -24,31 +24,31 @@ const OTHER_VOTERS: FromVoter =
 pub struct ClusterVoter {
     pub config: Config,
     me: Node,
-    /// Sessions with the lease clients, and with the other arbiters: the same keys, two daemons.
+    /// Sessions with lease clients. Peer voters use the same node keys, but a separate endpoint.
     clients: Endpoint,
     fellows: Endpoint,
     to_clients: BTreeMap<NodeId, Vec<SocketAddr>>,
     to_fellows: BTreeMap<NodeId, Vec<SocketAddr>>,
     seats: BTreeMap<GroupId, Seat>,
-    /// Whose votes count (V5).
+    /// The configured voter list (V5).
     list: VoterList,
-    /// Nodes that were told that they go by another list.
+    /// Nodes whose mismatching voter list has already been logged.
     others: BTreeSet<NodeId>,
 }
 
-/// Bytes for a node: all its addresses.
+/// A datagram and all addresses of its recipient.
 pub type Outgoing = (Vec<u8>, Vec<SocketAddr>);
 
 impl ClusterVoter {
     /// Opens all registers of `config`.
     ///
     /// # Errors
-    /// If this machine is no voter of the cluster, or a register must not be used.
+    /// Fails if this node is not a voter or a register is unusable.
     pub fn open(config: Config, node: Option<&str>, state: &Path, run: &Path) -> Result<ClusterVoter, Failure> {
         let me = identity::this_node(&config, node)?.clone();
         let learns = config.forced.as_ref().is_some_and(|forced| forced.back.contains(&me.name));
         if !config.voters.contains(&me.name) && !learns {
-            let message = format!("\"{}\" is no voter of the cluster \"{}\"", me.name, config.cluster);
+            let message = format!("node \"{}\" is not a voter of cluster \"{}\"", me.name, config.cluster);
             return Err(Failure::new(Exit::Config, message));
         }
         let key = identity::key_of(&config, &me)?;
@@ -59,13 +59,13 @@ impl ClusterVoter {
         let memory = run.join(&config.cluster);
         for folder in [&folder, &memory] {
             std::fs::create_dir_all(folder)
-                .map_err(Exit::CantCreate.why(format!("cannot make {}", folder.display())))?;
+                .map_err(Exit::CantCreate.why(format!("cannot create {}", folder.display())))?;
         }
-        let seat = |group| Seat::open(&config, &me, group, (&folder, &memory), boot);
+        let seat = |group| Seat::open(&config, &me, group, &folder, &memory, boot);
         let seats = config.groups.iter().map(|group| Ok((group.id, seat(group)?)));
         let mut seats = seats.collect::<Result<BTreeMap<_, _>, Failure>>()?;
         if seats.values().any(|seat| matches!(seat.role, Role::Refused)) {
-            // Also in groups that are new: their registers do not know better.
+            // This includes new groups, whose empty registers cannot detect the mismatch.
             seats.values_mut().for_each(|seat| seat.role = Role::Refused);
         }
         let (to_clients, to_fellows) = (routes(&config, &me, Port::Lease), routes(&config, &me, Port::Arbiter));
@@ -79,10 +79,10 @@ impl ClusterVoter {
         self.clients.owns(datagram) || self.fellows.owns(datagram)
     }
 
-    /// Takes a datagram in; returns what is to be sent.
+    /// Handles a datagram and returns the replies.
     ///
     /// # Errors
-    /// If a register could not be written: then this voter must not answer, nor go on.
+    /// Fails if a register cannot be written. The voter must then exit without replying.
     pub fn receive(&mut self, now: Stamp, datagram: &[u8]) -> Result<Vec<Outgoing>, Failure> {
         let since = Duration::from_nanos(now.boot);
         let from_client = self.clients.owns(datagram);
@@ -95,7 +95,7 @@ impl ClusterVoter {
         let frames = match decode(&bytes) {
             Ok(frames) => frames,
             Err(error) => {
-                tracing::warn!("cannot read a message from {}: {error}", self.config.node_name(from));
+                tracing::warn!("cannot decode a message from {}: {error}", self.config.node_name(from));
                 return Ok(out);
             }
         };
@@ -115,14 +115,14 @@ impl ClusterVoter {
             }
             let agreed = self.list.goes_with(named) && !matches!(seat.role, Role::Refused);
             if !agreed {
-                // Who names no list would not understand the answer.
+                // A client that sends no voter list is too old to understand this refusal.
                 if from_client && named.is_some() {
                     letters.clients.entry(from).or_default().push(Frame { group, body: Body::FromVoter(OTHER_VOTERS) });
                 }
                 if !matches!(seat.role, Role::Refused) && self.others.insert(from) {
                     let name = self.config.node_name(from);
                     tracing::warn!(
-                        "{name} goes by another list of voters than this one, and gets no vote: compare the files"
+                        "refusing to vote for {name}: its voter list differs. Compare the configuration on both nodes."
                     );
                 }
                 continue;
@@ -142,14 +142,14 @@ impl ClusterVoter {
                     let answer = seat.recall(&message).map(Body::Fellow);
                     letters.fellows.entry(from).or_default().extend(answer.map(|body| Frame { group, body }));
                 }
-                _ => {} // a voter that has not joined says nothing (V8)
+                _ => {} // A voter does not reply until it has joined (V8).
             }
         }
         out.extend(self.seal(now, letters));
         Ok(out)
     }
 
-    /// Answers what was parked and can be answered now; asks the fellows what a joining voter has to know.
+    /// Replies to parked bids that are now due, and queries peer voters for groups that are still joining.
     ///
     /// # Errors
     /// As [`ClusterVoter::receive`].
@@ -195,29 +195,29 @@ impl ClusterVoter {
         out
     }
 
-    /// Groups in which this voter does not vote yet, and why.
+    /// Returns the groups in which this voter cannot vote yet, with the reason.
     pub fn joining(&self) -> impl Iterator<Item = (&str, &str)> {
         self.seats.values().filter_map(|seat| match &seat.role {
             Role::Joining(joining) if joining.stage() == JoinStage::Returning => Some((
                 seat.group.name.as_str(),
-                "this voter was off, and the other one may have gone on without it: it votes when it has heard that one",
+                "this voter rebooted and its register may be outdated; waiting for the other voter",
             )),
             Role::Joining(_) => Some((
                 seat.group.name.as_str(),
-                "this voter has no register: it learns from the other voters before it votes",
+                "this voter has no register; recovering its state from the other voters",
             )),
             Role::Refused => Some((seat.group.name.as_str(), hotspare_local::OTHER_VOTERS)),
             Role::Voting(_) => None,
         })
     }
 
-    /// What this voter knows, for `status`.
+    /// Returns the voter's status as JSON.
     #[must_use]
     pub fn status(&self, now: Stamp) -> Json {
         let groups = self.seats.values().map(|seat| {
             let mut told = self.status_of(seat, now);
             let heard = seat.heard.status(&self.config, now);
-            told.as_object_mut().expect("it is one").extend(heard);
+            told.as_object_mut().expect("the status is a JSON object").extend(heard);
             told
         });
         json!({"cluster": self.config.cluster, "node": self.me.name, "groups": groups.collect::<Vec<_>>()})
@@ -249,7 +249,7 @@ impl ClusterVoter {
     }
 }
 
-/// What scripts read.
+/// Returns the name of `stage` in the status JSON.
 fn word(stage: JoinStage) -> &'static str {
     match stage {
         JoinStage::Fresh => "fresh",
@@ -259,7 +259,7 @@ fn word(stage: JoinStage) -> &'static str {
     }
 }
 
-/// Frames for nodes, collected so that those for one node share a datagram.
+/// Outgoing frames, grouped by recipient so that they share datagrams.
 #[derive(Default)]
 struct Letters {
     clients: BTreeMap<NodeId, Vec<Frame>>,
@@ -278,7 +278,7 @@ fn carry_out(
             VoterCommand::Persist(register) => {
                 let before = seat.store.kept.register.accepted;
                 seat.persist(now, register)?;
-                // How far the copies are is noted every few seconds, and is no news.
+                // Replica progress is recorded every few seconds and is not worth logging.
                 let same = |value: &Value| {
                     before.is_some_and(|(_, old)| old.is_of(value) && old.copies.insync == value.copies.insync)
                 };
@@ -311,7 +311,7 @@ fn join(seat: &mut Seat, commands: Vec<JoinCommand>, letters: &mut Letters) -> R
 
 fn tell_change(config: &Config, group: &str, value: Value) {
     let holder = config.node_name(value.holder).to_owned();
-    let message = format!("{group}: recorded {holder} as holder in epoch {}", value.epoch);
+    let message = format!("{group}: recorded {holder} as lease holder in epoch {}", value.epoch);
     let fields = [("GROUP", group.to_owned()), ("EPOCH", value.epoch.to_string()), ("NODE", holder)];
     record(message_id::ARBITER_REGISTER, Priority::Info, message, &fields);
 }

@@ -1,4 +1,4 @@
-//! What the candidates of a group say of themselves: no vote depends on it, and `hotspare status` tells it.
+//! The latest status report of each candidate. Reports are only used by `hotspare status` and never affect a vote.
 
 use hotspare_config::Config;
 use hotspare_core::{NodeId, Stamp};
@@ -10,7 +10,7 @@ use std::time::Duration;
 #[derive(Default)]
 pub struct Heard {
     reports: BTreeMap<NodeId, (Stamp, Report)>,
-    /// When a candidate last said that everything is up there.
+    /// When a candidate last reported that the group was fully running.
     served: Option<Stamp>,
 }
 
@@ -22,12 +22,12 @@ impl Heard {
         self.reports.insert(from, (now, report));
     }
 
-    /// Keys for the group's status.
+    /// Returns the fields to add to the group's status JSON.
     pub fn status(&self, config: &Config, now: Stamp) -> Map<String, Value> {
         let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         let reports = self.reports.iter().map(|(node, (at, report))| {
             let votes = config.voters.iter().enumerate().filter(|(n, _)| report.voters >> n & 1 == 1);
-            // As old as the report is what it says of ages.
+            // Times in a report are relative to when it was sent.
             let age = now.longest_since(*at);
             let failed = report.failed.as_ref().map(|failed| {
                 json!({"what": failed.what, "ms": ms(failed.ago + age), "retry_ms": ms(failed.retry.saturating_sub(age))})

@@ -1,6 +1,6 @@
-//! hotspare-arbiter: the voter. Sockets, timers and disk; the rules are `hotspare_core::voter`.
+//! hotspare-arbiter: the sockets, timers and storage around the voting rules of `hotspare_core::voter`.
 //!
-//! The loop never waits for anything but a datagram, a timer, or its own disk: a promise is on disk before it is sent.
+//! The event loop only waits for datagrams, timers and its own disk. A promise is durable before it is sent.
 
 mod args;
 mod cluster;
@@ -19,10 +19,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// The loop turns at least this often, to feed the watchdog.
+/// The longest sleep of the event loop in nanoseconds, so that the watchdog is notified in time.
 const TURN: u64 = 1_000_000_000;
 
-/// The program.
+/// Runs the arbiter.
 #[must_use]
 pub fn main() -> ExitCode {
     run(|args: Args| {
@@ -33,7 +33,7 @@ pub fn main() -> ExitCode {
         }
         journal::init();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        runtime.map_err(Exit::OsErr.why("cannot start"))?.block_on(serve(clusters))
+        runtime.map_err(Exit::OsErr.why("cannot start the async runtime"))?.block_on(serve(clusters))
     })
 }
 
@@ -43,7 +43,7 @@ fn open(args: &Args) -> Result<Vec<ClusterVoter>, Failure> {
         let more = folder.flatten().map(|entry| entry.path());
         let mut more: Vec<PathBuf> = more.filter(|path| path.extension().is_some_and(|kdl| kdl == "kdl")).collect();
         more.sort();
-        // A machine that only votes may have no cluster of its own.
+        // A witness may have only files in clusters.d.
         if !more.is_empty() && files == [Path::new(hotspare_config::PATH)] && !files[0].exists() {
             files.clear();
         }
@@ -59,20 +59,20 @@ fn open(args: &Args) -> Result<Vec<ClusterVoter>, Failure> {
     if args.check || files.len() == 1 {
         return files.iter().map(open).collect();
     }
-    // What a restart does not mend in one cluster costs the others no vote.
+    // A permanent error in one cluster must not cost the other clusters their vote.
     let (mut clusters, mut first) = (Vec::new(), None);
     for file in &files {
         match open(file) {
             Ok(cluster) => clusters.push(cluster),
             Err(failure) if matches!(failure.exit, Exit::Config | Exit::DataErr | Exit::Usage) => {
-                let message = format!("{}: no vote there: {}", file.display(), failure.message);
+                let message = format!("{}: not voting in this cluster: {}", file.display(), failure.message);
                 record(message_id::CONFIG_REFUSED, Priority::Error, message, &[("REASON", failure.message.clone())]);
                 first.get_or_insert(failure);
             }
             Err(failure) => return Err(failure),
         }
     }
-    if clusters.is_empty() { Err(first.expect("one for each file")) } else { Ok(clusters) }
+    if clusters.is_empty() { Err(first.expect("every file has failed")) } else { Ok(clusters) }
 }
 
 async fn serve(mut clusters: Vec<ClusterVoter>) -> Result<Exit, Failure> {
@@ -93,7 +93,7 @@ async fn serve(mut clusters: Vec<ClusterVoter>) -> Result<Exit, Failure> {
     for (group, why) in clusters.iter().flat_map(ClusterVoter::joining) {
         tracing::info!("{group}: {why}");
     }
-    let mut alarm = Alarm::new().map_err(Exit::OsErr.why("cannot make a timer"))?;
+    let mut alarm = Alarm::new().map_err(Exit::OsErr.why("cannot create a timer"))?;
     loop {
         let now = clock::now();
         let due = clusters.iter().filter_map(|cluster| cluster.wake_at(now)).min();
@@ -132,7 +132,7 @@ fn socket_of(sockets: &[(u16, Datagrams)], cluster: &ClusterVoter) -> usize {
 }
 
 async fn any_datagram(sockets: &[(u16, Datagrams)], buffer: &mut [u8; 2048]) -> (usize, Result<usize, Failure>) {
-    // Nearly always one socket; with several, each is polled in turn.
+    // There is usually one socket. Several are polled in turn.
     let mut buffers: Vec<[u8; 2048]> = vec![[0; 2048]; sockets.len()];
     let mut waiting: Vec<_> =
         sockets.iter().zip(&mut buffers).map(|((_, socket), buffer)| Box::pin(socket.receive(buffer))).collect();
@@ -156,10 +156,10 @@ async fn any_datagram(sockets: &[(u16, Datagrams)], buffer: &mut [u8; 2048]) -> 
     )
 }
 
-/// A socket that tells its state to whoever connects. Voting does not depend on it.
+/// Opens the status socket. Voting works without it.
 fn listen_for_status() -> Option<Door> {
     let door = Door::open(Path::new(hotspare_local::ARBITER), 0o666);
-    door.inspect_err(|error| tracing::warn!("no status socket: {error}")).ok()
+    door.inspect_err(|error| tracing::warn!("cannot open the status socket: {error}")).ok()
 }
 
 async fn answer_status(door: Option<&mut Door>, clusters: &[ClusterVoter]) {
@@ -168,6 +168,6 @@ async fn answer_status(door: Option<&mut Door>, clusters: &[ClusterVoter]) {
     let now = clock::now();
     let status: Vec<_> = clusters.iter().map(|cluster| cluster.status(now)).collect();
     let told = format!("{}\n", serde_json::Value::from(status));
-    // A caller that does not read must not hold up the vote.
+    // A client that does not read must not block voting.
     tokio::spawn(async move { guest.answer(told.as_bytes()).await });
 }

@@ -1,4 +1,4 @@
-//! What a voter owes, kept in /run: survives a restart of the daemon, not a reboot. Never synced.
+//! A voter's outstanding grants, stored in /run without syncing. They survive a daemon restart but not a reboot.
 
 use hotspare_core::voter::{Grant, Memory};
 use hotspare_core::{Epoch, Incarnation, NodeId, Stamp, Value};
@@ -6,14 +6,17 @@ use serde_json::{Value as Json, json};
 use std::cell::Cell;
 use std::path::PathBuf;
 
-/// A boot, and the voters (their digest): what was owed to a majority of others is not known exactly any more.
-pub type Life = (u64, u64);
+/// The conditions under which stored grants are valid. After a reboot or a change of voters, they are unknown.
+#[derive(Clone, Copy)]
+pub struct Life { pub boot: u64,
+/// The digest of the voter list.
+pub voters: u64 }
 
-/// The file of one voter.
+/// The file that holds the volatile state of one group's voter.
 pub struct Notes {
     path: PathBuf,
     pub life: Life,
-    /// It could not be written last time: said once, not with every renewal.
+    /// The last write failed. This limits the warning to one per failure.
     lost: Cell<bool>,
 }
 
@@ -23,32 +26,32 @@ impl Notes {
         Notes { path, life, lost: Cell::new(false) }
     }
 
-    /// Puts the volatile part into /run: an atomic rename, no sync.
+    /// Replaces the file atomically, without syncing.
     pub fn keep(&self, memory: &Memory) {
         let (fresh, path) = (self.path.with_extension("new"), self.path.display());
-        let text = text(self.life, memory);
+        let text = serialize(self.life, memory);
         let write = || std::fs::write(&fresh, &text).and_then(|()| std::fs::rename(&fresh, &self.path));
-        // Where /run is full there is still the room that the former one takes. A life that ends in between has none, and waits.
+        // If /run is full, reuse the space of the old file. A crash in between only causes a quarantine.
         let written = write().or_else(|_| std::fs::remove_file(&self.path).and_then(|()| write()));
         match written {
-            Ok(()) if self.lost.replace(false) => tracing::info!("{path} is written again"),
+            Ok(()) if self.lost.replace(false) => tracing::info!("{path} is writable again"),
             Ok(()) => {}
             Err(error) => {
-                // Without memory the next start of this daemon waits out a whole lease, which is safe; with an old one it would not.
+                // Without the file, a restarted arbiter waits for a full lease, which is safe. A stale file is not.
                 let _ = std::fs::remove_file(&self.path);
                 if !self.lost.replace(true) {
                     tracing::warn!(
-                        "cannot write {path} ({error}); a restart of the arbiter will wait for a whole lease"
+                        "cannot write {path}: {error}; if restarted, the arbiter will not vote for one lease duration"
                     );
                 }
             }
         }
     }
 
-    /// What [`Notes::keep`] wrote in this boot; `None` if it is not there or not whole.
+    /// Returns the state that was saved in this scope, or `None` if it is missing or incomplete.
     #[must_use]
     pub fn recall(&self) -> Option<Memory> {
-        let (boot, voters) = self.life;
+        let Life { boot, voters } = self.life;
         let json: Json = serde_json::from_slice(&std::fs::read(&self.path).ok()?).ok()?;
         let number = |json: &Json| json.as_str()?.parse::<u64>().ok();
         if number(&json["boot"])? != boot || number(&json["voters"])? != voters {
@@ -71,20 +74,20 @@ impl Notes {
             Json::Null => None,
             released => Some(value(released)?),
         };
-        // Outside: not whole. Inside: nothing to wait for.
+        // The outer `None` means invalid, and the inner `None` means that there is no deadline.
         let end = |json: &Json| match json {
             Json::Null => Some(None),
             end => stamp(end).map(Some),
         };
         let (quarantine, forced) = (end(&json["quarantine"])?, end(&json["forced"])?);
-        // A daemon of before did not write these, and gave no vote for another.
+        // Older versions did not write these fields, and never voted on behalf of a fenced peer.
         let (credit, fellow_boot) =
             (json["credit"].as_bool().unwrap_or_default(), number(&json["fellow_boot"]).unwrap_or_default());
         Some(Memory { grant, released, quarantine, forced, credit, fellow_boot })
     }
 }
 
-fn text((boot, voters): Life, memory: &Memory) -> String {
+fn serialize(Life { boot, voters }: Life, memory: &Memory) -> String {
     let value = |value: &Value| {
         json!([
             value.epoch.0.to_string(),
@@ -108,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memory_survives_a_restart_and_not_a_boot() {
+    fn state_survives_a_restart_but_not_a_reboot() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("default.json");
         let incarnation = Incarnation { boot: u64::MAX, nonce: u64::MAX - 1 };
@@ -123,9 +126,9 @@ mod tests {
             credit: true,
             fellow_boot: u64::MAX - 4,
         };
-        let notes = |life: Life| Notes::new(path.clone(), life);
+        let notes = |(boot, voters)| Notes::new(path.clone(), Life { boot, voters });
         notes((9, 1)).keep(&memory);
-        // The next release reads it after an upgrade.
+        // The format is fixed because the next release reads it after an upgrade.
         let value = r#"["3","18446744073709551613","18446744073709551615","18446744073709551614"]"#;
         let until = r#"["18446744073709551612","5"]"#;
         let text = format!(
@@ -140,12 +143,12 @@ mod tests {
     }
 
     #[test]
-    fn what_could_not_be_written_is_not_taken_for_what_is_owed_and_said_once() {
+    fn a_failed_write_leaves_no_stale_state() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("default.json");
-        let notes = Notes::new(path.clone(), (9, 1));
+        let notes = Notes::new(path.clone(), Life { boot: 9, voters: 1 });
         notes.keep(&Memory::default());
-        std::fs::create_dir(folder.path().join("default.new")).unwrap(); // in the way, root or not
+        std::fs::create_dir(folder.path().join("default.new")).unwrap(); // Makes the write fail, even for root.
         notes.keep(&Memory::default());
         assert!(notes.lost.get() && notes.recall().is_none() && !path.exists());
         std::fs::remove_dir(folder.path().join("default.new")).unwrap();

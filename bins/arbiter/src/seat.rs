@@ -1,7 +1,7 @@
-//! The voter's seat in one group: its register on disk, its memory in /run, and whether it votes yet.
+//! The voter of one group: its durable register, its volatile state, and whether it can vote yet.
 
 use crate::heard::Heard;
-use crate::memory::Notes;
+use crate::memory::{Life, Notes};
 use crate::store::{Kept, Store, StoreError};
 use hotspare_config::{Config, Group, Node};
 use hotspare_core::joining::{JoinStage, VoterJoin};
@@ -13,12 +13,12 @@ use hotspare_daemon::{Exit, Failure, Priority, clock, identity, message_id, reco
 use std::path::Path;
 use std::time::Duration;
 
-/// What a voter does in a group.
+/// Whether a group's voter takes part in votes.
 pub enum Role {
-    /// Its register is new: it finds out what it has to know.
+    /// It is recovering its state from the peer voters.
     Joining(Box<VoterJoin>),
     Voting(Box<Voter>),
-    /// The file names other voters than the register: it says nothing (V5).
+    /// The configured voters differ from those in the register, so it does not vote (V5).
     Refused,
 }
 
@@ -28,38 +28,39 @@ pub struct Seat {
     pub store: Store,
     notes: Notes,
     era: u32,
-    /// The list of voters that it votes under.
+    /// The digest of the voter list.
     voters: u64,
-    /// Until both clocks are here, a majority that an operator has just replaced may have a lease running.
+    /// Until this time, a lease granted by the majority before `hotspare force` may still be valid.
     forced: Option<Stamp>,
-    /// F3: the only other voter, where one that is proven to be off counts as granted.
+    /// F3: the other voter in a two-voter cluster, which counts as granting once it is fenced.
     fellow: Option<NodeId>,
-    /// F4: this voter was off, and until then it may owe a lease that it has forgotten.
+    /// F4: until this time, a lease that this voter granted before its reboot may still be valid.
     owed_until: Option<Stamp>,
     pub heard: Heard,
 }
 
 impl Seat {
-    /// Opens the register of `group`, and votes if it may.
+    /// Opens the register of `group`, and starts voting if that is safe.
     ///
     /// # Errors
-    /// If the register must not be used.
+    /// Fails if the register is unusable.
     pub fn open(
         config: &Config,
         me: &Node,
         group: &Group,
-        (state, run): (&Path, &Path),
+        state: &Path, run: &Path,
         boot: u64,
     ) -> Result<Seat, Failure> {
         let owner = format!("{}\0{}", me.name, config.cluster);
         let store = Store::open(state, &group.name, &owner).map_err(store_failure)?;
         let era = config.era();
         let anew = config.forced.as_ref().is_some_and(|forced| forced.lost.contains(&me.name)) && store.kept.era < era;
-        // What a node that was lost for good promised before that counts no more: it joins anew (docs/protocol.md).
+        // The earlier promises of a node that was declared lost are void, so it joins as a new voter
+        // (docs/protocol.md).
         let stage = if anew { JoinStage::Fresh } else { store.kept.stage };
         let (voters, list) = (config.voter_ids(), identity::voter_list(config));
-        let notes = Notes::new(run.join(format!("{}.json", group.name)), (boot, list.digest()));
-        let wait = Timetable::new(LEASE_MAX).quarantine(); // the lease of a former configuration may have been longer
+        let notes = Notes::new(run.join(format!("{}.json", group.name)), Life { boot, voters: list.digest() });
+        let wait = Timetable::new(LEASE_MAX).quarantine(); // An earlier configuration may have had a longer lease.
         let unjoined = if stage == JoinStage::Joined { JoinStage::Fresh } else { stage };
         let mut joining = VoterJoin::new(me.id, &voters, unjoined, (clock::now(), wait), (boot, clock::seed()));
         let fellow = voters.iter().copied().find(|voter| config.fence_votes() && *voter != me.id);
@@ -68,7 +69,7 @@ impl Seat {
             joining = joining.waits_for_all(returns.then_some(store.kept.register));
         }
         let owed = Timetable::new(store.kept.lease.max(group.timetable.lease));
-        // What others have granted is bounded by now, not by the beginning of this machine's boot.
+        // Other voters may have granted a lease until now, regardless of when this node booted.
         let forced = (store.kept.era < era).then(|| clock::now().plus(owed.quarantine()));
         let (group, role) = (group.clone(), Role::Joining(Box::new(joining)));
         let voters = list.digest();
@@ -88,13 +89,13 @@ impl Seat {
         Ok(seat)
     }
 
-    /// When everything is over that a former life of this voter may have granted and forgotten.
+    /// Returns the time by which every lease that an earlier incarnation may have granted has expired.
     fn quarantine(&self, owed: Timetable) -> Stamp {
         let now = clock::now();
-        if self.store.kept.boot == self.notes.life.0 {
+        if self.store.kept.boot == self.notes.life.boot {
             return now.plus(owed.quarantine());
         }
-        // A new boot: no lease is older than it. Where its beginning is not known, now is late enough.
+        // After a reboot, all forgotten grants predate the boot. If the boot time is unknown, the current time is safe.
         let began = clock::started().map_or(now, |since| {
             let up = Duration::from_nanos(now.boot).saturating_sub(since);
             let back = |clock: u64| clock.saturating_sub(hotspare_core::time::nanos(up));
@@ -107,14 +108,14 @@ impl Seat {
         self.group.candidates.iter().map(|name| NodeId::of(name)).collect()
     }
 
-    /// Restart of a voter (docs/protocol.md): the same boot and a readable memory know exactly what is owed; anything else has
-    /// to wait until every lease that might have been granted is over.
+    /// Resumes voting after a restart (docs/protocol.md). If the volatile state of this boot is readable, the
+    /// outstanding grants are known. Otherwise, the voter waits until any lease that it might have granted has expired.
     fn take_up_vote(&mut self, owed: Timetable) -> Result<Voter, Failure> {
         let memory = self.notes.recall();
         let quarantine = memory.is_none().then(|| self.quarantine(owed));
-        // A lease as long as any that may still be owed: it is lowered when the next value is accepted.
+        // Record the longest lease that may be outstanding. It is lowered when the next value is accepted.
         let kept = Kept {
-            boot: self.notes.life.0,
+            boot: self.notes.life.boot,
             lease: owed.lease,
             era: self.era.max(self.store.kept.era),
             voters: Some(self.voters),
@@ -126,7 +127,8 @@ impl Seat {
         if let Some(fellow) = self.fellow {
             voter = voter.with_fence_vote(fellow, None);
         }
-        // The memory first: a life that ends in between is in the old era still, and waits again.
+        // Save the volatile state first. After a crash in between, the register still has the old era and the wait
+        // repeats.
         self.notes.keep(voter.memory());
         if kept != self.store.kept {
             let failed = Exit::IoErr.why("cannot write a register");
@@ -135,14 +137,14 @@ impl Seat {
         Ok(voter)
     }
 
-    /// Keeps what the joining voter has learned; once it has joined, it votes.
+    /// Persists the progress of a joining voter, and starts voting once it has joined.
     ///
     /// # Errors
     /// If the register cannot be written.
     pub fn keep(&mut self, stage: JoinStage, register: Register) -> Result<(), Failure> {
         let lease = self.owed_until.map_or(self.group.timetable.lease, |_| self.store.kept.lease);
-        let kept = Kept { register, stage, boot: self.notes.life.0, lease, era: self.era, voters: Some(self.voters) };
-        self.store.write(kept).map_err(Exit::IoErr.why("cannot write a register; this voter stops"))?;
+        let kept = Kept { register, stage, boot: self.notes.life.boot, lease, era: self.era, voters: Some(self.voters) };
+        self.store.write(kept).map_err(Exit::IoErr.why("cannot write a register; the arbiter is exiting"))?;
         if stage != JoinStage::Joined {
             return Ok(());
         }
@@ -156,20 +158,20 @@ impl Seat {
         let epoch = register.accepted.map_or(0, |(_, value)| value.epoch.0);
         let message = match epoch {
             0 => format!("{}: joined as a voter", self.group.name),
-            _ => format!("{}: joined as a voter; the others know of epoch {epoch}", self.group.name),
+            _ => format!("{}: joined as a voter at epoch {epoch}", self.group.name),
         };
         let fields = [("GROUP", self.group.name.clone()), ("EPOCH", epoch.to_string())];
         record(message_id::ARBITER_JOINED, Priority::Info, message, &fields);
         Ok(())
     }
 
-    /// What this voter says to a fellow that asks. Whoever asks is back: before it is answered, no vote is given for it any
-    /// more (F4).
+    /// Answers a peer voter's state query. The query proves that the peer is running again, so this voter stops voting
+    /// on its behalf before replying (F4).
     #[must_use]
     pub fn recall(&mut self, question: &VoterMessage) -> Option<VoterMessage> {
         match &mut self.role {
             Role::Refused => None,
-            Role::Joining(joining) => VoterJoin::answer(joining.known(), self.notes.life.0, question),
+            Role::Joining(joining) => VoterJoin::answer(joining.known(), self.notes.life.boot, question),
             Role::Voting(voter) => {
                 if let VoterMessage::Recall { boot, .. } = question {
                     for command in voter.fellow_returned(*boot) {
@@ -178,30 +180,30 @@ impl Seat {
                         }
                     }
                 }
-                VoterJoin::answer((JoinStage::Joined, *voter.register()), self.notes.life.0, question)
+                VoterJoin::answer((JoinStage::Joined, *voter.register()), self.notes.life.boot, question)
             }
         }
     }
 
-    /// Writes what was promised or accepted, and returns once it is durable.
+    /// Writes the register and returns once it is durable.
     ///
     /// # Errors
-    /// If it could not be written: then nothing may be said.
+    /// Fails if the write fails. No reply may be sent then.
     pub fn persist(&mut self, now: Stamp, register: Register) -> Result<(), Failure> {
         let longer = matches!(&self.role, Role::Voting(voter) if voter.owes_longer(now));
         let lease = match register.accepted == self.store.kept.register.accepted || longer {
             true => self.store.kept.lease,
-            false => self.group.timetable.lease, // this value's lease takes the place of all former ones
+            false => self.group.timetable.lease, // This value's lease supersedes all earlier ones.
         };
         let kept = Kept { register, lease, ..self.store.kept };
-        self.store.write(kept).map_err(Exit::IoErr.why("cannot write a register; this voter stops"))
+        self.store.write(kept).map_err(Exit::IoErr.why("cannot write a register; the arbiter is exiting"))
     }
 
     pub fn remember(&self, memory: &Memory) {
         self.notes.keep(memory);
     }
 
-    /// Boot-clock time at which something is due.
+    /// Returns the boot-clock time of the next timer.
     #[must_use]
     pub fn wake_at(&self, now: Stamp) -> Option<u64> {
         match &self.role {
@@ -229,11 +231,11 @@ mod tests {
     fn opened(folder: &Path, boot: u64) -> Seat {
         let config = Config::parse("forced.kdl", include_str!("../../../kdl-examples/forced.kdl")).unwrap();
         let me = config.node("alpha").unwrap();
-        Seat::open(&config, me, &config.groups[0], (folder, folder), boot).unwrap()
+        Seat::open(&config, me, &config.groups[0], folder, folder, boot).unwrap()
     }
 
     #[test]
-    fn the_first_start_in_a_new_era_waits_for_leases_of_others_from_now_on() {
+    fn the_first_start_after_a_quorum_override_is_quarantined() {
         let folder = tempfile::tempdir().unwrap();
         let config = Config::parse("forced.kdl", include_str!("../../../kdl-examples/forced.kdl")).unwrap();
         let mut store =
@@ -243,18 +245,18 @@ mod tests {
         let seat = opened(folder.path(), 2);
         assert!(
             waits(&seat),
-            "it accepted nothing and has booted since, and others may have granted a lease all the same"
+            "other voters may have granted a lease even though this one accepted nothing"
         );
         assert_eq!(seat.store.kept.era, config.forced.unwrap().count);
-        assert!(waits(&opened(folder.path(), 2)), "a restart does not forget it");
+        assert!(waits(&opened(folder.path(), 2)), "the quarantine survives a restart");
     }
 
-    /// The voter accepts a value of alpha's one life under another ballot, and everything is kept that has to be.
+    /// Makes the voter accept alpha's value under a new ballot, and stores the result.
     fn accepts(seat: &mut Seat, now: Stamp, counter: u64) {
         let alpha = NodeId::of("alpha");
         let ballot = Ballot { counter, node: alpha, nonce: 0 };
         let value = Value::tenure(Epoch(1), alpha, Incarnation { boot: 1, nonce: 1 });
-        let Role::Voting(voter) = &mut seat.role else { panic!("it votes") };
+        let Role::Voting(voter) = &mut seat.role else { panic!("the voter is not voting") };
         for command in voter.handle(now, alpha, ToVoter::Accept { ballot, value }) {
             match command {
                 VoterCommand::Persist(register) => seat.persist(now, register).unwrap(),
@@ -265,46 +267,46 @@ mod tests {
     }
 
     #[test]
-    fn a_register_goes_on_saying_the_longer_lease_while_it_is_owed() {
+    fn the_register_keeps_the_longer_lease_until_it_expires() {
         let folder = tempfile::tempdir().unwrap();
         let config = Config::parse("three-node.kdl", include_str!("../../../kdl-examples/three-node.kdl")).unwrap();
         let (me, mut group) = (config.node("alpha").unwrap(), config.groups[0].clone());
         let mut store = Store::open(folder.path(), &group.name, &format!("alpha\0{}", config.cluster)).unwrap();
         store.write(Kept { stage: JoinStage::Joined, boot: 2, ..Kept::default() }).unwrap();
-        let open = |group: &Group| Seat::open(&config, me, group, (folder.path(), folder.path()), 2).unwrap();
+        let open = |group: &Group| Seat::open(&config, me, group, folder.path(), folder.path(), 2).unwrap();
         let [long, short] = [60, 2].map(Duration::from_secs);
         let now = clock::now();
         group.timetable = Timetable::new(long);
         accepts(&mut open(&group), now, 1);
-        group.timetable = Timetable::new(short); // another configuration, and the voter is restarted
+        group.timetable = Timetable::new(short); // Restart with a new configuration.
         let mut seat = open(&group);
         accepts(&mut seat, now.plus(short), 2);
-        assert_eq!(seat.store.kept.lease, long, "after a power cut now it would have to wait as long");
+        assert_eq!(seat.store.kept.lease, long, "a reboot must still wait for the long lease");
         accepts(&mut seat, now.plus(long), 3);
-        assert_eq!(seat.store.kept.lease, short, "what was longer is over");
+        assert_eq!(seat.store.kept.lease, short, "the long lease has expired");
     }
 
     #[test]
-    fn another_list_of_voters_needs_an_operators_word() {
+    fn changing_the_voter_list_requires_a_quorum_override() {
         let folder = tempfile::tempdir().unwrap();
         let calm = Config::parse("three-node.kdl", include_str!("../../../kdl-examples/three-node.kdl")).unwrap();
         let fewer = Config { voters: vec!["alpha".into()], ..calm.clone() };
         let open = |config: &Config| {
             let me = config.node("alpha").unwrap();
-            Seat::open(config, me, &config.groups[0], (folder.path(), folder.path()), 2).unwrap()
+            Seat::open(config, me, &config.groups[0], folder.path(), folder.path(), 2).unwrap()
         };
         let owner = format!("alpha\0{}", calm.cluster);
         let mut store = Store::open(folder.path(), &calm.groups[0].name, &owner).unwrap();
         store.write(Kept { stage: JoinStage::Joined, boot: 2, ..Kept::default() }).unwrap();
         let votes = |seat: &Seat| matches!(seat.role, Role::Voting(_));
-        assert!(votes(&open(&calm)), "a register of before names no list, and takes this one");
-        assert!(!votes(&open(&fewer)), "only this one's vote would count");
-        assert!(votes(&open(&calm)), "with the right file it votes again");
+        assert!(votes(&open(&calm)), "a register without a voter list adopts the configured one");
+        assert!(!votes(&open(&fewer)), "a shrunken voter list is refused");
+        assert!(votes(&open(&calm)), "restoring the configuration restores the vote");
         let mut forced = fewer;
         let lost = calm.voters.iter().filter(|name| *name != "alpha").cloned().collect();
         forced.forced =
             Some(hotspare_config::Forced { count: 1, reason: "fire".into(), lost, back: vec![], votes: vec![] });
         assert!(votes(&open(&forced)), "hotspare force");
-        assert!(!votes(&open(&calm)), "an older file, after that");
+        assert!(!votes(&open(&calm)), "the configuration from before the override is refused");
     }
 }

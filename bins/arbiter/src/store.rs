@@ -1,4 +1,5 @@
-//! The register of one group in a file (its bytes: `hotspare_wire::register`). One write and one `fdatasync` per change.
+//! The register file of one group, in the format of `hotspare_wire::register`. Each change is one write and one
+//! `fdatasync`.
 
 use hotspare_core::id::fnv1a;
 use hotspare_daemon::whole;
@@ -9,30 +10,30 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-/// Why a register cannot be used.
+/// An error from opening a register.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    #[error("cannot use the register {path}: {source}")]
+    #[error("cannot access the register {path}: {source}")]
     Io { path: PathBuf, source: io::Error },
     #[error(
-        "the register {path} is damaged ({what}). A voter must not guess what it promised: delete the file, and it \
-         joins anew (see hotspare-arbiter(8), REPLACING A VOTER)"
+        "the register {path} is corrupt: {what}\n\
+         Delete it so that the voter recovers its state from its peers (see hotspare-arbiter(8), REPLACING A VOTER)."
     )]
     Damaged { path: PathBuf, what: &'static str },
     #[error(
-        "the register {path} has version {found}, and this hotspare reads version {REGISTER_VERSION}: start the one that \
-         wrote it, or replace the voter (see hotspare-arbiter(8), REPLACING A VOTER)"
+        "the register {path} has version {found}, but this release supports version {REGISTER_VERSION}\n\
+         Run the release that wrote it, or replace the voter (see hotspare-arbiter(8), REPLACING A VOTER)."
     )]
     OtherVersion { path: PathBuf, found: u32 },
     #[error(
-        "the register {path} belongs to another node, cluster or group; it was copied here by mistake. \
-         Delete it, and this voter joins anew (see hotspare-arbiter(8), REPLACING A VOTER)"
+        "the register {path} belongs to another node, cluster or group\n\
+         Delete it so that the voter recovers its state from its peers (see hotspare-arbiter(8), REPLACING A VOTER)."
     )]
     Foreign { path: PathBuf },
 }
 
-/// The register of a group. Its file is open only while it is read or written: a voter of thousands of groups needs no more descriptors
-/// than one of two.
+/// The register of a group. The file is only open during a read or write, so the number of groups is not limited by
+/// file descriptors.
 pub struct Store {
     path: PathBuf,
     owner: u64,
@@ -41,10 +42,10 @@ pub struct Store {
 }
 
 impl Store {
-    /// Opens or creates the register of `group`; `owner` is who it belongs to (node and cluster).
+    /// Opens or creates the register of `group`. `owner` identifies the node and cluster.
     ///
     /// # Errors
-    /// If it cannot be read, or must not be believed.
+    /// Fails if the register is unreadable, corrupt or belongs to another owner.
     pub fn open(folder: &Path, group: &str, owner: &str) -> Result<Store, StoreError> {
         let path = folder.join(format!("{group}.register"));
         let owner = fnv1a(format!("{owner}\0{group}").as_bytes());
@@ -66,7 +67,7 @@ impl Store {
         Ok(store)
     }
 
-    /// Makes a new register: beside its place, and there only when it is whole.
+    /// Creates the register atomically.
     fn create(&mut self) -> io::Result<()> {
         let mut bytes = vec![0; BYTES];
         for _slot in 0..2 {
@@ -80,7 +81,7 @@ impl Store {
     /// Writes `kept` and returns once it is durable.
     ///
     /// # Errors
-    /// If the disk fails; then nothing may be promised any more.
+    /// Fails on an I/O error, after which the voter must make no further promise.
     pub fn write(&mut self, kept: Kept) -> io::Result<()> {
         let sequence = self.sequence + 1;
         let (place, slot) = register::slot(sequence, self.owner, &kept);
@@ -93,7 +94,7 @@ impl Store {
     }
 }
 
-/// Whether this is what a first start left on a full disk, before registers were made in one step. Nothing was ever promised with it.
+/// Detects a register that the first release left half-created on a full disk. It never held a promise.
 fn is_unfinished(bytes: &[u8], owner: u64) -> bool {
     let (place, first) = register::slot(1, owner, &Kept::default());
     let mut half = [0; BYTES];
@@ -130,14 +131,14 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_read() {
+    fn the_register_round_trips() {
         let folder = tempfile::tempdir().unwrap();
         written(folder.path());
         assert_eq!(Store::open(folder.path(), "default", "alpha\0demo").unwrap().kept, kept(2));
     }
 
     #[test]
-    fn a_write_cut_at_any_byte_leaves_the_register_before_it() {
+    fn a_torn_write_leaves_the_old_or_the_new_register() {
         let folder = tempfile::tempdir().unwrap();
         let path = written(folder.path());
         let before = std::fs::read(&path).unwrap();
@@ -157,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn any_one_byte_may_rot() {
+    fn any_single_corrupt_byte_is_tolerated() {
         let folder = tempfile::tempdir().unwrap();
         let path = written(folder.path());
         let good = std::fs::read(&path).unwrap();
@@ -165,13 +166,13 @@ mod tests {
             let mut rotten = good.clone();
             rotten[at] ^= 0x10;
             std::fs::write(&path, &rotten).unwrap();
-            // A version or an owner that reads differently is told by the checksum first.
+            // The checksum is verified before the version and the owner.
             assert_eq!(Store::open(folder.path(), "default", "alpha\0demo").unwrap().kept, kept(2), "byte {at}");
         }
     }
 
     #[test]
-    fn what_must_not_be_believed_is_refused_with_a_reason() {
+    fn unusable_registers_are_rejected_with_a_reason() {
         let folder = tempfile::tempdir().unwrap();
         let path = written(folder.path());
         let good = std::fs::read(&path).unwrap();
@@ -179,11 +180,11 @@ mod tests {
             std::fs::write(&path, bytes).unwrap();
             Store::open(folder.path(), "default", owner).err().expect("refused").to_string()
         };
-        assert!(refused(&good[..700], "alpha\0demo").contains("its length is wrong"));
+        assert!(refused(&good[..700], "alpha\0demo").contains("wrong file size"));
         for slot in [0, SLOT] {
             let mut wiped = good.clone();
             wiped[slot..slot + SLOT].fill(0xff);
-            assert!(refused(&wiped, "alpha\0demo").contains("neither copy"));
+            assert!(refused(&wiped, "alpha\0demo").contains("both copies"));
         }
         assert!(refused(&good, "beta\0demo").contains("another node"));
         let mut newer = good.clone();
@@ -197,15 +198,15 @@ mod tests {
     }
 
     #[test]
-    fn a_first_start_leaves_a_whole_register_or_none() {
+    fn creation_is_atomic() {
         let folder = tempfile::tempdir().unwrap();
         let (path, fresh) = (folder.path().join("default.register"), folder.path().join("default.register.new"));
-        std::fs::create_dir(&fresh).unwrap(); // in the way, as a full disk is
+        std::fs::create_dir(&fresh).unwrap(); // Makes the write fail like a full disk.
         assert!(Store::open(folder.path(), "default", "alpha\0demo").is_err() && !path.exists());
         std::fs::remove_dir(&fresh).unwrap();
         let whole =
             Store::open(folder.path(), "default", "alpha\0demo").map(|_| std::fs::read(&path).unwrap()).unwrap();
-        // What the first release left there.
+        // The partial files that the first release could leave behind.
         for written in [0, 1, 2] {
             let half = [&[0; SLOT][..], &whole[SLOT..]].concat();
             std::fs::write(&path, [vec![], vec![0; 2 * SLOT], half][written].as_slice()).unwrap();

@@ -1,17 +1,18 @@
 use clap::{Parser, Subcommand};
 use std::path::PathBuf;
 
-/// Switches other machines of the cluster off, and says what is proven.
+/// Fence cluster nodes and reserve shared disks
 ///
-/// By the `fence` lines of the configuration: fence agents of the ClusterLabs kind, or programs of your own, in levels. A node is off when
-/// every device of a level, asked after it was told, says that there is no power; nothing weaker counts.
+/// Runs the `fence` methods of the configuration, level by level. These are ClusterLabs fence agents, custom programs
+/// or poison pills. A node only counts as powered off when every device of a level reports afterwards that the power is
+/// off.
 #[derive(Debug, Parser)]
 #[command(name = "hotspare-fence", version)]
 pub struct Args {
-    /// The configuration.
+    /// Configuration file
     #[arg(long, value_name = "FILE", default_value = hotspare_config::PATH, global = true)]
     pub config: PathBuf,
-    /// This node's name, if it is not the host name.
+    /// Name of this node in the configuration [default: the host name]
     #[arg(long, value_name = "NAME", global = true)]
     pub node: Option<String>,
     #[command(subcommand)]
@@ -20,58 +21,69 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 pub enum Act {
-    /// Switch a node off. Exits with 0 if that is proven, with 1 if it is not.
+    /// Power off a node
+    ///
+    /// Exits with status 0 if the node is confirmed to be off, and with status 1 otherwise.
     Off {
         #[arg(value_name = "NODE")]
         target: String,
     },
-    /// Switch a node on, by all of its devices.
+    /// Power on a node through all of its fence devices
     On {
         #[arg(value_name = "NODE")]
         target: String,
     },
-    /// Switch a node off, and on again when it is proven to be off.
+    /// Power off a node, verify that it is off, and power it on
     Reboot {
         #[arg(value_name = "NODE")]
         target: String,
     },
-    /// Say that a node is off, because you have seen it: where its device died with it. The other one of two nodes without an arbiter
-    /// then leads; if the node does run, both do.
+    /// Confirm manually that a node is off
+    ///
+    /// Use this when the fence device has failed together with its node. In a cluster without a witness, the surviving
+    /// node then becomes primary. Confirming a node that is still running causes a split brain.
     Confirm {
         #[arg(value_name = "NODE")]
         target: String,
-        /// How you know; it is kept in the journal.
+        /// How you verified it; recorded in the journal
         #[arg(long, value_name = "TEXT")]
         reason: String,
     },
-    /// Ask the devices whether nodes have power; of all nodes, or of one.
+    /// Show the power state of all nodes, or of one
     Status {
         #[arg(value_name = "NODE")]
         target: Option<String>,
     },
-    /// Show the devices of all nodes, without asking them anything.
+    /// List the configured fence devices without contacting them
     List,
-    /// Try everything but the trigger: programs, options, credentials, and what the devices say. Exits with 1 if something is wrong.
+    /// Test the fence devices without powering anything off
+    ///
+    /// Checks programs, options and credentials, and queries the power state. Exits with status 1 if a check fails.
     Test {
         #[arg(value_name = "NODE")]
         target: Option<String>,
     },
-    /// Take the right to write to a shared disk away from all other nodes, by a persistent reservation (SCSI-3 or NVMe). The units of a group
-    /// with a `shared` disk do so when its role starts; exits with 0 if nobody else of the cluster can write to it any more.
+    /// Reserve a shared disk for this node
+    ///
+    /// Takes a SCSI-3 or NVMe persistent reservation and preempts all other nodes. A group with a `shared` disk runs
+    /// this when it starts. Exits with status 0 once no other node can write to the disk.
     Claim {
-        /// Only while this node safely holds the lease of this group; nothing more is taken once it does not. Without it, whoever types
-        /// this answers for nobody else writing to the disk.
+        /// Proceed only while this node holds the group's lease. Without this option, you must ensure that no other
+        /// node is using the disk
         #[arg(long, value_name = "GROUP")]
         group: Option<String>,
         #[arg(value_name = "DEVICE")]
         device: PathBuf,
     },
-    /// Say whether a shared disk could be claimed here: it is there, takes reservations, does not take this machine for another node, and
-    /// nothing on this machine has it (a mount of an earlier role). Takes nothing. A node that stands by asks until it is so, and is not ready before; exits with 1 if it could not.
+    /// Check whether this node could reserve a shared disk
+    ///
+    /// Verifies that the disk exists, supports reservations, distinguishes this node from the others, and is not in use
+    /// locally. Changes nothing, and exits with status 1 if a check fails. A standby is not eligible until this
+    /// succeeds.
     Free {
         #[arg(value_name = "DEVICE")]
         device: PathBuf,
     },
-    /// Reset this machine at once, as the pill says that another node has given it (hotspare-pill.service).
+    /// Reset this node in response to a poison pill (used by hotspare-pill.service)
     Swallow,
 }

@@ -1,30 +1,34 @@
-//! Who waits for a proof: the lease client of this node, which may have ordered the shot or just profit by it. What it knows of the
-//! other node when the shot begins is what the proof is for (F1), so it is told before and after. And who knows better than a device: the
-//! heartbeat and the lease client of this node, which hear the other one, or do not.
+//! Communication with the local daemons during fencing.
+//!
+//! The lease client is notified before and after a fence action, because the proof only applies to the incarnation that
+//! it knew at the start (F1). The heartbeat daemon and the lease client also reveal whether a supposedly fenced node is
+//! still sending.
 
 use hotspare_config::{Config, Proof};
 use hotspare_local::{Client, ControlError, ControlReply, ControlRequest, HEARTBEAT, Order};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Nobody is kept from shooting by a daemon that does not answer.
+/// An unresponsive daemon must not block fencing.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// A node that has said nothing for so many intervals, over no link, is silent. An automatic shot has mostly waited for longer before it began.
+/// A node is unreachable after this many intervals without traffic. Automatic fencing has usually waited longer
+/// already.
 const BEATS: u32 = 3;
-/// The lease client doesn't say over which one it hears.
+/// Stands in for the link name, which the lease client does not report.
 const LINKS: &str = "the cluster's links";
 
-/// Over which link `node` goes on speaking, if it does: whatever a device or a person says, it is not off. Returns at once for a node that
-/// has been silent for a while; `None` as well if nobody here listens. A heartbeat that has just begun has heard nobody yet.
+/// Returns a link on which `node` is still sending, which disproves any claim that it is off. Returns `None`
+/// immediately if the node has long been unreachable or no local daemon is running. A heartbeat daemon that has just
+/// started is given time to receive something.
 pub fn speaks(node: &str, config: &Config) -> Option<String> {
     let interval = config.heartbeat.interval;
     let rounds = config.groups.iter().map(|group| group.timetable.hello_every());
     beats_on(node, interval).or_else(|| answers_on(node, interval, rounds.max()?).then(|| LINKS.into()))
 }
 
-/// Without heartbeats a node is heard once in a `round` of the lease, which may be many intervals. Where its heartbeats fell silent together
-/// with its answers, nobody waits for that.
+/// Whether the lease client still receives messages from `node`. They arrive once per `round`, which can be many
+/// intervals. The wait is skipped if the node's heartbeats stopped at the same time as these messages.
 fn answers_on(node: &str, interval: Duration, round: Duration) -> bool {
     let began = Instant::now();
     loop {
@@ -41,7 +45,7 @@ fn answers_on(node: &str, interval: Duration, round: Duration) -> bool {
     }
 }
 
-/// The quick half of [`speaks`]: it listens for a few intervals at most.
+/// The fast part of [`speaks`], which waits for a few heartbeat intervals at most.
 pub fn beats_on(node: &str, interval: Duration) -> Option<String> {
     let began = Instant::now();
     loop {
@@ -53,7 +57,7 @@ pub fn beats_on(node: &str, interval: Duration) -> Option<String> {
             std::thread::sleep(interval / 2);
             continue;
         };
-        // What had left it before may still come in.
+        // Allow one interval for packets that were already in flight.
         if since > silent + interval {
             return Some(link);
         }
@@ -64,7 +68,7 @@ pub fn beats_on(node: &str, interval: Duration) -> Option<String> {
     }
 }
 
-/// The way over which `node` was heard last, and how long ago, if it ever was. Heartbeats are optional, on either side.
+/// Returns the link and age of the latest traffic from `node`, if any. Heartbeats are optional on both sides.
 fn heard(node: &str, lately: Duration) -> Option<Option<(String, Duration)>> {
     let beats = by_heartbeats(node);
     let Some(silent) = by_the_lease_client(node).filter(|silent| *silent < lately) else { return beats };
@@ -72,7 +76,7 @@ fn heard(node: &str, lately: Duration) -> Option<Option<(String, Duration)>> {
     Some(later.or_else(|| Some((LINKS.into(), silent))))
 }
 
-/// As a voter or as a candidate, of any group.
+/// Returns the age of the latest message from `node` as a voter or candidate of any group.
 fn by_the_lease_client(node: &str) -> Option<Duration> {
     let mut client = Client::leased().ok()?;
     client.patience(Some(PATIENCE)).ok()?;
@@ -82,7 +86,7 @@ fn by_the_lease_client(node: &str) -> Option<Duration> {
     voters.chain(candidates).filter(|(name, _)| *name == node).filter_map(|(_, ms)| ms).min().map(Duration::from_millis)
 }
 
-/// Nothing at all without a heartbeat here.
+/// Returns the link and age of the latest heartbeat. The outer `None` means that the heartbeat daemon is not running.
 fn by_heartbeats(node: &str) -> Option<Option<(String, Duration)>> {
     let mut client = Client::connect(Path::new(HEARTBEAT), "hotspare-heartbeat").ok()?;
     client.patience(Some(PATIENCE)).ok()?;
@@ -93,22 +97,24 @@ fn by_heartbeats(node: &str) -> Option<Option<(String, Duration)>> {
 fn latest(links: impl Iterator<Item = String>, node: &str) -> Option<(String, Duration)> {
     let of_node = links.filter_map(|line| {
         let link: serde_json::Value = serde_json::from_str(&line).ok()?;
-        // Its silence leaves out what the heartbeat itself slept through, and would be too short here.
+        // Use the wall age. The silence timer excludes stalls of the heartbeat daemon and would be too short.
         let silent = Duration::from_millis(link["heard_ms"].as_u64()?);
         (link["peer"] == node).then(|| (link["link"].as_str().unwrap_or("?").to_owned(), silent))
     });
     of_node.min_by_key(|(_, silent)| *silent)
 }
 
+/// A fence action in progress that the lease client has been notified of.
 pub struct Shot(Client);
 
 impl Shot {
-    /// Says that `node` is about to be switched off.
+    /// Notifies the lease client that `node` is about to be fenced.
     ///
     /// # Errors
-    /// If nobody hears of it, in words.
+    /// Returns the reason if the lease client is unreachable or refuses.
     pub fn begin(node: &str) -> Result<Shot, String> {
-        // If this was ordered, it is being done now; a lease client that is gone must not make it be done again and again.
+        // Clear the trigger file. If the lease client has died, the path unit would otherwise fence the node
+        // repeatedly.
         Order::new(node, "fence").take_back();
         let begun = || -> Result<(Client, ControlReply), ControlError> {
             let mut client = Client::leased()?;
@@ -122,18 +128,18 @@ impl Shot {
                 Ok(Shot(client))
             }
             Ok((_, ControlReply::Error { reason, .. })) => Err(reason),
-            Ok((_, other)) => Err(format!("unexpected answer {other:?}")),
+            Ok((_, other)) => Err(format!("unexpected reply from the lease client: {other:?}")),
             Err(error) => Err(error.to_string()),
         }
     }
 
-    /// Says what became of it.
+    /// Reports the result to the lease client.
     pub fn end(mut self, proof: Option<Proof>) {
         let proof = proof.map(|proof| proof.word().to_owned());
         match self.0.call(&ControlRequest::Fenced { proof }) {
             Ok(ControlReply::Done { text }) => eprintln!("hotspare-fence: {text}"),
-            Ok(other) => eprintln!("hotspare-fence: unexpected answer {other:?}"),
-            Err(error) => eprintln!("hotspare-fence: the lease client did not hear of this: {error}"),
+            Ok(other) => eprintln!("hotspare-fence: unexpected reply from the lease client: {other:?}"),
+            Err(error) => eprintln!("hotspare-fence: cannot report the result to the lease client: {error}"),
         }
     }
 }
@@ -143,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_heard_over_its_best_link() {
+    fn the_most_recently_active_link_is_chosen() {
         let lines = [
             r#"{"peer":"alpha","link":"192.0.2.1","state":"dead","heard_ms":9000}"#,
             r#"{"peer":"alpha","link":"198.51.100.1","state":"alive","heard_ms":40}"#,
@@ -153,6 +159,6 @@ mod tests {
         ];
         let latest = |node| latest(lines.iter().map(|line| (*line).to_owned()), node);
         assert_eq!(latest("alpha"), Some(("198.51.100.1".into(), Duration::from_millis(40))));
-        assert_eq!((latest("gamma"), latest("delta")), (None, None), "never heard");
+        assert_eq!((latest("gamma"), latest("delta")), (None, None), "never seen");
     }
 }

@@ -1,5 +1,5 @@
-//! One method of fencing, as a program that is run: a ClusterLabs fence agent (`FenceAgentAPI.md`: options on standard input, an exit code),
-//! or a program of the user's that is called with the action as its last word and ends in the same way.
+//! Runs one fence method. A ClusterLabs fence agent reads its options from standard input (`FenceAgentAPI.md`). A
+//! custom program receives the action as its last argument. Both use the same exit statuses.
 
 use crate::metadata;
 use crate::pill::Desk;
@@ -13,13 +13,13 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-/// What a device is asked for.
+/// An action of the fence agent API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     On,
     Off,
     Status,
-    /// What it is and takes, as XML.
+    /// Prints the agent's parameters as XML.
     Metadata,
 }
 
@@ -41,37 +41,37 @@ pub enum Power {
     Off,
 }
 
-/// Exit code of an agent that is asked for the status of a machine without power. Programs that were called wrongly, and shells and
-/// interpreters that do not find their script, end in the same way: it counts only beside the word.
+/// The exit status of `status` for a node that is off. Usage errors and missing scripts also produce it, so it only
+/// counts if the output says "off" as well.
 const IS_OFF: i32 = 2;
-/// How much longer than the order itself the question may take what an agent is.
+/// How much longer than the fence action the concurrent metadata query may take.
 const METADATA: Duration = Duration::from_secs(2);
-/// Characters of a program's words that are told on.
+/// The number of characters of an agent's output that are quoted in errors.
 const TOLD_MAX: usize = 300;
-/// Bytes of what a program says that are kept.
+/// The number of bytes of an agent's output that are captured.
 const SAID_MAX: u64 = 1 << 20;
-/// How long the rest of what it said may take when it has ended.
+/// How long to wait for remaining output after the agent has exited.
 const REST: Duration = Duration::from_secs(1);
-/// Where credentials are, if this is not a unit that was given them.
+/// Where credentials are looked up if systemd has not passed them.
 const STORES: [&str; 2] = ["/etc/credstore", "/run/credstore"];
 
-/// How it ended, and what it said.
+/// The exit status and output of an agent.
 pub struct Said {
     pub code: Option<i32>,
     pub out: String,
     pub err: String,
 }
 
-/// A method, and the node that it is for.
+/// A fence method and its target node.
 pub struct Device<'a> {
     pub fence: &'a Fence,
     pub node: &'a str,
-    /// Where a pill would be put.
+    /// The heartbeat disk, if the cluster has one.
     pub desk: Option<Desk>,
 }
 
 impl Device<'_> {
-    /// For people: "fence_ipmilan", "/usr/local/sbin/power 3".
+    /// Returns a name for messages, such as "fence_ipmilan" or "/usr/local/sbin/power 3".
     pub fn name(&self) -> String {
         match &self.fence.kind {
             FenceKind::Agent(program) => program.clone(),
@@ -80,7 +80,7 @@ impl Device<'_> {
         }
     }
 
-    /// Whose word a proof is.
+    /// Returns the kind of proof that this method provides.
     pub fn proof(&self) -> Proof {
         if self.fence.kind == FenceKind::Pill { Proof::Reset } else { Proof::PowerOff }
     }
@@ -89,19 +89,19 @@ impl Device<'_> {
         self.desk.as_ref().filter(|_| self.fence.kind == FenceKind::Pill)
     }
 
-    /// Has it do something.
+    /// Powers the node on or off.
     ///
     /// # Errors
-    /// If it does not say that it has, and whether what it reads afterwards is worth anything.
+    /// Fails unless the device reports success. The variant indicates whether a later status query can be trusted.
     pub fn act(&self, action: Action) -> Result<(), Refusal> {
         if let Some(desk) = self.desk() {
-            // Who was reset is on by itself.
+            // A node that was reset boots by itself.
             return if action == Action::Off { desk.put().map_err(Refusal::Failed) } else { Ok(()) };
         }
         if self.fence.cuts_only() {
             return Err(Refusal::NoProof(format!("{}: {}", self.name(), metadata::CUTS_ONLY)));
         }
-        // What an agent is, it says while it works: nobody waits for that longer.
+        // Query the metadata concurrently, so that it does not delay fencing.
         let agent = matches!(self.fence.kind, FenceKind::Agent(_)) && action == Action::Off;
         let metadata = agent.then(|| self.start(Action::Metadata).ok()).flatten();
         let said = self.ask(action).map_err(Refusal::Failed);
@@ -117,10 +117,10 @@ impl Device<'_> {
         }
     }
 
-    /// Whether the node has power, by the device's own word.
+    /// Queries the power state.
     ///
     /// # Errors
-    /// If it does not say.
+    /// Fails if the device gives no clear answer.
     pub fn power(&self) -> Result<Power, String> {
         if let Some(desk) = self.desk() {
             return desk.power();
@@ -133,23 +133,23 @@ impl Device<'_> {
             (Some(0), false) => Ok(Power::On),
             (Some(IS_OFF), true) => Ok(Power::Off),
             (Some(IS_OFF), false) => {
-                let help = "if it means that there is no power, it has to print \"off\" as well: programs that were called wrongly end with 2, too";
+                let help = "to report that the power is off, it must also print \"off\", because status 2 alone can be a usage error";
                 Err(format!("{} ({help})", self.why(Action::Status, &said)))
             }
-            (Some(0), true) => Err(format!("{} (which means that there is power)", self.why(Action::Status, &said))),
+            (Some(0), true) => Err(format!("{} (but status 0 means that the power is on)", self.why(Action::Status, &said))),
             _ => Err(self.why(Action::Status, &said)),
         }
     }
 
     fn why(&self, action: Action, said: &Said) -> String {
-        let end = said.code.map_or("was killed".into(), |code| format!("ended with {code}"));
+        let end = said.code.map_or("was killed by a signal".into(), |code| format!("exited with status {code}"));
         let lines = if said.err.trim().is_empty() { &said.out } else { &said.err };
-        let last = lines.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("it said nothing");
+        let last = lines.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("no output");
         let unseen = self.unseen().map(|why| format!("; {why}")).unwrap_or_default();
         format!("{} {}: {end}: {}{unseen}", self.name(), action.word(), plain(last.trim()))
     }
 
-    /// A file that it was told to use, and that is not there: the usual reason why something works by hand only.
+    /// Reports a path argument that does not exist, which is the usual reason why a method only works from a shell.
     fn unseen(&self) -> Option<String> {
         let words: Vec<&String> = match &self.fence.kind {
             FenceKind::Run(words) => words.iter().collect(),
@@ -157,14 +157,14 @@ impl Device<'_> {
         };
         let missing = words.into_iter().find(|word| word.starts_with('/') && !Path::new(word).exists())?;
         let own = ["/tmp/", "/var/tmp/"].iter().any(|folder| missing.starts_with(folder));
-        let help = if own { " (the units of hotspare-fence have a /tmp of their own: put it elsewhere)" } else { "" };
-        Some(format!("there is no {missing}{help}"))
+        let help = if own { " (the hotspare-fence units have a private /tmp; move the file elsewhere)" } else { "" };
+        Some(format!("{missing} does not exist{help}"))
     }
 
-    /// Runs it to its end, or until its time is up.
+    /// Runs the agent and captures its output.
     ///
     /// # Errors
-    /// If it cannot be run, or has no end.
+    /// Fails if the agent cannot be started or times out.
     pub fn ask(&self, action: Action) -> Result<Said, String> {
         self.start(action)?.end(self.fence.timeout)
     }
@@ -173,15 +173,16 @@ impl Device<'_> {
         let (mut command, input) = self.command(action)?;
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
         let name = self.name();
-        let mut child = command.spawn().map_err(|error| format!("{name}: cannot run it: {error}"))?;
-        let mut stdin = child.stdin.take().expect("it was asked for");
-        let (out, err) = (child.stdout.take().expect("the same"), child.stderr.take().expect("the same"));
-        // In threads of their own: a program that reads nothing, says much, or leaves somebody behind must not stop this.
+        let mut child = command.spawn().map_err(|error| format!("cannot run {name}: {error}"))?;
+        let mut stdin = child.stdin.take().expect("stdin is piped");
+        let (out, err) = (child.stdout.take().expect("stdout is piped"), child.stderr.take().expect("stderr is piped"));
+        // Use threads, so that an agent that ignores its input, floods its output or leaves children behind cannot
+        // block fencing.
         std::thread::spawn(move || drop(stdin.write_all(input.as_bytes())));
         Ok(Running { what: format!("{name} {}", action.word()), child, out: hear(out), err: hear(err) })
     }
 
-    /// The program, and what it reads.
+    /// Returns the command and its standard input.
     fn command(&self, action: Action) -> Result<(Command, String), String> {
         match &self.fence.kind {
             FenceKind::Agent(program) => {
@@ -200,12 +201,12 @@ impl Device<'_> {
                 command.args(&words[1..]).arg(action.word()).env("HOTSPARE_NODE", self.node);
                 Ok((command, String::new()))
             }
-            FenceKind::Pill => Err("a pill is no program".into()),
+            FenceKind::Pill => Err("a poison pill has no program to run".into()),
         }
     }
 }
 
-/// A program that was started.
+/// An agent process with the channels that deliver its output.
 struct Running {
     what: String,
     child: Child,
@@ -217,14 +218,14 @@ impl Running {
     fn end(mut self, timeout: Duration) -> Result<Said, String> {
         let what = self.what;
         let ended = wait_within(&mut self.child, timeout);
-        let ended = ended.map_err(|error| format!("{what}: cannot wait for it: {error}"))?;
-        let code = ended.ok_or_else(|| format!("{what}: no end after {} s", timeout.as_secs()))?.code();
+        let ended = ended.map_err(|error| format!("cannot wait for {what}: {error}"))?;
+        let code = ended.ok_or_else(|| format!("{what}: timed out after {} s", timeout.as_secs()))?.code();
         let heard = |pipe: Receiver<String>| pipe.recv_timeout(REST).unwrap_or_default();
         Ok(Said { code, out: heard(self.out), err: heard(self.err) })
     }
 }
 
-/// Whether a line ends with the word "off" ("Status: OFF"), and is none of those that list what can be asked for ("on|off").
+/// Whether a line ends with the word "off" ("Status: OFF") and is not a usage message ("on|off").
 fn says_off(out: &str) -> bool {
     out.lines().any(|line| {
         let words = || line.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
@@ -233,7 +234,7 @@ fn says_off(out: &str) -> bool {
     })
 }
 
-/// What a program said, as text and nothing else: it goes to terminals and into the journal.
+/// Truncates an agent's output and escapes control characters, for terminals and the journal.
 fn plain(said: &str) -> String {
     let shown = said.chars().take(TOLD_MAX);
     shown.map(|c| if c.is_control() { c.escape_default().to_string() } else { c.to_string() }).collect()
@@ -246,15 +247,15 @@ fn hear(pipe: impl Read + Send + 'static) -> Receiver<String> {
         let mut pipe = pipe.take(SAID_MAX);
         let _ = pipe.read_to_end(&mut bytes);
         let _ = said.send(String::from_utf8_lossy(&bytes).into_owned());
-        let _ = std::io::copy(&mut pipe.into_inner(), &mut std::io::sink()); // or a full pipe would stop it
+        let _ = std::io::copy(&mut pipe.into_inner(), &mut std::io::sink()); // A full pipe would block the agent.
     });
     heard
 }
 
-/// A systemd credential: what this unit was given, or a file of the store that everything is given from.
+/// Reads a systemd credential from the unit's credentials directory or from the credential store.
 ///
 /// # Errors
-/// If there is none, or it is not one line.
+/// Fails if the credential is missing or is not a single line.
 pub fn secret(name: &str) -> Result<String, String> {
     let given = std::env::var_os("CREDENTIALS_DIRECTORY").map(PathBuf::from);
     let places: Vec<PathBuf> =
@@ -263,16 +264,16 @@ pub fn secret(name: &str) -> Result<String, String> {
         places.iter().find_map(|place| Some((place, String::from_utf8(hotspare_config::read(place).ok()?).ok()?)));
     let Some((place, text)) = found else {
         let places: Vec<String> = places.iter().map(|place| place.display().to_string()).collect();
-        return Err(format!("there is no credential \"{name}\" that can be read: {}", places.join(", ")));
+        return Err(format!("cannot read the credential \"{name}\" (tried {})", places.join(", ")));
     };
     let line = text.trim_end_matches('\n');
     if line.is_empty() || line.chars().any(char::is_control) {
-        return Err(format!("{} is not one line of text", place.display()));
+        return Err(format!("the credential {} must be a single line of text", place.display()));
     }
     Ok(line.to_owned())
 }
 
-/// Where a program is, as it would be found.
+/// Resolves `program` through `PATH`.
 pub fn find(program: &str) -> Option<PathBuf> {
     let path = Path::new(program);
     if path.is_absolute() {
@@ -288,7 +289,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_word_off_is_the_word_off() {
+    fn usage_messages_are_not_mistaken_for_power_off() {
         for out in ["Status: OFF\n", "off", "warming up\noutlet 3 is off.\n"] {
             assert!(says_off(out), "{out}");
         }
@@ -299,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_program_says_stays_text() {
+    fn agent_output_is_escaped_and_truncated() {
         assert_eq!(plain("\u{1b}[2Jgrün\tx"), "\\u{1b}[2Jgrün\\tx");
         assert_eq!(plain(&"x".repeat(5000)).len(), TOLD_MAX);
     }

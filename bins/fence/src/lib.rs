@@ -1,4 +1,5 @@
-//! hotspare-fence: switches other machines off. What is proof is decided in `plan`, how a device is spoken to in `device`.
+//! hotspare-fence: fences nodes and reserves shared disks. `plan` decides what counts as proof, and `device` runs the
+//! agents.
 
 #[macro_use]
 extern crate hotspare_daemon;
@@ -28,12 +29,12 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-/// The program.
+/// Runs the command.
 #[must_use]
 pub fn main() -> ExitCode {
     run(|args: Args| {
         if matches!(args.act, Act::Swallow) {
-            return swallow::swallow(); // whatever the configuration says: its disk may be gone
+            return swallow::swallow(); // Before loading the configuration, whose disk may have failed.
         }
         let config = hotspare_daemon::in_force::load(&args.config)?;
         let me = || identity::this_node(&config, args.node.as_deref());
@@ -48,10 +49,10 @@ pub fn main() -> ExitCode {
                 }
             }
             Act::Confirm { target, reason } => confirm(&config, target, reason, &me()?.name),
-            Act::Swallow => unreachable!("it was done above"),
+            Act::Swallow => unreachable!("handled above"),
             Act::Status { target } => status(&config, &of(&config, target.as_deref())?),
             Act::List => list(&config),
-            Act::Claim { group, device } => claim(&config, (group.as_deref(), device), &me()?.name),
+            Act::Claim { group, device } => claim(&config, group.as_deref(), device, &me()?.name),
             Act::Free { device } => free(&config, device, me().ok().map(|node| node.name.as_str())),
             Act::Test { target } => {
                 test(&config, &of(&config, target.as_deref())?, me().ok().map(|node| node.name.as_str()))
@@ -61,7 +62,7 @@ pub fn main() -> ExitCode {
 }
 
 fn devices<'a>(config: &Config, node: &'a Node) -> Vec<Device<'a>> {
-    // Whoever puts a pill there says who he is; nobody asks an operator's machine that is no node.
+    // A pill records its sender. The ID is zero on an operator's machine that is not a node.
     let me = identity::this_node(config, None).map(|me| me.id).unwrap_or_default();
     let device = |fence| Device { fence, node: &node.name, desk: Desk::new(config, node, me) };
     node.fences.iter().map(device).collect()
@@ -70,7 +71,7 @@ fn devices<'a>(config: &Config, node: &'a Node) -> Vec<Device<'a>> {
 fn node<'a>(config: &'a Config, name: &str) -> Result<&'a Node, Failure> {
     config.node(name).ok_or_else(|| {
         let known: Vec<&str> = config.nodes.iter().map(|node| node.name.as_str()).collect();
-        let message = format!("the configuration has no node \"{name}\" (it has: {})", known.join(", "));
+        let message = format!("unknown node \"{name}\" (configured nodes: {})", known.join(", "));
         Failure::new(Exit::Config, message)
     })
 }
@@ -78,17 +79,17 @@ fn node<'a>(config: &'a Config, name: &str) -> Result<&'a Node, Failure> {
 fn with_devices<'a>(config: &'a Config, name: &str) -> Result<&'a Node, Failure> {
     let node = node(config, name)?;
     if node.fences.is_empty() {
-        let help = "for example: fence \"agent\" \"fence_ipmilan\" { option \"ip\" \"203.0.113.5\"; }";
-        return Err(Failure::new(Exit::Config, format!("\"{name}\" has no `fence` in the configuration; {help}")));
+        let help = "Add one, for example: fence \"agent\" \"fence_ipmilan\" { option \"ip\" \"203.0.113.5\"; }";
+        return Err(Failure::new(Exit::Config, format!("\"{name}\" has no `fence` in the configuration\n{help}")));
     }
     Ok(node)
 }
 
-/// Somebody else: nobody can say of himself that he is off.
+/// Returns the node to fence. It must not be the local node, which could not verify its own power-off.
 fn another<'a>(config: &'a Config, name: &str, me: &str) -> Result<&'a Node, Failure> {
     if name == me {
-        let help = "what is to be off is told by another node; to shut this one down: systemctl poweroff";
-        return Err(Failure::new(Exit::Usage, format!("\"{name}\" is this node: {help}")));
+        let help = "Run the command on another node, or shut this one down with: systemctl poweroff";
+        return Err(Failure::new(Exit::Usage, format!("cannot fence \"{name}\": it is the local node\n{help}")));
     }
     with_devices(config, name)
 }
@@ -104,30 +105,31 @@ fn of<'a>(config: &'a Config, name: Option<&str>) -> Result<Vec<&'a Node>, Failu
     Ok(all)
 }
 
-/// A record in the journal, and a line for whoever asked.
+/// Logs `message` to the journal and prints it for the operator.
 fn tell(id: &str, priority: Priority, message: String, fields: &[(&str, String)]) {
     if std::env::var_os("JOURNAL_STREAM").is_none() {
         say!("{message}");
     }
     if let Err(error) = journal::keep(id, priority, message, fields) {
-        eprintln!("hotspare-fence: the journal has no record of this: {error}");
+        eprintln!("hotspare-fence: cannot write to the journal: {error}");
     }
 }
 
 fn off(config: &Config, node: &Node) -> Result<Exit, Failure> {
     let began = Instant::now();
-    // A lease client that orders a shot has listened long enough, and one of two loses its role if the proof takes two rounds.
+    // A lease client that requests fencing has already waited, and in a two-voter cluster a proof that takes two rounds
+    // costs the survivor its lease.
     let urgent = config.fence_votes() || hotspare_local::Order::new(&node.name, "fence").is_given();
     let heard = || if urgent { beats_on(&node.name, config.heartbeat.interval) } else { speaks(&node.name, config) };
     let shot =
-        Shot::begin(&node.name).inspect_err(|why| eprintln!("hotspare-fence: no lease ends early by this: {why}"));
+        Shot::begin(&node.name).inspect_err(|why| eprintln!("hotspare-fence: fencing will not shorten the failover: {why}"));
     let ended = plan::off(&devices(config, node)).and_then(|(level, proof)| {
-        // Whoever was reset speaks again soon; whoever has no power does not.
+        // A node that was reset soon sends again, but one that is powered off must not.
         let link = (proof == Proof::PowerOff).then(heard).flatten();
         let wrong = |link| {
             format!(
-                "level {level}: the device says that there is no power, and {} is heard over {link}: it is another machine's plug, \
-                 and that one may be off now (hotspare-fence on {})",
+                "level {level}: the device reports power off, but {} is still reachable over {link}. The device \
+                 controls another machine, which may now be off. To restore its power, run: hotspare-fence on {}",
                 node.name, node.name
             )
         };
@@ -138,13 +140,13 @@ fn off(config: &Config, node: &Node) -> Result<Exit, Failure> {
     let seconds = began.elapsed().as_secs_f64();
     match ended {
         Ok((level, proof)) => {
-            let message = format!("{} is off, proven by {} (level {level}, {seconds:.1} s)", node.name, proof.word());
+            let message = format!("fenced {} (proof: {}, level {level}, {seconds:.1} s)", node.name, proof.word());
             let fields = [("PEER", node.name.clone()), ("PROOF", proof.word().to_owned())];
             tell(message_id::FENCED, Priority::Warning, message, &fields);
             Ok(Exit::Done)
         }
         Err(said) => {
-            let message = format!("{} is not proven to be off: {}", node.name, said.join("; "));
+            let message = format!("failed to fence {}: {}", node.name, said.join("; "));
             let fields = [("PEER", node.name.clone()), ("REASON", said.join("; "))];
             tell(message_id::FENCE_FAILED, Priority::Error, message, &fields);
             Ok(Exit::No)
@@ -152,35 +154,35 @@ fn off(config: &Config, node: &Node) -> Result<Exit, Failure> {
     }
 }
 
-/// An operator's word takes the place of a device's.
+/// Accepts an operator's confirmation in place of a device's proof.
 fn confirm(config: &Config, target: &str, reason: &str, me: &str) -> Result<Exit, Failure> {
     let node = node(config, target)?;
     if node.name == me {
-        return Err(Failure::new(Exit::Usage, format!("\"{me}\" is this node, and it is not off")));
+        return Err(Failure::new(Exit::Usage, format!("cannot confirm that \"{me}\" is off: it is the local node")));
     }
     let reason = &typed(reason);
     if reason.trim().is_empty() || reason.contains('\n') || reason.len() > TEXT {
-        let help = "for whoever reads the journal: --reason \"its power supply is on my desk\"";
+        let help = "For example: --reason \"unplugged both power cables\"";
         return Err(Failure::new(
             Exit::Usage,
-            format!("the reason has to be one line, of {TEXT} bytes at most; {help}"),
+            format!("the reason must be one line of at most {TEXT} bytes\n{help}"),
         ));
     }
     if let Some(link) = speaks(&node.name, config) {
-        let help = "whoever confirms a node that runs has two of them lead";
-        return Err(Failure::new(Exit::No, format!("{target} is not off: it is heard over {link}; {help}")));
+        let help = "Power it off first. Confirming a running node would cause a split brain.";
+        return Err(Failure::new(Exit::No, format!("{target} is not off: it is reachable over {link}\n{help}")));
     }
     Shot::begin(&node.name).map_err(|why| Failure::new(Exit::Unavailable, why))?.end(Some(Proof::Human));
     let uid = std::env::var("SUDO_UID").unwrap_or_else(|_| nix::unistd::getuid().to_string());
     let proof = Proof::Human.word().to_owned();
-    let message = format!("{} is off, says uid {uid}: {reason}", node.name);
+    let message = format!("uid {uid} confirmed that {} is off: {reason}", node.name);
     let fields = [("PEER", node.name.clone()), ("PROOF", proof), ("UID", uid), ("REASON", reason.to_owned())];
     tell(message_id::FENCED, Priority::Warning, message, &fields);
     Ok(Exit::Done)
 }
 
-/// Nobody but this node writes to `device` from now on.
-fn claim(config: &Config, (group, device): (Option<&str>, &Path), me: &str) -> Result<Exit, Failure> {
+/// Reserves `device` so that no other node can write to it.
+fn claim(config: &Config, group: Option<&str>, device: &Path, me: &str) -> Result<Exit, Failure> {
     let key = |name: &str| reservation::key(&config.cluster, name);
     let others: Vec<(&str, u64)> = config.nodes.iter().map(|node| (node.name.as_str(), key(&node.name))).collect();
     let failed = |why: String| Failure::new(Exit::No, format!("{}: {why}", device.display()));
@@ -192,19 +194,19 @@ fn claim(config: &Config, (group, device): (Option<&str>, &Path), me: &str) -> R
     for why in disk.0.settle(key(me)) {
         eprintln!("hotspare-fence: {}: {why}", device.display());
     }
-    let from = if lost.is_empty() { "nobody".into() } else { lost.join(", ") };
-    say!("{}: of all nodes only {me} can write to it now (taken from: {from})", device.display());
+    let from = if lost.is_empty() { "none".into() } else { lost.join(", ") };
+    say!("{}: reserved for {me} (preempted: {from})", device.display());
     for key in strangers {
         eprintln!(
-            "hotspare-fence: {}: whoever registered the key {key:#x} can write to it as well, and is no node of this cluster: one \
-             that was taken out of the file? (sg_persist, or nvme resv-report, shows it; preempting it ends that)",
+            "hotspare-fence: {}: the key {key:#x} also has write access but belongs to no configured node\n\
+             If it is left over from a removed node, preempt it with sg_persist or nvme resv-acquire.",
             device.display()
         );
     }
     Ok(Exit::Done)
 }
 
-/// Whether [`claim`] would find the disk as it has to be.
+/// Checks the preconditions of [`claim`] without changing the disk.
 fn free(config: &Config, device: &Path, me: Option<&str>) -> Result<Exit, Failure> {
     let failed = |why: String| Failure::new(Exit::No, format!("{}: {why}", device.display()));
     let mut disk = Disk::look(device).map_err(failed)?;
@@ -212,12 +214,12 @@ fn free(config: &Config, device: &Path, me: Option<&str>) -> Result<Exit, Failur
     let others: Vec<(&str, u64)> =
         others.map(|node| (node.name.as_str(), reservation::key(&config.cluster, &node.name))).collect();
     if disk.may_ask() {
-        disk.is_known_as(reservation::NOBODY).map_err(failed)?; // it can do reservations, if it has an answer
+        disk.is_known_as(reservation::NOBODY).map_err(failed)?; // Any reply shows support for reservations.
         reservation::impostor(&mut disk, &others).map_err(failed)?;
-        say!("{}: it is there, takes reservations, and nothing on this machine has it", device.display());
+        say!("{}: supports reservations and is not in use on this node", device.display());
     } else {
         say!(
-            "{}: it is there, and nothing on this machine has it (whether it takes reservations only root can ask)",
+            "{}: not in use on this node (run as root to check support for reservations)",
             device.display()
         );
     }
@@ -227,11 +229,11 @@ fn free(config: &Config, device: &Path, me: Option<&str>) -> Result<Exit, Failur
 fn on(config: &Config, node: &Node) -> Result<Exit, Failure> {
     match plan::on(&devices(config, node)) {
         Ok(()) => {
-            say!("{} has power", node.name);
+            say!("{} is powered on", node.name);
             Ok(Exit::Done)
         }
         Err(said) => {
-            Err(Failure::new(Exit::No, format!("{} is not proven to have power: {}", node.name, said.join("; "))))
+            Err(Failure::new(Exit::No, format!("failed to power on {}: {}", node.name, said.join("; "))))
         }
     }
 }
@@ -273,7 +275,7 @@ fn test(config: &Config, nodes: &[&Node], me: Option<&str>) -> Result<Exit, Fail
             match look(&device, me, config) {
                 Ok(power) => say!("ok     {what}: {power}"),
                 Err(all) => {
-                    all.iter().for_each(|why| say!("wrong  {what}: {why}"));
+                    all.iter().for_each(|why| say!("failed {what}: {why}"));
                     levels.retain(|level| *level != device.fence.level);
                     wrong.push(format!("level {} {}: {}", device.fence.level, device.name(), all.join(", ")));
                 }
@@ -282,40 +284,40 @@ fn test(config: &Config, nodes: &[&Node], me: Option<&str>) -> Result<Exit, Fail
         all_wrong += wrong.len();
         keep(node, wrong, !levels.is_empty());
     }
-    // What this machine does to itself is no device of the list, and is said all the same.
+    // Also show the hardware watchdog, through which this node fences itself.
     say!("self   {}", watchdog::summary(&Watchdog::all(Path::new(watchdog::FOLDER))).1);
     if all_wrong > 0 {
-        return Err(Failure::new(Exit::No, format!("{all_wrong} devices would not do their work")));
+        return Err(Failure::new(Exit::No, format!("{all_wrong} of the fence devices failed the test")));
     }
     Ok(Exit::Done)
 }
 
-/// For `hotspare status`, and for the journal if something is wrong: an error if nothing is left that would switch the node off.
+/// Saves the result for `hotspare status` and logs failures, as an error if no working level remains.
 fn keep(node: &Node, wrong: Vec<String>, a_level_is_left: bool) {
     if !wrong.is_empty() {
         let (priority, so) = match a_level_is_left {
-            true => (Priority::Warning, "another level is left"),
-            false => (Priority::Error, "it could not be switched off"),
+            true => (Priority::Warning, "another level still works"),
+            false => (Priority::Error, "the node cannot be fenced"),
         };
-        let message = format!("fence devices of {} would not do their work, {so}: {}", node.name, wrong.join("; "));
+        let message = format!("fence devices of {} failed the test, {so}: {}", node.name, wrong.join("; "));
         let fields = [("PEER", node.name.clone()), ("REASON", wrong.join("; "))];
         if let Err(error) = journal::keep(message_id::FENCE_DEVICE, priority, message, &fields) {
-            eprintln!("hotspare-fence: the journal has no record of this: {error}");
+            eprintln!("hotspare-fence: cannot write to the journal: {error}");
         }
     }
     if !nix::unistd::geteuid().is_root() {
-        return; // what anybody finds is what he may see
+        return; // An unprivileged test may fail only for lack of permissions.
     }
     let at_s = Duration::from_nanos(clock::now().boot).as_secs();
     let text = serde_json::to_string(&FenceTest { at_s, wrong }).expect("plain data");
     let path = Path::new(FENCE_TESTS).join(&node.name);
     let written = whole::folder(Path::new(FENCE_TESTS)).and_then(|()| whole::write(&path, text.as_bytes(), 0o644));
     if let Err(error) = written {
-        eprintln!("hotspare-fence: cannot write {}: {error}; `hotspare status` does not show this", path.display());
+        eprintln!("hotspare-fence: cannot save the result for `hotspare status` in {}: {error}", path.display());
     }
 }
 
-/// What can be known of a device without pulling the trigger.
+/// Tests a device without changing the power state.
 fn look(device: &Device<'_>, me: Option<&str>, config: &Config) -> Result<&'static str, Vec<String>> {
     let program = match &device.fence.kind {
         FenceKind::Agent(program) => Some(program),
@@ -327,7 +329,7 @@ fn look(device: &Device<'_>, me: Option<&str>, config: &Config) -> Result<&'stat
     }
     if let Some(program) = program.filter(|program| device::find(program).is_none()) {
         return Err(vec![format!(
-            "there is no program {program} (PATH: {})",
+            "program {program} not found (PATH: {})",
             std::env::var("PATH").unwrap_or_default()
         )]);
     }
@@ -339,16 +341,16 @@ fn look(device: &Device<'_>, me: Option<&str>, config: &Config) -> Result<&'stat
         }
     }
     if !wrong.is_empty() {
-        return Err(wrong); // it would only say the same in other words
+        return Err(wrong); // A status query would fail for the same reasons.
     }
     match device.power() {
         Ok(Power::Off) if me == Some(device.node) => {
-            Err(vec!["it says that this very machine has no power: it is another one's plug".into()])
+            Err(vec!["the device reports that the local node is off, so it controls another machine".into()])
         }
         Ok(Power::On) => Ok("on"),
         Ok(Power::Off) => match speaks(device.node, config) {
             Some(link) => Err(vec![format!(
-                "it says that {} has no power, which is heard over {link}: it is another one's plug",
+                "the device reports that {} is off, but the node is reachable over {link}, so it controls another machine",
                 device.node
             )]),
             None => Ok("off"),

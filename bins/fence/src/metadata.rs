@@ -1,24 +1,24 @@
-//! What a fence agent says of itself: its options, by which those of the configuration are looked through before anybody needs them.
+//! Validates configured options against a fence agent's XML metadata.
 
 use hotspare_config::Fence;
 use roxmltree::Document;
 
-/// An option of an agent.
+/// A parameter of a fence agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Parameter {
     name: String,
-    /// Other names of it, mostly older.
+    /// The obsolete name that this parameter replaces.
     also: Option<String>,
-    /// And not merely an older name, which agents list as required beside the one that took its place.
+    /// False for deprecated parameters, which agents mark as required alongside their replacements.
     required: bool,
     default: bool,
 }
 
-/// Said of an agent that does not switch machines off.
-pub const CUTS_ONLY: &str = "it cuts a machine off from disks or a network, and does not switch it off: the machine runs on, with its addresses. \
-                             What keeps others from writing to a shared disk is the line `shared` of a group";
+/// The error for an agent that does not control power.
+pub const CUTS_ONLY: &str = "fabric fencing agents are not supported, because the node keeps running with its \
+                             addresses. To protect a shared disk, use `shared` in the group";
 
-/// Whether an agent only cuts a port or a path to a disk: those have themselves undone when the node is back, and their metadata says so.
+/// Whether the agent only disables a port or storage path. Such agents declare automatic unfencing in their metadata.
 pub fn cuts_only(xml: &str) -> bool {
     Document::parse(xml).is_ok_and(|document| {
         let mut actions = document.descendants().filter(|node| node.has_tag_name("action"));
@@ -26,11 +26,11 @@ pub fn cuts_only(xml: &str) -> bool {
     })
 }
 
-/// What is wrong with the options of a method, by the agent's own metadata; nothing, if nothing is.
+/// Returns the errors in the options of `fence`, according to the agent's metadata.
 pub fn wrong(xml: &str, fence: &Fence) -> Vec<String> {
     let parameters = match parameters(xml) {
         Ok(parameters) => parameters,
-        Err(why) => return vec![format!("its metadata is not understood: {why}")],
+        Err(why) => return vec![format!("cannot parse the agent's metadata: {why}")],
     };
     if cuts_only(xml) {
         return vec![CUTS_ONLY.to_owned()];
@@ -44,24 +44,24 @@ pub fn wrong(xml: &str, fence: &Fence) -> Vec<String> {
             near(a).total_cmp(&near(b))
         });
         let near = near.map(|near| format!("; did you mean `{near}`?")).unwrap_or_default();
-        format!("it has no option `{name}`{near}")
+        format!("unknown option `{name}`{near}")
     });
     let missing = parameters
         .iter()
         .filter(|parameter| parameter.required && !parameter.default && !OURS.contains(&parameter.name.as_str()))
         .filter(|parameter| !given.iter().any(|name| is(parameter, name)))
-        .map(|parameter| format!("it needs the option `{}`", parameter.name));
+        .map(|parameter| format!("missing required option `{}`", parameter.name));
     unknown.chain(missing).collect()
 }
 
-/// What is said to it by this program.
+/// Parameters that hotspare-fence supplies itself.
 const OURS: [&str; 3] = ["action", "nodename", "port"];
 
 fn parameters(xml: &str) -> Result<Vec<Parameter>, String> {
     let document = Document::parse(xml).map_err(|error| error.to_string())?;
     let root = document.root_element();
     if !root.has_tag_name("resource-agent") {
-        return Err(format!("it begins with <{}> and not with <resource-agent>", root.tag_name().name()));
+        return Err(format!("expected <resource-agent> but found <{}>", root.tag_name().name()));
     }
     let all = root.descendants().filter(|node| node.has_tag_name("parameter"));
     let parameters: Vec<Parameter> = all
@@ -75,7 +75,7 @@ fn parameters(xml: &str) -> Result<Vec<Parameter>, String> {
             })
         })
         .collect();
-    if parameters.is_empty() { Err("it has no parameters".into()) } else { Ok(parameters) }
+    if parameters.is_empty() { Err("no parameters are declared".into()) } else { Ok(parameters) }
 }
 
 #[cfg(test)]
@@ -101,28 +101,28 @@ mod tests {
     }
 
     #[test]
-    fn options_are_looked_through_by_the_names_that_the_agent_gives_them() {
+    fn options_are_checked_against_the_metadata() {
         assert_eq!(look(XML, &["ip", "plug"], &["password"]), Vec::<String>::new());
         assert_eq!(look(XML, &["ipaddr", "port"], &["passwd"]), Vec::<String>::new(), "older names");
-        assert_eq!(look(XML, &["ip"], &[]), ["it needs the option `plug`"]);
+        assert_eq!(look(XML, &["ip"], &[]), ["missing required option `plug`"]);
         assert_eq!(
             look(XML, &["ip", "plug", "pasword"], &[]),
-            ["it has no option `pasword`; did you mean `password`?"]
+            ["unknown option `pasword`; did you mean `password`?"]
         );
     }
 
     #[test]
-    fn an_agent_that_only_cuts_a_port_is_refused() {
+    fn fabric_fencing_agents_are_rejected() {
         let with = |action: &str| XML.replace("</parameters>", &format!("</parameters><actions>{action}</actions>"));
         assert_eq!(look(&with(r#"<action name="on" automatic="1"/>"#), &["ip", "plug"], &[]), [CUTS_ONLY]);
         assert!(look(&with(r#"<action name="on" automatic="0"/>"#), &["ip", "plug"], &[]).is_empty());
     }
 
     #[test]
-    fn what_is_no_metadata_is_said_to_be_none() {
+    fn invalid_metadata_is_reported() {
         for xml in ["", "no XML", "<html/>", "<resource-agent/>", "<resource-agent><parameters>"] {
             let said = look(xml, &[], &[]);
-            assert!(said.len() == 1 && said[0].contains("not understood"), "{said:?}");
+            assert!(said.len() == 1 && said[0].contains("cannot parse"), "{said:?}");
         }
     }
 }

@@ -1,6 +1,6 @@
-//! A pill: an order on the disk of the heartbeats, which the node that it is for obeys by resetting itself. The proof is that node's own next
-//! boot, on the same disk: the life that was to end has ended. One without power never says so, and one whose kernel hangs does not obey: a
-//! level after this one is for them.
+//! Poison pill fencing: a message on the heartbeat disk makes the target reset itself. The proof is a disk heartbeat
+//! with a new boot ID. A node without power or with a hung kernel never provides it, so these cases need a further
+//! level.
 
 use crate::device::Power;
 use hotspare_config::{Config, Node};
@@ -11,50 +11,50 @@ use std::cell::Cell;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// One that lives has written again after so many intervals, also where a disk takes its time.
+/// A running node writes a heartbeat within this many intervals, even on a slow disk.
 const BEATS: u32 = 3;
 
-/// The disk, and whom it is about.
+/// The heartbeat disk, used as a fence device for one node.
 pub struct Desk {
     path: PathBuf,
     cluster: u64,
     me: NodeId,
     node: NodeId,
-    /// How often that one says on the disk that it lives.
+    /// The target's heartbeat interval.
     interval: Duration,
-    /// The boot that was to end.
+    /// The boot ID that the pill was addressed to.
     meant: Cell<Option<u64>>,
 }
 
 impl Desk {
-    /// `None`: there is no such disk.
+    /// Returns `None` if the cluster has no heartbeat disk.
     pub fn new(config: &Config, node: &Node, me: NodeId) -> Option<Desk> {
         let (path, interval) = (config.disk.clone()?, config.heartbeat.interval);
         Some(Desk { path, cluster: config.disk_id(), me, node: node.id, interval, meant: Cell::new(None) })
     }
 
-    /// The disk, and the place of the node on it.
+    /// Opens the disk and returns it with the target's heartbeat block.
     fn open(&self) -> Result<(SharedDisk, u64), String> {
         let failed = |why: String| format!("{}: {why}", self.path.display());
         let disk = SharedDisk::open(&self.path).map_err(|error| failed(error.to_string()))?;
         let first = disk.read(0).map_err(|error| failed(error.to_string()))?;
         let help = "hotspare-heartbeat format";
-        let places = decode_places(self.cluster, &first).map_err(|why| failed(format!("{why} ({help})")))?;
+        let places = decode_places(self.cluster, &first).map_err(|why| failed(format!("{why} (run: {help})")))?;
         let place = places.iter().position(|node| *node == self.node);
-        Ok((disk, beat_block(place.ok_or_else(|| failed(format!("no place for the node ({help} --again)")))?)))
+        Ok((disk, beat_block(place.ok_or_else(|| failed(format!("the node has no slot (run: {help} --again)")))?)))
     }
 
     fn beat(&self) -> Result<DiskBeat, String> {
         let (disk, block) = self.open()?;
         let bytes = disk.read(block).map_err(|error| format!("{}: {error}", self.path.display()))?;
-        decode_disk_beat(self.cluster, &bytes).map_err(|why| format!("no beat of it on {}: {why}", self.path.display()))
+        decode_disk_beat(self.cluster, &bytes).map_err(|why| format!("no heartbeat of the node on {}: {why}", self.path.display()))
     }
 
-    /// Tells the node to reset itself. What it runs in must be known, and known now: from an old beat of a boot before, another boot would
-    /// prove nothing (F1).
+    /// Writes the pill, addressed to the target's current boot. With a stale boot ID, a different ID later would prove
+    /// nothing (F1).
     ///
     /// # Errors
-    /// If it writes nothing to the disk, or the disk fails.
+    /// Fails if the target is not writing heartbeats, or on an I/O error.
     pub fn put(&self) -> Result<(), String> {
         let boot = self.lives()?;
         let (disk, block) = self.open()?;
@@ -64,20 +64,20 @@ impl Desk {
         Ok(())
     }
 
-    /// The boot in which the node says now that it lives.
+    /// Returns the target's boot ID after verifying that its heartbeat advances.
     fn lives(&self) -> Result<u64, String> {
         let first = self.beat()?;
-        std::thread::sleep(self.interval * BEATS); // nobody tells when it beats
+        std::thread::sleep(self.interval * BEATS); // A shared disk has no change notification.
         let next = self.beat()?;
         let moves = next.boot == first.boot && next.sequence != first.sequence;
-        moves.then_some(next.boot).ok_or_else(|| "it writes nothing to the disk".into())
+        moves.then_some(next.boot).ok_or_else(|| "the node is not writing heartbeats to the disk".into())
     }
 
-    /// Off: it says that it is in another boot than the one that was to end. On: it is in that one, or nobody has told it anything and it
-    /// is heard.
+    /// Returns `Off` once the target has rebooted after the pill. Before a pill is written, returns `On` if its
+    /// heartbeat advances.
     ///
     /// # Errors
-    /// If nothing is heard of it, in words.
+    /// Fails if the target has no current heartbeat.
     pub fn power(&self) -> Result<Power, String> {
         match self.meant.get() {
             Some(boot) if boot != self.beat()?.boot => Ok(Power::Off),
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn another_boot_is_the_proof_and_nothing_else_is() {
+    fn only_a_new_boot_id_proves_the_reset() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(BLOCKS * 4096).unwrap();
         let desk = Desk {
@@ -111,13 +111,13 @@ mod tests {
             interval: Duration::from_millis(20),
             meant: Cell::new(None),
         };
-        assert!(desk.put().unwrap_err().contains("format"), "there are no places");
+        assert!(desk.put().unwrap_err().contains("format"), "the disk is not formatted");
         let disk = SharedDisk::open(file.path()).unwrap();
         disk.write(0, &encode_places(CLUSTER, &[NodeId(1), NodeId(2)])).unwrap();
-        assert!(desk.put().unwrap_err().contains("no beat"), "it was never heard: which boot would be meant?");
+        assert!(desk.put().unwrap_err().contains("no heartbeat"), "the boot ID is unknown");
         let says = |beat: &DiskBeat| disk.write(beat_block(1), &encode_disk_beat(CLUSTER, beat)).unwrap();
-        // A beat that does not move is no sign of life: it may be of a boot long before the one whose lease is to end, and then any beat of
-        // that very boot would look like the proof.
+        // A heartbeat that does not advance may be from an earlier boot. Any heartbeat of the current boot would then
+        // look like proof of a reset.
         says(&beat(1, 49));
         assert!(desk.power().is_err() && desk.put().is_err());
         assert!(decode_pill(CLUSTER, &disk.read(beat_block(1) + 1).unwrap()).is_err());
@@ -139,7 +139,7 @@ mod tests {
         });
         let pill = decode_pill(CLUSTER, &disk.read(beat_block(1) + 1).unwrap());
         assert_eq!(pill, Ok(Pill { node: NodeId(2), boot: 50, by: NodeId(1) }));
-        assert_eq!(desk.power(), Ok(Power::On), "it has not obeyed yet");
+        assert_eq!(desk.power(), Ok(Power::On), "the node has not reset yet");
         says(&beat(1, 51));
         assert_eq!(desk.power(), Ok(Power::Off));
     }

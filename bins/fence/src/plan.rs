@@ -1,21 +1,22 @@
-//! In which order methods are tried, and what is a proof.
+//! Runs fence methods level by level and decides what counts as proof.
 //!
-//! All methods of a level must succeed (a machine with two power supplies has two plugs); if they do not, the next level is tried. That a
-//! device took the command is no proof: a node is off when every device of the level, asked afterwards, says that there is no power (F1).
+//! All methods of a level must succeed, for example both outlets of redundant power supplies. Otherwise, the next level
+//! is tried. An accepted command is not proof: every device of the level must report afterwards that the power is off
+//! (F1).
 
 use crate::device::{Action, Device, Power};
 use hotspare_config::Proof;
 use std::time::{Duration, Instant};
 
-/// Between two readings: some management controllers say "on" for a second or two after they have switched.
+/// The interval between status queries. Some BMCs report "on" for a second or two after powering off.
 const AGAIN: Duration = Duration::from_millis(500);
 
-/// A device did not say that it has done what it was told.
+/// A power command that did not report success.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// It may have been so already: what it reads afterwards counts.
+    /// The node may already be in the requested state, so a status query decides.
     Failed(String),
-    /// What it reads afterwards says nothing of the node's power.
+    /// The device's status cannot be trusted either.
     NoProof(String),
 }
 
@@ -26,18 +27,18 @@ impl Refusal {
     }
 }
 
-/// What can be switched: a device, or a test's idea of one.
+/// A device that controls a node's power.
 pub trait Switch {
     fn level(&self) -> u8;
     fn timeout(&self) -> Duration;
     fn name(&self) -> String;
     /// # Errors
-    /// If it does not say that it has.
+    /// Fails unless the device reports success.
     fn switch(&self, on: bool) -> Result<(), Refusal>;
     /// # Errors
-    /// If it does not say.
+    /// Fails if the device gives no clear answer.
     fn power(&self) -> Result<Power, String>;
-    /// What its word proves.
+    /// Returns the kind of proof that the device provides.
     fn proof(&self) -> Proof;
 }
 
@@ -67,7 +68,7 @@ impl Switch for Device<'_> {
     }
 }
 
-/// The levels there are, in the order in which they are tried.
+/// Returns the configured levels in ascending order.
 pub fn levels<S: Switch>(devices: &[S]) -> Vec<u8> {
     let mut levels: Vec<u8> = devices.iter().map(Switch::level).collect();
     levels.sort_unstable();
@@ -75,15 +76,15 @@ pub fn levels<S: Switch>(devices: &[S]) -> Vec<u8> {
     levels
 }
 
-/// Switches a node off, by the first level that can: which one, and the proof.
+/// Powers a node off, and returns the first level that succeeded with its proof.
 ///
 /// # Errors
-/// If none can: what each of them said.
+/// Returns the errors of all levels if none succeeds.
 pub fn off<S: Switch>(devices: &[S]) -> Result<(u8, Proof), Vec<String>> {
     let mut said = Vec::new();
     for level in levels(devices) {
         let of_level: Vec<&S> = devices.iter().filter(|device| device.level() == level).collect();
-        // First all of them, then all of them again: with two plugs there is a moment in which neither has power.
+        // Switch all devices before querying any, so that redundant supplies are verified to be off at the same time.
         let refused: Vec<Option<Refusal>> = of_level.iter().map(|device| device.switch(false).err()).collect();
         let read = of_level.iter().zip(&refused).map(|(device, refused)| match refused {
             Some(Refusal::NoProof(_)) => Err(None),
@@ -91,7 +92,7 @@ pub fn off<S: Switch>(devices: &[S]) -> Result<(u8, Proof), Vec<String>> {
         });
         let read: Vec<Result<(), Option<String>>> = read.collect();
         if read.iter().all(Result::is_ok) {
-            // Of several the weakest.
+            // The weakest proof of the level applies.
             return Ok((level, of_level.iter().map(|device| device.proof()).max().expect("a level has devices")));
         }
         said.extend(
@@ -106,10 +107,10 @@ pub fn off<S: Switch>(devices: &[S]) -> Result<(u8, Proof), Vec<String>> {
     Err(said)
 }
 
-/// Switches a node on, by all of its devices: any of them may have switched it off.
+/// Powers a node on through all devices, because any of them may have powered it off.
 ///
 /// # Errors
-/// What those said that did not.
+/// Returns the errors of the devices that failed.
 pub fn on<S: Switch>(devices: &[S]) -> Result<(), Vec<String>> {
     let refused: Vec<Option<String>> =
         devices.iter().map(|device| device.switch(true).err().map(Refusal::why)).collect();
@@ -120,14 +121,14 @@ pub fn on<S: Switch>(devices: &[S]) -> Result<(), Vec<String>> {
     if wrong.is_empty() { Ok(()) } else { Err(wrong) }
 }
 
-/// Asks until it says so, or its time is up.
+/// Polls the device until it reports `wanted` or times out.
 fn reads<S: Switch>(device: &S, wanted: Power) -> Result<(), String> {
     let began = Instant::now();
     loop {
         let why = match device.power() {
             Ok(power) if power == wanted => return Ok(()),
-            Ok(Power::On) => format!("{} says that there is power still", device.name()),
-            Ok(Power::Off) => format!("{} says that there is no power yet", device.name()),
+            Ok(Power::On) => format!("{} still reports power on", device.name()),
+            Ok(Power::Off) => format!("{} still reports power off", device.name()),
             Err(why) => why,
         };
         if began.elapsed() + AGAIN > device.timeout() {
@@ -142,12 +143,12 @@ mod tests {
     use super::*;
     use std::cell::{Cell, RefCell};
 
-    /// A plug that does as it is told, or not.
+    /// A fake power outlet.
     struct Plug<'a> {
         name: &'static str,
         level: u8,
         obeys: bool,
-        /// It was called wrongly, or is no power switch.
+        /// It fails with a usage error, or does not control power.
         void: bool,
         reads: Option<Power>,
         power: Cell<Power>,
@@ -193,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_level_that_can_does_it_and_the_others_are_left_alone() {
+    fn later_levels_are_skipped_after_a_success() {
         let log = RefCell::default();
         let plugs = [plug("second", 2, &log), plug("first", 1, &log)];
         assert_eq!(off(&plugs), Ok((1, Proof::PowerOff)));
@@ -201,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_level_counts_only_as_a_whole_and_what_each_one_said_is_told() {
+    fn a_level_fails_unless_all_of_its_devices_succeed() {
         let log = RefCell::default();
         let mut plugs = [plug("left", 1, &log), plug("right", 1, &log), plug("board", 2, &log)];
         plugs[1].obeys = false;
@@ -210,18 +211,18 @@ mod tests {
         (plugs[2].obeys, plugs[2].power) = (false, Cell::new(Power::On));
         let said = off(&plugs).unwrap_err();
         assert!(said.contains(&"level 1: right does not answer".into()), "{said:?}");
-        assert!(said.contains(&"level 2: board says that there is power still".into()), "{said:?}");
+        assert!(said.contains(&"level 2: board still reports power on".into()), "{said:?}");
     }
 
     #[test]
-    fn of_a_level_the_weakest_proof_counts() {
+    fn the_weakest_proof_of_a_level_applies() {
         let log = RefCell::default();
         assert_eq!(off(&[plug("pill", 1, &log)]), Ok((1, Proof::Reset)));
         assert_eq!(off(&[plug("pill", 1, &log), plug("plug", 1, &log)]), Ok((1, Proof::Reset)));
     }
 
     #[test]
-    fn that_it_was_told_is_no_proof_and_that_it_refused_is_none_to_the_contrary() {
+    fn the_status_query_decides_rather_than_the_command_result() {
         let log = RefCell::default();
         let mut plugs = [plug("liar", 1, &log)];
         plugs[0].reads = Some(Power::On);
@@ -229,11 +230,11 @@ mod tests {
         let mut plugs = [plug("off already", 1, &log)];
         (plugs[0].obeys, plugs[0].power) = (false, Cell::new(Power::Off));
         assert_eq!(off(&plugs), Ok((1, Proof::PowerOff)));
-        assert!(off::<Plug<'_>>(&[]).is_err(), "nothing is no proof");
+        assert!(off::<Plug<'_>>(&[]).is_err(), "an empty plan proves nothing");
     }
 
     #[test]
-    fn what_reads_off_and_is_not_about_power_proves_nothing() {
+    fn an_untrusted_status_is_not_proof() {
         let log = RefCell::default();
         let mut plugs = [plug("port", 1, &log), plug("board", 2, &log)];
         (plugs[0].void, plugs[0].power) = (true, Cell::new(Power::Off));
@@ -242,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_may_have_switched_it_off_switch_it_on() {
+    fn power_on_uses_every_device() {
         let log = RefCell::default();
         let mut plugs = [plug("plug", 1, &log), plug("board", 2, &log)];
         off(&plugs).unwrap();

@@ -1,9 +1,9 @@
-//! Persistent reservations: who may write to a disk that several machines see (SPC-4, 5.12; NVM Express base specification, 8.19), by the
-//! kernel's one interface for both (`include/uapi/linux/pr.h`).
+//! Persistent reservations on shared disks (SPC-4, 5.12; NVM Express Base Specification, 8.19), through the kernel's
+//! common interface (`include/uapi/linux/pr.h`).
 //!
-//! Every node has a key. Whoever takes the role registers its own and preempts the keys of all other nodes: what they write from then on
-//! is refused by the disk, and what was under way is aborted. Nothing is given back: the next one takes it. The reservation is of the kind
-//! that lets registrants write, since a machine with two paths to the disk is two registrants with one key.
+//! Each node has a key. A new primary registers its key and preempts those of all other nodes, so the disk aborts their
+//! pending writes and rejects later ones. Reservations are never released, only preempted. The type is "write
+//! exclusive, registrants only", because a node with two paths is two registrants with one key.
 
 pub mod disk;
 pub mod paths;
@@ -11,86 +11,87 @@ pub mod paths;
 use hotspare_core::id::fnv1a;
 use std::collections::BTreeSet;
 
-/// A key that nobody registers.
+/// A key that is never registered.
 pub const NOBODY: u64 = u64::MAX;
 
-/// The key of a node: the same on every node, and of no other cluster.
+/// Derives a node's reservation key from the cluster and node names.
 pub fn key(cluster: &str, node: &str) -> u64 {
     fnv1a(format!("{cluster}/{node}").as_bytes()).max(1)
 }
 
-/// How an order ended that was understood.
+/// The result of a reservation command that the disk supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
     Done,
-    /// Somebody else's reservation, or a key that nobody has registered.
+    /// Another initiator holds the reservation, or the key is not registered.
     Conflict,
 }
 
-/// What can be asked of a disk. Each fails, in words, if the disk does not do it at all.
+/// The reservation commands of a disk. Each returns an error message if the disk cannot execute it.
 pub trait Reserve {
     fn register(&mut self, key: u64) -> Result<Answer, String>;
     fn reserve(&mut self, key: u64) -> Result<Answer, String>;
-    /// Takes `other` out, with the reservation if it has it, and aborts what it has under way.
+    /// Removes the key `other` and any reservation that it holds, and aborts its pending commands.
     fn preempt(&mut self, key: u64, other: u64) -> Result<Answer, String>;
-    /// Whether what is registered from here is `key`. Changes nothing.
+    /// Whether this initiator is registered with `key`. Changes nothing.
     fn is_known_as(&mut self, key: u64) -> Result<bool, String>;
-    /// The keys that are registered; none where the kernel does not tell (it does since Linux 7.0).
+    /// Returns the registered keys, or nothing before Linux 7.0.
     fn keys(&mut self) -> Vec<u64>;
 }
 
-/// What a claim has found.
+/// The result of reserving a disk.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Claimed<'a> {
-    /// Whose keys were there.
+    /// The nodes whose keys were preempted.
     pub lost: Vec<&'a str>,
-    /// Keys of no node of the cluster, which may write as before: nobody but an operator knows whose they are.
+    /// Keys that belong to no configured node. They keep write access, because only an operator knows their owner.
     pub strangers: BTreeSet<u64>,
 }
 
-/// Makes sure that the disk does not take this machine for another node. It knows machines by the name of their iSCSI initiator or by their NVMe
-/// host identifier, and copies of one machine have the same: taking the key of one away would leave the other one all its rights.
+/// Verifies that the disk can tell this node from the others. Cloned machines share an iSCSI initiator name or NVMe
+/// host ID, and preempting one would then leave the other with write access.
 ///
 /// # Errors
-/// If it does, or cannot be asked.
+/// Fails if this initiator is registered with another node's key, or if the query fails.
 pub fn impostor(disk: &mut impl Reserve, others: &[(&str, u64)]) -> Result<(), String> {
     for (name, key) in others {
         if disk.is_known_as(*key)? {
             return Err(format!(
-                "the disk takes this machine for {name}: do both have the same initiator name (/etc/iscsi/initiatorname.iscsi) or NVMe host \
-                 identifier (/etc/nvme/hostid, hostnqn)? Give each its own. If this machine was called {name} before, take its old key off: \
-                 sg_persist --out --register-ignore --param-sark=0 (NVMe: nvme resv-register --iekey --rrega=1)"
+                "this initiator is registered with the key of {name}\n\
+                 Give each node its own initiator name (/etc/iscsi/initiatorname.iscsi) or NVMe host ID (/etc/nvme/hostid, \
+                 hostnqn). If this node was renamed from {name}, unregister the old key with \
+                 sg_persist --out --register-ignore --param-sark=0 (NVMe: nvme resv-register --iekey --rrega=1)."
             ));
         }
     }
     Ok(())
 }
 
-/// Leaves no key of `nodes` on the disk but `own`, and reserves it.
+/// Preempts the keys of all other `nodes` and reserves the disk with `own`.
 ///
 /// # Errors
-/// If that cannot be had, in words.
+/// Returns the reason if exclusive access could not be established.
 pub fn claim<'a>(disk: &mut impl Reserve, own: u64, nodes: &[(&'a str, u64)]) -> Result<Claimed<'a>, String> {
     let others: Vec<(&str, u64)> = nodes.iter().copied().filter(|(_, other)| *other != own).collect();
     impostor(disk, &others)?;
-    // Without a key of one's own, that a preempt is refused would not mean that there is nothing to preempt.
+    // Register first. Otherwise, a conflict on preempt would not prove that the other key is absent.
     if disk.register(own)? != Answer::Done {
-        return Err("it does not take the key of this node".into());
+        return Err("the disk refused to register this node's key".into());
     }
     let mut lost = Vec::new();
     for (name, other) in others {
         if disk.preempt(own, other)? == Answer::Done {
             lost.push(name);
         }
-        // The proof: what is still there would be taken out once more.
+        // Verify the result: a second preempt only succeeds if the key is still registered.
         if disk.preempt(own, other)? == Answer::Done {
-            return Err(format!("the key of {name} is there again: does somebody else claim it at the same time?"));
+            return Err(format!("the key of {name} reappeared; another node may be reserving the disk at the same time"));
         }
     }
     let mut reserved = disk.reserve(own)?;
     if reserved == Answer::Conflict {
-        // It may be this node's own reservation, from a path or an adapter that is gone: only the way that it came from has it. This takes
-        // the key off all other ways of this node, too.
+        // This node may hold the reservation through a path or adapter that no longer exists. Preempting its own key
+        // takes it over, but also unregisters the node's other paths.
         disk.preempt(own, own)?;
         disk.register(own)?;
         reserved = disk.reserve(own)?;
@@ -101,21 +102,21 @@ pub fn claim<'a>(disk: &mut impl Reserve, own: u64, nodes: &[(&'a str, u64)]) ->
             Ok(Claimed { lost, strangers })
         }
         Answer::Conflict => {
-            Err("somebody who is no node of this cluster has it reserved: `sg_persist -r` (sg3-utils; \
-                                 NVMe: `nvme resv-report`) shows the key, `sg_persist --out --clear` (`nvme \
-                                 resv-release --rrela=1`) with that key ends it"
+            Err("the disk is reserved by an initiator outside this cluster\n\
+                 Show its key with `sg_persist -r` (NVMe: `nvme resv-report`), and clear the reservation with \
+                 `sg_persist --out --clear` (NVMe: `nvme resv-release --rrela=1`)."
                 .into())
         }
     }
 }
 
-/// A disk that is asked for nothing once the lease is not safely held any more: this program may have stood still for longer
-/// than that, and what it had been about to take is another node's now.
+/// Checks the lease before each modifying command. If this process stalls past the lease, it must not preempt the new
+/// primary.
 pub struct WhileHeld<D, H>(pub D, pub H);
 
 impl<D: Reserve, H: FnMut() -> bool> WhileHeld<D, H> {
     fn disk(&mut self) -> Result<&mut D, String> {
-        if (self.1)() { Ok(&mut self.0) } else { Err("the lease was lost meanwhile: nothing more is taken".into()) }
+        if (self.1)() { Ok(&mut self.0) } else { Err("the lease was lost; reservation aborted".into()) }
     }
 }
 
@@ -133,11 +134,11 @@ impl<D: Reserve, H: FnMut() -> bool> Reserve for WhileHeld<D, H> {
     }
 
     fn is_known_as(&mut self, key: u64) -> Result<bool, String> {
-        self.0.is_known_as(key) // takes nothing
+        self.0.is_known_as(key) // Read-only.
     }
 
     fn keys(&mut self) -> Vec<u64> {
-        self.0.keys() // the same
+        self.0.keys() // Read-only.
     }
 }
 

@@ -1,4 +1,4 @@
-//! Exit codes and messages are an API.
+//! Tests of the hotspare-arbiter command line.
 
 use assert_cmd::Command;
 
@@ -10,7 +10,7 @@ fn said(output: &[u8]) -> String {
     String::from_utf8_lossy(output).into_owned()
 }
 
-/// One process votes in many clusters, with registers apart.
+/// One process votes in several clusters, with separate registers.
 #[test]
 fn two_clusters_in_one_process() {
     use std::path::Path;
@@ -35,15 +35,15 @@ fn two_clusters_in_one_process() {
     for name in ["one", "two"] {
         assert!(Path::new(&state).join(name).join("default.register").exists());
     }
-    // A register that was copied from the other cluster is not believed.
+    // A register that was copied from the other cluster is rejected.
     std::fs::copy(state.join("one/default.register"), state.join("two/default.register")).unwrap();
     let refused = command.assert().code(65);
     assert!(said(&refused.get_output().stderr).contains("belongs to another node, cluster or group"));
 }
 
-/// Units give `none` in place of a key that is not there: without it process 1 would not start the program, and nobody would be told why.
+/// The units pass `none` for a missing key. Otherwise, systemd would fail to start the program without a helpful error.
 #[test]
-fn a_machine_without_a_key_is_told_how_to_make_one() {
+fn a_missing_key_suggests_keygen() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("node.key"), "none").unwrap();
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../kdl-examples/vip-only.kdl");
@@ -55,7 +55,7 @@ fn a_machine_without_a_key_is_told_how_to_make_one() {
 }
 
 #[test]
-fn a_voter_of_many_groups_needs_no_more_descriptors() {
+fn descriptor_use_does_not_grow_with_groups() {
     let folder = tempfile::tempdir().unwrap();
     let (private, public) = hotspare_daemon::identity::format_key(&hotspare_wire::Key([7; 32]));
     std::fs::write(folder.path().join("node.key"), private).unwrap();

@@ -1,4 +1,4 @@
-//! The program from outside, with devices that are programs: they do as they are told, lie, hang, or are somebody else's.
+//! Tests of hotspare-fence with scripted devices that work, misreport, hang or control the wrong machine.
 
 use assert_cmd::Command;
 use std::fs;
@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-/// A fence agent: its machine has power as long as there is a file `on`.
+/// A fence agent whose node has power while the file `on` exists.
 const AGENT: &str = r#"#!/bin/sh
 while read -r line; do echo "$line" >> "$PLACE/said"; case "$line" in action=*) action=${line#action=};; esac; done
 case "$action" in
@@ -74,11 +74,11 @@ const GOOD: &str =
     "fence \"agent\" \"fence_x\" timeout=\"2s\" { option \"ip\" \"203.0.113.5\"; secret \"password\" \"ipmi\"; }";
 
 #[test]
-fn a_node_is_switched_off_and_on_by_an_agent_that_gets_its_options_and_its_secret() {
+fn an_agent_receives_its_options_and_secret_and_switches_power() {
     let bench = Bench::new(GOOD);
     let (status, text) = bench.fence(&["off", "alpha"]);
     assert_eq!(status, 0, "{text}");
-    assert!(text.contains("alpha is off, proven by power-off (level 1"), "{text}");
+    assert!(text.contains("fenced alpha (proof: power-off, level 1"), "{text}");
     assert!(!bench.has("on"));
     let said = fs::read_to_string(bench.path("said")).unwrap();
     for line in ["action=off", "action=status", "nodename=alpha", "ip=203.0.113.5", "password=open sesame"] {
@@ -92,18 +92,18 @@ fn a_node_is_switched_off_and_on_by_an_agent_that_gets_its_options_and_its_secre
 }
 
 #[test]
-fn a_device_that_takes_the_command_and_leaves_the_power_on_proves_nothing() {
+fn fencing_fails_if_the_power_stays_on() {
     let bench = Bench::new(GOOD);
     bench.write("lies", "");
     let (status, text) = bench.fence(&["off", "alpha"]);
     assert_eq!(status, 1, "{text}");
-    assert!(text.contains("not proven to be off: level 1: fence_x says that there is power still"), "{text}");
+    assert!(text.contains("failed to fence alpha: level 1: fence_x still reports power on"), "{text}");
     let (status, text) = bench.fence(&["reboot", "alpha"]);
-    assert!(status == 1 && !text.contains("has power"), "{text}");
+    assert!(status == 1 && !text.contains("is powered on"), "{text}");
 }
 
 #[test]
-fn a_device_that_hangs_is_killed_with_its_children_and_the_next_level_does_it() {
+fn a_hanging_agent_is_killed_and_the_next_level_is_tried() {
     let place = "fence \"run\" \"PLACE/hang\" timeout=\"1s\"; fence \"run\" \"PLACE/plug\" \"7\" level=2";
     let bench = Bench::new("");
     let config = fs::read_to_string(bench.path("cluster.kdl")).unwrap();
@@ -117,75 +117,75 @@ fn a_device_that_hangs_is_killed_with_its_children_and_the_next_level_does_it() 
     let began = Instant::now();
     let (status, text) = bench.fence(&["off", "alpha"]);
     assert_eq!(status, 0, "{text}");
-    assert!(text.contains("(level 2") && began.elapsed() < Duration::from_secs(30), "{text}");
+    assert!(text.contains("level 2,") && began.elapsed() < Duration::from_secs(30), "{text}");
     assert_eq!(fs::read_to_string(bench.path("said")).unwrap(), "alpha 7 off\nalpha 7 status\n");
     let child = fs::read_to_string(bench.path("child")).unwrap();
     let gone = |pid: &str| fs::read_to_string(format!("/proc/{pid}/stat")).map_or(true, |stat| stat.contains(") Z "));
-    assert!(gone(child.trim()), "the child of a program that was killed");
+    assert!(gone(child.trim()), "the agent's child must be killed too");
 }
 
 #[test]
-fn everything_but_the_trigger_is_tried() {
+fn the_test_command_finds_errors_without_switching_power() {
     let (status, said) = Bench::new(GOOD).fence(&["test"]);
     assert!(status == 0 && said.starts_with("ok     alpha  level 1  fence_x: on\nself   "), "{said}");
     for (wrong, said) in [
-        (GOOD.replace("\"ip\"", "\"ipp\""), "it has no option `ipp`; did you mean `ip`?"),
-        (GOOD.replace("\"ip\"", "\"ipp\""), "it needs the option `ip`"),
-        (GOOD.replace("\"ipmi\"", "\"nothing\""), "there is no credential \"nothing\""),
-        (GOOD.replace("fence_x", "fence_y"), "there is no program fence_y"),
-        ("fence \"run\" \"/bin/false\"".into(), "/bin/false status: ended with 1: it said nothing"),
+        (GOOD.replace("\"ip\"", "\"ipp\""), "unknown option `ipp`; did you mean `ip`?"),
+        (GOOD.replace("\"ip\"", "\"ipp\""), "missing required option `ip`"),
+        (GOOD.replace("\"ipmi\"", "\"nothing\""), "cannot read the credential \"nothing\""),
+        (GOOD.replace("fence_x", "fence_y"), "program fence_y not found"),
+        ("fence \"run\" \"/bin/false\"".into(), "/bin/false status: exited with status 1: no output"),
     ] {
         let bench = Bench::new(&wrong);
         let (status, text) = bench.fence(&["test", "alpha"]);
         assert_eq!(status, 1, "{text}");
-        assert!(text.contains(said) && text.contains("wrong  alpha"), "{text}");
+        assert!(text.contains(said) && text.contains("failed alpha"), "{text}");
         assert!(bench.has("on"), "nothing was switched");
     }
     let bench = Bench::new("fence \"run\" \"/bin/sh\" \"-c\" \"echo off; exit 2\"");
     assert_eq!(bench.fence(&["test"]).0, 0);
     let (status, text) = bench.fence_as("alpha", &["test"]);
-    assert!(status == 1 && text.contains("another one's plug"), "{text}");
+    assert!(status == 1 && text.contains("controls another machine"), "{text}");
 }
 
 #[test]
-fn what_ends_with_2_and_does_not_say_off_proves_nothing() {
+fn exit_status_2_alone_is_not_proof() {
     for (fence, said) in [
-        // A shell that does not find its script ends with 2, whatever it is asked.
-        ("fence \"run\" \"/bin/sh\" \"/nowhere/plug\"", "there is no /nowhere/plug"),
-        ("fence \"run\" \"/bin/sh\" \"/tmp/hotspare-nowhere/plug\"", "have a /tmp of their own"),
-        // It takes the order, and says nothing when it is asked.
-        ("fence \"run\" \"/bin/sh\" \"-c\" \"test $0 = off || exit 2\"", "it has to print \"off\" as well"),
-        // It refuses the order as one that was called wrongly, and reads off all the same.
-        ("fence \"run\" \"/bin/sh\" \"-c\" \"echo off; exit 2\"", "off: ended with 2"),
+        // A shell that cannot find its script exits with status 2 for every action.
+        ("fence \"run\" \"/bin/sh\" \"/nowhere/plug\"", "/nowhere/plug does not exist"),
+        ("fence \"run\" \"/bin/sh\" \"/tmp/hotspare-nowhere/plug\"", "have a private /tmp"),
+        // It accepts the command but prints no status.
+        ("fence \"run\" \"/bin/sh\" \"-c\" \"test $0 = off || exit 2\"", "it must also print \"off\""),
+        // It rejects the command as a usage error but still reports "off".
+        ("fence \"run\" \"/bin/sh\" \"-c\" \"echo off; exit 2\"", "off: exited with status 2"),
     ] {
         let bench = Bench::new(&format!("{fence} timeout=\"1s\""));
         let (status, text) = bench.fence(&["off", "alpha"]);
-        assert!(status == 1 && text.contains("not proven to be off") && text.contains(said), "{text}");
-        assert!(!text.contains("proven by"), "{text}");
+        assert!(status == 1 && text.contains("failed to fence") && text.contains(said), "{text}");
+        assert!(!text.contains("(proof:"), "{text}");
     }
 }
 
 #[test]
-fn an_agent_that_cuts_a_port_or_a_disk_is_no_power_switch() {
+fn fabric_fencing_agents_are_rejected() {
     let bench = Bench::new(GOOD);
     let cuts = AGENT.replace("</parameters>", "</parameters><actions><action name=\"on\" automatic=\"1\"/></actions>");
     bench.write("fence_x", &cuts);
     bench.write("fence_scsi", &cuts);
     for command in ["off", "test"] {
         let (status, text) = bench.fence(&[command, "alpha"]);
-        assert!(status == 1 && text.contains("does not switch it off") && !text.contains("proven by"), "{text}");
+        assert!(status == 1 && text.contains("fabric fencing") && !text.contains("(proof:"), "{text}");
     }
-    // One that is known by its name is not even asked.
+    // An agent that is recognised by name is never run.
     let bench = Bench::new(&GOOD.replace("fence_x", "fence_scsi"));
     bench.write("fence_scsi", AGENT);
     for command in ["off", "test", "status"] {
         let (status, text) = bench.fence(&[command, "alpha"]);
-        assert!(status == 1 && text.contains("does not switch it off") && bench.has("on"), "{text}");
+        assert!(status == 1 && text.contains("fabric fencing") && bench.has("on"), "{text}");
     }
 }
 
 #[test]
-fn what_an_agent_says_stays_text() {
+fn agent_output_is_escaped() {
     let bench = Bench::new(GOOD);
     bench.write("fence_x", "#!/bin/sh\nprintf 'gone\\033[2J\\007' >&2\nexit 1\n");
     for command in ["off", "status"] {
@@ -195,21 +195,21 @@ fn what_an_agent_says_stays_text() {
 }
 
 #[test]
-fn nobody_resets_this_machine_by_a_slip_of_the_hand() {
+fn swallow_requires_a_poison_pill() {
     let (status, text) = Bench::new(GOOD).fence(&["swallow"]);
-    assert!(status == 64 && text.contains("no node has told this one"), "{text}");
+    assert!(status == 64 && text.contains("no poison pill was received"), "{text}");
 }
 
 #[test]
-fn who_asks_for_what_cannot_be_is_told_what_can() {
+fn invalid_requests_get_helpful_errors() {
     let bench = Bench::new(GOOD);
     for (arguments, status, said) in [
         (["off", "beta"].as_slice(), 64, "systemctl poweroff"),
         (&["on", "beta"], 78, "\"beta\" has no `fence` in the configuration"),
-        (&["off", "gamma"], 78, "it has: alpha, beta, witness"),
+        (&["off", "gamma"], 78, "configured nodes: alpha, beta, witness"),
         (&["off"], 64, "NODE"),
         (&["claim", "--group", "nobody-holds-this", "/dev/null"], 1, "cannot open the lease page"),
-        (&["claim", "/dev/null"], 1, "no block device"),
+        (&["claim", "/dev/null"], 1, "not a block device"),
     ] {
         let (found, text) = bench.fence(arguments);
         assert_eq!(found, status, "{arguments:?}: {text}");

@@ -1,5 +1,5 @@
-//! One alarm on the boot clock: exact to the microsecond, and right across a suspend, which tokio's timers are not. They also wake a
-//! program twice for each sleep over 64 ms, which is a third of what an idle daemon costs.
+//! Timers on `CLOCK_BOOTTIME`. Unlike tokio's timers, they have microsecond precision and count suspended time. tokio
+//! also wakes twice for each sleep over 64 ms, which would be a third of an idle daemon's CPU time.
 
 use nix::sys::time::{TimeSpec, TimeValLike};
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
@@ -8,10 +8,10 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// Woken by what comes in, and not by room for what goes out: nobody waits for that.
+/// Registers a descriptor with tokio for readability only, which avoids useless wake-ups.
 ///
 /// # Errors
-/// If the runtime cannot watch it.
+/// Fails if the runtime cannot register the descriptor.
 pub(crate) fn watched<T: AsFd + AsRawFd + 'static>(owner: T) -> io::Result<AsyncFd<T>> {
     // SAFETY: `AsFd` with no borrowed lifetime: the owner keeps its descriptor open for as long as it lives, and
     // both traits of the standard library's types name the same one.
@@ -20,22 +20,22 @@ pub(crate) fn watched<T: AsFd + AsRawFd + 'static>(owner: T) -> io::Result<Async
     Ok(watched?)
 }
 
-/// One that a program without a runtime waits for among other descriptors: readable from its time on, at once after a suspend
-/// that went past it.
+/// A timerfd for programs without an async runtime. It becomes readable at its deadline, or on resume if the deadline
+/// passed during a suspend.
 pub struct Timer(TimerFd);
 
 impl Timer {
     /// # Errors
-    /// If the kernel has no timer for us.
+    /// Fails if the timerfd cannot be created.
     pub fn new() -> io::Result<Timer> {
         let flags = TimerFlags::TFD_NONBLOCK | TimerFlags::TFD_CLOEXEC;
         Ok(Timer(TimerFd::new(ClockId::CLOCK_BOOTTIME, flags)?))
     }
 
-    /// Rings at `boot`, in nanoseconds of the boot clock, and at no time it was set to before.
+    /// Sets the deadline in nanoseconds of the boot clock, replacing the previous one.
     ///
     /// # Errors
-    /// If the timer is broken.
+    /// Fails if `timerfd_settime` fails.
     pub fn set(&self, boot: u64) -> io::Result<()> {
         // A time of zero would disarm it.
         let at = TimeSpec::nanoseconds(i64::try_from(boot.max(1)).unwrap_or(i64::MAX));
@@ -49,16 +49,17 @@ impl AsFd for Timer {
     }
 }
 
+/// An async [`Timer`].
 pub struct Alarm {
     timer: Timer,
     rung: AsyncFd<OwnedFd>,
-    /// What it is set to.
+    /// The current deadline.
     set: u64,
 }
 
 impl Alarm {
     /// # Errors
-    /// If the kernel has no timer for us.
+    /// Fails if the timerfd cannot be created.
     pub fn new() -> io::Result<Alarm> {
         let timer = Timer::new()?;
         let rung = watched(timer.as_fd().try_clone_to_owned()?)?;
@@ -68,7 +69,7 @@ impl Alarm {
     /// Waits until `boot`, in nanoseconds of the boot clock. Safe to cancel.
     ///
     /// # Errors
-    /// If the timer is broken.
+    /// Fails if the timerfd cannot be set or read.
     pub async fn until(&mut self, boot: u64) -> io::Result<()> {
         if self.set != boot {
             self.timer.set(boot)?;
@@ -77,10 +78,10 @@ impl Alarm {
         loop {
             let mut ready = self.rung.readable().await?;
             let rung = self.timer.0.wait();
-            // It rings once for each time it is set: there is nothing more to be read, and no need to find that out.
+            // A one-shot timer fires once, so no second read is needed to clear readiness.
             ready.clear_ready();
             match rung {
-                Err(nix::errno::Errno::EAGAIN) => {} // set anew meanwhile
+                Err(nix::errno::Errno::EAGAIN) => {} // The timer was reset in the meantime.
                 rung => return Ok(rung?).inspect(|()| self.set = 0),
             }
         }
@@ -92,9 +93,9 @@ mod tests {
     use super::*;
     use crate::clock;
 
-    /// No test can suspend the machine; the kernel says by which clock a timer goes (timerfd.c, `show_fdinfo`).
+    /// A test cannot suspend the machine, so it reads the timer's settings from fdinfo (timerfd.c, `show_fdinfo`).
     #[test]
-    fn it_goes_by_the_clock_that_counts_a_suspend_and_to_a_time_and_not_for_one() {
+    fn the_timer_is_absolute_and_uses_the_boot_clock() {
         let timer = Timer::new().unwrap();
         timer.set(clock::now().boot + 3_600_000_000_000).unwrap();
         let said = std::fs::read_to_string(format!("/proc/self/fdinfo/{}", timer.as_fd().as_raw_fd())).unwrap();
@@ -103,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn it_rings_when_it_is_time_and_not_before_also_when_set_anew() {
+    fn the_alarm_never_fires_early_and_can_be_reset() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
         runtime.block_on(async {
             let mut alarm = Alarm::new().unwrap();
@@ -112,7 +113,7 @@ mod tests {
                 alarm.until(at).await.unwrap();
                 assert!(clock::now().boot >= at);
             }
-            // Given up while it is set, then set to an earlier time, then to one that has passed.
+            // Cancel a wait, then set an earlier deadline, then one in the past.
             let far = clock::now().boot + 3_600_000_000_000;
             tokio::select! {
                 biased;

@@ -1,4 +1,4 @@
-//! Who on this machine uses a block device, looked up in /proc.
+//! Finds the local users and aliases of block devices.
 
 use hotspare_config::Config;
 use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
@@ -6,12 +6,12 @@ use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-/// Who has `device` open, or something of the file system on it, as far as /proc tells.
+/// Describes the mounts, holders and processes that use `device` or its file system.
 pub fn users(device: &Path) -> Vec<String> {
     used_by(device).into_iter().map(|(user, _)| user).collect()
 }
 
-/// The same, and through what: a path into the file system, where it is not the device itself.
+/// Like [`users`], but also returns a path into the file system for users that do not open the device itself.
 pub fn used_by(device: &Path) -> Vec<(String, Option<PathBuf>)> {
     let Ok(number) = fs::metadata(device).map(|device| device.rdev()) else { return Vec::new() };
     let (major, minor) = (nix::sys::stat::major(number), nix::sys::stat::minor(number));
@@ -27,7 +27,7 @@ pub fn used_by(device: &Path) -> Vec<(String, Option<PathBuf>)> {
         let files = fs::read_dir(process.path().join("fd")).into_iter().flatten().flatten().map(|file| file.path());
         let places = ["cwd", "root", "exe"].map(|link| process.path().join(link));
         let (path, of) = places.into_iter().chain(files).find_map(|path| {
-            // Nobody is asked over a network for it: a server that is gone must not hold this up.
+            // Use cached attributes, so that an unreachable file server cannot block the scan.
             let is = statx(CWD, &path, AtFlags::STATX_DONT_SYNC, StatxFlags::BASIC_STATS).ok()?;
             let on_it = (is.stx_dev_major, is.stx_dev_minor) == (major as u32, minor as u32);
             let device = (is.stx_rdev_major, is.stx_rdev_minor) == (major as u32, minor as u32);
@@ -39,32 +39,35 @@ pub fn used_by(device: &Path) -> Vec<(String, Option<PathBuf>)> {
     let holders =
         fs::read_dir(format!("/sys/dev/block/{place}/holders")).into_iter().flatten().flatten().map(|holder| {
             let name = fs::read_to_string(holder.path().join("dm/name")).unwrap_or_default();
-            (format!("part of {} {}", holder.file_name().display(), name.trim()).trim_end().to_owned(), None)
+            (format!("held by {} {}", holder.file_name().display(), name.trim()).trim_end().to_owned(), None)
         });
     mounts.chain(holders).chain(processes).collect()
 }
 
-/// The devices of volumes that are served here.
+/// The directory in which volume devices appear.
 const SERVED: &str = "/dev/hotspare";
 
-/// What is behind a path, whatever else it is called: a device, or a file.
-fn behind(path: &Path) -> Option<(bool, u64, u64)> {
+/// Identifies a block device or file regardless of its path.
+#[derive(PartialEq)]
+enum StorageId { Device(u64), File { device: u64, inode: u64 } }
+
+fn behind(path: &Path) -> Option<StorageId> {
     let found = fs::metadata(path).ok()?;
     let device = found.file_type().is_block_device();
-    Some(if device { (true, found.rdev(), 0) } else { (false, found.dev(), found.ino()) })
+    Some(if device { StorageId::Device(found.rdev()) } else { StorageId::File { device: found.dev(), inode: found.ino() } })
 }
 
-/// Refuses a disk or file of a volume that is also something else's on the node `me`, this machine, under another name. One that is not there
-/// says nothing.
+/// Verifies that no backing device or metadata file of the local node `me` is an alias of other configured storage.
+/// Missing paths are ignored.
 ///
 /// # Errors
-/// If there is one.
+/// Describes the first alias found.
 pub fn apart(config: &Config, me: &str) -> Result<(), String> {
     let served = fs::read_dir(SERVED).into_iter().flatten().flatten().map(|entry| entry.path());
-    let served = served.map(|path| (format!("{}, where a volume is served", path.display()), path));
+    let served = served.map(|path| (format!("the volume device {}", path.display()), path));
     let shared = config.groups_of(me).flat_map(|group| &group.shared);
     let shared = shared.map(|disk| (format!("the shared disk {}", disk.device.display()), disk.device.clone()));
-    let mut seen: Vec<(String, (bool, u64, u64))> =
+    let mut seen: Vec<(String, StorageId)> =
         served.chain(shared).filter_map(|(what, path)| Some((what, behind(&path)?))).collect();
     for (_, volume) in config.volumes() {
         let Some(place) = volume.backings.get(me) else { continue };
@@ -73,10 +76,10 @@ pub fn apart(config: &Config, me: &str) -> Result<(), String> {
             if let Some((other, _)) = seen.iter().find(|(_, known)| *known == it) {
                 let (shown, name) = (path.display(), &volume.name);
                 return Err(format!(
-                    "volume {name}: {shown} is the same as {other}: it needs a device or file of its own"
+                    "volume {name}: {shown} is the same as {other}; use a separate device or file"
                 ));
             }
-            seen.push((format!("{} of the volume {}", path.display(), volume.name), it));
+            seen.push((format!("{} of volume {}", path.display(), volume.name), it));
         }
     }
     Ok(())
@@ -87,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_place_under_two_names_is_found() {
+    fn aliased_backing_paths_are_detected() {
         let folder = tempfile::tempdir().unwrap();
         let place = |name: &str| folder.path().join(name);
         fs::write(place("one"), "").unwrap();
@@ -101,13 +104,13 @@ mod tests {
             config
         };
         let refused = apart(&config("one", "link"), "alpha").unwrap_err();
-        assert!(refused.contains("link is the same as") && refused.contains("one of the volume"), "{refused}");
-        assert_eq!(apart(&config("one", "other"), "alpha"), Ok(()), "the other is not there yet");
-        assert_eq!(apart(&config("one", "link"), "beta"), Ok(()), "another machine's");
+        assert!(refused.contains("link is the same as") && refused.contains("one of volume"), "{refused}");
+        assert_eq!(apart(&config("one", "other"), "alpha"), Ok(()), "a missing path is ignored");
+        assert_eq!(apart(&config("one", "link"), "beta"), Ok(()), "other nodes' paths are ignored");
     }
 
     #[test]
-    fn who_has_a_device_open_is_found() {
+    fn a_process_with_the_device_open_is_found() {
         let _open = fs::File::open("/dev/null").unwrap();
         let me = format!("open in pid {} (", std::process::id());
         assert!(

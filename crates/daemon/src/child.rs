@@ -1,4 +1,4 @@
-//! Programs that are run for their answer, and may hang.
+//! Waiting for child processes with a timeout.
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -10,11 +10,11 @@ use std::os::fd::AsFd;
 use std::process::{Child, ExitStatus};
 use std::time::{Duration, Instant};
 
-/// Waits until a program ends that leads a process group of its own (`process_group(0)`). `None`: it had not ended after `limit`, and was killed
-/// with all of its group.
+/// Waits for a child that leads its own process group (`process_group(0)`). After `limit`, kills the group and returns
+/// `None`.
 ///
 /// # Errors
-/// If it cannot be waited for.
+/// Fails if waiting fails.
 pub fn wait_within(child: &mut Child, limit: Duration) -> io::Result<Option<ExitStatus>> {
     let ended = end_within(child, limit)?;
     if ended.is_none() {
@@ -24,16 +24,17 @@ pub fn wait_within(child: &mut Child, limit: Duration) -> io::Result<Option<Exit
     Ok(ended)
 }
 
-/// Waits until a program ends. `None`: it has not ended after `limit`, and goes on; one that waits for a disk which hangs could not be killed.
+/// Waits for a child, or returns `None` after `limit` and leaves it running. A process blocked on a hung disk cannot be
+/// killed.
 ///
 /// # Errors
-/// If it cannot be waited for.
+/// Fails if waiting fails.
 pub fn end_within(child: &mut Child, limit: Duration) -> io::Result<Option<ExitStatus>> {
     let began = Instant::now();
     let end = pidfd_open(rustix::process::Pid::from_child(child), PidfdFlags::empty())?;
     loop {
         let left = limit.saturating_sub(began.elapsed());
-        // Rounded up: not woken again and again in the last millisecond.
+        // Round up to avoid spinning during the last millisecond.
         let most = PollTimeout::try_from(left.as_millis() + u128::from(!left.is_zero())).unwrap_or(PollTimeout::MAX);
         match poll(&mut [PollFd::new(end.as_fd(), PollFlags::POLLIN)], most) {
             Ok(0) if began.elapsed() >= limit => return Ok(None),
@@ -56,12 +57,12 @@ mod tests {
     }
 
     #[test]
-    fn how_it_ended_is_told_and_what_hangs_is_killed_with_its_children() {
+    fn the_status_is_returned_and_a_timeout_kills_the_process_group() {
         let long = Duration::from_secs(60);
         assert_eq!(wait_within(&mut shell("exit 3"), long).unwrap().unwrap().code(), Some(3));
         let mut hangs = shell("tail -f /dev/null & tail -f /dev/null");
         assert_eq!(wait_within(&mut hangs, Duration::from_millis(50)).unwrap(), None);
-        // All of them had the pipe open: its end says that all of them are gone.
+        // All processes inherited the pipe, so end-of-file proves that all have exited.
         hangs.stdout.unwrap().read_to_end(&mut Vec::new()).unwrap();
     }
 }

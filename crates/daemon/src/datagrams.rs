@@ -1,4 +1,4 @@
-//! UDP to and from the other nodes: every datagram goes out over every link; the session layer drops the copies.
+//! UDP transport between nodes. Each datagram is sent on every link, and the session layer drops duplicates.
 
 use hotspare_config::{Config, Node};
 use hotspare_core::NodeId;
@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// Which daemon of a node: they listen on consecutive ports.
+/// A daemon's offset from the cluster's base port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Port {
     Heartbeat = 0,
@@ -24,7 +24,8 @@ impl Port {
     }
 }
 
-/// Where each node listens, all links; this node itself by loopback, so that a cut cable does not part its daemons.
+/// Returns the socket addresses of every node. The local node uses loopback, so a link failure cannot separate its
+/// daemons.
 #[must_use]
 pub fn routes(config: &Config, me: &Node, port: Port) -> BTreeMap<NodeId, Vec<SocketAddr>> {
     let number = port.number(config);
@@ -39,7 +40,7 @@ pub fn routes(config: &Config, me: &Node, port: Port) -> BTreeMap<NodeId, Vec<So
 pub struct Datagrams {
     v4: AsyncFd<UdpSocket>,
     v6: Option<AsyncFd<UdpSocket>>,
-    /// Datagrams that the kernel did not take; they count as lost.
+    /// The number of datagrams that the kernel refused to send.
     pub unsent: u64,
 }
 
@@ -47,7 +48,7 @@ impl Datagrams {
     /// Listens on `port` on all addresses.
     ///
     /// # Errors
-    /// If the port is taken.
+    /// Fails if the port is in use.
     pub fn bind(port: u16, config: &Config) -> io::Result<Datagrams> {
         let v4 = watched(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port))?)?;
         let wants_v6 = config.nodes.iter().flat_map(|node| &node.links).any(IpAddr::is_ipv6);
@@ -55,10 +56,10 @@ impl Datagrams {
         Ok(Datagrams { v4, v6, unsent: 0 })
     }
 
-    /// The next datagram. Safe to cancel.
+    /// Receives the next datagram. Safe to cancel.
     ///
     /// # Errors
-    /// Never for what a peer did; only if the socket itself is broken.
+    /// Only fails on a local socket error, never because of a peer.
     pub async fn receive(&self, buffer: &mut [u8; 2048]) -> io::Result<(usize, SocketAddr)> {
         loop {
             let received = match &self.v6 {
@@ -72,14 +73,14 @@ impl Datagrams {
                 }
             };
             match received {
-                // An ICMP error for something we sent: the peer is down, which is for the timers to find out.
+                // Ignore ICMP errors for earlier datagrams. Timeouts detect unreachable peers.
                 Err(error) if is_icmp(&error) => {}
                 other => return other,
             }
         }
     }
 
-    /// Sends without waiting; what the kernel does not take is lost, like any datagram.
+    /// Sends without blocking. A datagram that the kernel refuses counts as lost.
     pub fn send(&mut self, bytes: &[u8], to: &[SocketAddr]) {
         for address in to {
             let sent = match (address.is_ipv4(), &self.v6) {

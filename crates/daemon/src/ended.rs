@@ -1,24 +1,24 @@
-//! Whether a service that process 1 calls failed did so of its own, or was only stopped: a program that ends with 143 when it is told to, as Java's
-//! do, or that has to be killed, counts as failed as well.
+//! Distinguishes a service that failed from one that was stopped. systemd also marks a service as failed if it exits
+//! with status 143 on SIGTERM, as Java does, or has to be killed.
 
 use std::time::Duration;
 
-/// What process 1 keeps of the last life of a service. Instants are microseconds of its monotonic clock.
+/// systemd's record of a service's last invocation. Timestamps are monotonic microseconds.
 #[derive(Clone, Debug, Default)]
 pub struct Ended {
     /// `Result=`
     pub result: String,
     /// `ExecMainStatus=`: the exit code, or the signal that killed it.
     pub status: i32,
-    /// `NotifyAccess=` is not "none": it may have said itself that it is stopping.
+    /// `NotifyAccess=` is not "none", so the service may have sent `STOPPING=1` itself.
     pub notifies: bool,
-    /// When it left "inactive", entered "active", and left that.
+    /// When the unit left "inactive", entered "active" and left "active".
     pub began: u64,
     pub entered: u64,
     pub left: u64,
-    /// When its main process ended.
+    /// When the main process exited.
     pub exited: u64,
-    /// When it came to rest; and its last change, which is later where process 1 refused to start it again ("repeated too quickly").
+    /// When the unit became inactive, and its last state change. The latter is later if the start rate limit was hit.
     pub rested: u64,
     pub changed: u64,
     /// `RuntimeMaxSec=`
@@ -26,11 +26,11 @@ pub struct Ended {
 }
 
 impl Ended {
-    /// The properties that [`Ended::read`] wants.
+    /// The properties that [`Ended::read`] needs.
     pub const PROPERTIES: &str = "ActiveState,Job,Result,ExecMainStatus,NotifyAccess,InactiveExitTimestampMonotonic,ActiveEnterTimestampMonotonic,\
                                   ActiveExitTimestampMonotonic,InactiveEnterTimestampMonotonic,StateChangeTimestampMonotonic,ExecMainExitTimestampMonotonic,RuntimeMaxUSec";
 
-    /// From the lines of `systemctl show`.
+    /// Parses the output of `systemctl show`.
     #[must_use]
     pub fn read(shown: &str) -> Ended {
         let get = |key: &str| value(shown, key);
@@ -49,22 +49,23 @@ impl Ended {
         }
     }
 
-    /// Whether somebody had it stopped: it had left "active" before its process ended, and neither a limit of its own nor its own word was why.
+    /// Whether the service was stopped externally: it left "active" before its process exited, and neither a limit nor
+    /// its own notification caused that.
     #[must_use]
     pub fn was_stopped(&self) -> bool {
         let was_up = self.left >= self.entered && self.entered >= self.began && self.left > 0;
         let ran = Duration::from_micros(self.left.saturating_sub(self.entered));
         let too_long = self.longest.is_some_and(|longest| !longest.is_zero() && ran >= longest);
         let by_signal = match self.result.as_str() {
-            "exit-code" => !self.notifies || self.status > 128, // as shells and Java say it
+            "exit-code" => !self.notifies || self.status > 128, // Shells and Java exit with 128 + signal.
             "signal" | "core-dump" | "timeout" => true,
-            _ => false, // its watchdog, the memory, a limit
+            _ => false, // Watchdog, OOM kill or resource limit.
         };
         was_up && self.changed <= self.rested && self.exited > self.left && by_signal && !too_long
     }
 }
 
-/// The value of `key` among the lines `KEY=VALUE` of `systemctl show`.
+/// Returns the value of `key` in the output of `systemctl show`.
 #[must_use]
 pub fn value<'a>(shown: &'a str, key: &str) -> &'a str {
     shown.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('=')).unwrap_or_default()
@@ -86,25 +87,25 @@ mod tests {
     }
 
     #[test]
-    fn a_stop_that_ends_badly_is_a_stop() {
+    fn an_unclean_stop_is_not_a_failure() {
         assert!(of(&[]), "143");
-        assert!(of(&[("ExecMainStatus", "1")]), "whatever it says then");
+        assert!(of(&[("ExecMainStatus", "1")]), "any exit status");
         assert!(of(&[("Result", "timeout"), ("ExecMainStatus", "9")]), "it had to be killed");
         assert!(of(&[("NotifyAccess", "main")]));
     }
 
     #[test]
-    fn a_failure_is_a_failure() {
-        assert!(!of(&[("ExecMainExitTimestampMonotonic", "8999990")]), "it ended, and then process 1 noticed");
-        assert!(!of(&[("InactiveExitTimestampMonotonic", "9100000")]), "started again since, and never up");
+    fn failures_are_not_mistaken_for_stops() {
+        assert!(!of(&[("ExecMainExitTimestampMonotonic", "8999990")]), "it exited before leaving the active state");
+        assert!(!of(&[("InactiveExitTimestampMonotonic", "9100000")]), "a restart never became active");
         assert!(
             !of(&[("StateChangeTimestampMonotonic", "9200105")]),
-            "and was not started again: repeated too quickly"
+            "the start rate limit was hit"
         );
         assert!(!of(&[("Result", "watchdog")]) && !of(&[("Result", "oom-kill")]));
-        assert!(!of(&[("RuntimeMaxUSec", "5s 500ms")]), "its own limit");
+        assert!(!of(&[("RuntimeMaxUSec", "5s 500ms")]), "it exceeded RuntimeMaxSec=");
         assert!(of(&[("RuntimeMaxUSec", "1min")]));
-        assert!(!of(&[("NotifyAccess", "main"), ("ExecMainStatus", "1")]), "it said that it is stopping, and why");
-        assert!(!of(&[("ActiveExitTimestampMonotonic", "0")]), "it was never up");
+        assert!(!of(&[("NotifyAccess", "main"), ("ExecMainStatus", "1")]), "it sent STOPPING=1 and exited with an error");
+        assert!(!of(&[("ActiveExitTimestampMonotonic", "0")]), "it was never active");
     }
 }

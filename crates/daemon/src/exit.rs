@@ -1,17 +1,17 @@
-//! Exit codes are an API: the table of sysexits(3), which systemd knows by name.
+//! Exit statuses and the common `main` wrapper. The statuses are a stable interface and follow sysexits(3).
 
 use std::process::ExitCode;
 
-/// How a program ends.
+/// The exit status of a program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// Done, or: yes.
+    /// Success, or a positive answer.
     Done = 0,
-    /// The answer is no.
+    /// A negative answer.
     No = 1,
-    /// A service that must not die does not run.
+    /// A highly available service is not running.
     Down = 2,
-    /// A check for a monitoring system could not find out.
+    /// A monitoring check could not determine the state.
     Unknown = 3,
     Usage = 64,
     DataErr = 65,
@@ -20,14 +20,14 @@ pub enum Exit {
     OsErr = 71,
     CantCreate = 73,
     IoErr = 74,
-    /// Trying again may help.
+    /// A temporary failure. Retrying may succeed.
     TempFail = 75,
     Protocol = 76,
     NoPerm = 77,
     Config = 78,
 }
 
-/// Why a program ends early: a code for programs, a sentence for people.
+/// A fatal error with its exit status and message.
 #[derive(Debug)]
 pub struct Failure {
     pub exit: Exit,
@@ -42,7 +42,7 @@ impl Failure {
 }
 
 impl Exit {
-    /// A failure with this code: `.map_err(Exit::IoErr.why("cannot write"))`.
+    /// Returns a closure that adds context and this status to an error: `.map_err(Exit::IoErr.why("cannot write"))`.
     pub fn why<E: std::fmt::Display>(self, what: impl std::fmt::Display) -> impl FnOnce(E) -> Failure {
         move |error| Failure::new(self, format!("{what}: {error}"))
     }
@@ -54,7 +54,7 @@ impl From<hotspare_config::LoadError> for Failure {
     }
 }
 
-/// Parses the arguments, runs `main`, turns its end into an exit code. Errors go to standard error, once.
+/// Parses the arguments, runs `main`, prints any error to standard error, and returns the exit status.
 pub fn run<A: clap::Parser>(main: impl FnOnce(A) -> Result<Exit, Failure>) -> ExitCode {
     let args = match A::try_parse() {
         Ok(args) => args,
@@ -78,7 +78,7 @@ fn end(ended: Result<Exit, Failure>) -> ExitCode {
     let ended = match ended {
         Ok(Exit::Done) => crate::print::printed().map(|()| Exit::Done),
         Ok(answer) => {
-            // The status is an answer of its own, which a full disk does not take away.
+            // A non-zero status is itself the result, so an output error must not replace it.
             let _ = crate::print::printed().inspect_err(|lost| eprintln!("{}", lost.message));
             Ok(answer)
         }
@@ -99,7 +99,7 @@ fn code(exit: Exit) -> ExitCode {
     ExitCode::from(u8::try_from(exit as i32).expect("exit codes are small"))
 }
 
-/// Ends a command that was run for its answer.
+/// Returns the exit status for a yes-or-no result.
 #[must_use]
 pub fn yes_or_no(yes: bool) -> Exit {
     if yes { Exit::Done } else { Exit::No }
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scripts_and_units_know_the_codes() {
+    fn exit_statuses_are_stable() {
         let codes = [
             (Exit::Done, 0),
             (Exit::No, 1),

@@ -1,4 +1,4 @@
-//! Who this machine is: its name, and the private key that proves it.
+//! The local node's identity: its name and private key.
 
 use crate::exit::{Exit, Failure};
 use base64::Engine;
@@ -10,29 +10,29 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Where `hotspare keygen` puts the key and units load their credential from.
+/// The private key that `hotspare keygen` writes and the units load as a credential.
 pub const KEY: &str = "/etc/hotspare/node.key";
 /// The optional shared secret of the cluster.
 pub const SECRET: &str = "/etc/hotspare/cluster.secret";
 
-/// What units give in place of a key that is not there (`SetCredential=`).
+/// The placeholder that units pass for a missing key (`SetCredential=`).
 const NO_KEY: &[u8] = b"none";
 
-/// The host name, as the configuration is expected to spell it.
+/// Returns the host name.
 ///
 /// # Errors
-/// If the kernel does not tell.
+/// Fails if the host name is unavailable or not UTF-8.
 pub fn host_name() -> Result<String, Failure> {
     let name = nix::unistd::gethostname().map_err(Exit::OsErr.why("cannot read the host name"))?;
     name.into_string()
-        .map_err(|name| Failure::new(Exit::OsErr, format!("the host name {} is not text", name.display())))
+        .map_err(|name| Failure::new(Exit::OsErr, format!("the host name {} is not valid UTF-8", name.display())))
 }
 
-/// The node of `config` that this machine is: called `name`, or like the host, or else the one whose key is here. A host name may have a
-/// mistake, or come late: generators run before the network does.
+/// Finds the local node by `name`, by host name or, failing that, by its key. The host name may be wrong or not yet
+/// set, because generators run before the network is up.
 ///
 /// # Errors
-/// If the configuration has no such node.
+/// Fails if no node matches, or if the node was declared lost.
 pub fn this_node<'a>(config: &'a Config, name: Option<&str>) -> Result<&'a Node, Failure> {
     let given = name.is_some();
     let name = match name {
@@ -46,13 +46,13 @@ pub fn this_node<'a>(config: &'a Config, name: Option<&str>) -> Result<&'a Node,
         let known = known.join(", ");
         let help = match given {
             true => "",
-            false => "; name the machine like its node (hostnamectl hostname), or write its key into the node's line: root can tell it by that",
+            false => "\nSet the host name to the node's name with hostnamectl, or put this machine's public key into the configuration and run as root.",
         };
-        Failure::new(Exit::Config, format!("the cluster has no node \"{name}\" (it has {known}){help}"))
+        Failure::new(Exit::Config, format!("the cluster has no node \"{name}\" (configured nodes: {known}){help}"))
     })?;
     if config.is_lost(&node.name) {
         let message = format!(
-            "\"{}\" was declared lost for good: it takes no part in the cluster \"{}\" before somebody brings it back (hotspare force --back {0})",
+            "\"{}\" was declared lost and is excluded from cluster \"{}\"\nTo readmit it, run on a surviving node: hotspare force --back {0}",
             node.name, config.cluster
         );
         return Err(Failure::new(Exit::Config, message));
@@ -60,7 +60,7 @@ pub fn this_node<'a>(config: &'a Config, name: Option<&str>) -> Result<&'a Node,
     Ok(node)
 }
 
-/// The node whose private key this machine has, as far as the caller may read it.
+/// Finds the node that matches the local private key, if the caller can read it.
 fn node_of_key(config: &Config) -> Option<&Node> {
     let public = read_key(&credential("node.key", KEY)).ok()??.public();
     config.nodes.iter().find(|node| node.key == public)
@@ -73,38 +73,38 @@ fn credential(name: &str, fallback: &str) -> PathBuf {
     }
 }
 
-/// The private key of this machine: the credential `node.key`, else [`KEY`].
+/// Loads the private key from the credential `node.key`, or else from [`KEY`].
 ///
 /// # Errors
-/// If there is none, it is not a key, or it is not that of `node` in `config`.
+/// Fails if the key is missing, invalid or not the one configured for `node`.
 pub fn key_of(config: &Config, node: &Node) -> Result<Key, Failure> {
     let path = credential("node.key", KEY);
     let shown = path.display();
     let key = read_key(&path).map_err(|error| match error.kind() {
         ErrorKind::PermissionDenied => {
-            Failure::new(Exit::NoPerm, format!("cannot read the private key {shown}: only root may"))
+            Failure::new(Exit::NoPerm, format!("cannot read the private key {shown}: only root can read it"))
         }
-        _ => Exit::Config.why(format!("cannot read the private key {shown} (hotspare keygen makes one)"))(error),
+        _ => Exit::Config.why(format!("cannot read the private key {shown} (create one with `hotspare keygen`)"))(error),
     })?;
     let key = key.ok_or_else(|| match hotspare_config::read(&path) {
         Ok(text) if text.trim_ascii() == NO_KEY => {
-            let help = "`hotspare keygen` makes one; then start this daemon again";
-            Failure::new(Exit::Config, format!("this machine has no private key, {KEY}: {help}"))
+            let help = "Run `hotspare keygen`, then restart this daemon.";
+            Failure::new(Exit::Config, format!("this machine has no private key in {KEY}\n{help}"))
         }
-        _ => Failure::new(Exit::DataErr, format!("{shown} does not hold a private key")),
+        _ => Failure::new(Exit::DataErr, format!("{shown} does not contain a valid private key")),
     })?;
     secret()?;
     if key.public() != node.key {
         let name = &node.name;
         let help = match config.nodes.iter().find(|other| other.key == key.public()) {
             Some(other) => format!(
-                "it is that of \"{0}\"; if this machine is {0}, name it so (hostnamectl hostname {0}); else make it a key of its own (hotspare \
-                 keygen --force)",
+                "it belongs to \"{0}\"\nIf this machine is {0}, run `hostnamectl hostname {0}`. Otherwise, create a new \
+                 key with `hotspare keygen --force`.",
                 other.name
             ),
             None => {
                 let public = STANDARD.encode(key.public());
-                format!("its public key is {public}; put that into the configuration, or restore the key")
+                format!("its public key is {public}\nPut this public key into the configuration, or restore the original key.")
             }
         };
         return Err(Failure::new(Exit::Config, format!("{shown} is not the key of \"{name}\": {help}")));
@@ -112,29 +112,30 @@ pub fn key_of(config: &Config, node: &Node) -> Result<Key, Failure> {
     Ok(key)
 }
 
-/// The private key in the file at `path`, whatever editor has saved it; `None` if it holds none.
+/// Reads a private key file in any supported encoding. Returns `None` if it contains no key.
 ///
 /// # Errors
-/// If it cannot be read.
+/// Fails if the file cannot be read.
 pub fn read_key(path: &Path) -> std::io::Result<Option<Key>> {
     Ok(hotspare_config::decode(&hotspare_config::read(path)?).ok().and_then(|file| parse_key(&file.text)))
 }
 
-/// Reads a private key as `hotspare keygen` writes it: the first line that is no comment.
+/// Parses the first line that is not a comment as a private key.
 #[must_use]
 pub fn parse_key(text: &str) -> Option<Key> {
     let lines = text.trim_start_matches('\u{feff}').split(['\n', '\r']).map(str::trim);
     lines.into_iter().find(|line| !line.is_empty() && !line.starts_with('#')).and_then(hotspare_config::key_of).map(Key)
 }
 
-/// What goes on the disk for `key`, and its public half in base64.
+/// Returns the contents of the key file and the public key in base64.
 #[must_use]
 pub fn format_key(key: &Key) -> (String, String) {
     let public = STANDARD.encode(key.public());
     (format!("# private key of a hotspare node, public key {public}\n{}\n", STANDARD.encode(key.0)), public)
 }
 
-/// One end of the sessions of `service` with all nodes that are not lost; a handshake is repeated after `patience`.
+/// Creates the session endpoint of `service` for all active nodes. A new handshake starts after `patience` without a
+/// reply.
 #[must_use]
 pub fn endpoint(config: &Config, key: &Key, service: Service, patience: Duration) -> Endpoint {
     let seed = u32::try_from(crate::clock::seed() >> 32).expect("32 bits");
@@ -144,27 +145,28 @@ pub fn endpoint(config: &Config, key: &Key, service: Service, patience: Duration
     endpoint
 }
 
-/// Whose votes count, by this file.
+/// Returns the configured voter list.
 #[must_use]
 pub fn voter_list(config: &Config) -> VoterList {
     let again = config.forced.iter().flat_map(|forced| &forced.votes).map(|name| NodeId::of(name));
     VoterList::new(&config.voter_ids(), &again.collect::<Vec<_>>())
 }
 
-/// The secret of the cluster; empty if it has none. One that is there and cannot be read is a mistake: without it this node would hear nobody. In a
-/// folder that is closed to the daemons there is none for them: those that have a secret get it from process 1.
+/// Reads the cluster secret, which is empty if there is none. An unreadable secret is an error, because no handshake
+/// would succeed. In a directory that the daemons cannot search it counts as absent, since systemd passes it as a
+/// credential.
 fn secret() -> Result<Vec<u8>, Failure> {
     let path = credential("cluster.secret", SECRET);
     match hotspare_config::read(&path) {
         Err(error) if std::fs::metadata(&path).is_ok() => {
-            let help = format!("a daemon needs LoadCredential=cluster.secret:{SECRET} in a drop-in of its unit");
-            Err(Failure::new(Exit::Config, format!("cannot read the secret {}: {error} ({help})", path.display())))
+            let help = format!("Add LoadCredential=cluster.secret:{SECRET} to the daemon's unit in a drop-in.");
+            Err(Failure::new(Exit::Config, format!("cannot read the secret {}: {error}\n{help}", path.display())))
         }
         read => Ok(read.unwrap_or_default()),
     }
 }
 
-/// What all nodes of the cluster share in their handshakes. [`key_of`] has seen to it that the secret can be read.
+/// Returns the cluster's handshake parameters. [`key_of`] has already verified that the secret is readable.
 #[must_use]
 pub fn cluster_of(config: &Config) -> Cluster {
     let secret = secret().unwrap_or_default();

@@ -1,26 +1,27 @@
-//! Which configuration a program goes by: the file, or, while that cannot be used, the last one that was good.
+//! Selects the active configuration: the file itself or, if it is unusable, its last good copy.
 
 use crate::journal::{self, Priority};
 use crate::message_id;
 use hotspare_config::{Config, LoadError};
 use std::path::{Path, PathBuf};
 
-/// Where there is another copy: /etc may be closed to the daemons, or read-only. NixOS mounts /var/lib before process 1 makes units; not everybody does.
+/// A second copy, in case /etc is read-only or unreadable for the daemons. NixOS mounts /var/lib before generators run,
+/// but other distributions may not.
 const ELSEWHERE: &str = "/var/lib/hotspare-keep/last-good";
-/// Of a reason; a file of another kind has as many mistakes as lines.
+/// The maximum length of a logged error. A file in the wrong format can have an error on every line.
 const WORDS_MAX: usize = 2000;
 
-/// A configuration, and where it is from.
+/// The active configuration and the file that it was read from.
 #[derive(Clone, Debug)]
 pub struct InForce {
     pub config: Config,
     pub file: PathBuf,
-    /// Why it is not from the file that was asked for.
+    /// The error in the requested file, if a fallback is used.
     pub refused: Option<String>,
 }
 
-/// Where the last good copies of `file` are, in the order in which they are looked for. That of a cluster in which this machine only votes lies beside
-/// it, as `NAME.last-good`.
+/// Returns the paths of the last good copies of `file`, in search order. For a file in clusters.d, this is
+/// `NAME.last-good`.
 #[must_use]
 pub fn kept(file: &Path) -> Vec<PathBuf> {
     let mut places = Vec::new();
@@ -35,10 +36,10 @@ pub fn kept(file: &Path) -> Vec<PathBuf> {
     places
 }
 
-/// What `file` says, or else its last good copy; `read` reads one of them.
+/// Loads `file` with `read`, falling back to its last good copy.
 ///
 /// # Errors
-/// That of `file`, if there is no good copy either.
+/// Returns the error of `file` if no copy is usable either.
 pub fn find<E: std::fmt::Display>(file: &Path, mut read: impl FnMut(&Path) -> Result<Config, E>) -> Result<InForce, E> {
     let error = match read(file) {
         Ok(config) => return Ok(InForce { config, file: file.into(), refused: None }),
@@ -49,10 +50,10 @@ pub fn find<E: std::fmt::Display>(file: &Path, mut read: impl FnMut(&Path) -> Re
     Ok(InForce { config, file: good, refused: Some(brief(&error)) })
 }
 
-/// What a daemon goes by; the journal hears of it if that is not `file`.
+/// Loads the active configuration for a daemon, and logs a fallback.
 ///
 /// # Errors
-/// If neither `file` nor a good copy of it can be used.
+/// Fails if neither `file` nor a copy is usable.
 pub fn load(file: &Path) -> Result<Config, LoadError> {
     let found = find(file, hotspare_config::load)?;
     if let Some(why) = &found.refused {
@@ -66,11 +67,11 @@ pub fn load(file: &Path) -> Result<Config, LoadError> {
     Ok(found.config)
 }
 
-/// The text of what the lease client goes by, which has this digest: that of `file`, or of a good copy if it was changed since. Where none
-/// has it, that of `file`.
+/// Returns the configuration text that has the lease client's `digest`, from `file` or a last good copy. Falls back to
+/// `file` if none matches.
 ///
 /// # Errors
-/// If `file` cannot be read, or is no configuration by its size.
+/// Fails if `file` is needed but is unreadable or too large.
 pub fn text(file: &Path, digest: Option<&str>) -> std::io::Result<Vec<u8>> {
     let now = hotspare_config::read(file);
     let has = |text: &Vec<u8>| digest.is_some_and(|digest| digest == digest_of(text));
@@ -80,19 +81,19 @@ pub fn text(file: &Path, digest: Option<&str>) -> std::io::Result<Vec<u8>> {
     kept(file).iter().filter_map(|kept| hotspare_config::read(kept).ok()).find(has).map_or(now, Ok)
 }
 
-/// As the lease client writes it down.
+/// Returns the digest of `text` in the lease client's format.
 #[must_use]
 pub fn digest_of(text: &[u8]) -> String {
     format!("{:016x}", hotspare_core::id::fnv1a(text))
 }
 
-/// The sentence that says so.
+/// Returns the log message for a fallback.
 #[must_use]
 pub fn not_in_force(file: &Path, good: &Path, why: &str) -> String {
-    format!("{} is not in force, no units are made of it; {} is in its place: {why}", file.display(), good.display())
+    format!("{} is not active; using {} instead: {why}", file.display(), good.display())
 }
 
-/// The beginning of what `error` says.
+/// Formats `error`, truncated for logging.
 #[must_use]
 pub fn brief(error: &impl std::fmt::Display) -> String {
     let mut text = error.to_string();
@@ -110,10 +111,10 @@ mod tests {
     const GOOD: &str = include_str!("../../../kdl-examples/three-node.kdl");
 
     #[test]
-    fn a_file_that_cannot_be_used_leaves_the_last_good_one_in_force() {
+    fn an_unusable_file_falls_back_to_the_last_good_copy() {
         let folder = tempfile::tempdir().unwrap();
         let (file, good) = (folder.path().join("cluster.kdl"), folder.path().join("last-good"));
-        assert!(find(&file, hotspare_config::load).is_err(), "there is none");
+        assert!(find(&file, hotspare_config::load).is_err(), "neither file exists");
         std::fs::write(&file, GOOD).unwrap();
         assert_eq!(find(&file, hotspare_config::load).unwrap().refused, None);
         std::fs::write(&good, GOOD).unwrap();
@@ -126,11 +127,11 @@ mod tests {
             assert_eq!((found.file.as_path(), found.config.cluster.as_str()), (good.as_path(), "shop"));
             assert!(found.refused.is_some_and(|why| why.contains("cluster.kdl")));
         }
-        assert!(find(&folder.path().join("other.kdl"), hotspare_config::load).is_err(), "it has no copy of its own");
+        assert!(find(&folder.path().join("other.kdl"), hotspare_config::load).is_err(), "other files have no fallback");
     }
 
     #[test]
-    fn a_file_that_was_changed_since_is_not_what_is_in_force() {
+    fn the_active_text_is_found_by_digest() {
         let folder = tempfile::tempdir().unwrap();
         let (file, good) = (folder.path().join("cluster.kdl"), folder.path().join("last-good"));
         std::fs::write(&good, GOOD).unwrap();
@@ -143,11 +144,11 @@ mod tests {
         assert!(text(&file, None).is_err());
         std::fs::remove_file(&file).unwrap();
         nix::unistd::mkfifo(&file, nix::sys::stat::Mode::S_IRWXU).unwrap();
-        assert_eq!(text(&file, Some(&digest)).unwrap(), GOOD.as_bytes(), "nobody waits for a writer");
+        assert_eq!(text(&file, Some(&digest)).unwrap(), GOOD.as_bytes(), "a FIFO must not block");
     }
 
     #[test]
-    fn a_long_reason_is_cut_between_two_letters() {
+    fn long_errors_are_truncated_at_a_character_boundary() {
         let text = brief(&"ä".repeat(WORDS_MAX));
         assert!(text.len() <= WORDS_MAX + 3 && text.ends_with("ä..."), "{text}");
     }

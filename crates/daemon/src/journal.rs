@@ -1,5 +1,5 @@
-//! The journal: one record per decision, with an id and fields. A journal that hangs never stalls a decision: records
-//! go through a bounded queue to a thread of their own, and what does not fit is dropped and counted.
+//! Structured journal records. A hung journald must never stall a decision, so records pass through a bounded queue to
+//! a writer thread. Overflowing records are dropped and counted.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,9 +8,9 @@ use std::time::Duration;
 
 pub use libsystemd::logging::Priority;
 
-/// Records that may wait for journald.
+/// The capacity of the record queue.
 const QUEUE_MAX: usize = 512;
-/// How long the end of a program waits for its last records.
+/// How long an exiting program waits for queued records.
 const FLUSH_PATIENCE: Duration = Duration::from_millis(300);
 
 struct Record {
@@ -21,7 +21,7 @@ struct Record {
 
 enum Work {
     Write(Record),
-    /// Answered once everything before it is written.
+    /// Acknowledged once all earlier records are written.
     Flush(SyncSender<()>),
 }
 
@@ -73,8 +73,9 @@ fn write_out(record: &Record) {
     }
 }
 
-/// Which program this is, and of which unit. journald finds both out itself, but later, and not of a program that has
-/// ended by then: `journalctl -u UNIT`, which shows `OBJECT_SYSTEMD_UNIT=` of root as well, would lack the last word.
+/// Returns the fields that identify this program and its unit. journald looks them up asynchronously and fails if the
+/// process has exited, so `journalctl -u UNIT` would miss the last record. It also matches `OBJECT_SYSTEMD_UNIT=` from
+/// root.
 fn origin() -> Vec<(&'static str, String)> {
     let program = std::env::args().next().and_then(|path| path.rsplit('/').next().map(str::to_owned));
     let unit = std::fs::read_to_string("/proc/self/cgroup").ok().and_then(|text| unit_of(&text).map(str::to_owned));
@@ -82,16 +83,16 @@ fn origin() -> Vec<(&'static str, String)> {
     fields.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
 }
 
-/// The service in the text of `/proc/PID/cgroup` (cgroups(7)).
+/// Extracts the service name from the contents of `/proc/PID/cgroup` (cgroups(7)).
 fn unit_of(cgroup: &str) -> Option<&str> {
     let path = cgroup.lines().find_map(|line| line.strip_prefix("0::"))?;
     path.split('/').find(|part| part.ends_with(".service"))
 }
 
-/// Writes one record into the journal now, also from a command that an operator runs: what people decided belongs there too.
+/// Writes a record synchronously, even outside a unit, so that operator actions are logged too.
 ///
 /// # Errors
-/// If there is no journal to write to.
+/// Fails if journald is not available.
 pub fn keep(
     id: &str,
     priority: Priority,
@@ -117,8 +118,7 @@ pub fn record(id: &str, priority: Priority, message: String, fields: &[(&str, St
     }
 }
 
-/// Waits until what was recorded is written, but not for a journal that hangs. Called when a program ends: the last
-/// decision is the one that will be looked for.
+/// Waits briefly for queued records to be written. Called on exit, because the last record is often the most important.
 pub fn flush() {
     let Some(queue) = QUEUE.get() else { return };
     let (done, wait) = sync_channel(1);
@@ -127,12 +127,12 @@ pub fn flush() {
     }
 }
 
-/// Writes one record before it returns: for programs that end right after.
+/// Writes a record synchronously, for programs that are about to exit.
 pub fn record_now(id: &str, priority: Priority, message: String, fields: &[(&str, String)]) {
     write_out(&make(id, priority, message, fields));
 }
 
-/// Records that were lost because journald did not take them.
+/// Returns the number of records that could not be delivered to journald.
 #[must_use]
 pub fn dropped() -> u64 {
     DROPPED.load(Ordering::Relaxed)
@@ -141,7 +141,7 @@ pub fn dropped() -> u64 {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn scripts_know_the_fields_by_their_names() {
+    fn field_names_are_stable() {
         let id = crate::message_id::ARBITER_READY;
         let record = super::make(id, super::Priority::Info, "a".into(), &[("GROUP", "default".into())]);
         let fields = [("MESSAGE_ID", id), ("HOTSPARE_GROUP", "default")];
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn the_unit_of_a_program_is_the_service_that_it_is_in() {
+    fn the_service_name_is_extracted_from_the_cgroup() {
         let of = super::unit_of;
         assert_eq!(of("0::/system.slice/cluster-lease.service\n"), Some("cluster-lease.service"));
         assert_eq!(of("1:name=x:/a\n0::/system.slice/system-x.slice/x@a.service/sub\n"), Some("x@a.service"));

@@ -1,4 +1,4 @@
-//! What all programs share: how they start, read their key and the clocks, tell systemd and the journal, and end.
+//! Runtime support shared by all programs: start-up, identity, clocks, logging and systemd notifications.
 
 #[macro_use]
 mod print;

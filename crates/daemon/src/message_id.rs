@@ -1,6 +1,6 @@
-//! One id for each kind of record an operator would look for; `units/catalog/hotspare.catalog` explains every one.
+//! Journal message IDs. `units/catalog/hotspare.catalog` documents each of them.
 //!
-//! Made with `systemd-id128 new`; never reused, never changed.
+//! Generate new IDs with `systemd-id128 new`. Never change or reuse one.
 
 /// Ids and their names, for the test that compares them with the catalog.
 pub const ALL: [(&str, &str); 69] = [

@@ -1,16 +1,16 @@
-//! Who may read and change the files that daemons begin with. Root reads everything, so it notices nothing by itself.
+//! Permission checks for configuration and key files. They evaluate mode bits, because root can read everything.
 
 use hotspare_config::PATH;
 use std::fs::{File, Metadata, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-/// The user of the daemons, and its group.
+/// The user and group that the daemons run as.
 const DAEMONS: &str = "hotspare";
-/// Files of other clusters that the arbiter votes in.
+/// The configurations of additional clusters that the arbiter votes in.
 const MORE: &str = "/etc/hotspare/clusters.d";
 
-/// The file and all folders on the way to it, as it is named and as it really is.
+/// Returns `path` and its ancestors, both as given and with symbolic links resolved.
 fn way(path: &Path) -> Vec<(PathBuf, Metadata)> {
     let real = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let mut all: Vec<PathBuf> = path.ancestors().chain(real.ancestors()).map(Path::to_owned).collect();
@@ -20,14 +20,15 @@ fn way(path: &Path) -> Vec<(PathBuf, Metadata)> {
     all.into_iter().filter_map(|part| Some((part.clone(), std::fs::metadata(&part).ok()?))).collect()
 }
 
-/// The number of the daemons in `file` (`/etc/passwd`, `/etc/group`). Not from the system's libraries: these may ask process 1, which waits for
-/// the generator that asks here.
+/// Looks up the daemons' ID in `/etc/passwd` or `/etc/group`. NSS could deadlock, because it may query systemd while
+/// systemd waits for the generator.
 fn number(file: &str) -> Option<u32> {
     let text = std::fs::read_to_string(file).ok()?;
     text.lines().find_map(|line| line.strip_prefix(DAEMONS)?.strip_prefix(':')?.split(':').nth(1)?.parse().ok())
 }
 
-/// Why the daemons could not read the configuration at `path`, and how to mend it. Elsewhere than where they look only the file itself counts.
+/// Explains why the daemons could not read `path`, with the fix. Directories are only checked for an installed
+/// configuration.
 #[must_use]
 pub fn unreadable(path: &Path) -> Option<String> {
     let (user, group) = (number("/etc/passwd"), number("/etc/group"));
@@ -46,27 +47,28 @@ pub fn unreadable(path: &Path) -> Option<String> {
         let (shown, mode) = (part.display(), found.mode() & 0o7777);
         (found.mode() & bits == 0).then(|| {
             format!(
-                "the daemons cannot read {}: {shown} has the mode {mode:04o} (chmod {mend} {shown})",
+                "the daemons cannot read {}: {shown} has mode {mode:04o} (run: chmod {mend} {shown})",
                 path.display()
             )
         })
     })
 }
 
-/// The group of the daemons, if it has been made.
+/// Returns the daemons' group ID, if the group exists.
 #[must_use]
 pub fn group() -> Option<u32> {
     number("/etc/group")
 }
 
-/// For a file that is locked: any user who may read it could hold the lock, and keep a role from starting. One of another owner stays as it is.
+/// Removes access for other users from a lock file, since any reader could hold the lock and block a takeover. A file
+/// with another owner is left unchanged.
 pub fn close_to_others(file: &File) {
     if let Some(mode) = file.metadata().ok().map(|found| found.mode()).filter(|mode| mode & 0o007 != 0) {
         let _ = file.set_permissions(Permissions::from_mode(mode & 0o7770));
     }
 }
 
-/// Whether `file` is where the daemons look.
+/// Whether `file` is a configuration that the daemons load.
 #[must_use]
 pub fn is_in_force(file: &Path) -> bool {
     let same = |one: &Path, other: &str| {
@@ -76,14 +78,14 @@ pub fn is_in_force(file: &Path) -> bool {
         || (file.extension().is_some_and(|kdl| kdl == "kdl") && file.parent().is_some_and(|folder| same(folder, MORE)))
 }
 
-/// The files of clusters that this machine only votes in.
+/// Returns the configuration files in clusters.d.
 #[must_use]
 pub fn of_other_clusters() -> Vec<PathBuf> {
     let all = std::fs::read_dir(MORE).into_iter().flatten().flatten().map(|entry| entry.path());
     all.filter(|path| path.extension().is_some_and(|kdl| kdl == "kdl")).collect()
 }
 
-/// Why somebody else than root could change the file at `path`.
+/// Explains how a user other than root could modify `path`, if that is possible.
 #[must_use]
 pub fn writable(path: &Path) -> Option<String> {
     way(path).into_iter().find_map(|(part, found)| {
@@ -93,16 +95,16 @@ pub fn writable(path: &Path) -> Option<String> {
         if found.uid() != 0 {
             let user = nix::unistd::User::from_uid(found.uid().into()).ok().flatten();
             let user = user.map_or_else(|| found.uid().to_string(), |user| user.name);
-            Some(format!("{shown} belongs to {user}, who can change it and so become root (chown root:root {shown})"))
+            Some(format!("{shown} belongs to {user}, who could use it to gain root access (run: chown root:root {shown})"))
         } else {
             open.then(|| {
-                format!("others than root can change {shown}, mode {mode:04o}, and so become root (chmod go-w {shown})")
+                format!("{shown} has mode {mode:04o}, so other users could modify it to gain root access (run: chmod go-w {shown})")
             })
         }
     })
 }
 
-/// Why others could read a secret.
+/// Explains how a user other than root could read the secret at `path`, if that is possible.
 #[must_use]
 pub fn disclosed(path: &Path) -> Option<String> {
     let found = std::fs::metadata(path).ok()?;
@@ -110,7 +112,7 @@ pub fn disclosed(path: &Path) -> Option<String> {
     let open = mode & 0o004 != 0 || (mode & 0o040 != 0 && found.gid() != 0);
     let shown = path.display();
     open.then(|| {
-        format!("others than root can read {shown}, mode {mode:04o}, and speak for this node (chmod 600 {shown})")
+        format!("{shown} has mode {mode:04o}, so other users could read it and impersonate this node (run: chmod 600 {shown})")
     })
 }
 
@@ -119,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn modes_that_stop_a_cluster_are_found() {
+    fn unsafe_and_unreadable_modes_are_detected() {
         let folder = tempfile::tempdir().unwrap();
         let (inner, mode) = (folder.path().join("hotspare"), |path: &Path, mode| {
             std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();

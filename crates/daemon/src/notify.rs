@@ -1,4 +1,4 @@
-//! Telling systemd. Every call is non-blocking and may fail silently: outside of systemd there is nobody to tell.
+//! sd_notify(3) messages. Errors are ignored, because there is no notification socket outside systemd.
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{AddressFamily, ControlMessage, MsgFlags, SockFlag, SockType, UnixAddr, sendmsg, socket};
@@ -10,8 +10,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, Once};
 
-/// The longest status, in bytes. Process 1 ignores the whole message if it is longer than 4096, with what else it says: a daemon with a long
-/// list would never be ready, and its watchdog would bite.
+/// The maximum status length in bytes. systemd drops a whole message over 4096 bytes, including `READY=1` or
+/// `WATCHDOG=1`.
 const STATUS_MAX: usize = 1000;
 
 fn short(status: &str) -> String {
@@ -21,24 +21,25 @@ fn short(status: &str) -> String {
     }
 }
 
-/// The daemon is up.
+/// Reports that the daemon is ready.
 pub fn ready(status: &str) {
     let _ = sd_notify::notify(&[NotifyState::Ready, NotifyState::Status(&short(status))]);
 }
 
-/// One line for `systemctl status`.
+/// Sets the status line that `systemctl status` shows.
 pub fn status(status: &str) {
     let _ = sd_notify::notify(&[NotifyState::Status(&short(status))]);
 }
 
-/// No need to feed the watchdog more often than this: its time is five times as long, or more. Each feeding wakes process 1.
+/// The minimum interval between watchdog pings, each of which wakes systemd. The timeout is at least five times as
+/// long.
 const FEED_EVERY: u64 = 1_000_000_000;
 static FED: AtomicU64 = AtomicU64::new(0);
 static SOON: Mutex<Option<String>> = Mutex::new(None);
-/// Kept between two feedings: to make a socket, connect and close it costs three times what the word itself does.
+/// The socket is reused, because opening and closing one costs three times as much as the ping.
 static FEEDER: Mutex<Option<UnixDatagram>> = Mutex::new(None);
 
-/// Feeds the watchdog. Called by the decision loop itself, never by a task beside it: that would prove nothing.
+/// Pings the watchdog. Only the main event loop may call this, since a ping from another task would prove nothing.
 pub fn alive() {
     let now = crate::clock::now().boot;
     if now >= FED.load(Ordering::Relaxed) + FEED_EVERY {
@@ -50,12 +51,12 @@ pub fn alive() {
     }
 }
 
-/// What process 1 has no room for is lost: there is time for another one before the watchdog bites.
+/// Sends a ping without blocking. If systemd's queue is full, the next ping is still in time.
 fn feed(words: &str) {
     if let (Ok(mut feeder), Some(path)) = (FEEDER.lock(), std::env::var_os("NOTIFY_SOCKET")) {
         say(&mut feeder, path.as_ref(), words);
         if feeder.is_none() {
-            let _ = sd_notify::notify(&[NotifyState::Custom(words)]); // it has a name that only the library knows how to use, or is gone
+            let _ = sd_notify::notify(&[NotifyState::Custom(words)]); // The socket is abstract or has gone.
         }
     }
 }
@@ -66,31 +67,30 @@ fn say(feeder: &mut Option<UnixDatagram>, path: &Path, words: &str) {
         socket.set_nonblocking(true).and_then(|()| socket.connect(path)).ok()?;
         Some(socket)
     };
-    // One that process 1 does not hear any more: the next word looks for its new one.
+    // Drop a disconnected socket, so that the next message reconnects.
     *feeder = feeder.take().or_else(connect).filter(|socket| match socket.send(words.as_bytes()) {
         Err(error) => error.kind() == std::io::ErrorKind::WouldBlock,
         Ok(_) => true,
     });
 }
 
-/// One line for `systemctl status`, with the next feeding of the watchdog: in the middle of a role change process 1 has better
-/// things to do.
+/// Sets the status line with the next watchdog ping, to avoid waking systemd during a failover.
 pub fn status_soon(status: String) {
     if let Ok(mut soon) = SOON.lock() {
         *soon = Some(status);
     }
 }
 
-/// The daemon is going.
+/// Reports that the daemon is stopping.
 pub fn stopping(status: &str) {
     let _ = sd_notify::notify(&[NotifyState::Stopping, NotifyState::Status(&short(status))]);
 }
 
-/// Lets process 1 hold a copy of a socket until this unit has stopped (`FileDescriptorStoreMax=`). Who closes a packet
-/// socket for the last time waits for a grace period of the kernel, 10 ms and more; process 1 leaves that to a child, and
-/// nothing that is ordered after this unit waits for it (docs/design.md). What a former life left there is given up.
+/// Puts a socket into systemd's descriptor store (`FileDescriptorStoreMax=`) until the unit stops. The final close of a
+/// packet socket waits for an RCU grace period of 10 ms or more. systemd closes asynchronously, so units ordered after
+/// this one are not delayed (docs/design.md). Descriptors stored by an earlier invocation are released.
 pub fn leave_closing(name: &str, socket: BorrowedFd<'_>) {
-    // Once: their numbers are given to others.
+    // Close them only once, because their numbers are reused.
     static FORMER: Once = Once::new();
     FORMER.call_once(|| {
         if let Ok(former) = sd_notify::listen_fds().map(Vec::from_iter)
@@ -98,7 +98,7 @@ pub fn leave_closing(name: &str, socket: BorrowedFd<'_>) {
         {
             let names = std::env::var("LISTEN_FDNAMES").unwrap_or_default();
             names.split(':').for_each(close);
-            // In a thread: nobody waits for it either.
+            // Close them in the background for the same reason.
             std::thread::spawn(move || {
                 for fd in former {
                     let _ = nix::unistd::close(fd);
@@ -110,13 +110,13 @@ pub fn leave_closing(name: &str, socket: BorrowedFd<'_>) {
     let _ = sd_notify::notify_with_fds(&[NotifyState::FdStore, NotifyState::FdName(name), unwatched], &[socket]);
 }
 
-/// Process 1 holds what is called `name` no longer.
+/// Removes `name` from systemd's descriptor store.
 pub fn close(name: &str) {
     let _ = sd_notify::notify(&[NotifyState::FdStoreRemove, NotifyState::FdName(name)]);
 }
 
-/// Waits until process 1 has dealt with everything that was before this call: what it decided to start by then, it has
-/// started (sd_notify(3), `BARRIER=1`). False: it did not answer within `patience` milliseconds, or there is nobody to ask.
+/// Waits until systemd has processed all earlier events and started the resulting jobs (sd_notify(3), `BARRIER=1`).
+/// Returns false after `patience` milliseconds, or if there is no notification socket.
 #[must_use]
 pub fn barrier(patience: u16) -> bool {
     ask_barrier(patience).unwrap_or(false)
@@ -135,7 +135,7 @@ fn ask_barrier(patience: u16) -> nix::Result<bool> {
     let (text, control) = ([IoSlice::new(b"BARRIER=1")], [ControlMessage::ScmRights(&rights)]);
     sendmsg(sender.as_raw_fd(), &text, &control, MsgFlags::empty(), Some(&address))?;
     drop(theirs);
-    // Process 1 closes its copy when it has come to it.
+    // systemd closes its copy when it processes the message.
     let mut closed = [PollFd::new(ours.as_fd(), PollFlags::POLLHUP)];
     poll(&mut closed, PollTimeout::from(patience))?;
     Ok(closed[0].any().unwrap_or(false))
@@ -146,14 +146,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_status_is_cut_between_two_letters() {
+    fn a_long_status_is_truncated_at_a_character_boundary() {
         assert_eq!(short("three groups"), "three groups");
         assert_eq!(short(&"ä".repeat(3000)), format!("{} ...", "ä".repeat(STATUS_MAX / 2)));
         assert!(short(&format!("a{}", "ä".repeat(3000))).len() < STATUS_MAX + 5);
     }
 
     #[test]
-    fn the_socket_is_kept_until_process_1_has_another_one() {
+    fn the_socket_reconnects_when_systemd_replaces_it() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("notify");
         let mut feeder = None;

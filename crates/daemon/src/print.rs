@@ -1,37 +1,37 @@
-//! What a program prints for whoever asked. `println!` panics where that cannot be; this lets the program do its work, which ends with 74. What is
-//! said on standard error may get lost. Whatever people and machines have called things, it stays text.
+//! Output that never panics and never passes control sequences to a terminal. Unlike with `println!`, a program whose
+//! standard output fails finishes its work and then exits with status 74. Errors on standard error are ignored.
 
 use crate::{Exit, Failure};
 use std::fmt::{Display, Write as _};
 use std::io::{ErrorKind, IsTerminal, Write};
 use std::sync::OnceLock;
 
-/// Why something could not be written.
+/// The first error from writing to standard output.
 static FAILED: OnceLock<String> = OnceLock::new();
 
-/// Prints `text`. False: the reader of the pipe has gone, and has seen enough.
+/// Prints `text`. Returns false if the reader has closed the pipe.
 ///
 /// # Errors
-/// If it cannot be written, to a full disk for example.
+/// Fails on other write errors, such as a full disk.
 pub fn try_print(text: impl Display) -> Result<bool, Failure> {
     let out = std::io::stdout();
     write(&mut out.lock(), plain(&text.to_string(), out.is_terminal()))
 }
 
-/// Prints `text`; if that cannot be, [`crate::run`] says so at the end.
+/// Prints `text`. A write error is reported by [`crate::run`] on exit.
 pub fn print(text: impl Display) {
     if let Err(failure) = try_print(text) {
         let _ = FAILED.set(failure.message);
     }
 }
 
-/// Says `text` on standard error, if there is one: what a program does must not depend on it.
+/// Prints `text` to standard error, ignoring write errors.
 pub fn complain(text: impl Display) {
     let out = std::io::stderr();
     let _ = out.lock().write_all(plain(&text.to_string(), out.is_terminal()).as_bytes());
 }
 
-/// A line, as `println!` takes it, by [`print()`].
+/// Like `println!`, but uses [`print()`].
 #[macro_export]
 macro_rules! say {
     ($($text:tt)*) => {
@@ -39,7 +39,7 @@ macro_rules! say {
     };
 }
 
-/// In place of the standard one, which panics where standard error has gone, by [`complain()`].
+/// Replaces the standard macro, which panics if standard error is closed. Uses [`complain()`].
 #[macro_export]
 macro_rules! eprintln {
     ($($text:tt)*) => {
@@ -47,7 +47,7 @@ macro_rules! eprintln {
     };
 }
 
-/// As [`eprintln!`], without an end of the line.
+/// Like [`eprintln!`], without the newline.
 #[macro_export]
 macro_rules! eprint {
     ($($text:tt)*) => {
@@ -55,12 +55,13 @@ macro_rules! eprint {
     };
 }
 
-/// Whether [`print()`] could do its work.
+/// Returns the first error that [`print()`] encountered.
 pub(crate) fn printed() -> Result<(), Failure> {
     FAILED.get().map_or(Ok(()), |why| Err(Failure::new(Exit::IoErr, why)))
 }
 
-/// `text` without what would steer a terminal: that is written as JSON writes it, so JSON keeps its meaning. `colours` may stay.
+/// Escapes terminal control characters in JSON notation, so JSON output keeps its meaning. With `colours`, colour
+/// sequences are kept.
 #[must_use]
 pub fn plain(text: &str, colours: bool) -> String {
     let mut plain = String::with_capacity(text.len());
@@ -79,7 +80,7 @@ pub fn plain(text: &str, colours: bool) -> String {
     plain + rest
 }
 
-/// One word of a command that somebody is told to type.
+/// Quotes `word` for a shell command that is suggested to the user.
 #[must_use]
 pub fn shell_word(word: impl Display) -> String {
     let word = word.to_string();
@@ -88,13 +89,13 @@ pub fn shell_word(word: impl Display) -> String {
     if bare { word } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
-/// Moves the cursor, or turns the order of letters.
+/// Whether the character can move the cursor or change the text direction.
 fn steers(letter: char) -> bool {
     let turns = matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     turns || (letter.is_control() && !matches!(letter, '\n' | '\t'))
 }
 
-/// The length of the colour that `text` begins with, if that hides nothing.
+/// Returns the length of the colour sequence at the start of `text`, unless it could hide text.
 fn colour(text: &str) -> Option<usize> {
     let codes = text.strip_prefix("\x1b[")?;
     let end = codes.find(|letter: char| !(letter.is_ascii_digit() || letter == ';'))?;
@@ -103,14 +104,14 @@ fn colour(text: &str) -> Option<usize> {
     (codes[end..].starts_with('m') && codes[..end].split(';').all(shows)).then_some(end + 3)
 }
 
-/// A reason without what a terminal has put among its letters.
+/// Removes escape sequences and control characters from text that a user entered.
 #[must_use]
 pub fn typed(reason: &str) -> String {
     let mut plain = String::new();
     let mut rest = reason.chars().peekable();
     while let Some(c) = rest.next() {
         if c == '\u{1b}' && rest.next_if_eq(&'[').is_some() {
-            rest.by_ref().find(char::is_ascii_alphabetic); // the end of a sequence, as of a colour
+            rest.by_ref().find(char::is_ascii_alphabetic); // A letter ends the sequence.
         } else if !c.is_control() || c == '\n' {
             plain.push(c);
         }
@@ -131,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_disk_is_an_error_and_a_reader_who_has_gone_is_none() {
+    fn a_full_disk_is_an_error_but_a_closed_pipe_is_not() {
         let mut full = std::fs::File::options().write(true).open("/dev/full").unwrap();
         let failure = write(&mut full, "a").unwrap_err();
         assert!(failure.exit == Exit::IoErr && failure.message.contains("No space left"), "{}", failure.message);
@@ -142,14 +143,14 @@ mod tests {
     }
 
     #[test]
-    fn a_terminal_gets_text_and_colours_that_can_be_seen() {
+    fn only_visible_colours_pass_through() {
         let text = "\x1b[1;31mfire\x1b[0m\t\x1b[8mhidden\x1b[2J\x07\u{9b}H\u{202e}\r\n";
         let escaped = "\t\\u001b[8mhidden\\u001b[2J\\u0007\\u009bH\\u202e\\u000d\n";
         assert_eq!(plain(text, true), format!("\x1b[1;31mfire\x1b[0m{escaped}"));
         assert_eq!(plain(text, false), format!("\\u001b[1;31mfire\\u001b[0m{escaped}"));
     }
     #[test]
-    fn a_reason_is_what_was_typed() {
+    fn escape_sequences_are_stripped_from_user_input() {
         assert_eq!(typed("\u{1b}[1;31mfire\u{1b}[0m in \u{7}room 2"), "fire in room 2");
         assert_eq!(typed("\"$(id)\" [sic] 100 % ö\nyes"), "\"$(id)\" [sic] 100 % ö\nyes");
     }

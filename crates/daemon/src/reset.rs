@@ -1,14 +1,14 @@
-//! Ends this machine without asking anybody.
+//! Immediate machine reset, for self-fencing.
 
 use std::io;
 
-/// What the kernel calls its first PID namespace (`PROC_PID_INIT_INO`).
+/// The inode number of the initial PID namespace (`PROC_PID_INIT_INO`).
 const FIRST_NAMESPACE: u64 = 0xEFFF_FFFC;
 
-/// Resets the machine by sysrq. In a container, where that would end the host, it returns.
+/// Resets the machine through sysrq. Does nothing in a container, where it would reset the host.
 ///
 /// # Errors
-/// If the kernel doesn't take it.
+/// Fails if /proc/sysrq-trigger cannot be written.
 pub fn at_once() -> io::Result<()> {
     if nix::sys::stat::stat("/proc/self/ns/pid").is_ok_and(|namespace| namespace.st_ino == FIRST_NAMESPACE) {
         std::fs::write("/proc/sysrq-trigger", "b")?;
@@ -16,8 +16,8 @@ pub fn at_once() -> io::Result<()> {
     Ok(())
 }
 
-/// The machine goes down now, without asking anybody. reboot(2) would first shut down every device, and might wait for ever for the very disk that
-/// keeps a process from dying; sysrq asks none. In a container that would end the host: there reboot(2) ends the container, and has no devices.
+/// Resets the machine or container. sysrq is preferred because reboot(2) first shuts down all devices, and could hang
+/// on the very disk that made a process unkillable. In a container, reboot(2) touches no devices.
 pub fn reboot() -> ! {
     let _ = at_once();
     let _ = nix::sys::reboot::reboot(nix::sys::reboot::RebootMode::RB_AUTOBOOT);

@@ -1,26 +1,26 @@
-//! Hardware watchdogs as the kernel shows them: what ends a machine whose kernel or process 1 hangs. Process 1 owns one;
-//! nothing here opens a device, which would take it away from its owner.
+//! Inspects hardware watchdogs through sysfs. They reset a machine whose kernel or systemd hangs. The devices are never
+//! opened, because systemd owns them.
 
 use std::path::Path;
 use std::time::Duration;
 
-/// Where the kernel lists them.
+/// The sysfs directory of watchdog devices.
 pub const FOLDER: &str = "/sys/class/watchdog";
 
 /// A watchdog device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watchdog {
-    /// `watchdog0`.
+    /// The device name, such as `watchdog0`.
     pub name: String,
-    /// What it is: `iTCO_wdt`, `Software Watchdog`.
+    /// The driver's identity, such as `iTCO_wdt` or `Software Watchdog`.
     pub identity: String,
-    /// Somebody feeds it, and the machine is reset when that ends.
+    /// The watchdog is running and resets the machine unless it is pinged.
     pub armed: bool,
     pub timeout: Duration,
 }
 
 impl Watchdog {
-    /// All devices that the kernel lists under `folder`, in order. What cannot be read is left out.
+    /// Returns the devices in `folder`, sorted by name. Unreadable devices are skipped.
     #[must_use]
     pub fn all(folder: &Path) -> Vec<Watchdog> {
         let read =
@@ -39,26 +39,26 @@ impl Watchdog {
         found
     }
 
-    /// In a few words.
+    /// Describes the device in one line.
     #[must_use]
     pub fn words(&self) -> String {
         let (identity, timeout) = (&self.identity, self.timeout.as_secs());
         match self.armed {
             true => format!("{} ({identity}) is armed: {timeout} s", self.name),
             false => format!(
-                "{} ({identity}) is not armed: RuntimeWatchdogSec= in systemd-system.conf(5) does it",
+                "{} ({identity}) is not armed; set RuntimeWatchdogSec= in systemd-system.conf(5)",
                 self.name
             ),
         }
     }
 }
 
-/// In one line, what would end this machine if its kernel hung; the first armed one, else why there is none.
+/// Returns whether a watchdog is armed, and a one-line description.
 #[must_use]
 pub fn summary(all: &[Watchdog]) -> (bool, String) {
     match all.iter().find(|dog| dog.armed).or(all.first()) {
         Some(dog) => (dog.armed, dog.words()),
-        None => (false, "there is none: a machine whose kernel hangs stays so until somebody switches it off".into()),
+        None => (false, "no hardware watchdog: a kernel hang will require a manual reset".into()),
     }
 }
 
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_kernel_shows_is_said() {
+    fn the_summary_prefers_an_armed_watchdog() {
         let folder = tempfile::tempdir().unwrap();
         assert!(!summary(&Watchdog::all(&folder.path().join("none"))).0);
         for (name, identity, state, timeout) in
@@ -79,7 +79,7 @@ mod tests {
                 std::fs::write(place.join(file), format!("{text}\n")).unwrap();
             }
         }
-        std::fs::create_dir(folder.path().join("watchdog2")).unwrap(); // shows nothing
+        std::fs::create_dir(folder.path().join("watchdog2")).unwrap(); // Has no attributes.
         let all = Watchdog::all(folder.path());
         assert_eq!(all.len(), 2);
         assert!(all[0].words().contains("watchdog0 (Software Watchdog) is not armed"), "{}", all[0].words());

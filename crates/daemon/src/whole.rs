@@ -1,20 +1,20 @@
-//! Files that are whole or not there: state is written beside the old one, flushed, and put in its place. A full disk or a power cut leaves the old
-//! one. Whose they are and who may read them does not depend on the umask of whoever runs a command.
+//! Atomic, durable file replacement. A full disk or a power failure leaves the old file intact. Permissions do not
+//! depend on the caller's umask.
 
 use std::fs::{File, OpenOptions, Permissions};
 use std::io::{Error, ErrorKind, Result, Write};
 use std::os::unix::fs::{FileTypeExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
-/// Puts `bytes` at `path`, in a file with this mode.
+/// Replaces `path` with a file that contains `bytes` and has `mode`.
 ///
 /// # Errors
-/// If that cannot be; then nothing has changed.
+/// Fails on an I/O error, leaving the old file in place.
 pub fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
     write_as(path, bytes, |file| file.set_permissions(Permissions::from_mode(mode)))
 }
 
-/// The same; `prepare` gets the file while it is empty, and root's alone.
+/// Like [`write()`], but `prepare` sets up the new file while it is still empty and private.
 ///
 /// # Errors
 /// As [`write`].
@@ -22,7 +22,7 @@ pub fn write_as(path: &Path, bytes: &[u8], prepare: impl FnOnce(&File) -> Result
     if std::fs::metadata(path)
         .is_ok_and(|found| found.file_type().is_char_device() || found.file_type().is_block_device())
     {
-        return Err(Error::new(ErrorKind::InvalidInput, "it is a device, and a file would take its place"));
+        return Err(Error::new(ErrorKind::InvalidInput, "refusing to replace a device with a regular file"));
     }
     let fresh = path.with_added_extension("new");
     let _ = std::fs::remove_file(&fresh);
@@ -38,10 +38,10 @@ pub fn write_as(path: &Path, bytes: &[u8], prepare: impl FnOnce(&File) -> Result
     File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
 }
 
-/// Makes a folder that everybody can go through, with those above it, where there is none.
+/// Creates a directory and any missing parents with mode 0755.
 ///
 /// # Errors
-/// If that cannot be.
+/// Fails if a directory cannot be created.
 pub fn folder(path: &Path) -> Result<()> {
     if path.as_os_str().is_empty() || path.is_dir() {
         return Ok(());
@@ -59,7 +59,7 @@ mod tests {
     use std::os::unix::fs::MetadataExt;
 
     #[test]
-    fn what_cannot_be_written_whole_leaves_the_old_file_and_nothing_else() {
+    fn a_failed_write_leaves_only_the_old_file() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a.state");
         write(&path, b"old", 0o640).unwrap();
@@ -70,11 +70,11 @@ mod tests {
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
         let device = folder.path().join("null");
         std::os::unix::fs::symlink("/dev/null", &device).unwrap();
-        assert!(write(&device, b"new", 0o644).is_err() && device.is_symlink(), "root may name a device");
+        assert!(write(&device, b"new", 0o644).is_err() && device.is_symlink(), "a device must not be replaced");
     }
 
     #[test]
-    fn a_folder_is_open_whatever_the_umask_is() {
+    fn directory_modes_ignore_the_umask() {
         let folder = tempfile::tempdir().unwrap();
         let inner = folder.path().join("etc/hotspare");
         let umask = nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));

@@ -1,4 +1,4 @@
-//! Messages as bytes.
+//! Encoding and decoding of lease protocol messages and heartbeats.
 
 use crate::connections::{self, Stretch};
 use crate::pieces;
@@ -11,14 +11,14 @@ use hotspare_core::voter::Register;
 use hotspare_core::{GroupId, Stamp};
 use std::time::Duration;
 
-/// One message of one group.
+/// A message addressed to one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
     pub group: GroupId,
     pub body: Body,
 }
 
-/// What a frame carries.
+/// The payload of a frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
     ToVoter(ToVoter),
@@ -26,19 +26,19 @@ pub enum Body {
     Peer(PeerMessage),
     Fellow(VoterMessage),
     Start(Word),
-    /// Alone in its datagram.
+    /// Must be the only frame in its datagram.
     Report(Box<Report>),
-    /// Alone in its datagram.
+    /// Must be the only frame in its datagram.
     Connections(Stretch),
-    /// The list of voters that the sender goes by (V5, `hotspare_core::voters`), for all that follows in the datagram.
+    /// The digest of the sender's voter list (V5, `hotspare_core::voters`). It applies to the rest of the datagram.
     Voters(u64),
 }
 
-/// No group is called so. Programs that do not know of [`Body::Voters`] take it for a request about a group that they do not have.
+/// A reserved group ID. Releases without [`Body::Voters`] see a request for an unknown group and ignore it.
 const NO_GROUP: GroupId = GroupId(u64::MAX);
 
 impl Frame {
-    /// The sender goes by this list of voters.
+    /// Returns the frame that announces the sender's voter list.
     #[must_use]
     pub fn voters(digest: u64) -> Frame {
         Frame { group: NO_GROUP, body: Body::Voters(digest) }
@@ -48,20 +48,20 @@ impl Frame {
 /// A heartbeat over one link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Beat {
-    /// Which of the sender's links this went out on.
+    /// The index of the link on which it was sent.
     pub link: u8,
     pub sequence: u64,
-    /// The sender hears the receiver on this link.
+    /// The sender is receiving the recipient's heartbeats on this link.
     pub hears_you: bool,
-    /// When the sender sent this, by its own clocks.
+    /// The send time on the sender's clocks.
     pub sent: Stamp,
-    /// The receiver's beat that the sender heard last, and how long ago.
+    /// The timestamp of the latest heartbeat from the recipient, and the time since it arrived.
     pub echo: Option<(Stamp, Duration)>,
     /// A digest of the sender's configuration file.
     pub config: u64,
 }
 
-/// Writes down for each value of a type the byte that stands for it, on the wire and on disks: for ever.
+/// Defines the byte that encodes each variant on the wire and on disk. The values must never change.
 macro_rules! numbered {
     ($byte:ident, $read:ident, $type:ident, $what:literal, { $($name:ident = $number:literal),* $(,)? }) => {
         pub(crate) fn $byte(value: $type) -> u8 {
@@ -86,13 +86,13 @@ numbered!(refusal_byte, refusal_of, Refusal, "refusal", {
     Quarantine = 3,
     HigherBallot = 4,
     NotCandidate = 5,
-    OtherVoters = 6, // to those only who have named their voters
+    OtherVoters = 6, // Only sent to clients that announce their voter list.
 });
-// Also in the registers of voters.
+// Also stored in registers.
 numbered!(stage_byte, stage_of, JoinStage, "stage", { Fresh = 0, Ready = 1, Joined = 2, Returning = 3 });
 numbered!(answer_byte, answer_of, Answer, "answer", { Granted = 0, Busy = 1, NotHolder = 2, NotReady = 3 });
 
-/// The bytes of `frames`.
+/// Encodes `frames` as the plaintext of one datagram.
 #[must_use]
 pub fn encode(frames: &[Frame]) -> Vec<u8> {
     let mut w = Writer(Vec::with_capacity(128 * frames.len()));
@@ -118,10 +118,10 @@ pub fn encode(frames: &[Frame]) -> Vec<u8> {
     w.0
 }
 
-/// The frames in `bytes`; their number is bounded by the length of the datagram.
+/// Decodes the plaintext of a datagram. Its length bounds the number of frames.
 ///
 /// # Errors
-/// What is wrong with the bytes; then none of the frames is used.
+/// Fails if any frame is malformed. No frame is returned then.
 pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
     let mut r = Reader(bytes);
     let (mut frames, mut reported, mut connected) = (Vec::new(), Vec::new(), Vec::new());
@@ -132,7 +132,7 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
             tag @ 16..=21 => Body::FromVoter(read_from_voter(&mut r, tag)?),
             33 if group == NO_GROUP => match (r.u64()?, r.u64()?) {
                 (digest, 0) => Body::Voters(digest),
-                _ => return Err(Malformed::Unknown { what: "list of voters", value: 33 }),
+                _ => return Err(Malformed::Unknown { what: "voter list", value: 33 }),
             },
             pieces::KIND if group == report::PIECES => {
                 reported.extend(r.take::<16>()?);
@@ -206,7 +206,7 @@ fn read_to_voter(r: &mut Reader, tag: u8) -> Result<ToVoter, Malformed> {
 fn from_voter(w: &mut Writer, message: &FromVoter) {
     match *message {
         FromVoter::State { promised, accepted, live, fellow } => {
-            // A fellow is named where there are two voters, and nowhere else.
+            // The peer voter's boot ID is only sent in two-voter clusters.
             w.u8(if fellow.is_some() { 21 } else { 16 });
             w.ballot(promised);
             w.accepted(accepted);
@@ -338,7 +338,7 @@ fn read_peer(r: &mut Reader, tag: u8) -> Result<PeerMessage, Malformed> {
     })
 }
 
-/// The bytes of a heartbeat.
+/// Encodes a heartbeat.
 #[must_use]
 pub fn encode_beat(beat: &Beat) -> Vec<u8> {
     let mut w = Writer(Vec::with_capacity(80));
@@ -354,10 +354,10 @@ pub fn encode_beat(beat: &Beat) -> Vec<u8> {
     w.0
 }
 
-/// The heartbeat in `bytes`.
+/// Decodes a heartbeat.
 ///
 /// # Errors
-/// What is wrong with the bytes.
+/// Fails if `bytes` is malformed.
 pub fn decode_beat(bytes: &[u8]) -> Result<Beat, Malformed> {
     let mut r = Reader(bytes);
     let beat = Beat {
@@ -460,13 +460,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read(bodies in proptest::collection::vec((any::<u64>(), body()), 0..8)) {
+        fn frames_round_trip(bodies in proptest::collection::vec((any::<u64>(), body()), 0..8)) {
             let frames: Vec<Frame> = bodies.into_iter().map(|(group, body)| Frame { group: GroupId(group), body }).collect();
             prop_assert_eq!(decode(&encode(&frames)), Ok(frames));
         }
 
         #[test]
-        fn any_bytes_are_refused_or_read_and_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+        fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
             if let Ok(frames) = decode(&bytes) {
                 prop_assert_eq!(&encode(&frames), &bytes);
             }
@@ -474,7 +474,7 @@ mod tests {
         }
 
         #[test]
-        fn a_cut_message_is_refused(frame in body(), cut in 1..40_usize) {
+        fn truncated_messages_are_rejected(frame in body(), cut in 1..40_usize) {
             let bytes = encode(&[Frame { group: GroupId(1), body: frame }]);
             let end = bytes.len().saturating_sub(cut).max(1);
             prop_assert!(decode(&bytes[..end]).is_err());
@@ -482,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn beats_come_back_as_they_went() {
+    fn heartbeats_round_trip() {
         let stamp = Stamp { boot: 5, raw: 6 };
         let beat = Beat {
             link: 1,

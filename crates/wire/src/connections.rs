@@ -1,32 +1,32 @@
-//! Which TCP connections the addresses of a group have: told by the lease client that holds its lease to the other candidates, so that the next
-//! holder can tell those clients that their server is gone.
+//! The TCP connections to a group's addresses. The primary sends them to the other candidates, so that its successor
+//! can reset them after a failover.
 //!
-//! A release that doesn't know this message passes over its pieces in silence ([`crate::pieces`]).
+//! Older releases ignore this message ([`crate::pieces`]).
 
 use crate::pieces;
 use hotspare_core::GroupId;
 use hotspare_core::bytes::{Malformed, Reader, Writer};
 use std::net::{IpAddr, SocketAddr};
 
-/// No group is called so.
+/// The reserved group ID of this message.
 pub(crate) const PIECES: GroupId = GroupId(u64::MAX - 2);
-/// How many bytes of connections one message has room for.
+/// The maximum encoded size of the connections in one message.
 const ROOM: usize = 680;
 
-/// The group's end and the client's, both of one family.
+/// The local and remote addresses of a connection, in the same address family.
 pub type Connection = (SocketAddr, SocketAddr);
 
-/// A stretch of the list, in its order: what isn't named here and would be in it is gone.
+/// A range of the sorted connection list. Connections in the range that are not listed have closed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stretch {
-    /// It begins behind this one; `None`: with the first of all.
+    /// The range starts after this connection, or at the start of the list if `None`.
     pub behind: Option<Connection>,
-    /// It goes on to the end of the list, else to the last one that it names.
+    /// The range extends to the end of the list. Otherwise, it ends with its last connection.
     pub is_last: bool,
     pub connections: Vec<Connection>,
 }
 
-/// `list`, which is in order and has nothing twice, as stretches that each fit into a datagram: at least one.
+/// Splits a sorted list without duplicates into one or more ranges that each fit in a datagram.
 #[must_use]
 pub fn stretches(list: &[Connection]) -> Vec<Stretch> {
     let (mut all, mut rest, mut behind) = (Vec::new(), list, None);
@@ -55,7 +55,7 @@ pub(crate) fn write(w: &mut Writer, group: GroupId, stretch: &Stretch) {
     pieces::write(w, PIECES, &body.0);
 }
 
-/// From all pieces of a datagram.
+/// Decodes the message from the concatenated fragments of a datagram.
 pub(crate) fn read(pieces: &[u8]) -> Result<(GroupId, Stretch), Malformed> {
     let mut r = Reader(pieces::read(pieces)?);
     let group = GroupId(r.u64()?);
@@ -64,12 +64,12 @@ pub(crate) fn read(pieces: &[u8]) -> Result<(GroupId, Stretch), Malformed> {
     while !r.0.is_empty() {
         let next = read_one(&mut r)?;
         if connections.last().copied().or(behind).is_some_and(|before| before >= next) {
-            return Err(Malformed::Unknown { what: "order of connections", value: 0 });
+            return Err(Malformed::Unknown { what: "connection order", value: 0 });
         }
         connections.push(next);
     }
     if connections.is_empty() && !is_last {
-        return Err(Malformed::Short(1)); // nobody knows where it ends
+        return Err(Malformed::Short(1)); // The range has no end.
     }
     Ok((group, Stretch { behind, is_last, connections }))
 }
@@ -89,7 +89,7 @@ fn read_one(r: &mut Reader) -> Result<Connection, Malformed> {
     let end: fn(&mut Reader) -> Result<SocketAddr, Malformed> = match r.u8()? {
         4 => |r| Ok((r.take::<4>()?, u16::from_be_bytes(r.take()?)).into()),
         6 => |r| Ok((r.take::<16>()?, u16::from_be_bytes(r.take()?)).into()),
-        value => return Err(Malformed::Unknown { what: "kind of address", value }),
+        value => return Err(Malformed::Unknown { what: "address family", value }),
     };
     Ok((end(r)?, end(r)?))
 }

@@ -1,63 +1,63 @@
-//! A disk that all nodes write their heartbeats to, in blocks of 4096 bytes; a link that no switch and no cable can cut.
+//! The format of the heartbeat disk, a heartbeat path that is independent of the network. Blocks are 4096 bytes.
 //!
 //! ```text
-//!  block 0        [hspareds][version 4][cluster 8][count 2][node 8]...                    whose places there are
-//!  block 1 + 2n   [hsparebt][version 4][cluster 8][node 8][boot 8][sequence 8][config 8][count 2][node 8]...
-//!                 the beat of node n, and whom it hears here
-//!  block 2 + 2n   [hsparepl][version 4][cluster 8][node 8][boot 8][by 8]                   the pill for node n: the boot that is to end
+//!  block 0       slot table           [hspareds][version 4][cluster 8][count 2][node 8]...
+//!  block 1 + 2n  heartbeat of node n  [hsparebt][version 4][cluster 8][node 8][boot 8][sequence 8][config 8]
+//!                                     [count 2][node 8]...
+//!  block 2 + 2n  pill for node n      [hsparepl][version 4][cluster 8][node 8][boot 8][by 8]
 //! ```
-//! Zeros up to the last four bytes, which are crc32c of everything before them. Numbers are little-endian. Each block is written by one
-//! node at a time and whole; what is torn does not sum up and is read again.
+//! Each block is padded with zeros and ends with a CRC-32C of its contents. Numbers are little-endian. A block is
+//! written whole, by one node at a time. A torn block fails its checksum and is read again.
 
 use hotspare_core::NodeId;
 
-/// Bytes of a block: what a disk writes at once.
+/// The block size in bytes.
 pub const BLOCK: usize = 4096;
-/// As many nodes as a configuration has at most.
+/// The number of slots, which equals the maximum number of nodes.
 pub const PLACES_MAX: usize = 64;
-/// Blocks of the whole of it.
+/// The total number of blocks.
 pub const BLOCKS: u64 = 1 + 2 * PLACES_MAX as u64;
 const VERSION: u32 = 1;
 const PLACES: &[u8; 8] = b"hspareds";
 const BEAT: &[u8; 8] = b"hsparebt";
 const PILL: &[u8; 8] = b"hsparepl";
 
-/// Why a block does not say anything.
+/// An error from decoding a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unread {
-    #[error("nothing was ever written there")]
+    #[error("the block is empty")]
     Blank,
-    #[error("it is of another cluster")]
+    #[error("the block belongs to another cluster")]
     Foreign,
-    #[error("it is damaged, or something else")]
+    #[error("the block is corrupt or contains other data")]
     Damaged,
-    #[error("it is of version {0}, and this program knows {VERSION}")]
+    #[error("the block has format version {0}, but this release supports {VERSION}")]
     OtherVersion(u32),
 }
 
-/// What a node writes of itself, again and again.
+/// The heartbeat that a node writes periodically.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskBeat {
     pub node: NodeId,
-    /// Its boot: a node that was reset has another one.
+    /// The boot ID, which changes when the node is reset.
     pub boot: u64,
     pub sequence: u64,
-    /// Digest of its configuration.
+    /// The digest of the node's configuration.
     pub config: u64,
-    /// Whose beats it reads here.
+    /// The peers whose disk heartbeats the node sees.
     pub hears: Vec<NodeId>,
 }
 
-/// An order to a node to reset itself.
+/// A poison pill, which instructs a node to reset itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pill {
     pub node: NodeId,
-    /// In this boot; a later one is not meant.
+    /// The boot that the pill applies to. Later boots ignore it.
     pub boot: u64,
     pub by: NodeId,
 }
 
-/// Block of the beat of the `place`th node; its pill is in the next one.
+/// Returns the heartbeat block of a slot. The slot's pill is in the next block.
 #[must_use]
 pub fn beat_block(place: usize) -> u64 {
     1 + 2 * place as u64
@@ -67,8 +67,8 @@ fn block(kind: &[u8; 8], cluster: u64, words: &[u64], list: Option<&[NodeId]>) -
     let mut bytes = [kind.as_slice(), &VERSION.to_le_bytes(), &cluster.to_le_bytes()].concat();
     words.iter().for_each(|word| bytes.extend(word.to_le_bytes()));
     if let Some(list) = list {
-        assert!(list.len() <= PLACES_MAX, "as many nodes as a configuration may have");
-        bytes.extend(u16::try_from(list.len()).expect("few").to_le_bytes());
+        assert!(list.len() <= PLACES_MAX, "more nodes than slots");
+        bytes.extend(u16::try_from(list.len()).expect("checked above").to_le_bytes());
         list.iter().for_each(|node| bytes.extend(node.0.to_le_bytes()));
     }
     bytes.resize(BLOCK - 4, 0);
@@ -76,17 +76,17 @@ fn block(kind: &[u8; 8], cluster: u64, words: &[u64], list: Option<&[NodeId]>) -
     bytes
 }
 
-/// The numbers of a block, and its list.
+/// Validates a block and returns its fixed fields and node list.
 fn read<const N: usize>(kind: &[u8; 8], cluster: u64, bytes: &[u8]) -> Result<([u64; N], Vec<NodeId>), Unread> {
     let (body, sum) = bytes.split_at_checked(BLOCK - 4).filter(|(_, sum)| sum.len() == 4).ok_or(Unread::Damaged)?;
     if bytes.iter().all(|byte| *byte == 0) {
         return Err(Unread::Blank);
     }
-    let word = |at: usize| u64::from_le_bytes(*body[at..].first_chunk().expect("longer"));
+    let word = |at: usize| u64::from_le_bytes(*body[at..].first_chunk().expect("the slice is long enough"));
     if !body.starts_with(kind) || sum != crc32c::crc32c(body).to_le_bytes() {
         return Err(Unread::Damaged);
     }
-    let version = u32::from_le_bytes(*body[8..].first_chunk().expect("longer"));
+    let version = u32::from_le_bytes(*body[8..].first_chunk().expect("the slice is long enough"));
     if version != VERSION {
         return Err(Unread::OtherVersion(version));
     }
@@ -95,23 +95,23 @@ fn read<const N: usize>(kind: &[u8; 8], cluster: u64, bytes: &[u8]) -> Result<([
     }
     let words = std::array::from_fn(|n| word(20 + 8 * n));
     let list = 20 + 8 * N;
-    let count = usize::from(u16::from_le_bytes(*body[list..].first_chunk().expect("longer")));
+    let count = usize::from(u16::from_le_bytes(*body[list..].first_chunk().expect("the slice is long enough")));
     if count > PLACES_MAX {
         return Err(Unread::Damaged);
     }
     Ok((words, (0..count).map(|n| NodeId(word(list + 2 + 8 * n))).collect()))
 }
 
-/// The first block.
+/// Encodes the slot table.
 #[must_use]
 pub fn encode_places(cluster: u64, nodes: &[NodeId]) -> Vec<u8> {
     block(PLACES, cluster, &[], Some(nodes))
 }
 
-/// Whose places there are.
+/// Decodes the slot table.
 ///
 /// # Errors
-/// If these bytes do not say.
+/// Fails if the block is not a slot table of this cluster.
 pub fn decode_places(cluster: u64, bytes: &[u8]) -> Result<Vec<NodeId>, Unread> {
     read::<0>(PLACES, cluster, bytes).map(|(_, nodes)| nodes)
 }
@@ -123,7 +123,7 @@ pub fn encode_disk_beat(cluster: u64, beat: &DiskBeat) -> Vec<u8> {
 }
 
 /// # Errors
-/// If these bytes are no beat.
+/// Fails if the block is not a heartbeat of this cluster.
 pub fn decode_disk_beat(cluster: u64, bytes: &[u8]) -> Result<DiskBeat, Unread> {
     let ([node, boot, sequence, config], hears) = read(BEAT, cluster, bytes)?;
     Ok(DiskBeat { node: NodeId(node), boot, sequence, config, hears })
@@ -135,7 +135,7 @@ pub fn encode_pill(cluster: u64, pill: Pill) -> Vec<u8> {
 }
 
 /// # Errors
-/// If these bytes are no pill.
+/// Fails if the block is not a pill of this cluster.
 pub fn decode_pill(cluster: u64, bytes: &[u8]) -> Result<Pill, Unread> {
     let ([node, boot, by], _) = read(PILL, cluster, bytes)?;
     Ok(Pill { node: NodeId(node), boot, by: NodeId(by) })
@@ -148,7 +148,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_goes_in_comes_out(words: [u64; 4], hears in prop::collection::vec(any::<u64>(), 0..=PLACES_MAX), cluster: u64) {
+        fn blocks_round_trip(words: [u64; 4], hears in prop::collection::vec(any::<u64>(), 0..=PLACES_MAX), cluster: u64) {
             let hears: Vec<NodeId> = hears.into_iter().map(NodeId).collect();
             prop_assert_eq!(decode_places(cluster, &encode_places(cluster, &hears)), Ok(hears.clone()));
             let beat = DiskBeat { node: NodeId(words[0]), boot: words[1], sequence: words[2], config: words[3], hears };
@@ -160,10 +160,10 @@ mod tests {
         }
 
         #[test]
-        fn a_sum_that_fits_is_no_promise(mut bytes in prop::collection::vec(any::<u8>(), BLOCK - 4), count in 0..200_u16) {
+        fn contents_are_validated_despite_a_correct_checksum(mut bytes in prop::collection::vec(any::<u8>(), BLOCK - 4), count in 0..200_u16) {
             for kind in [PLACES, BEAT, PILL] {
                 bytes[..20].copy_from_slice(&[kind.as_slice(), &VERSION.to_le_bytes(), &7_u64.to_le_bytes()].concat());
-                bytes[52..54].copy_from_slice(&count.to_le_bytes()); // of a beat
+                bytes[52..54].copy_from_slice(&count.to_le_bytes()); // The node count of a heartbeat.
                 let whole = [bytes.as_slice(), &crc32c::crc32c(&bytes).to_le_bytes()].concat();
                 let _ = (decode_places(7, &whole), decode_pill(7, &whole));
                 let listed = decode_disk_beat(7, &whole).map(|beat| beat.hears.len());
@@ -172,7 +172,7 @@ mod tests {
         }
 
         #[test]
-        fn whatever_is_there_is_read_without_harm(bytes in prop::collection::vec(any::<u8>(), 0..5000), at in 0..BLOCK, bit in 0..8_u32) {
+        fn arbitrary_and_corrupt_blocks_are_rejected(bytes in prop::collection::vec(any::<u8>(), 0..5000), at in 0..BLOCK, bit in 0..8_u32) {
             prop_assert!(decode_disk_beat(1, &bytes).is_err() && decode_pill(1, &bytes).is_err());
             let mut flipped = encode_pill(1, Pill { node: NodeId(1), boot: 2, by: NodeId(3) });
             flipped[at] ^= 1_u8 << bit;
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_ours_is_said_to_be_what_it_is() {
+    fn errors_name_their_cause() {
         let places = encode_places(7, &[NodeId(1), NodeId(2)]);
         assert_eq!(decode_places(8, &places), Err(Unread::Foreign));
         assert_eq!(decode_pill(7, &places), Err(Unread::Damaged));

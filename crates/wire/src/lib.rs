@@ -1,4 +1,4 @@
-//! What goes over the network: [`codec`] turns messages into bytes, [`session`] seals them between two nodes.
+//! Wire formats. [`codec`] encodes messages, and [`session`] encrypts them between two nodes.
 //!
 //! ```text
 //!  Vec<Frame> --codec--> plaintext --session--> datagram            (one suite, no plaintext mode, no negotiation)
@@ -7,9 +7,9 @@
 //!  respond   [1][2][your index 4][my index 4][noise message 2]
 //!  data      [1][3][your index 4][counter 8][ciphertext]
 //! ```
-//! `initiate` and `respond` have a few bytes sealed in their noise messages, see [`session`].
+//! The Noise messages of `initiate` and `respond` carry a small encrypted payload; see [`session`].
 //!
-//! Sans-io like the core: bytes and a time go in, bytes come out.
+//! The crate is sans-io: callers supply bytes and the current time.
 #![forbid(unsafe_code)]
 
 pub mod codec;
@@ -26,18 +26,18 @@ pub mod stream;
 pub use codec::{Beat, Body, Frame, decode, decode_beat, encode, encode_beat};
 pub use connections::{Connection, Stretch};
 pub use hotspare_core::bytes::Malformed;
-/// Under the name that it has in the first release.
+/// The path under which the first release exported the volume codec.
 pub use hotspare_volume::codec as volume;
 pub use report::{CatchingUp, Condition, Failed, Moved, Report};
 pub use session::{Cluster, Endpoint, Key, PublicKey, Service};
 pub use start::{Start, StartState, Word};
 
-/// The version of the wire format: a peer that speaks another one is not understood, and said so in the journal.
+/// The wire format version. Messages with another version are rejected.
 ///
 /// | version | since | what changed |
 /// |---|---|---|
-/// | 1 | 0.1.0 | the first |
+/// | 1 | 0.1.0 | Initial version |
 pub const VERSION: u8 = 1;
 
-/// The largest datagram that is ever sent or read, in bytes: fits a 1280-byte IPv6 path.
+/// The maximum datagram size in bytes, which fits the minimum IPv6 MTU of 1280.
 pub const DATAGRAM_MAX: usize = 1232;

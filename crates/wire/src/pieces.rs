@@ -1,14 +1,14 @@
-//! Messages that a release which doesn't know them must not warn of, time and again: they go in pieces that such a program takes for requests
-//! about a group that it doesn't have, in a datagram of their own.
+//! Backward-compatible message extensions. A new message is split into fragments that older releases parse as requests
+//! for an unknown group, and so ignore without a warning. Each such message has its own datagram.
 
 use hotspare_core::GroupId;
 use hotspare_core::bytes::{Malformed, Reader, Writer};
 
-/// The kind of a request with two numbers, and the bytes of those.
+/// The tag of an existing request with a 16-byte payload.
 pub(crate) const KIND: u8 = 33;
 const PIECE: usize = 16;
 
-/// `of` says which message it is: no group is called so.
+/// Writes `body` as fragments. The reserved group ID `of` identifies the message type.
 pub(crate) fn write(w: &mut Writer, of: GroupId, body: &[u8]) {
     let length = u16::try_from(2 + body.len()).expect("it fits into a datagram");
     let mut bytes = [&length.to_be_bytes(), body].concat();
@@ -20,13 +20,13 @@ pub(crate) fn write(w: &mut Writer, of: GroupId, body: &[u8]) {
     }
 }
 
-/// The body, from all pieces of a datagram.
+/// Returns the first body in the concatenated fragments of a datagram.
 pub(crate) fn read(pieces: &[u8]) -> Result<&[u8], Malformed> {
     let length = usize::from(u16::from_be_bytes(Reader(pieces).take()?));
     pieces.get(2..length).ok_or(Malformed::Short(length.saturating_sub(pieces.len())))
 }
 
-/// The pieces behind the first body. A message grows by another body, which a program that reads only the first one doesn't see.
+/// Returns the fragments after the first body. A message is extended by appending a body, which older releases skip.
 pub(crate) fn next(pieces: &[u8]) -> Option<&[u8]> {
     let first = 2 + read(pieces).ok()?.len();
     pieces.get(first.next_multiple_of(PIECE)..).filter(|rest| !rest.is_empty())

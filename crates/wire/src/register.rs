@@ -1,4 +1,4 @@
-//! The register of one group as bytes: two slots, written in turn, of two equal sectors each.
+//! The on-disk format of a group's register: two slots that are written alternately, each with two identical sectors.
 //!
 //! ```text
 //!  register  [slot 0: copy, copy][slot 1: copy, copy]                                       (a copy is one sector of 512)
@@ -6,15 +6,15 @@
 //!            …[state][fnv1a 8][voters 8][fnv1a 8][zeros]
 //!  state     [zeros 8][16][promised 24][0], or [zeros 8][16][promised 24][1][accepted ballot 24][accepted value][0]
 //! ```
-//! The list of voters (`hotspare_core::voters`) came later, and stands behind the first sum with one of its own: programs that do not know
-//! of it read what they need, and write zeros there, which say that it is not known.
+//! The voter list (`hotspare_core::voters`) follows the first checksum and has its own. Older releases ignore it and
+//! write zeros there, which mean "unknown".
 //!
-//! A power cut in the middle of a write spoils at most the sector being written: the other copy in that slot is whole,
-//! with the new content or with the one before last, and the other slot is untouched. So a slot without a whole copy
-//! is damage, and it may have held a promise: it is refused, never guessed. One sector that rots is survived. (With one
-//! copy a slot, rot of the newest looked like a torn write, and a promise was forgotten: found by the simulator.)
+//! A power failure during a write corrupts at most one sector. The other copy in that slot is intact, with either the
+//! new or its previous contents, and the other slot is untouched. A slot without an intact copy is therefore real
+//! corruption. It may have held a promise, so the register is rejected. With only one copy per slot, corruption of the
+//! newest slot would look like a torn write and silently lose a promise.
 //!
-//! The arbiter's files and the simulator's disks hold these bytes.
+//! Both the arbiter and the simulator use this format.
 
 use crate::codec::{stage_byte, stage_of};
 use hotspare_core::bytes::{Malformed, Reader, Writer};
@@ -24,50 +24,50 @@ use hotspare_core::voter::Register;
 use std::time::Duration;
 
 const MAGIC: &[u8; 8] = b"hotspreg";
-/// Bytes before the state.
+/// The size of the header that precedes the state.
 pub const HEADER: usize = 51;
-/// The version that is written and understood.
+/// The only supported format version.
 pub const REGISTER_VERSION: u32 = 3;
 const SECTOR: usize = 512;
-/// Bytes of a slot: one write.
+/// The size of a slot, which is written with one call.
 pub const SLOT: usize = 2 * SECTOR;
-/// Bytes of a register.
+/// The size of a register.
 pub const BYTES: usize = 2 * SLOT;
 
-/// Why bytes are not a register that may be used.
+/// An error from decoding a register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unusable {
-    /// What about them is wrong.
+    /// The register is corrupt, for the given reason.
     Damaged(&'static str),
-    /// The version found.
+    /// The register has this unsupported version.
     OtherVersion(u32),
-    /// They belong to another node, cluster or group.
+    /// The register belongs to another node, cluster or group.
     Foreign,
 }
 
-/// What is kept besides the register itself.
+/// A register with the voter state that is stored alongside it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Kept {
     pub register: Register,
-    /// The boot in which this voter started last.
+    /// The boot ID of the voter's latest start.
     pub boot: u64,
     /// The longest lease it may have granted since.
     pub lease: Duration,
     /// Whether the voter votes.
     pub stage: JoinStage,
-    /// How often an operator had gone on without a majority (`hotspare force`) when this was written.
+    /// The number of quorum overrides (`hotspare force`) at the time of writing.
     pub era: u32,
-    /// The list of voters that it votes under; `None`: it was written by a program that did not know of lists.
+    /// The digest of the voter list, or `None` if an older release wrote the register.
     pub voters: Option<u64>,
 }
 
-/// Reads both slots of the register of `owner`; the newer one and its sequence number.
+/// Decodes both slots and returns the newer one with its sequence number.
 ///
 /// # Errors
-/// If they must not be believed.
+/// Fails if the register is corrupt, has another version or does not belong to `owner`.
 pub fn read(bytes: &[u8], owner: u64) -> Result<(u64, Kept), Unusable> {
     if bytes.len() != BYTES {
-        return Err(Unusable::Damaged("its length is wrong"));
+        return Err(Unusable::Damaged("wrong file size"));
     }
     let (first, second) = (read_slot(&bytes[..SLOT], owner)?, read_slot(&bytes[SLOT..], owner)?);
     Ok(if first.0 > second.0 { first } else { second })
@@ -76,18 +76,18 @@ pub fn read(bytes: &[u8], owner: u64) -> Result<(u64, Kept), Unusable> {
 fn read_slot(slot: &[u8], owner: u64) -> Result<(u64, Kept), Unusable> {
     let (one, other) = (read_copy(&slot[..SECTOR], owner)?, read_copy(&slot[SECTOR..], owner)?);
     let newest = [one, other].into_iter().flatten().max_by_key(|(sequence, _)| *sequence);
-    newest.ok_or(Unusable::Damaged("neither copy in a slot has a true checksum"))
+    newest.ok_or(Unusable::Damaged("both copies in a slot have a bad checksum"))
 }
 
-/// `Ok(None)`: not whole.
+/// Returns `Ok(None)` if the copy fails its checksum.
 fn read_copy(slot: &[u8], owner: u64) -> Result<Option<(u64, Kept)>, Unusable> {
-    let word = |at: usize| u64::from_be_bytes(slot[at..at + 8].try_into().expect("eight"));
+    let word = |at: usize| u64::from_be_bytes(slot[at..at + 8].try_into().expect("8 bytes"));
     let length = usize::from(u16::from_be_bytes([slot[44], slot[45]]));
     let end = HEADER + length;
     if &slot[..8] != MAGIC || end + 24 > SECTOR || fnv1a(&slot[..end]) != word(end) {
         return Ok(None);
     }
-    let found = u32::from_be_bytes(slot[8..12].try_into().expect("four"));
+    let found = u32::from_be_bytes(slot[8..12].try_into().expect("4 bytes"));
     if found != REGISTER_VERSION {
         return Err(Unusable::OtherVersion(found));
     }
@@ -99,15 +99,15 @@ fn read_copy(slot: &[u8], owner: u64) -> Result<Option<(u64, Kept)>, Unusable> {
     if sum != word(end + 16) {
         return Ok(None);
     }
-    let damaged = Unusable::Damaged("its content makes no sense");
+    let damaged = Unusable::Damaged("invalid contents");
     let stage = stage_of(slot[46]).map_err(|_| damaged)?;
-    let era = u32::from_be_bytes(slot[47..51].try_into().expect("four"));
+    let era = u32::from_be_bytes(slot[47..51].try_into().expect("4 bytes"));
     let register = read_state(&slot[HEADER..end]).map_err(|_| damaged)?;
     let (boot, lease) = (word(28), Duration::from_nanos(word(36)));
     Ok(Some((word(20), Kept { register, boot, lease, stage, era, voters })))
 }
 
-/// Of the nine bytes in front and the one behind nothing has to be known: they have been there since the first release.
+/// A constant prefix. Like the trailing zero byte, it only exists for compatibility with the first release.
 const STATE_HEAD: [u8; 9] = [0, 0, 0, 0, 0, 0, 0, 0, 16];
 
 fn write_state(register: &Register) -> Vec<u8> {
@@ -126,11 +126,11 @@ fn read_state(bytes: &[u8]) -> Result<Register, Malformed> {
     let register = Register { promised: r.ballot()?, accepted: r.accepted()? };
     match r.u8()? {
         0 => r.end().map(|()| register),
-        value => Err(Malformed::Unknown { what: "end of a state", value }),
+        value => Err(Malformed::Unknown { what: "state terminator", value }),
     }
 }
 
-/// The slot with number `sequence` of the register of `owner`, and where in the register it belongs.
+/// Encodes the slot for `sequence`, and returns it with its offset in the register.
 #[must_use]
 pub fn slot(sequence: u64, owner: u64, kept: &Kept) -> (usize, [u8; SLOT]) {
     let body = write_state(&kept.register);
@@ -141,7 +141,7 @@ pub fn slot(sequence: u64, owner: u64, kept: &Kept) -> (usize, [u8; SLOT]) {
     slot.extend(sequence.to_be_bytes());
     slot.extend(kept.boot.to_be_bytes());
     slot.extend(hotspare_core::time::nanos(kept.lease).to_be_bytes());
-    slot.extend(u16::try_from(body.len()).expect("small").to_be_bytes());
+    slot.extend(u16::try_from(body.len()).expect("the state fits in a sector").to_be_bytes());
     slot.push(stage_byte(kept.stage));
     slot.extend(kept.era.to_be_bytes());
     slot.extend(body);

@@ -1,9 +1,9 @@
-//! A sliding window over packet counters: each is taken once, in any order, and not if it is too old (RFC 6479).
+//! An anti-replay window (RFC 6479). It accepts each packet counter once, in any order, unless it is too old.
 
 /// Remembers the last [`ReplayWindow::WIDTH`] counters.
 #[derive(Clone, Debug, Default)]
 pub struct ReplayWindow {
-    /// One above the highest counter taken.
+    /// One above the highest accepted counter.
     next: u64,
     seen: [u64; 16],
 }
@@ -12,14 +12,14 @@ impl ReplayWindow {
     /// How far behind the newest a packet may be.
     pub const WIDTH: u64 = 16 * 64;
 
-    /// True if `counter` was not taken before and is not too old; it is taken then.
+    /// Records `counter` and returns true, unless it is a duplicate or too old.
     pub fn take(&mut self, counter: u64) -> bool {
         if counter == u64::MAX || counter + Self::WIDTH < self.next {
             return false;
         }
         while self.next <= counter {
             if counter - self.next >= Self::WIDTH {
-                self.seen = [0; 16]; // a jump beyond the window: nothing of the old one remains
+                self.seen = [0; 16]; // The counter jumped past the whole window.
                 self.next = counter;
             }
             self.clear(self.next);
@@ -49,7 +49,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn each_counter_is_taken_at_most_once(counters in proptest::collection::vec(0..5000_u64, 1..400)) {
+        fn each_counter_is_accepted_at_most_once(counters in proptest::collection::vec(0..5000_u64, 1..400)) {
             let (mut window, mut taken) = (ReplayWindow::default(), std::collections::BTreeSet::new());
             let mut newest = 0;
             for counter in counters {

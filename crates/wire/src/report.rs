@@ -1,28 +1,28 @@
-//! What a lease client says of a group on its node to every voter, so that `hotspare status` tells the same on each of them.
+//! The group status that each lease client reports to all voters, so that `hotspare status` agrees on every node.
 //!
-//! A release that doesn't know this message passes over its pieces in silence ([`crate::pieces`]).
+//! Older releases ignore this message ([`crate::pieces`]).
 
 use crate::pieces;
 use hotspare_core::bytes::{Malformed, Reader, Writer};
 use hotspare_core::{GroupId, NodeId};
 use std::time::Duration;
 
-/// No group is called so.
+/// The reserved group ID of this message.
 pub(crate) const PIECES: GroupId = GroupId(u64::MAX - 1);
-/// The longest text, in bytes.
+/// The maximum length of a text field in bytes.
 const TEXT_MAX: usize = 200;
 
-/// What a node is in a group.
+/// The state of a candidate in a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Condition {
-    /// It could not lead now.
+    /// The node is not eligible.
     #[default]
     Unready,
     Ready,
     Starting,
     Leads,
     Stopping,
-    /// It leads, and something of the role does not run.
+    /// The node is primary, but part of the group is not running.
     Lacks,
 }
 
@@ -36,7 +36,7 @@ impl Condition {
         Condition::Lacks,
     ];
 
-    /// As it stands in JSON.
+    /// Returns the name used in JSON.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -55,30 +55,30 @@ impl Condition {
     }
 }
 
-/// A service failed for good.
+/// A service failure that systemd did not recover from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failed {
     pub what: String,
     pub ago: Duration,
-    /// For how much longer the node doesn't take the role by itself.
+    /// The remaining back-off time, during which the node does not take over automatically.
     pub retry: Duration,
 }
 
-/// The role came to the node that says this.
+/// The latest takeover by the reporting node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moved {
     pub from: NodeId,
     pub ago: Duration,
-    /// At most so long nobody led.
+    /// An upper bound on the time without a primary.
     pub out: Duration,
 }
 
-/// A copy of the group's data is being made equal to that of the node that says this.
+/// The progress of a resync from the reporting node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CatchingUp {
     pub node: NodeId,
     pub percent: u8,
-    /// `None`: too soon to tell, or it stands still.
+    /// The estimated time remaining, or `None` if the resync has just started or is stalled.
     pub left: Option<Duration>,
 }
 
@@ -86,9 +86,9 @@ pub struct CatchingUp {
 pub struct Report {
     pub condition: Condition,
     pub paused: bool,
-    /// Whose votes reach this node: a bit for each voter, in the order of their list.
+    /// A bit for each reachable voter, in the order of the voter list.
     pub voters: u64,
-    /// What it is doing, or what blocks it.
+    /// A human-readable description of the node's activity or of what blocks it.
     pub state: String,
     pub failed: Option<Failed>,
     pub moved: Option<Moved>,
@@ -129,7 +129,7 @@ pub(crate) fn write(w: &mut Writer, group: GroupId, report: &Report) {
     }
 }
 
-/// From all pieces of a datagram.
+/// Decodes the message from the concatenated fragments of a datagram.
 pub(crate) fn read(pieces: &[u8]) -> Result<(GroupId, Report), Malformed> {
     let mut r = Reader(pieces::read(pieces)?);
     let group = GroupId(r.u64()?);

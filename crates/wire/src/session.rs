@@ -1,19 +1,21 @@
-//! Sessions between nodes: `Noise_IKpsk2_25519_ChaChaPoly_BLAKE2s`, one identity per node, no other mode.
+//! Encrypted datagram sessions between nodes, using `Noise_IKpsk2_25519_ChaChaPoly_BLAKE2s` with one static key per
+//! node.
 //!
-//! Either side may initiate. A session counts only once its peer has *used* it (an initiator by the answer, a responder
-//! by the first data packet), so a replayed first message changes nothing ([`offers`]), and a forged answer leaves the real one welcome.
-//! Data packets carry a counter and pass a replay window once. A session ends after [`LIFE`]; half-way a fresh one takes over (forward
-//! secrecy).
+//! Either side can initiate. A session becomes current only when the peer confirms it, by the handshake response or by
+//! the first data packet. A replayed initiation therefore changes nothing ([`offers`]), and a forged response does not
+//! invalidate the real one. Data packets carry a counter that is checked against a replay window. A session expires
+//! after [`LIFE`] and is replaced halfway through, for forward secrecy.
 //!
-//! Both handshake messages say once more, sealed, which number their sender gave the session: the one in front can be changed on the way.
+//! Both handshake messages repeat the sender's session index in their encrypted payload, because the header is not
+//! authenticated.
 //!
 //! ```text
-//!  sealed in message 1   [date 8][my index 4]      nodes of 8fb6170 seal nothing there, and skip what they find
-//!  sealed in message 2   [my index 4]
+//!  initiation payload  [timestamp 8][my index 4]    release 8fb6170 sends no payload and ignores it
+//!  response payload    [my index 4]
 //! ```
 //!
-//! What an unauthenticated datagram can cost is one keyed hash: the `mac` at the end of a first message is made with
-//! the receiver's public key, which an outsider does not know.
+//! An unauthenticated datagram costs one keyed hash: the MAC that ends an initiation is keyed with the recipient's
+//! public key, which outsiders do not know.
 
 mod offers;
 
@@ -28,18 +30,18 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
 
 pub(crate) const PATTERN: &str = "Noise_IKpsk2_25519_ChaChaPoly_BLAKE2s";
-/// Nothing is accepted under a session that is older than this.
+/// The age at which a session stops accepting packets.
 pub const LIFE: Duration = Duration::from_secs(120);
-/// After this the side that opened the session opens another.
+/// The age at which the initiator replaces a session.
 const REKEY: Duration = Duration::from_secs(60);
-/// A first message that is not answered is sent again after this, as it is: whoever is slow to answer has to work for one only, and its
-/// answer counts whenever it comes.
+/// The retransmission interval of an initiation. It is resent unchanged, so a slow peer processes only one handshake
+/// and a late response is still valid.
 const RETRY: Duration = Duration::from_millis(250);
-/// Instead of one that is so old another one is made: what it opens must live until it is renewed.
+/// The age at which an unanswered initiation is replaced, so that its session cannot expire before it is rekeyed.
 const OPENING_LIFE: Duration = Duration::from_secs(15);
-/// Messages that wait for a session; older ones go first, since every sender repeats what matters.
+/// The number of messages queued for a session. The oldest are dropped, because senders retransmit.
 const QUEUE_MAX: usize = 16;
-/// Sessions kept for each peer at most: the one to send with, the one before, and those that it has asked for.
+/// The maximum number of sessions per peer: the current one, the previous one and the unconfirmed ones.
 pub const SESSIONS_MAX: usize = 2 + offers::KEPT;
 
 /// A private key (X25519).
@@ -56,7 +58,7 @@ impl std::fmt::Debug for Key {
 pub type PublicKey = [u8; 32];
 
 impl Key {
-    /// A new random key.
+    /// Generates a random key.
     #[must_use]
     pub fn generate() -> Key {
         let pair =
@@ -64,7 +66,7 @@ impl Key {
         Key(pair.private.try_into().expect("32 bytes"))
     }
 
-    /// The public half.
+    /// Derives the public key.
     #[must_use]
     pub fn public(&self) -> PublicKey {
         use snow::resolvers::{CryptoResolver, DefaultResolver};
@@ -74,7 +76,7 @@ impl Key {
     }
 }
 
-/// Which daemon a session belongs to: packets for one mean nothing to another.
+/// The protocol that a session carries. Packets of one service are invalid for all others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Service {
     Heartbeat = 1,
@@ -86,7 +88,7 @@ pub enum Service {
     Fellow = 4,
 }
 
-/// What all nodes of a cluster share.
+/// The handshake parameters that all nodes of a cluster share.
 #[derive(Clone)]
 pub struct Cluster {
     tag: [u8; 8],
@@ -94,8 +96,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// The cluster called `name`. Mixed into every handshake are `secret`, if there is one, and `era`, how often an operator has
-    /// declared nodes lost: who does not know of that is not heard by those who do (docs/protocol.md).
+    /// Derives the parameters of cluster `name`. The pre-shared key covers the optional `secret` and `era`, the number
+    /// of quorum overrides. Nodes that missed an override thus cannot talk to those that applied it (docs/protocol.md).
     #[must_use]
     pub fn new(name: &str, secret: &[u8], era: u32) -> Cluster {
         let digest = |label: &str, more: &[u8]| -> [u8; 32] {
@@ -105,7 +107,7 @@ impl Cluster {
             }
             hash.finalize().into()
         };
-        let tag = *digest("hotspare cluster tag", &[]).first_chunk().expect("longer");
+        let tag = *digest("hotspare cluster tag", &[]).first_chunk().expect("the slice is long enough");
         Cluster { tag, psk: digest("hotspare psk", &[&era.to_be_bytes(), secret].concat()) }
     }
 
@@ -139,30 +141,30 @@ struct Opening {
 struct Peer {
     public: PublicKey,
     opening: Option<Opening>,
-    /// Indices of the session to send with, and of the one before.
+    /// The local indices of the session used for sending and of its predecessor.
     current: Option<u32>,
     previous: Option<u32>,
-    /// Sessions that the peer has opened, used or not.
+    /// Sessions that the peer initiated, whether confirmed or not.
     offers: Offers,
     queue: VecDeque<Vec<u8>>,
     heard: Option<Duration>,
-    /// The first message sent since the peer was heard last.
+    /// When the first message since the peer's latest packet was sent.
     unanswered_since: Option<Duration>,
 }
 
 impl Peer {
-    /// True of a session that the peer has shown to be real.
+    /// Whether the peer has confirmed the session.
     fn uses(&self, index: u32) -> bool {
         self.current == Some(index) || self.previous == Some(index)
     }
 }
 
-/// What a datagram brought.
+/// The result of processing a datagram.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Received {
-    /// A message, and the node that sent it beyond doubt.
+    /// The authenticated sender and its message.
     pub message: Option<(NodeId, Vec<u8>)>,
-    /// Datagrams to send in answer, each to all addresses of its node.
+    /// Replies, each to be sent to all addresses of its node.
     pub send: Vec<(NodeId, Vec<u8>)>,
 }
 
@@ -172,17 +174,17 @@ pub struct Endpoint {
     public: PublicKey,
     cluster: Cluster,
     service: Service,
-    /// How long a message may go unanswered before a new session is tried beside the old one.
+    /// How long a message can go unanswered before a new handshake starts alongside the current session.
     patience: Duration,
     peers: BTreeMap<NodeId, Peer>,
     sessions: HashMap<u32, (NodeId, Session)>,
     next_index: u32,
-    /// The time of day when the clock that `now` is read from was at zero.
+    /// The wall-clock time at which the caller's clock was zero.
     epoch: Duration,
 }
 
 impl Endpoint {
-    /// An endpoint without sessions. `seed` only makes session numbers hard to guess.
+    /// Creates an endpoint without sessions. `seed` only makes session indices hard to guess.
     #[must_use]
     pub fn new(key: Key, cluster: Cluster, service: Service, patience: Duration, seed: u32) -> Endpoint {
         let public = key.public();
@@ -190,31 +192,31 @@ impl Endpoint {
         Endpoint { key, public, cluster, service, patience, peers, sessions, next_index: seed, epoch: Duration::ZERO }
     }
 
-    /// Says what time of day it was when the clock that `now` is read from was at zero: first messages are dated by it, so that one of an
-    /// earlier life of this daemon has an earlier date. A wrong time costs that and nothing else.
+    /// Sets the wall-clock time at which the caller's clock was zero. It is only used to timestamp initiations, so that
+    /// those of an earlier incarnation sort first. A wrong value has no other effect.
     pub fn set_epoch(&mut self, epoch: Duration) {
         self.epoch = epoch;
     }
 
-    /// Makes `node` known by its public key. Everybody else is a stranger.
+    /// Authorises `node` by its public key. Handshakes with other keys are ignored.
     pub fn add_peer(&mut self, node: NodeId, public: PublicKey) {
         self.peers.insert(node, Peer { public, ..Peer::default() });
     }
 
-    /// True if `datagram` asks for a session with this cluster and service.
+    /// Whether `datagram` is an initiation for this cluster and service.
     fn is_addressed(&self, datagram: &[u8]) -> bool {
         datagram.get(..2) == Some(&[VERSION, 1])
             && datagram.get(2..10) == Some(&self.cluster.tag)
             && datagram.get(10) == Some(&(self.service as u8))
     }
 
-    /// True if `datagram` belongs to a session or an opening of this endpoint, for a daemon that has several.
+    /// Whether `datagram` belongs to this endpoint. Daemons with several endpoints on one socket dispatch by it.
     #[must_use]
     pub fn owns(&self, datagram: &[u8]) -> bool {
         if self.is_addressed(datagram) {
             return true;
         }
-        let Some(index) = datagram.get(2..6).map(|bytes| u32::from_be_bytes(bytes.try_into().expect("four"))) else {
+        let Some(index) = datagram.get(2..6).map(|bytes| u32::from_be_bytes(bytes.try_into().expect("4 bytes"))) else {
             return false;
         };
         match datagram[1] {
@@ -245,8 +247,8 @@ impl Endpoint {
             .expect("each is set once")
     }
 
-    /// Seals `message` for `to`. Returns the datagrams to send to it now: the message, a first message of a session
-    /// that is needed, or both. Nothing for a stranger.
+    /// Encrypts `message` for `to`, and returns the datagrams to send now: the message, an initiation, or both. Returns
+    /// nothing for an unknown node.
     pub fn send(&mut self, now: Duration, to: NodeId, message: Vec<u8>) -> Vec<Vec<u8>> {
         assert!(message.len() + 64 <= DATAGRAM_MAX, "a message of {} bytes does not fit a datagram", message.len());
         let Some(peer) = self.peers.get_mut(&to) else { return Vec::new() };
@@ -271,13 +273,13 @@ impl Endpoint {
         datagrams
     }
 
-    /// Seals `message` for `to`, which will not answer it; nothing where there is no session, since whatever needs an answer opens one.
+    /// Encrypts a message that expects no reply. Returns `None` without a session, since requests establish one anyway.
     pub fn tell(&mut self, now: Duration, to: NodeId, message: &[u8]) -> Option<Vec<u8>> {
         let (_, session) = self.sessions.get_mut(&self.peers.get(&to)?.current?)?;
         (now < session.born + LIFE).then(|| seal(session, message))
     }
 
-    /// A first message to `to`, unless it went out just now.
+    /// Returns an initiation for `to`, unless one was sent recently.
     fn open(&mut self, now: Duration, to: NodeId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&to)?;
         if let Some(opening) = peer.opening.as_mut().filter(|opening| now < opening.born + OPENING_LIFE) {
@@ -302,7 +304,7 @@ impl Endpoint {
         Some(datagram)
     }
 
-    /// Takes a datagram in. Whatever cannot be proven to come from a known node changes nothing.
+    /// Processes a datagram. Datagrams that fail authentication have no effect.
     pub fn receive(&mut self, now: Duration, datagram: &[u8]) -> Received {
         if datagram.len() > DATAGRAM_MAX || datagram.first() != Some(&VERSION) {
             return Received::default();
@@ -339,7 +341,7 @@ impl Endpoint {
         let mut noise = [0; 256];
         let length = state.write_message(&local.to_be_bytes(), &mut noise).ok()?;
         let answer = [&[VERSION, 2], remote.to_be_bytes().as_slice(), &local.to_be_bytes(), &noise[..length]].concat();
-        assert!(answer.len() <= datagram.len(), "an answer is never larger than the question");
+        assert!(answer.len() <= datagram.len(), "a response must not be larger than its initiation");
         let session = new_session(state, remote, now, false)?;
         self.sessions.insert(local, (node, session));
         let peer = self.peers.get_mut(&node)?;
@@ -357,7 +359,7 @@ impl Endpoint {
         let (node, peer) = self.peers.iter_mut().find(|(_, peer)| opens(peer))?;
         let node = *node;
         let mut sealed = [0; 256];
-        // A forged answer changes nothing: snow goes back to where it was, and waits for the real one.
+        // On a forged response, snow restores the handshake state, so the real one is still accepted.
         let length = peer.opening.as_mut()?.state.read_message(datagram.get(10..)?, &mut sealed).ok()?;
         let remote = sealed[..length].first_chunk().map_or(named, |index| u32::from_be_bytes(*index));
         let session = new_session(peer.opening.take()?.state, remote, now, true)?;
@@ -367,7 +369,7 @@ impl Endpoint {
         self.promote(node, local);
         let mut waiting: Vec<_> = self.peers.get_mut(&node)?.queue.drain(..).collect();
         if waiting.is_empty() {
-            waiting.push(Vec::new()); // the responder trusts the session only once it was used
+            waiting.push(Vec::new()); // Confirms the session to the responder.
         }
         let session = &mut self.sessions.get_mut(&local)?.1;
         let send = waiting.iter().map(|message| (node, seal(session, message))).collect();
@@ -385,7 +387,7 @@ impl Endpoint {
         let mut plain = vec![0; datagram.len()];
         let length = session.transport.read_message(counter, datagram.get(14..)?, &mut plain).ok()?;
         if !session.replay.take(counter) {
-            return None; // a copy over a second link, or an attacker: either way seen
+            return None; // A duplicate from another link, or a replay.
         }
         plain.truncate(length);
         let born = session.born;
@@ -393,7 +395,7 @@ impl Endpoint {
         peer.heard = Some(now);
         peer.unanswered_since = None;
         let mut send = Vec::new();
-        // A packet that was held up on its way does not bring back a session that its sender has replaced since.
+        // A delayed packet must not revive a session that its sender has since replaced.
         let current = peer.current.and_then(|index| self.sessions.get(&index));
         let replaced = current.is_some_and(|(_, session)| !session.opened_here && session.born > born);
         if !peer.uses(index) && !replaced {
@@ -406,7 +408,7 @@ impl Endpoint {
         Some(Received { message, send })
     }
 
-    /// Makes `index` the session to send with; the one before stays good for what is still under way.
+    /// Makes `index` the current session. The previous one stays valid for packets in flight.
     fn promote(&mut self, node: NodeId, index: u32) {
         let Some(peer) = self.peers.get_mut(&node) else { return };
         if peer.current == Some(index) {
@@ -419,20 +421,20 @@ impl Endpoint {
         }
     }
 
-    /// When `node` was last heard, by an authenticated packet.
+    /// Returns the time of the latest authenticated packet from `node`.
     #[must_use]
     pub fn heard(&self, node: NodeId) -> Option<Duration> {
         self.peers.get(&node)?.heard
     }
 
-    /// Sessions kept: at most [`SESSIONS_MAX`] for each configured peer.
+    /// Returns the number of sessions, which is at most [`SESSIONS_MAX`] per peer.
     #[must_use]
     pub fn sessions(&self) -> usize {
         self.sessions.len()
     }
 }
 
-/// What is sealed in a first message: when it was made, and the number of the session at its sender.
+/// Parses the payload of an initiation into its timestamp and the sender's session index.
 fn dated(sealed: &[u8]) -> Option<(u64, u32)> {
     let (date, rest) = sealed.split_first_chunk()?;
     Some((u64::from_be_bytes(*date), u32::from_be_bytes(*rest.first_chunk()?)))
@@ -455,7 +457,7 @@ fn seal(session: &mut Session, message: &[u8]) -> Vec<u8> {
     datagram
 }
 
-/// The end of a first message: proof that its sender knows `receiver`'s public key, and nothing more.
+/// Computes the MAC of an initiation. It only proves that the sender knows the public key of `receiver`.
 #[must_use]
 pub fn first_tag(receiver: &PublicKey, bytes: &[u8]) -> [u8; 16] {
     let mut mac = <Blake2sMac<U16> as Mac>::new_from_slice(receiver).expect("32 bytes are a key");

@@ -1,27 +1,27 @@
-//! How a role starts on another node: told among lease clients when an operator who moved it there wants to know.
+//! Start-up progress of a group, which lease clients exchange while an operator waits for a switchover.
 //!
-//! A release that does not know these messages drops the datagram that they are in: each has one of its own.
+//! Older releases drop a datagram that contains these messages, so each is sent alone.
 
 use hotspare_core::Epoch;
 use hotspare_core::bytes::{Malformed, Reader, Writer};
 
-/// The longest text that names units, in bytes.
+/// The maximum length of the unit list in bytes.
 const TEXT_MAX: usize = 255;
 
-/// Lease client to lease client.
+/// A progress query or reply between lease clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Word {
-    /// How does the role start there?
+    /// Requests the recipient's start-up progress.
     Ask,
     Tell(Start),
 }
 
-/// The last start of the primary role on a node.
+/// The progress of a node's latest start as primary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Start {
     pub epoch: Epoch,
     pub state: StartState,
-    /// The units that are starting, or have failed and how; cut where it is longer than what fits.
+    /// The units that are starting or have failed, truncated to fit.
     pub units: String,
 }
 
@@ -54,7 +54,7 @@ pub(crate) fn read_told(r: &mut Reader) -> Result<Word, Malformed> {
         0 => StartState::Starting,
         1 => StartState::Up,
         2 => StartState::Failed,
-        value => return Err(Malformed::Unknown { what: "state of a start", value }),
+        value => return Err(Malformed::Unknown { what: "start state", value }),
     };
     Ok(Word::Tell(Start { epoch, state, units: r.text()? }))
 }

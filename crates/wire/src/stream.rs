@@ -1,35 +1,36 @@
-//! A sealed stream between two copies of a volume: one TCP connection, one Noise session, in order, no other mode.
+//! The encrypted stream between two replicas: one Noise session over one TCP connection.
 //!
 //! ```text
-//!  first   [1][4][cluster 8][volume 8][length 2][noise message 1]        from whoever calls
-//!  second  [length 2][noise message 2]
-//!  record  [length 2][ciphertext]                                         each way; numbered from zero, none can be left out or repeated
+//!  initiation  [1][4][cluster 8][volume 8][length 2][noise message 1]
+//!  response    [length 2][noise message 2]
+//!  record      [length 2][ciphertext]    numbered from zero per direction, so none can be dropped or repeated
 //! ```
-//! Each side says what it [`Speaks`], where programs that know of nothing to say have said nothing and heard nothing: whoever is called in
-//! noise message 2, whoever calls in its first record.
+//! Each side announces its features ([`Speaks`]) in a place that older releases leave empty and ignore: the responder
+//! in Noise message 2, and the initiator in its first record.
 //!
-//! Each way the key is replaced by one derived from it after [`REKEY`] records (Noise, revision 34, section 11.3): who learns it later cannot read
-//! what went before, however long the connection has lasted. Whoever is called believes in the session when the first record has come: a recorded call that is played again proves nothing.
+//! Each direction is rekeyed after [`REKEY`] records (Noise, revision 34, section 11.3), so a compromised key does not
+//! reveal earlier traffic. The responder only trusts the session after the first record, because an initiation can be
+//! replayed.
 
 use crate::VERSION;
 use crate::session::{Cluster, Key, PATTERN, PublicKey};
 use snow::{Builder, HandshakeState, StatelessTransportState};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// Bytes of a call before its Noise message.
+/// The size of the header that precedes the Noise message of an initiation.
 pub const CALL_HEAD: usize = 2 + 8 + 8 + 2;
-/// Plaintext bytes of a record at most.
+/// The maximum plaintext size of a record.
 pub const RECORD_MAX: usize = 65_535 - 16;
-/// Records that go under one key: at most 4 GiB.
+/// The number of records per key, which covers at most 4 GiB.
 pub const REKEY: u64 = 1 << 16;
 const KIND: u8 = 4;
 
-/// What a program says beside what all have always said, as a byte; none: nothing.
+/// The optional protocol features that a peer supports, as a bit set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Speaks(u8);
 
 impl Speaks {
-    /// What this one does: of the past of copies (`crates/volume/src/past.rs`), and of their sectors.
+    /// The features of this release: stale replica detection and sector size negotiation.
     pub const ALL: Speaks = Speaks(1 | 2);
 
     #[must_use]
@@ -42,35 +43,35 @@ impl Speaks {
         self.0 & 1 != 0
     }
 
-    /// The first record of whoever calls.
+    /// Returns the initiator's first record.
     #[must_use]
     pub fn first_record(self) -> [u8; 2] {
         [0, self.0]
     }
 
-    /// Whoever called has said this first.
+    /// Parses the initiator's first record.
     #[must_use]
     pub fn of_record(record: &[u8]) -> Speaks {
         Speaks(record.get(1).copied().unwrap_or(0))
     }
 }
 
-/// Why a call or an answer was not understood.
+/// An error in the handshake or in a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StreamError {
-    #[error("it speaks version {0}, this program speaks {VERSION}")]
+    #[error("the peer uses protocol version {0}, but this release uses {VERSION}")]
     OtherVersion(u8),
-    #[error("it belongs to another cluster or another volume")]
+    #[error("the peer belongs to another cluster or volume")]
     Foreign,
-    #[error("it is not sealed by a node of this cluster")]
+    #[error("authentication failed: the peer's key or the cluster secret does not match, or the data was modified")]
     NotSealed,
 }
 
-/// The keys of both ways. Neither half waits for the other for longer than a record takes.
+/// The cipher state of both directions. The lock is held for one record at a time.
 type Transport = Arc<Mutex<StatelessTransportState>>;
 
 fn lock(transport: &Transport) -> MutexGuard<'_, StatelessTransportState> {
-    transport.lock().expect("nobody panics while sealing")
+    transport.lock().expect("encryption does not panic")
 }
 
 /// The sending half.
@@ -85,7 +86,7 @@ pub struct Unseal {
     next: u64,
 }
 
-/// A call that waits for its answer.
+/// An initiated handshake that awaits its response.
 pub struct Call(HandshakeState);
 
 fn builder<'a>(key: &'a Key, cluster: &'a Cluster, prologue: &'a [u8]) -> Builder<'a> {
@@ -105,10 +106,10 @@ fn with_length(noise: &[u8]) -> Vec<u8> {
     [length.to_be_bytes().as_slice(), noise].concat()
 }
 
-/// Calls the node with this public key about `volume`: the bytes to send first.
+/// Starts a handshake with `peer` for `volume`, and returns the bytes to send.
 ///
 /// # Errors
-/// If the key is none.
+/// Fails if the public key is invalid.
 pub fn call(key: &Key, cluster: &Cluster, peer: &PublicKey, volume: u64) -> Result<(Call, Vec<u8>), StreamError> {
     let head = head(cluster, volume);
     let state = builder(key, cluster, &head).remote_public_key(peer).and_then(Builder::build_initiator);
@@ -119,10 +120,10 @@ pub fn call(key: &Key, cluster: &Cluster, peer: &PublicKey, volume: u64) -> Resu
 }
 
 impl Call {
-    /// Takes the answer in (without its length).
+    /// Completes the handshake with the response, given without its length prefix.
     ///
     /// # Errors
-    /// If it is not the answer of the node that was called.
+    /// Fails if the response is not from the intended peer.
     pub fn answered(mut self, noise: &[u8]) -> Result<(Seal, Unseal, Speaks), StreamError> {
         let mut said = [0; 256];
         let length = self.0.read_message(noise, &mut said).map_err(|_| StreamError::NotSealed)?;
@@ -131,10 +132,10 @@ impl Call {
     }
 }
 
-/// Which volume a call is about, and how long its Noise message is, from its first [`CALL_HEAD`] bytes.
+/// Parses the header of an initiation into the volume ID and the length of the Noise message.
 ///
 /// # Errors
-/// If it is no call of this cluster.
+/// Fails if the version or cluster does not match.
 pub fn called(cluster: &Cluster, head: &[u8; CALL_HEAD]) -> Result<(u64, usize), StreamError> {
     if head[0] != VERSION {
         return Err(StreamError::OtherVersion(head[0]));
@@ -142,14 +143,14 @@ pub fn called(cluster: &Cluster, head: &[u8; CALL_HEAD]) -> Result<(u64, usize),
     if head[1] != KIND || head[2..10] != *cluster.tag() {
         return Err(StreamError::Foreign);
     }
-    let volume = u64::from_be_bytes(head[10..18].try_into().expect("eight"));
+    let volume = u64::from_be_bytes(head[10..18].try_into().expect("8 bytes"));
     Ok((volume, usize::from(u16::from_be_bytes([head[18], head[19]]))))
 }
 
-/// Answers a call about `volume`: who called, and the bytes to send.
+/// Responds to an initiation. Returns the initiator's public key, the bytes to send and both halves of the stream.
 ///
 /// # Errors
-/// If it does not come from anybody who knows this node and this cluster.
+/// Fails if the initiation is not addressed to this node, cluster and volume.
 pub fn answer(
     key: &Key,
     cluster: &Cluster,
@@ -173,7 +174,7 @@ fn halves(state: HandshakeState) -> Result<(Seal, Unseal), StreamError> {
 }
 
 impl Seal {
-    /// Appends `plain` to `out`, as records.
+    /// Encrypts `plain` and appends the records to `out`.
     pub fn seal(&mut self, plain: &[u8], out: &mut Vec<u8>) {
         for piece in plain.chunks(RECORD_MAX) {
             let at = out.len();
@@ -191,12 +192,12 @@ impl Seal {
 }
 
 impl Unseal {
-    /// Puts what is in `record` (without its length) into `out`, which has room for the record, and says how long it is.
+    /// Decrypts `record`, given without its length prefix, into `out` and returns the plaintext length.
     ///
     /// # Errors
-    /// If it was changed, left out, repeated, or comes from somebody else.
+    /// Fails if the record was modified, reordered, replayed or forged.
     pub fn open(&mut self, record: &[u8], out: &mut [u8]) -> Result<usize, StreamError> {
-        assert!(out.len() >= record.len(), "a seal needs its room, too");
+        assert!(out.len() >= record.len(), "the buffer must also fit the authentication tag");
         let mut transport = lock(&self.transport);
         let opened = transport.read_message(self.next, record, out);
         let length = opened.map_err(|_| StreamError::NotSealed)?;
@@ -222,7 +223,7 @@ mod tests {
         assert_eq!(who, a.public());
         let (ours, theirs, speaks) = call.answered(&second[2..]).unwrap();
         assert!(speaks.of_the_past() && Speaks::of_record(&speaks.first_record()) == speaks);
-        assert!(!Speaks::of_record(&[0]).of_the_past(), "as programs without it say");
+        assert!(!Speaks::of_record(&[0]).of_the_past(), "older releases announce no features");
         assert!(speaks.of_sectors() && !Speaks::of_record(&[0, 1]).of_sectors());
         ((ours, theirs), (seal, unseal))
     }
@@ -244,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sealed_is_opened_in_order_and_only_so() {
+    fn records_only_decrypt_in_order() {
         let cluster = Cluster::new("c", b"", 0);
         let ((mut seal, _), (_, mut unseal)) = pair(&cluster);
         let plain: Vec<u8> = (0..200_000_u32).map(|at| at.to_le_bytes()[1]).collect();
@@ -252,9 +253,9 @@ mod tests {
         seal.seal(&plain, &mut out);
         let all = records(&out);
         assert_eq!(all.len(), 4);
-        assert_eq!(opened(&mut unseal, &all[1]), Err(StreamError::NotSealed), "one is left out");
+        assert_eq!(opened(&mut unseal, &all[1]), Err(StreamError::NotSealed), "skipped record");
         let mut came = opened(&mut unseal, &all[0]).unwrap();
-        assert_eq!(opened(&mut unseal, &all[0]), Err(StreamError::NotSealed), "one is repeated");
+        assert_eq!(opened(&mut unseal, &all[0]), Err(StreamError::NotSealed), "repeated record");
         let mut changed = all[1].clone();
         changed[100] ^= 1;
         assert_eq!(opened(&mut unseal, &changed), Err(StreamError::NotSealed));
@@ -263,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn each_way_has_a_new_key_from_time_to_time_and_the_old_one_opens_nothing_more() {
+    fn both_directions_rekey_independently() {
         let cluster = Cluster::new("c", b"", 0);
         let ((mut seal, mut back), (mut answers, mut unseal)) = pair(&cluster);
         let pass = |seal: &mut Seal, unseal: &mut Unseal, count: u64| {
@@ -277,18 +278,18 @@ mod tests {
         seal.seal(b"recorded", &mut first);
         opened(&mut unseal, &first[2..]).unwrap();
         unseal.next = 0;
-        opened(&mut unseal, &first[2..]).expect("the key of then opens it");
+        opened(&mut unseal, &first[2..]).expect("the original key decrypts it");
         pass(&mut seal, &mut unseal, REKEY);
-        pass(&mut answers, &mut back, 5); // the other way has its own count
+        pass(&mut answers, &mut back, 5); // The other direction has its own counter.
         pass(&mut seal, &mut unseal, REKEY);
         pass(&mut answers, &mut back, REKEY);
-        // Whoever has the keys of now and a recording of then:
+        // The current key cannot decrypt earlier traffic.
         unseal.next = 0;
         assert_eq!(opened(&mut unseal, &first[2..]), Err(StreamError::NotSealed));
     }
 
     #[test]
-    fn strangers_other_clusters_and_other_volumes_are_turned_away() {
+    fn wrong_keys_clusters_and_volumes_are_rejected() {
         let (cluster, other) = (Cluster::new("c", b"", 0), Cluster::new("d", b"", 0));
         let (a, b, c) = (Key::generate(), Key::generate(), Key::generate());
         let (_, first) = call(&a, &cluster, &b.public(), 7).unwrap();
@@ -299,9 +300,9 @@ mod tests {
         assert_eq!(called(&cluster, &newer), Err(StreamError::OtherVersion(99)));
         let noise = &first[CALL_HEAD..];
         assert!(answer(&b, &cluster, 8, noise).is_err(), "another volume");
-        assert!(answer(&c, &cluster, 7, noise).is_err(), "meant for somebody else");
+        assert!(answer(&c, &cluster, 7, noise).is_err(), "another recipient");
         for other in [Cluster::new("c", b"secret", 0), Cluster::new("c", b"", 1)] {
-            // The secret is mixed in with the answer: whoever has another one is not understood from there on.
+            // The secret is mixed in by the response, so a mismatch is only detected from then on.
             let (call, first) = call(&a, &cluster, &b.public(), 7).unwrap();
             let (_, second, _, mut unseal) = answer(&b, &other, 7, &first[CALL_HEAD..]).unwrap();
             assert!(call.answered(&second[2..]).is_err());

@@ -1,5 +1,4 @@
-//! The bytes of what is kept on disks, written out: a voter's register, and the disk that heartbeats go over. What was written by one
-//! release is read by every later one.
+//! Pins the formats of the register and the heartbeat disk, which every later release must be able to read.
 
 mod common;
 
@@ -25,7 +24,7 @@ fn kept() -> Kept {
 }
 
 #[test]
-fn a_register() {
+fn register_format() {
     let empty = Kept { register: Register::default(), stage: JoinStage::Fresh, ..kept() };
     let number = |numbers: &[u64]| numbers.iter().map(|number| format!("{number:016x}")).collect::<String>();
     let (promised, accepted) = (number(&[1, 2, 3]), number(&[4, 2, 3, 5, 6, 7, 8, 9, 10]));
@@ -36,13 +35,13 @@ fn a_register() {
         let head = format!("686f74737072656700000003{}{length}{stage}0000000f", number(&[77, sequence, 13, 14]));
         let wanted = format!("{head}000000000000000010{state}");
         let (place, bytes) = slot(sequence, 77, &kept);
-        assert_eq!(place, usize::from(sequence == 21) * SLOT, "the two slots are written in turn");
+        assert_eq!(place, usize::from(sequence == 21) * SLOT, "the slots alternate");
         let end = wanted.len() / 2;
         assert_eq!(hex(&bytes[..end]), wanted);
         assert_eq!(bytes[end..end + 8], fnv1a(&bytes[..end]).to_be_bytes());
         assert!(bytes[end + 8..512].iter().all(|byte| *byte == 0) && bytes[..512] == bytes[512..]);
         assert_eq!(read(&[bytes, bytes].concat(), 77), Ok((sequence, kept)));
-        // The list of voters stands behind all of that, where the first release had zeros.
+        // The voter list follows, where the first release wrote zeros.
         let kept = Kept { voters: Some(16), ..kept };
         let later = slot(sequence, 77, &kept).1;
         assert_eq!((&later[..end + 8], hex(&later[end + 8..end + 16])), (&bytes[..end + 8], "0000000000000010".into()));
@@ -52,7 +51,7 @@ fn a_register() {
 }
 
 #[test]
-fn the_stages_of_a_voter() {
+fn join_stage_encoding() {
     for (byte, stage) in
         [JoinStage::Fresh, JoinStage::Ready, JoinStage::Joined, JoinStage::Returning].into_iter().enumerate()
     {
@@ -61,7 +60,7 @@ fn the_stages_of_a_voter() {
 }
 
 #[test]
-fn the_disk_of_the_heartbeats() {
+fn heartbeat_disk_format() {
     let cluster = 0x0102;
     let nodes = [NodeId(5), NodeId(6)];
     let beat = DiskBeat { node: NodeId(5), boot: 7, sequence: 8, config: 9, hears: vec![NodeId(6)] };

@@ -1,5 +1,5 @@
-//! The bytes of every message between nodes, written out. Nodes of two releases speak with each other during an upgrade: a line that
-//! fails here is a format that has changed, and that needs a new version and a way for both to go on.
+//! Pins the encoding of every message. Different releases communicate during an upgrade, so a failure here means that
+//! the change needs a new version and a compatibility path.
 
 mod common;
 
@@ -39,7 +39,7 @@ fn live() -> Option<LiveLease> {
     Some(LiveLease { holder: NodeId(80), epoch: Epoch(81), left: Duration::from_nanos(82) })
 }
 
-/// Each of these is written as these bytes, and read from them.
+/// Asserts that each message encodes to, and decodes from, the given bytes.
 fn pinned(messages: Vec<(&str, Body)>) {
     for (text, body) in messages {
         let frames = vec![Frame { group: GroupId(9), body }];
@@ -50,7 +50,7 @@ fn pinned(messages: Vec<(&str, Body)>) {
 }
 
 #[test]
-fn a_lease_client_asks_a_voter() {
+fn voter_requests() {
     let fenced = Some(Fenced { node: NodeId(40), incarnation: life(41) });
     pinned(vec![
         ("x01", Body::ToVoter(ToVoter::Read)),
@@ -67,7 +67,7 @@ fn a_lease_client_asks_a_voter() {
 }
 
 #[test]
-fn a_voter_answers() {
+fn voter_replies() {
     let accepted = Some((ballot(11), value(5)));
     let state = |accepted, live, fellow| FromVoter::State { promised: ballot(1), accepted, live, fellow };
     let (lease, promised) = (Duration::from_nanos(90), ballot(21));
@@ -89,7 +89,7 @@ fn a_voter_answers() {
 }
 
 #[test]
-fn why_a_voter_refuses() {
+fn voter_refusals() {
     let refused =
         |why, live| Body::FromVoter(FromVoter::Refused { ballot: ballot(1), promised: ballot(21), why, live });
     pinned(vec![
@@ -104,7 +104,7 @@ fn why_a_voter_refuses() {
 }
 
 #[test]
-fn lease_clients_tell_each_other() {
+fn messages_between_lease_clients() {
     let hello = |on: bool| PeerMessage::Hello {
         ready: on.then(|| life(1)),
         holding: on.then_some(Epoch(5)),
@@ -126,7 +126,7 @@ fn lease_clients_tell_each_other() {
 }
 
 #[test]
-fn how_a_role_starts() {
+fn start_progress() {
     let told = |state, units: &str| Body::Start(Word::Tell(Start { epoch: Epoch(5), state, units: units.into() }));
     pinned(vec![
         ("x40", Body::Start(Word::Ask)),
@@ -140,7 +140,7 @@ fn how_a_role_starts() {
 }
 
 #[test]
-fn voters_tell_each_other() {
+fn messages_between_voters() {
     let register = Register { promised: ballot(1), accepted: None };
     let full = Register { accepted: Some((ballot(11), value(5))), ..register };
     let recalled = |stage, register| Body::Fellow(VoterMessage::Recalled { round: 4, stage, register, boot: 6 });
@@ -153,9 +153,9 @@ fn voters_tell_each_other() {
     ]);
 }
 
-/// The first release reads this as a request about a group that nobody has, and goes on with what follows.
+/// The first release ignores this frame as a request for an unknown group.
 #[test]
-fn a_list_of_voters() {
+fn voter_list() {
     let frames = vec![Frame::voters(7)];
     assert_eq!(encode(&frames), bytes("18446744073709551615 x21 7 0"));
     assert_eq!(decode(&encode(&frames)), Ok(frames));
@@ -174,9 +174,9 @@ fn heartbeats() {
     }
 }
 
-/// A program of the first release takes each piece for a request about a group that it does not have, and says nothing.
+/// The first release ignores each fragment as a request for an unknown group.
 #[test]
-fn what_a_node_says_of_a_group() {
+fn status_reports() {
     let told = |report| vec![Frame { group: GroupId(9), body: Body::Report(Box::new(report)) }];
     let piece = |text: &str| [bytes("18446744073709551614 x21"), bytes(text)].concat();
     let short = told(Report { condition: Condition::Leads, voters: 5, ..Report::default() });
@@ -202,9 +202,9 @@ fn what_a_node_says_of_a_group() {
     assert!(decode(&piece("xffff 9 x03 x00 x00000000")).is_err());
 }
 
-/// As above; what the first release makes of them is written out.
+/// The expected bytes are written as the requests that the first release sees.
 #[test]
-fn the_connections_of_a_group() {
+fn connection_lists() {
     let told = |behind, is_last, connections| {
         vec![Frame { group: GroupId(9), body: Body::Connections(Stretch { behind, is_last, connections }) }]
     };
@@ -232,5 +232,5 @@ fn the_connections_of_a_group() {
     ] {
         assert!(decode(&encode(&garbled)).is_err(), "{garbled:?}");
     }
-    assert!(decode(&piece("x000d 9 x00 x01 x05000000")).is_err(), "of no family");
+    assert!(decode(&piece("x000d 9 x00 x01 x05000000")).is_err(), "unknown address family");
 }

@@ -1,5 +1,4 @@
-//! What a session looks like from outside, and a first message that a node of the first release sent: whoever had its key then is
-//! understood by every later release.
+//! Pins the datagram headers, and checks that an initiation recorded from the first release is still accepted.
 
 mod common;
 
@@ -17,7 +16,7 @@ fn endpoint(key: u8, peer: u8, service: Service) -> Endpoint {
     endpoint
 }
 
-/// Each begins with the version of the wire, its kind, and whom it is for. What follows is sealed, or a number that was made up.
+/// Each datagram starts with the version, its type and its recipient. The rest is encrypted or random.
 #[test]
 fn datagrams() {
     for (service, number) in
@@ -30,15 +29,15 @@ fn datagrams() {
         assert_eq!(hex(&answer[..6]), format!("0102{}", hex(&first[11..15])));
         let data = one.receive(Duration::ZERO, &answer).send.remove(0).1;
         assert_eq!(hex(&data[..14]), format!("0103{}0000000000000000", hex(&answer[6..10])));
-        assert_eq!(data.len(), 14 + 4 + 16, "the message and the seal");
+        assert_eq!(data.len(), 14 + 4 + 16, "header, message and authentication tag");
         assert_eq!(other.receive(Duration::ZERO, &data).message, Some((NodeId(1), b"word".to_vec())));
     }
 }
 
 #[test]
-fn a_first_message_of_the_first_release_is_answered() {
+fn an_initiation_from_the_first_release_is_accepted() {
     let first = unhex(include_str!("first-message.hex").trim());
     let answer = endpoint(2, 1, Service::Vote).receive(Duration::ZERO, &first).send;
-    assert_eq!(answer.len(), 1, "it comes from the node with the key that it had then");
+    assert_eq!(answer.len(), 1, "the recorded key is still recognised");
     assert!(endpoint(3, 1, Service::Vote).receive(Duration::ZERO, &first).send.is_empty(), "for another node");
 }

@@ -1,24 +1,24 @@
-//! A disk of a SAN with several ways to it (dm-multipath). A key belongs to the way that it was registered over, so each way needs it.
+//! Reservations on dm-multipath devices. A registration belongs to one path, so every path needs the key.
 //!
-//! The kernel can do that for the device as a whole, and takes everything back when one path is dead; and it turns "preempt and abort" into
-//! "preempt", which lets what another node has under way be written later (`drivers/md/dm.c`). So each path is asked by itself.
+//! Commands go to each path directly. Device mapper would roll back all registrations if one path is down, and turns
+//! "preempt and abort" into "preempt", which lets another node's pending writes complete (`drivers/md/dm.c`).
 
 use super::{Answer, Reserve};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// States of a path in sysfs that it can be asked in (SCSI, NVMe). What is asked of another waits for a transport that may not come back.
+/// The sysfs states of a usable SCSI or NVMe path. In other states, a command can block indefinitely.
 const WORKS: [&str; 2] = ["running", "live"];
 
-/// All ways to a disk that work.
+/// The working paths to a disk, and the errors of the failed ones.
 pub struct Paths<D> {
     all: Vec<(String, D)>,
     dead: Vec<String>,
 }
 
 impl<D: Reserve> Paths<D> {
-    /// `dead`: what is known of those that need not be asked.
+    /// `dead` describes the paths that are already known to have failed.
     pub fn new(all: Vec<(String, D)>, dead: Vec<String>) -> Paths<D> {
         Paths { all, dead }
     }
@@ -27,14 +27,14 @@ impl<D: Reserve> Paths<D> {
         self.all.first().map(|(_, path)| path)
     }
 
-    /// What those said that did not work.
+    /// Returns the errors of the failed paths.
     pub fn dead(&self) -> &[String] {
         &self.dead
     }
 
-    /// Has each path do something, and forgets those that cannot.
+    /// Runs a command on every path and drops the paths that fail.
     fn each<T>(&mut self, mut ask: impl FnMut(&mut D) -> Result<T, String>) -> Result<Vec<T>, String> {
-        let (mut answers, mut last) = (Vec::new(), "no path to it works".to_owned());
+        let (mut answers, mut last) = (Vec::new(), "no working path to the disk".to_owned());
         let dead = &mut self.dead;
         self.all.retain_mut(|(name, path)| match ask(path) {
             Ok(answer) => {
@@ -50,9 +50,9 @@ impl<D: Reserve> Paths<D> {
         if answers.is_empty() { Err(last) } else { Ok(answers) }
     }
 
-    /// Has the first path that can do something.
+    /// Runs a command on the first path that works.
     fn any<T>(&mut self, mut ask: impl FnMut(&mut D) -> Result<T, String>) -> Result<T, String> {
-        let mut last = "no path to it works".to_owned();
+        let mut last = "no working path to the disk".to_owned();
         while let Some((name, path)) = self.all.first_mut() {
             match ask(path) {
                 Ok(answer) => return Ok(answer),
@@ -90,30 +90,30 @@ impl<D: Reserve> Reserve for Paths<D> {
     }
 }
 
-/// Where the kernel describes a block device.
+/// Returns the sysfs directory of a block device.
 pub fn sysfs(device: u64) -> PathBuf {
     let (major, minor) = (nix::sys::stat::major(device), nix::sys::stat::minor(device));
     PathBuf::from(format!("/sys/dev/block/{major}:{minor}"))
 }
 
-/// What a multipath device is called; `None` for any other.
+/// Returns the map name if the device is a multipath device.
 pub fn multipath(sysfs: &Path) -> Option<String> {
     let read = |file: &str| fs::read_to_string(sysfs.join("dm").join(file)).map(|text| text.trim().to_owned());
     read("uuid").ok().filter(|uuid| uuid.starts_with("mpath-"))?;
     read("name").ok()
 }
 
-/// The paths of a multipath device that work, and why the others do not.
+/// Opens the working paths of a multipath device, and returns errors for the others.
 pub fn open(sysfs: &Path) -> (Vec<(String, File)>, Vec<String>) {
     let (mut paths, mut dead) = (Vec::new(), Vec::new());
     for slave in fs::read_dir(sysfs.join("slaves")).into_iter().flatten().flatten() {
         let name = slave.file_name().to_string_lossy().into_owned();
         let state = fs::read_to_string(slave.path().join("device/state")).unwrap_or_default();
         match state.trim() {
-            state if !state.is_empty() && !WORKS.contains(&state) => dead.push(format!("{name}: its state is {state}")),
+            state if !state.is_empty() && !WORKS.contains(&state) => dead.push(format!("{name}: state is {state}")),
             _ => match File::open(Path::new("/dev").join(name.replace('!', "/"))) {
                 Ok(file) => paths.push((name, file)),
-                Err(error) => dead.push(format!("{name}: cannot open it: {error}")),
+                Err(error) => dead.push(format!("{name}: cannot open the device: {error}")),
             },
         }
     }
@@ -121,18 +121,18 @@ pub fn open(sysfs: &Path) -> (Vec<(String, File)>, Vec<String>) {
     (paths, dead)
 }
 
-/// Tells `multipathd` which key a path gets that comes back, or is new: what is written over one without a key is refused.
+/// Gives `multipathd` the key for new and returning paths. The disk rejects writes on unregistered paths.
 ///
 /// # Errors
-/// If it will not, in words.
+/// Fails if `multipathd` is unavailable or refuses.
 pub fn keep(name: &str, key: u64) -> Result<(), String> {
     let key = format!("{key:#x}");
     for words in [["setprkey", "map", name, "key", &key].as_slice(), &["setprstatus", "map", name]] {
         let said = Command::new("multipathd").args(words).output();
         let said = said.map_err(|error| format!("cannot run multipathd: {error}"))?;
         if !said.status.success() || String::from_utf8_lossy(&said.stdout).contains("fail") {
-            return Err("multipathd does not keep this node's key, so what is written over a path that comes back later is refused: \
-                        /etc/multipath.conf needs `reservation_key file` in its `defaults`, then: multipathd reconfigure"
+            return Err("multipathd did not store the reservation key, so writes will fail on paths that return later\n\
+                        Add `reservation_key file` to `defaults` in /etc/multipath.conf, then run: multipathd reconfigure"
                 .into());
         }
     }

@@ -3,16 +3,16 @@ use super::*;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-/// A disk as SPC-4 has it: keys belong to the way that they came by, and so does the reservation.
+/// A model of an SPC-4 disk, on which registrations and the reservation belong to a path.
 #[derive(Default)]
 struct Lun {
     keys: BTreeMap<&'static str, u64>,
-    /// Who has it reserved.
+    /// The path that holds the reservation.
     holder: Option<&'static str>,
     log: Vec<String>,
 }
 
-/// It, seen over one way; and whether it takes a key, or anything, from there.
+/// One path to the model disk, with optional faults.
 struct Way<'a> {
     lun: &'a RefCell<Lun>,
     from: &'static str,
@@ -83,20 +83,20 @@ fn taken_from<'a>(lost: &[&'a str]) -> Result<Claimed<'a>, String> {
 const NODES: [(&str, u64); 3] = [("alpha", 1), ("beta", 2), ("gamma", 3)];
 
 #[test]
-fn whoever_claims_it_last_is_the_only_one_who_can_write() {
+fn only_the_last_claimant_can_write() {
     let lun = lun(&[], None);
     for (own, lost) in [(1, vec![]), (1, vec![]), (2, vec!["alpha"]), (3, vec!["beta"]), (1, vec!["gamma"])] {
         let me = NODES[own - 1].0;
         assert_eq!(claim(&mut way(&lun, me), own as u64, &NODES), taken_from(&lost));
         assert_eq!((lun.borrow().keys.clone(), lun.borrow().holder), (BTreeMap::from([(me, own as u64)]), Some(me)));
     }
-    // One that had registered and never reserved is taken out as well.
+    // A node that registered without reserving is also preempted.
     lun.borrow_mut().keys.insert("beta", 2);
     assert_eq!(claim(&mut way(&lun, "gamma"), 3, &NODES), taken_from(&["alpha", "beta"]));
 }
 
 #[test]
-fn a_key_of_no_node_is_told_and_left_where_it_is() {
+fn a_foreign_key_is_reported_and_kept() {
     let lun = lun(&[("beta", 2), ("backup", 77)], Some("beta"));
     let claimed = claim(&mut way(&lun, "alpha"), 1, &NODES).unwrap();
     assert_eq!(claimed, Claimed { lost: vec!["beta"], strangers: BTreeSet::from([77]) });
@@ -105,7 +105,7 @@ fn a_key_of_no_node_is_told_and_left_where_it_is() {
 }
 
 #[test]
-fn one_that_stood_still_past_its_lease_takes_nothing_from_whoever_leads_now() {
+fn a_claim_stops_when_the_lease_is_lost() {
     for held in 0..6 {
         let lun = lun(&[("beta", 2)], Some("beta"));
         let mut left = held;
@@ -114,18 +114,18 @@ fn one_that_stood_still_past_its_lease_takes_nothing_from_whoever_leads_now() {
             left >= 0
         };
         let said = claim(&mut WhileHeld(way(&lun, "alpha"), held_until), 1, &NODES);
-        assert!(said.unwrap_err().contains("the lease was lost meanwhile"), "after {held} orders");
-        let taken = held >= 2; // its own key, then that of beta
-        assert_eq!(lun.borrow().keys.contains_key("beta"), !taken, "after {held} orders");
-        assert_eq!(lun.borrow().holder, Some(if taken { "alpha" } else { "beta" }), "after {held} orders");
+        assert!(said.unwrap_err().contains("the lease was lost"), "after {held} commands");
+        let taken = held >= 2; // The first command registers, and the second preempts beta.
+        assert_eq!(lun.borrow().keys.contains_key("beta"), !taken, "after {held} commands");
+        assert_eq!(lun.borrow().holder, Some(if taken { "alpha" } else { "beta" }), "after {held} commands");
     }
 }
 
 #[test]
-fn a_strangers_reservation_is_left_alone_and_said() {
+fn a_foreign_reservation_is_reported_and_kept() {
     let lun = lun(&[("backup", 77)], Some("backup"));
     let said = claim(&mut way(&lun, "alpha"), 1, &NODES).unwrap_err();
-    assert!(said.contains("no node of this cluster"), "{said}");
+    assert!(said.contains("outside this cluster"), "{said}");
     assert_eq!(lun.borrow().holder, Some("backup"));
 }
 
@@ -140,22 +140,22 @@ fn a_node_with_a_new_adapter_takes_over_from_its_old_one() {
 }
 
 #[test]
-fn a_copy_of_a_machine_is_not_taken_for_it() {
+fn a_duplicate_initiator_name_is_detected() {
     let lun = lun(&[("same initiator", 2)], Some("same initiator"));
     let said = claim(&mut way(&lun, "same initiator"), 1, &NODES).unwrap_err();
-    assert!(said.contains("takes this machine for beta"), "{said}");
-    assert_eq!(lun.borrow().keys, BTreeMap::from([("same initiator", 2)]), "beta goes on");
+    assert!(said.contains("registered with the key of beta"), "{said}");
+    assert_eq!(lun.borrow().keys, BTreeMap::from([("same initiator", 2)]), "beta stays registered");
 }
 
 #[test]
-fn a_disk_that_takes_no_key_is_not_taken_for_one_where_nobody_else_has_any() {
+fn a_refused_registration_fails_the_claim() {
     let lun = lun(&[("beta", 2)], Some("beta"));
     assert!(claim(&mut Way { takes_keys: false, ..way(&lun, "alpha") }, 1, &NODES).is_err());
     assert_eq!((lun.borrow().keys.clone(), lun.borrow().holder), (BTreeMap::from([("beta", 2)]), Some("beta")));
 }
 
 #[test]
-fn every_path_that_works_gets_the_key_and_a_dead_one_holds_nothing_up() {
+fn working_paths_are_registered_despite_a_failed_path() {
     let lun = lun(&[("beta", 2)], Some("beta"));
     let paths = |dead: [bool; 3]| {
         let one = |n: usize, from| (from_name(from), Way { dead: dead[n], ..way(&lun, from) });
@@ -171,7 +171,7 @@ fn every_path_that_works_gets_the_key_and_a_dead_one_holds_nothing_up() {
         (lun.borrow().keys.clone(), lun.borrow().holder),
         (BTreeMap::from([("sdb", 1), ("sdc", 1)]), Some("sdb"))
     );
-    // The path that has the reservation dies, and the role starts again: all that work have the key afterwards.
+    // The reserving path fails and the group restarts. All working paths are registered afterwards.
     assert_eq!(claim(&mut paths([false, true, false]), 1, &NODES), taken_from(&[]));
     assert_eq!(
         (lun.borrow().keys.clone(), lun.borrow().holder),
@@ -187,12 +187,12 @@ fn keys_differ() {
 }
 
 #[test]
-fn a_path_whose_transport_is_gone_is_not_asked_and_is_told() {
+fn an_offline_path_is_skipped_and_reported() {
     let sysfs = tempfile::tempdir().unwrap();
     let slave = sysfs.path().join("slaves/sdz/device");
     std::fs::create_dir_all(&slave).unwrap();
     std::fs::write(slave.join("state"), "transport-offline\n").unwrap();
     let (paths, dead) = super::paths::open(sysfs.path());
     assert!(paths.is_empty());
-    assert_eq!(dead, ["sdz: its state is transport-offline"]);
+    assert_eq!(dead, ["sdz: state is transport-offline"]);
 }

@@ -1,9 +1,9 @@
-//! What somebody can do who sees what goes by, and sends it again, changes it, or answers first: nothing is lost by it.
+//! Replayed, modified and forged packets cause no message loss.
 
 use super::tests::{A, B, exchange, ms, pair};
 use super::*;
 
-/// Sends `message` from `a` to `b`, and plays `tape` to both after each step of a handshake; what they answer arrives as well.
+/// Sends `message` from `a` to `b`, replaying `tape` to both after each handshake step and delivering their responses.
 fn amid_replays(now: Duration, a: &mut Endpoint, b: &mut Endpoint, message: &[u8], tape: &[Vec<u8>]) -> Vec<Vec<u8>> {
     let mut air: VecDeque<_> = a.send(now, B, message.to_vec()).into_iter().map(|bytes| (B, bytes)).collect();
     let mut arrived = Vec::new();
@@ -14,19 +14,19 @@ fn amid_replays(now: Duration, a: &mut Endpoint, b: &mut Endpoint, message: &[u8
         for old in tape.iter().filter(|_| datagram[1] != 3) {
             for (_, answer) in [a.receive(now, old), b.receive(now, old)].into_iter().flat_map(|received| received.send)
             {
-                assert_eq!(a.receive(now, &answer), Received::default(), "it waits for no answer to an old message");
+                assert_eq!(a.receive(now, &answer), Received::default(), "responses to replayed initiations are ignored");
             }
         }
     }
     arrived
 }
 
-/// Talks for 1000 s, with everything recorded; what is left out of the tape are data packets, which are worth nothing later on.
+/// Records the handshakes of 1000 s of traffic. Data packets are omitted because they expire.
 fn recorded(a: &mut Endpoint, b: &mut Endpoint) -> Vec<Vec<u8>> {
     let mut tape = Vec::new();
     for second in 0..1000 {
-        exchange(Duration::from_secs(second), (a, b), B, b"tick", &mut tape);
-        exchange(Duration::from_secs(second), (b, a), A, b"tock", &mut tape);
+        exchange(Duration::from_secs(second), a, b, B, b"tick", &mut tape);
+        exchange(Duration::from_secs(second), b, a, A, b"tock", &mut tape);
     }
     tape.retain(|datagram| datagram[1] != 3);
     assert!(tape.len() > 2 * offers::KEPT, "{}", tape.len());
@@ -34,37 +34,37 @@ fn recorded(a: &mut Endpoint, b: &mut Endpoint) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn a_whole_recording_played_again_while_keys_are_renewed_loses_no_message() {
+fn replays_during_rekeying_lose_no_message() {
     let (mut a, mut b) = pair();
     let tape = recorded(&mut a, &mut b);
     for second in 1000..1130 {
         let now = Duration::from_secs(second);
-        // Nobody answers, so keys are renewed each time.
+        // There are no replies, so every message starts a handshake.
         assert_eq!(amid_replays(now, &mut a, &mut b, b"tick", &tape), [b"tick"], "second {second}");
     }
     assert!(a.sessions() <= SESSIONS_MAX && b.sessions() <= SESSIONS_MAX);
 }
 
 #[test]
-fn a_node_whose_clock_was_set_back_is_heard_at_once() {
+fn a_node_whose_clock_was_set_back_reconnects_immediately() {
     let (mut a, mut b) = pair();
     a.set_epoch(Duration::from_secs(2_000_000_000));
     let tape = recorded(&mut a, &mut b);
-    let mut a = pair().0; // it starts again, in 1970
+    let mut a = pair().0; // Restart with the clock at 1970.
     let now = Duration::from_secs(1001);
     for datagram in &tape {
         b.receive(now, datagram);
     }
-    assert_eq!(exchange(now, (&mut a, &mut b), B, b"back", &mut Vec::new()), [b"back"]);
+    assert_eq!(exchange(now, &mut a, &mut b, B, b"back", &mut Vec::new()), [b"back"]);
     for second in 1002..1130 {
         let now = Duration::from_secs(second);
-        // Its own messages of the right time are later than all that it sends; a few of them do not push it out.
+        // The replayed initiations have later timestamps, but a few of them do not evict the real one.
         assert_eq!(amid_replays(now, &mut a, &mut b, b"tick", &tape[tape.len() - 8..]), [b"tick"], "second {second}");
     }
 }
 
 #[test]
-fn a_forged_answer_does_not_void_the_handshake() {
+fn a_forged_response_does_not_abort_the_handshake() {
     let (mut a, mut b) = pair();
     let first = a.send(ms(0), B, b"hello".to_vec());
     let (_, answer) = b.receive(ms(0), &first[0]).send.remove(0);
@@ -79,42 +79,42 @@ fn a_forged_answer_does_not_void_the_handshake() {
 }
 
 #[test]
-fn the_number_of_a_session_cannot_be_changed_on_the_way() {
+fn the_session_index_cannot_be_modified_in_transit() {
     let (mut a, mut b) = pair();
     let mut first = a.send(ms(0), B, b"hello".to_vec()).remove(0);
     first[11] ^= 1;
     let end = first.len() - 16;
-    let tag = first_tag(&b.public, &first[..end]); // whoever has read the configuration can
+    let tag = first_tag(&b.public, &first[..end]); // Anyone with the configuration can do this.
     first[end..].copy_from_slice(&tag);
     let (_, mut answer) = b.receive(ms(0), &first).send.remove(0);
     answer[6] ^= 1;
     let said = a.receive(ms(1), &answer).send;
     assert_eq!(b.receive(ms(1), &said[0].1).message, Some((A, b"hello".to_vec())));
-    assert_eq!(exchange(ms(2), (&mut b, &mut a), A, b"hello to you", &mut Vec::new()), [b"hello to you"]);
+    assert_eq!(exchange(ms(2), &mut b, &mut a, A, b"hello to you", &mut Vec::new()), [b"hello to you"]);
 }
 
 #[test]
-fn a_packet_that_was_held_up_does_not_bring_its_session_back() {
+fn a_delayed_packet_does_not_revive_its_session() {
     let (mut a, mut b) = pair();
     let first = a.send(ms(0), B, b"held up".to_vec());
     let (_, answer) = b.receive(ms(0), &first[0]).send.remove(0);
     let (_, held_up) = a.receive(ms(0), &answer).send.remove(0);
-    // Nothing else of that session arrives either, so it opens another one, and later another.
+    // The rest of that session is lost too, so the sender rekeys twice.
     a.send(ms(10), B, b"lost".to_vec());
     let again = a.send(ms(500), B, b"lost".to_vec()).remove(1);
     let (_, answer) = b.receive(ms(500), &again).send.remove(0);
     let (_, used) = a.receive(ms(500), &answer).send.remove(0);
     b.receive(ms(500), &used);
     for second in 1..70 {
-        exchange(Duration::from_secs(second), (&mut a, &mut b), B, b"tick", &mut Vec::new());
+        exchange(Duration::from_secs(second), &mut a, &mut b, B, b"tick", &mut Vec::new());
     }
     let now = Duration::from_secs(70);
-    assert_eq!(b.receive(now, &held_up).message, Some((A, b"held up".to_vec())), "late, and still its own");
-    assert_eq!(exchange(now, (&mut b, &mut a), A, b"tock", &mut Vec::new()), [b"tock"]);
+    assert_eq!(b.receive(now, &held_up).message, Some((A, b"held up".to_vec())), "the late packet is still authentic");
+    assert_eq!(exchange(now, &mut b, &mut a, A, b"tock", &mut Vec::new()), [b"tock"]);
 }
 
 #[test]
-fn a_node_of_the_first_release_seals_nothing_in_its_handshakes_and_is_heard() {
+fn handshakes_of_the_first_release_are_accepted() {
     let (a, mut b) = pair();
     let prologue = a.prologue();
     let mut state = a.builder(&prologue).remote_public_key(&b.public).unwrap().build_initiator().unwrap();
@@ -125,7 +125,7 @@ fn a_node_of_the_first_release_seals_nothing_in_its_handshakes_and_is_heard() {
     first.extend(first_tag(&b.public, &first));
     let (_, answer) = b.receive(ms(0), &first).send.remove(0);
     assert_eq!(answer[2..6], 7_u32.to_be_bytes());
-    state.read_message(&answer[10..], &mut [0; 256]).unwrap(); // as it reads: whatever is sealed there is skipped
+    state.read_message(&answer[10..], &mut [0; 256]).unwrap(); // That release ignores the payload.
     let remote = u32::from_be_bytes(answer[6..10].try_into().unwrap());
     let mut session = new_session(state, remote, ms(0), true).unwrap();
     assert_eq!(b.receive(ms(1), &seal(&mut session, b"hello")).message, Some((A, b"hello".to_vec())));

@@ -1,4 +1,4 @@
-//! What an outsider, a foreign cluster and a recording can do: nothing.
+//! Session establishment, rekeying and authentication.
 
 use super::*;
 
@@ -25,10 +25,10 @@ pub(super) fn pair() -> (Endpoint, Endpoint) {
     (endpoint(1, &[(B, 2)], "demo", Service::Lease), endpoint(2, &[(A, 1)], "demo", Service::Lease))
 }
 
-/// Sends `message` from `a` to `b` over a network that records everything; returns what arrives.
+/// Sends `message` from `a` to `b`, records all datagrams on `tape`, and returns the delivered messages.
 pub(super) fn exchange(
     now: Duration,
-    (a, b): (&mut Endpoint, &mut Endpoint),
+    a: &mut Endpoint, b: &mut Endpoint,
     to: NodeId,
     message: &[u8],
     tape: &mut Vec<Vec<u8>>,
@@ -53,74 +53,74 @@ pub(super) fn exchange(
 fn a_message_arrives_once_and_both_directions_share_the_session() {
     let (mut a, mut b) = pair();
     let mut tape = Vec::new();
-    assert_eq!(exchange(ms(0), (&mut a, &mut b), B, b"renew", &mut tape), [b"renew"]);
-    assert_eq!(exchange(ms(1), (&mut b, &mut a), A, b"granted", &mut tape), [b"granted"]);
+    assert_eq!(exchange(ms(0), &mut a, &mut b, B, b"renew", &mut tape), [b"renew"]);
+    assert_eq!(exchange(ms(1), &mut b, &mut a, A, b"granted", &mut tape), [b"granted"]);
     assert_eq!(tape.len(), 4, "one handshake, two messages");
 }
 
 #[test]
-fn a_whole_recording_played_again_changes_nothing() {
+fn replayed_traffic_is_ignored() {
     let (mut a, mut b) = pair();
     let mut tape = Vec::new();
     for n in 0..20 {
-        exchange(ms(n), (&mut a, &mut b), B, &[u8::try_from(n).unwrap(), 1], &mut tape);
-        exchange(ms(n), (&mut b, &mut a), A, b"answer", &mut tape);
+        exchange(ms(n), &mut a, &mut b, B, &[u8::try_from(n).unwrap(), 1], &mut tape);
+        exchange(ms(n), &mut b, &mut a, A, b"answer", &mut tape);
     }
-    // To both sides (so reflected ones too), backwards as well.
+    // Replay to both sides, which includes reflection, and in both orders.
     let again: Vec<_> = tape.iter().chain(tape.iter().rev()).cloned().collect();
     for datagram in again {
         assert_eq!(a.receive(ms(30), &datagram).message, None);
         assert_eq!(b.receive(ms(30), &datagram).message, None);
     }
     assert!(a.sessions() <= SESSIONS_MAX && b.sessions() <= SESSIONS_MAX);
-    assert_eq!(exchange(ms(31), (&mut a, &mut b), B, b"still here", &mut Vec::new()), [b"still here"]);
-    assert_eq!(exchange(ms(31), (&mut b, &mut a), A, b"me too", &mut Vec::new()), [b"me too"]);
+    assert_eq!(exchange(ms(31), &mut a, &mut b, B, b"still here", &mut Vec::new()), [b"still here"]);
+    assert_eq!(exchange(ms(31), &mut b, &mut a, A, b"me too", &mut Vec::new()), [b"me too"]);
 }
 
 #[test]
-fn a_recording_of_a_former_life_changes_nothing() {
+fn traffic_from_before_a_restart_is_ignored() {
     let (mut a, mut b) = pair();
     let mut tape = Vec::new();
-    exchange(ms(0), (&mut a, &mut b), B, b"old", &mut tape);
+    exchange(ms(0), &mut a, &mut b, B, b"old", &mut tape);
     let (mut a, mut b) = (pair().0, pair().1);
     for datagram in &tape {
         assert_eq!(b.receive(ms(0), datagram).message, None);
     }
-    assert_eq!(exchange(ms(1), (&mut a, &mut b), B, b"new", &mut Vec::new()), [b"new"]);
+    assert_eq!(exchange(ms(1), &mut a, &mut b, B, b"new", &mut Vec::new()), [b"new"]);
 }
 
 #[test]
-fn a_restarted_peer_is_reached_again_within_the_patience() {
+fn a_restarted_peer_is_reconnected_after_the_reply_timeout() {
     let (mut a, mut b) = pair();
-    exchange(ms(0), (&mut a, &mut b), B, b"hello", &mut Vec::new());
+    exchange(ms(0), &mut a, &mut b, B, b"hello", &mut Vec::new());
     let mut b = pair().1;
-    assert!(exchange(ms(10), (&mut a, &mut b), B, b"lost", &mut Vec::new()).is_empty());
-    assert!(exchange(ms(60), (&mut a, &mut b), B, b"lost", &mut Vec::new()).is_empty());
-    exchange(ms(111), (&mut a, &mut b), B, b"opens", &mut Vec::new());
-    assert_eq!(exchange(ms(112), (&mut a, &mut b), B, b"heard", &mut Vec::new()), [b"heard"]);
+    assert!(exchange(ms(10), &mut a, &mut b, B, b"lost", &mut Vec::new()).is_empty());
+    assert!(exchange(ms(60), &mut a, &mut b, B, b"lost", &mut Vec::new()).is_empty());
+    exchange(ms(111), &mut a, &mut b, B, b"opens", &mut Vec::new());
+    assert_eq!(exchange(ms(112), &mut a, &mut b, B, b"heard", &mut Vec::new()), [b"heard"]);
 }
 
 #[test]
-fn strangers_foreign_clusters_and_other_services_are_not_heard() {
+fn unknown_keys_clusters_and_services_are_rejected() {
     for mut outsider in [
         endpoint(9, &[(B, 2)], "demo", Service::Lease),
         endpoint(1, &[(B, 2)], "other", Service::Lease),
         endpoint(1, &[(B, 2)], "demo", Service::Heartbeat),
     ] {
         let mut b = pair().1;
-        assert!(exchange(ms(0), (&mut outsider, &mut b), B, b"let me in", &mut Vec::new()).is_empty());
+        assert!(exchange(ms(0), &mut outsider, &mut b, B, b"let me in", &mut Vec::new()).is_empty());
         assert_eq!(b.sessions(), 0);
     }
     for other in [Cluster::new("demo", b"psk", 0), Cluster::new("demo", &[], 1)] {
         let mut other = Endpoint::new(key(1), other, Service::Lease, ms(100), 1);
         other.add_peer(B, key(2).public());
         let mut b = pair().1;
-        assert!(exchange(ms(0), (&mut other, &mut b), B, b"other secret, other era", &mut Vec::new()).is_empty());
+        assert!(exchange(ms(0), &mut other, &mut b, B, b"other secret, other era", &mut Vec::new()).is_empty());
     }
 }
 
 #[test]
-fn one_node_cannot_speak_for_another() {
+fn a_node_cannot_impersonate_another() {
     let c = NodeId(3);
     let mut b = endpoint(2, &[(A, 1), (c, 3)], "demo", Service::Lease);
     let mut from_c = endpoint(3, &[(B, 2)], "demo", Service::Lease);
@@ -134,20 +134,20 @@ fn one_node_cannot_speak_for_another() {
 }
 
 #[test]
-fn sessions_end_and_are_renewed_without_a_gap() {
+fn rekeying_loses_no_message() {
     let (mut a, mut b) = pair();
     let mut tape = Vec::new();
     for second in 0..400 {
         let now = Duration::from_secs(second);
-        assert_eq!(exchange(now, (&mut a, &mut b), B, b"tick", &mut tape), [b"tick"], "second {second}");
-        assert_eq!(exchange(now, (&mut b, &mut a), A, b"tock", &mut tape), [b"tock"], "second {second}");
+        assert_eq!(exchange(now, &mut a, &mut b, B, b"tick", &mut tape), [b"tick"], "second {second}");
+        assert_eq!(exchange(now, &mut b, &mut a, A, b"tock", &mut tape), [b"tock"], "second {second}");
     }
     let openings = tape.iter().filter(|datagram| datagram[1] == 1).count();
     assert!((4..=10).contains(&openings), "{openings} handshakes in 400 s");
 }
 
 #[test]
-fn junk_is_cheap_and_leaves_no_trace() {
+fn junk_creates_no_state() {
     let mut b = pair().1;
     let mut rng = hotspare_core::rng::Rng::new(1);
     for n in 0..20_000_usize {
@@ -161,7 +161,7 @@ fn junk_is_cheap_and_leaves_no_trace() {
 }
 
 #[test]
-fn copies_over_several_links_make_one_session() {
+fn duplicate_initiations_create_one_session() {
     let (mut a, mut b) = pair();
     let first = a.send(ms(0), B, b"hello".to_vec());
     let answers: Vec<_> = (0..3).flat_map(|_| b.receive(ms(0), &first[0]).send).collect();
@@ -172,18 +172,18 @@ fn copies_over_several_links_make_one_session() {
 }
 
 #[test]
-fn a_peer_that_is_slow_to_answer_is_asked_one_thing_and_its_answer_counts_whenever_it_comes() {
+fn a_slow_peer_gets_one_initiation_and_its_late_response_is_accepted() {
     let (mut a, mut b) = pair();
     let asked: Vec<_> = (0..40).flat_map(|n| a.send(ms(100 * n), B, b"renew".to_vec())).collect();
-    assert_eq!(asked.len(), 14, "every 250 ms, where somebody sends every 100");
-    assert!(asked.iter().all(|datagram| *datagram == asked[0]), "an overloaded peer has to work for one of them");
+    assert_eq!(asked.len(), 14, "retransmissions are at least 250 ms apart");
+    assert!(asked.iter().all(|datagram| *datagram == asked[0]), "retransmissions must be identical");
     let answers: Vec<_> = asked.iter().flat_map(|datagram| b.receive(ms(5000), datagram).send).collect();
     assert_eq!((answers.len(), b.sessions()), (14, 1));
     let said = a.receive(ms(5000), &answers[0].1).send;
     let heard: Vec<_> = said.iter().filter_map(|(_, datagram)| b.receive(ms(5001), datagram).message).collect();
     assert_eq!(heard.len(), QUEUE_MAX);
-    assert_eq!(exchange(ms(5002), (&mut b, &mut a), A, b"granted", &mut Vec::new()), [b"granted"]);
-    // One that nobody answered for long is replaced: what it opens must not end before it is renewed.
+    assert_eq!(exchange(ms(5002), &mut b, &mut a, A, b"granted", &mut Vec::new()), [b"granted"]);
+    // An old initiation is replaced, so that its session cannot expire before it is rekeyed.
     let (mut a, _) = pair();
     let [first, last] = [ms(0), OPENING_LIFE].map(|now| a.send(now, B, b"renew".to_vec()));
     assert_ne!(first, last);

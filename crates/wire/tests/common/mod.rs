@@ -1,7 +1,7 @@
-//! Bytes as a person can read them.
-#![allow(dead_code, reason = "each of these test programs uses some of it")]
+//! A readable notation for expected bytes.
+#![allow(dead_code, reason = "each test binary uses only some helpers")]
 
-/// `7` is a number of eight bytes, big-endian; `x0701` are these two bytes.
+/// Parses bytes: `7` is a big-endian 64-bit number, and `x0701` is two literal bytes.
 pub fn bytes(text: &str) -> Vec<u8> {
     let one = |word: &str| match word.strip_prefix('x') {
         Some(hex) => unhex(hex),
