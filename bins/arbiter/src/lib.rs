@@ -4,9 +4,9 @@
 
 mod args;
 mod cluster;
-mod heard;
-mod memory;
-mod seat;
+mod reports;
+mod volatile;
+mod group;
 mod store;
 
 use args::Args;
@@ -20,7 +20,7 @@ use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// The longest sleep of the event loop in nanoseconds, so that the watchdog is notified in time.
-const TURN: u64 = 1_000_000_000;
+const SLEEP_MAX: u64 = 1_000_000_000;
 
 /// Runs the arbiter.
 #[must_use]
@@ -39,8 +39,8 @@ pub fn main() -> ExitCode {
 
 fn open(args: &Args) -> Result<Vec<ClusterVoter>, Failure> {
     let mut files = args.config.clone();
-    if let Ok(folder) = std::fs::read_dir(&args.config_dir) {
-        let more = folder.flatten().map(|entry| entry.path());
+    if let Ok(directory) = std::fs::read_dir(&args.config_dir) {
+        let more = directory.flatten().map(|entry| entry.path());
         let mut more: Vec<PathBuf> = more.filter(|path| path.extension().is_some_and(|kdl| kdl == "kdl")).collect();
         more.sort();
         // A witness may have only files in clusters.d.
@@ -49,11 +49,11 @@ fn open(args: &Args) -> Result<Vec<ClusterVoter>, Failure> {
         }
         files.extend(more);
     }
-    let folder = |given: &Option<PathBuf>, variable: &str, default: &str| {
+    let directory = |given: &Option<PathBuf>, variable: &str, default: &str| {
         given.clone().or_else(|| std::env::var_os(variable).map(PathBuf::from)).unwrap_or_else(|| default.into())
     };
-    let state = folder(&args.state, "STATE_DIRECTORY", "/var/lib/hotspare-arbiter");
-    let run = folder(&None, "RUNTIME_DIRECTORY", "/run/hotspare-arbiter");
+    let state = directory(&args.state, "STATE_DIRECTORY", "/var/lib/hotspare-arbiter");
+    let run = directory(&None, "RUNTIME_DIRECTORY", "/run/hotspare-arbiter");
     let load = if args.check { hotspare_config::load } else { hotspare_daemon::in_force::load };
     let open = |file: &PathBuf| ClusterVoter::open(load(file)?, args.node.as_deref(), &state, &run);
     if args.check || files.len() == 1 {
@@ -97,7 +97,7 @@ async fn serve(mut clusters: Vec<ClusterVoter>) -> Result<Exit, Failure> {
     loop {
         let now = clock::now();
         let due = clusters.iter().filter_map(|cluster| cluster.wake_at(now)).min();
-        let due = due.unwrap_or(u64::MAX).min(now.boot + TURN);
+        let due = due.unwrap_or(u64::MAX).min(now.boot + SLEEP_MAX);
         let mut buffer = [0; 2048];
         let arrived = tokio::select! {
             biased;
@@ -164,10 +164,10 @@ fn listen_for_status() -> Option<Door> {
 
 async fn answer_status(door: Option<&mut Door>, clusters: &[ClusterVoter]) {
     let Some(door) = door else { return std::future::pending().await };
-    let guest = door.next().await;
+    let client = door.next().await;
     let now = clock::now();
     let status: Vec<_> = clusters.iter().map(|cluster| cluster.status(now)).collect();
-    let told = format!("{}\n", serde_json::Value::from(status));
+    let status = format!("{}\n", serde_json::Value::from(status));
     // A client that does not read must not block voting.
-    tokio::spawn(async move { guest.answer(told.as_bytes()).await });
+    tokio::spawn(async move { client.answer(status.as_bytes()).await });
 }

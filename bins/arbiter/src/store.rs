@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 /// An error from opening a register.
 #[derive(Debug, thiserror::Error)]
-pub enum StoreError {
+pub enum RegisterError {
     #[error("cannot access the register {path}: {source}")]
     Io { path: PathBuf, source: io::Error },
     #[error(
@@ -34,23 +34,23 @@ pub enum StoreError {
 
 /// The register of a group. The file is only open during a read or write, so the number of groups is not limited by
 /// file descriptors.
-pub struct Store {
+pub struct RegisterFile {
     path: PathBuf,
     owner: u64,
     sequence: u64,
-    pub kept: Kept,
+    pub stored: Kept,
 }
 
-impl Store {
+impl RegisterFile {
     /// Opens or creates the register of `group`. `owner` identifies the node and cluster.
     ///
     /// # Errors
     /// Fails if the register is unreadable, corrupt or belongs to another owner.
-    pub fn open(folder: &Path, group: &str, owner: &str) -> Result<Store, StoreError> {
-        let path = folder.join(format!("{group}.register"));
+    pub fn open(directory: &Path, group: &str, owner: &str) -> Result<RegisterFile, RegisterError> {
+        let path = directory.join(format!("{group}.register"));
         let owner = fnv1a(format!("{owner}\0{group}").as_bytes());
-        let io = |source| StoreError::Io { path: path.clone(), source };
-        let mut store = Store { path: path.clone(), owner, sequence: 0, kept: Kept::default() };
+        let io = |source| RegisterError::Io { path: path.clone(), source };
+        let mut store = RegisterFile { path: path.clone(), owner, sequence: 0, stored: Kept::default() };
         let bytes = match std::fs::read(&path) {
             Ok(bytes) if !is_unfinished(&bytes, owner) => bytes,
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io(error)),
@@ -59,10 +59,10 @@ impl Store {
                 return Ok(store);
             }
         };
-        (store.sequence, store.kept) = register::read(&bytes, owner).map_err(|wrong| match wrong {
-            Unusable::Damaged(what) => StoreError::Damaged { path, what },
-            Unusable::OtherVersion(found) => StoreError::OtherVersion { path, found },
-            Unusable::Foreign => StoreError::Foreign { path },
+        (store.sequence, store.stored) = register::read(&bytes, owner).map_err(|wrong| match wrong {
+            Unusable::Damaged(what) => RegisterError::Damaged { path, what },
+            Unusable::OtherVersion(found) => RegisterError::OtherVersion { path, found },
+            Unusable::Foreign => RegisterError::Foreign { path },
         })?;
         Ok(store)
     }
@@ -72,24 +72,24 @@ impl Store {
         let mut bytes = vec![0; BYTES];
         for _slot in 0..2 {
             self.sequence += 1;
-            let (place, slot) = register::slot(self.sequence, self.owner, &self.kept);
+            let (place, slot) = register::slot(self.sequence, self.owner, &self.stored);
             bytes[place..place + slot.len()].copy_from_slice(&slot);
         }
         whole::write(&self.path, &bytes, 0o600)
     }
 
-    /// Writes `kept` and returns once it is durable.
+    /// Writes `stored` and returns once it is durable.
     ///
     /// # Errors
     /// Fails on an I/O error, after which the voter must make no further promise.
-    pub fn write(&mut self, kept: Kept) -> io::Result<()> {
+    pub fn write(&mut self, stored: Kept) -> io::Result<()> {
         let sequence = self.sequence + 1;
-        let (place, slot) = register::slot(sequence, self.owner, &kept);
+        let (place, slot) = register::slot(sequence, self.owner, &stored);
         let file = OpenOptions::new().write(true).open(&self.path)?;
         file.write_all_at(&slot, place as u64)?;
         file.sync_data()?;
         self.sequence = sequence;
-        self.kept = kept;
+        self.stored = stored;
         Ok(())
     }
 }
@@ -111,7 +111,7 @@ mod tests {
     use hotspare_wire::register::SLOT;
     use std::time::Duration;
 
-    fn kept(counter: u64) -> Kept {
+    fn stored(counter: u64) -> Kept {
         let promised = Ballot { counter, node: NodeId(1), nonce: 3 };
         Kept {
             register: Register { promised, accepted: None },
@@ -123,27 +123,27 @@ mod tests {
         }
     }
 
-    fn written(folder: &Path) -> PathBuf {
-        let mut store = Store::open(folder, "default", "alpha\0demo").unwrap();
-        store.write(kept(1)).unwrap();
-        store.write(kept(2)).unwrap();
-        folder.join("default.register")
+    fn written(directory: &Path) -> PathBuf {
+        let mut store = RegisterFile::open(directory, "default", "alpha\0demo").unwrap();
+        store.write(stored(1)).unwrap();
+        store.write(stored(2)).unwrap();
+        directory.join("default.register")
     }
 
     #[test]
     fn the_register_round_trips() {
-        let folder = tempfile::tempdir().unwrap();
-        written(folder.path());
-        assert_eq!(Store::open(folder.path(), "default", "alpha\0demo").unwrap().kept, kept(2));
+        let directory = tempfile::tempdir().unwrap();
+        written(directory.path());
+        assert_eq!(RegisterFile::open(directory.path(), "default", "alpha\0demo").unwrap().stored, stored(2));
     }
 
     #[test]
     fn a_torn_write_leaves_the_old_or_the_new_register() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = written(folder.path());
+        let directory = tempfile::tempdir().unwrap();
+        let path = written(directory.path());
         let before = std::fs::read(&path).unwrap();
-        let mut store = Store::open(folder.path(), "default", "alpha\0demo").unwrap();
-        store.write(kept(3)).unwrap();
+        let mut store = RegisterFile::open(directory.path(), "default", "alpha\0demo").unwrap();
+        store.write(stored(3)).unwrap();
         let after = std::fs::read(&path).unwrap();
         let place = (0..2)
             .find(|slot| before[slot * SLOT..(slot + 1) * SLOT] != after[slot * SLOT..(slot + 1) * SLOT])
@@ -152,33 +152,33 @@ mod tests {
             let mut torn = before.clone();
             torn[place * SLOT..place * SLOT + cut].copy_from_slice(&after[place * SLOT..place * SLOT + cut]);
             std::fs::write(&path, &torn).unwrap();
-            let found = Store::open(folder.path(), "default", "alpha\0demo").unwrap().kept;
-            assert!(found == kept(2) || found == kept(3), "cut at {cut}: {found:?}");
+            let found = RegisterFile::open(directory.path(), "default", "alpha\0demo").unwrap().stored;
+            assert!(found == stored(2) || found == stored(3), "cut at {cut}: {found:?}");
         }
     }
 
     #[test]
     fn any_single_corrupt_byte_is_tolerated() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = written(folder.path());
+        let directory = tempfile::tempdir().unwrap();
+        let path = written(directory.path());
         let good = std::fs::read(&path).unwrap();
         for at in 0..good.len() {
             let mut rotten = good.clone();
             rotten[at] ^= 0x10;
             std::fs::write(&path, &rotten).unwrap();
             // The checksum is verified before the version and the owner.
-            assert_eq!(Store::open(folder.path(), "default", "alpha\0demo").unwrap().kept, kept(2), "byte {at}");
+            assert_eq!(RegisterFile::open(directory.path(), "default", "alpha\0demo").unwrap().stored, stored(2), "byte {at}");
         }
     }
 
     #[test]
     fn unusable_registers_are_rejected_with_a_reason() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = written(folder.path());
+        let directory = tempfile::tempdir().unwrap();
+        let path = written(directory.path());
         let good = std::fs::read(&path).unwrap();
         let refused = |bytes: &[u8], owner: &str| {
             std::fs::write(&path, bytes).unwrap();
-            Store::open(folder.path(), "default", owner).err().expect("refused").to_string()
+            RegisterFile::open(directory.path(), "default", owner).err().expect("refused").to_string()
         };
         assert!(refused(&good[..700], "alpha\0demo").contains("wrong file size"));
         for slot in [0, SLOT] {
@@ -199,19 +199,19 @@ mod tests {
 
     #[test]
     fn creation_is_atomic() {
-        let folder = tempfile::tempdir().unwrap();
-        let (path, fresh) = (folder.path().join("default.register"), folder.path().join("default.register.new"));
+        let directory = tempfile::tempdir().unwrap();
+        let (path, fresh) = (directory.path().join("default.register"), directory.path().join("default.register.new"));
         std::fs::create_dir(&fresh).unwrap(); // Makes the write fail like a full disk.
-        assert!(Store::open(folder.path(), "default", "alpha\0demo").is_err() && !path.exists());
+        assert!(RegisterFile::open(directory.path(), "default", "alpha\0demo").is_err() && !path.exists());
         std::fs::remove_dir(&fresh).unwrap();
         let whole =
-            Store::open(folder.path(), "default", "alpha\0demo").map(|_| std::fs::read(&path).unwrap()).unwrap();
+            RegisterFile::open(directory.path(), "default", "alpha\0demo").map(|_| std::fs::read(&path).unwrap()).unwrap();
         // The partial files that the first release could leave behind.
         for written in [0, 1, 2] {
             let half = [&[0; SLOT][..], &whole[SLOT..]].concat();
             std::fs::write(&path, [vec![], vec![0; 2 * SLOT], half][written].as_slice()).unwrap();
-            let again = Store::open(folder.path(), "default", "alpha\0demo").unwrap();
-            assert_eq!((again.kept, std::fs::read(&path).unwrap()), (Kept::default(), whole.clone()));
+            let again = RegisterFile::open(directory.path(), "default", "alpha\0demo").unwrap();
+            assert_eq!((again.stored, std::fs::read(&path).unwrap()), (Kept::default(), whole.clone()));
         }
     }
 }

@@ -16,11 +16,11 @@ pub struct Args {
     #[arg(long, value_name = "NAME", global = true)]
     pub node: Option<String>,
     #[command(subcommand)]
-    pub act: Act,
+    pub command: FenceCommand,
 }
 
 #[derive(Debug, Subcommand)]
-pub enum Act {
+pub enum FenceCommand {
     /// Power off a node
     ///
     /// Exits with status 0 if the node is confirmed to be off, and with status 1 otherwise.

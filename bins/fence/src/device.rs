@@ -2,8 +2,8 @@
 //! custom program receives the action as its last argument. Both use the same exit statuses.
 
 use crate::metadata;
-use crate::pill::Desk;
-use crate::plan::Refusal;
+use crate::pill::PillDisk;
+use crate::plan::SwitchError;
 use hotspare_config::{Fence, FenceKind, Proof};
 use hotspare_daemon::child::wait_within;
 use std::io::{Read, Write};
@@ -24,7 +24,7 @@ pub enum Action {
 }
 
 impl Action {
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Action::On => "on",
             Action::Off => "off",
@@ -36,41 +36,41 @@ impl Action {
 
 /// Whether a machine has power.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Power {
+pub enum PowerState {
     On,
     Off,
 }
 
 /// The exit status of `status` for a node that is off. Usage errors and missing scripts also produce it, so it only
 /// counts if the output says "off" as well.
-const IS_OFF: i32 = 2;
+const STATUS_OFF: i32 = 2;
 /// How much longer than the fence action the concurrent metadata query may take.
-const METADATA: Duration = Duration::from_secs(2);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of characters of an agent's output that are quoted in errors.
-const TOLD_MAX: usize = 300;
+const QUOTED_MAX: usize = 300;
 /// The number of bytes of an agent's output that are captured.
-const SAID_MAX: u64 = 1 << 20;
+const OUTPUT_MAX: u64 = 1 << 20;
 /// How long to wait for remaining output after the agent has exited.
-const REST: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Where credentials are looked up if systemd has not passed them.
-const STORES: [&str; 2] = ["/etc/credstore", "/run/credstore"];
+const CREDENTIAL_STORES: [&str; 2] = ["/etc/credstore", "/run/credstore"];
 
 /// The exit status and output of an agent.
-pub struct Said {
+pub struct AgentOutput {
     pub code: Option<i32>,
     pub out: String,
     pub err: String,
 }
 
 /// A fence method and its target node.
-pub struct Device<'a> {
+pub struct FenceDevice<'a> {
     pub fence: &'a Fence,
     pub node: &'a str,
     /// The heartbeat disk, if the cluster has one.
-    pub desk: Option<Desk>,
+    pub pill_disk: Option<PillDisk>,
 }
 
-impl Device<'_> {
+impl FenceDevice<'_> {
     /// Returns a name for messages, such as "fence_ipmilan" or "/usr/local/sbin/power 3".
     pub fn name(&self) -> String {
         match &self.fence.kind {
@@ -85,35 +85,35 @@ impl Device<'_> {
         if self.fence.kind == FenceKind::Pill { Proof::Reset } else { Proof::PowerOff }
     }
 
-    fn desk(&self) -> Option<&Desk> {
-        self.desk.as_ref().filter(|_| self.fence.kind == FenceKind::Pill)
+    fn pill_disk(&self) -> Option<&PillDisk> {
+        self.pill_disk.as_ref().filter(|_| self.fence.kind == FenceKind::Pill)
     }
 
     /// Powers the node on or off.
     ///
     /// # Errors
     /// Fails unless the device reports success. The variant indicates whether a later status query can be trusted.
-    pub fn act(&self, action: Action) -> Result<(), Refusal> {
-        if let Some(desk) = self.desk() {
+    pub fn set_power(&self, action: Action) -> Result<(), SwitchError> {
+        if let Some(pill_disk) = self.pill_disk() {
             // A node that was reset boots by itself.
-            return if action == Action::Off { desk.put().map_err(Refusal::Failed) } else { Ok(()) };
+            return if action == Action::Off { pill_disk.write_pill().map_err(SwitchError::Failed) } else { Ok(()) };
         }
         if self.fence.cuts_only() {
-            return Err(Refusal::NoProof(format!("{}: {}", self.name(), metadata::CUTS_ONLY)));
+            return Err(SwitchError::NoProof(format!("{}: {}", self.name(), metadata::FABRIC_AGENT_ERROR)));
         }
         // Query the metadata concurrently, so that it does not delay fencing.
         let agent = matches!(self.fence.kind, FenceKind::Agent(_)) && action == Action::Off;
         let metadata = agent.then(|| self.start(Action::Metadata).ok()).flatten();
-        let said = self.ask(action).map_err(Refusal::Failed);
-        let metadata = metadata.and_then(|running| running.end(METADATA).ok());
-        if metadata.is_some_and(|said| metadata::cuts_only(&said.out)) {
-            return Err(Refusal::NoProof(format!("{}: {}", self.name(), metadata::CUTS_ONLY)));
+        let output = self.run(action).map_err(SwitchError::Failed);
+        let metadata = metadata.and_then(|running| running.wait(METADATA_TIMEOUT).ok());
+        if metadata.is_some_and(|output| metadata::is_fabric_agent(&output.out)) {
+            return Err(SwitchError::NoProof(format!("{}: {}", self.name(), metadata::FABRIC_AGENT_ERROR)));
         }
-        let said = said?;
-        match said.code {
+        let output = output?;
+        match output.code {
             Some(0) => Ok(()),
-            Some(IS_OFF) => Err(Refusal::NoProof(self.why(action, &said))),
-            _ => Err(Refusal::Failed(self.why(action, &said))),
+            Some(STATUS_OFF) => Err(SwitchError::NoProof(self.describe_failure(action, &output))),
+            _ => Err(SwitchError::Failed(self.describe_failure(action, &output))),
         }
     }
 
@@ -121,42 +121,42 @@ impl Device<'_> {
     ///
     /// # Errors
     /// Fails if the device gives no clear answer.
-    pub fn power(&self) -> Result<Power, String> {
-        if let Some(desk) = self.desk() {
-            return desk.power();
+    pub fn power(&self) -> Result<PowerState, String> {
+        if let Some(pill_disk) = self.pill_disk() {
+            return pill_disk.power();
         }
         if self.fence.cuts_only() {
-            return Err(format!("{}: {}", self.name(), metadata::CUTS_ONLY));
+            return Err(format!("{}: {}", self.name(), metadata::FABRIC_AGENT_ERROR));
         }
-        let said = self.ask(Action::Status)?;
-        match (said.code, says_off(&said.out)) {
-            (Some(0), false) => Ok(Power::On),
-            (Some(IS_OFF), true) => Ok(Power::Off),
-            (Some(IS_OFF), false) => {
+        let output = self.run(Action::Status)?;
+        match (output.code, reports_off(&output.out)) {
+            (Some(0), false) => Ok(PowerState::On),
+            (Some(STATUS_OFF), true) => Ok(PowerState::Off),
+            (Some(STATUS_OFF), false) => {
                 let help = "to report that the power is off, it must also print \"off\", because status 2 alone can be a usage error";
-                Err(format!("{} ({help})", self.why(Action::Status, &said)))
+                Err(format!("{} ({help})", self.describe_failure(Action::Status, &output)))
             }
-            (Some(0), true) => Err(format!("{} (but status 0 means that the power is on)", self.why(Action::Status, &said))),
-            _ => Err(self.why(Action::Status, &said)),
+            (Some(0), true) => Err(format!("{} (but status 0 means that the power is on)", self.describe_failure(Action::Status, &output))),
+            _ => Err(self.describe_failure(Action::Status, &output)),
         }
     }
 
-    fn why(&self, action: Action, said: &Said) -> String {
-        let end = said.code.map_or("was killed by a signal".into(), |code| format!("exited with status {code}"));
-        let lines = if said.err.trim().is_empty() { &said.out } else { &said.err };
+    fn describe_failure(&self, action: Action, output: &AgentOutput) -> String {
+        let end = output.code.map_or("was killed by a signal".into(), |code| format!("exited with status {code}"));
+        let lines = if output.err.trim().is_empty() { &output.out } else { &output.err };
         let last = lines.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("no output");
-        let unseen = self.unseen().map(|why| format!("; {why}")).unwrap_or_default();
-        format!("{} {}: {end}: {}{unseen}", self.name(), action.word(), plain(last.trim()))
+        let missing_path = self.missing_path().map(|why| format!("; {why}")).unwrap_or_default();
+        format!("{} {}: {end}: {}{missing_path}", self.name(), action.as_str(), sanitize(last.trim()))
     }
 
     /// Reports a path argument that does not exist, which is the usual reason why a method only works from a shell.
-    fn unseen(&self) -> Option<String> {
+    fn missing_path(&self) -> Option<String> {
         let words: Vec<&String> = match &self.fence.kind {
             FenceKind::Run(words) => words.iter().collect(),
             _ => self.fence.options.values().collect(),
         };
         let missing = words.into_iter().find(|word| word.starts_with('/') && !Path::new(word).exists())?;
-        let own = ["/tmp/", "/var/tmp/"].iter().any(|folder| missing.starts_with(folder));
+        let own = ["/tmp/", "/var/tmp/"].iter().any(|directory| missing.starts_with(directory));
         let help = if own { " (the hotspare-fence units have a private /tmp; move the file elsewhere)" } else { "" };
         Some(format!("{missing} does not exist{help}"))
     }
@@ -165,11 +165,11 @@ impl Device<'_> {
     ///
     /// # Errors
     /// Fails if the agent cannot be started or times out.
-    pub fn ask(&self, action: Action) -> Result<Said, String> {
-        self.start(action)?.end(self.fence.timeout)
+    pub fn run(&self, action: Action) -> Result<AgentOutput, String> {
+        self.start(action)?.wait(self.fence.timeout)
     }
 
-    fn start(&self, action: Action) -> Result<Running, String> {
+    fn start(&self, action: Action) -> Result<RunningAgent, String> {
         let (mut command, input) = self.command(action)?;
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
         let name = self.name();
@@ -179,14 +179,14 @@ impl Device<'_> {
         // Use threads, so that an agent that ignores its input, floods its output or leaves children behind cannot
         // block fencing.
         std::thread::spawn(move || drop(stdin.write_all(input.as_bytes())));
-        Ok(Running { what: format!("{name} {}", action.word()), child, out: hear(out), err: hear(err) })
+        Ok(RunningAgent { what: format!("{name} {}", action.as_str()), child, out: capture(out), err: capture(err) })
     }
 
     /// Returns the command and its standard input.
     fn command(&self, action: Action) -> Result<(Command, String), String> {
         match &self.fence.kind {
             FenceKind::Agent(program) => {
-                let mut input = format!("action={}\n", action.word());
+                let mut input = format!("action={}\n", action.as_str());
                 if action != Action::Metadata {
                     input.push_str(&format!("nodename={}\n", self.node));
                     self.fence.options.iter().for_each(|(key, value)| input.push_str(&format!("{key}={value}\n")));
@@ -198,7 +198,7 @@ impl Device<'_> {
             }
             FenceKind::Run(words) => {
                 let mut command = Command::new(&words[0]);
-                command.args(&words[1..]).arg(action.word()).env("HOTSPARE_NODE", self.node);
+                command.args(&words[1..]).arg(action.as_str()).env("HOTSPARE_NODE", self.node);
                 Ok((command, String::new()))
             }
             FenceKind::Pill => Err("a poison pill has no program to run".into()),
@@ -207,26 +207,26 @@ impl Device<'_> {
 }
 
 /// An agent process with the channels that deliver its output.
-struct Running {
+struct RunningAgent {
     what: String,
     child: Child,
     out: Receiver<String>,
     err: Receiver<String>,
 }
 
-impl Running {
-    fn end(mut self, timeout: Duration) -> Result<Said, String> {
+impl RunningAgent {
+    fn wait(mut self, timeout: Duration) -> Result<AgentOutput, String> {
         let what = self.what;
         let ended = wait_within(&mut self.child, timeout);
         let ended = ended.map_err(|error| format!("cannot wait for {what}: {error}"))?;
         let code = ended.ok_or_else(|| format!("{what}: timed out after {} s", timeout.as_secs()))?.code();
-        let heard = |pipe: Receiver<String>| pipe.recv_timeout(REST).unwrap_or_default();
-        Ok(Said { code, out: heard(self.out), err: heard(self.err) })
+        let captured = |pipe: Receiver<String>| pipe.recv_timeout(DRAIN_TIMEOUT).unwrap_or_default();
+        Ok(AgentOutput { code, out: captured(self.out), err: captured(self.err) })
     }
 }
 
 /// Whether a line ends with the word "off" ("Status: OFF") and is not a usage message ("on|off").
-fn says_off(out: &str) -> bool {
+fn reports_off(out: &str) -> bool {
     out.lines().any(|line| {
         let words = || line.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
         let is = |wanted: &'static str| move |word: &str| word.eq_ignore_ascii_case(wanted);
@@ -235,21 +235,21 @@ fn says_off(out: &str) -> bool {
 }
 
 /// Truncates an agent's output and escapes control characters, for terminals and the journal.
-fn plain(said: &str) -> String {
-    let shown = said.chars().take(TOLD_MAX);
+fn sanitize(output: &str) -> String {
+    let shown = output.chars().take(QUOTED_MAX);
     shown.map(|c| if c.is_control() { c.escape_default().to_string() } else { c.to_string() }).collect()
 }
 
-fn hear(pipe: impl Read + Send + 'static) -> Receiver<String> {
-    let (said, heard) = channel();
+fn capture(pipe: impl Read + Send + 'static) -> Receiver<String> {
+    let (output, captured) = channel();
     std::thread::spawn(move || {
         let mut bytes = Vec::new();
-        let mut pipe = pipe.take(SAID_MAX);
+        let mut pipe = pipe.take(OUTPUT_MAX);
         let _ = pipe.read_to_end(&mut bytes);
-        let _ = said.send(String::from_utf8_lossy(&bytes).into_owned());
+        let _ = output.send(String::from_utf8_lossy(&bytes).into_owned());
         let _ = std::io::copy(&mut pipe.into_inner(), &mut std::io::sink()); // A full pipe would block the agent.
     });
-    heard
+    captured
 }
 
 /// Reads a systemd credential from the unit's credentials directory or from the credential store.
@@ -259,7 +259,7 @@ fn hear(pipe: impl Read + Send + 'static) -> Receiver<String> {
 pub fn secret(name: &str) -> Result<String, String> {
     let given = std::env::var_os("CREDENTIALS_DIRECTORY").map(PathBuf::from);
     let places: Vec<PathBuf> =
-        given.into_iter().chain(STORES.map(PathBuf::from)).map(|folder| folder.join(name)).collect();
+        given.into_iter().chain(CREDENTIAL_STORES.map(PathBuf::from)).map(|directory| directory.join(name)).collect();
     let found =
         places.iter().find_map(|place| Some((place, String::from_utf8(hotspare_config::read(place).ok()?).ok()?)));
     let Some((place, text)) = found else {
@@ -280,7 +280,7 @@ pub fn find(program: &str) -> Option<PathBuf> {
         return path.is_file().then(|| path.to_owned());
     }
     std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())
-        .map(|folder| folder.join(program))
+        .map(|directory| directory.join(program))
         .find(|place| place.is_file())
 }
 
@@ -291,17 +291,17 @@ mod tests {
     #[test]
     fn usage_messages_are_not_mistaken_for_power_off() {
         for out in ["Status: OFF\n", "off", "warming up\noutlet 3 is off.\n"] {
-            assert!(says_off(out), "{out}");
+            assert!(reports_off(out), "{out}");
         }
         for out in ["", "Status: ON", "usage: plug N on|off", "usage: plug [-h] {on,off}", "offline", "turn off failed"]
         {
-            assert!(!says_off(out), "{out}");
+            assert!(!reports_off(out), "{out}");
         }
     }
 
     #[test]
     fn agent_output_is_escaped_and_truncated() {
-        assert_eq!(plain("\u{1b}[2Jgrün\tx"), "\\u{1b}[2Jgrün\\tx");
-        assert_eq!(plain(&"x".repeat(5000)).len(), TOLD_MAX);
+        assert_eq!(sanitize("\u{1b}[2Jgrün\tx"), "\\u{1b}[2Jgrün\\tx");
+        assert_eq!(sanitize(&"x".repeat(5000)).len(), QUOTED_MAX);
     }
 }

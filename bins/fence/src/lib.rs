@@ -5,17 +5,17 @@
 extern crate hotspare_daemon;
 
 mod args;
-mod cluster;
+mod daemons;
 mod device;
 mod metadata;
 mod pill;
 mod plan;
 mod reservation;
-mod swallow;
+mod self_reset;
 
-use args::{Act, Args};
-use cluster::{Shot, beats_on, speaks};
-use device::{Action, Device, Power};
+use args::{FenceCommand, Args};
+use daemons::{FenceAction, live_link_quick, live_link};
+use device::{Action, FenceDevice, PowerState};
 use hotspare_config::limits::TEXT;
 use hotspare_config::{Config, FenceKind, Node, Proof};
 use hotspare_daemon::exit::yes_or_no;
@@ -23,8 +23,8 @@ use hotspare_daemon::watchdog::{self, Watchdog};
 use hotspare_daemon::{Exit, Failure, Priority, clock, identity, journal, message_id, run, say, typed, whole};
 use hotspare_local::page::{LeaseState, LeaseWatch};
 use hotspare_local::{FENCE_TESTS, FenceTest};
-use pill::Desk;
-use reservation::{Claimed, Reserve, WhileHeld, disk::Disk};
+use pill::PillDisk;
+use reservation::{ClaimResult, Reservations, LeaseGuarded, disk::Disk};
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -33,38 +33,38 @@ use std::time::{Duration, Instant};
 #[must_use]
 pub fn main() -> ExitCode {
     run(|args: Args| {
-        if matches!(args.act, Act::Swallow) {
-            return swallow::swallow(); // Before loading the configuration, whose disk may have failed.
+        if matches!(args.command, FenceCommand::Swallow) {
+            return self_reset::on_pill(); // Before loading the configuration, whose disk may have failed.
         }
         let config = hotspare_daemon::in_force::load(&args.config)?;
         let me = || identity::this_node(&config, args.node.as_deref());
-        match &args.act {
-            Act::Off { target } => off(&config, another(&config, target, &me()?.name)?),
-            Act::On { target } => on(&config, with_devices(&config, target)?),
-            Act::Reboot { target } => {
-                let node = another(&config, target, &me()?.name)?;
+        match &args.command {
+            FenceCommand::Off { target } => off(&config, fence_target(&config, target, &me()?.name)?),
+            FenceCommand::On { target } => on(&config, fenceable_node(&config, target)?),
+            FenceCommand::Reboot { target } => {
+                let node = fence_target(&config, target, &me()?.name)?;
                 match off(&config, node)? {
                     Exit::Done => on(&config, node),
                     other => Ok(other),
                 }
             }
-            Act::Confirm { target, reason } => confirm(&config, target, reason, &me()?.name),
-            Act::Swallow => unreachable!("handled above"),
-            Act::Status { target } => status(&config, &of(&config, target.as_deref())?),
-            Act::List => list(&config),
-            Act::Claim { group, device } => claim(&config, group.as_deref(), device, &me()?.name),
-            Act::Free { device } => free(&config, device, me().ok().map(|node| node.name.as_str())),
-            Act::Test { target } => {
-                test(&config, &of(&config, target.as_deref())?, me().ok().map(|node| node.name.as_str()))
+            FenceCommand::Confirm { target, reason } => confirm(&config, target, reason, &me()?.name),
+            FenceCommand::Swallow => unreachable!("handled above"),
+            FenceCommand::Status { target } => status(&config, &select_nodes(&config, target.as_deref())?),
+            FenceCommand::List => list(&config),
+            FenceCommand::Claim { group, device } => claim(&config, group.as_deref(), device, &me()?.name),
+            FenceCommand::Free { device } => free(&config, device, me().ok().map(|node| node.name.as_str())),
+            FenceCommand::Test { target } => {
+                test(&config, &select_nodes(&config, target.as_deref())?, me().ok().map(|node| node.name.as_str()))
             }
         }
     })
 }
 
-fn devices<'a>(config: &Config, node: &'a Node) -> Vec<Device<'a>> {
+fn devices<'a>(config: &Config, node: &'a Node) -> Vec<FenceDevice<'a>> {
     // A pill records its sender. The ID is zero on an operator's machine that is not a node.
     let me = identity::this_node(config, None).map(|me| me.id).unwrap_or_default();
-    let device = |fence| Device { fence, node: &node.name, desk: Desk::new(config, node, me) };
+    let device = |fence| FenceDevice { fence, node: &node.name, pill_disk: PillDisk::new(config, node, me) };
     node.fences.iter().map(device).collect()
 }
 
@@ -76,7 +76,7 @@ fn node<'a>(config: &'a Config, name: &str) -> Result<&'a Node, Failure> {
     })
 }
 
-fn with_devices<'a>(config: &'a Config, name: &str) -> Result<&'a Node, Failure> {
+fn fenceable_node<'a>(config: &'a Config, name: &str) -> Result<&'a Node, Failure> {
     let node = node(config, name)?;
     if node.fences.is_empty() {
         let help = "Add one, for example: fence \"agent\" \"fence_ipmilan\" { option \"ip\" \"203.0.113.5\"; }";
@@ -86,17 +86,17 @@ fn with_devices<'a>(config: &'a Config, name: &str) -> Result<&'a Node, Failure>
 }
 
 /// Returns the node to fence. It must not be the local node, which could not verify its own power-off.
-fn another<'a>(config: &'a Config, name: &str, me: &str) -> Result<&'a Node, Failure> {
+fn fence_target<'a>(config: &'a Config, name: &str, me: &str) -> Result<&'a Node, Failure> {
     if name == me {
         let help = "Run the command on another node, or shut this one down with: systemctl poweroff";
         return Err(Failure::new(Exit::Usage, format!("cannot fence \"{name}\": it is the local node\n{help}")));
     }
-    with_devices(config, name)
+    fenceable_node(config, name)
 }
 
-fn of<'a>(config: &'a Config, name: Option<&str>) -> Result<Vec<&'a Node>, Failure> {
+fn select_nodes<'a>(config: &'a Config, name: Option<&str>) -> Result<Vec<&'a Node>, Failure> {
     if let Some(name) = name {
-        return Ok(vec![with_devices(config, name)?]);
+        return Ok(vec![fenceable_node(config, name)?]);
     }
     let all: Vec<&Node> = config.nodes.iter().filter(|node| !node.fences.is_empty()).collect();
     if all.is_empty() {
@@ -106,7 +106,7 @@ fn of<'a>(config: &'a Config, name: Option<&str>) -> Result<Vec<&'a Node>, Failu
 }
 
 /// Logs `message` to the journal and prints it for the operator.
-fn tell(id: &str, priority: Priority, message: String, fields: &[(&str, String)]) {
+fn log_and_print(id: &str, priority: Priority, message: String, fields: &[(&str, String)]) {
     if std::env::var_os("JOURNAL_STREAM").is_none() {
         say!("{message}");
     }
@@ -120,9 +120,9 @@ fn off(config: &Config, node: &Node) -> Result<Exit, Failure> {
     // A lease client that requests fencing has already waited, and in a two-voter cluster a proof that takes two rounds
     // costs the survivor its lease.
     let urgent = config.fence_votes() || hotspare_local::Order::new(&node.name, "fence").is_given();
-    let heard = || if urgent { beats_on(&node.name, config.heartbeat.interval) } else { speaks(&node.name, config) };
-    let shot =
-        Shot::begin(&node.name).inspect_err(|why| eprintln!("hotspare-fence: fencing will not shorten the failover: {why}"));
+    let heard = || if urgent { live_link_quick(&node.name, config.heartbeat.interval) } else { live_link(&node.name, config) };
+    let action =
+        FenceAction::begin(&node.name).inspect_err(|why| eprintln!("hotspare-fence: fencing will not shorten the failover: {why}"));
     let ended = plan::off(&devices(config, node)).and_then(|(level, proof)| {
         // A node that was reset soon sends again, but one that is powered off must not.
         let link = (proof == Proof::PowerOff).then(heard).flatten();
@@ -136,19 +136,19 @@ fn off(config: &Config, node: &Node) -> Result<Exit, Failure> {
         link.map_or(Ok((level, proof)), |link| Err(vec![wrong(link)]))
     });
     let proof = ended.as_ref().ok().map(|(_, proof)| *proof);
-    shot.into_iter().for_each(|shot| shot.end(proof));
+    action.into_iter().for_each(|action| action.end(proof));
     let seconds = began.elapsed().as_secs_f64();
     match ended {
         Ok((level, proof)) => {
             let message = format!("fenced {} (proof: {}, level {level}, {seconds:.1} s)", node.name, proof.word());
             let fields = [("PEER", node.name.clone()), ("PROOF", proof.word().to_owned())];
-            tell(message_id::FENCED, Priority::Warning, message, &fields);
+            log_and_print(message_id::FENCED, Priority::Warning, message, &fields);
             Ok(Exit::Done)
         }
-        Err(said) => {
-            let message = format!("failed to fence {}: {}", node.name, said.join("; "));
-            let fields = [("PEER", node.name.clone()), ("REASON", said.join("; "))];
-            tell(message_id::FENCE_FAILED, Priority::Error, message, &fields);
+        Err(output) => {
+            let message = format!("failed to fence {}: {}", node.name, output.join("; "));
+            let fields = [("PEER", node.name.clone()), ("REASON", output.join("; "))];
+            log_and_print(message_id::FENCE_FAILED, Priority::Error, message, &fields);
             Ok(Exit::No)
         }
     }
@@ -168,16 +168,16 @@ fn confirm(config: &Config, target: &str, reason: &str, me: &str) -> Result<Exit
             format!("the reason must be one line of at most {TEXT} bytes\n{help}"),
         ));
     }
-    if let Some(link) = speaks(&node.name, config) {
+    if let Some(link) = live_link(&node.name, config) {
         let help = "Power it off first. Confirming a running node would cause a split brain.";
         return Err(Failure::new(Exit::No, format!("{target} is not off: it is reachable over {link}\n{help}")));
     }
-    Shot::begin(&node.name).map_err(|why| Failure::new(Exit::Unavailable, why))?.end(Some(Proof::Human));
+    FenceAction::begin(&node.name).map_err(|why| Failure::new(Exit::Unavailable, why))?.end(Some(Proof::Human));
     let uid = std::env::var("SUDO_UID").unwrap_or_else(|_| nix::unistd::getuid().to_string());
     let proof = Proof::Human.word().to_owned();
     let message = format!("uid {uid} confirmed that {} is off: {reason}", node.name);
     let fields = [("PEER", node.name.clone()), ("PROOF", proof), ("UID", uid), ("REASON", reason.to_owned())];
-    tell(message_id::FENCED, Priority::Warning, message, &fields);
+    log_and_print(message_id::FENCED, Priority::Warning, message, &fields);
     Ok(Exit::Done)
 }
 
@@ -188,15 +188,15 @@ fn claim(config: &Config, group: Option<&str>, device: &Path, me: &str) -> Resul
     let failed = |why: String| Failure::new(Exit::No, format!("{}: {why}", device.display()));
     let mut tenancy = group.map(LeaseWatch::open).transpose().map_err(|why| failed(why.to_string()))?;
     let held = || tenancy.as_mut().is_none_or(|tenancy| tenancy.look(clock::now()) == LeaseState::Valid);
-    let mut disk = WhileHeld(Disk::open(device).map_err(failed)?, held);
-    let Claimed { lost, strangers } = reservation::claim(&mut disk, key(me), &others).map_err(failed)?;
-    disk.0.forget().map_err(failed)?;
-    for why in disk.0.settle(key(me)) {
+    let mut disk = LeaseGuarded(Disk::open(device).map_err(failed)?, held);
+    let ClaimResult { preempted, foreign_keys } = reservation::claim(&mut disk, key(me), &others).map_err(failed)?;
+    disk.0.invalidate_cache().map_err(failed)?;
+    for why in disk.0.update_multipathd(key(me)) {
         eprintln!("hotspare-fence: {}: {why}", device.display());
     }
-    let from = if lost.is_empty() { "none".into() } else { lost.join(", ") };
+    let from = if preempted.is_empty() { "none".into() } else { preempted.join(", ") };
     say!("{}: reserved for {me} (preempted: {from})", device.display());
-    for key in strangers {
+    for key in foreign_keys {
         eprintln!(
             "hotspare-fence: {}: the key {key:#x} also has write access but belongs to no configured node\n\
              If it is left over from a removed node, preempt it with sg_persist or nvme resv-acquire.",
@@ -209,13 +209,13 @@ fn claim(config: &Config, group: Option<&str>, device: &Path, me: &str) -> Resul
 /// Checks the preconditions of [`claim`] without changing the disk.
 fn free(config: &Config, device: &Path, me: Option<&str>) -> Result<Exit, Failure> {
     let failed = |why: String| Failure::new(Exit::No, format!("{}: {why}", device.display()));
-    let mut disk = Disk::look(device).map_err(failed)?;
+    let mut disk = Disk::open_read_only(device).map_err(failed)?;
     let others = config.nodes.iter().filter(|node| me.is_some_and(|me| node.name != me));
     let others: Vec<(&str, u64)> =
         others.map(|node| (node.name.as_str(), reservation::key(&config.cluster, &node.name))).collect();
-    if disk.may_ask() {
-        disk.is_known_as(reservation::NOBODY).map_err(failed)?; // Any reply shows support for reservations.
-        reservation::impostor(&mut disk, &others).map_err(failed)?;
+    if disk.is_permitted() {
+        disk.is_registered_with(reservation::UNUSED_KEY).map_err(failed)?; // Any reply shows support for reservations.
+        reservation::check_unique_initiator(&mut disk, &others).map_err(failed)?;
         say!("{}: supports reservations and is not in use on this node", device.display());
     } else {
         say!(
@@ -232,30 +232,30 @@ fn on(config: &Config, node: &Node) -> Result<Exit, Failure> {
             say!("{} is powered on", node.name);
             Ok(Exit::Done)
         }
-        Err(said) => {
-            Err(Failure::new(Exit::No, format!("failed to power on {}: {}", node.name, said.join("; "))))
+        Err(output) => {
+            Err(Failure::new(Exit::No, format!("failed to power on {}: {}", node.name, output.join("; "))))
         }
     }
 }
 
 fn status(config: &Config, nodes: &[&Node]) -> Result<Exit, Failure> {
-    let mut all_say = true;
+    let mut all_known = true;
     for device in nodes.iter().flat_map(|node| devices(config, node)) {
         let power = match device.power() {
-            Ok(Power::On) => "on".to_owned(),
-            Ok(Power::Off) => "off".to_owned(),
+            Ok(PowerState::On) => "on".to_owned(),
+            Ok(PowerState::Off) => "off".to_owned(),
             Err(why) => {
-                all_say = false;
+                all_known = false;
                 format!("unknown: {why}")
             }
         };
         say!("{}  level {}  {}  {power}", device.node, device.fence.level, device.name());
     }
-    Ok(yes_or_no(all_say))
+    Ok(yes_or_no(all_known))
 }
 
 fn list(config: &Config) -> Result<Exit, Failure> {
-    for device in of(config, None)?.into_iter().flat_map(|node| devices(config, node)) {
+    for device in select_nodes(config, None)?.into_iter().flat_map(|node| devices(config, node)) {
         let fence = device.fence;
         let options = fence.options.iter().map(|(key, value)| format!(" {key}={value}"));
         let secrets = fence.secrets.iter().map(|(key, name)| format!(" {key}=(credential {name})"));
@@ -267,12 +267,12 @@ fn list(config: &Config) -> Result<Exit, Failure> {
 }
 
 fn test(config: &Config, nodes: &[&Node], me: Option<&str>) -> Result<Exit, Failure> {
-    let mut all_wrong = 0;
+    let mut failures = 0;
     for node in nodes {
         let (mut wrong, mut levels) = (Vec::new(), plan::levels(&devices(config, node)));
         for device in devices(config, node) {
             let what = format!("{}  level {}  {}", device.node, device.fence.level, device.name());
-            match look(&device, me, config) {
+            match test_device(&device, me, config) {
                 Ok(power) => say!("ok     {what}: {power}"),
                 Err(all) => {
                     all.iter().for_each(|why| say!("failed {what}: {why}"));
@@ -281,19 +281,19 @@ fn test(config: &Config, nodes: &[&Node], me: Option<&str>) -> Result<Exit, Fail
                 }
             }
         }
-        all_wrong += wrong.len();
-        keep(node, wrong, !levels.is_empty());
+        failures += wrong.len();
+        record_test_result(node, wrong, !levels.is_empty());
     }
     // Also show the hardware watchdog, through which this node fences itself.
     say!("self   {}", watchdog::summary(&Watchdog::all(Path::new(watchdog::FOLDER))).1);
-    if all_wrong > 0 {
-        return Err(Failure::new(Exit::No, format!("{all_wrong} of the fence devices failed the test")));
+    if failures > 0 {
+        return Err(Failure::new(Exit::No, format!("{failures} of the fence devices failed the test")));
     }
     Ok(Exit::Done)
 }
 
 /// Saves the result for `hotspare status` and logs failures, as an error if no working level remains.
-fn keep(node: &Node, wrong: Vec<String>, a_level_is_left: bool) {
+fn record_test_result(node: &Node, wrong: Vec<String>, a_level_is_left: bool) {
     if !wrong.is_empty() {
         let (priority, so) = match a_level_is_left {
             true => (Priority::Warning, "another level still works"),
@@ -311,21 +311,21 @@ fn keep(node: &Node, wrong: Vec<String>, a_level_is_left: bool) {
     let at_s = Duration::from_nanos(clock::now().boot).as_secs();
     let text = serde_json::to_string(&FenceTest { at_s, wrong }).expect("plain data");
     let path = Path::new(FENCE_TESTS).join(&node.name);
-    let written = whole::folder(Path::new(FENCE_TESTS)).and_then(|()| whole::write(&path, text.as_bytes(), 0o644));
+    let written = whole::directory(Path::new(FENCE_TESTS)).and_then(|()| whole::write(&path, text.as_bytes(), 0o644));
     if let Err(error) = written {
         eprintln!("hotspare-fence: cannot save the result for `hotspare status` in {}: {error}", path.display());
     }
 }
 
 /// Tests a device without changing the power state.
-fn look(device: &Device<'_>, me: Option<&str>, config: &Config) -> Result<&'static str, Vec<String>> {
+fn test_device(device: &FenceDevice<'_>, me: Option<&str>, config: &Config) -> Result<&'static str, Vec<String>> {
     let program = match &device.fence.kind {
         FenceKind::Agent(program) => Some(program),
         FenceKind::Run(words) => Some(&words[0]),
         FenceKind::Pill => None,
     };
     if device.fence.cuts_only() {
-        return Err(vec![metadata::CUTS_ONLY.to_owned()]);
+        return Err(vec![metadata::FABRIC_AGENT_ERROR.to_owned()]);
     }
     if let Some(program) = program.filter(|program| device::find(program).is_none()) {
         return Err(vec![format!(
@@ -335,8 +335,8 @@ fn look(device: &Device<'_>, me: Option<&str>, config: &Config) -> Result<&'stat
     }
     let mut wrong: Vec<String> = device.fence.secrets.values().filter_map(|name| device::secret(name).err()).collect();
     if matches!(device.fence.kind, FenceKind::Agent(_)) {
-        match device.ask(Action::Metadata) {
-            Ok(said) => wrong.extend(metadata::wrong(&said.out, device.fence)),
+        match device.run(Action::Metadata) {
+            Ok(output) => wrong.extend(metadata::check_options(&output.out, device.fence)),
             Err(why) => wrong.push(why),
         }
     }
@@ -344,11 +344,11 @@ fn look(device: &Device<'_>, me: Option<&str>, config: &Config) -> Result<&'stat
         return Err(wrong); // A status query would fail for the same reasons.
     }
     match device.power() {
-        Ok(Power::Off) if me == Some(device.node) => {
+        Ok(PowerState::Off) if me == Some(device.node) => {
             Err(vec!["the device reports that the local node is off, so it controls another machine".into()])
         }
-        Ok(Power::On) => Ok("on"),
-        Ok(Power::Off) => match speaks(device.node, config) {
+        Ok(PowerState::On) => Ok("on"),
+        Ok(PowerState::Off) => match live_link(device.node, config) {
             Some(link) => Err(vec![format!(
                 "the device reports that {} is off, but the node is reachable over {link}, so it controls another machine",
                 device.node

@@ -8,18 +8,18 @@ use roxmltree::Document;
 struct Parameter {
     name: String,
     /// The obsolete name that this parameter replaces.
-    also: Option<String>,
+    obsoletes: Option<String>,
     /// False for deprecated parameters, which agents mark as required alongside their replacements.
     required: bool,
     default: bool,
 }
 
 /// The error for an agent that does not control power.
-pub const CUTS_ONLY: &str = "fabric fencing agents are not supported, because the node keeps running with its \
+pub const FABRIC_AGENT_ERROR: &str = "fabric fencing agents are not supported, because the node keeps running with its \
                              addresses. To protect a shared disk, use `shared` in the group";
 
 /// Whether the agent only disables a port or storage path. Such agents declare automatic unfencing in their metadata.
-pub fn cuts_only(xml: &str) -> bool {
+pub fn is_fabric_agent(xml: &str) -> bool {
     Document::parse(xml).is_ok_and(|document| {
         let mut actions = document.descendants().filter(|node| node.has_tag_name("action"));
         actions.any(|action| action.attribute("name") == Some("on") && action.attribute("automatic") == Some("1"))
@@ -27,16 +27,16 @@ pub fn cuts_only(xml: &str) -> bool {
 }
 
 /// Returns the errors in the options of `fence`, according to the agent's metadata.
-pub fn wrong(xml: &str, fence: &Fence) -> Vec<String> {
+pub fn check_options(xml: &str, fence: &Fence) -> Vec<String> {
     let parameters = match parameters(xml) {
         Ok(parameters) => parameters,
         Err(why) => return vec![format!("cannot parse the agent's metadata: {why}")],
     };
-    if cuts_only(xml) {
-        return vec![CUTS_ONLY.to_owned()];
+    if is_fabric_agent(xml) {
+        return vec![FABRIC_AGENT_ERROR.to_owned()];
     }
     let given: Vec<&str> = fence.options.keys().chain(fence.secrets.keys()).map(String::as_str).collect();
-    let is = |parameter: &Parameter, name: &str| parameter.name == name || parameter.also.as_deref() == Some(name);
+    let is = |parameter: &Parameter, name: &str| parameter.name == name || parameter.obsoletes.as_deref() == Some(name);
     let unknown = given.iter().filter(|name| !parameters.iter().any(|parameter| is(parameter, name))).map(|name| {
         let known: Vec<&str> = parameters.iter().map(|parameter| parameter.name.as_str()).collect();
         let near = known.iter().max_by(|a, b| {
@@ -48,14 +48,14 @@ pub fn wrong(xml: &str, fence: &Fence) -> Vec<String> {
     });
     let missing = parameters
         .iter()
-        .filter(|parameter| parameter.required && !parameter.default && !OURS.contains(&parameter.name.as_str()))
+        .filter(|parameter| parameter.required && !parameter.default && !SUPPLIED.contains(&parameter.name.as_str()))
         .filter(|parameter| !given.iter().any(|name| is(parameter, name)))
         .map(|parameter| format!("missing required option `{}`", parameter.name));
     unknown.chain(missing).collect()
 }
 
 /// Parameters that hotspare-fence supplies itself.
-const OURS: [&str; 3] = ["action", "nodename", "port"];
+const SUPPLIED: [&str; 3] = ["action", "nodename", "port"];
 
 fn parameters(xml: &str) -> Result<Vec<Parameter>, String> {
     let document = Document::parse(xml).map_err(|error| error.to_string())?;
@@ -69,7 +69,7 @@ fn parameters(xml: &str) -> Result<Vec<Parameter>, String> {
             let content = node.children().find(|child| child.has_tag_name("content"));
             Some(Parameter {
                 name: node.attribute("name")?.to_owned(),
-                also: node.attribute("obsoletes").map(str::to_owned),
+                obsoletes: node.attribute("obsoletes").map(str::to_owned),
                 required: node.attribute("required") == Some("1") && node.attribute("deprecated") != Some("1"),
                 default: content.is_some_and(|content| content.has_attribute("default")),
             })
@@ -93,20 +93,20 @@ mod tests {
 <parameter name="password" unique="0" required="0" obsoletes="passwd"><content type="string"/></parameter>
 </parameters></resource-agent>"#;
 
-    fn look(xml: &str, options: &[&str], secrets: &[&str]) -> Vec<String> {
+    fn check(xml: &str, options: &[&str], secrets: &[&str]) -> Vec<String> {
         let all = |names: &[&str]| names.iter().map(|name| ((*name).to_owned(), "x".to_owned())).collect();
         let kind = FenceKind::Agent("fence_x".into());
         let timeout = Duration::from_secs(1);
-        wrong(xml, &Fence { kind, level: 1, timeout, options: all(options), secrets: all(secrets) })
+        check_options(xml, &Fence { kind, level: 1, timeout, options: all(options), secrets: all(secrets) })
     }
 
     #[test]
     fn options_are_checked_against_the_metadata() {
-        assert_eq!(look(XML, &["ip", "plug"], &["password"]), Vec::<String>::new());
-        assert_eq!(look(XML, &["ipaddr", "port"], &["passwd"]), Vec::<String>::new(), "older names");
-        assert_eq!(look(XML, &["ip"], &[]), ["missing required option `plug`"]);
+        assert_eq!(check(XML, &["ip", "plug"], &["password"]), Vec::<String>::new());
+        assert_eq!(check(XML, &["ipaddr", "port"], &["passwd"]), Vec::<String>::new(), "older names");
+        assert_eq!(check(XML, &["ip"], &[]), ["missing required option `plug`"]);
         assert_eq!(
-            look(XML, &["ip", "plug", "pasword"], &[]),
+            check(XML, &["ip", "plug", "pasword"], &[]),
             ["unknown option `pasword`; did you mean `password`?"]
         );
     }
@@ -114,15 +114,15 @@ mod tests {
     #[test]
     fn fabric_fencing_agents_are_rejected() {
         let with = |action: &str| XML.replace("</parameters>", &format!("</parameters><actions>{action}</actions>"));
-        assert_eq!(look(&with(r#"<action name="on" automatic="1"/>"#), &["ip", "plug"], &[]), [CUTS_ONLY]);
-        assert!(look(&with(r#"<action name="on" automatic="0"/>"#), &["ip", "plug"], &[]).is_empty());
+        assert_eq!(check(&with(r#"<action name="on" automatic="1"/>"#), &["ip", "plug"], &[]), [FABRIC_AGENT_ERROR]);
+        assert!(check(&with(r#"<action name="on" automatic="0"/>"#), &["ip", "plug"], &[]).is_empty());
     }
 
     #[test]
     fn invalid_metadata_is_reported() {
         for xml in ["", "no XML", "<html/>", "<resource-agent/>", "<resource-agent><parameters>"] {
-            let said = look(xml, &[], &[]);
-            assert!(said.len() == 1 && said[0].contains("cannot parse"), "{said:?}");
+            let errors = check(xml, &[], &[]);
+            assert!(errors.len() == 1 && errors[0].contains("cannot parse"), "{errors:?}");
         }
     }
 }

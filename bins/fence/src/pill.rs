@@ -2,7 +2,7 @@
 //! with a new boot ID. A node without power or with a hung kernel never provides it, so these cases need a further
 //! level.
 
-use crate::device::Power;
+use crate::device::PowerState;
 use hotspare_config::{Config, Node};
 use hotspare_core::NodeId;
 use hotspare_daemon::disk::SharedDisk;
@@ -12,10 +12,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// A running node writes a heartbeat within this many intervals, even on a slow disk.
-const BEATS: u32 = 3;
+const MISSED_HEARTBEATS: u32 = 3;
 
 /// The heartbeat disk, used as a fence device for one node.
-pub struct Desk {
+pub struct PillDisk {
     path: PathBuf,
     cluster: u64,
     me: NodeId,
@@ -23,14 +23,14 @@ pub struct Desk {
     /// The target's heartbeat interval.
     interval: Duration,
     /// The boot ID that the pill was addressed to.
-    meant: Cell<Option<u64>>,
+    target_boot: Cell<Option<u64>>,
 }
 
-impl Desk {
+impl PillDisk {
     /// Returns `None` if the cluster has no heartbeat disk.
-    pub fn new(config: &Config, node: &Node, me: NodeId) -> Option<Desk> {
+    pub fn new(config: &Config, node: &Node, me: NodeId) -> Option<PillDisk> {
         let (path, interval) = (config.disk.clone()?, config.heartbeat.interval);
-        Some(Desk { path, cluster: config.disk_id(), me, node: node.id, interval, meant: Cell::new(None) })
+        Some(PillDisk { path, cluster: config.disk_id(), me, node: node.id, interval, target_boot: Cell::new(None) })
     }
 
     /// Opens the disk and returns it with the target's heartbeat block.
@@ -55,19 +55,19 @@ impl Desk {
     ///
     /// # Errors
     /// Fails if the target is not writing heartbeats, or on an I/O error.
-    pub fn put(&self) -> Result<(), String> {
-        let boot = self.lives()?;
+    pub fn write_pill(&self) -> Result<(), String> {
+        let boot = self.current_boot()?;
         let (disk, block) = self.open()?;
         let pill = encode_pill(self.cluster, Pill { node: self.node, boot, by: self.me });
         disk.write(block + 1, &pill).map_err(|error| format!("{}: {error}", self.path.display()))?;
-        self.meant.set(Some(boot));
+        self.target_boot.set(Some(boot));
         Ok(())
     }
 
     /// Returns the target's boot ID after verifying that its heartbeat advances.
-    fn lives(&self) -> Result<u64, String> {
+    fn current_boot(&self) -> Result<u64, String> {
         let first = self.beat()?;
-        std::thread::sleep(self.interval * BEATS); // A shared disk has no change notification.
+        std::thread::sleep(self.interval * MISSED_HEARTBEATS); // A shared disk has no change notification.
         let next = self.beat()?;
         let moves = next.boot == first.boot && next.sequence != first.sequence;
         moves.then_some(next.boot).ok_or_else(|| "the node is not writing heartbeats to the disk".into())
@@ -78,11 +78,11 @@ impl Desk {
     ///
     /// # Errors
     /// Fails if the target has no current heartbeat.
-    pub fn power(&self) -> Result<Power, String> {
-        match self.meant.get() {
-            Some(boot) if boot != self.beat()?.boot => Ok(Power::Off),
-            Some(_) => Ok(Power::On),
-            None => self.lives().map(|_| Power::On),
+    pub fn power(&self) -> Result<PowerState, String> {
+        match self.target_boot.get() {
+            Some(boot) if boot != self.beat()?.boot => Ok(PowerState::Off),
+            Some(_) => Ok(PowerState::On),
+            None => self.current_boot().map(|_| PowerState::On),
         }
     }
 }
@@ -103,25 +103,25 @@ mod tests {
     fn only_a_new_boot_id_proves_the_reset() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(BLOCKS * 4096).unwrap();
-        let desk = Desk {
+        let pill_disk = PillDisk {
             path: file.path().into(),
             cluster: CLUSTER,
             me: NodeId(1),
             node: NodeId(2),
             interval: Duration::from_millis(20),
-            meant: Cell::new(None),
+            target_boot: Cell::new(None),
         };
-        assert!(desk.put().unwrap_err().contains("format"), "the disk is not formatted");
+        assert!(pill_disk.write_pill().unwrap_err().contains("format"), "the disk is not formatted");
         let disk = SharedDisk::open(file.path()).unwrap();
         disk.write(0, &encode_places(CLUSTER, &[NodeId(1), NodeId(2)])).unwrap();
-        assert!(desk.put().unwrap_err().contains("no heartbeat"), "the boot ID is unknown");
-        let says = |beat: &DiskBeat| disk.write(beat_block(1), &encode_disk_beat(CLUSTER, beat)).unwrap();
+        assert!(pill_disk.write_pill().unwrap_err().contains("no heartbeat"), "the boot ID is unknown");
+        let write_beat = |beat: &DiskBeat| disk.write(beat_block(1), &encode_disk_beat(CLUSTER, beat)).unwrap();
         // A heartbeat that does not advance may be from an earlier boot. Any heartbeat of the current boot would then
         // look like proof of a reset.
-        says(&beat(1, 49));
-        assert!(desk.power().is_err() && desk.put().is_err());
+        write_beat(&beat(1, 49));
+        assert!(pill_disk.power().is_err() && pill_disk.write_pill().is_err());
         assert!(decode_pill(CLUSTER, &disk.read(beat_block(1) + 1).unwrap()).is_err());
-        says(&beat(1, 50));
+        write_beat(&beat(1, 50));
         let (stop, stopped) = std::sync::mpsc::channel::<()>();
         std::thread::scope(|scope| {
             let path = file.path();
@@ -133,14 +133,14 @@ mod tests {
                     disk.write(beat_block(1), &encode_disk_beat(CLUSTER, &beat(sequence, 50))).unwrap();
                 }
             });
-            assert_eq!(desk.power(), Ok(Power::On));
-            desk.put().unwrap();
+            assert_eq!(pill_disk.power(), Ok(PowerState::On));
+            pill_disk.write_pill().unwrap();
             drop(stop);
         });
         let pill = decode_pill(CLUSTER, &disk.read(beat_block(1) + 1).unwrap());
         assert_eq!(pill, Ok(Pill { node: NodeId(2), boot: 50, by: NodeId(1) }));
-        assert_eq!(desk.power(), Ok(Power::On), "the node has not reset yet");
-        says(&beat(1, 51));
-        assert_eq!(desk.power(), Ok(Power::Off));
+        assert_eq!(pill_disk.power(), Ok(PowerState::On), "the node has not reset yet");
+        write_beat(&beat(1, 51));
+        assert_eq!(pill_disk.power(), Ok(PowerState::Off));
     }
 }

@@ -4,45 +4,45 @@
 //! is tried. An accepted command is not proof: every device of the level must report afterwards that the power is off
 //! (F1).
 
-use crate::device::{Action, Device, Power};
+use crate::device::{Action, FenceDevice, PowerState};
 use hotspare_config::Proof;
 use std::time::{Duration, Instant};
 
 /// The interval between status queries. Some BMCs report "on" for a second or two after powering off.
-const AGAIN: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A power command that did not report success.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum SwitchError {
     /// The node may already be in the requested state, so a status query decides.
     Failed(String),
     /// The device's status cannot be trusted either.
     NoProof(String),
 }
 
-impl Refusal {
-    fn why(self) -> String {
-        let (Refusal::Failed(why) | Refusal::NoProof(why)) = self;
+impl SwitchError {
+    fn into_message(self) -> String {
+        let (SwitchError::Failed(why) | SwitchError::NoProof(why)) = self;
         why
     }
 }
 
 /// A device that controls a node's power.
-pub trait Switch {
+pub trait PowerSwitch {
     fn level(&self) -> u8;
     fn timeout(&self) -> Duration;
     fn name(&self) -> String;
     /// # Errors
     /// Fails unless the device reports success.
-    fn switch(&self, on: bool) -> Result<(), Refusal>;
+    fn switch(&self, on: bool) -> Result<(), SwitchError>;
     /// # Errors
     /// Fails if the device gives no clear answer.
-    fn power(&self) -> Result<Power, String>;
+    fn power(&self) -> Result<PowerState, String>;
     /// Returns the kind of proof that the device provides.
     fn proof(&self) -> Proof;
 }
 
-impl Switch for Device<'_> {
+impl PowerSwitch for FenceDevice<'_> {
     fn level(&self) -> u8 {
         self.fence.level
     }
@@ -52,25 +52,25 @@ impl Switch for Device<'_> {
     }
 
     fn name(&self) -> String {
-        Device::name(self)
+        FenceDevice::name(self)
     }
 
-    fn switch(&self, on: bool) -> Result<(), Refusal> {
-        self.act(if on { Action::On } else { Action::Off })
+    fn switch(&self, on: bool) -> Result<(), SwitchError> {
+        self.set_power(if on { Action::On } else { Action::Off })
     }
 
-    fn power(&self) -> Result<Power, String> {
-        Device::power(self)
+    fn power(&self) -> Result<PowerState, String> {
+        FenceDevice::power(self)
     }
 
     fn proof(&self) -> Proof {
-        Device::proof(self)
+        FenceDevice::proof(self)
     }
 }
 
 /// Returns the configured levels in ascending order.
-pub fn levels<S: Switch>(devices: &[S]) -> Vec<u8> {
-    let mut levels: Vec<u8> = devices.iter().map(Switch::level).collect();
+pub fn levels<S: PowerSwitch>(devices: &[S]) -> Vec<u8> {
+    let mut levels: Vec<u8> = devices.iter().map(PowerSwitch::level).collect();
     levels.sort_unstable();
     levels.dedup();
     levels
@@ -80,41 +80,41 @@ pub fn levels<S: Switch>(devices: &[S]) -> Vec<u8> {
 ///
 /// # Errors
 /// Returns the errors of all levels if none succeeds.
-pub fn off<S: Switch>(devices: &[S]) -> Result<(u8, Proof), Vec<String>> {
-    let mut said = Vec::new();
+pub fn off<S: PowerSwitch>(devices: &[S]) -> Result<(u8, Proof), Vec<String>> {
+    let mut errors = Vec::new();
     for level in levels(devices) {
         let of_level: Vec<&S> = devices.iter().filter(|device| device.level() == level).collect();
         // Switch all devices before querying any, so that redundant supplies are verified to be off at the same time.
-        let refused: Vec<Option<Refusal>> = of_level.iter().map(|device| device.switch(false).err()).collect();
+        let refused: Vec<Option<SwitchError>> = of_level.iter().map(|device| device.switch(false).err()).collect();
         let read = of_level.iter().zip(&refused).map(|(device, refused)| match refused {
-            Some(Refusal::NoProof(_)) => Err(None),
-            _ => reads(*device, Power::Off).map_err(Some),
+            Some(SwitchError::NoProof(_)) => Err(None),
+            _ => wait_for_state(*device, PowerState::Off).map_err(Some),
         });
         let read: Vec<Result<(), Option<String>>> = read.collect();
         if read.iter().all(Result::is_ok) {
             // The weakest proof of the level applies.
             return Ok((level, of_level.iter().map(|device| device.proof()).max().expect("a level has devices")));
         }
-        said.extend(
+        errors.extend(
             refused
                 .into_iter()
                 .flatten()
-                .map(Refusal::why)
+                .map(SwitchError::why)
                 .chain(read.into_iter().filter_map(Result::err).flatten())
                 .map(|why| format!("level {level}: {why}")),
         );
     }
-    Err(said)
+    Err(errors)
 }
 
 /// Powers a node on through all devices, because any of them may have powered it off.
 ///
 /// # Errors
 /// Returns the errors of the devices that failed.
-pub fn on<S: Switch>(devices: &[S]) -> Result<(), Vec<String>> {
+pub fn on<S: PowerSwitch>(devices: &[S]) -> Result<(), Vec<String>> {
     let refused: Vec<Option<String>> =
-        devices.iter().map(|device| device.switch(true).err().map(Refusal::why)).collect();
-    let read = devices.iter().map(|device| reads(device, Power::On).err());
+        devices.iter().map(|device| device.switch(true).err().map(SwitchError::why)).collect();
+    let read = devices.iter().map(|device| wait_for_state(device, PowerState::On).err());
     let read: Vec<Option<String>> = read.collect();
     let wrong: Vec<String> =
         refused.into_iter().zip(read).filter_map(|(refused, read)| read.map(|why| refused.unwrap_or(why))).collect();
@@ -122,19 +122,19 @@ pub fn on<S: Switch>(devices: &[S]) -> Result<(), Vec<String>> {
 }
 
 /// Polls the device until it reports `wanted` or times out.
-fn reads<S: Switch>(device: &S, wanted: Power) -> Result<(), String> {
+fn wait_for_state<S: PowerSwitch>(device: &S, wanted: PowerState) -> Result<(), String> {
     let began = Instant::now();
     loop {
         let why = match device.power() {
             Ok(power) if power == wanted => return Ok(()),
-            Ok(Power::On) => format!("{} still reports power on", device.name()),
-            Ok(Power::Off) => format!("{} still reports power off", device.name()),
+            Ok(PowerState::On) => format!("{} still reports power on", device.name()),
+            Ok(PowerState::Off) => format!("{} still reports power off", device.name()),
             Err(why) => why,
         };
-        if began.elapsed() + AGAIN > device.timeout() {
+        if began.elapsed() + POLL_INTERVAL > device.timeout() {
             return Err(why);
         }
-        std::thread::sleep(AGAIN);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -150,12 +150,12 @@ mod tests {
         obeys: bool,
         /// It fails with a usage error, or does not control power.
         void: bool,
-        reads: Option<Power>,
-        power: Cell<Power>,
+        reads: Option<PowerState>,
+        power: Cell<PowerState>,
         log: &'a RefCell<Vec<String>>,
     }
 
-    impl Switch for Plug<'_> {
+    impl PowerSwitch for Plug<'_> {
         fn level(&self) -> u8 {
             self.level
         }
@@ -168,19 +168,19 @@ mod tests {
             self.name.into()
         }
 
-        fn switch(&self, on: bool) -> Result<(), Refusal> {
+        fn switch(&self, on: bool) -> Result<(), SwitchError> {
             self.log.borrow_mut().push(format!("{} {}", self.name, if on { "on" } else { "off" }));
             if self.void {
-                return Err(Refusal::NoProof(format!("{} is no power switch", self.name)));
+                return Err(SwitchError::NoProof(format!("{} is no power switch", self.name)));
             }
             if !self.obeys {
-                return Err(Refusal::Failed(format!("{} does not answer", self.name)));
+                return Err(SwitchError::Failed(format!("{} does not answer", self.name)));
             }
-            self.power.set(if on { Power::On } else { Power::Off });
+            self.power.set(if on { PowerState::On } else { PowerState::Off });
             Ok(())
         }
 
-        fn power(&self) -> Result<Power, String> {
+        fn power(&self) -> Result<PowerState, String> {
             self.reads.map_or(Ok(self.power.get()), Ok)
         }
 
@@ -190,7 +190,7 @@ mod tests {
     }
 
     fn plug<'a>(name: &'static str, level: u8, log: &'a RefCell<Vec<String>>) -> Plug<'a> {
-        Plug { name, level, obeys: true, void: false, reads: None, power: Cell::new(Power::On), log }
+        Plug { name, level, obeys: true, void: false, reads: None, power: Cell::new(PowerState::On), log }
     }
 
     #[test]
@@ -208,10 +208,10 @@ mod tests {
         plugs[1].obeys = false;
         assert_eq!(off(&plugs), Ok((2, Proof::PowerOff)));
         assert_eq!(*log.borrow(), ["left off", "right off", "board off"]);
-        (plugs[2].obeys, plugs[2].power) = (false, Cell::new(Power::On));
-        let said = off(&plugs).unwrap_err();
-        assert!(said.contains(&"level 1: right does not answer".into()), "{said:?}");
-        assert!(said.contains(&"level 2: board still reports power on".into()), "{said:?}");
+        (plugs[2].obeys, plugs[2].power) = (false, Cell::new(PowerState::On));
+        let errors = off(&plugs).unwrap_err();
+        assert!(errors.contains(&"level 1: right does not answer".into()), "{errors:?}");
+        assert!(errors.contains(&"level 2: board still reports power on".into()), "{errors:?}");
     }
 
     #[test]
@@ -225,10 +225,10 @@ mod tests {
     fn the_status_query_decides_rather_than_the_command_result() {
         let log = RefCell::default();
         let mut plugs = [plug("liar", 1, &log)];
-        plugs[0].reads = Some(Power::On);
+        plugs[0].reads = Some(PowerState::On);
         assert!(off(&plugs).is_err());
         let mut plugs = [plug("off already", 1, &log)];
-        (plugs[0].obeys, plugs[0].power) = (false, Cell::new(Power::Off));
+        (plugs[0].obeys, plugs[0].power) = (false, Cell::new(PowerState::Off));
         assert_eq!(off(&plugs), Ok((1, Proof::PowerOff)));
         assert!(off::<Plug<'_>>(&[]).is_err(), "an empty plan proves nothing");
     }
@@ -237,7 +237,7 @@ mod tests {
     fn an_untrusted_status_is_not_proof() {
         let log = RefCell::default();
         let mut plugs = [plug("port", 1, &log), plug("board", 2, &log)];
-        (plugs[0].void, plugs[0].power) = (true, Cell::new(Power::Off));
+        (plugs[0].void, plugs[0].power) = (true, Cell::new(PowerState::Off));
         assert_eq!(off(&plugs), Ok((2, Proof::PowerOff)));
         assert_eq!(off(&plugs[..1]), Err(vec!["level 1: port is no power switch".into()]));
     }
@@ -249,7 +249,7 @@ mod tests {
         off(&plugs).unwrap();
         assert_eq!(on(&plugs), Ok(()));
         assert_eq!(*log.borrow(), ["plug off", "plug on", "board on"]);
-        (plugs[1].obeys, plugs[1].power) = (false, Cell::new(Power::Off));
+        (plugs[1].obeys, plugs[1].power) = (false, Cell::new(PowerState::Off));
         assert_eq!(on(&plugs), Err(vec!["board does not answer".into()]));
     }
 }

@@ -12,7 +12,7 @@ use hotspare_core::id::fnv1a;
 use std::collections::BTreeSet;
 
 /// A key that is never registered.
-pub const NOBODY: u64 = u64::MAX;
+pub const UNUSED_KEY: u64 = u64::MAX;
 
 /// Derives a node's reservation key from the cluster and node names.
 pub fn key(cluster: &str, node: &str) -> u64 {
@@ -21,31 +21,31 @@ pub fn key(cluster: &str, node: &str) -> u64 {
 
 /// The result of a reservation command that the disk supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum ReservationStatus {
     Done,
     /// Another initiator holds the reservation, or the key is not registered.
     Conflict,
 }
 
 /// The reservation commands of a disk. Each returns an error message if the disk cannot execute it.
-pub trait Reserve {
-    fn register(&mut self, key: u64) -> Result<Answer, String>;
-    fn reserve(&mut self, key: u64) -> Result<Answer, String>;
+pub trait Reservations {
+    fn register(&mut self, key: u64) -> Result<ReservationStatus, String>;
+    fn reserve(&mut self, key: u64) -> Result<ReservationStatus, String>;
     /// Removes the key `other` and any reservation that it holds, and aborts its pending commands.
-    fn preempt(&mut self, key: u64, other: u64) -> Result<Answer, String>;
+    fn preempt(&mut self, key: u64, other: u64) -> Result<ReservationStatus, String>;
     /// Whether this initiator is registered with `key`. Changes nothing.
-    fn is_known_as(&mut self, key: u64) -> Result<bool, String>;
+    fn is_registered_with(&mut self, key: u64) -> Result<bool, String>;
     /// Returns the registered keys, or nothing before Linux 7.0.
     fn keys(&mut self) -> Vec<u64>;
 }
 
 /// The result of reserving a disk.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Claimed<'a> {
+pub struct ClaimResult<'a> {
     /// The nodes whose keys were preempted.
-    pub lost: Vec<&'a str>,
+    pub preempted: Vec<&'a str>,
     /// Keys that belong to no configured node. They keep write access, because only an operator knows their owner.
-    pub strangers: BTreeSet<u64>,
+    pub foreign_keys: BTreeSet<u64>,
 }
 
 /// Verifies that the disk can tell this node from the others. Cloned machines share an iSCSI initiator name or NVMe
@@ -53,9 +53,9 @@ pub struct Claimed<'a> {
 ///
 /// # Errors
 /// Fails if this initiator is registered with another node's key, or if the query fails.
-pub fn impostor(disk: &mut impl Reserve, others: &[(&str, u64)]) -> Result<(), String> {
+pub fn check_unique_initiator(disk: &mut impl Reservations, others: &[(&str, u64)]) -> Result<(), String> {
     for (name, key) in others {
-        if disk.is_known_as(*key)? {
+        if disk.is_registered_with(*key)? {
             return Err(format!(
                 "this initiator is registered with the key of {name}\n\
                  Give each node its own initiator name (/etc/iscsi/initiatorname.iscsi) or NVMe host ID (/etc/nvme/hostid, \
@@ -71,25 +71,25 @@ pub fn impostor(disk: &mut impl Reserve, others: &[(&str, u64)]) -> Result<(), S
 ///
 /// # Errors
 /// Returns the reason if exclusive access could not be established.
-pub fn claim<'a>(disk: &mut impl Reserve, own: u64, nodes: &[(&'a str, u64)]) -> Result<Claimed<'a>, String> {
+pub fn claim<'a>(disk: &mut impl Reservations, own: u64, nodes: &[(&'a str, u64)]) -> Result<ClaimResult<'a>, String> {
     let others: Vec<(&str, u64)> = nodes.iter().copied().filter(|(_, other)| *other != own).collect();
-    impostor(disk, &others)?;
+    check_unique_initiator(disk, &others)?;
     // Register first. Otherwise, a conflict on preempt would not prove that the other key is absent.
-    if disk.register(own)? != Answer::Done {
+    if disk.register(own)? != ReservationStatus::Done {
         return Err("the disk refused to register this node's key".into());
     }
-    let mut lost = Vec::new();
+    let mut preempted = Vec::new();
     for (name, other) in others {
-        if disk.preempt(own, other)? == Answer::Done {
-            lost.push(name);
+        if disk.preempt(own, other)? == ReservationStatus::Done {
+            preempted.push(name);
         }
         // Verify the result: a second preempt only succeeds if the key is still registered.
-        if disk.preempt(own, other)? == Answer::Done {
+        if disk.preempt(own, other)? == ReservationStatus::Done {
             return Err(format!("the key of {name} reappeared; another node may be reserving the disk at the same time"));
         }
     }
     let mut reserved = disk.reserve(own)?;
-    if reserved == Answer::Conflict {
+    if reserved == ReservationStatus::Conflict {
         // This node may hold the reservation through a path or adapter that no longer exists. Preempting its own key
         // takes it over, but also unregisters the node's other paths.
         disk.preempt(own, own)?;
@@ -97,11 +97,11 @@ pub fn claim<'a>(disk: &mut impl Reserve, own: u64, nodes: &[(&'a str, u64)]) ->
         reserved = disk.reserve(own)?;
     }
     match reserved {
-        Answer::Done => {
-            let strangers: BTreeSet<u64> = disk.keys().into_iter().filter(|key| *key != own).collect();
-            Ok(Claimed { lost, strangers })
+        ReservationStatus::Done => {
+            let foreign_keys: BTreeSet<u64> = disk.keys().into_iter().filter(|key| *key != own).collect();
+            Ok(ClaimResult { preempted, foreign_keys })
         }
-        Answer::Conflict => {
+        ReservationStatus::Conflict => {
             Err("the disk is reserved by an initiator outside this cluster\n\
                  Show its key with `sg_persist -r` (NVMe: `nvme resv-report`), and clear the reservation with \
                  `sg_persist --out --clear` (NVMe: `nvme resv-release --rrela=1`)."
@@ -112,29 +112,29 @@ pub fn claim<'a>(disk: &mut impl Reserve, own: u64, nodes: &[(&'a str, u64)]) ->
 
 /// Checks the lease before each modifying command. If this process stalls past the lease, it must not preempt the new
 /// primary.
-pub struct WhileHeld<D, H>(pub D, pub H);
+pub struct LeaseGuarded<D, H>(pub D, pub H);
 
-impl<D: Reserve, H: FnMut() -> bool> WhileHeld<D, H> {
+impl<D: Reservations, H: FnMut() -> bool> LeaseGuarded<D, H> {
     fn disk(&mut self) -> Result<&mut D, String> {
         if (self.1)() { Ok(&mut self.0) } else { Err("the lease was lost; reservation aborted".into()) }
     }
 }
 
-impl<D: Reserve, H: FnMut() -> bool> Reserve for WhileHeld<D, H> {
-    fn register(&mut self, key: u64) -> Result<Answer, String> {
+impl<D: Reservations, H: FnMut() -> bool> Reservations for LeaseGuarded<D, H> {
+    fn register(&mut self, key: u64) -> Result<ReservationStatus, String> {
         self.disk()?.register(key)
     }
 
-    fn reserve(&mut self, key: u64) -> Result<Answer, String> {
+    fn reserve(&mut self, key: u64) -> Result<ReservationStatus, String> {
         self.disk()?.reserve(key)
     }
 
-    fn preempt(&mut self, key: u64, other: u64) -> Result<Answer, String> {
+    fn preempt(&mut self, key: u64, other: u64) -> Result<ReservationStatus, String> {
         self.disk()?.preempt(key, other)
     }
 
-    fn is_known_as(&mut self, key: u64) -> Result<bool, String> {
-        self.0.is_known_as(key) // Read-only.
+    fn is_registered_with(&mut self, key: u64) -> Result<bool, String> {
+        self.0.is_registered_with(key) // Read-only.
     }
 
     fn keys(&mut self) -> Vec<u64> {

@@ -21,29 +21,29 @@ status) test -e "$PLACE/on" || { echo "Status: OFF"; exit 2; };;
 esac
 "#;
 
-struct Bench {
-    folder: TempDir,
+struct Fixture {
+    directory: TempDir,
 }
 
-impl Bench {
-    fn new(alpha: &str) -> Bench {
-        let folder = tempfile::tempdir().unwrap();
+impl Fixture {
+    fn new(alpha: &str) -> Fixture {
+        let directory = tempfile::tempdir().unwrap();
         let text = format!(
             "cluster \"c\"\nnode \"alpha\" key=\"k8TKgT8DfNqaWXhcV8yt8bOBJUFpHCKVIN5rVDVVGHU=\" {{ link \"192.0.2.1\"; {alpha} }}\n\
              node \"beta\" key=\"pGFKr2iVBOLBWx0MhKWG8UEcp2kBiSGZH4rN1JfVrVA=\" {{ link \"192.0.2.2\"; }}\n\
              node \"witness\" key=\"8IvsFFjHK1Lwj6NbRq2EvnWHBlkl5zpKFpUWgSgKA1Y=\" {{ link \"192.0.2.3\"; }}\n\
              group \"default\" {{ candidates \"alpha\" \"beta\"; unit \"x.service\"; }}\n"
         );
-        let bench = Bench { folder };
-        bench.write("cluster.kdl", &text);
-        bench.write("fence_x", AGENT);
-        bench.write("on", "");
-        bench.write("ipmi", "open sesame\n");
-        bench
+        let fixture = Fixture { directory };
+        fixture.write("cluster.kdl", &text);
+        fixture.write("fence_x", AGENT);
+        fixture.write("on", "");
+        fixture.write("ipmi", "open sesame\n");
+        fixture
     }
 
     fn path(&self, name: &str) -> std::path::PathBuf {
-        self.folder.path().join(name)
+        self.directory.path().join(name)
     }
 
     fn write(&self, name: &str, text: &str) {
@@ -56,10 +56,10 @@ impl Bench {
     }
 
     fn fence_as(&self, me: &str, arguments: &[&str]) -> (i32, String) {
-        let path = format!("{}:{}", self.folder.path().display(), std::env::var("PATH").unwrap());
+        let path = format!("{}:{}", self.directory.path().display(), std::env::var("PATH").unwrap());
         let mut command = Command::cargo_bin("hotspare-fence").unwrap();
         command.args(["--config", self.path("cluster.kdl").to_str().unwrap(), "--node", me]).args(arguments);
-        command.env("PATH", path).env("PLACE", self.folder.path()).env("CREDENTIALS_DIRECTORY", self.folder.path());
+        command.env("PATH", path).env("PLACE", self.directory.path()).env("CREDENTIALS_DIRECTORY", self.directory.path());
         let output = command.timeout(Duration::from_secs(60)).output().unwrap();
         let text = [output.stdout, output.stderr].concat();
         (output.status.code().unwrap_or(-1), String::from_utf8_lossy(&text).into_owned())
@@ -75,81 +75,81 @@ const GOOD: &str =
 
 #[test]
 fn an_agent_receives_its_options_and_secret_and_switches_power() {
-    let bench = Bench::new(GOOD);
-    let (status, text) = bench.fence(&["off", "alpha"]);
+    let fixture = Fixture::new(GOOD);
+    let (status, text) = fixture.fence(&["off", "alpha"]);
     assert_eq!(status, 0, "{text}");
     assert!(text.contains("fenced alpha (proof: power-off, level 1"), "{text}");
-    assert!(!bench.has("on"));
-    let said = fs::read_to_string(bench.path("said")).unwrap();
+    assert!(!fixture.has("on"));
+    let expected = fs::read_to_string(fixture.path("said")).unwrap();
     for line in ["action=off", "action=status", "nodename=alpha", "ip=203.0.113.5", "password=open sesame"] {
-        assert!(said.lines().any(|said| said == line), "{line} in {said}");
+        assert!(expected.lines().any(|expected| expected == line), "{line} in {expected}");
     }
-    assert_eq!(bench.fence(&["status"]), (0, "alpha  level 1  fence_x  off\n".into()));
-    assert_eq!(bench.fence(&["on", "alpha"]).0, 0);
-    assert!(bench.has("on"));
-    assert_eq!(bench.fence(&["reboot", "alpha"]).0, 0);
-    assert!(bench.has("on") && fs::read_to_string(bench.path("said")).unwrap().matches("action=off").count() == 2);
+    assert_eq!(fixture.fence(&["status"]), (0, "alpha  level 1  fence_x  off\n".into()));
+    assert_eq!(fixture.fence(&["on", "alpha"]).0, 0);
+    assert!(fixture.has("on"));
+    assert_eq!(fixture.fence(&["reboot", "alpha"]).0, 0);
+    assert!(fixture.has("on") && fs::read_to_string(fixture.path("said")).unwrap().matches("action=off").count() == 2);
 }
 
 #[test]
 fn fencing_fails_if_the_power_stays_on() {
-    let bench = Bench::new(GOOD);
-    bench.write("lies", "");
-    let (status, text) = bench.fence(&["off", "alpha"]);
+    let fixture = Fixture::new(GOOD);
+    fixture.write("lies", "");
+    let (status, text) = fixture.fence(&["off", "alpha"]);
     assert_eq!(status, 1, "{text}");
     assert!(text.contains("failed to fence alpha: level 1: fence_x still reports power on"), "{text}");
-    let (status, text) = bench.fence(&["reboot", "alpha"]);
+    let (status, text) = fixture.fence(&["reboot", "alpha"]);
     assert!(status == 1 && !text.contains("is powered on"), "{text}");
 }
 
 #[test]
 fn a_hanging_agent_is_killed_and_the_next_level_is_tried() {
     let place = "fence \"run\" \"PLACE/hang\" timeout=\"1s\"; fence \"run\" \"PLACE/plug\" \"7\" level=2";
-    let bench = Bench::new("");
-    let config = fs::read_to_string(bench.path("cluster.kdl")).unwrap();
-    let lines = place.replace("PLACE", bench.folder.path().to_str().unwrap());
-    bench.write("cluster.kdl", &config.replace("link \"192.0.2.1\";", &format!("link \"192.0.2.1\"; {lines};")));
-    bench.write("hang", "#!/bin/sh\ntail -f /dev/null & echo $! > $PLACE/child\nwait\n");
-    bench.write(
+    let fixture = Fixture::new("");
+    let config = fs::read_to_string(fixture.path("cluster.kdl")).unwrap();
+    let lines = place.replace("PLACE", fixture.directory.path().to_str().unwrap());
+    fixture.write("cluster.kdl", &config.replace("link \"192.0.2.1\";", &format!("link \"192.0.2.1\"; {lines};")));
+    fixture.write("hang", "#!/bin/sh\ntail -f /dev/null & echo $! > $PLACE/child\nwait\n");
+    fixture.write(
         "plug",
         "#!/bin/sh\necho \"$HOTSPARE_NODE $*\" >> $PLACE/said\ncase $2 in off) rm $PLACE/on;; status) test -e $PLACE/on || { echo off; exit 2; };; esac\n",
     );
     let began = Instant::now();
-    let (status, text) = bench.fence(&["off", "alpha"]);
+    let (status, text) = fixture.fence(&["off", "alpha"]);
     assert_eq!(status, 0, "{text}");
     assert!(text.contains("level 2,") && began.elapsed() < Duration::from_secs(30), "{text}");
-    assert_eq!(fs::read_to_string(bench.path("said")).unwrap(), "alpha 7 off\nalpha 7 status\n");
-    let child = fs::read_to_string(bench.path("child")).unwrap();
+    assert_eq!(fs::read_to_string(fixture.path("said")).unwrap(), "alpha 7 off\nalpha 7 status\n");
+    let child = fs::read_to_string(fixture.path("child")).unwrap();
     let gone = |pid: &str| fs::read_to_string(format!("/proc/{pid}/stat")).map_or(true, |stat| stat.contains(") Z "));
     assert!(gone(child.trim()), "the agent's child must be killed too");
 }
 
 #[test]
 fn the_test_command_finds_errors_without_switching_power() {
-    let (status, said) = Bench::new(GOOD).fence(&["test"]);
-    assert!(status == 0 && said.starts_with("ok     alpha  level 1  fence_x: on\nself   "), "{said}");
-    for (wrong, said) in [
+    let (status, expected) = Fixture::new(GOOD).fence(&["test"]);
+    assert!(status == 0 && expected.starts_with("ok     alpha  level 1  fence_x: on\nself   "), "{expected}");
+    for (wrong, expected) in [
         (GOOD.replace("\"ip\"", "\"ipp\""), "unknown option `ipp`; did you mean `ip`?"),
         (GOOD.replace("\"ip\"", "\"ipp\""), "missing required option `ip`"),
         (GOOD.replace("\"ipmi\"", "\"nothing\""), "cannot read the credential \"nothing\""),
         (GOOD.replace("fence_x", "fence_y"), "program fence_y not found"),
         ("fence \"run\" \"/bin/false\"".into(), "/bin/false status: exited with status 1: no output"),
     ] {
-        let bench = Bench::new(&wrong);
-        let (status, text) = bench.fence(&["test", "alpha"]);
+        let fixture = Fixture::new(&wrong);
+        let (status, text) = fixture.fence(&["test", "alpha"]);
         assert_eq!(status, 1, "{text}");
-        assert!(text.contains(said) && text.contains("failed alpha"), "{text}");
-        assert!(bench.has("on"), "nothing was switched");
+        assert!(text.contains(expected) && text.contains("failed alpha"), "{text}");
+        assert!(fixture.has("on"), "nothing was switched");
     }
-    let bench = Bench::new("fence \"run\" \"/bin/sh\" \"-c\" \"echo off; exit 2\"");
-    assert_eq!(bench.fence(&["test"]).0, 0);
-    let (status, text) = bench.fence_as("alpha", &["test"]);
+    let fixture = Fixture::new("fence \"run\" \"/bin/sh\" \"-c\" \"echo off; exit 2\"");
+    assert_eq!(fixture.fence(&["test"]).0, 0);
+    let (status, text) = fixture.fence_as("alpha", &["test"]);
     assert!(status == 1 && text.contains("controls another machine"), "{text}");
 }
 
 #[test]
 fn exit_status_2_alone_is_not_proof() {
-    for (fence, said) in [
+    for (fence, expected) in [
         // A shell that cannot find its script exits with status 2 for every action.
         ("fence \"run\" \"/bin/sh\" \"/nowhere/plug\"", "/nowhere/plug does not exist"),
         ("fence \"run\" \"/bin/sh\" \"/tmp/hotspare-nowhere/plug\"", "have a private /tmp"),
@@ -158,52 +158,52 @@ fn exit_status_2_alone_is_not_proof() {
         // It rejects the command as a usage error but still reports "off".
         ("fence \"run\" \"/bin/sh\" \"-c\" \"echo off; exit 2\"", "off: exited with status 2"),
     ] {
-        let bench = Bench::new(&format!("{fence} timeout=\"1s\""));
-        let (status, text) = bench.fence(&["off", "alpha"]);
-        assert!(status == 1 && text.contains("failed to fence") && text.contains(said), "{text}");
+        let fixture = Fixture::new(&format!("{fence} timeout=\"1s\""));
+        let (status, text) = fixture.fence(&["off", "alpha"]);
+        assert!(status == 1 && text.contains("failed to fence") && text.contains(expected), "{text}");
         assert!(!text.contains("(proof:"), "{text}");
     }
 }
 
 #[test]
 fn fabric_fencing_agents_are_rejected() {
-    let bench = Bench::new(GOOD);
+    let fixture = Fixture::new(GOOD);
     let cuts = AGENT.replace("</parameters>", "</parameters><actions><action name=\"on\" automatic=\"1\"/></actions>");
-    bench.write("fence_x", &cuts);
-    bench.write("fence_scsi", &cuts);
+    fixture.write("fence_x", &cuts);
+    fixture.write("fence_scsi", &cuts);
     for command in ["off", "test"] {
-        let (status, text) = bench.fence(&[command, "alpha"]);
+        let (status, text) = fixture.fence(&[command, "alpha"]);
         assert!(status == 1 && text.contains("fabric fencing") && !text.contains("(proof:"), "{text}");
     }
     // An agent that is recognised by name is never run.
-    let bench = Bench::new(&GOOD.replace("fence_x", "fence_scsi"));
-    bench.write("fence_scsi", AGENT);
+    let fixture = Fixture::new(&GOOD.replace("fence_x", "fence_scsi"));
+    fixture.write("fence_scsi", AGENT);
     for command in ["off", "test", "status"] {
-        let (status, text) = bench.fence(&[command, "alpha"]);
-        assert!(status == 1 && text.contains("fabric fencing") && bench.has("on"), "{text}");
+        let (status, text) = fixture.fence(&[command, "alpha"]);
+        assert!(status == 1 && text.contains("fabric fencing") && fixture.has("on"), "{text}");
     }
 }
 
 #[test]
 fn agent_output_is_escaped() {
-    let bench = Bench::new(GOOD);
-    bench.write("fence_x", "#!/bin/sh\nprintf 'gone\\033[2J\\007' >&2\nexit 1\n");
+    let fixture = Fixture::new(GOOD);
+    fixture.write("fence_x", "#!/bin/sh\nprintf 'gone\\033[2J\\007' >&2\nexit 1\n");
     for command in ["off", "status"] {
-        let (status, text) = bench.fence(&[command, "alpha"]);
+        let (status, text) = fixture.fence(&[command, "alpha"]);
         assert!(status == 1 && text.contains("gone\\u{1b}[2J\\u{7}"), "{text:?}");
     }
 }
 
 #[test]
 fn swallow_requires_a_poison_pill() {
-    let (status, text) = Bench::new(GOOD).fence(&["swallow"]);
+    let (status, text) = Fixture::new(GOOD).fence(&["swallow"]);
     assert!(status == 64 && text.contains("no poison pill was received"), "{text}");
 }
 
 #[test]
 fn invalid_requests_get_helpful_errors() {
-    let bench = Bench::new(GOOD);
-    for (arguments, status, said) in [
+    let fixture = Fixture::new(GOOD);
+    for (arguments, status, expected) in [
         (["off", "beta"].as_slice(), 64, "systemctl poweroff"),
         (&["on", "beta"], 78, "\"beta\" has no `fence` in the configuration"),
         (&["off", "gamma"], 78, "configured nodes: alpha, beta, witness"),
@@ -211,12 +211,12 @@ fn invalid_requests_get_helpful_errors() {
         (&["claim", "--group", "nobody-holds-this", "/dev/null"], 1, "cannot open the lease page"),
         (&["claim", "/dev/null"], 1, "not a block device"),
     ] {
-        let (found, text) = bench.fence(arguments);
+        let (found, text) = fixture.fence(arguments);
         assert_eq!(found, status, "{arguments:?}: {text}");
-        assert!(text.contains(said), "{text}");
+        assert!(text.contains(expected), "{text}");
     }
-    assert_eq!(Bench::new("").fence(&["list"]).0, 78);
-    let (status, text) = bench.fence(&["list"]);
+    assert_eq!(Fixture::new("").fence(&["list"]).0, 78);
+    let (status, text) = fixture.fence(&["list"]);
     assert_eq!(
         (status, text.as_str()),
         (0, "alpha  level 1  fence_x ip=203.0.113.5 password=(credential ipmi)  (timeout 2 s)\n")

@@ -12,12 +12,12 @@ use tokio::io::unix::AsyncFd;
 ///
 /// # Errors
 /// Fails if the runtime cannot register the descriptor.
-pub(crate) fn watched<T: AsFd + AsRawFd + 'static>(owner: T) -> io::Result<AsyncFd<T>> {
+pub(crate) fn register_readable<T: AsFd + AsRawFd + 'static>(owner: T) -> io::Result<AsyncFd<T>> {
     // SAFETY: `AsFd` with no borrowed lifetime: the owner keeps its descriptor open for as long as it lives, and
     // both traits of the standard library's types name the same one.
     #[allow(unsafe_code)]
-    let watched = unsafe { AsyncFd::register_with_interest(owner, Interest::READABLE) };
-    Ok(watched?)
+    let register_readable = unsafe { AsyncFd::register_with_interest(owner, Interest::READABLE) };
+    Ok(register_readable?)
 }
 
 /// A timerfd for programs without an async runtime. It becomes readable at its deadline, or on resume if the deadline
@@ -52,7 +52,7 @@ impl AsFd for Timer {
 /// An async [`Timer`].
 pub struct Alarm {
     timer: Timer,
-    rung: AsyncFd<OwnedFd>,
+    expired: AsyncFd<OwnedFd>,
     /// The current deadline.
     set: u64,
 }
@@ -62,8 +62,8 @@ impl Alarm {
     /// Fails if the timerfd cannot be created.
     pub fn new() -> io::Result<Alarm> {
         let timer = Timer::new()?;
-        let rung = watched(timer.as_fd().try_clone_to_owned()?)?;
-        Ok(Alarm { timer, rung, set: 0 })
+        let expired = register_readable(timer.as_fd().try_clone_to_owned()?)?;
+        Ok(Alarm { timer, expired, set: 0 })
     }
 
     /// Waits until `boot`, in nanoseconds of the boot clock. Safe to cancel.
@@ -76,13 +76,13 @@ impl Alarm {
             self.set = boot;
         }
         loop {
-            let mut ready = self.rung.readable().await?;
-            let rung = self.timer.0.wait();
+            let mut ready = self.expired.readable().await?;
+            let expired = self.timer.0.wait();
             // A one-shot timer fires once, so no second read is needed to clear readiness.
             ready.clear_ready();
-            match rung {
+            match expired {
                 Err(nix::errno::Errno::EAGAIN) => {} // The timer was reset in the meantime.
-                rung => return Ok(rung?).inspect(|()| self.set = 0),
+                expired => return Ok(expired?).inspect(|()| self.set = 0),
             }
         }
     }
@@ -98,9 +98,9 @@ mod tests {
     fn the_timer_is_absolute_and_uses_the_boot_clock() {
         let timer = Timer::new().unwrap();
         timer.set(clock::now().boot + 3_600_000_000_000).unwrap();
-        let said = std::fs::read_to_string(format!("/proc/self/fdinfo/{}", timer.as_fd().as_raw_fd())).unwrap();
-        assert!(said.contains("clockid: 7\n"), "not CLOCK_BOOTTIME: {said}");
-        assert!(said.contains("settime flags: 01\n"), "not TFD_TIMER_ABSTIME: {said}");
+        let fdinfo = std::fs::read_to_string(format!("/proc/self/fdinfo/{}", timer.as_fd().as_raw_fd())).unwrap();
+        assert!(fdinfo.contains("clockid: 7\n"), "not CLOCK_BOOTTIME: {fdinfo}");
+        assert!(fdinfo.contains("settime flags: 01\n"), "not TFD_TIMER_ABSTIME: {fdinfo}");
     }
 
     #[test]

@@ -45,13 +45,13 @@ pub fn used_by(device: &Path) -> Vec<(String, Option<PathBuf>)> {
 }
 
 /// The directory in which volume devices appear.
-const SERVED: &str = "/dev/hotspare";
+const DEVICE_DIRECTORY: &str = "/dev/hotspare";
 
 /// Identifies a block device or file regardless of its path.
 #[derive(PartialEq)]
 enum StorageId { Device(u64), File { device: u64, inode: u64 } }
 
-fn behind(path: &Path) -> Option<StorageId> {
+fn storage_id(path: &Path) -> Option<StorageId> {
     let found = fs::metadata(path).ok()?;
     let device = found.file_type().is_block_device();
     Some(if device { StorageId::Device(found.rdev()) } else { StorageId::File { device: found.dev(), inode: found.ino() } })
@@ -63,16 +63,16 @@ fn behind(path: &Path) -> Option<StorageId> {
 /// # Errors
 /// Describes the first alias found.
 pub fn apart(config: &Config, me: &str) -> Result<(), String> {
-    let served = fs::read_dir(SERVED).into_iter().flatten().flatten().map(|entry| entry.path());
+    let served = fs::read_dir(DEVICE_DIRECTORY).into_iter().flatten().flatten().map(|entry| entry.path());
     let served = served.map(|path| (format!("the volume device {}", path.display()), path));
     let shared = config.groups_of(me).flat_map(|group| &group.shared);
     let shared = shared.map(|disk| (format!("the shared disk {}", disk.device.display()), disk.device.clone()));
     let mut seen: Vec<(String, StorageId)> =
-        served.chain(shared).filter_map(|(what, path)| Some((what, behind(&path)?))).collect();
+        served.chain(shared).filter_map(|(what, path)| Some((what, storage_id(&path)?))).collect();
     for (_, volume) in config.volumes() {
         let Some(place) = volume.backings.get(me) else { continue };
         for path in [Some(&place.path), place.metadata.as_ref()].into_iter().flatten() {
-            let Some(it) = behind(path) else { continue };
+            let Some(it) = storage_id(path) else { continue };
             if let Some((other, _)) = seen.iter().find(|(_, known)| *known == it) {
                 let (shown, name) = (path.display(), &volume.name);
                 return Err(format!(
@@ -91,8 +91,8 @@ mod tests {
 
     #[test]
     fn aliased_backing_paths_are_detected() {
-        let folder = tempfile::tempdir().unwrap();
-        let place = |name: &str| folder.path().join(name);
+        let directory = tempfile::tempdir().unwrap();
+        let place = |name: &str| directory.path().join(name);
         fs::write(place("one"), "").unwrap();
         std::os::unix::fs::symlink("one", place("link")).unwrap();
         let text = include_str!("../../../kdl-examples/two-volumes.kdl");

@@ -29,8 +29,8 @@ pub fn of_unit(group: &str) -> Option<PathBuf> {
 
 /// Whether the cgroup or a descendant contains a process. A missing cgroup is empty.
 #[must_use]
-pub fn populated(folder: &Path) -> bool {
-    std::fs::read_to_string(folder.join("cgroup.events")).is_ok_and(|events| events.contains("populated 1"))
+pub fn populated(directory: &Path) -> bool {
+    std::fs::read_to_string(directory.join("cgroup.events")).is_ok_and(|events| events.contains("populated 1"))
 }
 
 /// Whether the gate unit has a running process. A file lock would not do, because any user who can read the file could

@@ -50,9 +50,9 @@ impl Datagrams {
     /// # Errors
     /// Fails if the port is in use.
     pub fn bind(port: u16, config: &Config) -> io::Result<Datagrams> {
-        let v4 = watched(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port))?)?;
+        let v4 = register_readable(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port))?)?;
         let wants_v6 = config.nodes.iter().flat_map(|node| &node.links).any(IpAddr::is_ipv6);
-        let v6 = if wants_v6 { Some(watched(bind_v6(port)?)?) } else { None };
+        let v6 = if wants_v6 { Some(register_readable(bind_v6(port)?)?) } else { None };
         Ok(Datagrams { v4, v6, unsent: 0 })
     }
 
@@ -105,9 +105,9 @@ fn bind_v6(port: u16) -> io::Result<UdpSocket> {
     Ok(UdpSocket::from(fd))
 }
 
-fn watched(socket: UdpSocket) -> io::Result<AsyncFd<UdpSocket>> {
+fn register_readable(socket: UdpSocket) -> io::Result<AsyncFd<UdpSocket>> {
     socket.set_nonblocking(true)?;
-    crate::alarm::watched(socket)
+    crate::alarm::register_readable(socket)
 }
 
 async fn next(socket: &AsyncFd<UdpSocket>, buffer: &mut [u8; 2048]) -> io::Result<(usize, SocketAddr)> {

@@ -75,7 +75,7 @@ pub fn value<'a>(shown: &'a str, key: &str) -> &'a str {
 mod tests {
     use super::*;
 
-    fn of(changes: &[(&str, &str)]) -> bool {
+    fn was_stopped_with(changes: &[(&str, &str)]) -> bool {
         let mut shown = "Result=exit-code\nExecMainStatus=143\nNotifyAccess=none\nInactiveExitTimestampMonotonic=1000000\n\
                          ActiveEnterTimestampMonotonic=1100000\nActiveExitTimestampMonotonic=9000000\nExecMainExitTimestampMonotonic=9200000\n\
                          InactiveEnterTimestampMonotonic=9200100\nStateChangeTimestampMonotonic=9200100\nRuntimeMaxUSec=infinity\n"
@@ -88,24 +88,24 @@ mod tests {
 
     #[test]
     fn an_unclean_stop_is_not_a_failure() {
-        assert!(of(&[]), "143");
-        assert!(of(&[("ExecMainStatus", "1")]), "any exit status");
-        assert!(of(&[("Result", "timeout"), ("ExecMainStatus", "9")]), "it had to be killed");
-        assert!(of(&[("NotifyAccess", "main")]));
+        assert!(was_stopped_with(&[]), "143");
+        assert!(was_stopped_with(&[("ExecMainStatus", "1")]), "any exit status");
+        assert!(was_stopped_with(&[("Result", "timeout"), ("ExecMainStatus", "9")]), "it had to be killed");
+        assert!(was_stopped_with(&[("NotifyAccess", "main")]));
     }
 
     #[test]
     fn failures_are_not_mistaken_for_stops() {
-        assert!(!of(&[("ExecMainExitTimestampMonotonic", "8999990")]), "it exited before leaving the active state");
-        assert!(!of(&[("InactiveExitTimestampMonotonic", "9100000")]), "a restart never became active");
+        assert!(!was_stopped_with(&[("ExecMainExitTimestampMonotonic", "8999990")]), "it exited before leaving the active state");
+        assert!(!was_stopped_with(&[("InactiveExitTimestampMonotonic", "9100000")]), "a restart never became active");
         assert!(
-            !of(&[("StateChangeTimestampMonotonic", "9200105")]),
+            !was_stopped_with(&[("StateChangeTimestampMonotonic", "9200105")]),
             "the start rate limit was hit"
         );
-        assert!(!of(&[("Result", "watchdog")]) && !of(&[("Result", "oom-kill")]));
-        assert!(!of(&[("RuntimeMaxUSec", "5s 500ms")]), "it exceeded RuntimeMaxSec=");
-        assert!(of(&[("RuntimeMaxUSec", "1min")]));
-        assert!(!of(&[("NotifyAccess", "main"), ("ExecMainStatus", "1")]), "it sent STOPPING=1 and exited with an error");
-        assert!(!of(&[("ActiveExitTimestampMonotonic", "0")]), "it was never active");
+        assert!(!was_stopped_with(&[("Result", "watchdog")]) && !was_stopped_with(&[("Result", "oom-kill")]));
+        assert!(!was_stopped_with(&[("RuntimeMaxUSec", "5s 500ms")]), "it exceeded RuntimeMaxSec=");
+        assert!(was_stopped_with(&[("RuntimeMaxUSec", "1min")]));
+        assert!(!was_stopped_with(&[("NotifyAccess", "main"), ("ExecMainStatus", "1")]), "it sent STOPPING=1 and exited with an error");
+        assert!(!was_stopped_with(&[("ActiveExitTimestampMonotonic", "0")]), "it was never active");
     }
 }

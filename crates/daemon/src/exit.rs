@@ -76,10 +76,10 @@ pub fn run<A: clap::Parser>(main: impl FnOnce(A) -> Result<Exit, Failure>) -> Ex
 
 fn end(ended: Result<Exit, Failure>) -> ExitCode {
     let ended = match ended {
-        Ok(Exit::Done) => crate::print::printed().map(|()| Exit::Done),
+        Ok(Exit::Done) => crate::print::output_result().map(|()| Exit::Done),
         Ok(answer) => {
             // A non-zero status is itself the result, so an output error must not replace it.
-            let _ = crate::print::printed().inspect_err(|lost| eprintln!("{}", lost.message));
+            let _ = crate::print::output_result().inspect_err(|lost| eprintln!("{}", lost.message));
             Ok(answer)
         }
         ended => ended,

@@ -68,7 +68,7 @@ fn node_of_key(config: &Config) -> Option<&Node> {
 
 fn credential(name: &str, fallback: &str) -> PathBuf {
     match std::env::var_os("CREDENTIALS_DIRECTORY") {
-        Some(folder) if Path::new(&folder).join(name).exists() => Path::new(&folder).join(name),
+        Some(directory) if Path::new(&directory).join(name).exists() => Path::new(&directory).join(name),
         _ => PathBuf::from(fallback),
     }
 }
@@ -134,12 +134,12 @@ pub fn format_key(key: &Key) -> (String, String) {
     (format!("# private key of a hotspare node, public key {public}\n{}\n", STANDARD.encode(key.0)), public)
 }
 
-/// Creates the session endpoint of `service` for all active nodes. A new handshake starts after `patience` without a
+/// Creates the session endpoint of `service` for all active nodes. A new handshake starts after `reply_timeout` without a
 /// reply.
 #[must_use]
-pub fn endpoint(config: &Config, key: &Key, service: Service, patience: Duration) -> Endpoint {
+pub fn endpoint(config: &Config, key: &Key, service: Service, reply_timeout: Duration) -> Endpoint {
     let seed = u32::try_from(crate::clock::seed() >> 32).expect("32 bits");
-    let mut endpoint = Endpoint::new(key.clone(), cluster_of(config), service, patience, seed);
+    let mut endpoint = Endpoint::new(key.clone(), cluster_of(config), service, reply_timeout, seed);
     endpoint.set_epoch(crate::clock::epoch());
     config.living().for_each(|node| endpoint.add_peer(node.id, node.key));
     endpoint

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 
 /// A second copy, in case /etc is read-only or unreadable for the daemons. NixOS mounts /var/lib before generators run,
 /// but other distributions may not.
-const ELSEWHERE: &str = "/var/lib/hotspare-keep/last-good";
+const STATE_COPY: &str = "/var/lib/hotspare-keep/last-good";
 /// The maximum length of a logged error. A file in the wrong format can have an error on every line.
-const WORDS_MAX: usize = 2000;
+const ERROR_MAX: usize = 2000;
 
 /// The active configuration and the file that it was read from.
 #[derive(Clone, Debug)]
@@ -26,11 +26,11 @@ pub struct InForce {
 pub fn kept(file: &Path) -> Vec<PathBuf> {
     let mut places = Vec::new();
     if file == Path::new(hotspare_config::PATH) {
-        places.push(ELSEWHERE.into());
+        places.push(STATE_COPY.into());
     }
     if file.file_name() == Path::new(hotspare_config::PATH).file_name() {
         places.push(file.with_file_name("last-good"));
-    } else if file.parent().and_then(Path::file_name).is_some_and(|folder| folder == "clusters.d") {
+    } else if file.parent().and_then(Path::file_name).is_some_and(|directory| directory == "clusters.d") {
         places.push(file.with_extension("last-good"));
     }
     places
@@ -97,8 +97,8 @@ pub fn not_in_force(file: &Path, good: &Path, why: &str) -> String {
 #[must_use]
 pub fn brief(error: &impl std::fmt::Display) -> String {
     let mut text = error.to_string();
-    if text.len() > WORDS_MAX {
-        text.truncate(text.floor_char_boundary(WORDS_MAX));
+    if text.len() > ERROR_MAX {
+        text.truncate(text.floor_char_boundary(ERROR_MAX));
         text.push_str("...");
     }
     text
@@ -112,8 +112,8 @@ mod tests {
 
     #[test]
     fn an_unusable_file_falls_back_to_the_last_good_copy() {
-        let folder = tempfile::tempdir().unwrap();
-        let (file, good) = (folder.path().join("cluster.kdl"), folder.path().join("last-good"));
+        let directory = tempfile::tempdir().unwrap();
+        let (file, good) = (directory.path().join("cluster.kdl"), directory.path().join("last-good"));
         assert!(find(&file, hotspare_config::load).is_err(), "neither file exists");
         std::fs::write(&file, GOOD).unwrap();
         assert_eq!(find(&file, hotspare_config::load).unwrap().refused, None);
@@ -127,13 +127,13 @@ mod tests {
             assert_eq!((found.file.as_path(), found.config.cluster.as_str()), (good.as_path(), "shop"));
             assert!(found.refused.is_some_and(|why| why.contains("cluster.kdl")));
         }
-        assert!(find(&folder.path().join("other.kdl"), hotspare_config::load).is_err(), "other files have no fallback");
+        assert!(find(&directory.path().join("other.kdl"), hotspare_config::load).is_err(), "other files have no fallback");
     }
 
     #[test]
     fn the_active_text_is_found_by_digest() {
-        let folder = tempfile::tempdir().unwrap();
-        let (file, good) = (folder.path().join("cluster.kdl"), folder.path().join("last-good"));
+        let directory = tempfile::tempdir().unwrap();
+        let (file, good) = (directory.path().join("cluster.kdl"), directory.path().join("last-good"));
         std::fs::write(&good, GOOD).unwrap();
         let digest = digest_of(GOOD.as_bytes());
         std::fs::write(&file, "a log").unwrap();
@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn long_errors_are_truncated_at_a_character_boundary() {
-        let text = brief(&"ä".repeat(WORDS_MAX));
-        assert!(text.len() <= WORDS_MAX + 3 && text.ends_with("ä..."), "{text}");
+        let text = brief(&"ä".repeat(ERROR_MAX));
+        assert!(text.len() <= ERROR_MAX + 3 && text.ends_with("ä..."), "{text}");
     }
 }

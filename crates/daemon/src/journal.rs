@@ -11,7 +11,7 @@ pub use libsystemd::logging::Priority;
 /// The capacity of the record queue.
 const QUEUE_MAX: usize = 512;
 /// How long an exiting program waits for queued records.
-const FLUSH_PATIENCE: Duration = Duration::from_millis(300);
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(300);
 
 struct Record {
     priority: Priority,
@@ -19,13 +19,13 @@ struct Record {
     fields: Vec<(String, String)>,
 }
 
-enum Work {
+enum WriterRequest {
     Write(Record),
     /// Acknowledged once all earlier records are written.
     Flush(SyncSender<()>),
 }
 
-static QUEUE: OnceLock<SyncSender<Work>> = OnceLock::new();
+static QUEUE: OnceLock<SyncSender<WriterRequest>> = OnceLock::new();
 static DROPPED: AtomicU64 = AtomicU64::new(0);
 static ORIGIN: OnceLock<Vec<(&str, String)>> = OnceLock::new();
 
@@ -45,14 +45,14 @@ fn under_systemd() -> bool {
     std::env::var_os("JOURNAL_STREAM").is_some()
 }
 
-fn queue() -> &'static SyncSender<Work> {
+fn queue() -> &'static SyncSender<WriterRequest> {
     QUEUE.get_or_init(|| {
-        let (sender, receiver) = sync_channel::<Work>(QUEUE_MAX);
+        let (sender, receiver) = sync_channel::<WriterRequest>(QUEUE_MAX);
         let write = move || {
             for work in receiver {
                 match work {
-                    Work::Write(record) => write_out(&record),
-                    Work::Flush(done) => drop(done.try_send(())),
+                    WriterRequest::Write(record) => write_out(&record),
+                    WriterRequest::Flush(done) => drop(done.try_send(())),
                 }
             }
         };
@@ -99,12 +99,12 @@ pub fn keep(
     message: String,
     fields: &[(&str, String)],
 ) -> Result<(), libsystemd::errors::SdError> {
-    let record = make(id, priority, message, fields);
+    let record = build_record(id, priority, message, fields);
     let fields = record.fields.iter().map(|(key, value)| (key.as_str(), value.as_str()));
     libsystemd::logging::journal_send(record.priority, &record.message, fields)
 }
 
-fn make(id: &str, priority: Priority, message: String, fields: &[(&str, String)]) -> Record {
+fn build_record(id: &str, priority: Priority, message: String, fields: &[(&str, String)]) -> Record {
     assert_eq!(id.len(), 32, "a message id has 32 digits");
     let mut all = vec![("MESSAGE_ID".to_owned(), id.to_owned())];
     all.extend(fields.iter().map(|(key, value)| (format!("HOTSPARE_{key}"), value.clone())));
@@ -113,7 +113,7 @@ fn make(id: &str, priority: Priority, message: String, fields: &[(&str, String)]
 
 /// Writes one record without waiting. `fields` get the prefix `HOTSPARE_`.
 pub fn record(id: &str, priority: Priority, message: String, fields: &[(&str, String)]) {
-    if queue().try_send(Work::Write(make(id, priority, message, fields))).is_err() {
+    if queue().try_send(WriterRequest::Write(build_record(id, priority, message, fields))).is_err() {
         DROPPED.fetch_add(1, Ordering::Relaxed);
     }
 }
@@ -122,14 +122,14 @@ pub fn record(id: &str, priority: Priority, message: String, fields: &[(&str, St
 pub fn flush() {
     let Some(queue) = QUEUE.get() else { return };
     let (done, wait) = sync_channel(1);
-    if queue.try_send(Work::Flush(done)).is_ok() {
-        let _ = wait.recv_timeout(FLUSH_PATIENCE);
+    if queue.try_send(WriterRequest::Flush(done)).is_ok() {
+        let _ = wait.recv_timeout(FLUSH_TIMEOUT);
     }
 }
 
 /// Writes a record synchronously, for programs that are about to exit.
 pub fn record_now(id: &str, priority: Priority, message: String, fields: &[(&str, String)]) {
-    write_out(&make(id, priority, message, fields));
+    write_out(&build_record(id, priority, message, fields));
 }
 
 /// Returns the number of records that could not be delivered to journald.
@@ -143,7 +143,7 @@ mod tests {
     #[test]
     fn field_names_are_stable() {
         let id = crate::message_id::ARBITER_READY;
-        let record = super::make(id, super::Priority::Info, "a".into(), &[("GROUP", "default".into())]);
+        let record = super::build_record(id, super::Priority::Info, "a".into(), &[("GROUP", "default".into())]);
         let fields = [("MESSAGE_ID", id), ("HOTSPARE_GROUP", "default")];
         assert_eq!(record.fields, fields.map(|(name, value)| (name.to_owned(), value.to_owned())));
     }

@@ -6,12 +6,12 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 /// The user and group that the daemons run as.
-const DAEMONS: &str = "hotspare";
+const DAEMON_USER: &str = "hotspare";
 /// The configurations of additional clusters that the arbiter votes in.
-const MORE: &str = "/etc/hotspare/clusters.d";
+const CLUSTERS_DIRECTORY: &str = "/etc/hotspare/clusters.d";
 
 /// Returns `path` and its ancestors, both as given and with symbolic links resolved.
-fn way(path: &Path) -> Vec<(PathBuf, Metadata)> {
+fn ancestors_of(path: &Path) -> Vec<(PathBuf, Metadata)> {
     let real = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let mut all: Vec<PathBuf> = path.ancestors().chain(real.ancestors()).map(Path::to_owned).collect();
     all.retain(|part| !part.as_os_str().is_empty());
@@ -22,23 +22,23 @@ fn way(path: &Path) -> Vec<(PathBuf, Metadata)> {
 
 /// Looks up the daemons' ID in `/etc/passwd` or `/etc/group`. NSS could deadlock, because it may query systemd while
 /// systemd waits for the generator.
-fn number(file: &str) -> Option<u32> {
+fn daemon_id(file: &str) -> Option<u32> {
     let text = std::fs::read_to_string(file).ok()?;
-    text.lines().find_map(|line| line.strip_prefix(DAEMONS)?.strip_prefix(':')?.split(':').nth(1)?.parse().ok())
+    text.lines().find_map(|line| line.strip_prefix(DAEMON_USER)?.strip_prefix(':')?.split(':').nth(1)?.parse().ok())
 }
 
 /// Explains why the daemons could not read `path`, with the fix. Directories are only checked for an installed
 /// configuration.
 #[must_use]
 pub fn unreadable(path: &Path) -> Option<String> {
-    let (user, group) = (number("/etc/passwd"), number("/etc/group"));
+    let (user, group) = (daemon_id("/etc/passwd"), daemon_id("/etc/group"));
     let all = if is_in_force(path) {
-        way(path)
+        ancestors_of(path)
     } else {
-        way(path).into_iter().filter(|(_, found)| !found.is_dir()).collect()
+        ancestors_of(path).into_iter().filter(|(_, found)| !found.is_dir()).collect()
     };
     all.into_iter().find_map(|(part, found)| {
-        let (bit, mend) = if found.is_dir() { (1, "a+x") } else { (4, "a+r") };
+        let (bit, fix) = if found.is_dir() { (1, "a+x") } else { (4, "a+r") };
         let bits = match () {
             () if user == Some(found.uid()) => bit << 6,
             () if group == Some(found.gid()) => bit << 3,
@@ -47,7 +47,7 @@ pub fn unreadable(path: &Path) -> Option<String> {
         let (shown, mode) = (part.display(), found.mode() & 0o7777);
         (found.mode() & bits == 0).then(|| {
             format!(
-                "the daemons cannot read {}: {shown} has mode {mode:04o} (run: chmod {mend} {shown})",
+                "the daemons cannot read {}: {shown} has mode {mode:04o} (run: chmod {fix} {shown})",
                 path.display()
             )
         })
@@ -57,7 +57,7 @@ pub fn unreadable(path: &Path) -> Option<String> {
 /// Returns the daemons' group ID, if the group exists.
 #[must_use]
 pub fn group() -> Option<u32> {
-    number("/etc/group")
+    daemon_id("/etc/group")
 }
 
 /// Removes access for other users from a lock file, since any reader could hold the lock and block a takeover. A file
@@ -75,20 +75,20 @@ pub fn is_in_force(file: &Path) -> bool {
         std::fs::canonicalize(one).ok().is_some_and(|one| std::fs::canonicalize(other).ok() == Some(one))
     };
     same(file, PATH)
-        || (file.extension().is_some_and(|kdl| kdl == "kdl") && file.parent().is_some_and(|folder| same(folder, MORE)))
+        || (file.extension().is_some_and(|kdl| kdl == "kdl") && file.parent().is_some_and(|directory| same(directory, CLUSTERS_DIRECTORY)))
 }
 
 /// Returns the configuration files in clusters.d.
 #[must_use]
 pub fn of_other_clusters() -> Vec<PathBuf> {
-    let all = std::fs::read_dir(MORE).into_iter().flatten().flatten().map(|entry| entry.path());
+    let all = std::fs::read_dir(CLUSTERS_DIRECTORY).into_iter().flatten().flatten().map(|entry| entry.path());
     all.filter(|path| path.extension().is_some_and(|kdl| kdl == "kdl")).collect()
 }
 
 /// Explains how a user other than root could modify `path`, if that is possible.
 #[must_use]
 pub fn writable(path: &Path) -> Option<String> {
-    way(path).into_iter().find_map(|(part, found)| {
+    ancestors_of(path).into_iter().find_map(|(part, found)| {
         let (shown, mode) = (part.display(), found.mode() & 0o7777);
         let sticky = found.is_dir() && found.mode() & 0o1000 != 0;
         let open = !sticky && (mode & 0o002 != 0 || (mode & 0o020 != 0 && found.gid() != 0));
@@ -122,11 +122,11 @@ mod tests {
 
     #[test]
     fn unsafe_and_unreadable_modes_are_detected() {
-        let folder = tempfile::tempdir().unwrap();
-        let (inner, mode) = (folder.path().join("hotspare"), |path: &Path, mode| {
+        let directory = tempfile::tempdir().unwrap();
+        let (inner, mode) = (directory.path().join("hotspare"), |path: &Path, mode| {
             std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
         });
-        mode(folder.path(), 0o755);
+        mode(directory.path(), 0o755);
         std::fs::create_dir(&inner).unwrap();
         let file = inner.join("cluster.kdl");
         std::fs::write(&file, "").unwrap();

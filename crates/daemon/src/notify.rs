@@ -14,7 +14,7 @@ use std::sync::{Mutex, Once};
 /// `WATCHDOG=1`.
 const STATUS_MAX: usize = 1000;
 
-fn short(status: &str) -> String {
+fn truncate(status: &str) -> String {
     match status.len() {
         0..=STATUS_MAX => status.to_owned(),
         _ => format!("{} ...", &status[..status.floor_char_boundary(STATUS_MAX)]),
@@ -23,52 +23,52 @@ fn short(status: &str) -> String {
 
 /// Reports that the daemon is ready.
 pub fn ready(status: &str) {
-    let _ = sd_notify::notify(&[NotifyState::Ready, NotifyState::Status(&short(status))]);
+    let _ = sd_notify::notify(&[NotifyState::Ready, NotifyState::Status(&truncate(status))]);
 }
 
 /// Sets the status line that `systemctl status` shows.
 pub fn status(status: &str) {
-    let _ = sd_notify::notify(&[NotifyState::Status(&short(status))]);
+    let _ = sd_notify::notify(&[NotifyState::Status(&truncate(status))]);
 }
 
 /// The minimum interval between watchdog pings, each of which wakes systemd. The timeout is at least five times as
 /// long.
-const FEED_EVERY: u64 = 1_000_000_000;
-static FED: AtomicU64 = AtomicU64::new(0);
-static SOON: Mutex<Option<String>> = Mutex::new(None);
+const PING_INTERVAL: u64 = 1_000_000_000;
+static LAST_PING: AtomicU64 = AtomicU64::new(0);
+static PENDING_STATUS: Mutex<Option<String>> = Mutex::new(None);
 /// The socket is reused, because opening and closing one costs three times as much as the ping.
-static FEEDER: Mutex<Option<UnixDatagram>> = Mutex::new(None);
+static SOCKET: Mutex<Option<UnixDatagram>> = Mutex::new(None);
 
 /// Pings the watchdog. Only the main event loop may call this, since a ping from another task would prove nothing.
 pub fn alive() {
     let now = crate::clock::now().boot;
-    if now >= FED.load(Ordering::Relaxed) + FEED_EVERY {
-        FED.store(now, Ordering::Relaxed);
-        match SOON.lock().ok().and_then(|mut soon| soon.take()) {
-            Some(line) => feed(&format!("{}\n{}\n", NotifyState::Watchdog, NotifyState::Status(&short(&line)))),
-            None => feed("WATCHDOG=1\n"),
+    if now >= LAST_PING.load(Ordering::Relaxed) + PING_INTERVAL {
+        LAST_PING.store(now, Ordering::Relaxed);
+        match PENDING_STATUS.lock().ok().and_then(|mut soon| soon.take()) {
+            Some(line) => ping(&format!("{}\n{}\n", NotifyState::Watchdog, NotifyState::Status(&truncate(&line)))),
+            None => ping("WATCHDOG=1\n"),
         }
     }
 }
 
 /// Sends a ping without blocking. If systemd's queue is full, the next ping is still in time.
-fn feed(words: &str) {
-    if let (Ok(mut feeder), Some(path)) = (FEEDER.lock(), std::env::var_os("NOTIFY_SOCKET")) {
-        say(&mut feeder, path.as_ref(), words);
-        if feeder.is_none() {
-            let _ = sd_notify::notify(&[NotifyState::Custom(words)]); // The socket is abstract or has gone.
+fn ping(message: &str) {
+    if let (Ok(mut cached), Some(path)) = (SOCKET.lock(), std::env::var_os("NOTIFY_SOCKET")) {
+        send(&mut cached, path.as_ref(), message);
+        if cached.is_none() {
+            let _ = sd_notify::notify(&[NotifyState::Custom(message)]); // The socket is abstract or has gone.
         }
     }
 }
 
-fn say(feeder: &mut Option<UnixDatagram>, path: &Path, words: &str) {
+fn send(cached: &mut Option<UnixDatagram>, path: &Path, message: &str) {
     let connect = || {
         let socket = UnixDatagram::unbound().ok()?;
         socket.set_nonblocking(true).and_then(|()| socket.connect(path)).ok()?;
         Some(socket)
     };
     // Drop a disconnected socket, so that the next message reconnects.
-    *feeder = feeder.take().or_else(connect).filter(|socket| match socket.send(words.as_bytes()) {
+    *cached = cached.take().or_else(connect).filter(|socket| match socket.send(message.as_bytes()) {
         Err(error) => error.kind() == std::io::ErrorKind::WouldBlock,
         Ok(_) => true,
     });
@@ -76,14 +76,14 @@ fn say(feeder: &mut Option<UnixDatagram>, path: &Path, words: &str) {
 
 /// Sets the status line with the next watchdog ping, to avoid waking systemd during a failover.
 pub fn status_soon(status: String) {
-    if let Ok(mut soon) = SOON.lock() {
+    if let Ok(mut soon) = PENDING_STATUS.lock() {
         *soon = Some(status);
     }
 }
 
 /// Reports that the daemon is stopping.
 pub fn stopping(status: &str) {
-    let _ = sd_notify::notify(&[NotifyState::Stopping, NotifyState::Status(&short(status))]);
+    let _ = sd_notify::notify(&[NotifyState::Stopping, NotifyState::Status(&truncate(status))]);
 }
 
 /// Puts a socket into systemd's descriptor store (`FileDescriptorStoreMax=`) until the unit stops. The final close of a
@@ -116,13 +116,13 @@ pub fn close(name: &str) {
 }
 
 /// Waits until systemd has processed all earlier events and started the resulting jobs (sd_notify(3), `BARRIER=1`).
-/// Returns false after `patience` milliseconds, or if there is no notification socket.
+/// Returns false after `timeout_ms` milliseconds, or if there is no notification socket.
 #[must_use]
-pub fn barrier(patience: u16) -> bool {
-    ask_barrier(patience).unwrap_or(false)
+pub fn barrier(timeout_ms: u16) -> bool {
+    ask_barrier(timeout_ms).unwrap_or(false)
 }
 
-fn ask_barrier(patience: u16) -> nix::Result<bool> {
+fn ask_barrier(timeout_ms: u16) -> nix::Result<bool> {
     let Some(path) = std::env::var_os("NOTIFY_SOCKET") else { return Ok(false) };
     let path = path.as_encoded_bytes();
     let address = match path.strip_prefix(b"@") {
@@ -137,7 +137,7 @@ fn ask_barrier(patience: u16) -> nix::Result<bool> {
     drop(theirs);
     // systemd closes its copy when it processes the message.
     let mut closed = [PollFd::new(ours.as_fd(), PollFlags::POLLHUP)];
-    poll(&mut closed, PollTimeout::from(patience))?;
+    poll(&mut closed, PollTimeout::from(timeout_ms))?;
     Ok(closed[0].any().unwrap_or(false))
 }
 
@@ -147,29 +147,29 @@ mod tests {
 
     #[test]
     fn a_long_status_is_truncated_at_a_character_boundary() {
-        assert_eq!(short("three groups"), "three groups");
-        assert_eq!(short(&"ä".repeat(3000)), format!("{} ...", "ä".repeat(STATUS_MAX / 2)));
-        assert!(short(&format!("a{}", "ä".repeat(3000))).len() < STATUS_MAX + 5);
+        assert_eq!(truncate("three groups"), "three groups");
+        assert_eq!(truncate(&"ä".repeat(3000)), format!("{} ...", "ä".repeat(STATUS_MAX / 2)));
+        assert!(truncate(&format!("a{}", "ä".repeat(3000))).len() < STATUS_MAX + 5);
     }
 
     #[test]
     fn the_socket_reconnects_when_systemd_replaces_it() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("notify");
-        let mut feeder = None;
-        say(&mut feeder, &path, "nobody is there");
-        assert!(feeder.is_none());
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("notify");
+        let mut cached = None;
+        send(&mut cached, &path, "nobody is there");
+        assert!(cached.is_none());
         for _ in 0..2 {
-            let process_1 = UnixDatagram::bind(&path).unwrap();
-            process_1.set_nonblocking(true).unwrap();
-            say(&mut feeder, &path, "lost, if the socket is the old one");
-            say(&mut feeder, &path, "WATCHDOG=1");
-            let mut heard = [0; 64];
+            let systemd = UnixDatagram::bind(&path).unwrap();
+            systemd.set_nonblocking(true).unwrap();
+            send(&mut cached, &path, "lost, if the socket is the old one");
+            send(&mut cached, &path, "WATCHDOG=1");
+            let mut received = [0; 64];
             let mut last = 0;
-            while let Ok(length) = process_1.recv(&mut heard) {
+            while let Ok(length) = systemd.recv(&mut received) {
                 last = length;
             }
-            assert_eq!(&heard[..last], b"WATCHDOG=1");
+            assert_eq!(&received[..last], b"WATCHDOG=1");
             std::fs::remove_file(&path).unwrap();
         }
     }

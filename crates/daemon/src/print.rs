@@ -56,7 +56,7 @@ macro_rules! eprint {
 }
 
 /// Returns the first error that [`print()`] encountered.
-pub(crate) fn printed() -> Result<(), Failure> {
+pub(crate) fn output_result() -> Result<(), Failure> {
     FAILED.get().map_or(Ok(()), |why| Err(Failure::new(Exit::IoErr, why)))
 }
 
@@ -66,15 +66,15 @@ pub(crate) fn printed() -> Result<(), Failure> {
 pub fn plain(text: &str, colours: bool) -> String {
     let mut plain = String::with_capacity(text.len());
     let mut rest = text;
-    while let Some(at) = rest.find(steers) {
+    while let Some(at) = rest.find(is_terminal_control) {
         plain.push_str(&rest[..at]);
         rest = &rest[at..];
         if let Some(length) = colour(rest).filter(|_| colours) {
             plain.push_str(&rest[..length]);
             rest = &rest[length..];
-        } else if let Some(letter) = rest.chars().next() {
-            let _ = write!(plain, "\\u{:04x}", u32::from(letter));
-            rest = &rest[letter.len_utf8()..];
+        } else if let Some(character) = rest.chars().next() {
+            let _ = write!(plain, "\\u{:04x}", u32::from(character));
+            rest = &rest[character.len_utf8()..];
         }
     }
     plain + rest
@@ -85,20 +85,20 @@ pub fn plain(text: &str, colours: bool) -> String {
 pub fn shell_word(word: impl Display) -> String {
     let word = word.to_string();
     let bare =
-        !word.is_empty() && word.chars().all(|letter| letter.is_ascii_alphanumeric() || "/.:_-+,@".contains(letter));
+        !word.is_empty() && word.chars().all(|character| character.is_ascii_alphanumeric() || "/.:_-+,@".contains(character));
     if bare { word } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 /// Whether the character can move the cursor or change the text direction.
-fn steers(letter: char) -> bool {
-    let turns = matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    turns || (letter.is_control() && !matches!(letter, '\n' | '\t'))
+fn is_terminal_control(character: char) -> bool {
+    let turns = matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    turns || (character.is_control() && !matches!(character, '\n' | '\t'))
 }
 
 /// Returns the length of the colour sequence at the start of `text`, unless it could hide text.
 fn colour(text: &str) -> Option<usize> {
     let codes = text.strip_prefix("\x1b[")?;
-    let end = codes.find(|letter: char| !(letter.is_ascii_digit() || letter == ';'))?;
+    let end = codes.find(|character: char| !(character.is_ascii_digit() || character == ';'))?;
     let shows =
         |code: &str| code.parse().is_ok_and(|code: u8| matches!(code, 0..=4 | 22..=24 | 31..=37 | 39 | 91..=97));
     (codes[end..].starts_with('m') && codes[..end].split(';').all(shows)).then_some(end + 3)

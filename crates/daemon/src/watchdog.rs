@@ -20,9 +20,9 @@ pub struct Watchdog {
 }
 
 impl Watchdog {
-    /// Returns the devices in `folder`, sorted by name. Unreadable devices are skipped.
+    /// Returns the devices in `directory`, sorted by name. Unreadable devices are skipped.
     #[must_use]
-    pub fn all(folder: &Path) -> Vec<Watchdog> {
+    pub fn all(directory: &Path) -> Vec<Watchdog> {
         let read =
             |path: &Path, what: &str| std::fs::read_to_string(path.join(what)).map(|text| text.trim().to_owned());
         let one = |path: &Path| {
@@ -33,7 +33,7 @@ impl Watchdog {
                 timeout: Duration::from_secs(read(path, "timeout").ok()?.parse().ok()?),
             })
         };
-        let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+        let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
         let mut found: Vec<Watchdog> = entries.filter_map(|entry| one(&entry.path())).collect();
         found.sort_by(|one, other| one.name.cmp(&other.name));
         found
@@ -68,19 +68,19 @@ mod tests {
 
     #[test]
     fn the_summary_prefers_an_armed_watchdog() {
-        let folder = tempfile::tempdir().unwrap();
-        assert!(!summary(&Watchdog::all(&folder.path().join("none"))).0);
+        let directory = tempfile::tempdir().unwrap();
+        assert!(!summary(&Watchdog::all(&directory.path().join("none"))).0);
         for (name, identity, state, timeout) in
             [("watchdog1", "i6300ESB timer", "active", "10"), ("watchdog0", "Software Watchdog", "inactive", "60")]
         {
-            let place = folder.path().join(name);
+            let place = directory.path().join(name);
             std::fs::create_dir(&place).unwrap();
             for (file, text) in [("identity", identity), ("state", state), ("timeout", timeout)] {
                 std::fs::write(place.join(file), format!("{text}\n")).unwrap();
             }
         }
-        std::fs::create_dir(folder.path().join("watchdog2")).unwrap(); // Has no attributes.
-        let all = Watchdog::all(folder.path());
+        std::fs::create_dir(directory.path().join("watchdog2")).unwrap(); // Has no attributes.
+        let all = Watchdog::all(directory.path());
         assert_eq!(all.len(), 2);
         assert!(all[0].words().contains("watchdog0 (Software Watchdog) is not armed"), "{}", all[0].words());
         assert_eq!(summary(&all), (true, "watchdog1 (i6300ESB timer) is armed: 10 s".into()));

@@ -1,7 +1,7 @@
 //! Encoding and decoding of lease protocol messages and heartbeats.
 
 use crate::connections::{self, Stretch};
-use crate::pieces;
+use crate::fragments;
 use crate::report::{self, Report};
 use crate::start::{self, Word};
 use hotspare_core::bytes::{Malformed, Reader, Writer};
@@ -104,14 +104,14 @@ pub fn encode(frames: &[Frame]) -> Vec<u8> {
             Body::ToVoter(message) => to_voter(&mut w, message),
             Body::FromVoter(message) => from_voter(&mut w, message),
             Body::Peer(message) => peer(&mut w, message),
-            Body::Fellow(message) => fellow(&mut w, message),
+            Body::Fellow(message) => peer_voter(&mut w, message),
             Body::Voters(digest) => {
                 w.u8(33);
                 w.u64(*digest);
                 w.u64(0);
             }
             Body::Start(word) => start::write(&mut w, word),
-            Body::Report(told) => report::write(&mut w, frame.group, told),
+            Body::Report(status) => report::write(&mut w, frame.group, status),
             Body::Connections(stretch) => connections::write(&mut w, frame.group, stretch),
         }
     }
@@ -134,11 +134,11 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
                 (digest, 0) => Body::Voters(digest),
                 _ => return Err(Malformed::Unknown { what: "voter list", value: 33 }),
             },
-            pieces::KIND if group == report::PIECES => {
+            fragments::KIND if group == report::MESSAGE_ID => {
                 reported.extend(r.take::<16>()?);
                 continue;
             }
-            pieces::KIND if group == connections::PIECES => {
+            fragments::KIND if group == connections::MESSAGE_ID => {
                 connected.extend(r.take::<16>()?);
                 continue;
             }
@@ -146,14 +146,14 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
             48 => Body::Fellow(VoterMessage::Recall { round: r.u64()?, boot: r.u64()? }),
             49 => Body::Fellow(read_recalled(&mut r)?),
             64 => Body::Start(Word::Ask),
-            65 => Body::Start(start::read_told(&mut r)?),
+            65 => Body::Start(start::read_progress(&mut r)?),
             value => return Err(Malformed::Unknown { what: "message", value }),
         };
         frames.push(Frame { group, body });
     }
     if !reported.is_empty() {
-        let (group, told) = report::read(&reported)?;
-        frames.push(Frame { group, body: Body::Report(Box::new(told)) });
+        let (group, status) = report::read(&reported)?;
+        frames.push(Frame { group, body: Body::Report(Box::new(status)) });
     }
     if !connected.is_empty() {
         let (group, stretch) = connections::read(&connected)?;
@@ -270,7 +270,7 @@ fn read_from_voter(r: &mut Reader, tag: u8) -> Result<FromVoter, Malformed> {
     })
 }
 
-fn fellow(w: &mut Writer, message: &VoterMessage) {
+fn peer_voter(w: &mut Writer, message: &VoterMessage) {
     match *message {
         VoterMessage::Recall { round, boot } => {
             w.u8(48);
@@ -390,7 +390,7 @@ mod tests {
     prop_compose! { fn live()(holder: u64, epoch: u64, left: u64) -> LiveLease {
     LiveLease { holder: NodeId(holder), epoch: Epoch(epoch), left: Duration::from_nanos(left) } } }
 
-    fn fellow() -> impl Strategy<Value = Body> {
+    fn peer_voter() -> impl Strategy<Value = Body> {
         let recalled = (any::<u64>(), 0..4_u8, ballot(), proptest::option::of((ballot(), value())));
         prop_oneof![
             (any::<u64>(), any::<u64>()).prop_map(|(round, boot)| Body::Fellow(VoterMessage::Recall { round, boot })),
@@ -405,7 +405,7 @@ mod tests {
         let accepted = || proptest::option::of((ballot(), value()));
         let live = || proptest::option::of(live());
         prop_oneof![
-            fellow(),
+            peer_voter(),
             Just(Body::ToVoter(ToVoter::Read)),
             (ballot(), any::<bool>(), proptest::option::of(fenced()))
                 .prop_map(|(ballot, park, fenced)| Body::ToVoter(ToVoter::Prepare { ballot, park, fenced })),

@@ -1,17 +1,17 @@
 //! The TCP connections to a group's addresses. The primary sends them to the other candidates, so that its successor
 //! can reset them after a failover.
 //!
-//! Older releases ignore this message ([`crate::pieces`]).
+//! Older releases ignore this message ([`crate::fragments`]).
 
-use crate::pieces;
+use crate::fragments;
 use hotspare_core::GroupId;
 use hotspare_core::bytes::{Malformed, Reader, Writer};
 use std::net::{IpAddr, SocketAddr};
 
 /// The reserved group ID of this message.
-pub(crate) const PIECES: GroupId = GroupId(u64::MAX - 2);
+pub(crate) const MESSAGE_ID: GroupId = GroupId(u64::MAX - 2);
 /// The maximum encoded size of the connections in one message.
-const ROOM: usize = 680;
+const PAYLOAD_MAX: usize = 680;
 
 /// The local and remote addresses of a connection, in the same address family.
 pub type Connection = (SocketAddr, SocketAddr);
@@ -31,7 +31,7 @@ pub struct Stretch {
 pub fn stretches(list: &[Connection]) -> Vec<Stretch> {
     let (mut all, mut rest, mut behind) = (Vec::new(), list, None);
     loop {
-        let mut room = ROOM;
+        let mut room = PAYLOAD_MAX;
         let fits = |connection: &&Connection| {
             let left = room.checked_sub(if connection.0.is_ipv4() { 13 } else { 37 });
             room = left.unwrap_or(0);
@@ -52,12 +52,12 @@ pub(crate) fn write(w: &mut Writer, group: GroupId, stretch: &Stretch) {
     body.option(stretch.behind, write_one);
     body.bool(stretch.is_last);
     stretch.connections.iter().for_each(|connection| write_one(&mut body, *connection));
-    pieces::write(w, PIECES, &body.0);
+    fragments::write(w, MESSAGE_ID, &body.0);
 }
 
 /// Decodes the message from the concatenated fragments of a datagram.
-pub(crate) fn read(pieces: &[u8]) -> Result<(GroupId, Stretch), Malformed> {
-    let mut r = Reader(pieces::read(pieces)?);
+pub(crate) fn read(fragments: &[u8]) -> Result<(GroupId, Stretch), Malformed> {
+    let mut r = Reader(fragments::read(fragments)?);
     let group = GroupId(r.u64()?);
     let (behind, is_last) = (r.option(read_one)?, r.bool()?);
     let mut connections = Vec::new();

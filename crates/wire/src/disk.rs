@@ -18,7 +18,7 @@ pub const PLACES_MAX: usize = 64;
 /// The total number of blocks.
 pub const BLOCKS: u64 = 1 + 2 * PLACES_MAX as u64;
 const VERSION: u32 = 1;
-const PLACES: &[u8; 8] = b"hspareds";
+const SLOT_TABLE: &[u8; 8] = b"hspareds";
 const BEAT: &[u8; 8] = b"hsparebt";
 const PILL: &[u8; 8] = b"hsparepl";
 
@@ -105,7 +105,7 @@ fn read<const N: usize>(kind: &[u8; 8], cluster: u64, bytes: &[u8]) -> Result<([
 /// Encodes the slot table.
 #[must_use]
 pub fn encode_places(cluster: u64, nodes: &[NodeId]) -> Vec<u8> {
-    block(PLACES, cluster, &[], Some(nodes))
+    block(SLOT_TABLE, cluster, &[], Some(nodes))
 }
 
 /// Decodes the slot table.
@@ -113,7 +113,7 @@ pub fn encode_places(cluster: u64, nodes: &[NodeId]) -> Vec<u8> {
 /// # Errors
 /// Fails if the block is not a slot table of this cluster.
 pub fn decode_places(cluster: u64, bytes: &[u8]) -> Result<Vec<NodeId>, Unread> {
-    read::<0>(PLACES, cluster, bytes).map(|(_, nodes)| nodes)
+    read::<0>(SLOT_TABLE, cluster, bytes).map(|(_, nodes)| nodes)
 }
 
 #[must_use]
@@ -161,7 +161,7 @@ mod tests {
 
         #[test]
         fn contents_are_validated_despite_a_correct_checksum(mut bytes in prop::collection::vec(any::<u8>(), BLOCK - 4), count in 0..200_u16) {
-            for kind in [PLACES, BEAT, PILL] {
+            for kind in [SLOT_TABLE, BEAT, PILL] {
                 bytes[..20].copy_from_slice(&[kind.as_slice(), &VERSION.to_le_bytes(), &7_u64.to_le_bytes()].concat());
                 bytes[52..54].copy_from_slice(&count.to_le_bytes()); // The node count of a heartbeat.
                 let whole = [bytes.as_slice(), &crc32c::crc32c(&bytes).to_le_bytes()].concat();

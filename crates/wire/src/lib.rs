@@ -15,7 +15,7 @@
 pub mod codec;
 pub mod connections;
 pub mod disk;
-mod pieces;
+mod fragments;
 pub mod register;
 pub mod replay;
 pub mod report;

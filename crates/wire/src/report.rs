@@ -1,14 +1,14 @@
 //! The group status that each lease client reports to all voters, so that `hotspare status` agrees on every node.
 //!
-//! Older releases ignore this message ([`crate::pieces`]).
+//! Older releases ignore this message ([`crate::fragments`]).
 
-use crate::pieces;
+use crate::fragments;
 use hotspare_core::bytes::{Malformed, Reader, Writer};
 use hotspare_core::{GroupId, NodeId};
 use std::time::Duration;
 
 /// The reserved group ID of this message.
-pub(crate) const PIECES: GroupId = GroupId(u64::MAX - 1);
+pub(crate) const MESSAGE_ID: GroupId = GroupId(u64::MAX - 1);
 /// The maximum length of a text field in bytes.
 const TEXT_MAX: usize = 200;
 
@@ -119,19 +119,19 @@ pub(crate) fn write(w: &mut Writer, group: GroupId, report: &Report) {
         w.span(moved.ago);
         w.span(moved.out);
     });
-    pieces::write(w, PIECES, &body.0);
+    fragments::write(w, MESSAGE_ID, &body.0);
     if let Some(copy) = report.catching_up {
         let mut more = Writer(Vec::new());
         more.u64(copy.node.0);
         more.u8(copy.percent);
         more.option(copy.left, Writer::span);
-        pieces::write(w, PIECES, &more.0);
+        fragments::write(w, MESSAGE_ID, &more.0);
     }
 }
 
 /// Decodes the message from the concatenated fragments of a datagram.
-pub(crate) fn read(pieces: &[u8]) -> Result<(GroupId, Report), Malformed> {
-    let mut r = Reader(pieces::read(pieces)?);
+pub(crate) fn read(fragments: &[u8]) -> Result<(GroupId, Report), Malformed> {
+    let mut r = Reader(fragments::read(fragments)?);
     let group = GroupId(r.u64()?);
     let condition = match r.u8()? {
         0 => Condition::Unready,
@@ -146,11 +146,11 @@ pub(crate) fn read(pieces: &[u8]) -> Result<(GroupId, Report), Malformed> {
     let failed = r.option(|r| Ok(Failed { what: r.text()?, ago: r.span()?, retry: r.span()? }))?;
     let moved = r.option(|r| Ok(Moved { from: r.node()?, ago: r.span()?, out: r.span()? }))?;
     r.end()?;
-    let catching_up = pieces::next(pieces).map(catching_up).transpose()?;
+    let catching_up = fragments::next(fragments).map(catching_up).transpose()?;
     Ok((group, Report { condition, paused, voters, state, failed, moved, catching_up }))
 }
 
-fn catching_up(pieces: &[u8]) -> Result<CatchingUp, Malformed> {
-    let mut r = Reader(pieces::read(pieces)?);
+fn catching_up(fragments: &[u8]) -> Result<CatchingUp, Malformed> {
+    let mut r = Reader(fragments::read(fragments)?);
     Ok(CatchingUp { node: r.node()?, percent: r.u8()?, left: r.option(Reader::span)? })
 }

@@ -2,7 +2,7 @@
 //! node.
 //!
 //! Either side can initiate. A session becomes current only when the peer confirms it, by the handshake response or by
-//! the first data packet. A replayed initiation therefore changes nothing ([`offers`]), and a forged response does not
+//! the first data packet. A replayed initiation therefore changes nothing ([`inbound`]), and a forged response does not
 //! invalidate the real one. Data packets carry a counter that is checked against a replay window. A session expires
 //! after [`LIFE`] and is replaced halfway through, for forward secrecy.
 //!
@@ -17,14 +17,14 @@
 //! An unauthenticated datagram costs one keyed hash: the MAC that ends an initiation is keyed with the recipient's
 //! public key, which outsiders do not know.
 
-mod offers;
+mod inbound;
 
 use crate::replay::ReplayWindow;
 use crate::{DATAGRAM_MAX, VERSION};
 use blake2::digest::{FixedOutput, Mac, Update};
 use blake2::{Blake2s256, Blake2sMac, Digest, digest::consts::U16};
 use hotspare_core::{NodeId, time::nanos};
-use offers::{Offer, Offers};
+use inbound::{InboundSession, InboundSessions};
 use snow::{Builder, HandshakeState, StatelessTransportState};
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
@@ -38,11 +38,11 @@ const REKEY: Duration = Duration::from_secs(60);
 /// and a late response is still valid.
 const RETRY: Duration = Duration::from_millis(250);
 /// The age at which an unanswered initiation is replaced, so that its session cannot expire before it is rekeyed.
-const OPENING_LIFE: Duration = Duration::from_secs(15);
+const HANDSHAKE_LIFETIME: Duration = Duration::from_secs(15);
 /// The number of messages queued for a session. The oldest are dropped, because senders retransmit.
 const QUEUE_MAX: usize = 16;
 /// The maximum number of sessions per peer: the current one, the previous one and the unconfirmed ones.
-pub const SESSIONS_MAX: usize = 2 + offers::KEPT;
+pub const SESSIONS_MAX: usize = 2 + inbound::INBOUND_MAX;
 
 /// A private key (X25519).
 #[derive(Clone)]
@@ -125,27 +125,27 @@ struct Session {
     remote: u32,
     next_counter: u64,
     replay: ReplayWindow,
-    born: Duration,
-    opened_here: bool,
+    created: Duration,
+    is_initiator: bool,
 }
 
-struct Opening {
+struct PendingHandshake {
     state: HandshakeState,
     local: u32,
     datagram: Vec<u8>,
-    born: Duration,
+    created: Duration,
     sent: Duration,
 }
 
 #[derive(Default)]
 struct Peer {
     public: PublicKey,
-    opening: Option<Opening>,
+    handshake: Option<PendingHandshake>,
     /// The local indices of the session used for sending and of its predecessor.
     current: Option<u32>,
     previous: Option<u32>,
     /// Sessions that the peer initiated, whether confirmed or not.
-    offers: Offers,
+    inbound: InboundSessions,
     queue: VecDeque<Vec<u8>>,
     heard: Option<Duration>,
     /// When the first message since the peer's latest packet was sent.
@@ -175,7 +175,7 @@ pub struct Endpoint {
     cluster: Cluster,
     service: Service,
     /// How long a message can go unanswered before a new handshake starts alongside the current session.
-    patience: Duration,
+    reply_timeout: Duration,
     peers: BTreeMap<NodeId, Peer>,
     sessions: HashMap<u32, (NodeId, Session)>,
     next_index: u32,
@@ -186,10 +186,10 @@ pub struct Endpoint {
 impl Endpoint {
     /// Creates an endpoint without sessions. `seed` only makes session indices hard to guess.
     #[must_use]
-    pub fn new(key: Key, cluster: Cluster, service: Service, patience: Duration, seed: u32) -> Endpoint {
+    pub fn new(key: Key, cluster: Cluster, service: Service, reply_timeout: Duration, seed: u32) -> Endpoint {
         let public = key.public();
         let (peers, sessions) = (BTreeMap::new(), HashMap::new());
-        Endpoint { key, public, cluster, service, patience, peers, sessions, next_index: seed, epoch: Duration::ZERO }
+        Endpoint { key, public, cluster, service, reply_timeout, peers, sessions, next_index: seed, epoch: Duration::ZERO }
     }
 
     /// Sets the wall-clock time at which the caller's clock was zero. It is only used to timestamp initiations, so that
@@ -220,7 +220,7 @@ impl Endpoint {
             return false;
         };
         match datagram[1] {
-            2 => self.peers.values().any(|peer| peer.opening.as_ref().is_some_and(|opening| opening.local == index)),
+            2 => self.peers.values().any(|peer| peer.handshake.as_ref().is_some_and(|handshake| handshake.local == index)),
             3 => self.sessions.contains_key(&index),
             _ => false,
         }
@@ -254,11 +254,11 @@ impl Endpoint {
         let Some(peer) = self.peers.get_mut(&to) else { return Vec::new() };
         let waiting_since = *peer.unanswered_since.get_or_insert(now);
         let mut datagrams = Vec::new();
-        match peer.current.and_then(|index| self.sessions.get_mut(&index)).filter(|(_, s)| now < s.born + LIFE) {
+        match peer.current.and_then(|index| self.sessions.get_mut(&index)).filter(|(_, s)| now < s.created + LIFE) {
             Some((_, session)) => {
-                datagrams.push(seal(session, &message));
-                let stale = session.opened_here && now >= session.born + REKEY;
-                if !stale && now < waiting_since + self.patience {
+                datagrams.push(encrypt(session, &message));
+                let stale = session.is_initiator && now >= session.created + REKEY;
+                if !stale && now < waiting_since + self.reply_timeout {
                     return datagrams;
                 }
             }
@@ -269,38 +269,38 @@ impl Endpoint {
                 }
             }
         }
-        datagrams.extend(self.open(now, to));
+        datagrams.extend(self.initiate(now, to));
         datagrams
     }
 
     /// Encrypts a message that expects no reply. Returns `None` without a session, since requests establish one anyway.
     pub fn tell(&mut self, now: Duration, to: NodeId, message: &[u8]) -> Option<Vec<u8>> {
         let (_, session) = self.sessions.get_mut(&self.peers.get(&to)?.current?)?;
-        (now < session.born + LIFE).then(|| seal(session, message))
+        (now < session.created + LIFE).then(|| encrypt(session, message))
     }
 
     /// Returns an initiation for `to`, unless one was sent recently.
-    fn open(&mut self, now: Duration, to: NodeId) -> Option<Vec<u8>> {
+    fn initiate(&mut self, now: Duration, to: NodeId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&to)?;
-        if let Some(opening) = peer.opening.as_mut().filter(|opening| now < opening.born + OPENING_LIFE) {
-            if now < opening.sent + RETRY {
+        if let Some(handshake) = peer.handshake.as_mut().filter(|handshake| now < handshake.created + HANDSHAKE_LIFETIME) {
+            if now < handshake.sent + RETRY {
                 return None;
             }
-            opening.sent = now;
-            return Some(opening.datagram.clone());
+            handshake.sent = now;
+            return Some(handshake.datagram.clone());
         }
         let local = self.fresh_index();
         let public = self.peers[&to].public;
         let prologue = self.prologue();
         let mut state = self.builder(&prologue).remote_public_key(&public).ok()?.build_initiator().ok()?;
         let mut noise = [0; 256];
-        let sealed = [nanos(self.epoch + now).to_be_bytes().as_slice(), &local.to_be_bytes()].concat();
-        let length = state.write_message(&sealed, &mut noise).ok()?;
+        let payload = [nanos(self.epoch + now).to_be_bytes().as_slice(), &local.to_be_bytes()].concat();
+        let length = state.write_message(&payload, &mut noise).ok()?;
         let head = [&[VERSION, 1], self.cluster.tag.as_slice(), &[self.service as u8], &local.to_be_bytes()].concat();
         let mut datagram = [&head, &noise[..length]].concat();
         datagram.extend(first_tag(&public, &datagram));
-        let opening = Opening { state, local, datagram: datagram.clone(), born: now, sent: now };
-        self.peers.get_mut(&to)?.opening = Some(opening);
+        let handshake = PendingHandshake { state, local, datagram: datagram.clone(), created: now, sent: now };
+        self.peers.get_mut(&to)?.handshake = Some(handshake);
         Some(datagram)
     }
 
@@ -326,15 +326,15 @@ impl Endpoint {
         let named = u32::from_be_bytes(signed.get(11..15)?.try_into().ok()?);
         let ephemeral: [u8; 32] = signed.get(15..47)?.try_into().ok()?;
         for (node, peer) in &self.peers {
-            if let Some(answer) = peer.offers.answered(&ephemeral) {
+            if let Some(answer) = peer.inbound.cached_response(&ephemeral) {
                 return Some(Received { message: None, send: vec![(*node, answer.to_vec())] });
             }
         }
         let prologue = self.prologue();
         let mut state = self.builder(&prologue).build_responder().ok()?;
-        let mut sealed = [0; 256];
-        let length = state.read_message(signed.get(15..)?, &mut sealed).ok()?;
-        let (date, remote) = dated(&sealed[..length]).unwrap_or((0, named));
+        let mut payload = [0; 256];
+        let length = state.read_message(signed.get(15..)?, &mut payload).ok()?;
+        let (timestamp, remote) = parse_initiation_payload(&payload[..length]).unwrap_or((0, named));
         let public: PublicKey = state.get_remote_static()?.try_into().ok()?;
         let node = *self.peers.iter().find(|(_, peer)| peer.public == public)?.0;
         let local = self.fresh_index();
@@ -345,7 +345,7 @@ impl Endpoint {
         let session = new_session(state, remote, now, false)?;
         self.sessions.insert(local, (node, session));
         let peer = self.peers.get_mut(&node)?;
-        let gone = peer.offers.keep(Offer { ephemeral, date, answer: answer.clone(), local });
+        let gone = peer.inbound.insert(InboundSession { ephemeral, timestamp, answer: answer.clone(), local });
         if let Some(gone) = gone.filter(|gone| !peer.uses(*gone)) {
             self.sessions.remove(&gone);
         }
@@ -355,14 +355,14 @@ impl Endpoint {
     fn on_respond(&mut self, now: Duration, datagram: &[u8]) -> Option<Received> {
         let local = u32::from_be_bytes(datagram.get(2..6)?.try_into().ok()?);
         let named = u32::from_be_bytes(datagram.get(6..10)?.try_into().ok()?);
-        let opens = |peer: &Peer| peer.opening.as_ref().is_some_and(|opening| opening.local == local);
+        let opens = |peer: &Peer| peer.handshake.as_ref().is_some_and(|handshake| handshake.local == local);
         let (node, peer) = self.peers.iter_mut().find(|(_, peer)| opens(peer))?;
         let node = *node;
-        let mut sealed = [0; 256];
+        let mut payload = [0; 256];
         // On a forged response, snow restores the handshake state, so the real one is still accepted.
-        let length = peer.opening.as_mut()?.state.read_message(datagram.get(10..)?, &mut sealed).ok()?;
-        let remote = sealed[..length].first_chunk().map_or(named, |index| u32::from_be_bytes(*index));
-        let session = new_session(peer.opening.take()?.state, remote, now, true)?;
+        let length = peer.handshake.as_mut()?.state.read_message(datagram.get(10..)?, &mut payload).ok()?;
+        let remote = payload[..length].first_chunk().map_or(named, |index| u32::from_be_bytes(*index));
+        let session = new_session(peer.handshake.take()?.state, remote, now, true)?;
         peer.heard = Some(now);
         peer.unanswered_since = None;
         self.sessions.insert(local, (node, session));
@@ -372,7 +372,7 @@ impl Endpoint {
             waiting.push(Vec::new()); // Confirms the session to the responder.
         }
         let session = &mut self.sessions.get_mut(&local)?.1;
-        let send = waiting.iter().map(|message| (node, seal(session, message))).collect();
+        let send = waiting.iter().map(|message| (node, encrypt(session, message))).collect();
         Some(Received { message: None, send })
     }
 
@@ -381,7 +381,7 @@ impl Endpoint {
         let counter = u64::from_be_bytes(datagram.get(6..14)?.try_into().ok()?);
         let (node, session) = self.sessions.get_mut(&index)?;
         let node = *node;
-        if now >= session.born + LIFE {
+        if now >= session.created + LIFE {
             return None;
         }
         let mut plain = vec![0; datagram.len()];
@@ -390,19 +390,19 @@ impl Endpoint {
             return None; // A duplicate from another link, or a replay.
         }
         plain.truncate(length);
-        let born = session.born;
+        let created = session.created;
         let peer = self.peers.get_mut(&node)?;
         peer.heard = Some(now);
         peer.unanswered_since = None;
         let mut send = Vec::new();
         // A delayed packet must not revive a session that its sender has since replaced.
         let current = peer.current.and_then(|index| self.sessions.get(&index));
-        let replaced = current.is_some_and(|(_, session)| !session.opened_here && session.born > born);
+        let replaced = current.is_some_and(|(_, session)| !session.is_initiator && session.created > created);
         if !peer.uses(index) && !replaced {
             self.promote(node, index);
             let waiting: Vec<_> = self.peers.get_mut(&node)?.queue.drain(..).collect();
             let session = &mut self.sessions.get_mut(&index)?.1;
-            send = waiting.iter().map(|message| (node, seal(session, message))).collect();
+            send = waiting.iter().map(|message| (node, encrypt(session, message))).collect();
         }
         let message = (!plain.is_empty()).then_some((node, plain));
         Some(Received { message, send })
@@ -416,7 +416,7 @@ impl Endpoint {
         }
         let oldest = std::mem::replace(&mut peer.previous, peer.current.replace(index));
         if let Some(oldest) = oldest {
-            peer.offers.forget(oldest);
+            peer.inbound.remove(oldest);
             self.sessions.remove(&oldest);
         }
     }
@@ -435,17 +435,17 @@ impl Endpoint {
 }
 
 /// Parses the payload of an initiation into its timestamp and the sender's session index.
-fn dated(sealed: &[u8]) -> Option<(u64, u32)> {
-    let (date, rest) = sealed.split_first_chunk()?;
-    Some((u64::from_be_bytes(*date), u32::from_be_bytes(*rest.first_chunk()?)))
+fn parse_initiation_payload(payload: &[u8]) -> Option<(u64, u32)> {
+    let (timestamp, rest) = payload.split_first_chunk()?;
+    Some((u64::from_be_bytes(*timestamp), u32::from_be_bytes(*rest.first_chunk()?)))
 }
 
-fn new_session(state: HandshakeState, remote: u32, born: Duration, opened_here: bool) -> Option<Session> {
+fn new_session(state: HandshakeState, remote: u32, created: Duration, is_initiator: bool) -> Option<Session> {
     let transport = state.into_stateless_transport_mode().ok()?;
-    Some(Session { transport, remote, next_counter: 0, replay: ReplayWindow::default(), born, opened_here })
+    Some(Session { transport, remote, next_counter: 0, replay: ReplayWindow::default(), created, is_initiator })
 }
 
-fn seal(session: &mut Session, message: &[u8]) -> Vec<u8> {
+fn encrypt(session: &mut Session, message: &[u8]) -> Vec<u8> {
     let counter = session.next_counter;
     session.next_counter += 1;
     let mut datagram = vec![0; 14 + message.len() + 16];

@@ -48,7 +48,7 @@ pub(crate) fn write(w: &mut Writer, word: &Word) {
     }
 }
 
-pub(crate) fn read_told(r: &mut Reader) -> Result<Word, Malformed> {
+pub(crate) fn read_progress(r: &mut Reader) -> Result<Word, Malformed> {
     let epoch = Epoch(r.u64()?);
     let state = match r.u8()? {
         0 => StartState::Starting,

@@ -125,9 +125,9 @@ impl Call {
     /// # Errors
     /// Fails if the response is not from the intended peer.
     pub fn answered(mut self, noise: &[u8]) -> Result<(Seal, Unseal, Speaks), StreamError> {
-        let mut said = [0; 256];
-        let length = self.0.read_message(noise, &mut said).map_err(|_| StreamError::NotSealed)?;
-        let speaks = Speaks(said[..length].first().copied().unwrap_or(0));
+        let mut payload = [0; 256];
+        let length = self.0.read_message(noise, &mut payload).map_err(|_| StreamError::NotSealed)?;
+        let speaks = Speaks(payload[..length].first().copied().unwrap_or(0));
         halves(self.0).map(|(seal, unseal)| (seal, unseal, speaks))
     }
 }

@@ -1,7 +1,7 @@
 //! The kernel's reservation ioctls (`include/uapi/linux/pr.h`) for SCSI and NVMe.
 
 use super::paths::{self, Paths};
-use super::{Answer, NOBODY, Reserve};
+use super::{ReservationStatus, UNUSED_KEY, Reservations};
 use hotspare_daemon::block;
 use rustix::ioctl::{self, Ioctl, IoctlOutput, Opcode, opcode};
 use std::ffi::c_void;
@@ -29,13 +29,13 @@ const TRIES: usize = 3;
 /// An exclusively opened disk with all of its paths.
 pub struct Disk {
     file: File,
-    paths: Paths<Door>,
+    paths: Paths<DiskPath>,
     /// The map name of a multipath device.
     name: Option<String>,
 }
 
 /// A single path to a disk.
-pub struct Door(File);
+pub struct DiskPath(File);
 
 impl Disk {
     /// Opens the disk exclusively, because a leftover mount would resume writing once the disk is reserved.
@@ -43,18 +43,18 @@ impl Disk {
     /// # Errors
     /// Fails if the disk is missing, in use or not a block device.
     pub fn open(path: &Path) -> Result<Disk, String> {
-        Disk::open_to(path, true)
+        Disk::open_exclusive(path, true)
     }
 
     /// Opens the disk exclusively but read-only. Closing a writable descriptor would make udev probe it again.
     ///
     /// # Errors
     /// As for [`Disk::open`].
-    pub fn look(path: &Path) -> Result<Disk, String> {
-        Disk::open_to(path, false)
+    pub fn open_read_only(path: &Path) -> Result<Disk, String> {
+        Disk::open_exclusive(path, false)
     }
 
-    fn open_to(path: &Path, write: bool) -> Result<Disk, String> {
+    fn open_exclusive(path: &Path, write: bool) -> Result<Disk, String> {
         let file = File::options().read(true).write(write).custom_flags(nix::libc::O_EXCL).open(path);
         let file = file.map_err(|error| match error.raw_os_error() {
             Some(nix::libc::EBUSY) => {
@@ -73,38 +73,38 @@ impl Disk {
             return Err("partitions cannot be reserved\nConfigure the whole disk, and create the file system directly on it.".into());
         }
         let name = paths::multipath(&sysfs);
-        let (doors, dead) = if name.is_some() { paths::open(&sysfs) } else { Default::default() };
-        let mut doors: Vec<_> = doors.into_iter().map(|(name, file)| (name, Door(file))).collect();
+        let (paths_open, dead) = if name.is_some() { paths::open(&sysfs) } else { Default::default() };
+        let mut paths_open: Vec<_> = paths_open.into_iter().map(|(name, file)| (name, DiskPath(file))).collect();
         if name.is_none() {
-            doors.push(("disk".to_owned(), Door(file.try_clone().map_err(|error| error.to_string())?)));
+            paths_open.push(("disk".to_owned(), DiskPath(file.try_clone().map_err(|error| error.to_string())?)));
         }
-        Ok(Disk { file, paths: Paths::new(doors, dead), name })
+        Ok(Disk { file, paths: Paths::new(paths_open, dead), name })
     }
 
     /// Whether this process is permitted to issue reservation commands.
-    pub fn may_ask(&self) -> bool {
-        self.paths.first().is_none_or(|door| {
-            let nothing = Registration { old: NOBODY, new: NOBODY, flags: 0, pad: 0 };
-            // SAFETY: as in `order`.
+    pub fn is_permitted(&self) -> bool {
+        self.paths.first().is_none_or(|path| {
+            let nothing = Registration { old: UNUSED_KEY, new: UNUSED_KEY, flags: 0, pad: 0 };
+            // SAFETY: as in `request`.
             #[allow(unsafe_code)]
-            let said = unsafe { ioctl::ioctl(&door.0, Told(nothing)) };
-            said.err() != Some(rustix::io::Errno::PERM)
+            let status = unsafe { ioctl::ioctl(&path.0, ReservationIoctl(nothing)) };
+            status.err() != Some(rustix::io::Errno::PERM)
         })
     }
 
     /// Makes `multipathd` register the key on paths that return later. Returns warnings for the operator.
-    pub fn settle(&self, key: u64) -> Vec<String> {
-        let mut said: Vec<String> =
+    pub fn update_multipathd(&self, key: u64) -> Vec<String> {
+        let mut status: Vec<String> =
             self.paths.dead().iter().map(|why| format!("failed path {why}")).collect();
-        said.extend(self.name.as_ref().and_then(|name| paths::keep(name, key).err()));
-        said
+        status.extend(self.name.as_ref().and_then(|name| paths::store_key(name, key).err()));
+        status
     }
 
     /// Drops cached data, which another node may have overwritten.
     ///
     /// # Errors
     /// Fails if the ioctl fails.
-    pub fn forget(&self) -> Result<(), String> {
+    pub fn invalidate_cache(&self) -> Result<(), String> {
         const FLUSH_BUFFERS: Opcode = opcode::none(0x12, 97);
         // SAFETY: BLKFLSBUF has no argument.
         #[allow(unsafe_code)]
@@ -113,22 +113,22 @@ impl Disk {
     }
 }
 
-impl Door {
-    fn order<T: Order>(&self, order: T) -> Result<Answer, String> {
-        let mut said = 0;
+impl DiskPath {
+    fn request<T: Request>(&self, request: T) -> Result<ReservationStatus, String> {
+        let mut status = 0;
         for _ in 0..TRIES {
             // SAFETY: `T` is the structure that pr.h has for `T::NUMBER`, which the kernel reads and does not keep.
             #[allow(unsafe_code)]
-            match unsafe { ioctl::ioctl(&self.0, Told(order)) } {
-                Ok(0) => return Ok(Answer::Done),
-                Ok(CONFLICT) => return Ok(Answer::Conflict),
-                Ok(other) if other & NVME_STATUS == NVME_CONFLICT => return Ok(Answer::Conflict),
+            match unsafe { ioctl::ioctl(&self.0, ReservationIoctl(request)) } {
+                Ok(0) => return Ok(ReservationStatus::Done),
+                Ok(CONFLICT) => return Ok(ReservationStatus::Conflict),
+                Ok(other) if other & NVME_STATUS == NVME_CONFLICT => return Ok(ReservationStatus::Conflict),
                 Ok(other) if PATH_FAILED.contains(&other) => {
                     return Err(format!("{}: the path to the disk has failed", T::NAME));
                 }
-                Ok(other) => said = other,
+                Ok(other) => status = other,
                 Err(error) => match io::Error::from(error).raw_os_error() {
-                    Some(nix::libc::EBADE) => return Ok(Answer::Conflict), // before Linux 6.3
+                    Some(nix::libc::EBADE) => return Ok(ReservationStatus::Conflict), // before Linux 6.3
                     Some(nix::libc::EOPNOTSUPP | nix::libc::ENOTTY) => {
                         return Err("the disk does not support persistent reservations (SCSI-3 or NVMe)".into());
                     }
@@ -138,27 +138,27 @@ impl Door {
             }
         }
         Err(format!(
-            "{} failed with status {said:#x}; check that the disk supports persistent reservations (SCSI-3 or NVMe)",
+            "{} failed with status {status:#x}; check that the disk supports persistent reservations (SCSI-3 or NVMe)",
             T::NAME
         ))
     }
 }
 
-impl Reserve for Disk {
-    fn register(&mut self, key: u64) -> Result<Answer, String> {
+impl Reservations for Disk {
+    fn register(&mut self, key: u64) -> Result<ReservationStatus, String> {
         self.paths.register(key)
     }
 
-    fn reserve(&mut self, key: u64) -> Result<Answer, String> {
+    fn reserve(&mut self, key: u64) -> Result<ReservationStatus, String> {
         self.paths.reserve(key)
     }
 
-    fn preempt(&mut self, key: u64, other: u64) -> Result<Answer, String> {
+    fn preempt(&mut self, key: u64, other: u64) -> Result<ReservationStatus, String> {
         self.paths.preempt(key, other)
     }
 
-    fn is_known_as(&mut self, key: u64) -> Result<bool, String> {
-        self.paths.is_known_as(key)
+    fn is_registered_with(&mut self, key: u64) -> Result<bool, String> {
+        self.paths.is_registered_with(key)
     }
 
     fn keys(&mut self) -> Vec<u64> {
@@ -166,32 +166,32 @@ impl Reserve for Disk {
     }
 }
 
-impl Reserve for Door {
-    fn register(&mut self, key: u64) -> Result<Answer, String> {
-        self.order(Registration { old: 0, new: key, flags: IGNORE_KEY, pad: 0 })
+impl Reservations for DiskPath {
+    fn register(&mut self, key: u64) -> Result<ReservationStatus, String> {
+        self.request(Registration { old: 0, new: key, flags: IGNORE_KEY, pad: 0 })
     }
 
-    fn reserve(&mut self, key: u64) -> Result<Answer, String> {
-        self.order(Reservation { key, kind: WRITE_EXCLUSIVE_REGISTRANTS, flags: 0 })
+    fn reserve(&mut self, key: u64) -> Result<ReservationStatus, String> {
+        self.request(Reservation { key, kind: WRITE_EXCLUSIVE_REGISTRANTS, flags: 0 })
     }
 
-    fn preempt(&mut self, key: u64, other: u64) -> Result<Answer, String> {
-        self.order(Preemption { own: key, other, kind: WRITE_EXCLUSIVE_REGISTRANTS, flags: 0 })
+    fn preempt(&mut self, key: u64, other: u64) -> Result<ReservationStatus, String> {
+        self.request(Preemption { own: key, other, kind: WRITE_EXCLUSIVE_REGISTRANTS, flags: 0 })
     }
 
     // Replace the key with itself. This is a conflict for every initiator except its owner.
-    fn is_known_as(&mut self, key: u64) -> Result<bool, String> {
-        Ok(self.order(Registration { old: key, new: key, flags: 0, pad: 0 })? == Answer::Done)
+    fn is_registered_with(&mut self, key: u64) -> Result<bool, String> {
+        Ok(self.request(Registration { old: key, new: key, flags: 0, pad: 0 })? == ReservationStatus::Done)
     }
 
     fn keys(&mut self) -> Vec<u64> {
-        const READ_KEYS: Opcode = opcode::read_write::<Keys>(b'p', 206);
+        const READ_KEYS: Opcode = opcode::read_write::<ReadKeys>(b'p', 206);
         let mut keys = vec![0_u64; KEYS_MAX];
         let count = u32::try_from(keys.len()).expect("KEYS_MAX fits");
-        let mut asked = Keys { generation: 0, count, place: keys.as_mut_ptr() as u64 };
-        // SAFETY: `Keys` is the structure that pr.h has for 206, and `place` has room for `count` keys and outlives the call.
+        let mut asked = ReadKeys { generation: 0, count, place: keys.as_mut_ptr() as u64 };
+        // SAFETY: `ReadKeys` is the structure that pr.h has for 206, and `place` has room for `count` keys and outlives the call.
         #[allow(unsafe_code)]
-        let _ = unsafe { ioctl::ioctl(&self.0, ioctl::Updater::<READ_KEYS, Keys>::new(&mut asked)) }; // On failure, the list stays empty.
+        let _ = unsafe { ioctl::ioctl(&self.0, ioctl::Updater::<READ_KEYS, ReadKeys>::new(&mut asked)) }; // On failure, the list stays empty.
         keys.retain(|key| *key != 0); // Unused entries.
         keys
     }
@@ -199,42 +199,42 @@ impl Reserve for Door {
 
 /// `struct pr_read_keys`.
 #[repr(C)]
-struct Keys {
+struct ReadKeys {
     generation: u32,
     count: u32,
     place: u64,
 }
 
 /// A request structure of pr.h with its ioctl number.
-trait Order: Copy {
+trait Request: Copy {
     const NUMBER: u8;
     const NAME: &'static str;
 }
 
-macro_rules! order {
+macro_rules! request {
     ($name:ident $number:literal $text:literal { $($field:ident: $type:ty),* }) => {
         #[derive(Clone, Copy)]
         #[repr(C)]
         struct $name { $($field: $type),* }
 
-        impl Order for $name {
+        impl Request for $name {
             const NUMBER: u8 = $number;
             const NAME: &'static str = $text;
         }
     };
 }
-order!(Registration 200 "register" { old: u64, new: u64, flags: u32, pad: u32 });
-order!(Reservation 201 "reserve" { key: u64, kind: u32, flags: u32 });
+request!(Registration 200 "register" { old: u64, new: u64, flags: u32, pad: u32 });
+request!(Reservation 201 "reserve" { key: u64, kind: u32, flags: u32 });
 // 204 is "preempt and abort"; 203 does not abort. Documentation/block/pr.rst describes the first field, `old_key`, as
 // the victim's key. However, the sd and nvme drivers pass it as the caller's key, and the Linux target rejects the
 // reverse.
-order!(Preemption 204 "preempt" { own: u64, other: u64, kind: u32, flags: u32 });
+request!(Preemption 204 "preempt" { own: u64, other: u64, kind: u32, flags: u32 });
 
-struct Told<T>(T);
+struct ReservationIoctl<T>(T);
 
 // SAFETY: the opcode matches the type behind the pointer, and the kernel does not write to it.
 #[allow(unsafe_code)]
-unsafe impl<T: Order> Ioctl for Told<T> {
+unsafe impl<T: Request> Ioctl for ReservationIoctl<T> {
     type Output = i32;
 
     const IS_MUTATING: bool = false;
@@ -248,8 +248,8 @@ unsafe impl<T: Order> Ioctl for Told<T> {
     }
 
     // The result is zero or the disk's status. Kernel errors are reported separately.
-    unsafe fn output_from_ptr(said: IoctlOutput, _: *mut c_void) -> rustix::io::Result<i32> {
-        Ok(said)
+    unsafe fn output_from_ptr(status: IoctlOutput, _: *mut c_void) -> rustix::io::Result<i32> {
+        Ok(status)
     }
 }
 
@@ -260,8 +260,8 @@ mod tests {
     #[test]
     fn structure_sizes_match_the_kernel() {
         assert_eq!((size_of::<Registration>(), size_of::<Reservation>(), size_of::<Preemption>()), (24, 16, 24));
-        assert_eq!(size_of::<Keys>(), 16);
-        let said = Disk::open(Path::new("/dev/null")).err().expect("a character device");
-        assert!(said.contains("not a block device"), "{said}");
+        assert_eq!(size_of::<ReadKeys>(), 16);
+        let status = Disk::open(Path::new("/dev/null")).err().expect("a character device");
+        assert!(status.contains("not a block device"), "{status}");
     }
 }

@@ -3,13 +3,13 @@
 //! Commands go to each path directly. Device mapper would roll back all registrations if one path is down, and turns
 //! "preempt and abort" into "preempt", which lets another node's pending writes complete (`drivers/md/dm.c`).
 
-use super::{Answer, Reserve};
+use super::{ReservationStatus, Reservations};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The sysfs states of a usable SCSI or NVMe path. In other states, a command can block indefinitely.
-const WORKS: [&str; 2] = ["running", "live"];
+const USABLE_STATES: [&str; 2] = ["running", "live"];
 
 /// The working paths to a disk, and the errors of the failed ones.
 pub struct Paths<D> {
@@ -17,7 +17,7 @@ pub struct Paths<D> {
     dead: Vec<String>,
 }
 
-impl<D: Reserve> Paths<D> {
+impl<D: Reservations> Paths<D> {
     /// `dead` describes the paths that are already known to have failed.
     pub fn new(all: Vec<(String, D)>, dead: Vec<String>) -> Paths<D> {
         Paths { all, dead }
@@ -33,10 +33,10 @@ impl<D: Reserve> Paths<D> {
     }
 
     /// Runs a command on every path and drops the paths that fail.
-    fn each<T>(&mut self, mut ask: impl FnMut(&mut D) -> Result<T, String>) -> Result<Vec<T>, String> {
+    fn each<T>(&mut self, mut command: impl FnMut(&mut D) -> Result<T, String>) -> Result<Vec<T>, String> {
         let (mut answers, mut last) = (Vec::new(), "no working path to the disk".to_owned());
         let dead = &mut self.dead;
-        self.all.retain_mut(|(name, path)| match ask(path) {
+        self.all.retain_mut(|(name, path)| match command(path) {
             Ok(answer) => {
                 answers.push(answer);
                 true
@@ -51,10 +51,10 @@ impl<D: Reserve> Paths<D> {
     }
 
     /// Runs a command on the first path that works.
-    fn any<T>(&mut self, mut ask: impl FnMut(&mut D) -> Result<T, String>) -> Result<T, String> {
+    fn any<T>(&mut self, mut command: impl FnMut(&mut D) -> Result<T, String>) -> Result<T, String> {
         let mut last = "no working path to the disk".to_owned();
         while let Some((name, path)) = self.all.first_mut() {
-            match ask(path) {
+            match command(path) {
                 Ok(answer) => return Ok(answer),
                 Err(why) => {
                     self.dead.push(format!("{name}: {why}"));
@@ -67,22 +67,22 @@ impl<D: Reserve> Paths<D> {
     }
 }
 
-impl<D: Reserve> Reserve for Paths<D> {
-    fn register(&mut self, key: u64) -> Result<Answer, String> {
+impl<D: Reservations> Reservations for Paths<D> {
+    fn register(&mut self, key: u64) -> Result<ReservationStatus, String> {
         let answers = self.each(|path| path.register(key))?;
-        Ok(if answers.contains(&Answer::Conflict) { Answer::Conflict } else { Answer::Done })
+        Ok(if answers.contains(&ReservationStatus::Conflict) { ReservationStatus::Conflict } else { ReservationStatus::Done })
     }
 
-    fn reserve(&mut self, key: u64) -> Result<Answer, String> {
+    fn reserve(&mut self, key: u64) -> Result<ReservationStatus, String> {
         self.any(|path| path.reserve(key))
     }
 
-    fn preempt(&mut self, key: u64, other: u64) -> Result<Answer, String> {
+    fn preempt(&mut self, key: u64, other: u64) -> Result<ReservationStatus, String> {
         self.any(|path| path.preempt(key, other))
     }
 
-    fn is_known_as(&mut self, key: u64) -> Result<bool, String> {
-        Ok(self.each(|path| path.is_known_as(key))?.contains(&true))
+    fn is_registered_with(&mut self, key: u64) -> Result<bool, String> {
+        Ok(self.each(|path| path.is_registered_with(key))?.contains(&true))
     }
 
     fn keys(&mut self) -> Vec<u64> {
@@ -110,7 +110,7 @@ pub fn open(sysfs: &Path) -> (Vec<(String, File)>, Vec<String>) {
         let name = slave.file_name().to_string_lossy().into_owned();
         let state = fs::read_to_string(slave.path().join("device/state")).unwrap_or_default();
         match state.trim() {
-            state if !state.is_empty() && !WORKS.contains(&state) => dead.push(format!("{name}: state is {state}")),
+            state if !state.is_empty() && !USABLE_STATES.contains(&state) => dead.push(format!("{name}: state is {state}")),
             _ => match File::open(Path::new("/dev").join(name.replace('!', "/"))) {
                 Ok(file) => paths.push((name, file)),
                 Err(error) => dead.push(format!("{name}: cannot open the device: {error}")),
@@ -125,12 +125,12 @@ pub fn open(sysfs: &Path) -> (Vec<(String, File)>, Vec<String>) {
 ///
 /// # Errors
 /// Fails if `multipathd` is unavailable or refuses.
-pub fn keep(name: &str, key: u64) -> Result<(), String> {
+pub fn store_key(name: &str, key: u64) -> Result<(), String> {
     let key = format!("{key:#x}");
     for words in [["setprkey", "map", name, "key", &key].as_slice(), &["setprstatus", "map", name]] {
-        let said = Command::new("multipathd").args(words).output();
-        let said = said.map_err(|error| format!("cannot run multipathd: {error}"))?;
-        if !said.status.success() || String::from_utf8_lossy(&said.stdout).contains("fail") {
+        let output = Command::new("multipathd").args(words).output();
+        let output = output.map_err(|error| format!("cannot run multipathd: {error}"))?;
+        if !output.status.success() || String::from_utf8_lossy(&output.stdout).contains("fail") {
             return Err("multipathd did not store the reservation key, so writes will fail on paths that return later\n\
                         Add `reservation_key file` to `defaults` in /etc/multipath.conf, then run: multipathd reconfigure"
                 .into());

@@ -13,57 +13,57 @@ struct Lun {
 }
 
 /// One path to the model disk, with optional faults.
-struct Way<'a> {
+struct FakePath<'a> {
     lun: &'a RefCell<Lun>,
     from: &'static str,
     takes_keys: bool,
     dead: bool,
 }
 
-fn way<'a>(lun: &'a RefCell<Lun>, from: &'static str) -> Way<'a> {
-    Way { lun, from, takes_keys: true, dead: false }
+fn path<'a>(lun: &'a RefCell<Lun>, from: &'static str) -> FakePath<'a> {
+    FakePath { lun, from, takes_keys: true, dead: false }
 }
 
-impl Way<'_> {
+impl FakePath<'_> {
     fn lun(&self) -> Result<std::cell::RefMut<'_, Lun>, String> {
         if self.dead { Err("no answer".into()) } else { Ok(self.lun.borrow_mut()) }
     }
 }
 
-impl Reserve for Way<'_> {
-    fn register(&mut self, key: u64) -> Result<Answer, String> {
+impl Reservations for FakePath<'_> {
+    fn register(&mut self, key: u64) -> Result<ReservationStatus, String> {
         let mut lun = self.lun()?;
         if !self.takes_keys {
-            return Ok(Answer::Conflict);
+            return Ok(ReservationStatus::Conflict);
         }
         lun.keys.insert(self.from, key);
         lun.log.push(format!("{} registers {key}", self.from));
-        Ok(Answer::Done)
+        Ok(ReservationStatus::Done)
     }
 
-    fn reserve(&mut self, key: u64) -> Result<Answer, String> {
+    fn reserve(&mut self, key: u64) -> Result<ReservationStatus, String> {
         let mut lun = self.lun()?;
         if lun.keys.get(self.from) != Some(&key) || lun.holder.is_some_and(|holder| holder != self.from) {
-            return Ok(Answer::Conflict);
+            return Ok(ReservationStatus::Conflict);
         }
         lun.holder = Some(self.from);
-        Ok(Answer::Done)
+        Ok(ReservationStatus::Done)
     }
 
-    fn preempt(&mut self, key: u64, other: u64) -> Result<Answer, String> {
+    fn preempt(&mut self, key: u64, other: u64) -> Result<ReservationStatus, String> {
         let mut lun = self.lun()?;
         if lun.keys.get(self.from) != Some(&key) || !lun.keys.values().any(|key| *key == other) {
-            return Ok(Answer::Conflict);
+            return Ok(ReservationStatus::Conflict);
         }
         let held = lun.holder.and_then(|holder| lun.keys.get(holder)) == Some(&other);
-        lun.keys.retain(|way, key| *way == self.from || *key != other);
+        lun.keys.retain(|path, key| *path == self.from || *key != other);
         if held {
             lun.holder = Some(self.from);
         }
-        Ok(Answer::Done)
+        Ok(ReservationStatus::Done)
     }
 
-    fn is_known_as(&mut self, key: u64) -> Result<bool, String> {
+    fn is_registered_with(&mut self, key: u64) -> Result<bool, String> {
         Ok(self.lun()?.keys.get(self.from) == Some(&key))
     }
 
@@ -76,8 +76,8 @@ fn lun(keys: &[(&'static str, u64)], holder: Option<&'static str>) -> RefCell<Lu
     RefCell::new(Lun { keys: keys.iter().copied().collect(), holder, log: Vec::new() })
 }
 
-fn taken_from<'a>(lost: &[&'a str]) -> Result<Claimed<'a>, String> {
-    Ok(Claimed { lost: lost.to_vec(), strangers: BTreeSet::new() })
+fn taken_from<'a>(preempted: &[&'a str]) -> Result<ClaimResult<'a>, String> {
+    Ok(ClaimResult { preempted: preempted.to_vec(), foreign_keys: BTreeSet::new() })
 }
 
 const NODES: [(&str, u64); 3] = [("alpha", 1), ("beta", 2), ("gamma", 3)];
@@ -85,21 +85,21 @@ const NODES: [(&str, u64); 3] = [("alpha", 1), ("beta", 2), ("gamma", 3)];
 #[test]
 fn only_the_last_claimant_can_write() {
     let lun = lun(&[], None);
-    for (own, lost) in [(1, vec![]), (1, vec![]), (2, vec!["alpha"]), (3, vec!["beta"]), (1, vec!["gamma"])] {
+    for (own, preempted) in [(1, vec![]), (1, vec![]), (2, vec!["alpha"]), (3, vec!["beta"]), (1, vec!["gamma"])] {
         let me = NODES[own - 1].0;
-        assert_eq!(claim(&mut way(&lun, me), own as u64, &NODES), taken_from(&lost));
+        assert_eq!(claim(&mut path(&lun, me), own as u64, &NODES), taken_from(&preempted));
         assert_eq!((lun.borrow().keys.clone(), lun.borrow().holder), (BTreeMap::from([(me, own as u64)]), Some(me)));
     }
     // A node that registered without reserving is also preempted.
     lun.borrow_mut().keys.insert("beta", 2);
-    assert_eq!(claim(&mut way(&lun, "gamma"), 3, &NODES), taken_from(&["alpha", "beta"]));
+    assert_eq!(claim(&mut path(&lun, "gamma"), 3, &NODES), taken_from(&["alpha", "beta"]));
 }
 
 #[test]
 fn a_foreign_key_is_reported_and_kept() {
     let lun = lun(&[("beta", 2), ("backup", 77)], Some("beta"));
-    let claimed = claim(&mut way(&lun, "alpha"), 1, &NODES).unwrap();
-    assert_eq!(claimed, Claimed { lost: vec!["beta"], strangers: BTreeSet::from([77]) });
+    let claimed = claim(&mut path(&lun, "alpha"), 1, &NODES).unwrap();
+    assert_eq!(claimed, ClaimResult { preempted: vec!["beta"], foreign_keys: BTreeSet::from([77]) });
     assert_eq!(lun.borrow().keys, BTreeMap::from([("alpha", 1), ("backup", 77)]));
     assert_eq!(lun.borrow().holder, Some("alpha"));
 }
@@ -113,8 +113,8 @@ fn a_claim_stops_when_the_lease_is_lost() {
             left -= 1;
             left >= 0
         };
-        let said = claim(&mut WhileHeld(way(&lun, "alpha"), held_until), 1, &NODES);
-        assert!(said.unwrap_err().contains("the lease was lost"), "after {held} commands");
+        let error = claim(&mut LeaseGuarded(path(&lun, "alpha"), held_until), 1, &NODES);
+        assert!(error.unwrap_err().contains("the lease was lost"), "after {held} commands");
         let taken = held >= 2; // The first command registers, and the second preempts beta.
         assert_eq!(lun.borrow().keys.contains_key("beta"), !taken, "after {held} commands");
         assert_eq!(lun.borrow().holder, Some(if taken { "alpha" } else { "beta" }), "after {held} commands");
@@ -124,15 +124,15 @@ fn a_claim_stops_when_the_lease_is_lost() {
 #[test]
 fn a_foreign_reservation_is_reported_and_kept() {
     let lun = lun(&[("backup", 77)], Some("backup"));
-    let said = claim(&mut way(&lun, "alpha"), 1, &NODES).unwrap_err();
-    assert!(said.contains("outside this cluster"), "{said}");
+    let error = claim(&mut path(&lun, "alpha"), 1, &NODES).unwrap_err();
+    assert!(error.contains("outside this cluster"), "{error}");
     assert_eq!(lun.borrow().holder, Some("backup"));
 }
 
 #[test]
 fn a_node_with_a_new_adapter_takes_over_from_its_old_one() {
     let lun = lun(&[("old adapter", 1), ("beta", 2)], Some("old adapter"));
-    assert_eq!(claim(&mut way(&lun, "new adapter"), 1, &NODES), taken_from(&["beta"]));
+    assert_eq!(claim(&mut path(&lun, "new adapter"), 1, &NODES), taken_from(&["beta"]));
     assert_eq!(
         (lun.borrow().keys.clone(), lun.borrow().holder),
         (BTreeMap::from([("new adapter", 1)]), Some("new adapter"))
@@ -142,15 +142,15 @@ fn a_node_with_a_new_adapter_takes_over_from_its_old_one() {
 #[test]
 fn a_duplicate_initiator_name_is_detected() {
     let lun = lun(&[("same initiator", 2)], Some("same initiator"));
-    let said = claim(&mut way(&lun, "same initiator"), 1, &NODES).unwrap_err();
-    assert!(said.contains("registered with the key of beta"), "{said}");
+    let error = claim(&mut path(&lun, "same initiator"), 1, &NODES).unwrap_err();
+    assert!(error.contains("registered with the key of beta"), "{error}");
     assert_eq!(lun.borrow().keys, BTreeMap::from([("same initiator", 2)]), "beta stays registered");
 }
 
 #[test]
 fn a_refused_registration_fails_the_claim() {
     let lun = lun(&[("beta", 2)], Some("beta"));
-    assert!(claim(&mut Way { takes_keys: false, ..way(&lun, "alpha") }, 1, &NODES).is_err());
+    assert!(claim(&mut FakePath { takes_keys: false, ..path(&lun, "alpha") }, 1, &NODES).is_err());
     assert_eq!((lun.borrow().keys.clone(), lun.borrow().holder), (BTreeMap::from([("beta", 2)]), Some("beta")));
 }
 
@@ -158,7 +158,7 @@ fn a_refused_registration_fails_the_claim() {
 fn working_paths_are_registered_despite_a_failed_path() {
     let lun = lun(&[("beta", 2)], Some("beta"));
     let paths = |dead: [bool; 3]| {
-        let one = |n: usize, from| (from_name(from), Way { dead: dead[n], ..way(&lun, from) });
+        let one = |n: usize, from| (from_name(from), FakePath { dead: dead[n], ..path(&lun, from) });
         Paths::new(vec![one(0, "sda"), one(1, "sdb"), one(2, "sdc")], Vec::new())
     };
     fn from_name(from: &str) -> String {

@@ -29,7 +29,7 @@ fn recorded(a: &mut Endpoint, b: &mut Endpoint) -> Vec<Vec<u8>> {
         exchange(Duration::from_secs(second), b, a, A, b"tock", &mut tape);
     }
     tape.retain(|datagram| datagram[1] != 3);
-    assert!(tape.len() > 2 * offers::KEPT, "{}", tape.len());
+    assert!(tape.len() > 2 * inbound::INBOUND_MAX, "{}", tape.len());
     tape
 }
 
@@ -74,8 +74,8 @@ fn a_forged_response_does_not_abort_the_handshake() {
         forged.resize(answer.len(), 0x55);
         assert_eq!(a.receive(ms(0), &forged), Received::default());
     }
-    let said = a.receive(ms(1), &answer).send;
-    assert_eq!(b.receive(ms(1), &said[0].1).message, Some((A, b"hello".to_vec())));
+    let payload = a.receive(ms(1), &answer).send;
+    assert_eq!(b.receive(ms(1), &payload[0].1).message, Some((A, b"hello".to_vec())));
 }
 
 #[test]
@@ -88,8 +88,8 @@ fn the_session_index_cannot_be_modified_in_transit() {
     first[end..].copy_from_slice(&tag);
     let (_, mut answer) = b.receive(ms(0), &first).send.remove(0);
     answer[6] ^= 1;
-    let said = a.receive(ms(1), &answer).send;
-    assert_eq!(b.receive(ms(1), &said[0].1).message, Some((A, b"hello".to_vec())));
+    let payload = a.receive(ms(1), &answer).send;
+    assert_eq!(b.receive(ms(1), &payload[0].1).message, Some((A, b"hello".to_vec())));
     assert_eq!(exchange(ms(2), &mut b, &mut a, A, b"hello to you", &mut Vec::new()), [b"hello to you"]);
 }
 
@@ -128,5 +128,5 @@ fn handshakes_of_the_first_release_are_accepted() {
     state.read_message(&answer[10..], &mut [0; 256]).unwrap(); // That release ignores the payload.
     let remote = u32::from_be_bytes(answer[6..10].try_into().unwrap());
     let mut session = new_session(state, remote, ms(0), true).unwrap();
-    assert_eq!(b.receive(ms(1), &seal(&mut session, b"hello")).message, Some((A, b"hello".to_vec())));
+    assert_eq!(b.receive(ms(1), &encrypt(&mut session, b"hello")).message, Some((A, b"hello".to_vec())));
 }

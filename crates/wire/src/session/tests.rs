@@ -179,12 +179,12 @@ fn a_slow_peer_gets_one_initiation_and_its_late_response_is_accepted() {
     assert!(asked.iter().all(|datagram| *datagram == asked[0]), "retransmissions must be identical");
     let answers: Vec<_> = asked.iter().flat_map(|datagram| b.receive(ms(5000), datagram).send).collect();
     assert_eq!((answers.len(), b.sessions()), (14, 1));
-    let said = a.receive(ms(5000), &answers[0].1).send;
-    let heard: Vec<_> = said.iter().filter_map(|(_, datagram)| b.receive(ms(5001), datagram).message).collect();
+    let payload = a.receive(ms(5000), &answers[0].1).send;
+    let heard: Vec<_> = payload.iter().filter_map(|(_, datagram)| b.receive(ms(5001), datagram).message).collect();
     assert_eq!(heard.len(), QUEUE_MAX);
     assert_eq!(exchange(ms(5002), &mut b, &mut a, A, b"granted", &mut Vec::new()), [b"granted"]);
     // An old initiation is replaced, so that its session cannot expire before it is rekeyed.
     let (mut a, _) = pair();
-    let [first, last] = [ms(0), OPENING_LIFE].map(|now| a.send(now, B, b"renew".to_vec()));
+    let [first, last] = [ms(0), HANDSHAKE_LIFETIME].map(|now| a.send(now, B, b"renew".to_vec()));
     assert_ne!(first, last);
 }

@@ -8,38 +8,38 @@ use std::path::PathBuf;
 
 /// The conditions under which stored grants are valid. After a reboot or a change of voters, they are unknown.
 #[derive(Clone, Copy)]
-pub struct Life { pub boot: u64,
+pub struct StateScope { pub boot: u64,
 /// The digest of the voter list.
 pub voters: u64 }
 
 /// The file that holds the volatile state of one group's voter.
-pub struct Notes {
+pub struct VolatileStore {
     path: PathBuf,
-    pub life: Life,
+    pub scope: StateScope,
     /// The last write failed. This limits the warning to one per failure.
-    lost: Cell<bool>,
+    write_failed: Cell<bool>,
 }
 
-impl Notes {
+impl VolatileStore {
     #[must_use]
-    pub fn new(path: PathBuf, life: Life) -> Notes {
-        Notes { path, life, lost: Cell::new(false) }
+    pub fn new(path: PathBuf, scope: StateScope) -> VolatileStore {
+        VolatileStore { path, scope, write_failed: Cell::new(false) }
     }
 
     /// Replaces the file atomically, without syncing.
-    pub fn keep(&self, memory: &Memory) {
+    pub fn save(&self, memory: &Memory) {
         let (fresh, path) = (self.path.with_extension("new"), self.path.display());
-        let text = serialize(self.life, memory);
+        let text = serialize(self.scope, memory);
         let write = || std::fs::write(&fresh, &text).and_then(|()| std::fs::rename(&fresh, &self.path));
         // If /run is full, reuse the space of the old file. A crash in between only causes a quarantine.
         let written = write().or_else(|_| std::fs::remove_file(&self.path).and_then(|()| write()));
         match written {
-            Ok(()) if self.lost.replace(false) => tracing::info!("{path} is writable again"),
+            Ok(()) if self.write_failed.replace(false) => tracing::info!("{path} is writable again"),
             Ok(()) => {}
             Err(error) => {
                 // Without the file, a restarted arbiter waits for a full lease, which is safe. A stale file is not.
                 let _ = std::fs::remove_file(&self.path);
-                if !self.lost.replace(true) {
+                if !self.write_failed.replace(true) {
                     tracing::warn!(
                         "cannot write {path}: {error}; if restarted, the arbiter will not vote for one lease duration"
                     );
@@ -50,8 +50,8 @@ impl Notes {
 
     /// Returns the state that was saved in this scope, or `None` if it is missing or incomplete.
     #[must_use]
-    pub fn recall(&self) -> Option<Memory> {
-        let Life { boot, voters } = self.life;
+    pub fn load(&self) -> Option<Memory> {
+        let StateScope { boot, voters } = self.scope;
         let json: Json = serde_json::from_slice(&std::fs::read(&self.path).ok()?).ok()?;
         let number = |json: &Json| json.as_str()?.parse::<u64>().ok();
         if number(&json["boot"])? != boot || number(&json["voters"])? != voters {
@@ -87,7 +87,7 @@ impl Notes {
     }
 }
 
-fn serialize(Life { boot, voters }: Life, memory: &Memory) -> String {
+fn serialize(StateScope { boot, voters }: StateScope, memory: &Memory) -> String {
     let value = |value: &Value| {
         json!([
             value.epoch.0.to_string(),
@@ -112,8 +112,8 @@ mod tests {
 
     #[test]
     fn state_survives_a_restart_but_not_a_reboot() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("default.json");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("default.json");
         let incarnation = Incarnation { boot: u64::MAX, nonce: u64::MAX - 1 };
         let value = Value::tenure(Epoch(3), NodeId(u64::MAX - 2), incarnation);
         let until = Stamp { boot: u64::MAX - 3, raw: 5 };
@@ -126,8 +126,8 @@ mod tests {
             credit: true,
             fellow_boot: u64::MAX - 4,
         };
-        let notes = |(boot, voters)| Notes::new(path.clone(), Life { boot, voters });
-        notes((9, 1)).keep(&memory);
+        let volatile = |(boot, voters)| VolatileStore::new(path.clone(), StateScope { boot, voters });
+        volatile((9, 1)).save(&memory);
         // The format is fixed because the next release reads it after an upgrade.
         let value = r#"["3","18446744073709551613","18446744073709551615","18446744073709551614"]"#;
         let until = r#"["18446744073709551612","5"]"#;
@@ -135,24 +135,24 @@ mod tests {
             r#"{{"boot":"9","credit":true,"fellow_boot":"18446744073709551611","forced":{until},"grant":{{"until":{until},"value":{value}}},"quarantine":{until},"released":{value},"voters":"1"}}"#
         );
         assert_eq!(std::fs::read_to_string(&path).unwrap(), text);
-        assert_eq!(notes((9, 1)).recall(), Some(memory));
-        assert_eq!(notes((10, 1)).recall(), None);
-        assert_eq!(notes((9, 2)).recall(), None);
+        assert_eq!(volatile((9, 1)).load(), Some(memory));
+        assert_eq!(volatile((10, 1)).load(), None);
+        assert_eq!(volatile((9, 2)).load(), None);
         std::fs::write(&path, "{").unwrap();
-        assert_eq!(notes((9, 1)).recall(), None);
+        assert_eq!(volatile((9, 1)).load(), None);
     }
 
     #[test]
     fn a_failed_write_leaves_no_stale_state() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("default.json");
-        let notes = Notes::new(path.clone(), Life { boot: 9, voters: 1 });
-        notes.keep(&Memory::default());
-        std::fs::create_dir(folder.path().join("default.new")).unwrap(); // Makes the write fail, even for root.
-        notes.keep(&Memory::default());
-        assert!(notes.lost.get() && notes.recall().is_none() && !path.exists());
-        std::fs::remove_dir(folder.path().join("default.new")).unwrap();
-        notes.keep(&Memory::default());
-        assert!(!notes.lost.get() && notes.recall().is_some());
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("default.json");
+        let volatile = VolatileStore::new(path.clone(), StateScope { boot: 9, voters: 1 });
+        volatile.save(&Memory::default());
+        std::fs::create_dir(directory.path().join("default.new")).unwrap(); // Makes the write fail, even for root.
+        volatile.save(&Memory::default());
+        assert!(volatile.write_failed.get() && volatile.load().is_none() && !path.exists());
+        std::fs::remove_dir(directory.path().join("default.new")).unwrap();
+        volatile.save(&Memory::default());
+        assert!(!volatile.write_failed.get() && volatile.load().is_some());
     }
 }

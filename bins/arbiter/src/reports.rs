@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 #[derive(Default)]
-pub struct Heard {
+pub struct CandidateReports {
     reports: BTreeMap<NodeId, (Stamp, Report)>,
     /// When a candidate last reported that the group was fully running.
     served: Option<Stamp>,
 }
 
-impl Heard {
-    pub fn note(&mut self, from: NodeId, now: Stamp, report: Report) {
+impl CandidateReports {
+    pub fn record(&mut self, from: NodeId, now: Stamp, report: Report) {
         if report.condition == Condition::Leads {
             self.served = Some(now);
         }

@@ -10,7 +10,7 @@ use std::path::Path;
 ///
 /// # Errors
 /// Fails if no pill has been received.
-pub fn swallow() -> Result<Exit, Failure> {
+pub fn on_pill() -> Result<Exit, Failure> {
     if !Path::new(PILL).exists() {
         return Err(Failure::new(
             Exit::Usage,

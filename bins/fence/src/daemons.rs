@@ -10,58 +10,58 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// An unresponsive daemon must not block fencing.
-const PATIENCE: Duration = Duration::from_secs(2);
+const DAEMON_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A node is unreachable after this many intervals without traffic. Automatic fencing has usually waited longer
 /// already.
-const BEATS: u32 = 3;
+const MISSED_HEARTBEATS: u32 = 3;
 /// Stands in for the link name, which the lease client does not report.
 const LINKS: &str = "the cluster's links";
 
 /// Returns a link on which `node` is still sending, which disproves any claim that it is off. Returns `None`
 /// immediately if the node has long been unreachable or no local daemon is running. A heartbeat daemon that has just
 /// started is given time to receive something.
-pub fn speaks(node: &str, config: &Config) -> Option<String> {
+pub fn live_link(node: &str, config: &Config) -> Option<String> {
     let interval = config.heartbeat.interval;
     let rounds = config.groups.iter().map(|group| group.timetable.hello_every());
-    beats_on(node, interval).or_else(|| answers_on(node, interval, rounds.max()?).then(|| LINKS.into()))
+    live_link_quick(node, interval).or_else(|| lease_traffic_continues(node, interval, rounds.max()?).then(|| LINKS.into()))
 }
 
 /// Whether the lease client still receives messages from `node`. They arrive once per `round`, which can be many
 /// intervals. The wait is skipped if the node's heartbeats stopped at the same time as these messages.
-fn answers_on(node: &str, interval: Duration, round: Duration) -> bool {
+fn lease_traffic_continues(node: &str, interval: Duration, round: Duration) -> bool {
     let began = Instant::now();
     loop {
         let since = began.elapsed();
-        let beat = by_heartbeats(node).flatten().map(|(_, silent)| silent);
-        let Some(silent) = by_the_lease_client(node) else { return false };
-        if since > silent + interval {
+        let beat = heartbeat_age(node).flatten().map(|(_, age)| age);
+        let Some(age) = lease_traffic_age(node) else { return false };
+        if since > age + interval {
             return true;
         }
-        if silent >= round * 2 || beat.is_some_and(|beat| beat <= silent + interval * BEATS) {
+        if age >= round * 2 || beat.is_some_and(|beat| beat <= age + interval * MISSED_HEARTBEATS) {
             return false;
         }
         std::thread::sleep(interval / 2);
     }
 }
 
-/// The fast part of [`speaks`], which waits for a few heartbeat intervals at most.
-pub fn beats_on(node: &str, interval: Duration) -> Option<String> {
+/// The fast part of [`live_link`], which waits for a few heartbeat intervals at most.
+pub fn live_link_quick(node: &str, interval: Duration) -> Option<String> {
     let began = Instant::now();
     loop {
         let since = began.elapsed();
-        let Some((link, silent)) = heard(node, interval * BEATS)? else {
-            if since >= interval * BEATS {
+        let Some((link, age)) = latest_traffic(node, interval * MISSED_HEARTBEATS)? else {
+            if since >= interval * MISSED_HEARTBEATS {
                 return None;
             }
             std::thread::sleep(interval / 2);
             continue;
         };
         // Allow one interval for packets that were already in flight.
-        if since > silent + interval {
+        if since > age + interval {
             return Some(link);
         }
-        if silent >= interval * BEATS {
+        if age >= interval * MISSED_HEARTBEATS {
             return None;
         }
         std::thread::sleep(interval / 2);
@@ -69,17 +69,17 @@ pub fn beats_on(node: &str, interval: Duration) -> Option<String> {
 }
 
 /// Returns the link and age of the latest traffic from `node`, if any. Heartbeats are optional on both sides.
-fn heard(node: &str, lately: Duration) -> Option<Option<(String, Duration)>> {
-    let beats = by_heartbeats(node);
-    let Some(silent) = by_the_lease_client(node).filter(|silent| *silent < lately) else { return beats };
-    let later = beats.flatten().filter(|(_, beat)| *beat <= silent);
-    Some(later.or_else(|| Some((LINKS.into(), silent))))
+fn latest_traffic(node: &str, lately: Duration) -> Option<Option<(String, Duration)>> {
+    let beats = heartbeat_age(node);
+    let Some(age) = lease_traffic_age(node).filter(|age| *age < lately) else { return beats };
+    let later = beats.flatten().filter(|(_, beat)| *beat <= age);
+    Some(later.or_else(|| Some((LINKS.into(), age))))
 }
 
 /// Returns the age of the latest message from `node` as a voter or candidate of any group.
-fn by_the_lease_client(node: &str) -> Option<Duration> {
+fn lease_traffic_age(node: &str) -> Option<Duration> {
     let mut client = Client::leased().ok()?;
-    client.patience(Some(PATIENCE)).ok()?;
+    client.patience(Some(DAEMON_TIMEOUT)).ok()?;
     let Ok(ControlReply::Status(status)) = client.call(&ControlRequest::Status) else { return None };
     let voters = status.groups.iter().flat_map(|group| &group.voters).map(|line| (&line.name, line.silent_ms));
     let candidates = status.groups.iter().flat_map(|group| &group.candidates).map(|line| (&line.name, line.silent_ms));
@@ -87,9 +87,9 @@ fn by_the_lease_client(node: &str) -> Option<Duration> {
 }
 
 /// Returns the link and age of the latest heartbeat. The outer `None` means that the heartbeat daemon is not running.
-fn by_heartbeats(node: &str) -> Option<Option<(String, Duration)>> {
+fn heartbeat_age(node: &str) -> Option<Option<(String, Duration)>> {
     let mut client = Client::connect(Path::new(HEARTBEAT), "hotspare-heartbeat").ok()?;
-    client.patience(Some(PATIENCE)).ok()?;
+    client.patience(Some(DAEMON_TIMEOUT)).ok()?;
     client.send(&ControlRequest::Status).ok()?;
     Some(latest(std::iter::from_fn(|| client.line().ok()), node))
 }
@@ -98,34 +98,34 @@ fn latest(links: impl Iterator<Item = String>, node: &str) -> Option<(String, Du
     let of_node = links.filter_map(|line| {
         let link: serde_json::Value = serde_json::from_str(&line).ok()?;
         // Use the wall age. The silence timer excludes stalls of the heartbeat daemon and would be too short.
-        let silent = Duration::from_millis(link["heard_ms"].as_u64()?);
-        (link["peer"] == node).then(|| (link["link"].as_str().unwrap_or("?").to_owned(), silent))
+        let age = Duration::from_millis(link["heard_ms"].as_u64()?);
+        (link["peer"] == node).then(|| (link["link"].as_str().unwrap_or("?").to_owned(), age))
     });
-    of_node.min_by_key(|(_, silent)| *silent)
+    of_node.min_by_key(|(_, age)| *age)
 }
 
 /// A fence action in progress that the lease client has been notified of.
-pub struct Shot(Client);
+pub struct FenceAction(Client);
 
-impl Shot {
+impl FenceAction {
     /// Notifies the lease client that `node` is about to be fenced.
     ///
     /// # Errors
     /// Returns the reason if the lease client is unreachable or refuses.
-    pub fn begin(node: &str) -> Result<Shot, String> {
+    pub fn begin(node: &str) -> Result<FenceAction, String> {
         // Clear the trigger file. If the lease client has died, the path unit would otherwise fence the node
         // repeatedly.
         Order::new(node, "fence").take_back();
         let begun = || -> Result<(Client, ControlReply), ControlError> {
             let mut client = Client::leased()?;
-            client.patience(Some(PATIENCE))?;
-            let said = client.call(&ControlRequest::Fence { node: node.into() })?;
-            Ok((client, said))
+            client.patience(Some(DAEMON_TIMEOUT))?;
+            let reply = client.call(&ControlRequest::Fence { node: node.into() })?;
+            Ok((client, reply))
         };
         match begun() {
             Ok((client, ControlReply::Done { text })) => {
                 eprintln!("hotspare-fence: {text}");
-                Ok(Shot(client))
+                Ok(FenceAction(client))
             }
             Ok((_, ControlReply::Error { reason, .. })) => Err(reason),
             Ok((_, other)) => Err(format!("unexpected reply from the lease client: {other:?}")),
