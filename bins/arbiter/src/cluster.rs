@@ -1,6 +1,6 @@
 //! The voter of one cluster: routes messages between the encrypted sessions and the voters of its groups.
 
-use crate::group::{VoterState, GroupVoter};
+use crate::group::{GroupVoter, VoterState};
 use hotspare_config::{Config, Node};
 use hotspare_core::joining::{JoinCommand, JoinStage};
 use hotspare_core::message::{FromVoter, Refusal, VoterMessage};
@@ -132,9 +132,10 @@ impl ClusterVoter {
                     let commands = voter.handle(now, from, message);
                     execute_voter_commands(&self.config, group_voter, now, commands, &mut outbox)?;
                 }
-                (Body::Fellow(VoterMessage::Recalled { round, stage, register, boot }), VoterState::Joining(joining))
-                    if !from_client =>
-                {
+                (
+                    Body::Fellow(VoterMessage::Recalled { round, stage, register, boot }),
+                    VoterState::Joining(joining),
+                ) if !from_client => {
                     let commands = joining.on_recalled(from, round, (stage, register), boot);
                     execute_join_commands(group_voter, commands.into_iter().collect(), &mut outbox)?;
                 }
@@ -296,7 +297,11 @@ fn execute_voter_commands(
     Ok(())
 }
 
-fn execute_join_commands(group_voter: &mut GroupVoter, commands: Vec<JoinCommand>, outbox: &mut Outbox) -> Result<(), Failure> {
+fn execute_join_commands(
+    group_voter: &mut GroupVoter,
+    commands: Vec<JoinCommand>,
+    outbox: &mut Outbox,
+) -> Result<(), Failure> {
     for command in commands {
         match command {
             JoinCommand::Send { to, message } => {

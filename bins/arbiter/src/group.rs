@@ -1,8 +1,8 @@
 //! The voter of one group: its durable register, its volatile state, and whether it can vote yet.
 
 use crate::reports::CandidateReports;
+use crate::store::{Kept, RegisterError, RegisterFile};
 use crate::volatile::{StateScope, VolatileStore};
-use crate::store::{Kept, RegisterFile, RegisterError};
 use hotspare_config::{Config, Group, Node};
 use hotspare_core::joining::{JoinStage, VoterJoin};
 use hotspare_core::message::VoterMessage;
@@ -48,18 +48,21 @@ impl GroupVoter {
         config: &Config,
         me: &Node,
         group: &Group,
-        state: &Path, run: &Path,
+        state: &Path,
+        run: &Path,
         boot: u64,
     ) -> Result<GroupVoter, Failure> {
         let owner = format!("{}\0{}", me.name, config.cluster);
         let store = RegisterFile::open(state, &group.name, &owner).map_err(store_failure)?;
         let era = config.era();
-        let rejoining = config.forced.as_ref().is_some_and(|forced| forced.lost.contains(&me.name)) && store.stored.era < era;
+        let rejoining =
+            config.forced.as_ref().is_some_and(|forced| forced.lost.contains(&me.name)) && store.stored.era < era;
         // The earlier promises of a node that was declared lost are void, so it joins as a new voter
         // (docs/protocol.md).
         let stage = if rejoining { JoinStage::Fresh } else { store.stored.stage };
         let (voters, list) = (config.voter_ids(), identity::voter_list(config));
-        let volatile = VolatileStore::new(run.join(format!("{}.json", group.name)), StateScope { boot, voters: list.digest() });
+        let volatile =
+            VolatileStore::new(run.join(format!("{}.json", group.name)), StateScope { boot, voters: list.digest() });
         let wait = Timetable::new(LEASE_MAX).quarantine(); // An earlier configuration may have had a longer lease.
         let unjoined = if stage == JoinStage::Joined { JoinStage::Fresh } else { stage };
         let mut joining = VoterJoin::new(me.id, &voters, unjoined, (clock::now(), wait), (boot, clock::seed()));
@@ -74,7 +77,18 @@ impl GroupVoter {
         let (group, state) = (group.clone(), VoterState::Joining(Box::new(joining)));
         let voters = list.digest();
         let reports = CandidateReports::default();
-        let mut group_voter = GroupVoter { group, state, store, volatile, era, voters, forced, peer_voter, quarantine_until: None, reports };
+        let mut group_voter = GroupVoter {
+            group,
+            state,
+            store,
+            volatile,
+            era,
+            voters,
+            forced,
+            peer_voter,
+            quarantine_until: None,
+            reports,
+        };
         if stage == JoinStage::Joined && forced.is_none() && !list.goes_with(group_voter.store.stored.voters) {
             group_voter.state = VoterState::Refused;
             return Ok(group_voter);
@@ -143,13 +157,15 @@ impl GroupVoter {
     /// If the register cannot be written.
     pub fn persist_join_progress(&mut self, stage: JoinStage, register: Register) -> Result<(), Failure> {
         let lease = self.quarantine_until.map_or(self.group.timetable.lease, |_| self.store.stored.lease);
-        let stored = Kept { register, stage, boot: self.volatile.scope.boot, lease, era: self.era, voters: Some(self.voters) };
+        let stored =
+            Kept { register, stage, boot: self.volatile.scope.boot, lease, era: self.era, voters: Some(self.voters) };
         self.store.write(stored).map_err(Exit::IoErr.why("cannot write a register; the arbiter is exiting"))?;
         if stage != JoinStage::Joined {
             return Ok(());
         }
         let memory = Memory { forced: self.forced, ..Memory::default() };
-        let mut voter = Voter::new(self.candidates(), self.group.timetable, (register, memory), self.quarantine_until.take());
+        let mut voter =
+            Voter::new(self.candidates(), self.group.timetable, (register, memory), self.quarantine_until.take());
         if let (Some(peer_voter), VoterState::Joining(joining)) = (self.peer_voter, &self.state) {
             voter = voter.with_fence_vote(peer_voter, joining.boot_of(peer_voter));
         }
@@ -217,7 +233,9 @@ impl GroupVoter {
 fn store_failure(error: RegisterError) -> Failure {
     let exit = match error {
         RegisterError::Io { .. } => Exit::IoErr,
-        RegisterError::Damaged { .. } | RegisterError::OtherVersion { .. } | RegisterError::Foreign { .. } => Exit::DataErr,
+        RegisterError::Damaged { .. } | RegisterError::OtherVersion { .. } | RegisterError::Foreign { .. } => {
+            Exit::DataErr
+        }
     };
     Failure::new(exit, error)
 }
@@ -239,14 +257,12 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let config = Config::parse("forced.kdl", include_str!("../../../kdl-examples/forced.kdl")).unwrap();
         let mut store =
-            RegisterFile::open(directory.path(), &config.groups[0].name, &format!("alpha\0{}", config.cluster)).unwrap();
+            RegisterFile::open(directory.path(), &config.groups[0].name, &format!("alpha\0{}", config.cluster))
+                .unwrap();
         store.write(Kept { stage: JoinStage::Joined, boot: 1, ..Kept::default() }).unwrap();
         let waits = |group_voter: &GroupVoter| matches!(&group_voter.state, VoterState::Voting(voter) if voter.in_quarantine(clock::now()));
         let group_voter = opened(directory.path(), 2);
-        assert!(
-            waits(&group_voter),
-            "other voters may have granted a lease even though this one accepted nothing"
-        );
+        assert!(waits(&group_voter), "other voters may have granted a lease even though this one accepted nothing");
         assert_eq!(group_voter.store.stored.era, config.forced.unwrap().count);
         assert!(waits(&opened(directory.path(), 2)), "the quarantine survives a restart");
     }
@@ -271,7 +287,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let config = Config::parse("three-node.kdl", include_str!("../../../kdl-examples/three-node.kdl")).unwrap();
         let (me, mut group) = (config.node("alpha").unwrap(), config.groups[0].clone());
-        let mut store = RegisterFile::open(directory.path(), &group.name, &format!("alpha\0{}", config.cluster)).unwrap();
+        let mut store =
+            RegisterFile::open(directory.path(), &group.name, &format!("alpha\0{}", config.cluster)).unwrap();
         store.write(Kept { stage: JoinStage::Joined, boot: 2, ..Kept::default() }).unwrap();
         let open = |group: &Group| GroupVoter::open(&config, me, group, directory.path(), directory.path(), 2).unwrap();
         let [long, short] = [60, 2].map(Duration::from_secs);

@@ -4,10 +4,10 @@
 
 mod args;
 mod cluster;
-mod reports;
-mod volatile;
 mod group;
+mod reports;
 mod store;
+mod volatile;
 
 use args::Args;
 use cluster::{ClusterVoter, Outgoing};

@@ -167,7 +167,11 @@ mod tests {
             rotten[at] ^= 0x10;
             std::fs::write(&path, &rotten).unwrap();
             // The checksum is verified before the version and the owner.
-            assert_eq!(RegisterFile::open(directory.path(), "default", "alpha\0demo").unwrap().stored, stored(2), "byte {at}");
+            assert_eq!(
+                RegisterFile::open(directory.path(), "default", "alpha\0demo").unwrap().stored,
+                stored(2),
+                "byte {at}"
+            );
         }
     }
 
@@ -204,8 +208,9 @@ mod tests {
         std::fs::create_dir(&fresh).unwrap(); // Makes the write fail like a full disk.
         assert!(RegisterFile::open(directory.path(), "default", "alpha\0demo").is_err() && !path.exists());
         std::fs::remove_dir(&fresh).unwrap();
-        let whole =
-            RegisterFile::open(directory.path(), "default", "alpha\0demo").map(|_| std::fs::read(&path).unwrap()).unwrap();
+        let whole = RegisterFile::open(directory.path(), "default", "alpha\0demo")
+            .map(|_| std::fs::read(&path).unwrap())
+            .unwrap();
         // The partial files that the first release could leave behind.
         for written in [0, 1, 2] {
             let half = [&[0; SLOT][..], &whole[SLOT..]].concat();

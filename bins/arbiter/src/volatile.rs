@@ -8,9 +8,11 @@ use std::path::PathBuf;
 
 /// The conditions under which stored grants are valid. After a reboot or a change of voters, they are unknown.
 #[derive(Clone, Copy)]
-pub struct StateScope { pub boot: u64,
-/// The digest of the voter list.
-pub voters: u64 }
+pub struct StateScope {
+    pub boot: u64,
+    /// The digest of the voter list.
+    pub voters: u64,
+}
 
 /// The file that holds the volatile state of one group's voter.
 pub struct VolatileStore {

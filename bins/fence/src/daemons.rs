@@ -24,7 +24,8 @@ const LINKS: &str = "the cluster's links";
 pub fn live_link(node: &str, config: &Config) -> Option<String> {
     let interval = config.heartbeat.interval;
     let rounds = config.groups.iter().map(|group| group.timetable.hello_every());
-    live_link_quick(node, interval).or_else(|| lease_traffic_continues(node, interval, rounds.max()?).then(|| LINKS.into()))
+    live_link_quick(node, interval)
+        .or_else(|| lease_traffic_continues(node, interval, rounds.max()?).then(|| LINKS.into()))
 }
 
 /// Whether the lease client still receives messages from `node`. They arrive once per `round`, which can be many

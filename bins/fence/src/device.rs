@@ -3,7 +3,7 @@
 
 use crate::metadata;
 use crate::pill::PillDisk;
-use crate::plan::SwitchError;
+use crate::switch::{PowerState, PowerSwitch, SwitchError};
 use hotspare_config::{Fence, FenceKind, Proof};
 use hotspare_daemon::child::wait_within;
 use std::io::{Read, Write};
@@ -32,13 +32,6 @@ impl Action {
             Action::Metadata => "metadata",
         }
     }
-}
-
-/// Whether a machine has power.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PowerState {
-    On,
-    Off,
 }
 
 /// The exit status of `status` for a node that is off. Usage errors and missing scripts also produce it, so it only
@@ -136,7 +129,10 @@ impl FenceDevice<'_> {
                 let help = "to report that the power is off, it must also print \"off\", because status 2 alone can be a usage error";
                 Err(format!("{} ({help})", self.describe_failure(Action::Status, &output)))
             }
-            (Some(0), true) => Err(format!("{} (but status 0 means that the power is on)", self.describe_failure(Action::Status, &output))),
+            (Some(0), true) => Err(format!(
+                "{} (but status 0 means that the power is on)",
+                self.describe_failure(Action::Status, &output)
+            )),
             _ => Err(self.describe_failure(Action::Status, &output)),
         }
     }
@@ -203,6 +199,32 @@ impl FenceDevice<'_> {
             }
             FenceKind::Pill => Err("a poison pill has no program to run".into()),
         }
+    }
+}
+
+impl PowerSwitch for FenceDevice<'_> {
+    fn level(&self) -> u8 {
+        self.fence.level
+    }
+
+    fn timeout(&self) -> Duration {
+        self.fence.timeout
+    }
+
+    fn name(&self) -> String {
+        FenceDevice::name(self)
+    }
+
+    fn switch(&self, on: bool) -> Result<(), SwitchError> {
+        self.set_power(if on { Action::On } else { Action::Off })
+    }
+
+    fn power(&self) -> Result<PowerState, String> {
+        FenceDevice::power(self)
+    }
+
+    fn proof(&self) -> Proof {
+        FenceDevice::proof(self)
     }
 }
 

@@ -12,10 +12,11 @@ mod pill;
 mod plan;
 mod reservation;
 mod self_reset;
+mod switch;
 
-use args::{FenceCommand, Args};
-use daemons::{FenceAction, live_link_quick, live_link};
-use device::{Action, FenceDevice, PowerState};
+use args::{Args, FenceCommand};
+use daemons::{FenceAction, live_link, live_link_quick};
+use device::{Action, FenceDevice};
 use hotspare_config::limits::TEXT;
 use hotspare_config::{Config, FenceKind, Node, Proof};
 use hotspare_daemon::exit::yes_or_no;
@@ -24,10 +25,11 @@ use hotspare_daemon::{Exit, Failure, Priority, clock, identity, journal, message
 use hotspare_local::page::{LeaseState, LeaseWatch};
 use hotspare_local::{FENCE_TESTS, FenceTest};
 use pill::PillDisk;
-use reservation::{ClaimResult, Reservations, LeaseGuarded, disk::Disk};
+use reservation::{ClaimResult, LeaseGuarded, Reservations, disk::Disk};
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
+use switch::PowerState;
 
 /// Runs the command.
 #[must_use]
@@ -120,9 +122,10 @@ fn off(config: &Config, node: &Node) -> Result<Exit, Failure> {
     // A lease client that requests fencing has already waited, and in a two-voter cluster a proof that takes two rounds
     // costs the survivor its lease.
     let urgent = config.fence_votes() || hotspare_local::Order::new(&node.name, "fence").is_given();
-    let heard = || if urgent { live_link_quick(&node.name, config.heartbeat.interval) } else { live_link(&node.name, config) };
-    let action =
-        FenceAction::begin(&node.name).inspect_err(|why| eprintln!("hotspare-fence: fencing will not shorten the failover: {why}"));
+    let heard =
+        || if urgent { live_link_quick(&node.name, config.heartbeat.interval) } else { live_link(&node.name, config) };
+    let action = FenceAction::begin(&node.name)
+        .inspect_err(|why| eprintln!("hotspare-fence: fencing will not shorten the failover: {why}"));
     let ended = plan::off(&devices(config, node)).and_then(|(level, proof)| {
         // A node that was reset soon sends again, but one that is powered off must not.
         let link = (proof == Proof::PowerOff).then(heard).flatten();
@@ -163,10 +166,7 @@ fn confirm(config: &Config, target: &str, reason: &str, me: &str) -> Result<Exit
     let reason = &typed(reason);
     if reason.trim().is_empty() || reason.contains('\n') || reason.len() > TEXT {
         let help = "For example: --reason \"unplugged both power cables\"";
-        return Err(Failure::new(
-            Exit::Usage,
-            format!("the reason must be one line of at most {TEXT} bytes\n{help}"),
-        ));
+        return Err(Failure::new(Exit::Usage, format!("the reason must be one line of at most {TEXT} bytes\n{help}")));
     }
     if let Some(link) = live_link(&node.name, config) {
         let help = "Power it off first. Confirming a running node would cause a split brain.";
@@ -218,10 +218,7 @@ fn free(config: &Config, device: &Path, me: Option<&str>) -> Result<Exit, Failur
         reservation::check_unique_initiator(&mut disk, &others).map_err(failed)?;
         say!("{}: supports reservations and is not in use on this node", device.display());
     } else {
-        say!(
-            "{}: not in use on this node (run as root to check support for reservations)",
-            device.display()
-        );
+        say!("{}: not in use on this node (run as root to check support for reservations)", device.display());
     }
     Ok(Exit::Done)
 }
@@ -232,9 +229,7 @@ fn on(config: &Config, node: &Node) -> Result<Exit, Failure> {
             say!("{} is powered on", node.name);
             Ok(Exit::Done)
         }
-        Err(output) => {
-            Err(Failure::new(Exit::No, format!("failed to power on {}: {}", node.name, output.join("; "))))
-        }
+        Err(output) => Err(Failure::new(Exit::No, format!("failed to power on {}: {}", node.name, output.join("; ")))),
     }
 }
 
@@ -328,10 +323,7 @@ fn test_device(device: &FenceDevice<'_>, me: Option<&str>, config: &Config) -> R
         return Err(vec![metadata::FABRIC_AGENT_ERROR.to_owned()]);
     }
     if let Some(program) = program.filter(|program| device::find(program).is_none()) {
-        return Err(vec![format!(
-            "program {program} not found (PATH: {})",
-            std::env::var("PATH").unwrap_or_default()
-        )]);
+        return Err(vec![format!("program {program} not found (PATH: {})", std::env::var("PATH").unwrap_or_default())]);
     }
     let mut wrong: Vec<String> = device.fence.secrets.values().filter_map(|name| device::secret(name).err()).collect();
     if matches!(device.fence.kind, FenceKind::Agent(_)) {

@@ -105,10 +105,7 @@ mod tests {
         assert_eq!(check(XML, &["ip", "plug"], &["password"]), Vec::<String>::new());
         assert_eq!(check(XML, &["ipaddr", "port"], &["passwd"]), Vec::<String>::new(), "older names");
         assert_eq!(check(XML, &["ip"], &[]), ["missing required option `plug`"]);
-        assert_eq!(
-            check(XML, &["ip", "plug", "pasword"], &[]),
-            ["unknown option `pasword`; did you mean `password`?"]
-        );
+        assert_eq!(check(XML, &["ip", "plug", "pasword"], &[]), ["unknown option `pasword`; did you mean `password`?"]);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! with a new boot ID. A node without power or with a hung kernel never provides it, so these cases need a further
 //! level.
 
-use crate::device::PowerState;
+use crate::switch::PowerState;
 use hotspare_config::{Config, Node};
 use hotspare_core::NodeId;
 use hotspare_daemon::disk::SharedDisk;
@@ -47,7 +47,8 @@ impl PillDisk {
     fn beat(&self) -> Result<DiskBeat, String> {
         let (disk, block) = self.open()?;
         let bytes = disk.read(block).map_err(|error| format!("{}: {error}", self.path.display()))?;
-        decode_disk_beat(self.cluster, &bytes).map_err(|why| format!("no heartbeat of the node on {}: {why}", self.path.display()))
+        decode_disk_beat(self.cluster, &bytes)
+            .map_err(|why| format!("no heartbeat of the node on {}: {why}", self.path.display()))
     }
 
     /// Writes the pill, addressed to the target's current boot. With a stale boot ID, a different ID later would prove

@@ -4,69 +4,12 @@
 //! is tried. An accepted command is not proof: every device of the level must report afterwards that the power is off
 //! (F1).
 
-use crate::device::{Action, FenceDevice, PowerState};
+use crate::switch::{PowerState, PowerSwitch, SwitchError};
 use hotspare_config::Proof;
 use std::time::{Duration, Instant};
 
 /// The interval between status queries. Some BMCs report "on" for a second or two after powering off.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-
-/// A power command that did not report success.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SwitchError {
-    /// The node may already be in the requested state, so a status query decides.
-    Failed(String),
-    /// The device's status cannot be trusted either.
-    NoProof(String),
-}
-
-impl SwitchError {
-    fn into_message(self) -> String {
-        let (SwitchError::Failed(why) | SwitchError::NoProof(why)) = self;
-        why
-    }
-}
-
-/// A device that controls a node's power.
-pub trait PowerSwitch {
-    fn level(&self) -> u8;
-    fn timeout(&self) -> Duration;
-    fn name(&self) -> String;
-    /// # Errors
-    /// Fails unless the device reports success.
-    fn switch(&self, on: bool) -> Result<(), SwitchError>;
-    /// # Errors
-    /// Fails if the device gives no clear answer.
-    fn power(&self) -> Result<PowerState, String>;
-    /// Returns the kind of proof that the device provides.
-    fn proof(&self) -> Proof;
-}
-
-impl PowerSwitch for FenceDevice<'_> {
-    fn level(&self) -> u8 {
-        self.fence.level
-    }
-
-    fn timeout(&self) -> Duration {
-        self.fence.timeout
-    }
-
-    fn name(&self) -> String {
-        FenceDevice::name(self)
-    }
-
-    fn switch(&self, on: bool) -> Result<(), SwitchError> {
-        self.set_power(if on { Action::On } else { Action::Off })
-    }
-
-    fn power(&self) -> Result<PowerState, String> {
-        FenceDevice::power(self)
-    }
-
-    fn proof(&self) -> Proof {
-        FenceDevice::proof(self)
-    }
-}
 
 /// Returns the configured levels in ascending order.
 pub fn levels<S: PowerSwitch>(devices: &[S]) -> Vec<u8> {

@@ -85,7 +85,9 @@ pub fn claim<'a>(disk: &mut impl Reservations, own: u64, nodes: &[(&'a str, u64)
         }
         // Verify the result: a second preempt only succeeds if the key is still registered.
         if disk.preempt(own, other)? == ReservationStatus::Done {
-            return Err(format!("the key of {name} reappeared; another node may be reserving the disk at the same time"));
+            return Err(format!(
+                "the key of {name} reappeared; another node may be reserving the disk at the same time"
+            ));
         }
     }
     let mut reserved = disk.reserve(own)?;
@@ -101,12 +103,10 @@ pub fn claim<'a>(disk: &mut impl Reservations, own: u64, nodes: &[(&'a str, u64)
             let foreign_keys: BTreeSet<u64> = disk.keys().into_iter().filter(|key| *key != own).collect();
             Ok(ClaimResult { preempted, foreign_keys })
         }
-        ReservationStatus::Conflict => {
-            Err("the disk is reserved by an initiator outside this cluster\n\
+        ReservationStatus::Conflict => Err("the disk is reserved by an initiator outside this cluster\n\
                  Show its key with `sg_persist -r` (NVMe: `nvme resv-report`), and clear the reservation with \
                  `sg_persist --out --clear` (NVMe: `nvme resv-release --rrela=1`)."
-                .into())
-        }
+            .into()),
     }
 }
 

@@ -59,7 +59,10 @@ impl Fixture {
         let path = format!("{}:{}", self.directory.path().display(), std::env::var("PATH").unwrap());
         let mut command = Command::cargo_bin("hotspare-fence").unwrap();
         command.args(["--config", self.path("cluster.kdl").to_str().unwrap(), "--node", me]).args(arguments);
-        command.env("PATH", path).env("PLACE", self.directory.path()).env("CREDENTIALS_DIRECTORY", self.directory.path());
+        command
+            .env("PATH", path)
+            .env("PLACE", self.directory.path())
+            .env("CREDENTIALS_DIRECTORY", self.directory.path());
         let output = command.timeout(Duration::from_secs(60)).output().unwrap();
         let text = [output.stdout, output.stderr].concat();
         (output.status.code().unwrap_or(-1), String::from_utf8_lossy(&text).into_owned())

@@ -49,12 +49,19 @@ const DEVICE_DIRECTORY: &str = "/dev/hotspare";
 
 /// Identifies a block device or file regardless of its path.
 #[derive(PartialEq)]
-enum StorageId { Device(u64), File { device: u64, inode: u64 } }
+enum StorageId {
+    Device(u64),
+    File { device: u64, inode: u64 },
+}
 
 fn storage_id(path: &Path) -> Option<StorageId> {
     let found = fs::metadata(path).ok()?;
     let device = found.file_type().is_block_device();
-    Some(if device { StorageId::Device(found.rdev()) } else { StorageId::File { device: found.dev(), inode: found.ino() } })
+    Some(if device {
+        StorageId::Device(found.rdev())
+    } else {
+        StorageId::File { device: found.dev(), inode: found.ino() }
+    })
 }
 
 /// Verifies that no backing device or metadata file of the local node `me` is an alias of other configured storage.
@@ -75,9 +82,7 @@ pub fn apart(config: &Config, me: &str) -> Result<(), String> {
             let Some(it) = storage_id(path) else { continue };
             if let Some((other, _)) = seen.iter().find(|(_, known)| *known == it) {
                 let (shown, name) = (path.display(), &volume.name);
-                return Err(format!(
-                    "volume {name}: {shown} is the same as {other}; use a separate device or file"
-                ));
+                return Err(format!("volume {name}: {shown} is the same as {other}; use a separate device or file"));
             }
             seen.push((format!("{} of volume {}", path.display(), volume.name), it));
         }

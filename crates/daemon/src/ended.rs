@@ -96,16 +96,19 @@ mod tests {
 
     #[test]
     fn failures_are_not_mistaken_for_stops() {
-        assert!(!was_stopped_with(&[("ExecMainExitTimestampMonotonic", "8999990")]), "it exited before leaving the active state");
-        assert!(!was_stopped_with(&[("InactiveExitTimestampMonotonic", "9100000")]), "a restart never became active");
         assert!(
-            !was_stopped_with(&[("StateChangeTimestampMonotonic", "9200105")]),
-            "the start rate limit was hit"
+            !was_stopped_with(&[("ExecMainExitTimestampMonotonic", "8999990")]),
+            "it exited before leaving the active state"
         );
+        assert!(!was_stopped_with(&[("InactiveExitTimestampMonotonic", "9100000")]), "a restart never became active");
+        assert!(!was_stopped_with(&[("StateChangeTimestampMonotonic", "9200105")]), "the start rate limit was hit");
         assert!(!was_stopped_with(&[("Result", "watchdog")]) && !was_stopped_with(&[("Result", "oom-kill")]));
         assert!(!was_stopped_with(&[("RuntimeMaxUSec", "5s 500ms")]), "it exceeded RuntimeMaxSec=");
         assert!(was_stopped_with(&[("RuntimeMaxUSec", "1min")]));
-        assert!(!was_stopped_with(&[("NotifyAccess", "main"), ("ExecMainStatus", "1")]), "it sent STOPPING=1 and exited with an error");
+        assert!(
+            !was_stopped_with(&[("NotifyAccess", "main"), ("ExecMainStatus", "1")]),
+            "it sent STOPPING=1 and exited with an error"
+        );
         assert!(!was_stopped_with(&[("ActiveExitTimestampMonotonic", "0")]), "it was never active");
     }
 }

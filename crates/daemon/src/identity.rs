@@ -84,7 +84,9 @@ pub fn key_of(config: &Config, node: &Node) -> Result<Key, Failure> {
         ErrorKind::PermissionDenied => {
             Failure::new(Exit::NoPerm, format!("cannot read the private key {shown}: only root can read it"))
         }
-        _ => Exit::Config.why(format!("cannot read the private key {shown} (create one with `hotspare keygen`)"))(error),
+        _ => {
+            Exit::Config.why(format!("cannot read the private key {shown} (create one with `hotspare keygen`)"))(error)
+        }
     })?;
     let key = key.ok_or_else(|| match hotspare_config::read(&path) {
         Ok(text) if text.trim_ascii() == NO_KEY => {
@@ -104,7 +106,9 @@ pub fn key_of(config: &Config, node: &Node) -> Result<Key, Failure> {
             ),
             None => {
                 let public = STANDARD.encode(key.public());
-                format!("its public key is {public}\nPut this public key into the configuration, or restore the original key.")
+                format!(
+                    "its public key is {public}\nPut this public key into the configuration, or restore the original key."
+                )
             }
         };
         return Err(Failure::new(Exit::Config, format!("{shown} is not the key of \"{name}\": {help}")));

@@ -127,7 +127,10 @@ mod tests {
             assert_eq!((found.file.as_path(), found.config.cluster.as_str()), (good.as_path(), "shop"));
             assert!(found.refused.is_some_and(|why| why.contains("cluster.kdl")));
         }
-        assert!(find(&directory.path().join("other.kdl"), hotspare_config::load).is_err(), "other files have no fallback");
+        assert!(
+            find(&directory.path().join("other.kdl"), hotspare_config::load).is_err(),
+            "other files have no fallback"
+        );
     }
 
     #[test]

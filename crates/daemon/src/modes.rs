@@ -75,7 +75,8 @@ pub fn is_in_force(file: &Path) -> bool {
         std::fs::canonicalize(one).ok().is_some_and(|one| std::fs::canonicalize(other).ok() == Some(one))
     };
     same(file, PATH)
-        || (file.extension().is_some_and(|kdl| kdl == "kdl") && file.parent().is_some_and(|directory| same(directory, CLUSTERS_DIRECTORY)))
+        || (file.extension().is_some_and(|kdl| kdl == "kdl")
+            && file.parent().is_some_and(|directory| same(directory, CLUSTERS_DIRECTORY)))
 }
 
 /// Returns the configuration files in clusters.d.

@@ -84,8 +84,8 @@ pub fn plain(text: &str, colours: bool) -> String {
 #[must_use]
 pub fn shell_word(word: impl Display) -> String {
     let word = word.to_string();
-    let bare =
-        !word.is_empty() && word.chars().all(|character| character.is_ascii_alphanumeric() || "/.:_-+,@".contains(character));
+    let bare = !word.is_empty()
+        && word.chars().all(|character| character.is_ascii_alphanumeric() || "/.:_-+,@".contains(character));
     if bare { word } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 

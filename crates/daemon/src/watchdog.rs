@@ -45,10 +45,9 @@ impl Watchdog {
         let (identity, timeout) = (&self.identity, self.timeout.as_secs());
         match self.armed {
             true => format!("{} ({identity}) is armed: {timeout} s", self.name),
-            false => format!(
-                "{} ({identity}) is not armed; set RuntimeWatchdogSec= in systemd-system.conf(5)",
-                self.name
-            ),
+            false => {
+                format!("{} ({identity}) is not armed; set RuntimeWatchdogSec= in systemd-system.conf(5)", self.name)
+            }
         }
     }
 }

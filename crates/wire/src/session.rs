@@ -189,7 +189,17 @@ impl Endpoint {
     pub fn new(key: Key, cluster: Cluster, service: Service, reply_timeout: Duration, seed: u32) -> Endpoint {
         let public = key.public();
         let (peers, sessions) = (BTreeMap::new(), HashMap::new());
-        Endpoint { key, public, cluster, service, reply_timeout, peers, sessions, next_index: seed, epoch: Duration::ZERO }
+        Endpoint {
+            key,
+            public,
+            cluster,
+            service,
+            reply_timeout,
+            peers,
+            sessions,
+            next_index: seed,
+            epoch: Duration::ZERO,
+        }
     }
 
     /// Sets the wall-clock time at which the caller's clock was zero. It is only used to timestamp initiations, so that
@@ -220,7 +230,10 @@ impl Endpoint {
             return false;
         };
         match datagram[1] {
-            2 => self.peers.values().any(|peer| peer.handshake.as_ref().is_some_and(|handshake| handshake.local == index)),
+            2 => self
+                .peers
+                .values()
+                .any(|peer| peer.handshake.as_ref().is_some_and(|handshake| handshake.local == index)),
             3 => self.sessions.contains_key(&index),
             _ => false,
         }
@@ -282,7 +295,9 @@ impl Endpoint {
     /// Returns an initiation for `to`, unless one was sent recently.
     fn initiate(&mut self, now: Duration, to: NodeId) -> Option<Vec<u8>> {
         let peer = self.peers.get_mut(&to)?;
-        if let Some(handshake) = peer.handshake.as_mut().filter(|handshake| now < handshake.created + HANDSHAKE_LIFETIME) {
+        if let Some(handshake) =
+            peer.handshake.as_mut().filter(|handshake| now < handshake.created + HANDSHAKE_LIFETIME)
+        {
             if now < handshake.sent + RETRY {
                 return None;
             }

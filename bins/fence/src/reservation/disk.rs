@@ -1,7 +1,7 @@
 //! The kernel's reservation ioctls (`include/uapi/linux/pr.h`) for SCSI and NVMe.
 
 use super::paths::{self, Paths};
-use super::{ReservationStatus, UNUSED_KEY, Reservations};
+use super::{ReservationStatus, Reservations, UNUSED_KEY};
 use hotspare_daemon::block;
 use rustix::ioctl::{self, Ioctl, IoctlOutput, Opcode, opcode};
 use std::ffi::c_void;
@@ -70,7 +70,10 @@ impl Disk {
         }
         let sysfs = paths::sysfs(found.rdev());
         if sysfs.join("partition").exists() {
-            return Err("partitions cannot be reserved\nConfigure the whole disk, and create the file system directly on it.".into());
+            return Err(
+                "partitions cannot be reserved\nConfigure the whole disk, and create the file system directly on it."
+                    .into(),
+            );
         }
         let name = paths::multipath(&sysfs);
         let (paths_open, dead) = if name.is_some() { paths::open(&sysfs) } else { Default::default() };
@@ -94,8 +97,7 @@ impl Disk {
 
     /// Makes `multipathd` register the key on paths that return later. Returns warnings for the operator.
     pub fn update_multipathd(&self, key: u64) -> Vec<String> {
-        let mut status: Vec<String> =
-            self.paths.dead().iter().map(|why| format!("failed path {why}")).collect();
+        let mut status: Vec<String> = self.paths.dead().iter().map(|why| format!("failed path {why}")).collect();
         status.extend(self.name.as_ref().and_then(|name| paths::store_key(name, key).err()));
         status
     }

@@ -70,7 +70,11 @@ impl<D: Reservations> Paths<D> {
 impl<D: Reservations> Reservations for Paths<D> {
     fn register(&mut self, key: u64) -> Result<ReservationStatus, String> {
         let answers = self.each(|path| path.register(key))?;
-        Ok(if answers.contains(&ReservationStatus::Conflict) { ReservationStatus::Conflict } else { ReservationStatus::Done })
+        Ok(if answers.contains(&ReservationStatus::Conflict) {
+            ReservationStatus::Conflict
+        } else {
+            ReservationStatus::Done
+        })
     }
 
     fn reserve(&mut self, key: u64) -> Result<ReservationStatus, String> {
@@ -110,7 +114,9 @@ pub fn open(sysfs: &Path) -> (Vec<(String, File)>, Vec<String>) {
         let name = slave.file_name().to_string_lossy().into_owned();
         let state = fs::read_to_string(slave.path().join("device/state")).unwrap_or_default();
         match state.trim() {
-            state if !state.is_empty() && !USABLE_STATES.contains(&state) => dead.push(format!("{name}: state is {state}")),
+            state if !state.is_empty() && !USABLE_STATES.contains(&state) => {
+                dead.push(format!("{name}: state is {state}"))
+            }
             _ => match File::open(Path::new("/dev").join(name.replace('!', "/"))) {
                 Ok(file) => paths.push((name, file)),
                 Err(error) => dead.push(format!("{name}: cannot open the device: {error}")),

@@ -14,7 +14,11 @@ fn amid_replays(now: Duration, a: &mut Endpoint, b: &mut Endpoint, message: &[u8
         for old in tape.iter().filter(|_| datagram[1] != 3) {
             for (_, answer) in [a.receive(now, old), b.receive(now, old)].into_iter().flat_map(|received| received.send)
             {
-                assert_eq!(a.receive(now, &answer), Received::default(), "responses to replayed initiations are ignored");
+                assert_eq!(
+                    a.receive(now, &answer),
+                    Received::default(),
+                    "responses to replayed initiations are ignored"
+                );
             }
         }
     }

@@ -28,7 +28,8 @@ pub(super) fn pair() -> (Endpoint, Endpoint) {
 /// Sends `message` from `a` to `b`, records all datagrams on `tape`, and returns the delivered messages.
 pub(super) fn exchange(
     now: Duration,
-    a: &mut Endpoint, b: &mut Endpoint,
+    a: &mut Endpoint,
+    b: &mut Endpoint,
     to: NodeId,
     message: &[u8],
     tape: &mut Vec<Vec<u8>>,
