@@ -235,6 +235,7 @@ impl ClusterVoter {
                     "epoch": accepted.map_or(0, |value| value.epoch.0),
                     "recorded": accepted.map(|value| name(value.holder)),
                     "copies": accepted.iter().flat_map(|value| value.copies.insync.iter()).map(name).collect::<Vec<_>>(),
+                    "generation": format!("{:x}", accepted.map_or(0, |value| value.copies.generation)),
                     "holder": live.map(|live| name(live.holder)),
                     "left_ms": live.map(|live| u64::try_from(live.left.as_millis()).unwrap_or(u64::MAX)),
                     "quarantine": voter.in_quarantine(now),
