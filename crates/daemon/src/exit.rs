@@ -1,6 +1,7 @@
 //! Exit statuses and the common `main` wrapper. The statuses are a stable interface and follow sysexits(3).
 
 use std::process::ExitCode;
+use std::sync::OnceLock;
 
 /// The exit status of a program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,9 +55,17 @@ impl From<hotspare_config::LoadError> for Failure {
     }
 }
 
+static VERSION: OnceLock<&str> = OnceLock::new();
+
+/// Overrides the version that `--version` prints. Call it before [`run`].
+pub fn set_version(version: &'static str) {
+    let _ = VERSION.set(version);
+}
+
 /// Parses the arguments, runs `main`, prints any error to standard error, and returns the exit status.
 pub fn run<A: clap::Parser>(main: impl FnOnce(A) -> Result<Exit, Failure>) -> ExitCode {
-    let args = match A::try_parse() {
+    let command = VERSION.get().map_or_else(A::command, |version| A::command().version(*version));
+    let args = match command.try_get_matches().and_then(|matches| A::from_arg_matches(&matches)) {
         Ok(args) => args,
         Err(error) => {
             if error.use_stderr() {

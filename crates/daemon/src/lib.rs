@@ -22,6 +22,6 @@ pub mod reset;
 pub mod watchdog;
 pub mod whole;
 
-pub use exit::{Exit, Failure, run};
+pub use exit::{Exit, Failure, run, set_version};
 pub use journal::{Priority, record};
 pub use print::{complain, plain, print, shell_word, try_print, typed};
