@@ -306,7 +306,7 @@ fn record_test_result(node: &Node, wrong: Vec<String>, a_level_is_left: bool) {
     let at_s = Duration::from_nanos(clock::now().boot).as_secs();
     let text = serde_json::to_string(&FenceTest { at_s, wrong }).expect("plain data");
     let path = Path::new(FENCE_TESTS).join(&node.name);
-    let written = whole::directory(Path::new(FENCE_TESTS)).and_then(|()| whole::write(&path, text.as_bytes(), 0o644));
+    let written = whole::folder(Path::new(FENCE_TESTS)).and_then(|()| whole::write(&path, text.as_bytes(), 0o644));
     if let Err(error) = written {
         eprintln!("hotspare-fence: cannot save the result for `hotspare status` in {}: {error}", path.display());
     }

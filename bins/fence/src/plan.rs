@@ -42,7 +42,7 @@ pub fn off<S: PowerSwitch>(devices: &[S]) -> Result<(u8, Proof), Vec<String>> {
             refused
                 .into_iter()
                 .flatten()
-                .map(SwitchError::why)
+                .map(SwitchError::into_message)
                 .chain(read.into_iter().filter_map(Result::err).flatten())
                 .map(|why| format!("level {level}: {why}")),
         );
@@ -56,7 +56,7 @@ pub fn off<S: PowerSwitch>(devices: &[S]) -> Result<(u8, Proof), Vec<String>> {
 /// Returns the errors of the devices that failed.
 pub fn on<S: PowerSwitch>(devices: &[S]) -> Result<(), Vec<String>> {
     let refused: Vec<Option<String>> =
-        devices.iter().map(|device| device.switch(true).err().map(SwitchError::why)).collect();
+        devices.iter().map(|device| device.switch(true).err().map(SwitchError::into_message)).collect();
     let read = devices.iter().map(|device| wait_for_state(device, PowerState::On).err());
     let read: Vec<Option<String>> = read.collect();
     let wrong: Vec<String> =
