@@ -278,8 +278,8 @@ impl RepairPass<'_> {
             let message = format!("the value is too long ({} bytes)", text.len());
             self.scan.error(span, message, format!("use at most {} bytes", limits::TEXT));
             token.set_text(&text[..text.floor_char_boundary(60)]);
-        } else if key == Some("reason") || !token.value.is_string() {
-            // A reason is free text.
+        } else if key == Some("reason") || source.starts_with(is_newline) || !token.value.is_string() {
+            // Reasons and multi-line strings are free text.
         } else if self.legacy_encoding && !source.is_ascii() {
             self.scan.error(
                 span,

@@ -30,9 +30,13 @@ fn test_suite() -> PathBuf {
 fn the_kdl_test_suite_is_read_like_the_crate_reads_it() {
     let (mut valid, mut different) = (0, Vec::new());
     for file in std::fs::read_dir(test_suite()).unwrap() {
-        let text = std::fs::read_to_string(file.unwrap().path()).unwrap();
+        let path = file.unwrap().path();
+        let text = std::fs::read_to_string(&path).unwrap();
         let ours = read(&text);
-        let Ok(document) = KdlDocument::parse_v2(&text) else { continue };
+        if path.to_string_lossy().ends_with("_fail.kdl") {
+            continue;
+        }
+        let document = KdlDocument::parse_v2(&text).unwrap();
         valid += 1;
         if ours != Ok(outline(&document)) || standardize(&text) != text {
             different.push(format!("{text:?}: {ours:?}"));
@@ -136,8 +140,11 @@ proptest! {
 
     #[test]
     fn generated_kdl_is_read_like_the_crate_reads_it(text in documents(KDL_FRAGMENTS.to_vec())) {
-        if let Ok(document) = KdlDocument::parse_v2(&text) {
-            prop_assert_eq!(read(&text), Ok(outline(&document)));
+        let ours = read(&text);
+        // The crate accepts `/- /-`, which the specification forbids.
+        let doubled = ours.as_ref().is_err_and(|problems| problems[0].message == "misplaced /- comment");
+        if let (Ok(document), false) = (KdlDocument::parse_v2(&text), doubled) {
+            prop_assert_eq!(ours, Ok(outline(&document)));
         }
     }
 

@@ -37,6 +37,13 @@ pub fn next(scan: &mut Scanner<'_>, base64: bool) -> Option<Token> {
         let (start, rest) = (scan.at, scan.rest());
         match rest.chars().next()? {
             _ if opens_string(rest) || rest.strip_prefix('r').is_some_and(opens_string) => return string(scan),
+            '/' if rest.starts_with("/-") => {
+                scan.abort(
+                    start..start + 2,
+                    "misplaced /- comment",
+                    "put one /- before a whole node, argument or property",
+                );
+            }
             '#' => {
                 let keyword = bare_word(scan, false);
                 if !keyword.value.is_string() {
