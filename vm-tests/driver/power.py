@@ -103,7 +103,7 @@ def hangs_without_proof(holder, other) -> None:
     """The holder hangs, nobody can prove that it is off: its lease is waited for, and it stands by when it goes on."""
     holder.freeze()
     other.wait_until_succeeds(f"journalctl -o cat | grep 'fencing {holder.name}: unreachable for'", timeout=60)
-    other.wait_until_succeeds(f"journalctl -o cat | grep '{holder.name} is not proven to be off'", timeout=60)
+    other.wait_until_succeeds(f"journalctl -o cat | grep 'failed to fence {holder.name}'", timeout=60)
     other.wait_for_unit("cluster-up.service", timeout=60)
     other.fail("journalctl -o cat | grep 'its lease ends'")
     holder.thaw()

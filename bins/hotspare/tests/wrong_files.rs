@@ -80,7 +80,7 @@ fn a_wrong_file_leaves_the_units_of_the_last_good_one() {
         }
         let (units, stderr) = machine.units(Some("alpha"));
         assert_eq!(units, good, "{what}");
-        assert!(stderr.contains("cluster.kdl is not in force") && stderr.len() < 5000, "{what}: {stderr}");
+        assert!(stderr.contains("cluster.kdl is not active") && stderr.len() < 5000, "{what}: {stderr}");
     }
     machine.write("cluster.kdl", format!("{GOOD}// changed\n"));
     std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600)).unwrap();

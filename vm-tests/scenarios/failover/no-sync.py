@@ -6,7 +6,7 @@ beta.wait_until_succeeds("hotspare status --json | grep '\"ready\": true'")
 alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'votes       alpha, beta, witness (quorum)'")
 # A voter that was away when the holder was recorded is brought in line later, and syncs that once.
 for node in (alpha, witness):
-    node.wait_until_succeeds("journalctl -b -o cat -u hotspare-arbiter | grep 'default: recorded alpha as holder in epoch 1'")
+    node.wait_until_succeeds("journalctl -b -o cat -u hotspare-arbiter | grep 'default: recorded alpha as lease holder in epoch 1'")
 for node in (alpha, witness):
     node.succeed("systemd-run -q --unit=trace sh -c 'exec strace -f -qq -o /run/trace -e trace=fsync,fdatasync,sync_file_range,syncfs,recvfrom,recvmsg -p $(systemctl show -p MainPID --value hotspare-arbiter)'")
 

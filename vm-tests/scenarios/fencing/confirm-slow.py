@@ -16,7 +16,7 @@ alpha.succeed("systemctl stop hotspare-heartbeat")
 
 with subtest("it has said nothing for longer than three heartbeats, and runs"):
     alpha.wait_until_succeeds(SILENT)
-    t.assertIn("beta is not off: it is heard over", alpha.fail(CONFIRM))
+    t.assertIn("beta is not off: it is reachable over", alpha.fail(CONFIRM))
 
 with subtest("it is off"):
     beta.crash()

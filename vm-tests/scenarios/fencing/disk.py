@@ -20,7 +20,7 @@ def hears(node, other, link: str, state: str) -> None:
 
 
 with subtest("places are made once, and by nobody who would lose something"):
-    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-heartbeat | grep 'disk heartbeats are disabled: .*nothing was ever written there'")
+    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-heartbeat | grep 'disk heartbeats are disabled: .*the block is empty'")
     alpha.succeed("head -c 64 /dev/urandom > /srv/beats.old; dd if=/srv/beats.old of=/srv/beats conv=notrunc status=none")
     assert "it is not empty" in alpha.fail("hotspare-heartbeat format 2>&1")
     assert "3 slots" in alpha.succeed("hotspare-heartbeat format --again")
@@ -51,7 +51,7 @@ with subtest("the holder is cut off: it takes the pill, resets itself, and its n
     alpha.block()
     alpha.wait_for_shutdown(timeout=60)
     alpha.start()
-    beta.wait_until_succeeds("journalctl -o cat | grep 'alpha is off, proven by reset (level 1'", timeout=60)
+    beta.wait_until_succeeds("journalctl -o cat | grep 'fenced alpha (proof: reset, level 1'", timeout=60)
     beta.wait_until_succeeds("journalctl -o cat | grep 'alpha is fenced: its lease ends .* early'")
     # It is back in a second or two, and on the network: whoever asks first leads.
     leader = client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who", timeout=60).strip()
@@ -68,7 +68,7 @@ with subtest("one that hangs takes nothing, and a word is not taken for a proof 
     other.wait_until_succeeds(f"{told} 'fencing {leader.name}: unreachable'", timeout=60)
     other.succeed(f"hotspare-fence confirm {leader.name} --reason 'somebody told me'")
     other.succeed(f"{told} 'fencing {leader.name} by human is not accepted'")
-    other.wait_until_succeeds(f"{told} '{leader.name} is not proven to be off: .*it writes nothing to the disk'", timeout=90)
+    other.wait_until_succeeds(f"{told} 'failed to fence {leader.name}: .*not writing heartbeats to the disk'", timeout=90)
     other.wait_for_unit("cluster-up.service", timeout=60)
     other.fail(f"{told} 'its lease ends'")
     leader.thaw()

@@ -13,7 +13,7 @@ with Power(alpha, beta) as power:
         node.succeed("hotspare check")
 
     with subtest("everything but the trigger is tried: a secret that is missing, a device that answers"):
-        assert 'there is no credential "switch"' in beta.fail("hotspare-fence test 2>&1")
+        assert 'cannot read the credential "switch"' in beta.fail("hotspare-fence test 2>&1")
         for node in (alpha, beta):
             power.trust(node)
         t.assertEqual(beta.succeed("hotspare-fence test | grep -c '^ok .*: on$'").strip(), "2")
@@ -23,28 +23,28 @@ with Power(alpha, beta) as power:
     with subtest("a switch that lies proves nothing"):
         power.lies = True
         said = beta.fail("hotspare-fence off alpha 2>&1")
-        assert "alpha is not proven to be off" in said and "says that there is power still" in said, said
+        assert "failed to fence alpha" in said and "still reports power on" in said, said
         alpha.require_unit_state("cluster-up.service")
         power.lies = False
 
     with subtest("a node that is heard is not off, whatever another machine's plug says, or an operator"):
         beta.copy_text("/etc/spare-plug", "test $1 != status || { echo off; exit 2; }\n")
         beta.copy_text(FILE, text.replace(LINE % "alpha", 'fence "run" "/bin/sh" "/etc/spare-plug"'))
-        assert "another machine's plug" in beta.fail("hotspare-fence off alpha 2>&1")
-        assert "another one's plug" in beta.fail("hotspare-fence test alpha 2>&1")
-        assert "alpha is not off: it is heard over" in beta.fail("hotspare-fence confirm alpha --reason 'it looked so' 2>&1")
+        assert "controls another machine" in beta.fail("hotspare-fence off alpha 2>&1")
+        assert "controls another machine" in beta.fail("hotspare-fence test alpha 2>&1")
+        assert "alpha is not off: it is reachable over" in beta.fail("hotspare-fence confirm alpha --reason 'it looked so' 2>&1")
         beta.succeed("systemctl stop hotspare-heartbeat")
-        assert "alpha is not off: it is heard over" in beta.fail("hotspare-fence confirm alpha --reason 'it looked so' 2>&1")
+        assert "alpha is not off: it is reachable over" in beta.fail("hotspare-fence confirm alpha --reason 'it looked so' 2>&1")
         beta.succeed("systemctl start hotspare-heartbeat")
         alpha.require_unit_state("cluster-up.service")
         beta.copy_text(FILE, text)
 
     with subtest("the primary is switched off, proven, and the other node leads"):
         said = beta.succeed("hotspare-fence off alpha")
-        assert "alpha is off, proven by power-off (level 1" in said, said
+        assert "fenced alpha (proof: power-off, level 1" in said, said
         beta.wait_for_unit("cluster-up.service")
         assert "  off" in beta.succeed("hotspare-fence status alpha")
-        beta.succeed("journalctl -o cat | grep 'alpha is off, proven by power-off'")
+        beta.succeed("journalctl -o cat | grep 'fenced alpha (proof: power-off'")
 
     with subtest("and on again"):
         beta.succeed("hotspare-fence on alpha")
@@ -56,7 +56,7 @@ with Power(alpha, beta) as power:
         beta.copy_text(FILE, broken)
         assert "does not answer" in beta.fail("hotspare-fence test alpha 2>&1")
         boot = alpha.succeed("cat /proc/sys/kernel/random/boot_id; systemctl show -p UserspaceTimestampMonotonic")
-        assert "proven by power-off (level 2" in beta.succeed("hotspare-fence off alpha")
+        assert "proof: power-off, level 2" in beta.succeed("hotspare-fence off alpha")
         beta.execute("hotspare-fence on alpha")  # the first device still does not answer, the second one has power on
         alpha.wait_until_succeeds("systemctl is-active hotspare-leased.service", timeout=60)
         assert alpha.succeed("cat /proc/sys/kernel/random/boot_id; systemctl show -p UserspaceTimestampMonotonic") != boot

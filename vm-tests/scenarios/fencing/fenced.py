@@ -24,8 +24,8 @@ with Power(alpha, beta) as power:
         beta.succeed("mv /etc/credstore/switch /root/switch")
         beta.fail("systemctl start hotspare-fence-test.service")
         said = beta.succeed("hotspare status -v || true")
-        assert 'fence  alpha: its fence devices fail' in said and 'no credential "switch"' in said, said
-        assert "no credential" in beta.execute("hotspare doctor")[1]
+        assert 'fence  alpha: its fence devices fail' in said and 'cannot read the credential "switch"' in said, said
+        assert "cannot read the credential" in beta.execute("hotspare doctor")[1]
 
     with subtest("without a proof the lease is waited for"):
         hangs_without_proof(alpha, beta)

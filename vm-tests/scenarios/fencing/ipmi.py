@@ -39,6 +39,6 @@ with Power(alpha, beta):
     with subtest("a BMC dies with its machine: nothing is proven, and the lease is waited for"):
         client.succeed("systemctl kill -s KILL bmc-alpha")
         alpha.crash()
-        beta.wait_until_succeeds("journalctl -o cat | grep 'alpha is not proven to be off'", timeout=90)
+        beta.wait_until_succeeds("journalctl -o cat | grep 'failed to fence alpha'", timeout=90)
         beta.wait_for_unit("cluster-up.service", timeout=90)
         beta.succeed("hotspare-fence confirm alpha --reason 'its power supply is on my desk'")

@@ -15,7 +15,7 @@ def ready(node, other) -> None:
 
 def shot(node, other, times: int = 1) -> None:
     """`node` has had `other` switched off and on again, so often."""
-    for said in (f"{other.name} is off, proven by power-off", f"{other.name} has power"):
+    for said in (f"fenced {other.name} (proof: power-off", f"{other.name} is powered on"):
         node.wait_until_succeeds(f"test $(journalctl -o cat | grep -c '^{said}') -ge {times}", timeout=60)
 
 
@@ -51,7 +51,7 @@ with Power(alpha, beta) as power:
         shot(alpha, beta, times=2)
         t.assertEqual(alpha.get_unit_property("nginx.service", "MainPID"), pid)
         beta.wait_until_succeeds("systemctl is-active hotspare-arbiter.service", timeout=60)
-        beta.wait_until_succeeds("journalctl -b -o cat -u hotspare-arbiter | grep 'votes when it has heard that one'", timeout=60)
+        beta.wait_until_succeeds("journalctl -b -o cat -u hotspare-arbiter | grep 'waiting for the other voter'", timeout=60)
         t.assertFalse(leads(beta))
         alpha.succeed("nft delete table inet lab")
         ready(alpha, beta)
@@ -69,9 +69,9 @@ with Power(alpha, beta) as power:
     with subtest("a plug that dies with its machine proves nothing: the other one waits for an operator's word"):
         power.dead.add("beta")
         beta.crash()
-        alpha.wait_until_succeeds("journalctl -o cat | grep 'beta is not proven to be off'", timeout=60)
+        alpha.wait_until_succeeds("journalctl -o cat | grep 'failed to fence beta'", timeout=60)
         assert "no quorum: 1 of 2" in alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'no quorum'", timeout=60)
-        alpha.wait_until_succeeds("test $(journalctl -o cat | grep -c '^beta is not proven to be off') -ge 2", timeout=60)
+        alpha.wait_until_succeeds("test $(journalctl -o cat | grep -c '^failed to fence beta') -ge 2", timeout=60)
         t.assertFalse(leads(alpha))
         alpha.fail("hotspare-fence confirm beta --reason ''")
         alpha.succeed("hotspare-fence confirm beta --reason 'the power supply is on my desk'")

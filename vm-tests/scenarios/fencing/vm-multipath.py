@@ -26,13 +26,13 @@ def paths(node, state: str) -> int:
 with subtest("both ways work: each has the key, and nobody else writes"):
     alpha.start()
     beta.start()
-    shared.leads(alpha, 0, "nobody")
+    shared.leads(alpha, 0, "none")
     t.assertEqual((paths(alpha, "active"), paths(alpha, "failed")), (2, 0))
     beta.succeed("systemctl enable --now hotspare-leased")
     beta.wait_for_unit("disk.service", timeout=SLOW)
     shared.is_refused(beta)
     shared.stands_by(beta, alpha)
-    assert "does not do persistent reservations" in beta.fail("hotspare-fence free /dev/vdc 2>&1")  # a disk of its own
+    assert "does not support persistent reservations" in beta.fail("hotspare-fence free /dev/vdc 2>&1")  # a disk of its own
 
 with subtest("one way of the standby is dead when the primary loses its power: it takes the disk over the other one"):
     beta.succeed("ip link set eth2 down")
@@ -40,7 +40,7 @@ with subtest("one way of the standby is dead when the primary loses its power: i
     before = shared.writes(alpha)
     alpha.crash()
     shared.leads(beta, before, "alpha")
-    beta.succeed("journalctl -b -o cat -u cluster-disk-1 | grep 'a path to it does not work: sd'")
+    beta.succeed("journalctl -b -o cat -u cluster-disk-1 | grep 'failed path sd'")
 
 with subtest("the dead way comes back and gets the key: all goes on when the other one dies"):
     beta.succeed("ip link set eth2 up")

@@ -58,7 +58,7 @@ with subtest("no network reaches the holder any more: it takes its pill, and its
     # By sysrq, which asks no disk. (Process 1 would say "reboot: Restarting system".)
     assert "sysrq: Resetting" in alpha.console.read_text(errors="replace")
     alpha.start()
-    beta.wait_until_succeeds("journalctl -b -o cat | grep 'alpha is off, proven by reset (level 1'", timeout=SLOW)
+    beta.wait_until_succeeds("journalctl -b -o cat | grep 'fenced alpha (proof: reset, level 1'", timeout=SLOW)
     beta.wait_for_unit("cluster-up.service", timeout=SLOW)
     hears(beta, alpha, "disk", "alive, receives our heartbeats")
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'alpha (ready)'", timeout=SLOW)

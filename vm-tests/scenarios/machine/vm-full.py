@@ -36,7 +36,7 @@ with subtest("full: nothing moves, for several renewals"):
 with subtest("handed over and back: its voter writes down who leads"):
     alpha.succeed("hotspare switchover")
     leads(beta, alpha)
-    alpha.wait_until_succeeds("journalctl -o cat | grep 'default: recorded beta as holder in epoch 2'", timeout=SLOW)
+    alpha.wait_until_succeeds("journalctl -o cat | grep 'default: recorded beta as lease holder in epoch 2'", timeout=SLOW)
     beta.succeed("hotspare switchover")
     leads(alpha, beta)
 

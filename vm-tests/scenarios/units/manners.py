@@ -49,7 +49,7 @@ for node in (alpha, beta):
             node.succeed(f"({text} || true) > /etc/hotspare/cluster.kdl; timeout 5 systemctl daemon-reload")
             nothing_moved()
             node.succeed("(hotspare status -v || true) | grep 'pending: .*/etc/hotspare/cluster.kdl'")
-            node.wait_until_succeeds("journalctl -o cat --no-pager | grep 'no units are made'")
+            node.wait_until_succeeds("journalctl -o cat --no-pager | grep 'cluster.kdl is not active'")
         node.succeed("cp /root/good.kdl /etc/hotspare/cluster.kdl; systemctl daemon-reload")
         nothing_moved()
 

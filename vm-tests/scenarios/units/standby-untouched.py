@@ -93,8 +93,8 @@ with subtest("the standby boots with a wrong file and another host name: it says
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'votes       alpha, beta, witness (quorum)'")
     nothing_moved()
     beta.succeed("(hotspare status -v || true) | grep 'pending: .*/etc/hotspare/cluster.kdl'")
-    beta.succeed("(hotspare doctor || true) | grep 'BAD   configuration: /etc/hotspare/cluster.kdl is not in force'")
-    beta.wait_until_succeeds("journalctl -b -o cat -u hotspare-keep | grep '/etc/hotspare/cluster.kdl is not in force'")
+    beta.succeed("(hotspare doctor || true) | grep 'BAD   configuration: /etc/hotspare/cluster.kdl is not active'")
+    beta.wait_until_succeeds("journalctl -b -o cat -u hotspare-keep | grep '/etc/hotspare/cluster.kdl is not active'")
     beta.succeed("systemctl cat cluster-lease.service | grep -xE 'SourcePath=/(etc/hotspare|var/lib/hotspare-keep)/last-good'")
 
 with subtest("a drop-in of somebody else's keeps the service out of the slice: it ends with the lease all the same"):

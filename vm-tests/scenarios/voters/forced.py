@@ -38,8 +38,8 @@ with subtest("by an operator's word it goes on, in an epoch above all that the o
     alpha.succeed("(hotspare status -v || true) | grep 'epoch 42949672'")
     # Not by the vote of an arbiter that has not heard of it yet, and would not wait for leases that the lost have granted.
     told = alpha.succeed("journalctl -o cat --no-pager -u hotspare-arbiter").splitlines()
-    t.assertIn("voting in lab", told[told.index("default: recorded alpha as holder in epoch 1") :])
-    t.assertEqual(told[-1], "default: recorded alpha as holder in epoch 4294967297")
+    t.assertIn("voting in lab", told[told.index("default: recorded alpha as lease holder in epoch 1") :])
+    t.assertEqual(told[-1], "default: recorded alpha as lease holder in epoch 4294967297")
     record = alpha.succeed("journalctl -o verbose --no-pager MESSAGE_ID=5b6e17db2f554db69c5f1c61da3025f9")
     for field in ("HOTSPARE_UID=0", "HOTSPARE_REASON=room 2 has burned down, seen by myself", "HOTSPARE_LOST=beta witness"):
         assert field in record, record
@@ -49,8 +49,8 @@ with subtest("a lost node that has the file takes no part"):
     beta.start()
     beta.succeed(f"echo {text} | base64 -d > /etc/hotspare/cluster.kdl")
     beta.execute("systemctl restart hotspare-leased hotspare-arbiter")
-    beta.wait_until_succeeds("journalctl -o cat --no-pager -u hotspare-leased | grep 'was declared lost for good'")
-    beta.wait_until_succeeds("journalctl -o cat --no-pager -u hotspare-arbiter | grep 'was declared lost for good'")
+    beta.wait_until_succeeds("journalctl -o cat --no-pager -u hotspare-leased | grep 'was declared lost and is excluded'")
+    beta.wait_until_succeeds("journalctl -o cat --no-pager -u hotspare-arbiter | grep 'was declared lost and is excluded'")
 
 
 def spread(source):

@@ -27,8 +27,8 @@ def refused(damage, message):
         alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'votes       alpha, beta, witness (quorum)'")
 
 
-refused(f"truncate -s 700 {REGISTER}", "its length is wrong")
-refused(f"dd if=/dev/zero of={REGISTER} bs=1024 count=1 conv=notrunc status=none", "neither copy in a slot has a true checksum")
+refused(f"truncate -s 700 {REGISTER}", "wrong file size")
+refused(f"dd if=/dev/zero of={REGISTER} bs=1024 count=1 conv=notrunc status=none", "both copies in a slot have a bad checksum")
 witness.succeed("mkdir -p /root/other")
 for line in alpha.succeed(f"base64 {REGISTER}").split():
     witness.succeed(f"echo {line} >> /root/other/b64")
@@ -46,10 +46,10 @@ with subtest("the machine of the arbiter is replaced: no register, a new key"):
 with subtest("it does not vote before it knows what it may have promised"):
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'witness (never heard'")
     witness.wait_until_succeeds("(hotspare doctor || true) | grep 'this one does not vote on default yet: it learns from the others'")
-    witness.fail("journalctl -o cat --no-pager MESSAGE_ID=67dadbe21ea342f7b5f63de289087d9e | grep 'the others know of epoch'")
+    witness.fail("journalctl -o cat --no-pager MESSAGE_ID=67dadbe21ea342f7b5f63de289087d9e | grep 'joined as a voter at epoch'")
 
 with subtest("then it joins by itself, and nothing moves"):
-    witness.wait_until_succeeds("journalctl -o cat --no-pager MESSAGE_ID=67dadbe21ea342f7b5f63de289087d9e HOTSPARE_GROUP=default | grep 'joined as a voter; the others know of epoch 1'", timeout=100)
+    witness.wait_until_succeeds("journalctl -o cat --no-pager MESSAGE_ID=67dadbe21ea342f7b5f63de289087d9e HOTSPARE_GROUP=default | grep 'joined as a voter at epoch 1'", timeout=100)
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'votes       alpha, beta, witness (quorum)'")
     nothing_moved()
 
