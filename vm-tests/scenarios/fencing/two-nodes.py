@@ -33,7 +33,7 @@ with Power(alpha, beta) as power:
     client.start()
     alpha.wait_for_unit("cluster-up.service", timeout=60)
     ready(alpha, beta)
-    assert "proven to be off" in alpha.succeed("hotspare check")
+    assert "depends on fencing" in alpha.succeed("hotspare check")
     assert "beta would take over once alpha is fenced" in alpha.succeed("hotspare status -v || true")
     client.succeed("systemd-run -q --unit=watcher -p Type=notify lab-client 192.0.2.100:80 --out /tmp/seen")
 

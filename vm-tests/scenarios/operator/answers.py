@@ -83,7 +83,7 @@ with subtest("each daemon that is dead here is named, and who watches goes on se
     alpha.succeed("systemctl stop hotspare-leased hotspare-heartbeat")
     for how in ("", "--json"):
         said = alpha.execute(f"hotspare status {how}")[1]
-        assert "hotspare-leased does not run here" in said and "hotspare-heartbeat is not running" in said, said
+        assert "hotspare-leased is not running" in said and "hotspare-heartbeat is not running" in said, said
     beta.succeed("systemctl start hotspare-arbiter")
     alpha.succeed("systemctl stop hotspare-arbiter")
     status, said = alpha.execute("hotspare status --check")

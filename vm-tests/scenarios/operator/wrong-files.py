@@ -64,7 +64,7 @@ with subtest("a file that a user can change is a finding, and its good copy is r
 
 with subtest("a witness says that its file is not in force"):
     witness.succeed(f"echo 'group {{' >> {FILE}")
-    assert "has mistakes and changes nothing" in witness.execute("script -qec 'hotspare status' /dev/null")[1]
+    assert "has errors and is ignored" in witness.execute("script -qec 'hotspare status' /dev/null")[1]
     witness.succeed(f"cp {GOOD} {FILE}")
 
 with subtest("a witness votes in the clusters whose files are good"):

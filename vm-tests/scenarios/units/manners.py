@@ -90,10 +90,10 @@ with subtest("a changed file is pending until it is applied, and what concerns t
         t.assertEqual(node.get_unit_property("hotspare-leased.service", "MainPID"), leased)
         node.fail("(hotspare status -v || true) | grep 'has changed'")
         if node is alpha:
-            alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'beta.* runs with another /etc/hotspare/cluster.kdl than this node'")
-    alpha.wait_until_fails("(hotspare status -v || true) | grep 'runs with another'")
+            alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'cluster.kdl differs on .*beta'")
+    alpha.wait_until_fails("(hotspare status -v || true) | grep 'cluster.kdl differs on'")
     beta.wait_until_fails("(hotspare status -v || true) | grep 'pending'")
-    alpha.succeed("(hotspare status -v || true) | grep 'pending: default: its change waits until the role moves'")
+    alpha.succeed("(hotspare status -v || true) | grep 'pending: default: the change takes effect at the next switchover'")
     alpha.succeed("ip -o addr show to 2001:db8:1::100 | grep .")
 
 with subtest("what the client saw: one node, and no gap worth the name"):

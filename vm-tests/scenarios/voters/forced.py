@@ -16,11 +16,11 @@ def refused(node, command, status, message):
 with subtest("nothing is forced that goes on by itself, and nobody is lost without a reason"):
     refused(alpha, f"hotspare force --lost beta --lost witness {REASON}", 1, "there is nothing to force")
     refused(alpha, "hotspare force --lost beta", 64, "--reason")
-    refused(alpha, "hotspare force --lost beta --reason gone", 64, "says too little")
+    refused(alpha, "hotspare force --lost beta --reason gone", 64, "is too short")
     refused(alpha, f"hotspare force --lost alpha {REASON}", 64, "this node")
-    refused(alpha, f"hotspare force --lost gamma {REASON}", 64, "does not vote")
+    refused(alpha, f"hotspare force --lost gamma {REASON}", 64, "is not a voter")
     refused(alpha, f"runuser -u nobody -- hotspare force --lost beta {REASON}", 77, "only root")
-    refused(alpha, "hotspare force --back beta", 64, "is not lost")
+    refused(alpha, "hotspare force --back beta", 64, "has not been declared lost")
 
 with subtest("two of three are gone: the survivor lets go, and nothing moves by itself"):
     beta.crash()
@@ -28,11 +28,11 @@ with subtest("two of three are gone: the survivor lets go, and nothing moves by 
     alpha.wait_for_unit("cluster-standby.target")
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'no quorum: 1 of 3 voters answer'")
     alpha.wait_until_succeeds("! (hotspare status -v || true) | grep '(quorum)'")
-    refused(alpha, f"hotspare force --lost beta {REASON}", 1, "name all of them at once (--lost beta --lost witness)")
+    refused(alpha, f"hotspare force --lost beta {REASON}", 1, "declare all lost nodes at once (--lost beta --lost witness)")
 
 with subtest("by an operator's word it goes on, in an epoch above all that the others may have seen"):
     said = alpha.succeed(f"hotspare force --lost beta --lost witness {REASON}")
-    assert "must never run again with their old disks" in said
+    assert "Never start these nodes with their old disks" in said
     alpha.wait_for_unit("cluster-primary.target")
     t.assertEqual(client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who").strip(), "alpha")
     alpha.succeed("(hotspare status -v || true) | grep 'epoch 42949672'")
@@ -70,7 +70,7 @@ def come_back(node):
     node.succeed("systemctl reset-failed; systemctl daemon-reload; systemctl restart hotspare-arbiter hotspare-heartbeat")
     if node is not witness:
         node.succeed("systemctl restart hotspare-leased")
-    refused(node, "hotspare force --vote", 75, "has not learned enough")
+    refused(node, "hotspare force --vote", 75, "has not caught up")
     node.wait_until_succeeds("hotspare force --vote", timeout=100)
     spread(node)
     for other in (alpha, beta, witness):
@@ -84,7 +84,7 @@ with subtest("made anew they come back, one at a time; nothing moves"):
     beta.wait_until_succeeds("hotspare status --json | grep '\"ready\": true'")
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'votes       alpha, beta ('")
     t.assertEqual(alpha.get_unit_property("nginx.service", "MainPID"), pid)
-    refused(alpha, "hotspare force --back beta", 64, "is not lost")
+    refused(alpha, "hotspare force --back beta", 64, "has not been declared lost")
     witness.start()
     come_back(witness)
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'votes       alpha, beta, witness (quorum)'")
