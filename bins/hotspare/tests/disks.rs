@@ -1,5 +1,5 @@
-//! What others have on a disk, and the only good copy of a volume, stay whole: not a byte changes without a flag that names them.
-//! `signatures/disks.txt` has what their own tools write.
+//! `create` must not change a byte of foreign data, or of the only up-to-date replica, without a flag that names it.
+//! `signatures/disks.txt` holds signatures written by the real tools.
 
 mod common;
 
@@ -11,10 +11,10 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 const SIZE: u64 = 64 << 20;
-/// All of them, each with what `--destroy` calls it.
+/// The sample disks, labelled with their `--destroy` names.
 const DISKS: &str = include_str!("signatures/disks.txt");
 
-/// Makes the disk `kind`.
+/// Creates the sample disk `kind`.
 fn disk(folder: &Path, kind: &str) -> PathBuf {
     let (path, file) = (folder.join(kind), File::create(folder.join(kind)).unwrap());
     file.set_len(SIZE).unwrap();
@@ -33,7 +33,7 @@ fn kinds() -> impl Iterator<Item = &'static str> {
 }
 
 #[test]
-fn what_others_have_on_a_disk_is_named_and_stays() {
+fn foreign_data_is_reported_and_preserved() {
     assert_eq!(kinds().count(), 10);
     for kind in kinds() {
         let folder = tempfile::tempdir().unwrap();
@@ -41,25 +41,25 @@ fn what_others_have_on_a_disk_is_named_and_stays() {
         let (config, before) = (config(folder.path(), &backing), fs::read(&backing).unwrap());
         let text = said(&mut program(&config, &["create", "data"]), 73);
         assert!(text.contains(&format!("--destroy {kind}")) && text.contains("--first"), "{text}");
-        // It fills the disk, or nobody can tell.
+        // The content fills the disk or has an unknown size.
         let text = said(&mut program(&config, &["create", "data", "--first"]), 65);
         assert!(text.contains(kind) && text.contains("metadata=\"...\""), "{text}");
         let text = said(&mut program(&config, &["create", "data", "--destroy", "zfs_member"]), 65);
-        assert!(text.contains("is it the right disk?") && text.contains(kind), "{text}");
+        assert!(text.contains("this is the right disk") && text.contains(kind), "{text}");
         assert!(fs::read(&backing).unwrap() == before, "{kind}: nothing was written");
-        // With a file for the metadata all of the disk is data.
+        // With external metadata, the whole disk is data.
         let place = format!("\"{}\"", backing.display());
         let own = format!("{place} metadata=\"{}\"", folder.path().join("metadata").display());
         let text = fs::read_to_string(&config).unwrap().replace(&place, &own);
         fs::write(&config, text).unwrap();
         let text = said(&mut program(&config, &["create", "data", "--first"]), 0);
-        assert!(text.contains(kind) && text.contains("stays, and is the data of \"data\""), "{text}");
-        assert!(fs::read(&backing).unwrap() == before, "{kind}: all of it is the volume's");
+        assert!(text.contains(kind) && text.contains("is kept as the data of \"data\""), "{text}");
+        assert!(fs::read(&backing).unwrap() == before, "{kind}: the data is unchanged");
     }
 }
 
 #[test]
-fn what_is_named_is_destroyed_and_nothing_else() {
+fn destroy_erases_only_the_named_signatures() {
     for kind in kinds() {
         let folder = tempfile::tempdir().unwrap();
         let backing = disk(folder.path(), kind);
@@ -82,7 +82,7 @@ fn what_is_named_is_destroyed_and_nothing_else() {
 }
 
 #[test]
-fn a_file_system_that_leaves_room_is_the_data() {
+fn file_system_that_leaves_room_for_metadata_is_kept() {
     for kind in ["ext4", "xfs", "btrfs"] {
         let folder = tempfile::tempdir().unwrap();
         let backing = disk(folder.path(), kind);
@@ -92,7 +92,7 @@ fn a_file_system_that_leaves_room_is_the_data() {
         let text = said(&mut program(&config, &["create", "data", "--first"]), 0);
         assert!(text.contains(&format!("{kind} file system")), "{text}");
         assert!(fs::read(&backing).unwrap().starts_with(&before), "{kind}");
-        // It was never written to through the volume: the only place where this is.
+        // The volume was never used, so the data exists only here.
         let text = said(&mut program(&config, &["create", "data", "--again"]), 73);
         assert!(text.contains(&format!("--destroy {kind}")), "{text}");
         said(&mut program(&config, &["create", "data", "--again", "--first"]), 0);
@@ -100,7 +100,7 @@ fn a_file_system_that_leaves_room_is_the_data() {
     }
 }
 
-/// A copy that was written to, as alpha has it; where its metadata is.
+/// Creates a used replica for alpha. Returns the configuration, the backing and the metadata offset.
 fn used(folder: &Path) -> (PathBuf, PathBuf, u64) {
     let backing = folder.join("disk");
     File::create(&backing).unwrap().set_len(1 << 20).unwrap();
@@ -119,27 +119,27 @@ fn used(folder: &Path) -> (PathBuf, PathBuf, u64) {
 }
 
 #[test]
-fn the_only_good_copy_is_not_lost_by_the_way() {
+fn last_up_to_date_replica_is_protected() {
     let folder = tempfile::tempdir().unwrap();
     let (config, backing, at) = used(folder.path());
     let before = fs::read(&backing).unwrap();
     let text = said(&mut program(&config, &["create", "data", "--again"]), 73);
-    assert!(text.contains("the only good copy") && text.contains("--destroy last-copy"), "{text}");
+    assert!(text.contains("the only good copy") && text.contains("the only up-to-date replica"), "{text}");
     said(&mut program(&config, &["create", "data", "--again", "--first", "--format", "ext4"]), 73);
     assert!(fs::read(&backing).unwrap() == before);
-    // The other copy was equal: nothing that was written here is missing there.
+    // A clean bitmap shows that the peer has every write.
     let config = hotspare_config::load(&config).map(|parsed| (config, parsed.volume("data").unwrap().1.id)).unwrap();
     let (config, id) = config;
     let page = layout::page(id, 0, 0, std::iter::repeat_n(0, layout::PAGE_WORDS));
     File::options().write(true).open(&backing).unwrap().write_all_at(&page, at + 2 * SHEET as u64).unwrap();
     let text = said(&mut program(&config, &["create", "data", "--again"]), 0);
-    assert!(text.contains("is lost: it is overwritten"), "{text}");
+    assert!(text.contains("will be overwritten"), "{text}");
     let (config, ..) = used(folder.path());
     said(&mut program(&config, &["create", "data", "--again", "--destroy", "last-copy"]), 0);
 }
 
 #[test]
-fn a_copy_whose_metadata_has_rotted_is_not_free() {
+fn replica_with_damaged_metadata_is_protected() {
     let folder = tempfile::tempdir().unwrap();
     for both in [false, true] {
         let (config, backing, at) = used(folder.path());
@@ -151,19 +151,19 @@ fn a_copy_whose_metadata_has_rotted_is_not_free() {
         }
         let before = fs::read(&backing).unwrap();
         let text = said(&mut program(&config, &["create", "data"]), 73);
-        assert_eq!(text.contains("what can be read of it: epoch 5, whole"), !both, "{text}");
+        assert_eq!(text.contains("readable part: epoch 5, consistent"), !both, "{text}");
         said(&mut program(&config, &["create", "data", "--first"]), 73);
         let text = said(&mut program(&config, &["create", "data", "--again"]), 73);
-        assert!(text.contains("the only good copy"), "{text}");
+        assert!(text.contains("the only up-to-date replica"), "{text}");
         assert!(fs::read(&backing).unwrap() == before);
         let text = said(&mut program(&config, &["create", "data", "--first", "--again"]), 0);
-        assert!(text.contains("stays, and is the data"), "{text}");
+        assert!(text.contains("is kept as the data"), "{text}");
         assert!(fs::read(&backing).unwrap()[..at as usize] == before[..at as usize]);
         fs::remove_file(&backing).unwrap();
     }
 }
 
-/// An ext4 over all of `backing`, with a file in it. As on most disks, what mkfs doesn't write stays.
+/// Creates an ext4 with one file over all of `backing`. Without discard, blocks that mkfs does not write survive.
 fn somebodys_files(backing: &Path) {
     let files = tempfile::tempdir().unwrap();
     fs::write(files.path().join("thesis"), "the only one").unwrap();
@@ -174,7 +174,7 @@ fn somebodys_files(backing: &Path) {
 }
 
 #[test]
-fn a_new_file_system_does_not_go_over_one_of_its_own_type() {
+fn format_does_not_overwrite_a_file_system_of_the_same_type() {
     let folder = tempfile::tempdir().unwrap();
     for kind in ["ext4", "xfs", "btrfs"] {
         let backing = disk(folder.path(), kind);
@@ -188,7 +188,7 @@ fn a_new_file_system_does_not_go_over_one_of_its_own_type() {
 }
 
 #[test]
-fn old_metadata_does_not_answer_for_what_came_later() {
+fn stale_metadata_does_not_permit_overwriting_newer_data() {
     let folder = tempfile::tempdir().unwrap();
     let (config, backing, at) = used(folder.path());
     let metadata = fs::read(&backing).unwrap().split_off(at as usize);
@@ -197,7 +197,7 @@ fn old_metadata_does_not_answer_for_what_came_later() {
     let again = ["create", "data", "--again", "--destroy", "last-copy"];
     assert!(said(&mut program(&config, &again), 73).contains("--destroy ext4"));
     said(&mut program(&config, &["create", "data", "--again", "--first"]), 65);
-    // The same in a file of its own, and another disk under the old name.
+    // The same with external metadata and a replaced disk.
     let (place, file) = (format!("\"{}\"", backing.display()), folder.path().join("metadata"));
     let own = format!("{place} metadata=\"{}\"", file.display());
     fs::write(&config, fs::read_to_string(&config).unwrap().replace(&place, &own)).unwrap();
@@ -208,7 +208,7 @@ fn old_metadata_does_not_answer_for_what_came_later() {
 }
 
 #[test]
-fn data_that_stays_keeps_its_sectors() {
+fn preserved_data_keeps_its_sector_size() {
     let folder = tempfile::tempdir().unwrap();
     let (config, backing, at) = used(folder.path());
     let sector_after = |more: &[&str]| {
@@ -219,17 +219,17 @@ fn data_that_stays_keeps_its_sectors() {
     assert_eq!(sector_after(&["--first"]), Some(512));
     assert_eq!(sector_after(&["--first", "--sector-size", "4096"]), Some(4096));
     assert_eq!(sector_after(&["--first"]), Some(4096));
-    assert_eq!(sector_after(&["--destroy", "last-copy"]), None, "the copy that has the data will say");
+    assert_eq!(sector_after(&["--destroy", "last-copy"]), None, "adopted from the primary later");
     let text = said(&mut program(&config, &["create", "data", "--first", "--sector-size", "520"]), 64);
     assert!(text.contains("512, 4096"), "{text}");
 }
 
 #[test]
-fn an_image_of_a_disk_with_large_sectors_gets_them() {
+fn image_of_a_4kn_disk_gets_4096_byte_sectors() {
     let folder = tempfile::tempdir().unwrap();
     let backing = disk(folder.path(), "gpt");
     let mut bytes = fs::read(&backing).unwrap();
-    bytes.copy_within(512..1024, 4096); // where such a disk has the header of its table
+    bytes.copy_within(512..1024, 4096); // the offset of the GPT header on a 4Kn disk
     bytes[512..1024].fill(0);
     bytes[SIZE as usize - 512..].fill(0);
     fs::write(&backing, bytes).unwrap();

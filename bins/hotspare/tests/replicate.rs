@@ -1,4 +1,4 @@
-//! What `hotspare-replicate` says to a person who has something wrong, and that a copy is made once.
+//! Tests replica creation and the error messages of `hotspare-replicate`.
 
 mod common;
 
@@ -7,15 +7,15 @@ use common::{config, program, said};
 use std::fs::File;
 
 #[test]
-fn a_copy_is_made_once_and_only_over_another_if_somebody_says_so() {
+fn replacing_a_replica_requires_again() {
     let folder = tempfile::tempdir().unwrap();
     let backing = folder.path().join("disk");
     let config = config(folder.path(), &backing);
     let text = said(&mut program(&config, &["create", "data", "--first"]), 74);
-    assert!(text.contains("cannot open it"), "{text}");
+    assert!(text.contains("cannot open"), "{text}");
     File::create(&backing).unwrap().set_len(1 << 20).unwrap();
     let text = said(&mut program(&config, &["create", "data", "--first"]), 0);
-    assert!(text.contains("the data is here"), "{text}");
+    assert!(text.contains("source of the initial sync"), "{text}");
     let text = said(&mut program(&config, &["create", "data"]), 73);
     assert!(text.contains("--again"), "{text}");
     let text = said(&mut program(&config, &["create", "data", "--again"]), 0);
@@ -23,7 +23,7 @@ fn a_copy_is_made_once_and_only_over_another_if_somebody_says_so() {
 }
 
 #[test]
-fn the_data_of_the_first_copy_stays_where_it_is() {
+fn first_replica_keeps_its_data() {
     let folder = tempfile::tempdir().unwrap();
     let backing = folder.path().join("disk");
     let config = config(folder.path(), &backing);
@@ -35,7 +35,7 @@ fn the_data_of_the_first_copy_stays_where_it_is() {
 }
 
 #[test]
-fn a_file_system_that_leaves_no_room_is_refused_and_one_that_is_made_leaves_it() {
+fn file_system_must_leave_room_for_metadata() {
     let folder = tempfile::tempdir().unwrap();
     let backing = folder.path().join("disk");
     let config = config(folder.path(), &backing);
@@ -45,15 +45,15 @@ fn a_file_system_that_leaves_no_room_is_refused_and_one_that_is_made_leaves_it()
     assert!(text.contains("resize2fs"), "{text}");
     said(&mut program(&config, &["create", "data", "--first", "--format", "ext4"]), 0);
     let checked = std::process::Command::new("fsck.ext4").args(["-f", "-n"]).arg(&backing).status().unwrap();
-    assert!(checked.success(), "the metadata is behind it");
+    assert!(checked.success(), "the metadata lies beyond the file system");
 }
 
 #[test]
-fn whoever_has_something_wrong_is_told_what() {
+fn usage_errors_are_explained() {
     let folder = tempfile::tempdir().unwrap();
     let config = config(folder.path(), &folder.path().join("disk"));
     let text = said(&mut program(&config, &["status", "date"]), 78);
-    assert!(text.contains("no volume \"date\" (it has: data)"), "{text}");
+    assert!(text.contains("no volume \"date\" (configured volumes: data)"), "{text}");
     let text = said(&mut program(&config, &["status", "data"]), 69);
     assert!(text.contains("systemctl start hotspare-replicate@data.service"), "{text}");
     let text = said(&mut program(&config, &["serve", "data"]), 75);
@@ -62,6 +62,6 @@ fn whoever_has_something_wrong_is_told_what() {
     assert!(text.contains("--first"), "{text}");
     let mut witness = Command::new(env!("CARGO_BIN_EXE_hotspare-replicate"));
     witness.arg("--config").arg(&config).args(["--node", "witness", "create", "data"]);
-    assert!(said(&mut witness, 78).contains("is no candidate of default"));
+    assert!(said(&mut witness, 78).contains("is not a candidate of group default"));
     said(&mut program(&config, &[]), 64);
 }

@@ -2,14 +2,14 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Parser, Subcommand};
 use std::path::PathBuf;
 
-/// A block device on the primary, kept identical on the others; nothing that was acknowledged is lost.
+/// Replicate a block device synchronously between the nodes of a group.
 #[derive(Debug, Parser)]
 #[command(name = "hotspare-replicate", version)]
 pub struct Args {
-    /// The configuration file.
+    /// Path of the configuration file.
     #[arg(long, value_name = "FILE", default_value = hotspare_config::PATH)]
     pub config: PathBuf,
-    /// The node that this machine is, if it is not called like its host.
+    /// Name of this node, if it differs from the host name.
     #[arg(long, value_name = "NAME")]
     pub node: Option<String>,
     #[command(subcommand)]
@@ -18,57 +18,58 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 pub enum Act {
-    /// Make this node's copy. Once, on each candidate; on one of them with --first.
+    /// Create this node's replica. Run once on every candidate, and with --first on one of them.
     Create {
         #[arg(value_name = "VOLUME")]
         volume: String,
-        /// The data is here: what is on the backing stays, and the others become copies of it.
+        /// Keep the data on this backing and use it as the source of the initial sync.
         #[arg(long)]
         first: bool,
-        /// Also over a copy that is there already, which is lost; refused if it may be the only good one.
+        /// Replace an existing replica. Refused if it may be the only up-to-date one.
         #[arg(long)]
         again: bool,
-        /// Make a file system on it first. One that is there needs --destroy, unless it is an ext4 that was never used.
+        /// Create a file system first. An existing one requires --destroy, unless it is an ext4 that was never used.
         #[arg(long, value_name = "TYPE", requires = "first", value_parser = ["ext4", "xfs", "btrfs"])]
         format: Option<String>,
-        /// What on the backing may be lost, by the names that the refusal gives: "btrfs", "gpt,LVM2_member"; "last-copy" for what may be
-        /// the only good copy.
+        /// Allow overwriting these signatures, for example "btrfs" or "gpt,LVM2_member". "last-copy" allows overwriting
+        /// what may be the only up-to-date replica.
         #[arg(long, value_name = "WHAT", value_delimiter = ',')]
         destroy: Vec<String>,
-        /// The volume's sectors, on every node. Without it, those of this disk, unless the data that stays is known to have others.
+        /// Logical sector size of the volume on all nodes. Defaults to the size that the existing data requires, or
+        /// else to that of this disk.
         #[arg(long, value_name = "BYTES", requires = "first")]
         #[arg(value_parser = PossibleValuesParser::new(["512", "4096"]).try_map(|bytes| bytes.parse::<u32>()))]
         sector_size: Option<u32>,
     },
-    /// Run the copy: be written to, or take in what another node writes. hotspare-replicate@VOLUME.service does this.
+    /// Run the replication daemon (used by hotspare-replicate@VOLUME.service).
     Run {
         #[arg(value_name = "VOLUME")]
         volume: String,
     },
-    /// Have the volume ready for its user for as long as this runs. hotspare-volume@VOLUME.service does this.
+    /// Expose the volume on the primary until stopped (used by hotspare-volume@VOLUME.service).
     Serve {
         #[arg(value_name = "VOLUME")]
         volume: String,
     },
-    /// End the block device that a holder has left which was killed: what is under way fails, and so does what comes later.
-    /// hotspare-volume-end@VOLUME.service does this. One that is served is left alone.
+    /// Remove the block device that a killed `serve` left behind, failing its I/O (used by
+    /// hotspare-volume-end@VOLUME.service). A device that is being served is not affected.
     End {
         #[arg(value_name = "VOLUME")]
         volume: String,
     },
-    /// Look whether all copies are the same, while they are written to; what differs is copied again. On the node that leads; exits
-    /// with 1 if something differed, with 75 if a copy was away. hotspare-verify@VOLUME.timer does this once a week.
+    /// Compare all replicas online and resync blocks that differ. Run on the primary. Exits with status 1 if blocks
+    /// differed and 75 if a replica was unavailable. hotspare-verify@VOLUME.timer runs this weekly.
     Verify {
         #[arg(value_name = "VOLUME")]
         volume: String,
     },
-    /// Show its user as much as all copies have room for. On the node that leads, when every backing was made larger and every
-    /// hotspare-replicate@VOLUME.service restarted. The file system on it is made larger after that, by its own tool.
+    /// Grow the volume to the size of its smallest replica. Run on the primary after enlarging every backing and
+    /// restarting every hotspare-replicate@VOLUME.service, then grow the file system.
     Resize {
         #[arg(value_name = "VOLUME")]
         volume: String,
     },
-    /// For `hotspare drill disk`: the disk of this node's copy answers nothing for so long, or until its program ends.
+    /// Suspend I/O to the local backing for a while, or until the daemon exits (used by `hotspare drill disk`).
     #[command(hide = true)]
     Stall {
         #[arg(value_name = "VOLUME")]
@@ -76,11 +77,11 @@ pub enum Act {
         #[arg(value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=60))]
         seconds: u64,
     },
-    /// Say how the copies are.
+    /// Show the replication status.
     Status {
         #[arg(value_name = "VOLUME")]
         volume: String,
-        /// For scripts.
+        /// Print JSON.
         #[arg(long)]
         json: bool,
     },

@@ -1,22 +1,22 @@
-//! Bytes for the disk: aligned, so that they can go there without another copy (O_DIRECT), and never changed once they are shared (R9).
+//! I/O buffers that are aligned for O_DIRECT and immutable once shared (R9).
 
 use std::cell::RefCell;
 use std::sync::Arc;
 
-/// What disks want memory to be aligned to.
+/// The memory alignment for direct I/O.
 pub const ALIGN: usize = 4096;
-/// Bytes that a thread keeps for its next buffers: malloc would have to find and to clear them anew.
+/// Bytes that each thread pools for reuse, to avoid allocating and zeroing.
 const SPARE_MAX: usize = 4 << 20;
 
-/// Some bytes, which begin at a page of memory. The memory for them is a page longer than they are, and like any other to malloc: where it is asked for
-/// aligned memory, the ends that it cuts off are soon in the way of the next, and the heap grows.
+/// A page-aligned buffer. It over-allocates by one page instead of asking malloc for aligned memory, which would
+/// fragment the heap and make it grow.
 pub struct Buffer {
     memory: Vec<u8>,
     start: usize,
     len: usize,
 }
 
-/// Memory of buffers that are gone.
+/// Allocations of dropped buffers, kept for reuse.
 #[derive(Default)]
 struct Spare {
     kept: Vec<Vec<u8>>,
@@ -28,7 +28,7 @@ thread_local! {
 }
 
 impl Spare {
-    /// Exactly so much, if it is here.
+    /// Takes an allocation of exactly `length` bytes, if there is one.
     fn take(&mut self, length: usize) -> Option<Vec<u8>> {
         let place = self.kept.iter().rposition(|memory| memory.len() == length)?;
         self.bytes -= length;
@@ -47,18 +47,18 @@ impl Spare {
 pub type Shared = Arc<Buffer>;
 
 impl Buffer {
-    /// `len` zeros.
+    /// Allocates `len` zeroed bytes.
     pub fn zeros(len: usize) -> Buffer {
         Buffer::on(vec![0; Buffer::memory_for(len)], len)
     }
 
-    /// Room for `len` bytes, all of which are to be written over: what is there now is left from others.
+    /// Allocates `len` bytes with arbitrary old content, which the caller must overwrite.
     pub fn room(len: usize) -> Buffer {
         let spare = SPARE.with_borrow_mut(|spare| spare.take(Buffer::memory_for(len)));
         spare.map_or_else(|| Buffer::zeros(len), |memory| Buffer::on(memory, len))
     }
 
-    /// Whole pages, and one more.
+    /// Rounds up to whole pages and adds one for alignment.
     fn memory_for(len: usize) -> usize {
         len.next_multiple_of(ALIGN) + ALIGN
     }
@@ -80,7 +80,7 @@ impl Buffer {
 impl Drop for Buffer {
     fn drop(&mut self) {
         let memory = std::mem::take(&mut self.memory);
-        let _ = SPARE.try_with(|spare| spare.borrow_mut().keep(memory)); // a thread that ends keeps nothing
+        let _ = SPARE.try_with(|spare| spare.borrow_mut().keep(memory)); // the pool is gone during thread exit
     }
 }
 
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn buffers_are_aligned_and_as_long_as_they_were_asked_to_be() {
+    fn buffers_are_aligned_and_have_the_requested_length() {
         for len in [0, 1, 512, 4096, 4097, 65536] {
             for buffer in [Buffer::zeros(len), Buffer::room(len)] {
                 assert_eq!(buffer.bytes().len(), len);
@@ -108,13 +108,13 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_used_again_up_to_a_limit_and_zeros_are_zeros() {
+    fn pool_is_bounded_and_zeroed_buffers_are_clean() {
         let place = |buffer: &Buffer| buffer.bytes().as_ptr().addr();
         let mut used = Buffer::room(3 * ALIGN);
         used.bytes_mut().fill(7);
         let (was, other) = (place(&used), Buffer::room(3 * ALIGN));
         drop(used);
-        assert_ne!(place(&Buffer::room(ALIGN)), was, "of another length");
+        assert_ne!(place(&Buffer::room(ALIGN)), was, "different length");
         assert_eq!(place(&Buffer::room(2 * ALIGN + 1)), was);
         assert!(Buffer::zeros(3 * ALIGN).bytes().iter().all(|byte| *byte == 0));
         drop(other);

@@ -1,12 +1,12 @@
-//! `hotspare-replicate serve`: the unit of the role, and the holder of what its user has open. It keeps each request until it is
-//! answered, so that the engine (network, metadata, other copies) can crash, hang and be upgraded meanwhile; it has nothing that
-//! could crash: no network, no disk, no format but NBD's 28 bytes.
+//! `hotspare-replicate serve`: the device server, which exposes the volume on the primary. It retains every request
+//! until it is answered, so that the engine (network, metadata, peers) can crash, hang or be upgraded without I/O
+//! errors. It is deliberately simple: no network, no disk, and no format other than the 28-byte NBD header.
 //!
 //! ```text
 //!  file system --- /dev/hotspare/NAME --- kernel --- ublk's queue, or NBD's socket --.
 //!  QEMU, libnbd --- NAME.nbd --------------------- socket ---+-- Relay -- NAME.engine -- the engine
 //! ```
-//! When the tenure is over, everything fails (R10): told so by the engine, or read from the lease's page by itself.
+//! When the lease term ends, all I/O fails (R10). The server learns this from the engine or from the lease page.
 
 mod client;
 mod guests;
@@ -39,59 +39,59 @@ use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How long an engine may say nothing, and then how long one that has ended may stay away: its unit starts it again after a tenth of a
-/// second, or ends it by its watchdog before.
+/// How long the engine may be unresponsive, and then how long it may take to come back. systemd restarts it after 100
+/// ms, and its watchdog kills it if it hangs.
 const ENGINE_PATIENCE: Duration = Duration::from_secs(10);
-/// How long the relay may take to answer everything with an error.
+/// How long the relay may take to fail all pending requests.
 const SEAL_PATIENCE: Duration = Duration::from_secs(1);
-/// Between two tries to reach it.
+/// Delay between attempts to connect to the engine.
 const AGAIN: Duration = Duration::from_millis(20);
 
-/// What is held.
+/// State shared by the threads of the device server.
 struct Holder {
     volume: String,
-    /// Names it, whatever it is called.
+    /// The numeric id of the volume.
     id: u64,
-    /// In bytes, once the engine has said so.
+    /// Size in bytes, as reported by the engine.
     size: AtomicU64,
-    /// It can take space back.
+    /// Whether the backing supports discard.
     trims: AtomicBool,
     sectors: OnceLock<Sectors>,
-    /// The way to the relay.
+    /// Sends commands to the relay.
     post: Post<Order>,
-    /// Clients that it has, or that are being greeted.
+    /// Number of clients, including those in the handshake.
     clients: Arc<AtomicUsize>,
-    /// Requests fail from now on.
+    /// Set once all requests must fail.
     sealed: AtomicBool,
-    /// Told to stop.
+    /// Set once a stop was requested.
     stopping: AtomicBool,
-    /// The engine is spoken to here.
+    /// The control connection to the engine.
     control: Mutex<Option<UnixStream>>,
-    /// The kernel's device, if there is one.
+    /// Name of the kernel block device, if there is one.
     device: Mutex<Option<String>>,
-    /// Whoever has the file system in use was named.
+    /// Set once the remaining users of the file system have been logged.
     settled: AtomicBool,
 }
 
-/// What the engine says.
+/// A state change reported by the engine.
 enum Said {
-    /// It serves, in this epoch.
+    /// The engine serves I/O in this epoch.
     Serving(u64),
-    /// The volume has so many bytes.
+    /// The size of the volume, in bytes.
     Size(u64),
 }
 
-/// Has the volume served until it is told to stop, or cannot be any more.
+/// Serves the volume until the process is stopped or the lease term ends.
 ///
 /// # Errors
-/// If it cannot be.
+/// Fails if the volume cannot be served, or can no longer be served.
 pub fn hold(described: &Volume, group: &str) -> Result<Exit, Failure> {
     let (volume, id, frontend) = (described.name.as_str(), described.id, described.frontend);
     let mut set = SigSet::empty();
     [Signal::SIGTERM, Signal::SIGINT].into_iter().for_each(|signal| set.add(signal));
     set.thread_block().map_err(Exit::OsErr.why("cannot handle signals"))?;
     journal::init();
-    crate::steady::steady(2); // the kernel's buffers, and what is kept of them
+    crate::steady::steady(2); // the kernel's buffers and our retained copies
     let tenancy = LeaseWatch::open(group);
     let tenancy = tenancy.map_err(|why| Failure::new(Exit::TempFail, format!("volume {volume}: {why}")))?;
     let _lock = alone(volume)?;
@@ -101,12 +101,12 @@ pub fn hold(described: &Volume, group: &str) -> Result<Exit, Failure> {
     {
         let place = &mount.place;
         let message =
-            format!("volume {volume}: {source} of an earlier tenure is mounted on {place} still: umount {place}");
+            format!("volume {volume}: the stale device {source} is still mounted on {place}\nUnmount it: umount {place}");
         return Err(Failure::new(Exit::TempFail, message));
     }
     let (told, lost) = channel();
     let clients = Arc::new(AtomicUsize::new(0));
-    let (relay, post) = Relay::new(told, clients.clone()).map_err(Exit::OsErr.why("cannot wait for clients"))?;
+    let (relay, post) = Relay::new(told, clients.clone()).map_err(Exit::OsErr.why("cannot create the event loop"))?;
     let holder = Arc::new(Holder {
         volume: volume.to_owned(),
         id,
@@ -150,25 +150,25 @@ fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), Failure
     spawned.map(drop).map_err(Exit::OsErr.why("cannot start threads"))
 }
 
-/// Ends what a holder has left that was killed, by the gate for example at the end of a lease: the kernel's NBD client waits for ever for the answer
-/// to what was under way, and whatever unmounts the file system waits with it.
+/// Removes the devices of a server that was killed, for example by the gate when the lease expired. The kernel's NBD
+/// client would otherwise wait forever for its pending requests, and so would any unmount.
 ///
 /// # Errors
-/// If the kernel refuses.
+/// Fails if the kernel rejects the request.
 pub fn end(volume: &str, id: u64) -> Result<Exit, Failure> {
     journal::init();
     match alone(volume) {
         Ok(_lock) => nothing_is_left(volume, id).map(|()| Exit::Done),
-        Err(failure) if failure.exit == Exit::TempFail => Ok(Exit::Done), // it is held: by the next one
+        Err(failure) if failure.exit == Exit::TempFail => Ok(Exit::Done), // a new server is already running
         Err(failure) => Err(failure),
     }
 }
 
-/// What is found of a device when this one begins is an earlier life's, since there is one holder at a time.
+/// Takes the per-volume server lock. While it is held, any existing device of the volume is stale.
 fn alone(volume: &str) -> Result<std::fs::File, Failure> {
     let path = role::holder_path(volume);
     let failed = || format!("cannot lock {}", path.display());
-    // Whoever may open it may lock it; an earlier release left it open to all.
+    // Anyone who can open the file can lock it, and an earlier release made it world-readable.
     let open = |()| std::fs::File::options().append(true).create(true).mode(0o600).open(&path);
     let lock = std::fs::create_dir_all(role::FOLDER).and_then(open).map_err(Exit::CantCreate.why(failed()))?;
     hotspare_daemon::modes::close_to_others(&lock);
@@ -176,7 +176,8 @@ fn alone(volume: &str) -> Result<std::fs::File, Failure> {
         Ok(()) => Ok(lock),
         Err(std::fs::TryLockError::WouldBlock) => {
             let message = format!(
-                "volume {volume} is served by another process already: systemctl status hotspare-volume@{volume}"
+                "volume {volume} is already served by another process\nSee: systemctl status \
+                 hotspare-volume@{volume}"
             );
             Err(Failure::new(Exit::TempFail, message))
         }
@@ -184,17 +185,17 @@ fn alone(volume: &str) -> Result<std::fs::File, Failure> {
     }
 }
 
-/// R3: nobody is served while something of an earlier tenure may still be written through. Whoever has it open still has a device that fails
-/// everything, for good: the kernel gives its number to nobody else.
+/// Removes the devices of earlier lease terms, so that nothing can write through them (R3). A process that still has
+/// one open gets permanent I/O errors, and the kernel does not reuse its number.
 fn nothing_is_left(volume: &str, id: u64) -> Result<(), Failure> {
     for name in kernel::left(volume, id) {
         let users = block::users(&kernel::dev(&name));
-        kernel::end(&name).map_err(Exit::OsErr.why(format!("cannot end /dev/{name} of an earlier tenure")))?;
+        kernel::end(&name).map_err(Exit::OsErr.why(format!("cannot remove the stale device /dev/{name}")))?;
         if users.is_empty() {
-            tracing::info!("{volume}: /dev/{name} of an earlier tenure is ended");
+            tracing::info!("{volume}: removed the stale device /dev/{name}");
         } else {
             tracing::warn!(
-                "{volume}: /dev/{name} of an earlier tenure is dead, and still in use: {}",
+                "{volume}: the stale device /dev/{name} is disconnected but still in use: {}",
                 users.join(", ")
             );
         }
@@ -207,7 +208,7 @@ impl Holder {
         flag.load(Ordering::Acquire)
     }
 
-    /// Promotes, and promotes again what comes after an engine that ended, until the tenure is over.
+    /// Promotes the engine, and again after each engine restart, until the lease term ends.
     fn serve(self: &Arc<Self>, frontend: Frontend, open: &mut Option<kernel::Device>) -> Result<Exit, Failure> {
         let mut gone_since: Option<Instant> = None;
         let mut ready = false;
@@ -219,7 +220,7 @@ impl Holder {
                             *open = self.open(frontend)?;
                             ready = true;
                         }
-                        notify::ready(&format!("served, epoch {epoch}"));
+                        notify::ready(&format!("serving, epoch {epoch}"));
                     }
                     Said::Size(bytes) if ready => self.resize(open.as_ref(), bytes),
                     Said::Size(_) => {}
@@ -239,7 +240,7 @@ impl Holder {
         }
     }
 
-    /// One life of the engine: `then` when it serves; returns when it is gone or says that it is over.
+    /// Runs one control connection and passes the engine's updates to `then`, until the engine exits or demotes.
     fn promoted(
         &self,
         gone_since: &mut Option<Instant>,
@@ -249,7 +250,7 @@ impl Holder {
         if gone_since.is_some() {
             be_patient(&reader)?;
         }
-        let socket = reader.get_ref().try_clone().map_err(Exit::OsErr.why("cannot use the socket"))?;
+        let socket = reader.get_ref().try_clone().map_err(Exit::OsErr.why("cannot configure the control socket"))?;
         *self.control.lock().unwrap_or_else(PoisonError::into_inner) = Some(socket);
         if self.is(&self.stopping) {
             self.hang_up(std::net::Shutdown::Write);
@@ -265,7 +266,7 @@ impl Holder {
                     return Err(Failure::new(Exit::TempFail, message));
                 }
                 EngineReply::Status(status) => {
-                    be_patient(&reader)?; // an engine says so about once a second
+                    be_patient(&reader)?; // the engine sends its status about once a second
                     then(Said::Size(status.bytes))?;
                 }
                 EngineReply::Verified { .. } | EngineReply::Resized { .. } | EngineReply::Stalled => {}
@@ -273,33 +274,33 @@ impl Holder {
         }
     }
 
-    /// The volume has become larger: so has the kernel's device, and what new clients are told.
+    /// Grows the kernel device and the size announced to new clients.
     fn resize(&self, device: Option<&kernel::Device>, bytes: u64) {
         if bytes <= self.size.swap(bytes, Ordering::AcqRel) {
             return;
         }
         match device.map(|device| device.resize(&self.volume, bytes)) {
             Some(Err(error)) => {
-                tracing::error!("{}: the kernel's device does not grow before the role has moved: {error}", self.volume)
+                tracing::error!("{}: cannot grow the block device before the next switchover: {error}", self.volume)
             }
-            _ => tracing::info!("{}: {bytes} bytes are shown", self.volume),
+            _ => tracing::info!("{}: resized to {bytes} bytes", self.volume),
         }
     }
 
-    /// Opens the way in for whoever uses the volume.
+    /// Creates the block device and the NBD socket.
     fn open(self: &Arc<Self>, frontend: Frontend) -> Result<Option<kernel::Device>, Failure> {
         let volume = &self.volume;
         let mut device = None;
-        let (engine, export) = engine(volume).map_err(Exit::Unavailable.why("cannot speak to the engine"))?;
+        let (engine, export) = engine(volume).map_err(Exit::Unavailable.why("cannot connect to the replication daemon"))?;
         self.size.store(export.size, Ordering::Release);
         self.trims.store(export.trims, Ordering::Release);
         self.sectors.get_or_init(|| export.sectors);
         self.tell(Order::Engine(engine));
         if frontend == Frontend::Socket {
-            say!("{}", role::nbd_path(volume).display()); // the role needs no reader
+            say!("{}", role::nbd_path(volume).display()); // a closed stdout is not an error
         } else {
             let module = if frontend == Frontend::Ublk { "ublk_drv" } else { "nbd" };
-            let help = format!("the kernel gives no block device (modprobe {module}; or `frontend \"socket\"`)");
+            let help = format!("cannot create a block device (run `modprobe {module}`, or set `frontend \"socket\"`)");
             let (made, way) =
                 kernel::Device::make(frontend, (volume, self.id), export).map_err(Exit::OsErr.why(help))?;
             match way {
@@ -308,16 +309,16 @@ impl Holder {
             }
             *self.device.lock().unwrap_or_else(PoisonError::into_inner) = Some(made.name.clone());
             let made = device.insert(made);
-            made.show().map_err(Exit::OsErr.why(format!("cannot show /dev/{}", made.name)))?;
+            made.show().map_err(Exit::OsErr.why(format!("cannot activate /dev/{}", made.name)))?;
             say!("{}", made.path.display());
         }
-        let failed = Exit::CantCreate.why(format!("cannot make {}", role::nbd_path(volume).display()));
+        let failed = Exit::CantCreate.why(format!("cannot create {}", role::nbd_path(volume).display()));
         let listener = role::bind(&role::nbd_path(volume), 0o600).map_err(failed)?;
         let holder = self.clone();
         spawn("clients", move || {
             for client in crate::net::sockets::callers(listener.incoming()) {
                 if let Err(error) = holder.clone().greet(client) {
-                    tracing::warn!("an NBD client was turned away: {error}");
+                    tracing::warn!("rejected an NBD client: {error}");
                 }
             }
         })?;
@@ -328,7 +329,7 @@ impl Holder {
         let open = self.clients.fetch_add(1, Ordering::AcqRel);
         let holder = self.clone();
         let greeted = if open >= nbd::CONNECTIONS_MAX {
-            Err(nbd::bad(format!("there are {open} connections already")))
+            Err(nbd::bad(format!("too many connections ({open})")))
         } else {
             std::thread::Builder::new().name("greet".into()).spawn(move || holder.haggle(client)).map(drop)
         };
@@ -345,49 +346,49 @@ impl Holder {
         match nbd::greet(&mut &client, export, !self.is(&self.sealed)) {
             Ok(true) if self.take_stream(client, false).is_ok() => return,
             Ok(_) => {}
-            Err(error) => tracing::info!("an NBD client: {error}"),
+            Err(error) => tracing::info!("NBD handshake failed: {error}"),
         }
         self.clients.fetch_sub(1, Ordering::AcqRel);
     }
 
     fn take_stream(&self, client: UnixStream, device: bool) -> Result<(), Failure> {
-        let client = Stream::new(client).map_err(Exit::OsErr.why("cannot use a socket"))?;
+        let client = Stream::new(client).map_err(Exit::OsErr.why("cannot configure the NBD socket"))?;
         self.take_client(Box::new(client), device);
         Ok(())
     }
 
-    /// The tenure cannot go on without the kernel's `device`.
+    /// Hands a client to the relay. `device` marks the kernel device, whose loss ends the lease term.
     fn take_client(&self, client: Box<dyn Client + Send>, device: bool) {
         if device {
-            self.clients.fetch_add(1, Ordering::AcqRel); // any other was counted when it came
+            self.clients.fetch_add(1, Ordering::AcqRel); // socket clients are counted on accept
         }
         self.tell(Order::Client { client, device });
     }
 
-    /// A relay that has ended needs nothing any more.
+    /// Sends a command to the relay, unless it has already exited.
     fn tell(&self, order: Order) {
         let _ = self.post.send(order);
     }
 
     fn relay(&self, mut relay: Relay) {
         let why = match relay.run() {
-            Ok(()) => "somebody has ended the kernel's device".to_owned(),
-            Err(error) => format!("the engine is not understood: {error}"),
+            Ok(()) => "the block device was disconnected externally".to_owned(),
+            Err(error) => format!("protocol error from the replication daemon: {error}"),
         };
         let failed = relay.fail_all();
         if !self.is(&self.stopping) && !self.is(&self.sealed) {
-            tracing::error!("{}: {why}: the role ends here; {failed} requests under way fail", self.volume);
+            tracing::error!("{}: {why}; giving up the primary role and failing {failed} pending requests", self.volume);
             self.sealed.store(true, Ordering::Release);
             self.hang_up(std::net::Shutdown::Both);
         }
     }
 
-    /// Gives the relay an engine each time that it has lost one, as soon as there is another. A greeting may take long, where an engine hangs:
-    /// not in the relay's thread.
+    /// Reconnects the relay whenever it loses the engine. Runs in its own thread because the handshake blocks while the
+    /// engine hangs.
     fn find_engines(&self, lost: &Receiver<()>) {
         while lost.recv().is_ok() {
             while !self.is(&self.sealed) {
-                std::thread::sleep(AGAIN); // one that hung up is not asked at once again
+                std::thread::sleep(AGAIN); // avoid a tight reconnect loop
                 if let Ok((stream, _)) = engine(&self.volume) {
                     self.tell(Order::Engine(stream));
                     break;
@@ -396,7 +397,7 @@ impl Holder {
         }
     }
 
-    /// Reads the lease's page when it is time for the kill step, whether or not the engine is able to.
+    /// Watches the lease page and revokes I/O at the kill deadline, independently of the engine.
     fn follow(&self, mut tenancy: LeaseWatch) {
         while tenancy.look(clock::now()) != LeaseState::Expired {
             let now = clock::now();
@@ -412,9 +413,9 @@ impl Holder {
         self.sealed.store(true, Ordering::Release);
         let (count, counted) = channel();
         self.tell(Order::Seal(count));
-        let failed = counted.recv_timeout(SEAL_PATIENCE).unwrap_or(0); // a relay that has ended has answered everything
+        let failed = counted.recv_timeout(SEAL_PATIENCE).unwrap_or(0); // an exited relay has nothing pending
         if failed > 0 {
-            tracing::warn!("{}: sealed: {failed} requests under way fail", self.volume);
+            tracing::warn!("{}: I/O revoked, failing {failed} pending requests", self.volume);
         }
     }
 
@@ -430,18 +431,18 @@ impl Holder {
             tracing::error!("{}: {} is still in use: {}", self.volume, device.name, users.join(", "));
         }
         if let Err(error) = device.end() {
-            tracing::error!("{}: cannot end {}: {error}", self.volume, device.name);
+            tracing::error!("{}: cannot remove {}: {error}", self.volume, device.name);
         }
     }
 }
 
-/// From now on an engine that says nothing for too long counts as gone. One that is killed while a thread of it waits for a disk that hangs is
-/// neither there nor gone: its sockets stay open.
+/// Treats an unresponsive engine as gone. An engine that is killed while one of its threads waits for a hung disk keeps
+/// its sockets open.
 fn be_patient(reader: &BufReader<UnixStream>) -> Result<(), Failure> {
-    reader.get_ref().set_read_timeout(Some(ENGINE_PATIENCE)).map_err(Exit::OsErr.why("cannot use the socket"))
+    reader.get_ref().set_read_timeout(Some(ENGINE_PATIENCE)).map_err(Exit::OsErr.why("cannot configure the control socket"))
 }
 
-/// A connection to the engine, past its greeting, and what it serves.
+/// Connects to the engine's NBD socket and completes the handshake.
 fn engine(volume: &str) -> std::io::Result<(UnixStream, Export)> {
     let stream = UnixStream::connect(role::engine_path(volume))?;
     let export = nbd::join(&mut &stream)?;

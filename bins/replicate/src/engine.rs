@@ -1,15 +1,15 @@
-//! The loop around `hotspare_volume::Volume`: everything that happens is news, every command is carried out before the next.
+//! The event loop around `hotspare_volume::Volume`. The commands for one event are executed before the next event.
 //!
 //! ```text
-//!  clients   copies   ring              sockets and completions: waited for with one call, taken in here
+//!  clients   peers    ring              sockets and completions: polled with one call
 //!      \       |       /
-//!       '------+------'--> Engine::take --> Volume::handle --> disk, copies, lease client, answers; sent at the end of the turn
+//!       '------+------'--> Engine::on_event --> Volume::handle --> disk, peers, lease client, replies (batched)
 //!              |
-//!  lease client, callers, greetings, odd tasks of the disk      threads of their own, with a post to this loop
+//!  lease client, control socket, handshakes, blocking disk jobs: separate threads that send events
 //! ```
-//! One thread, because a request that passes many is slow wherever it goes: each of them has to be woken (docs/benchmarks.md).
-//! Before each step it looks at the lease's page: from 8/12 on nothing is completed, at 9/12 everything fails (R10), with nobody
-//! else's help.
+//! It is single-threaded, because every thread on a request's path adds a wake-up to its latency. It checks the lease
+//! page before each step: completions are suspended at 8/12 of the lease and all I/O fails at 9/12 (R10), without
+//! relying on any other process.
 
 pub mod bus;
 pub mod calls;
@@ -43,28 +43,28 @@ use std::sync::mpsc::{Receiver, Sender};
 use std::time::Duration;
 use tokio::sync::mpsc::Sender as Answers;
 
-/// Time passes for the volume at least this often.
+/// Maximum interval between ticks of the state machine.
 const TICK: Duration = Duration::from_millis(50);
-/// Numbers of sockets begin behind those of the bell and the ring.
+/// The first socket token. Lower ones belong to the waker and the ring.
 const FIRST: u64 = 1 << 8;
-/// How long a program that is told to end may take to come to rest: whoever uses the volume waits meanwhile.
+/// How long the daemon may take to quiesce on shutdown. Application I/O is blocked meanwhile.
 const REST: Duration = Duration::from_millis(500);
-/// How long the copies may take to note how far they are when the role goes.
+/// How long the replicas may take to record their position on demotion.
 const NOTED: Duration = Duration::from_millis(200);
-/// How long `serve` waits for the voters' word on the copies.
+/// How long a promotion waits for the in-sync set from the voters.
 const WORD_PATIENCE: Duration = Duration::from_secs(5);
 
-/// A copy whose disk takes no space back says so behind its welcome, in words to which earlier releases do nothing. A discard is done by all
-/// copies or by none: where one would have to write zeros for it, it is left out, and all stay equal.
+/// Sent after the welcome by a replica without discard support, encoded so that earlier releases ignore it. Discards
+/// run on all replicas or on none: if one would have to write zeros instead, all skip the discard and stay identical.
 const KEEPS: ToPrimary = ToPrimary::Grown { size: 0 };
 
-/// What another copy has said.
+/// A message from a peer replica.
 enum Said {
     ByPrimary(ToReplica, Option<Shared>),
     ByReplica(ToPrimary),
 }
 
-/// The role, while it is here or on its way.
+/// The state of a pending or active promotion.
 struct Serving {
     caller: u64,
     answer: Answers<EngineReply>,
@@ -72,22 +72,22 @@ struct Serving {
     since: Duration,
     held: bool,
     promoted: bool,
-    /// Its unit was stopped: the copies note how far they are, until then at most.
+    /// Set when the unit is stopped: the deadline for the replicas to record their position.
     ends: Option<Duration>,
 }
 
-/// What the voters said last.
+/// The in-sync set that the voters last reported.
 struct Copies {
     epoch: Epoch,
     wish: u64,
     generation: u64,
     acks: NodeSet,
     chosen: NodeSet,
-    /// `None`: the lease client knows nothing of notes.
+    /// `None` if the lease client is too old to support checkpoints.
     noted: Option<Noted>,
 }
 
-/// The way to the bus.
+/// Publishes the status on D-Bus.
 pub type Told = tokio::sync::watch::Sender<hotspare_bus::replicate1::Replicate1>;
 
 pub struct Engine {
@@ -99,44 +99,44 @@ pub struct Engine {
     pub volume: Volume,
     pub disk: Disk,
     pub words: Sender<ControlRequest>,
-    /// What the bus is told.
+    /// The status published on D-Bus.
     told: Told,
-    /// Bytes that clients are told of.
+    /// The size announced to clients, in bytes.
     size: Arc<AtomicU64>,
     pub extents: usize,
-    /// Clients may be greeted.
+    /// Whether the NBD listener accepts clients.
     served: Served,
     clients: Clients,
     lines: BTreeMap<(NodeId, u64), (u64, Box<Line>)>,
-    /// The next number of a socket, and of a request.
+    /// Counter for socket tokens and request tags.
     next: u64,
     pieces: HashMap<u64, Piece>,
-    /// What came to be written here, and in which session.
+    /// Payloads received from the primary, with their session.
     works: HashMap<u64, (u64, Shared)>,
     reads: HashMap<u64, Shared>,
-    /// Reads of requests under way: disk task to tag.
+    /// Maps the disk tasks of client reads to request tags.
     asked: HashMap<u64, u64>,
     next_bytes: u64,
     serving: Option<Serving>,
     copies: Option<Copies>,
-    /// Copies whose disks take no space back.
+    /// Peers without discard support.
     keepers: BTreeSet<NodeId>,
-    /// Who waits for the end of a look at all copies.
+    /// Callers that wait for a verification.
     verifiers: Vec<Answers<EngineReply>>,
-    /// And for the volume to be larger.
+    /// Callers that wait for a resize.
     resizers: Vec<Answers<EngineReply>>,
     progress: Progress,
-    /// The lease client was last told of a copy that is being made equal.
+    /// Whether the last report to the lease client named a resyncing replica.
     catching_up: bool,
     next_look: Duration,
     worth: Option<(bool, bool)>,
-    /// When a copy that is written to said something last.
+    /// When the last message from the primary arrived.
     heard: Option<Duration>,
     why: String,
 }
 
 impl Engine {
-    /// An engine around a copy that is not written to.
+    /// Creates an engine in the secondary role.
     pub fn new(
         (config, group, name): (Config, String, String),
         backing: String,
@@ -180,13 +180,13 @@ impl Engine {
         }
     }
 
-    /// Runs until it is told to end.
+    /// Runs until the daemon is asked to terminate.
     pub fn run(&mut self, poll: &Poll, news: &Receiver<EngineEvent>) {
-        let _ = std::fs::remove_file(role::open_path(&self.name)); // of a former life
+        let _ = std::fs::remove_file(role::open_path(&self.name)); // left by a previous process
         let (mut tick_at, mut ready, mut ends_at) = (Duration::ZERO, Vec::new(), None);
         self.tell_worth();
         loop {
-            // What there was no room for goes first: nobody says again that it is there.
+            // Resume throttled clients first: no poll event announces input that is already buffered.
             let hungry = self.clients.hungry();
             let wait = tick_at.saturating_sub(self.now()).min(self.until_step());
             poll.wait(if hungry.is_empty() { wait } else { Duration::ZERO }, &mut ready);
@@ -224,12 +224,12 @@ impl Engine {
             self.end_when_noted();
             self.end_of_turn(poll);
             if ends_at.is_some_and(|at| self.volume.is_at_rest() || self.now() >= at) {
-                return; // what is not answered the holder asks whoever comes next
+                return; // the device server replays unanswered requests to the next engine
             }
         }
     }
 
-    /// What was asked for in this turn goes on its way.
+    /// Submits the disk I/O and sends the messages queued in this iteration.
     fn end_of_turn(&mut self, poll: &Poll) {
         self.disk.submit();
         let gone = self.lines.iter_mut().filter_map(|((peer, session), (number, line))| {
@@ -242,17 +242,17 @@ impl Engine {
     }
 
     fn line_ended(&mut self, peer: NodeId, session: u64, error: &std::io::Error) {
-        tracing::info!("the connection to a copy ended: {error}");
+        tracing::info!("connection to a replica closed: {error}");
         self.forget(peer, session);
         self.handle(Input::Disconnected { peer, session });
     }
 
     fn forget(&mut self, peer: NodeId, session: u64) {
         self.lines.remove(&(peer, session));
-        self.works.retain(|_, (of, _)| *of != session); // what has begun has its bytes already
+        self.works.retain(|_, (of, _)| *of != session); // started writes hold their own reference
     }
 
-    /// A client or a copy has said something, or there is room again for what is to go to it.
+    /// Handles readiness of a client or peer socket.
     fn socket_is_ready(&mut self, number: u64) {
         let line = self.lines.iter().find(|(_, (known, _))| *known == number).map(|(key, _)| *key);
         let Some((peer, session)) = line else {
@@ -282,7 +282,7 @@ impl Engine {
         for said in said {
             self.watch_lease();
             if !self.lines.contains_key(&(peer, session)) {
-                return; // hung up on because of what it said before
+                return; // an earlier message closed the connection
             }
             match said {
                 Said::ByPrimary(message, bytes) => {
@@ -317,7 +317,7 @@ impl Engine {
             EngineEvent::Client { stream } => {
                 self.next += 1;
                 if let Err(error) = self.clients.add(self.next, stream, poll) {
-                    tracing::info!("an NBD connection ended: {error}");
+                    tracing::info!("NBD connection closed: {error}");
                 }
             }
             EngineEvent::Done { id, ok, bytes } => {
@@ -367,7 +367,7 @@ impl Engine {
         }
     }
 
-    /// Gives the volume something, and does what it asks for.
+    /// Feeds an input to the state machine and executes the resulting commands.
     fn handle(&mut self, input: Input) {
         let now = self.now();
         for command in self.volume.handle(now, input) {
@@ -417,7 +417,7 @@ impl Engine {
         }
     }
 
-    /// Two copies are equal: whatever ends this program or their connection from here on, the next try need not wait.
+    /// Resets the restart and reconnect backoff once two replicas are in sync.
     fn went_well(&mut self, peer: NodeId, session: u64) {
         if let Some((_, line)) = self.lines.get(&(peer, session)) {
             line.was_of_use();
@@ -458,7 +458,7 @@ impl Engine {
         match event {
             Event::Grown { size } => {
                 self.size.store(size, Ordering::Release);
-                self.next_look = Duration::ZERO; // the holder hears of it at once
+                self.next_look = Duration::ZERO; // notify the device server immediately
                 self.answer_all(|engine| &mut engine.resizers, &EngineReply::Resized { bytes: size });
             }
             Event::NotGrown { .. } => {
@@ -471,7 +471,7 @@ impl Engine {
                 self.served.set(Some(self.volume.sectors()));
                 if let Err(error) = std::fs::write(role::open_path(&self.name), "") {
                     tracing::error!(
-                        "{}: {error}: no unit of the role can start",
+                        "cannot write {}: {error}; the group's units cannot start",
                         role::open_path(&self.name).display()
                     );
                 }
@@ -487,17 +487,17 @@ impl Engine {
                 self.answer_all(|engine| &mut engine.verifiers, &EngineReply::Verified { compared, differ, missed });
             }
             Event::Sealed { .. } => {
-                let gone = EngineReply::Refused { reason: "the role has gone, and nothing came of it".into() };
+                let gone = EngineReply::Refused { reason: "aborted because this node is no longer primary".into() };
                 self.answer_all(|engine| &mut engine.verifiers, &gone);
                 self.answer_all(|engine| &mut engine.resizers, &gone);
-                let reason = "the lease is over, or the disk failed: see the journal".into();
+                let reason = "the lease expired or the disk failed; see the journal".into();
                 self.answer(EngineReply::Refused { reason });
             }
             _ => {}
         }
     }
 
-    /// Tells everybody who waits.
+    /// Sends a reply to all callers in one waiting list.
     fn answer_all(&mut self, who: impl Fn(&mut Engine) -> &mut Vec<Answers<EngineReply>>, tell: &EngineReply) {
         for answer in std::mem::take(who(self)) {
             let _ = answer.try_send(tell.clone());
@@ -510,7 +510,7 @@ impl Engine {
         }
     }
 
-    /// What the lease client has to know before anybody leads here (H0): only when it changes.
+    /// Reports changes of the replica's state to the lease client, which needs it to decide eligibility (H0).
     fn tell_worth(&mut self) {
         let worth = self.volume.worth();
         if self.worth != Some(worth) {
@@ -535,19 +535,19 @@ impl Engine {
                 self.handle(Input::Verify);
             }
             EngineRequest::Resize if !self.resizers.is_empty() => {
-                let _ = answer.try_send(EngineReply::Refused { reason: "that is under way already".into() });
+                let _ = answer.try_send(EngineReply::Refused { reason: "a resize is already in progress".into() });
             }
             EngineRequest::Resize => {
                 self.resizers.push(answer);
                 self.handle(Input::Grow);
             }
             EngineRequest::Stall { seconds } => {
-                tracing::warn!("a drill: the disk answers nothing for {seconds} s");
+                tracing::warn!("drill: suspending disk I/O for {seconds} s");
                 self.disk.stall(Duration::from_secs(*seconds));
                 let _ = answer.try_send(EngineReply::Stalled);
             }
             EngineRequest::Verify => {
-                let reason = "this copy is not the one that is written to: ask there (hotspare status)".into();
+                let reason = "this node is not the primary\nRun the command on the primary, which `hotspare status` shows.".into();
                 let _ = answer.try_send(EngineReply::Refused { reason });
             }
             EngineRequest::Serve if self.serving.as_ref().is_some_and(|serving| serving.ends.is_some()) => {
@@ -555,7 +555,7 @@ impl Engine {
                 self.call(caller, ask, answer);
             }
             EngineRequest::Serve if self.serving.is_some() => {
-                let reason = "the volume is served on this node already".into();
+                let reason = "the volume is already served on this node".into();
                 let _ = answer.try_send(EngineReply::Refused { reason });
             }
             EngineRequest::Serve => match LeaseWatch::open(&self.group) {

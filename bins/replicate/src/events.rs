@@ -1,4 +1,4 @@
-//! Everything that happens to a copy: what threads and sockets tell the engine's loop.
+//! Events that other threads send to the engine's loop.
 
 use crate::buffer::Shared;
 use crate::net::line::Line;
@@ -7,7 +7,7 @@ use hotspare_core::NodeId;
 use std::os::unix::net::UnixStream;
 use tokio::sync::mpsc::Sender as Answers;
 
-/// Everything that happens.
+/// An input to the engine's loop.
 pub enum EngineEvent {
     Client { stream: UnixStream },
     Done { id: u64, ok: bool, bytes: Option<Shared> },

@@ -1,5 +1,5 @@
-//! hotspare-replicate: a copy of a volume. The rules are `hotspare_volume`; around them are a disk, an NBD socket, connections to
-//! the other copies, and the lease client's word on which copies count.
+//! hotspare-replicate runs one replica of a volume. It connects the sans-io state machine in `hotspare_volume` to a
+//! disk, an NBD socket, the peer replicas and the lease client, which reports the in-sync set.
 
 #[macro_use]
 extern crate hotspare_daemon;
@@ -36,20 +36,21 @@ use std::time::Duration;
 use storage::backing::Backing;
 use storage::{adopt, create, disk, inside, length};
 
-/// How long a copy that counts is waited for: an upgrade of its daemon takes less.
+/// How long writes wait for an unreachable in-sync replica. Long enough to upgrade its daemon.
 const GRACE: Duration = Duration::from_secs(2);
-/// At the beginning of a tenure, the former primary.
+/// How long a new primary waits for the previous primary's replica.
 const TAKEOVER_GRACE: Duration = Duration::from_millis(500);
-/// Disks retry for seconds before they say no; with a whole copy elsewhere nobody has to wait for the end of that.
+/// How long a disk may stall. Disks retry for many seconds before they report an error, which is not worth waiting for
+/// while another replica is in sync.
 pub const DISK_PATIENCE: Duration = Duration::from_secs(5);
 const FLUSH_EVERY: Duration = Duration::from_secs(1);
-/// What is left alone for so long costs nothing after a crash.
+/// Extents that are idle this long lose their write-intent mark and need no resync after a crash.
 const COOL_AFTER: Duration = Duration::from_secs(5);
-/// A disk that is restored from an older state shows from so much on, and from so much where no other copy can be asked.
+/// Resolution of rollback detection: `COUNT_EVERY` with a reachable peer, `NOTE_EVERY` with only the voters.
 const COUNT_EVERY: Duration = Duration::from_secs(1);
 const NOTE_EVERY: Duration = Duration::from_secs(16);
 
-/// The program.
+/// Runs the program.
 #[must_use]
 pub fn main() -> ExitCode {
     let mut words = std::env::args_os().skip(1);
@@ -65,7 +66,7 @@ pub fn main() -> ExitCode {
         match &args.act {
             Act::Serve { volume } => {
                 let (group, described) = described(&config, volume)?;
-                identity::this_node(&config, args.node.as_deref())?; // else it would seem to lead elsewhere
+                identity::this_node(&config, args.node.as_deref())?; // fail early on an unknown node, with the real cause
                 device::hold(described, &group.name)
             }
             Act::End { volume } => {
@@ -113,14 +114,14 @@ fn described<'a>(config: &'a Config, name: &str) -> Result<(&'a Group, &'a Descr
     config.volume(name).ok_or_else(|| {
         let known: Vec<&str> = config.volumes().map(|(_, volume)| volume.name.as_str()).collect();
         let known = if known.is_empty() { "none".into() } else { known.join(", ") };
-        Failure::new(Exit::Config, format!("the configuration has no volume \"{name}\" (it has: {known})"))
+        Failure::new(Exit::Config, format!("the configuration has no volume \"{name}\" (configured volumes: {known})"))
     })
 }
 
-/// Where this node's copy is.
+/// Returns the location of this node's replica.
 pub fn place<'a>(group: &Group, volume: &'a Described, me: &Node) -> Result<&'a Place, Failure> {
     volume.backings.get(&me.name).ok_or_else(|| {
-        let message = format!("{} is no candidate of {}, and has no copy of \"{}\"", me.name, group.name, volume.name);
+        let message = format!("{} is not a candidate of group {} and has no replica of \"{}\"", me.name, group.name, volume.name);
         Failure::new(Exit::Config, message)
     })
 }
@@ -152,7 +153,7 @@ fn replicate(config: &Config, group: &Group, described: &Described, me: &Node) -
     let (mut sequence, moved) = backing.move_to_end((sequence, &content), noted).map_err(failed())?;
     if moved {
         let room = backing.room;
-        tracing::info!("{shown} is larger: room for {room} bytes (hotspare-replicate resize {})", described.name);
+        tracing::info!("{shown} has grown to a capacity of {room} bytes. To use it, run: hotspare-replicate resize {}", described.name);
     }
     if backing.own().is_none()
         && (moved || noted.is_none())
@@ -168,10 +169,10 @@ fn replicate(config: &Config, group: &Group, described: &Described, me: &Node) -
         backing.write_meta(at, &bytes).map_err(failed())?;
     }
     if takes_over {
-        tracing::warn!("{}: an operator gave up what this copy lacks: the data is what is here", described.name);
+        tracing::warn!("{}: this replica was forced to become authoritative; writes that it missed are lost", described.name);
     }
     if took_in {
-        tracing::info!("{}: the group has another candidate: all of the volume is copied there", described.name);
+        tracing::info!("{}: the group has a new candidate, which needs a full resync", described.name);
     }
     let (room, bits) = (backing.room, backing.bits(&content));
     let others: Vec<&String> =
@@ -192,10 +193,10 @@ fn replicate(config: &Config, group: &Group, described: &Described, me: &Node) -
     let now = Duration::from_nanos(clock::now().boot);
     let extents = content.geometry(room).extents();
     let volume = Volume::new(volume_config, now, (sequence, content), bits);
-    let (poll, sender, news) = Poll::new().map_err(Exit::OsErr.why("cannot wait for anything"))?;
+    let (poll, sender, news) = Poll::new().map_err(Exit::OsErr.why("cannot create the event loop"))?;
     let trims = backing.disk().discards;
     let disk = disk::Disk::start(backing, &sender, &poll).map_err(Exit::OsErr.why("cannot start threads"))?;
-    let boxed = |what: &str| Exit::CantCreate.why(format!("cannot make {what} in {}", role::FOLDER));
+    let boxed = |what: &str| Exit::CantCreate.why(format!("cannot create {what} in {}", role::FOLDER));
     engine::calls::listen(&described.name, sender.clone()).map_err(boxed("the control socket"))?;
     let nbd = role::bind(&role::engine_path(&described.name), 0o600).map_err(boxed("the NBD socket"))?;
     let (words, said) = channel();
@@ -235,7 +236,7 @@ fn replicate(config: &Config, group: &Group, described: &Described, me: &Node) -
     let told = bus::start(&described.name).map_err(Exit::OsErr.why("cannot start threads"))?;
     let mut engine = Engine::new(names, shown, me.id, (volume, disk), (serving, size, words, told));
     engine.extents = extents;
-    notify::ready("takes in what another node writes");
+    notify::ready("running as a secondary");
     engine.run(&poll, &news);
     Ok(Exit::Done)
 }

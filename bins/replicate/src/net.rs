@@ -1,4 +1,4 @@
-//! Who speaks to this program: the other copies, and clients of the volume.
+//! Networking: connections to peer replicas and to NBD clients.
 
 pub mod clients;
 pub mod dial;

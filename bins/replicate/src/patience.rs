@@ -1,38 +1,39 @@
-//! What fails again soon after each start is tried more and more slowly: a program that process 1 starts anew, and a connection to another
-//! copy. Without this a lasting fault fills the journal and costs everybody else their time. (`RestartSteps=` of systemd would slow down every
-//! restart that follows, also that of a program that was killed once a month; and older versions do not have it.)
+//! Exponential backoff for daemon restarts and peer connections that keep failing early, so that a persistent fault
+//! neither floods the journal nor stalls the peers. systemd's `RestartSteps=` is unsuitable: it never resets, even for
+//! a daemon that is killed once a month, and older versions lack it.
 
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-/// Whatever lasts longer has worked.
+/// An attempt that lasts this long counts as a success.
 const SHORT: Duration = Duration::from_secs(10);
-/// So many failures in a row cost nothing: somebody kills a program, or a line is cut.
+/// Consecutive failures that are retried without delay, as after a kill or a pulled cable.
 const FREE: u32 = 4;
 const FIRST: Duration = Duration::from_millis(250);
-/// How long it is waited for something to have changed between two looks.
+/// Interval of the checks that can end a delay early.
 const LOOK: Duration = Duration::from_millis(250);
 
-/// Counts what did not last.
+/// A count of consecutive early failures.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Failures(u32);
 
 impl Failures {
-    /// Another one has ended after that long.
+    /// Records an attempt that ended after `lasted`.
     pub fn after(self, lasted: Duration) -> Failures {
         Failures(if lasted < SHORT { self.0.saturating_add(1) } else { 0 })
     }
 
-    /// How long to wait before the next, `most` at most.
+    /// Returns the delay before the next attempt, capped at `most`.
     pub fn pause(self, most: Duration) -> Duration {
         let doubled = self.0.checked_sub(FREE + 1).map(|times| FIRST * (1 << times.min(16)));
         doubled.unwrap_or_default().min(most)
     }
 }
 
-/// Waits, if the program has ended soon after each of its last starts; `file` remembers them until [`well`]. Not for an operator who starts the unit,
-/// and not when `look` sees something else than before: the disk has come, or the configuration has changed.
+/// Delays start-up if the previous starts all failed early. `file` holds the count until [`reset`]. A manual start is
+/// not delayed, and the delay ends when `probe` changes, for example because the disk appeared or the configuration
+/// changed.
 pub fn before_a_start<T: PartialEq>(file: &Path, unit: &str, now: impl Fn() -> Duration, look: impl Fn() -> T) {
     const MOST: Duration = Duration::from_secs(30);
     let former = std::fs::read_to_string(file).unwrap_or_default();
@@ -43,23 +44,23 @@ pub fn before_a_start<T: PartialEq>(file: &Path, unit: &str, now: impl Fn() -> D
     });
     let pause = failures.pause(MOST);
     if !pause.is_zero() && restarted(unit) {
-        eprintln!("ended {} times soon after its start: tries again in {} s", failures.0, pause.as_secs_f32());
+        eprintln!("exited shortly after starting {} times in a row; retrying in {} s", failures.0, pause.as_secs_f32());
         let (until, seen) = (now() + pause, look());
         while now() < until && look() == seen {
             std::thread::sleep(LOOK);
         }
     }
     if let Err(error) = std::fs::write(file, format!("{} {}\n", failures.0, now().as_millis())) {
-        eprintln!("{}: {error}: a fault that lasts is not tried more slowly", file.display());
+        eprintln!("cannot write {}: {error}; restart backoff is disabled", file.display());
     }
 }
 
-/// It has ended because it was told to.
+/// Resets the count after a successful run.
 pub fn well(file: &Path) {
     let _ = std::fs::remove_file(file);
 }
 
-/// Whether process 1 has started `unit` by itself, as far as that is known.
+/// Returns whether systemd is known to have restarted `unit` automatically.
 fn restarted(unit: &str) -> bool {
     let asked = Command::new("systemctl").args(["show", "--property=NRestarts", "--value", unit]).output();
     asked.is_ok_and(|said| said.status.success() && said.stdout.trim_ascii() != b"0")
@@ -70,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_pause_grows_with_what_fails_soon_and_ends_with_what_lasts() {
+    fn delay_grows_with_early_failures_and_resets_on_success() {
         let (mut failures, mut pauses, most) = (Failures::default(), Vec::new(), Duration::from_secs(5));
         for _ in 0..11 {
             failures = failures.after(Duration::from_millis(100));
@@ -82,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn starts_are_remembered_until_one_goes_well() {
+    fn failed_starts_are_counted_until_reset() {
         let folder = tempfile::tempdir().unwrap();
         let (file, at) = (folder.path().join("data.starts"), Duration::from_secs);
         let start = |now: u64| before_a_start(&file, "no-such-unit.service", || at(now), || ());

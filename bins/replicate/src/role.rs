@@ -1,5 +1,5 @@
-//! The socket of this program: one JSON line each way. Promotion and its end come from here, asked for by
-//! `hotspare-replicate serve`, which is a unit of the primary role.
+//! The control protocol of the replication daemon (one JSON object per line) and the paths of its runtime files.
+//! `hotspare-replicate serve`, a unit of the primary role, uses it to promote and demote the replica.
 
 use hotspare_local::calls::Question;
 use serde::{Deserialize, Serialize};
@@ -8,31 +8,31 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
-/// Where the sockets of all volumes are.
+/// The runtime directory, shared by all volumes.
 pub use hotspare_local::COPIES as FOLDER;
 
-/// What can be asked.
+/// A request on the control socket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum EngineRequest {
     Status,
-    /// Be written to, for as long as this connection lasts. Answered when the first request can be served.
+    /// Promotes the replica for the lifetime of this connection. Answered once I/O can be served.
     Serve,
-    /// Look whether all copies are the same; answered when that is known.
+    /// Compares all replicas. Answered on completion.
     Verify,
-    /// Show as much as all copies have room for; answered when that is so, or cannot be.
+    /// Grows the volume to the capacity of the smallest replica. Answered on completion or failure.
     Resize,
-    /// For a drill: the disk of this copy answers nothing for so long, or until the program ends.
+    /// Suspends I/O to the local backing, for a drill.
     Stall {
         seconds: u64,
     },
 }
 
-/// What is answered.
+/// A reply on the control socket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "kebab-case")]
 pub enum EngineReply {
-    /// Also said to the holder about once a second, unasked: the engine turns.
+    /// Also sent to the device server about once a second, as a keepalive.
     Status(Box<Status>),
     Serving {
         epoch: u64,
@@ -40,7 +40,7 @@ pub enum EngineReply {
     Verified {
         compared: u64,
         differ: u64,
-        /// Copies that were away or not equal, at least for a while.
+        /// Replicas that were disconnected or out of date during part of the run.
         #[serde(default)]
         missed: Vec<String>,
     },
@@ -48,128 +48,128 @@ pub enum EngineReply {
         bytes: u64,
     },
     Stalled,
-    /// It cannot be, or is not any more.
+    /// The request was refused, or the promotion has ended.
     Refused {
         reason: String,
     },
 }
 
-/// How the copies are.
+/// The replication status of a volume, as printed by `status --json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
     pub volume: String,
     pub group: String,
     pub backing: String,
     pub bytes: u64,
-    /// Bytes that there is room for here.
+    /// Capacity of the local backing, in bytes.
     #[serde(default)]
     pub room: u64,
-    /// Bytes of a logical and of a physical sector.
+    /// Logical and physical sector size, in bytes.
     #[serde(default)]
     pub sectors: Option<(u32, u32)>,
     /// "primary" or "replica".
     pub role: String,
-    /// One sentence: what it is doing, or what blocks it.
+    /// The latest event, as a sentence for humans.
     pub state: String,
     pub epoch: u64,
     pub whole: bool,
     pub generation: String,
     pub requests: usize,
-    /// The disk of this copy is older than it was, and whole: nothing has been written to it since that was found.
+    /// The backing was rolled back and is still consistent: it has not been written since the rollback was detected.
     #[serde(default)]
     pub restored: bool,
-    /// Bytes that would be copied again if this machine lost its power now.
+    /// Bytes that would need a resync if this node lost power now.
     pub after_a_crash: u64,
     pub copies: Vec<Copy>,
-    /// Blocks that were looked at, and how many there are.
+    /// Verified and total blocks, while a verification runs.
     pub verifying: Option<(u64, u64)>,
-    /// Since a copy that is written to said something last, in this life of the program.
+    /// Seconds since this process last received a message from the primary.
     #[serde(default)]
     pub heard_seconds: Option<u64>,
-    /// While writes wait for another copy.
+    /// Set while writes are blocked by a peer.
     #[serde(default)]
     pub waits: Option<Waits>,
 }
 
-/// Which copy writes wait for, and for how long by now.
+/// The replica that blocks writes, and for how long it has done so.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Waits {
     pub node: String,
     pub milliseconds: u64,
 }
 
-/// Another copy, as this one sees it.
+/// The state of a peer replica, as seen from this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Copy {
     pub node: String,
     pub connected: bool,
-    /// It is equal.
+    /// The replica is up to date.
     pub joined: bool,
-    /// It counts: whoever leads next may be it. Known while this node leads.
+    /// The replica is in the in-sync set and may become primary. Only known on the primary.
     pub counts: Option<bool>,
-    /// Bytes of it that may differ.
+    /// Upper bound of the out-of-sync bytes.
     pub differs: u64,
-    /// Of an asynchronous copy, while this node leads.
+    /// The lag of an asynchronous replica. Only known on the primary.
     #[serde(default)]
     pub behind: Option<Behind>,
-    /// While it is made equal: what has yet to be copied, and how fast that goes.
+    /// Set during a resync.
     pub resync: Option<Resync>,
 }
 
-/// How far an asynchronous copy is behind.
+/// The lag of an asynchronous replica, and its limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Behind {
-    /// Written here and not there; known while the copy follows.
+    /// Bytes not yet replicated. Only known while the replica is streaming.
     pub bytes: u64,
-    /// Since the oldest of that was written, or since it stopped following.
+    /// Age of the oldest unreplicated write, or the time since streaming stopped.
     pub milliseconds: u64,
     pub bytes_most: u64,
     pub milliseconds_most: u64,
 }
 
-/// A copy on its way to being equal.
+/// The progress of a resync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resync {
     pub bytes_left: u64,
-    /// Since the last look, at least a second before; 0: not known yet.
+    /// Averaged over at least one second. 0 if not yet known.
     pub bytes_per_second: u64,
     pub seconds_left: Option<u64>,
 }
 
-/// The socket of `volume`.
+/// Returns the path of the control socket.
 pub fn path(volume: &str) -> PathBuf {
     Path::new(FOLDER).join(format!("{volume}.sock"))
 }
 
-/// Where the holder speaks NBD to the engine.
+/// Returns the path of the NBD socket between the device server and the engine.
 pub fn engine_path(volume: &str) -> PathBuf {
     Path::new(FOLDER).join(format!("{volume}.engine"))
 }
 
-/// The NBD socket of `volume` for its users; the holder is there.
+/// Returns the path of the NBD socket that the device server offers to applications.
 pub fn nbd_path(volume: &str) -> PathBuf {
     Path::new(FOLDER).join(format!("{volume}.nbd"))
 }
 
-/// Locked by the holder.
+/// Returns the path of the device server's lock file.
 pub fn holder_path(volume: &str) -> PathBuf {
     Path::new(FOLDER).join(format!("{volume}.holder"))
 }
 
-/// How often the copy's program has ended soon after its start.
+/// Returns the path of the file that counts early exits of the daemon.
 pub fn starts(volume: &str) -> PathBuf {
     Path::new(FOLDER).join(format!("{volume}.starts"))
 }
 
-/// There while the volume is served: the user's units are started only then.
+/// Returns the path of the file that exists while the volume is served. The group's units require it to start.
 pub fn open_path(volume: &str) -> PathBuf {
     Path::new(FOLDER).join(format!("{volume}.open"))
 }
 
-/// A fresh socket at `path`.
+/// Binds a socket at `path`, replacing a stale one.
 ///
 /// # Errors
-/// If it cannot be made.
+/// Fails if the socket cannot be created.
 pub fn bind(path: &Path, mode: u32) -> io::Result<UnixListener> {
     let _ = std::fs::remove_file(path);
     let listener = UnixListener::bind(path)?;

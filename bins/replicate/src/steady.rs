@@ -1,44 +1,45 @@
-//! Under memory pressure the kernel writes to the volume to have memory again: whatever is on the way of that write must not wait for memory
-//! itself (docs/volumes.md).
+//! Locks and preallocates memory. Under memory pressure the kernel writes to the volume to reclaim pages, so the write
+//! path must never wait for memory itself.
 
-/// Bytes that are under way for whoever asks, before no more is heard of him: what the longest queue of a ublk device holds.
+/// In-flight bytes per client before backpressure applies. Equal to a full ublk queue.
 pub const UNDER_WAY: usize = 16 << 20;
-/// For that much, the request that came last, and what malloc loses between buffers.
+/// Heap to reserve for those bytes, one more request and fragmentation.
 const KEPT: usize = UNDER_WAY / 4 * 5;
 
-/// Locks the memory of this program, and has it take what will be under way `times` over. Called before there are threads: they inherit it.
+/// Locks this process's memory and reserves `times` the in-flight limit. Call it before spawning threads, which inherit
+/// the settings.
 pub fn steady(times: usize) {
     use rustix::mm::{MlockAllFlags, mlockall};
     if let Err(error) = mlockall(MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT) {
-        tracing::warn!("memory is not locked, and may be swapped out: {error}");
+        tracing::warn!("cannot lock memory, so it may be swapped out: {error}");
     }
     if let Err(error) = rustix::process::configure_io_flusher_behavior(true) {
-        tracing::warn!("no I/O flusher: under memory pressure this may wait for itself: {error}");
+        tracing::warn!("cannot set PR_SET_IO_FLUSHER, so I/O may deadlock under memory pressure: {error}");
     }
     keep_memory();
-    // Nobody waits for these milliseconds.
+    // Prefault in the background, to keep start-up fast.
     if let Err(error) = std::thread::Builder::new().spawn(move || fill(times)) {
-        tracing::warn!("no memory is kept: under memory pressure a write may wait for some: {error}");
+        tracing::warn!("cannot preallocate memory, so writes may stall under memory pressure: {error}");
     }
 }
 
-/// From now on the heap gives nothing back, and is all there is.
+/// Makes malloc use a single heap and never return memory to the kernel.
 #[cfg(target_env = "gnu")]
 #[allow(unsafe_code)]
 fn keep_memory() {
     use nix::libc::{M_ARENA_MAX, M_MMAP_MAX, M_TRIM_THRESHOLD, mallopt};
-    // SAFETY: these change what malloc does from now on, and nothing that it did.
+    // SAFETY: these options only affect future allocations.
     let set = unsafe { [mallopt(M_ARENA_MAX, 1), mallopt(M_MMAP_MAX, 0), mallopt(M_TRIM_THRESHOLD, i32::MAX)] };
     if set.contains(&0) {
-        tracing::warn!("malloc does not keep its memory: under memory pressure a write may wait for some");
+        tracing::warn!("cannot configure malloc, so writes may stall under memory pressure");
     }
 }
 
-/// Other C libraries have no such choice.
+/// Other C libraries have no equivalent options.
 #[cfg(not(target_env = "gnu"))]
 fn keep_memory() {}
 
-/// The heap gets what it will need.
+/// Grows the heap to its working size.
 fn fill(times: usize) {
     drop(std::hint::black_box(vec![1_u8; times * KEPT]));
 }
@@ -52,7 +53,7 @@ mod tests {
     use nix::sys::resource::{UsageWho, getrusage};
 
     #[test]
-    fn what_is_under_way_asks_the_kernel_for_no_memory() {
+    fn in_flight_buffers_cause_no_page_faults() {
         assert_eq!(usize::from(DEPTH) * BUFFER as usize, UNDER_WAY);
         let faults = || getrusage(UsageWho::RUSAGE_THREAD).unwrap().minor_page_faults();
         keep_memory();

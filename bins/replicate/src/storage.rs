@@ -1,4 +1,4 @@
-//! Where a copy is: its disk, its metadata, and how both begin.
+//! A replica's storage: the backing disk, the metadata, and their creation.
 
 pub mod adopt;
 pub mod backing;

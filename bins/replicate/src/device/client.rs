@@ -1,4 +1,4 @@
-//! Who asks: a client that speaks NBD's transmission phase over a socket.
+//! A client that speaks the NBD transmission phase over a socket.
 
 use super::request::{ANSWER, Asked, Client, DISCONNECT, Filling, Given, Kept, WRITE};
 use crate::buffer::Shared;
@@ -8,22 +8,22 @@ use std::io;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
-/// The one at the other end of a socket: QEMU, libnbd, fio; or the kernel.
+/// An NBD socket client, such as QEMU, libnbd, fio or the kernel.
 pub struct Stream {
     stream: UnixStream,
     inbox: Inbox,
     filling: Option<Filling<HEAD>>,
     out: Outbox,
     interest: (bool, bool),
-    /// What it is waited for with.
+    /// The poll token.
     number: u64,
-    /// There may be more in the socket than what was read.
+    /// Whether the socket may have more unread data.
     more: bool,
 }
 
 impl Stream {
     /// # Errors
-    /// If the socket cannot be used without waiting for it.
+    /// Fails if the socket cannot be made non-blocking.
     pub fn new(stream: UnixStream) -> io::Result<Stream> {
         stream.set_nonblocking(true)?;
         let (inbox, out) = (Inbox::new(), Outbox::default());
@@ -48,8 +48,8 @@ impl Client for Stream {
             }
             if let Some(head) = self.inbox.rest().first_chunk::<HEAD>().copied() {
                 self.inbox.skip(HEAD);
-                if u32::from_be_bytes(*head.first_chunk().expect("four bytes of it")) != REQUEST {
-                    return Err(bad("an NBD request has no magic"));
+                if u32::from_be_bytes(*head.first_chunk().expect("four bytes")) != REQUEST {
+                    return Err(bad("bad magic in an NBD request"));
                 }
                 match (Kept::kind(&head), Kept::length(&head)) {
                     (DISCONNECT, _) => return Ok(Asked::Goodbye),

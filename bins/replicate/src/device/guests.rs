@@ -1,53 +1,53 @@
-//! Who asks, and what each of them waits for.
+//! Per-client accounting and backpressure in the relay.
 
 use super::request::{ANSWER, Asked, Client, Given, Kept, rename};
 use crate::net::nbd::{FAILED, answer};
 use crate::net::sockets::Poll;
 use std::io;
 
-/// Bytes that are kept for one client, and of answers that it has not taken; it is heard again when there are less.
+/// Per-client limit on the bytes of pending requests and unsent replies. Reading pauses above it.
 pub const KEPT_MAX: usize = crate::steady::UNDER_WAY;
-/// Requests that are kept for one client.
+/// Per-client limit on pending requests.
 const KEPT_COUNT: usize = 4096;
 
-/// One client.
+/// A client and its pending requests.
 pub struct Guest {
-    /// `None`: it is gone, but not all that it asked for is answered.
+    /// `None` if the client has disconnected while requests are pending.
     client: Option<Box<dyn Client + Send>>,
-    /// The kernel's device: the tenure cannot go on without it.
+    /// Whether this is the kernel device, whose loss ends the lease term.
     pub device: bool,
-    /// Of its requests that are kept.
+    /// Number of pending requests.
     count: usize,
     weight: usize,
-    /// More may have come than there was room for.
+    /// Reading was paused by backpressure, so input may be buffered.
     stalled: bool,
 }
 
 impl Guest {
-    /// Is waited for from now on, as `number`.
+    /// Registers the client with `poll` under the token `number`.
     ///
     /// # Errors
-    /// Those of the kernel.
+    /// Returns epoll errors.
     pub fn new(mut client: Box<dyn Client + Send>, device: bool, poll: &Poll, number: u64) -> io::Result<Guest> {
         client.join(poll, number)?;
         Ok(Guest { client: Some(client), device, count: 0, weight: 0, stalled: false })
     }
 
-    /// It is gone, and nothing of it is under way.
+    /// Returns whether the client has disconnected and has no pending requests.
     pub fn is_over(&self) -> bool {
         self.client.is_none() && self.count == 0
     }
 
-    /// It takes its answers: nothing is asked for it that could not be kept until it does, so that all others get theirs meanwhile.
+    /// Returns whether another reply could be buffered. A client that does not read its replies must not block others.
     fn has_room(&self) -> bool {
         let waiting = self.client.as_ref().map_or(0, |client| client.waiting());
         self.weight + waiting < KEPT_MAX && self.count < KEPT_COUNT
     }
 
-    /// What it asks next; `None`: nothing more at the moment, or there is no room for it.
+    /// Returns the next request, or `None` if there is none or the client is at its limit.
     ///
     /// # Errors
-    /// If it makes no sense, or the client is lost: [`io::ErrorKind::UnexpectedEof`], where it said goodbye.
+    /// Fails on a protocol or connection error. A clean disconnect is [`io::ErrorKind::UnexpectedEof`].
     pub fn next(&mut self) -> io::Result<Option<Kept>> {
         let room = self.has_room();
         let Some(client) = &mut self.client else { return Ok(None) };
@@ -62,7 +62,7 @@ impl Guest {
         }
     }
 
-    /// There is room for what was left behind: nobody says again that it is there.
+    /// Returns whether paused reading can resume. No poll event announces input that is already buffered.
     pub fn is_welcome_again(&self) -> bool {
         self.stalled && self.client.is_some() && self.has_room()
     }
@@ -71,7 +71,7 @@ impl Guest {
         (self.count, self.weight) = (self.count + 1, self.weight + kept.weight());
     }
 
-    /// Answers `kept`, which was counted in and is kept no more.
+    /// Replies to a tracked request and stops tracking it.
     pub fn answer(&mut self, kept: &Kept, handle: u64, mut head: [u8; ANSWER], data: Given<'_>) {
         (self.count, self.weight) = (self.count - 1, self.weight - kept.weight());
         rename(&mut head, handle);
@@ -80,24 +80,24 @@ impl Guest {
         }
     }
 
-    /// Answers with an error what was not counted in.
+    /// Fails a request that was never tracked.
     pub fn refuse(&mut self, handle: u64) {
         if let Some(client) = &mut self.client {
             client.answer(&answer(handle, FAILED), Given::Nothing);
         }
     }
 
-    /// Lets answers go.
+    /// Sends buffered replies.
     ///
     /// # Errors
-    /// If the client is lost.
+    /// Fails if the connection is lost.
     pub fn flush(&mut self, poll: &Poll) -> io::Result<()> {
         let room = self.has_room();
         let Some(client) = &mut self.client else { return Ok(()) };
         client.flush(poll, client.is_amid() || room)
     }
 
-    /// Hangs up.
+    /// Closes the connection.
     pub fn leave(&mut self) {
         self.client = None;
         self.stalled = false;

@@ -1,4 +1,4 @@
-//! The block device of a volume, by the kernel's ublk driver or its NBD client: how it is made, named, found again and ended.
+//! Creates, names, finds and removes the block device of a volume, using ublk or the kernel's NBD client.
 
 use super::queue::Queue;
 use super::{netlink, ublk};
@@ -11,22 +11,22 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// How long udev may take to give the device its name.
+/// How long udev may take to create the symlink.
 const NAME_PATIENCE: Duration = Duration::from_secs(30);
 const UBLK: &str = "ublkb";
 const NBD: &str = "nbd";
 
-/// A block device of the kernel.
+/// A kernel block device.
 pub struct Device {
     pub name: String,
-    /// What users open.
+    /// The stable path that applications open.
     pub path: PathBuf,
     open: bool,
 }
 
-/// How its requests come.
+/// How the device's requests arrive.
 pub enum Way {
-    /// In NBD's words, over a socket.
+    /// As NBD requests on a socket.
     Socket(UnixStream),
     Queue(Box<Queue>),
 }
@@ -35,31 +35,31 @@ fn identifier(volume: &str) -> String {
     format!("hotspare/{volume}")
 }
 
-/// What udev is told of a device: see 61-hotspare.rules.
+/// Returns the udev properties of a device (see 61-hotspare.rules).
 fn label(volume: &str) -> String {
     format!("HOTSPARE_VOLUME={volume}\n")
 }
 
-/// Where udev finds it.
+/// Returns the file from which udev imports the properties.
 fn label_path(name: &str) -> PathBuf {
     Path::new(crate::role::FOLDER).join(format!("{name}.device"))
 }
 
-/// The device `name`.
+/// Returns the device node for a kernel name.
 pub fn dev(name: &str) -> PathBuf {
     Path::new("/dev").join(name)
 }
 
-/// The number in the name of a device.
+/// Parses the index in a kernel name.
 fn index(name: &str) -> io::Result<u32> {
     name.trim_start_matches(|letter: char| !letter.is_ascii_digit()).parse().map_err(io::Error::other)
 }
 
 impl Device {
-    /// Makes a device for `volume`, which is served as `export` says.
+    /// Creates a device for `volume` with the geometry of `export`.
     ///
     /// # Errors
-    /// If the kernel cannot, or refuses.
+    /// Fails if the driver is missing or rejects the device.
     pub fn make(frontend: Frontend, (volume, id): (&str, u64), export: Export) -> io::Result<(Device, Way)> {
         let path = Path::new("/dev/hotspare").join(volume);
         let ublk = match frontend {
@@ -67,7 +67,7 @@ impl Device {
             Frontend::Nbd => None,
             _ if !ublk::is_wanted() => None,
             _ => ublk::make(id, export)
-                .inspect_err(|error| tracing::warn!("no ublk device, one of NBD instead: {error}"))
+                .inspect_err(|error| tracing::warn!("cannot create a ublk device, falling back to NBD: {error}"))
                 .ok(),
         };
         let (name, way) = match ublk {
@@ -82,11 +82,11 @@ impl Device {
         Ok((device, way))
     }
 
-    /// Shows it, where it is not shown yet, and has udev call it /dev/hotspare/VOLUME, so that units can wait for it; without udev the name
-    /// is made here. Requests must be served already: kernel and udev look into the device first.
+    /// Starts the device and waits for udev to link it as /dev/hotspare/VOLUME, so that units can depend on it. Without
+    /// udev, creates the link itself. Requests must already be served, because the kernel and udev probe the device.
     ///
     /// # Errors
-    /// If it is not shown, or gets no name.
+    /// Fails if the device cannot be started or linked.
     pub fn show(&self) -> io::Result<()> {
         let _ = fs::remove_file(&self.path);
         if self.name.starts_with(UBLK) {
@@ -99,17 +99,17 @@ impl Device {
             if fs::canonicalize(&self.path).is_ok_and(|found| found == device) {
                 return Ok(());
             }
-            std::thread::sleep(Duration::from_millis(10)); // udev tells only those who listen to all of its events
+            std::thread::sleep(Duration::from_millis(10)); // polling is simpler than monitoring all udev events
         }
         fs::create_dir_all("/dev/hotspare")?;
         std::os::unix::fs::symlink(&device, &self.path)
             .or_else(|error| if error.kind() == io::ErrorKind::AlreadyExists { Ok(()) } else { Err(error) })
     }
 
-    /// It has `size` bytes from now on; the kernel tells udev.
+    /// Sets the size in bytes. The kernel notifies udev.
     ///
     /// # Errors
-    /// If the kernel refuses.
+    /// Fails if the kernel rejects the request.
     pub fn resize(&self, volume: &str, size: u64) -> io::Result<()> {
         let index = index(&self.name)?;
         if self.name.starts_with(UBLK) {
@@ -119,15 +119,15 @@ impl Device {
         }
     }
 
-    /// Who has it open: "pid 123 (postgres)", "mounted on /srv".
+    /// Describes the device's users, for example "pid 123 (postgres)" or "mounted on /srv".
     pub fn users(&self) -> Vec<String> {
         block::users(&dev(&self.name))
     }
 
-    /// Ends it: what is under way fails, and so does what comes later.
+    /// Removes the device. Pending and future I/O fails.
     ///
     /// # Errors
-    /// If the kernel refuses.
+    /// Fails if the kernel rejects the request.
     pub fn end(&mut self) -> io::Result<()> {
         if std::mem::take(&mut self.open) {
             end(&self.name)?;
@@ -140,15 +140,15 @@ impl Device {
 impl Drop for Device {
     fn drop(&mut self) {
         if let Err(error) = self.end() {
-            tracing::warn!("{}: cannot end it: {error}", self.name);
+            tracing::warn!("cannot remove {}: {error}", self.name);
         }
     }
 }
 
-/// Ends the device `name`: what is under way fails, and so does what comes later.
+/// Removes the device `name`. Pending and future I/O fails.
 ///
 /// # Errors
-/// If the kernel refuses.
+/// Fails if the kernel rejects the request.
 pub fn end(name: &str) -> io::Result<()> {
     let index = index(name)?;
     if name.starts_with(UBLK) { ublk::end(index) } else { netlink::disconnect(index) }?;
@@ -157,7 +157,7 @@ pub fn end(name: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Devices of `volume` that an earlier life has left: the kernel keeps for whom it made them.
+/// Lists the devices of `volume` that an earlier server left, using the owner tag that the kernel stores.
 pub fn left(volume: &str, id: u64) -> Vec<String> {
     let entries = fs::read_dir("/sys/block").into_iter().flatten().flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
@@ -167,8 +167,7 @@ pub fn left(volume: &str, id: u64) -> Vec<String> {
     of_nbd.chain(ublk::left(id).into_iter().map(|index| format!("{UBLK}{index}"))).collect()
 }
 
-/// The device of an earlier tenure that is mounted at `place` still. A ublk device that was ended is dead, and its name may be gone: only
-/// the mount is left.
+/// Returns the stale device that is still mounted at `place`. A removed ublk device may be visible only as a mount.
 pub fn mounted_still(place: &str) -> Option<String> {
     source_of(place, &fs::read_to_string("/proc/self/mountinfo").unwrap_or_default())
 }
@@ -188,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mount_that_an_earlier_tenure_left_is_found_and_others_are_not() {
+    fn finds_only_stale_volume_mounts() {
         let mounts = "22 1 8:1 / / rw,relatime shared:1 - ext4 /dev/sda1 rw\n\
                       90 22 259:0 / /srv/my\\040data rw shared:9 - ext4 /dev/ublkb0 rw\n\
                       91 22 8:2 / /srv/other rw - xfs /dev/sdb1 rw\n";

@@ -1,4 +1,4 @@
-//! The kernel's NBD client, asked by generic netlink (linux/nbd-netlink.h): a block device whose other end is a socket of ours.
+//! Configures the kernel's NBD client over generic netlink (linux/nbd-netlink.h).
 
 use crate::net::nbd::Export;
 use netlink_sys::{Socket, SocketAddr, protocols::NETLINK_GENERIC};
@@ -29,10 +29,10 @@ const NBD_ATTR_BACKEND_IDENTIFIER: u16 = 10;
 const NBD_SOCK_ITEM: u16 = 1;
 const NBD_SOCK_FD: u16 = 1;
 const NESTED: u16 = 0x8000;
-/// The device is gone with its connection, when its last user has closed it.
+/// Deletes the device once it is disconnected and its last user has closed it.
 const DESTROY_ON_DISCONNECT: u64 = 1;
 
-/// Attributes: a kind and its bytes each.
+/// Encodes a netlink attribute.
 fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
     let length = u16::try_from(4 + value.len()).expect("short");
     let mut bytes = [length.to_ne_bytes(), kind.to_ne_bytes()].concat();
@@ -55,7 +55,7 @@ fn find(attributes: &[u8], kind: u16) -> Option<&[u8]> {
     None
 }
 
-/// Asks `family` to do `command`; the attributes of the answer, if it is more than "done".
+/// Sends `command` to `family` and returns the attributes of the reply, if any.
 fn ask(family: u16, command: u8, attributes: &[u8]) -> io::Result<Vec<u8>> {
     let mut socket = Socket::new(NETLINK_GENERIC)?;
     socket.bind_auto()?;
@@ -90,10 +90,10 @@ fn family() -> io::Result<u16> {
     id.map(|id| u16::from_ne_bytes(*id)).ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
-/// Makes a device for `export`, whose requests come over the socket; its number. It is known by `identifier`, as long as it is there.
+/// Creates a device tagged with `identifier`. Returns its index and the socket on which its requests arrive.
 ///
 /// # Errors
-/// If the kernel has no NBD client, or refuses.
+/// Fails if the NBD driver is missing or rejects the device.
 pub fn connect(identifier: &str, export: Export) -> io::Result<(u32, UnixStream)> {
     let (ours, theirs) = UnixStream::pair()?;
     let fd = u32::try_from(theirs.as_raw_fd()).map_err(io::Error::other)?;
@@ -112,10 +112,10 @@ pub fn connect(identifier: &str, export: Export) -> io::Result<(u32, UnixStream)
     Ok((index.map(|index| u32::from_ne_bytes(*index)).ok_or(io::ErrorKind::InvalidData)?, ours))
 }
 
-/// It has `size` bytes from now on; the kernel tells udev.
+/// Sets the size in bytes. The kernel notifies udev.
 ///
 /// # Errors
-/// If the kernel refuses.
+/// Fails if the kernel rejects the request.
 pub fn resize(index: u32, identifier: &str, size: u64) -> io::Result<()> {
     let attributes = [
         attribute(NBD_ATTR_INDEX, &index.to_ne_bytes()),
@@ -125,10 +125,10 @@ pub fn resize(index: u32, identifier: &str, size: u64) -> io::Result<()> {
     ask(family()?, NBD_CMD_RECONFIGURE, &attributes.concat()).map(drop)
 }
 
-/// Ends it: what is under way fails, and so does what comes later.
+/// Disconnects the device. Pending and future I/O fails.
 ///
 /// # Errors
-/// If the kernel refuses.
+/// Fails if the kernel rejects the request.
 pub fn disconnect(index: u32) -> io::Result<()> {
     ask(family()?, NBD_CMD_DISCONNECT, &attribute(NBD_ATTR_INDEX, &index.to_ne_bytes())).map(drop)
 }
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn attributes_are_padded_nested_and_found_again() {
+    fn attributes_round_trip_with_padding_and_nesting() {
         let inner = attribute(NBD_SOCK_FD, &7_u32.to_ne_bytes());
         let all = [attribute(9, b"abc"), attribute(NBD_ATTR_SOCKETS | NESTED, &inner), attribute(3, &[])].concat();
         assert_eq!(all.len() % 4, 0);
@@ -149,6 +149,6 @@ mod tests {
         );
         assert_eq!(find(&all, 3), Some([].as_slice()));
         assert_eq!(find(&all, 4), None);
-        assert_eq!(find(&[255, 0, 1, 0], 1), None, "longer than what is there");
+        assert_eq!(find(&[255, 0, 1, 0], 1), None, "truncated attribute");
     }
 }

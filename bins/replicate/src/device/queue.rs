@@ -1,8 +1,8 @@
-//! The requests of a ublk device: the kernel tells of each by a completion, with its data in a buffer of ours, and hears of its end by
-//! the next submission. They are asked of the engine in NBD's words.
+//! The request queue of a ublk device. Each request arrives as an io_uring completion, with its data in one of our
+//! buffers, and is answered by the next submission. Requests are translated to NBD for the engine.
 //!
 //! ```text
-//!  fetch ---> [the kernel's] --- completion ---> [ours: asked of the engine] --- commit, and fetch again ---> [the kernel's] ...
+//! fetch ---> [owned by the kernel] --- completion ---> [sent to the engine] --- commit and fetch ---> ...
 //! ```
 
 use super::request::{ANSWER, Asked, Client, Given, Kept, READ, WRITE, handle};
@@ -19,21 +19,21 @@ use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::ptr;
 
-/// Requests at a time.
+/// The queue depth.
 pub const DEPTH: u16 = 128;
-/// The longest request with data, in bytes: the kernel cuts longer ones.
+/// Maximum payload of a request, in bytes. The kernel splits larger ones.
 pub const BUFFER: u32 = 128 << 10;
 const FETCH: u32 = number(3, 0x20, 16);
 const COMMIT_AND_FETCH: u32 = number(3, 0x21, 16);
-/// The device ends.
+/// The result that announces the removal of the device.
 const GONE: i32 = -nix::libc::ENODEV;
 const FUA: u32 = 1 << 13;
-/// Zeros keep their space.
+/// Write-zeroes must not deallocate.
 const NO_UNMAP: u32 = 1 << 15;
-/// In NBD's words.
+/// `NBD_CMD_FLUSH`.
 const FLUSH: u16 = 3;
 
-/// `struct ublksrv_io_desc`: what the kernel wants.
+/// `struct ublksrv_io_desc`.
 #[derive(Clone, Copy)]
 #[repr(C)]
 struct Wanted {
@@ -44,7 +44,7 @@ struct Wanted {
 }
 
 impl Wanted {
-    /// In NBD's words; `None`: nothing that is known here.
+    /// Translates the descriptor to an NBD header. Returns `None` for unsupported requests.
     fn head(self, tag: u16) -> Option<[u8; HEAD]> {
         let kind: u16 = match self.what & 0xff {
             0 => READ,
@@ -54,7 +54,7 @@ impl Wanted {
             5 => 6, // write zeroes
             _ => return None,
         };
-        // A flush is of everything, and what the kernel says of its place means nothing.
+        // A flush covers the whole device, and its range is undefined.
         let (at, sectors) = if kind == FLUSH { (0, 0) } else { (self.at, self.sectors) };
         let flags = u16::from(self.what & FUA != 0) | if self.what & NO_UNMAP == 0 { 0 } else { NO_HOLE };
         let mut head = [0; HEAD];
@@ -68,7 +68,7 @@ impl Wanted {
     }
 }
 
-/// Where the kernel says what it wants: one for each tag.
+/// The shared mapping with one I/O descriptor per tag.
 struct Told(*mut std::ffi::c_void);
 
 impl Told {
@@ -76,15 +76,16 @@ impl Told {
 
     #[allow(unsafe_code)]
     fn new(device: &File) -> io::Result<Told> {
-        // SAFETY: a new mapping, that nobody else knows of.
+        // SAFETY: this creates a new mapping, which aliases nothing.
         let place = unsafe { mmap(ptr::null_mut(), Told::LENGTH, ProtFlags::READ, MapFlags::SHARED, device, 0) }?;
         Ok(Told(place))
     }
 
     #[allow(unsafe_code)]
     fn read(&self, tag: u16) -> Wanted {
-        assert!(tag < DEPTH, "the kernel has no such tag");
-        // SAFETY: within the mapping; the kernel wrote it before it told of the request, and writes again after the answer.
+        assert!(tag < DEPTH, "ublk tag out of range");
+        // SAFETY: the index is in bounds. The kernel wrote the entry before the completion and leaves it until we
+        // commit.
         unsafe { self.0.cast::<Wanted>().add(usize::from(tag)).read_volatile() }
     }
 }
@@ -101,24 +102,24 @@ impl Drop for Told {
 #[allow(unsafe_code)]
 unsafe impl Send for Told {}
 
-/// The one queue of a device. It has to be used by one thread, from [`Client::flush`] on: the kernel knows it by that.
+/// The single queue of a device. The kernel ties it to the thread that first calls [`Client::flush`].
 pub struct Queue {
     ring: IoUring,
     device: File,
     told: Told,
-    /// Of each tag: the kernel writes to it while the tag is its own, and it is read and written here while it is ours.
+    /// One buffer per tag. Only the current owner of the tag, the kernel or this process, accesses it.
     buffers: Vec<Buffer>,
-    /// How long the answer of a tag is.
+    /// The payload length of each tag's current request.
     lengths: Vec<u32>,
     asked: VecDeque<u16>,
     gone: bool,
 }
 
 impl Queue {
-    /// For the device behind the character device `device`.
+    /// Creates the queue for the ublk character device `device`.
     ///
     /// # Errors
-    /// If the kernel gives no ring, or does not say what it wants.
+    /// Fails if the ring or the descriptor mapping cannot be created.
     pub fn new(device: File) -> io::Result<Queue> {
         let ring = IoUring::builder().setup_coop_taskrun().build(u32::from(DEPTH))?;
         let told = Told::new(&device)?;
@@ -129,7 +130,8 @@ impl Queue {
         Ok(queue)
     }
 
-    /// Gives a tag to the kernel, with what became of its last request. Each is given once and comes back once: there is always room.
+    /// Returns a tag to the kernel with the result of its request. The ring has one slot per tag, so it never
+    /// overflows.
     #[allow(unsafe_code)]
     fn give(&mut self, how: u32, tag: u16, result: i32) {
         let place = self.buffers[usize::from(tag)].bytes_mut().as_mut_ptr().expose_provenance() as u64;
@@ -138,11 +140,11 @@ impl Queue {
         said[4..8].copy_from_slice(&result.to_ne_bytes());
         said[8..].copy_from_slice(&place.to_ne_bytes());
         let entry = opcode::UringCmd16::new(Fd(self.device.as_raw_fd()), how).cmd(said).build();
-        // SAFETY: the buffer is on the heap, and given back to nobody (see Drop) before the kernel has given up the tag.
-        unsafe { self.ring.submission().push(&entry.user_data(u64::from(tag))) }.expect("a place for each tag");
+        // SAFETY: the buffer is on the heap and is never freed while the kernel owns the tag (see Drop).
+        unsafe { self.ring.submission().push(&entry.user_data(u64::from(tag))) }.expect("one slot per tag");
     }
 
-    /// What the kernel asks with `tag`.
+    /// Reads the request with this tag.
     fn kept(&mut self, tag: u16) -> Option<Kept> {
         let head = self.told.read(tag).head(tag)?;
         let (kind, length) = (Kept::kind(&head), Kept::length(&head));
@@ -151,7 +153,7 @@ impl Queue {
             return None;
         }
         self.lengths[usize::from(tag)] = moved;
-        // The buffer is the kernel's again when this is answered; what is kept may be sent once more before.
+        // Copy the data: the buffer returns to the kernel with the reply, while a resend may still be queued.
         let data = &self.buffers[usize::from(tag)].bytes()[..moved as usize];
         let data = (kind == WRITE).then(|| Shared::new(Buffer::from(data)));
         Some(Kept { head, data })
@@ -161,7 +163,7 @@ impl Queue {
 impl Client for Queue {
     #[allow(unsafe_code)]
     fn join(&mut self, poll: &Poll, number: u64) -> io::Result<()> {
-        // SAFETY: the ring's own descriptor, for the time of this call.
+        // SAFETY: the ring's descriptor outlives this call.
         poll.add(unsafe { BorrowedFd::borrow_raw(self.ring.as_raw_fd()) }, number)
     }
 
@@ -177,7 +179,7 @@ impl Client for Queue {
                 match (done.result(), u16::try_from(done.user_data())) {
                     (0, Ok(tag)) => self.asked.push_back(tag),
                     (GONE, _) => self.gone = true,
-                    (result, _) => return Err(bad(format!("the ublk driver says {result}"))),
+                    (result, _) => return Err(bad(format!("the ublk driver returned {result}"))),
                 }
             }
             if self.asked.is_empty() {
@@ -200,11 +202,11 @@ impl Client for Queue {
         };
         self.buffers[usize::from(tag)].bytes_mut()[..read.len()].copy_from_slice(read);
         let error = i32::from_be_bytes(*head[4..].first_chunk().expect("four bytes"));
-        let result = if error == 0 { length.cast_signed() } else { -error }; // NBD has the kernel's numbers
+        let result = if error == 0 { length.cast_signed() } else { -error }; // NBD errors are errno values
         self.give(COMMIT_AND_FETCH, tag, result);
     }
 
-    /// The kernel takes all of them at once.
+    /// Always 0: the kernel accepts every reply immediately.
     fn waiting(&self) -> usize {
         0
     }
@@ -222,7 +224,7 @@ impl Client for Queue {
 
 impl Drop for Queue {
     fn drop(&mut self) {
-        std::mem::forget(std::mem::take(&mut self.buffers)); // the ring is closed later: until then the kernel may write there
+        std::mem::forget(std::mem::take(&mut self.buffers)); // ring teardown is asynchronous and may still write here
     }
 }
 
@@ -233,7 +235,7 @@ mod tests {
     use hotspare_volume::{Op, Range, What};
 
     #[test]
-    fn what_the_kernel_wants_is_said_in_nbd_words() {
+    fn descriptors_translate_to_nbd_requests() {
         let wanted = |what, sectors, at| Wanted { what, sectors, at, place: 0 };
         let said = |wanted: Wanted| asked(&wanted.head(7).unwrap()).unwrap().unwrap();
         let range = |at, len| Range { at, len };
@@ -242,7 +244,7 @@ mod tests {
             (wanted(0, 8, 1), Some(Op::Read), range(512, 4096)),
             (wanted(1 | 1 << 8, 1, 2), write(What::Data, false), range(1024, 512)),
             (wanted(1 | FUA, 1, 2), write(What::Data, true), range(1024, 512)),
-            (wanted(2, 0, u64::MAX), Some(Op::Flush), range(0, 0)), // so it comes from Linux
+            (wanted(2, 0, u64::MAX), Some(Op::Flush), range(0, 0)), // as sent by Linux
             (wanted(3, 1 << 21, 0), write(What::Discard, false), range(0, 1 << 30)),
             (wanted(5 | FUA | NO_UNMAP, 8, 0), write(What::Zeroes, true), range(0, 4096)),
             (wanted(5, 8, 0), write(What::Discard, false), range(0, 4096)),
@@ -251,8 +253,8 @@ mod tests {
             let asked = said(wanted);
             assert_eq!((asked.handle, asked.op, asked.range), (7, op, range));
         }
-        assert!(wanted(4, 8, 0).head(7).is_none(), "nothing that is asked of a volume");
-        assert!(wanted(3, 1 << 23, 0).head(7).is_none(), "more than NBD can say");
+        assert!(wanted(4, 8, 0).head(7).is_none(), "unsupported operation");
+        assert!(wanted(3, 1 << 23, 0).head(7).is_none(), "length exceeds 32 bits");
         assert!(wanted(0, 8, u64::MAX).head(7).is_none());
     }
 }

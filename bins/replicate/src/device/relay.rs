@@ -1,15 +1,14 @@
-//! Requests of all clients, kept until they are answered: an engine that dies is replaced, and what it had not answered is asked of
-//! the next one. The engine speaks the transmission phase of NBD, and so do most clients: then bytes pass as they are.
+//! Forwards client requests to the engine and retains them until they are answered. After an engine restart, pending
+//! requests are replayed. The engine and most clients speak the NBD transmission phase, so payloads pass unchanged.
 //!
 //! ```text
 //!  kernel ---.
-//!  client ---+---> taken in ----> [kept, under a number] ----> engine
-//!  client ---'<--- answered once <----------------------------'  (the next engine gets what is kept, in order)
+//!  client ---+---> received ----> [pending, by handle]   ----> engine
+//!  client ---'<--- answered once <----------------------------'  (replayed in order after a restart)
 //! ```
-//! Asking twice is harmless: the same bytes go to the same place, and who asks has not been told anything yet. All ask over one
-//! connection, so that there is one order for all of them, also when they ask again: whoever has seen one of two writes to a place and then
-//! the other does not see the first again (R1). One thread, which waits for all sides at once: what has come together goes on
-//! together.
+//! Replay is idempotent: the same bytes go to the same offset, and the client has not seen a reply. All clients share
+//! one engine connection, so requests have a single order, also on replay. A reader that saw two writes to one block
+//! therefore never sees the first again (R1). A single thread polls all sockets and forwards requests in batches.
 
 use super::guests::Guest;
 use super::request::{ANSWER, Client, Filling, Given, Kept, READ, handle, rename};
@@ -23,20 +22,20 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender};
 use std::time::Duration;
 
-/// The numbers of the sides in [`Poll::wait`]: clients come after the engine.
+/// The engine's token in [`Poll::wait`]. Client tokens follow it.
 const ENGINE: u64 = 1;
-/// Nothing has to be looked at without being told.
+/// The poll timeout. The relay has no timers.
 const LONG: Duration = Duration::from_secs(60);
 
-/// A request that is not answered.
+/// A request that awaits its reply.
 struct Waiting {
     client: u64,
-    /// What its client calls it.
+    /// The client's own handle for the request.
     handle: u64,
     kept: Kept,
 }
 
-/// The engine.
+/// The connection to the engine.
 struct End {
     stream: UnixStream,
     inbox: Inbox,
@@ -62,38 +61,40 @@ impl End {
     }
 }
 
-/// What a relay is told.
+/// A command for the relay thread.
 pub enum Order {
-    /// Somebody asks; `device`: the kernel, without which the tenure cannot go on.
+    /// Adds a client. `device` marks the kernel device, whose loss ends the lease term.
     Client { client: Box<dyn Client + Send>, device: bool },
-    /// Ask this engine from now on, first what is kept.
+    /// Switches to this engine connection and replays the pending requests.
     Engine(UnixStream),
-    /// Everything under way fails, and so does what comes later (R10): an error is no acknowledgement. Answered with how much it was.
+    /// Fails all pending and future requests (R10), and reports how many were pending.
     Seal(Sender<usize>),
 }
 
-/// The relay, in a thread of its own.
+/// The relay. It runs in its own thread.
 pub struct Relay {
     poll: Poll,
     orders: Receiver<Order>,
     guests: BTreeMap<u64, Guest>,
-    /// How many there are, also of those that are gone and wait for answers: nobody can make them more by hanging up.
+    /// Number of clients, including disconnected ones with pending requests, so that reconnecting cannot evade the
+    /// limit.
     open: Arc<AtomicUsize>,
     engine: Option<End>,
-    /// Told when there is no engine any more.
+    /// Notified when the engine connection is lost.
     lost: Sender<()>,
     waiting: BTreeMap<u64, Waiting>,
     next: u64,
     sealed: bool,
-    /// The kernel's device is gone.
+    /// Set once the kernel device is gone.
     over: bool,
 }
 
 impl Relay {
-    /// It, and the way to it; `lost` is told when there is no engine any more, and `open` says how many clients there are.
+    /// Creates a relay and its command sender. `lost` is notified when the engine disconnects, and `open` counts the
+    /// clients.
     ///
     /// # Errors
-    /// If the kernel has no descriptor left.
+    /// Fails if no file descriptor is available.
     pub fn new(lost: Sender<()>, open: Arc<AtomicUsize>) -> io::Result<(Relay, Post<Order>)> {
         let (poll, post, orders) = Poll::new()?;
         let (guests, waiting) = (BTreeMap::new(), BTreeMap::new());
@@ -104,7 +105,7 @@ impl Relay {
     /// Runs until the kernel's device is gone.
     ///
     /// # Errors
-    /// If what the engine says makes no sense.
+    /// Fails on a protocol error from the engine.
     pub fn run(&mut self) -> io::Result<()> {
         let mut ready = Vec::new();
         loop {
@@ -144,10 +145,10 @@ impl Relay {
         }
     }
 
-    /// A client is gone.
+    /// Handles a client's disconnect.
     fn leave(&mut self, client: u64, why: &io::Error) {
         if why.kind() != io::ErrorKind::UnexpectedEof {
-            tracing::info!("an NBD client: {why}");
+            tracing::info!("NBD client disconnected: {why}");
         }
         let Some(guest) = self.guests.get_mut(&client) else { return };
         guest.leave();
@@ -155,7 +156,7 @@ impl Relay {
         self.see_off(client);
     }
 
-    /// Forgets a client that is gone, when nothing of it is under way.
+    /// Removes a disconnected client once it has no pending requests.
     fn see_off(&mut self, client: u64) {
         if self.guests.get(&client).is_some_and(Guest::is_over) {
             self.guests.remove(&client);
@@ -165,7 +166,7 @@ impl Relay {
 
     fn engine_is_lost(&mut self) {
         if self.engine.take().is_some() {
-            let _ = self.lost.send(()); // nobody looks for another one after the end
+            let _ = self.lost.send(()); // the receiver is gone during shutdown
         }
     }
 
@@ -179,7 +180,7 @@ impl Relay {
                         self.take_in(self.next);
                     }
                     Err(error) => {
-                        tracing::warn!("an NBD client cannot be waited for: {error}");
+                        tracing::warn!("cannot register an NBD client: {error}");
                         self.open.fetch_sub(1, Ordering::AcqRel);
                         self.over |= device;
                     }
@@ -201,10 +202,10 @@ impl Relay {
         }
     }
 
-    /// Answers everything with an error, from now on; how much was under way.
+    /// Fails all pending and future requests. Returns how many were pending.
     pub fn fail_all(&mut self) -> usize {
         self.sealed = true;
-        self.engine = None; // an answer that comes late is not passed on
+        self.engine = None; // late replies must not reach clients
         let failed = std::mem::take(&mut self.waiting);
         for (number, waiting) in &failed {
             self.answer(waiting, answer(*number, FAILED), Given::Nothing);
@@ -220,7 +221,7 @@ impl Relay {
         self.see_off(waiting.client);
     }
 
-    /// Takes in what a client asks.
+    /// Reads and forwards a client's requests.
     fn take_in(&mut self, client: u64) {
         while let Some(guest) = self.guests.get_mut(&client) {
             let taken = match guest.next() {
@@ -234,7 +235,7 @@ impl Relay {
         }
     }
 
-    /// What makes no sense never reaches the engine, which would hang up on everybody.
+    /// Validates and forwards a request. A malformed one would make the engine close the shared connection.
     fn ask(&mut self, client: u64, mut kept: Kept) -> io::Result<()> {
         let asked = nbd::asked(&kept.head)?.ok_or(io::ErrorKind::UnexpectedEof)?;
         let Some(guest) = self.guests.get_mut(&client) else { return Ok(()) };
@@ -253,7 +254,7 @@ impl Relay {
         Ok(())
     }
 
-    /// Passes the engine's answers on. Half an answer is none: the next engine is asked for all of it.
+    /// Forwards the engine's replies. A partial reply is discarded, and its request is replayed to the next engine.
     fn pass_on(&mut self) -> io::Result<()> {
         let Some(mut engine) = self.engine.take() else { return Ok(()) };
         let passed = self.answers(&mut engine);
@@ -279,9 +280,9 @@ impl Relay {
                 self.pass(filling.head, Given::Whole(filling.buffer));
             }
             while let Some(head) = engine.inbox.rest().first_chunk::<ANSWER>().copied() {
-                let word = |at: usize| u32::from_be_bytes(*head[at..].first_chunk().expect("four bytes of it"));
+                let word = |at: usize| u32::from_be_bytes(*head[at..].first_chunk().expect("four bytes"));
                 if word(0) != REPLY {
-                    return Err(bad("the engine's answer has no magic"));
+                    return Err(bad("bad magic in an NBD reply"));
                 }
                 let reads = self.waiting.get(&handle(&head)).filter(|waiting| Kept::kind(&waiting.kept.head) == READ);
                 let length = reads.filter(|_| word(4) == 0).map_or(0, |waiting| Kept::length(&waiting.kept.head));
@@ -305,7 +306,7 @@ impl Relay {
         }
     }
 
-    /// First out of the table: the client may use the handle again as soon as it is answered.
+    /// Delivers a reply. The request is removed first, because the client may reuse its handle immediately.
     fn pass(&mut self, head: [u8; ANSWER], data: Given<'_>) {
         if let Some(waiting) = self.waiting.remove(&handle(&head)) {
             self.answer(&waiting, head, data);

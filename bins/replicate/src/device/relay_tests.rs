@@ -33,7 +33,7 @@ struct Bench {
 }
 
 impl Bench {
-    /// One more client.
+    /// Connects another client.
     fn client(&self, device: bool) -> UnixStream {
         let (client, ours) = UnixStream::pair().unwrap();
         self.open.fetch_add(1, Ordering::AcqRel);
@@ -53,7 +53,7 @@ impl Bench {
         counted.recv().unwrap()
     }
 
-    /// Until so many clients are counted: it is done in another thread, some time after what they see.
+    /// Waits until the relay thread has updated the client count to `count`.
     fn wait_until_open(&self, count: usize) {
         let since = Instant::now();
         while self.open.load(Ordering::Acquire) != count {
@@ -63,7 +63,7 @@ impl Bench {
     }
 }
 
-/// With the kernel's device, as `client`.
+/// Starts a relay whose `client` plays the kernel device.
 fn bench() -> Bench {
     let (told, lost) = channel();
     let open = Arc::new(AtomicUsize::new(0));
@@ -78,12 +78,12 @@ fn bench() -> Bench {
 struct Engine(UnixStream);
 
 impl Engine {
-    /// Hears `request`, under what number.
+    /// Receives `request` and returns the handle that the relay assigned.
     fn hear(&mut self, request: &[u8]) -> u64 {
         let mut heard = hear(&mut self.0, request.len());
         let number = handle(heard.first_chunk::<HEAD>().unwrap());
         rename(heard.first_chunk_mut::<HEAD>().unwrap(), handle(request.first_chunk::<HEAD>().unwrap()));
-        assert!(heard == request, "the same but for its number");
+        assert!(heard == request, "only the handle may differ");
         number
     }
 
@@ -93,7 +93,7 @@ impl Engine {
 }
 
 #[test]
-fn what_an_engine_did_not_answer_is_asked_of_the_next_in_order_and_answered_once() {
+fn pending_requests_are_replayed_in_order_and_answered_once() {
     let mut bench = bench();
     let mut first = bench.engine();
     let asked = [request(WRITE, 1, 3, b"one"), request(READ, 2, 4, b""), request(WRITE, 3, 5, b"three")];
@@ -103,7 +103,7 @@ fn what_an_engine_did_not_answer_is_asked_of_the_next_in_order_and_answered_once
     });
     first.say(&reply(numbers[0], 0, b""));
     assert_eq!(hear(&mut bench.client, 16), reply(1, 0, b""));
-    first.say(&reply(numbers[1], 0, b"ha")); // half of what was read, then it dies
+    first.say(&reply(numbers[1], 0, b"ha")); // the engine dies in mid-reply
     drop(first);
     bench.lost.recv().unwrap();
     let mut second = bench.engine();
@@ -115,12 +115,12 @@ fn what_an_engine_did_not_answer_is_asked_of_the_next_in_order_and_answered_once
 }
 
 #[test]
-fn all_clients_ask_in_one_order_and_in_the_same_once_more() {
+fn replay_preserves_the_order_across_clients() {
     let mut bench = bench();
     let mut others = [bench.client(false), bench.client(false)];
     let mut first = bench.engine();
     let mut asked = Vec::new();
-    // The same handles: each client has its own.
+    // Handles are per client and may collide.
     for (n, word) in [b"aa", b"bb", b"cc", b"dd", b"ee", b"ff", b"gg"].iter().enumerate() {
         let one = request(WRITE, n as u64 / 3, 2, *word);
         let client = if n % 3 == 0 { &mut bench.client } else { &mut others[n % 3 - 1] };
@@ -132,7 +132,7 @@ fn all_clients_ask_in_one_order_and_in_the_same_once_more() {
     assert_eq!(hear(&mut others[1], 16), reply(0, 0, b""));
     drop(first);
     bench.lost.recv().unwrap();
-    let [second, third] = others; // this one is gone, but what it has asked for may have been done already
+    let [second, third] = others; // the third disconnects, but its write may already have been applied
     drop(third);
     let mut again = bench.engine();
     for (_, number, one) in &asked {
@@ -148,7 +148,7 @@ fn all_clients_ask_in_one_order_and_in_the_same_once_more() {
 }
 
 #[test]
-fn who_hangs_up_is_counted_until_everything_of_it_is_answered() {
+fn disconnected_client_is_counted_until_its_requests_complete() {
     let bench = bench();
     let mut client = bench.client(false);
     let one = request(WRITE, 1, 2, b"hi");
@@ -161,13 +161,13 @@ fn who_hangs_up_is_counted_until_everything_of_it_is_answered() {
     let next = engine.hear(&one);
     engine.say(&reply(next, 0, b""));
     assert_eq!(hear(&mut other, 16), reply(1, 0, b""));
-    assert_eq!(bench.open.load(Ordering::Acquire), 3, "the device, the one that is gone, the other");
+    assert_eq!(bench.open.load(Ordering::Acquire), 3, "the device, the disconnected client and the new one");
     engine.say(&reply(number, 0, b""));
     bench.wait_until_open(2);
 }
 
 #[test]
-fn what_is_asked_while_there_is_no_engine_waits_for_one() {
+fn requests_wait_for_an_engine() {
     let mut bench = bench();
     let one = request(WRITE, 9, 2, b"hi");
     bench.client.write_all(&one).unwrap();
@@ -175,7 +175,7 @@ fn what_is_asked_while_there_is_no_engine_waits_for_one() {
 }
 
 #[test]
-fn a_sealed_relay_answers_everything_with_an_error_and_an_answer_that_comes_late_is_not_passed_on() {
+fn revoked_relay_fails_all_requests_and_drops_late_replies() {
     let mut bench = bench();
     let mut other = bench.client(false);
     let mut engine = bench.engine();
@@ -189,7 +189,7 @@ fn a_sealed_relay_answers_everything_with_an_error_and_an_answer_that_comes_late
     assert_eq!(hear(&mut other, 16), reply(2, 5, b""));
     let _ = engine.0.write_all(&reply(number, 0, b""));
     bench.client.write_all(&request(WRITE, 3, 2, b"ho")).unwrap();
-    assert_eq!(hear(&mut bench.client, 16), reply(3, 5, b""), "not the one of 1");
+    assert_eq!(hear(&mut bench.client, 16), reply(3, 5, b""), "the late reply is dropped");
     let mut late = bench.client(false);
     late.write_all(&asked[0]).unwrap();
     assert_eq!(hear(&mut late, 16), reply(1, 5, b""));
@@ -197,7 +197,7 @@ fn a_sealed_relay_answers_everything_with_an_error_and_an_answer_that_comes_late
 }
 
 #[test]
-fn who_has_too_much_under_way_waits_until_some_of_it_is_answered_and_others_do_not() {
+fn backpressure_affects_only_the_busy_client() {
     let mut bench = bench();
     let (length, count) = (1 << 20, KEPT_MAX as u64 >> 20);
     let asking = bench.client.try_clone().unwrap();
@@ -211,7 +211,7 @@ fn who_has_too_much_under_way_waits_until_some_of_it_is_answered_and_others_do_n
     let mut other = bench.client(false);
     let small = request(READ, 7, 3, b"");
     other.write_all(&small).unwrap();
-    let number = engine.hear(&small); // the next one: there is no room for more of the first
+    let number = engine.hear(&small); // the first client is at its limit
     engine.say(&reply(number, 0, b"yes"));
     assert_eq!(hear(&mut other, 19), reply(7, 0, b"yes"));
     for handle in 0..all.len() {
@@ -225,7 +225,7 @@ fn who_has_too_much_under_way_waits_until_some_of_it_is_answered_and_others_do_n
 }
 
 #[test]
-fn who_does_not_take_its_answers_is_not_asked_for_more_and_others_get_theirs() {
+fn client_that_reads_no_replies_does_not_block_others() {
     let mut bench = bench();
     let mut engine = bench.engine();
     let (length, count) = (1 << 20, 2 * (KEPT_MAX >> 20));
@@ -236,7 +236,7 @@ fn who_does_not_take_its_answers_is_not_asked_for_more_and_others_get_theirs() {
     let mut other = bench.client(false);
     let small = request(READ, 7, 3, b"");
     other.write_all(&small).unwrap();
-    // Each of them until the one that came after the last for which there was room.
+    // Answer the large reads until the small one arrives.
     loop {
         let mut head = hear(&mut engine.0, HEAD);
         let number = handle(head.first_chunk::<HEAD>().unwrap());
@@ -248,8 +248,8 @@ fn who_does_not_take_its_answers_is_not_asked_for_more_and_others_get_theirs() {
         engine.say(&reply(number, 0, &data));
         answered += 1;
     }
-    assert_eq!(hear(&mut other, 19), reply(7, 0, b"yes"), "whoever takes them gets them");
-    assert!(answered <= 66, "{answered} MiB were fetched for nobody");
+    assert_eq!(hear(&mut other, 19), reply(7, 0, b"yes"), "the other client is served");
+    assert!(answered <= 66, "{answered} MiB were buffered");
     let mut taken = 0;
     while taken < count {
         if taken < answered {
@@ -264,7 +264,7 @@ fn who_does_not_take_its_answers_is_not_asked_for_more_and_others_get_theirs() {
 }
 
 #[test]
-fn large_answers_pass_whole() {
+fn large_replies_arrive_intact() {
     let mut bench = bench();
     let mut engine = bench.engine();
     let data: Vec<u8> = (0..3 << 20).map(|at: u32| at.to_le_bytes()[1]).collect();
@@ -278,13 +278,13 @@ fn large_answers_pass_whole() {
 }
 
 #[test]
-fn who_speaks_no_nbd_is_hung_up_on_and_nobody_else() {
+fn malformed_request_disconnects_only_its_client() {
     let mut bench = bench();
     let mut engine = bench.engine();
     for said in [
         vec![7; HEAD],
         request(WRITE, 1, DATA_MAX + 1, b""),
-        request(READ, 1, DATA_MAX + 1, b""), // the engine would hang up on everybody
+        request(READ, 1, DATA_MAX + 1, b""), // would make the engine close the shared connection
         request(DISCONNECT, 1, 0, b""),
     ] {
         let mut client = bench.client(false);
@@ -300,7 +300,7 @@ fn who_speaks_no_nbd_is_hung_up_on_and_nobody_else() {
 }
 
 #[test]
-fn without_the_kernels_device_there_is_no_use_in_going_on() {
+fn relay_exits_when_the_kernel_device_disconnects() {
     let bench = bench();
     let other = bench.client(false);
     drop(other);
@@ -311,7 +311,7 @@ fn without_the_kernels_device_there_is_no_use_in_going_on() {
 }
 
 #[test]
-fn an_engine_that_speaks_no_nbd_is_the_end() {
+fn relay_exits_on_an_engine_protocol_error() {
     let bench = bench();
     bench.engine().say(&[7; ANSWER]);
     assert_eq!(bench.ended.join().unwrap().unwrap_err().kind(), io::ErrorKind::InvalidData);

@@ -1,4 +1,4 @@
-//! What is asked of a volume, and by whom.
+//! The relay's request types and its client interface.
 
 use crate::buffer::{Buffer, Shared};
 use crate::net::nbd::HEAD;
@@ -9,21 +9,21 @@ use std::os::unix::net::UnixStream;
 pub const READ: u16 = 0;
 pub const WRITE: u16 = 1;
 pub const DISCONNECT: u16 = 2;
-/// Bytes of the head of an answer.
+/// Length of an NBD reply header.
 pub const ANSWER: usize = 16;
 
-/// A request, as it came.
+/// An NBD request in wire format.
 pub struct Kept {
     pub head: [u8; HEAD],
     pub data: Option<Shared>,
 }
 
-/// The number that a request or an answer is known by, from its head.
+/// Returns the handle in a request or reply header.
 pub fn handle<const N: usize>(head: &[u8; N]) -> u64 {
-    u64::from_be_bytes(*head[8..].first_chunk().expect("eight bytes of it"))
+    u64::from_be_bytes(*head[8..].first_chunk().expect("eight bytes"))
 }
 
-/// Has it known by another one: both heads have it in the same place.
+/// Replaces the handle, which has the same offset in both header types.
 pub fn rename<const N: usize>(head: &mut [u8; N], handle: u64) {
     head[8..16].copy_from_slice(&handle.to_be_bytes());
 }
@@ -34,10 +34,10 @@ impl Kept {
     }
 
     pub fn length(head: &[u8; HEAD]) -> u32 {
-        u32::from_be_bytes(*head[24..].first_chunk().expect("four bytes of it"))
+        u32::from_be_bytes(*head[24..].first_chunk().expect("four bytes"))
     }
 
-    /// Bytes of memory that it takes until its answer is taken: what is written, or what is read.
+    /// Returns the memory that the request needs until its reply is sent: the bytes written or read.
     pub fn weight(&self) -> usize {
         let reads = Kept::kind(&self.head) == READ;
         let read = if reads { Kept::length(&self.head) as usize } else { 0 };
@@ -45,7 +45,7 @@ impl Kept {
     }
 }
 
-/// A request or an answer of which not all data has come.
+/// A request or reply whose payload is still arriving.
 pub struct Filling<const N: usize> {
     pub head: [u8; N],
     pub buffer: Buffer,
@@ -57,14 +57,14 @@ impl<const N: usize> Filling<N> {
         Filling { head, buffer: Buffer::room(length as usize), filled: 0 }
     }
 
-    /// Goes on; false: there is nothing more at the moment.
+    /// Reads more of the payload. Returns whether it is complete.
     pub fn fill(&mut self, inbox: &mut Inbox, stream: &mut UnixStream) -> io::Result<bool> {
         while self.filled < self.buffer.bytes().len() {
             let place = &mut self.buffer.bytes_mut()[self.filled..];
             let length = place.len().min(inbox.rest().len());
             place[..length].copy_from_slice(&inbox.rest()[..length]);
             inbox.skip(length);
-            // What is missing goes where it belongs without another copy.
+            // Read the remainder directly into the buffer, avoiding a copy.
             let read = if length == 0 { read_some(stream, place)? } else { Some(length) };
             let Some(read) = read else { return Ok(false) };
             self.filled += read;
@@ -73,47 +73,47 @@ impl<const N: usize> Filling<N> {
     }
 }
 
-/// What a client says next.
+/// The next input from a client.
 pub enum Asked {
     This(Kept),
-    /// Nothing more at the moment.
+    /// No complete request is available.
     Nothing,
     Goodbye,
 }
 
-/// What was read.
+/// The payload of a reply.
 pub enum Given<'a> {
     Nothing,
     Bytes(&'a [u8]),
     Whole(Buffer),
 }
 
-/// Who asks.
+/// A source of requests: an NBD socket or a ublk queue.
 pub trait Client {
-    /// Is waited for from now on, as `number`.
+    /// Registers the client with `poll` under the token `number`.
     ///
     /// # Errors
-    /// Those of the kernel.
+    /// Returns epoll errors.
     fn join(&mut self, poll: &Poll, number: u64) -> io::Result<()>;
 
-    /// What it asks next.
+    /// Reads the next input.
     ///
     /// # Errors
-    /// If it makes no sense, or the client is lost.
+    /// Fails on a protocol or connection error.
     fn next(&mut self) -> io::Result<Asked>;
 
-    /// Half of a request has come: there was room for it.
+    /// Returns whether a request has been admitted but only partly received.
     fn is_amid(&self) -> bool;
 
-    /// Answers a request, with NBD's head of an answer.
+    /// Queues a reply, given as an NBD header and its payload.
     fn answer(&mut self, head: &[u8; ANSWER], data: Given<'_>);
 
-    /// Bytes of answers that it has not taken.
+    /// Returns the bytes of queued replies.
     fn waiting(&self) -> usize;
 
-    /// Lets answers go; `reads`: more requests are welcome.
+    /// Sends queued replies. `reads` selects whether to poll for more requests.
     ///
     /// # Errors
-    /// If the client is lost.
+    /// Fails if the connection is lost.
     fn flush(&mut self, poll: &Poll, reads: bool) -> io::Result<()>;
 }

@@ -1,5 +1,5 @@
-//! The kernel's ublk driver (linux/ublk_cmd.h): a block device whose requests this program takes from an io_uring. Here is how such a
-//! device is made and ended; its requests are `queue`'s. What the kernel can do is asked of it, and not concluded from its version.
+//! Creates and removes devices of the ublk driver (linux/ublk_cmd.h). The `queue` module handles their I/O. Features
+//! are probed, not inferred from the kernel version.
 
 use super::queue::{BUFFER, DEPTH, Queue};
 use crate::net::nbd::Export;
@@ -11,16 +11,16 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::path::PathBuf;
 
-/// How long the kernel may take for a command, in seconds: one that hangs must not take this program along.
+/// Timeout of a control command, in seconds, so that a hung command cannot hang this process.
 const PATIENCE: u64 = 30;
-/// And for taking a device away that somebody has open: it is dead by then, and a unit that stops is not waited for much longer.
+/// Timeout for deleting a device that is still open. The device is already dead, and the unit's stop timeout is short.
 const CLOSE_PATIENCE: u64 = 2;
 /// Bytes of `struct ublksrv_ctrl_cmd`.
 const COMMAND: u32 = 32;
 const READS: u32 = 2;
 const READS_AND_WRITES: u32 = 3;
 
-/// The number of a command, as ioctl(2) makes them (`UBLK_U_CMD_*`, `UBLK_U_IO_*`).
+/// Encodes a command like an ioctl(2) number (`UBLK_U_CMD_*`, `UBLK_U_IO_*`).
 pub const fn number(direction: u32, number: u32, size: u32) -> u32 {
     direction << 30 | size << 16 | 0x75 << 8 | number
 }
@@ -34,11 +34,11 @@ const SET_PARAMETERS: u32 = number(READS_AND_WRITES, 0x08, COMMAND);
 const GET_FEATURES: u32 = number(READS, 0x13, COMMAND);
 const UPDATE_SIZE: u32 = number(READS_AND_WRITES, 0x15, COMMAND);
 
-/// Commands are numbered as above.
+/// `UBLK_F_CMD_IOCTL_ENCODE`.
 const ENCODED: u64 = 1 << 6;
-/// A device that is in use can be made larger.
+/// `UBLK_F_UPDATE_SIZE`: devices can grow online.
 const GROWS: u64 = 1 << 10;
-/// What must be there for it to be used where nobody asked for it: a volume grows while it is used, on either frontend.
+/// Features required to select ublk automatically. Online growth must work with either frontend.
 const WANTED: u64 = ENCODED | GROWS;
 
 /// `struct ublksrv_ctrl_dev_info`.
@@ -54,20 +54,20 @@ struct Info {
     pid: i32,
     pad1: u32,
     flags: u64,
-    /// For the server's own use: whose device it is.
+    /// Opaque to the kernel. Holds the volume id.
     owner_id: u64,
     owner: [u32; 2],
     reserved: [u64; 2],
 }
 
-/// `struct ublk_params`, as far as it is of use here.
+/// The prefix of `struct ublk_params` that we use.
 #[derive(Clone, Copy, Pod, Zeroable)]
 #[repr(C)]
 struct Parameters {
     len: u32,
     types: u32,
     attributes: u32,
-    /// As powers of two: the smallest request, what the disk likes, the best one, the smallest good one.
+    /// Log2 of the logical block, physical block, optimal I/O and minimum I/O size.
     shifts: [u8; 4],
     most: u32,
     chunk: u32,
@@ -81,14 +81,14 @@ struct Parameters {
     reserved: [u16; 3],
 }
 
-/// The parameters are the basic ones and those of discards.
+/// `UBLK_PARAM_TYPE_BASIC | UBLK_PARAM_TYPE_DISCARD`.
 const BASIC_AND_DISCARD: u32 = 1 | 2;
-/// Writes may be lost until they are flushed; and a write may ask not to be.
+/// `UBLK_ATTR_VOLATILE_CACHE | UBLK_ATTR_FUA`.
 const CACHE_AND_FUA: u32 = 4 | 8;
-/// The longest discard, in sectors: NBD has 32 bits for its bytes.
+/// Maximum discard length in sectors. NBD lengths have 32 bits.
 const DISCARD_MOST: u32 = (1 << 30) >> 9;
 
-/// Has the kernel do `command`. It writes to `bytes`, if that is what the command is for.
+/// Runs a control command. `bytes` is its input or output buffer.
 fn ask(command: u32, index: u32, bytes: Option<&mut [u8]>, data: u64) -> io::Result<()> {
     let control = OpenOptions::new().read(true).write(true).open("/dev/ublk-control")?;
     let mut ring: IoUring<squeue::Entry128, cqueue::Entry> = IoUring::builder().build(2)?;
@@ -123,17 +123,17 @@ fn ask(command: u32, index: u32, bytes: Option<&mut [u8]>, data: u64) -> io::Res
     Ok(())
 }
 
-/// What the command points to is on the heap, and kept until the kernel has done it, or for ever.
+/// Queues a command whose buffer is on the heap.
 #[allow(unsafe_code)]
 fn push(ring: &mut IoUring<squeue::Entry128, cqueue::Entry>, entry: &squeue::Entry128) {
-    // SAFETY: as said above.
-    unsafe { ring.submission().push(entry) }.expect("there is room for one");
+    // SAFETY: the caller keeps the buffer until the command completes, or leaks it.
+    unsafe { ring.submission().push(entry) }.expect("the ring is empty");
 }
 
-/// What the driver can do.
+/// Returns the driver's feature flags.
 ///
 /// # Errors
-/// Where there is none, or one that cannot say it.
+/// Fails if the driver is missing or too old to report them.
 fn features() -> io::Result<u64> {
     let mut bytes = [0; 8];
     match ask(GET_FEATURES, 0, Some(&mut bytes), 0) {
@@ -142,12 +142,12 @@ fn features() -> io::Result<u64> {
     }
 }
 
-/// It can do everything that a volume needs.
+/// Returns whether the driver has every feature that a volume needs.
 pub fn is_wanted() -> bool {
     features().is_ok_and(|features| features & WANTED == WANTED)
 }
 
-/// Devices that were made for `id`, whatever has become of them.
+/// Lists the devices of the volume `id`, in any state.
 pub fn left(id: u64) -> Vec<u32> {
     let entries = fs::read_dir("/sys/class/ublk-char").into_iter().flatten().flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
@@ -160,15 +160,15 @@ pub fn left(id: u64) -> Vec<u32> {
         .collect()
 }
 
-/// Makes a device for `id` that nobody sees yet; its number.
+/// Creates a device for the volume `id` without starting it. Returns its index and queue.
 ///
 /// # Errors
-/// If the kernel has no driver, or refuses.
+/// Fails if the driver is missing or rejects the device.
 pub fn make(id: u64, export: Export) -> io::Result<(u32, Queue)> {
     if features()? & ENCODED == 0 {
         return Err(io::Error::new(io::ErrorKind::Unsupported, "the kernel's ublk driver is too old"));
     }
-    let (index, buffer) = (u32::MAX, BUFFER); // any number that is free
+    let (index, buffer) = (u32::MAX, BUFFER); // let the kernel pick the index
     let mut info = Info { queues: 1, depth: DEPTH, buffer, index, flags: ENCODED, owner_id: id, ..Zeroable::zeroed() };
     ask(ADD, u32::MAX, Some(bytemuck::bytes_of_mut(&mut info)), 0)?;
     let index = info.index;
@@ -181,7 +181,7 @@ fn queue(index: u32, export: Export) -> io::Result<Queue> {
         len: u32::try_from(size_of::<Parameters>()).expect("small"),
         types: BASIC_AND_DISCARD,
         attributes: CACHE_AND_FUA,
-        shifts: [logical, physical, 16, physical], // then the best request, and the smallest good one
+        shifts: [logical, physical, 16, physical], // optimal I/O size: 64 KiB
         most: BUFFER >> 9,
         sectors: export.size >> 9,
         discard_granularity: 4096,
@@ -198,31 +198,31 @@ fn open(index: u32) -> io::Result<File> {
     OpenOptions::new().read(true).write(true).open(PathBuf::from(format!("/dev/ublkc{index}")))
 }
 
-/// Shows the device; its requests are served already: the kernel looks for partitions first.
+/// Starts the device. Its requests must already be served, because the kernel scans for partitions.
 ///
 /// # Errors
-/// If the kernel refuses.
+/// Fails if the kernel rejects the request.
 pub fn start(index: u32) -> io::Result<()> {
     ask(START, index, None, u64::from(std::process::id()))
 }
 
-/// It has `size` bytes from now on.
+/// Sets the size in bytes.
 ///
 /// # Errors
-/// If the kernel refuses, or is too old for it.
+/// Fails if the kernel rejects or does not support the command.
 pub fn resize(index: u32, size: u64) -> io::Result<()> {
     ask(UPDATE_SIZE, index, None, size >> 9)
 }
 
-/// Ends it: what is under way fails, and so does what comes later. It is gone when nobody has it open any more.
+/// Stops the device, failing pending and future I/O. It disappears when its last user closes it.
 ///
 /// # Errors
-/// If the kernel refuses, or somebody has it open still.
+/// Fails if the kernel rejects the command or the device is still open.
 pub fn end(index: u32) -> io::Result<()> {
     ask(STOP, index, None, 0)?;
     ask(DELETE, index, None, 0).map_err(|error| match error.raw_os_error() {
         Some(nix::libc::ETIME) => {
-            io::Error::new(io::ErrorKind::ResourceBusy, "somebody has it open, or mounted, still")
+            io::Error::new(io::ErrorKind::ResourceBusy, "the device is still open or mounted")
         }
         _ => error,
     })
@@ -234,19 +234,19 @@ mod tests {
 
     /// linux/ublk_cmd.h
     #[test]
-    fn what_the_kernel_is_told_is_laid_out_as_it_wants_it() {
+    fn layouts_match_the_kernel_abi() {
         assert_eq!(size_of::<Info>(), 64);
         assert_eq!(size_of::<Parameters>(), 64);
         assert_eq!([ADD, START, GET_FEATURES], [0xc020_7504, 0xc020_7506, 0x8020_7513]);
     }
 
     #[test]
-    fn where_the_kernel_has_no_driver_nothing_is_made() {
+    fn creation_fails_without_the_driver() {
         if !std::path::Path::new("/dev/ublk-control").exists() {
             assert!(!is_wanted());
             assert_eq!(left(7), Vec::<u32>::new());
             let Err(error) = make(7, Export { size: 1 << 20, trims: true, sectors: Default::default() }) else {
-                panic!("made of what?")
+                panic!("created a device without a driver")
             };
             assert!(error.to_string().contains("ublk_drv"), "{error}");
         }

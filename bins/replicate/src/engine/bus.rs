@@ -1,4 +1,4 @@
-//! What the bus is told of this copy. Nothing here waits for it: what it does not take is told later, or not at all.
+//! Publishes the replica's status on D-Bus, on a best-effort basis and without blocking the engine.
 
 use crate::role::Status;
 use hotspare_bus::replicate1::{self, Replicate1};
@@ -6,10 +6,10 @@ use std::io;
 use std::time::Duration;
 use tokio::sync::watch::{Receiver, Sender, channel};
 
-/// How long a bus that is gone is left alone.
+/// Delay before reconnecting to the bus.
 const AGAIN: Duration = Duration::from_secs(5);
 
-/// What is published of `status`.
+/// Converts `status` to D-Bus properties.
 pub fn of(status: &Status) -> Replicate1 {
     let copies = status.copies.iter().map(|copy| {
         let rate = copy.resync.map_or(0, |resync| resync.bytes_per_second);
@@ -24,27 +24,27 @@ pub fn of(status: &Status) -> Replicate1 {
     }
 }
 
-/// Starts the thread that speaks to the bus.
+/// Starts the D-Bus thread.
 ///
 /// # Errors
-/// If there is no thread to be had.
+/// Fails if the thread cannot be spawned.
 pub fn start(volume: &str) -> io::Result<Sender<Replicate1>> {
     let (sender, news) = channel(Replicate1::default());
     let volume = volume.to_owned();
     std::thread::Builder::new().name("bus".into()).spawn(
         move || match tokio::runtime::Builder::new_current_thread().enable_all().build() {
             Ok(runtime) => runtime.block_on(publish(&volume, news)),
-            Err(error) => tracing::warn!("not published on the bus: {error}"),
+            Err(error) => tracing::warn!("cannot publish the status on D-Bus: {error}"),
         },
     )?;
     Ok(sender)
 }
 
-/// Keeps the bus up to date, for ever.
+/// Publishes updates until the engine exits, reconnecting as needed.
 async fn publish(volume: &str, mut news: Receiver<Replicate1>) {
     loop {
         if let Err(error) = publish_once(volume, &mut news).await {
-            tracing::debug!("no bus: {error}");
+            tracing::debug!("D-Bus is unavailable: {error}");
         }
         if news.has_changed().is_err() {
             return;
@@ -58,7 +58,7 @@ async fn publish_once(volume: &str, news: &mut Receiver<Replicate1>) -> zbus::Re
     let first = news.borrow_and_update().clone();
     connection.object_server().at(replicate1::path(volume), first).await?;
     for name in [replicate1::name(volume), replicate1::ALL.into()] {
-        let refused = move |error: &zbus::Error| tracing::warn!("not published on the bus yet: {error}");
+        let refused = move |error: &zbus::Error| tracing::warn!("cannot acquire the D-Bus name, retrying: {error}");
         tokio::spawn(hotspare_bus::own(connection.clone(), name, refused));
     }
     let interface = connection.object_server().interface::<_, Replicate1>(replicate1::path(volume)).await?;
@@ -75,7 +75,7 @@ mod tests {
     use crate::role::{Copy, Resync};
 
     #[test]
-    fn a_copy_on_its_way_is_told_with_its_rate() {
+    fn resync_rate_is_published() {
         let resync = Some(Resync { bytes_left: 10, bytes_per_second: 5, seconds_left: Some(2) });
         let copy = |node: &str, resync| Copy {
             node: node.into(),

@@ -1,4 +1,4 @@
-//! Takes in who asks the engine for something.
+//! Accepts requests on the control socket and forwards them to the engine.
 
 use crate::events::EngineEvent;
 use crate::net::sockets::Post;
@@ -6,10 +6,10 @@ use crate::role::path;
 use hotspare_local::calls::{self, Call};
 use std::io;
 
-/// Takes callers of `volume` until the program ends, in a thread of its own.
+/// Starts the thread that serves the control socket of `volume`.
 ///
 /// # Errors
-/// If there can be no socket, or no thread.
+/// Fails if the socket or the thread cannot be created.
 pub fn listen(volume: &str, news: Post<EngineEvent>) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut calls = {

@@ -1,4 +1,4 @@
-//! The lease client of this node: what it is told of our copy, and what it tells of the copies that count.
+//! The connection to the local lease client, which receives the replica's state and reports the in-sync set.
 
 use crate::events::EngineEvent;
 use crate::net::sockets::Post;
@@ -6,11 +6,11 @@ use hotspare_local::{Client, ControlReply, ControlRequest};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
-/// Between two tries to reach it.
+/// Delay between connection attempts.
 const AGAIN: Duration = Duration::from_millis(300);
 
-/// Speaks for a volume of `group` for as long as the program runs. `words` are what the engine has to say; the newest word on the
-/// copy itself is said again after each restart of the lease client.
+/// Forwards the engine's requests to the lease client until the engine exits. The latest replica state is sent again
+/// after each reconnect.
 pub fn follow((group, volume): (&str, &str), words: &Receiver<ControlRequest>, news: &Post<EngineEvent>) {
     let (group, volume) = (group.to_owned(), volume.to_owned());
     let mut worth = ControlRequest::Volume { group, volume, born: false, fit: false };
@@ -30,7 +30,7 @@ pub fn follow((group, volume): (&str, &str), words: &Receiver<ControlRequest>, n
     }
 }
 
-/// `None`: the engine is gone.
+/// Runs one connection. Returns `None` once the engine has exited.
 fn speak(
     client: &mut Client,
     worth: &mut ControlRequest,
@@ -50,12 +50,12 @@ fn speak(
                         return;
                     }
                 }
-                ControlReply::Error { reason, .. } => tracing::warn!("the lease client: {reason}"),
+                ControlReply::Error { reason, .. } => tracing::warn!("error from hotspare-leased: {reason}"),
                 _ => {}
             }
         }
     });
-    let Ok(listening) = listening.map_err(|error| tracing::warn!("no thread: {error}")) else { return Some(()) };
+    let Ok(listening) = listening.map_err(|error| tracing::warn!("cannot start a thread: {error}")) else { return Some(()) };
     let mut good = said.is_ok();
     while good && !listening.is_finished() {
         match words.recv_timeout(AGAIN) {

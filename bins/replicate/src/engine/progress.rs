@@ -1,4 +1,4 @@
-//! How fast copies become equal.
+//! Estimates resync rates.
 
 use crate::role::{Copy, Resync};
 use hotspare_core::NodeId;
@@ -6,22 +6,22 @@ use hotspare_local::CatchingUp;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Between two looks.
+/// Minimum interval between samples.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// What was left of each copy at the last look, and the rate since the one before.
+/// The latest sample for each resyncing replica.
 #[derive(Default)]
 pub struct Progress(BTreeMap<NodeId, (Duration, u64, u64)>);
 
 impl Progress {
-    /// Looks at what is left for each copy that is made equal; at most once a second.
+    /// Samples the remaining bytes of each resync, at most once a second.
     pub fn look(&mut self, now: Duration, left: &[(NodeId, u64)]) {
         self.0.retain(|node, _| left.iter().any(|(other, _)| other == node));
         for (node, left) in left {
             let seen = self.0.entry(*node).or_insert((now, *left, 0));
             let span = now.saturating_sub(seen.0);
             if *left > seen.1 {
-                *seen = (now, *left, 0); // it began anew
+                *seen = (now, *left, 0); // the resync restarted
             } else if span >= EVERY {
                 let rate = u128::from(seen.1 - left) * 1000 / span.as_millis();
                 *seen = (now, *left, u64::try_from(rate).unwrap_or(u64::MAX));
@@ -29,14 +29,14 @@ impl Progress {
         }
     }
 
-    /// Where `node` stands, with `left` to go.
+    /// Returns the progress of `node`, which has `left` bytes to go.
     pub fn of(&self, node: NodeId, left: u64) -> Resync {
         let rate = self.0.get(&node).map_or(0, |(.., rate)| *rate);
         Resync { bytes_left: left, bytes_per_second: rate, seconds_left: left.checked_div(rate) }
     }
 }
 
-/// The copy of a volume of `bytes` that will count next. An asynchronous one never does.
+/// Returns the synchronous replica that is closest to being in sync, for a volume of `bytes`.
 pub fn nearest(bytes: u64, copies: &[Copy]) -> Option<CatchingUp> {
     let coming = copies.iter().filter(|copy| copy.behind.is_none()).filter_map(|copy| Some((copy, copy.resync?)));
     let (copy, resync) = coming.min_by_key(|(_, resync)| resync.bytes_left)?;
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rate_is_that_of_the_last_second_or_so() {
+    fn rate_covers_the_latest_interval() {
         let (mut progress, node) = (Progress::default(), NodeId(7));
         let at = Duration::from_millis;
         progress.look(at(0), &[(node, 10_000)]);
@@ -63,9 +63,9 @@ mod tests {
         progress.look(at(2000), &[(node, 6000)]);
         assert_eq!(progress.of(node, 5000), Resync { bytes_left: 5000, bytes_per_second: 2000, seconds_left: Some(2) });
         progress.look(at(3500), &[(node, 6000)]);
-        assert_eq!(progress.of(node, 6000).seconds_left, None, "it stands still");
+        assert_eq!(progress.of(node, 6000).seconds_left, None, "no progress");
         progress.look(at(4000), &[(node, 8000)]);
-        assert_eq!(progress.of(node, 8000).bytes_per_second, 0, "it began anew");
+        assert_eq!(progress.of(node, 8000).bytes_per_second, 0, "the resync restarted");
         progress.look(at(5000), &[]);
         assert!(progress.0.is_empty());
     }

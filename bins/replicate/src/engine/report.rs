@@ -1,4 +1,4 @@
-//! What the engine says of itself: to the bus, to whoever asks, to the holder.
+//! Status reports for D-Bus, the control socket and the device server.
 
 use super::{Engine, progress};
 use crate::role::{Behind, Copy, EngineReply, Status, Waits};
@@ -25,7 +25,7 @@ impl Engine {
         }
     }
 
-    /// The lease client tells all voters, for `hotspare status` there.
+    /// Reports resync progress to the lease client, which forwards it to all voters for `hotspare status`.
     fn tell_catching_up(&mut self, status: &Status) {
         let copy = progress::nearest(status.bytes, &status.copies);
         let before = std::mem::replace(&mut self.catching_up, copy.is_some());

@@ -1,4 +1,5 @@
-//! The role on this node, as the engine sees it: it begins with the voters' word, and ends with the lease or its unit.
+//! Promotion and demotion. The primary role begins when the voters report the in-sync set, and ends with the lease or
+//! the volume's unit.
 
 use super::{Engine, TICK, WORD_PATIENCE};
 use crate::role::{self, EngineReply};
@@ -9,7 +10,7 @@ use hotspare_volume::Input;
 use std::time::Duration;
 
 impl Engine {
-    /// The tenure begins when the voters' word for it has come.
+    /// Promotes the replica once the in-sync set for the current epoch is known.
     pub(super) fn promote_when_told(&mut self) {
         let now = self.now();
         let Some(serving) = self.serving.as_mut().filter(|serving| !serving.promoted) else { return };
@@ -21,15 +22,16 @@ impl Engine {
             self.handle(Input::Promote { epoch, generation, alone, noted });
         } else if now > serving.since + WORD_PATIENCE {
             let reason =
-                "the lease client has not said which copies count: is hotspare-leased up, with the same file? Data begins where its copy was \
-                 made with --first"
+                "hotspare-leased has not reported the in-sync replicas. Check that it is running with the same \
+                 configuration, and that one replica was created with --first"
                     .into();
             self.answer(EngineReply::Refused { reason });
             self.serving = None;
         }
     }
 
-    /// The unit of the role was stopped: an image of a disk that was made until now is older than what the copies know of each other.
+    /// Finishes a planned demotion once the replicas have recorded their position, so that any earlier disk image is
+    /// detected as a rollback.
     pub(super) fn end_when_noted(&mut self) {
         let Some(ends) = self.serving.as_ref().and_then(|serving| serving.ends) else { return };
         if self.volume.is_noted() || self.now() >= ends {
@@ -37,36 +39,36 @@ impl Engine {
         }
     }
 
-    /// How long until the lease may have to be acted on.
+    /// Returns the time until the next lease deadline.
     pub(super) fn until_step(&self) -> Duration {
         self.serving.as_ref().map_or(TICK, |serving| serving.tenancy.until_step(clock::now(), true).min(TICK))
     }
 
-    /// The stop timetable (R10): hold at 8/12, seal at 9/12, whatever anybody else does.
+    /// Enforces the stop timetable (R10): suspend completions at 8/12 of the lease and revoke I/O at 9/12.
     pub(super) fn watch_lease(&mut self) {
         let Some(serving) = &mut self.serving else { return };
         let standing = serving.tenancy.look(clock::now());
         if standing == LeaseState::Expired {
-            let _ = serving.answer.try_send(EngineReply::Refused { reason: "the lease is over".into() });
-            return self.end_role("the lease is over");
+            let _ = serving.answer.try_send(EngineReply::Refused { reason: "the lease expired".into() });
+            return self.end_role("the lease expired");
         }
         let hold = standing == LeaseState::Expiring;
         if hold != std::mem::replace(&mut serving.held, hold) {
             tracing::warn!(
                 "{}: {}",
                 self.name,
-                if hold { "not renewed for 8/12 of the lease: nothing is completed" } else { "renewed in time" }
+                if hold { "the lease is about to expire; suspending I/O completions" } else { "the lease was renewed; resuming I/O" }
             );
             self.handle(Input::SuspendCompletions(hold));
         }
     }
 
-    /// The role is not here any more: everything under way fails, then others may be heard.
+    /// Fails all pending I/O and returns to the secondary role.
     pub(super) fn end_role(&mut self, why: &str) {
         if self.serving.is_none() {
             return;
         }
-        tracing::info!("{}: the role ends: {why}", self.name);
+        tracing::info!("{}: demoting: {why}", self.name);
         let _ = std::fs::remove_file(role::open_path(&self.name));
         self.handle(Input::Revoke);
         self.serving = None;

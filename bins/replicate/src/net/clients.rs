@@ -1,5 +1,5 @@
-//! Who has the volume open, past the greeting: requests come in, are cut into pieces for the engine, and are answered when all of
-//! their pieces have ended. Everything happens in the engine's own loop.
+//! The engine's NBD clients after the handshake. Requests are split into segments and answered when all segments have
+//! completed. Everything runs in the engine's loop.
 
 use crate::buffer::{Buffer, Shared};
 use crate::net::nbd::{self, Asked, CONNECTIONS_MAX, HEAD, bad};
@@ -11,25 +11,25 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Requests of one client that are under way, and their bytes; further ones are read when one of these has ended.
+/// Per-client limits on in-flight requests and bytes. Reading pauses above them.
 const DEPTH: usize = 256;
 const BYTES_MAX: u64 = crate::steady::UNDER_WAY as u64;
 
-/// Pieces of discards and zeros that are under way at a time. One request can be for gigabytes of them: all at once they would keep everybody else
-/// from the disk, and the last would come so late that the disk seems to hang.
+/// Limit on in-flight discard and write-zeroes segments. One request can cover gigabytes. Submitting it all at once
+/// would starve other I/O and trip the disk timeout.
 const BARE_MAX: usize = 8;
 
-/// A piece of a request.
+/// A segment of a request.
 pub struct Piece {
     pub op: Op,
     pub range: Range,
-    /// What is to be written, or what was read.
+    /// The data to write, or the data that was read.
     pub bytes: Option<Shared>,
     whole: u64,
     place: usize,
 }
 
-/// A request, whose pieces end one by one.
+/// A request whose segments are in flight.
 struct Whole {
     client: u64,
     handle: u64,
@@ -37,12 +37,12 @@ struct Whole {
     reads: bool,
     left: usize,
     failed: bool,
-    /// What its client is told then.
+    /// The error code to report on failure.
     failure: u32,
     pieces: Vec<Option<Shared>>,
 }
 
-/// A request whose data is on its way in.
+/// A write whose payload is still arriving.
 struct Filling {
     whole: u64,
     op: Op,
@@ -59,15 +59,15 @@ struct Client {
     out: Outbox,
     under_way: usize,
     weight: u64,
-    /// More may have come than there was room for.
+    /// Reading was paused by backpressure, so input may be buffered.
     stalled: bool,
-    /// What is waited for: something to read, room to write.
+    /// The events currently polled for.
     interest: (bool, bool),
 }
 
 impl Client {
     fn has_room(&self) -> bool {
-        // Whoever does not listen to answers is not asked for more.
+        // Unsent replies count too, so that a client that does not read them is throttled.
         self.under_way < DEPTH && self.weight + (self.out.waiting() as u64) < BYTES_MAX
     }
 }
@@ -77,28 +77,28 @@ pub struct Clients {
     open: BTreeMap<u64, Client>,
     wholes: HashMap<u64, Whole>,
     next: u64,
-    /// Bytes of the volume.
+    /// Size of the volume, in bytes.
     size: Arc<AtomicU64>,
-    /// Nothing is done for a discard.
+    /// Whether discards are acknowledged without being executed.
     pub keeps: bool,
-    /// Writes without data that have yet to begin, and how many are under way.
+    /// Queued discard and write-zeroes segments.
     bare: VecDeque<Piece>,
     bare_under_way: usize,
 }
 
 impl Clients {
-    /// Nobody yet, of a volume of `size` bytes.
+    /// Creates an empty client set for a volume of `size` bytes.
     pub fn new(size: Arc<AtomicU64>) -> Clients {
         Clients { size, ..Clients::default() }
     }
 
-    /// Takes in a client that was greeted; `number` is what it is waited for with.
+    /// Adds a client after its handshake, under the poll token `number`.
     ///
     /// # Errors
-    /// If there are too many already, or it cannot be waited for.
+    /// Fails if the connection limit is reached or the socket cannot be registered.
     pub fn add(&mut self, number: u64, stream: UnixStream, poll: &Poll) -> io::Result<()> {
         if self.open.len() >= CONNECTIONS_MAX {
-            return Err(bad(format!("there are {CONNECTIONS_MAX} NBD connections already")));
+            return Err(bad(format!("too many NBD connections (limit {CONNECTIONS_MAX})")));
         }
         stream.set_nonblocking(true)?;
         poll.add(&stream, number)?;
@@ -109,7 +109,7 @@ impl Clients {
         Ok(())
     }
 
-    /// Everybody is hung up on.
+    /// Disconnects all clients.
     pub fn hang_up(&mut self) {
         self.open.clear();
         self.wholes.clear();
@@ -117,18 +117,18 @@ impl Clients {
         self.bare_under_way = 0;
     }
 
-    /// Takes in what client `number` has sent: its requests, in pieces.
+    /// Reads the requests of client `number` and appends their segments.
     pub fn read(&mut self, number: u64, pieces: &mut Vec<Piece>) {
         if let Err(error) = self.take_in(number, pieces) {
             if error.kind() != io::ErrorKind::UnexpectedEof {
-                tracing::info!("an NBD connection ended: {error}");
+                tracing::info!("NBD connection closed: {error}");
             }
             self.open.remove(&number);
         }
         while self.bare_under_way < BARE_MAX
             && let Some(piece) = self.bare.pop_front()
         {
-            // What somebody asked who is gone must not come after what others have written since.
+            // A disconnected client's request must not overwrite what others have written since.
             if self.wholes.get(&piece.whole).is_some_and(|whole| self.open.contains_key(&whole.client)) {
                 self.bare_under_way += 1;
                 pieces.push(piece);
@@ -136,7 +136,7 @@ impl Clients {
         }
     }
 
-    /// Those that have sent more than there was room for, and now there is; and one of them, if anything else can go on.
+    /// Lists the throttled clients that can resume. Includes an arbitrary client if queued zeroing can continue.
     pub fn hungry(&self) -> Vec<u64> {
         let waits = |client: &Client| client.stalled && client.has_room();
         let goes_on = !self.bare.is_empty() && self.bare_under_way < BARE_MAX;
@@ -159,7 +159,7 @@ impl Clients {
                 let asked = nbd::asked(head)?.ok_or(io::ErrorKind::UnexpectedEof)?;
                 client.inbox.skip(HEAD);
                 let Some(op) = asked.op.filter(|_| !asked.pieces().is_empty()) else {
-                    client.out.end().extend(nbd::answer(asked.handle, nbd::INVALID)); // nothing that could be done
+                    client.out.end().extend(nbd::answer(asked.handle, nbd::INVALID)); // unsupported or empty
                     continue;
                 };
                 let failure = asked.failure(self.size.load(Ordering::Acquire));
@@ -194,7 +194,7 @@ impl Clients {
         }
     }
 
-    /// A piece has ended.
+    /// Completes a segment, and its request if it was the last one.
     pub fn complete(&mut self, piece: Piece, ok: bool) {
         if matches!(piece.op, Op::Write { what, .. } if what != What::Data) {
             self.bare_under_way = self.bare_under_way.saturating_sub(1);
@@ -211,14 +211,14 @@ impl Clients {
         let Some(whole) = self.wholes.remove(&piece.whole) else { return };
         let Some(client) = self.open.get_mut(&whole.client) else { return };
         (client.under_way, client.weight) = (client.under_way - 1, client.weight - whole.weight);
-        // An error comes without data, which the client would take for the next answer.
+        // An error reply has no payload. The client would parse one as the next reply.
         client.out.end().extend(nbd::answer(whole.handle, if whole.failed { whole.failure } else { 0 }));
         if !whole.failed {
             whole.pieces.into_iter().flatten().for_each(|bytes| client.out.share(bytes));
         }
     }
 
-    /// Lets go what goes, and waits for the right things of each client.
+    /// Sends queued replies and updates each client's poll interest.
     pub fn flush(&mut self, poll: &Poll) {
         self.open.retain(|number, client| {
             let wants = |client: &Client| (client.has_room() || client.filling.is_some(), !client.out.is_empty());
@@ -230,7 +230,7 @@ impl Clients {
                 }
                 Ok(())
             });
-            flushed.is_ok() // who is gone wants no answer
+            flushed.is_ok() // drop disconnected clients
         });
     }
 }
@@ -244,11 +244,11 @@ impl Whole {
     }
 }
 
-/// The pieces of a request without data; one with data has to be filled first.
+/// Appends the segments of a request without payload, or returns the state for receiving the payload.
 fn begin(whole: u64, (op, asked): (Op, &Asked), pieces: &mut Vec<Piece>) -> Option<Filling> {
     let ranges = asked.pieces();
     if asked.data() > 0 {
-        let buffer = Buffer::room(usize::try_from(ranges[0].len).expect("a piece"));
+        let buffer = Buffer::room(usize::try_from(ranges[0].len).expect("segments are small"));
         return Some(Filling { whole, op, pieces: ranges, place: 0, buffer, filled: 0 });
     }
     let piece = |(place, range)| Piece { op, range, bytes: None, whole, place };
@@ -256,7 +256,7 @@ fn begin(whole: u64, (op, asked): (Op, &Asked), pieces: &mut Vec<Piece>) -> Opti
     None
 }
 
-/// Goes on with a request's data; false: not all of it is there.
+/// Reads more of a write's payload. Returns whether it is complete.
 fn fill(
     filling: &mut Filling,
     inbox: &mut Inbox,
@@ -266,7 +266,7 @@ fn fill(
     loop {
         let place = &mut filling.buffer.bytes_mut()[filling.filled..];
         let length = if inbox.rest().is_empty() {
-            // What is missing goes where it belongs without another copy.
+            // Read the remainder directly into the buffer, avoiding a copy.
             let Some(length) = read_some(stream, place)? else { return Ok(false) };
             length
         } else {
@@ -280,7 +280,7 @@ fn fill(
             continue;
         }
         let next = filling.pieces.get(filling.place + 1);
-        let fresh = Buffer::room(next.map_or(0, |range| usize::try_from(range.len).expect("a piece")));
+        let fresh = Buffer::room(next.map_or(0, |range| usize::try_from(range.len).expect("segments are small")));
         let bytes = std::mem::replace(&mut filling.buffer, fresh);
         let (range, place) = (filling.pieces[filling.place], filling.place);
         let (op, whole) = (filling.op, filling.whole);
@@ -298,7 +298,7 @@ mod tests {
     use std::io::{Read, Write};
 
     const NUMBER: u64 = 7;
-    /// Several pieces, the last of them not a whole one.
+    /// Spans several segments, the last one partial.
     const LONG: u32 = 5 * (nbd::PIECE as u32) / 2 + 512;
 
     fn request(kind: u16, handle: u64, (at, length): (u64, u32), data: &[u8]) -> Vec<u8> {
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_whole_however_it_comes_in_and_is_answered_when_all_of_it_has_ended() {
+    fn fragmented_request_is_reassembled_and_answered_after_its_last_segment() {
         let mut bench = Bench::new();
         let data: Vec<u8> = (0..LONG).map(|at| at.to_le_bytes()[1]).collect();
         let asked = [request(1, 1, (4096, LONG), &data), request(3, 2, (0, 0), &[])].concat();
@@ -352,16 +352,16 @@ mod tests {
             bench.pieces.iter().flat_map(|piece| piece.bytes.as_ref().unwrap().bytes().to_vec()).collect();
         assert!(came == data && ranges.len() > 2);
         bench.clients.complete(flush, true);
-        assert_eq!(bench.hear(16), nbd::answer(2, 0), "whoever has ended first is answered first");
+        assert_eq!(bench.hear(16), nbd::answer(2, 0), "replies follow completion order");
         let pieces = std::mem::take(&mut bench.pieces);
         for (n, piece) in pieces.into_iter().enumerate() {
             bench.clients.complete(piece, n != 0);
         }
-        assert_eq!(bench.hear(16), nbd::answer(1, nbd::FAILED), "one piece has failed");
+        assert_eq!(bench.hear(16), nbd::answer(1, nbd::FAILED), "one segment failed");
     }
 
     #[test]
-    fn a_read_is_answered_in_order_and_with_an_error_alone_if_any_of_it_is_missing() {
+    fn read_returns_segments_in_order_or_an_error_without_payload() {
         for missing in [false, true] {
             let mut bench = Bench::new();
             let length = LONG;
@@ -388,12 +388,12 @@ mod tests {
                 said.extend(&part[..length]);
             }
             assert!(said == expected);
-            assert!(bench.theirs.read(&mut [0]).is_err(), "nothing that would be taken for the next answer");
+            assert!(bench.theirs.read(&mut [0]).is_err(), "no trailing bytes");
         }
     }
 
     #[test]
-    fn who_asks_for_too_much_at_a_time_waits_and_goes_on_when_there_is_room() {
+    fn client_is_throttled_at_the_queue_depth_and_resumes() {
         let mut bench = Bench::new();
         for handle in 0..DEPTH as u64 + 10 {
             bench.ask(&request(0, handle, (0, 512), &[]));
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_listen_to_answers_is_not_asked_for_more() {
+    fn client_that_reads_no_replies_is_throttled() {
         let mut bench = Bench::new();
         let mut answered = 0_u64;
         for handle in 0..200 {
@@ -424,7 +424,7 @@ mod tests {
             bench.clients.flush(&bench.poll);
         }
         let most = BYTES_MAX >> 20;
-        assert!((most - 4..most + 6).contains(&answered), "{answered} MiB are kept for it");
+        assert!((most - 4..most + 6).contains(&answered), "{answered} MiB are buffered");
         assert!(bench.clients.hungry().is_empty());
         bench.theirs.set_nonblocking(true).unwrap();
         while bench.clients.hungry().is_empty() {
@@ -432,22 +432,22 @@ mod tests {
             bench.clients.flush(&bench.poll);
         }
         bench.clients.read(NUMBER, &mut bench.pieces);
-        assert!(!bench.pieces.is_empty(), "it goes on when it listens");
+        assert!(!bench.pieces.is_empty(), "the client resumes after reading");
     }
 
     #[test]
-    fn a_discard_is_done_by_all_copies_or_by_none() {
+    fn discard_is_ignored_unless_all_replicas_support_it() {
         let mut bench = Bench::new();
         bench.clients.keeps = true;
         bench.ask(&[request(4, 1, (0, 4096), &[]), request(4, 2, (1 << 30, 4096), &[])].concat());
         assert!(bench.pieces.is_empty());
         assert_eq!(bench.hear(32), [nbd::answer(1, 0), nbd::answer(2, nbd::INVALID)].concat());
         bench.ask(&request(6, 3, (0, 4096), &[]));
-        assert_eq!(bench.pieces.len(), 1, "zeros are asked for");
+        assert_eq!(bench.pieces.len(), 1, "write-zeroes is still executed");
     }
 
     #[test]
-    fn a_large_discard_goes_bit_by_bit_and_ends_with_whoever_asked() {
+    fn large_discard_is_paced_and_cancelled_on_disconnect() {
         let mut bench = Bench::new();
         bench.clients.size.store(1 << 40, Ordering::Release);
         bench.ask(&request(4, 3, (1 << 30, u32::MAX - 511), &[]));
@@ -466,16 +466,16 @@ mod tests {
         }
         assert_eq!(bench.hear(16), nbd::answer(3, 0));
         bench.ask(&request(4, 5, (0, 1 << 30), &[]));
-        bench.clients.open.clear(); // it is gone
+        bench.clients.open.clear(); // the client disconnects
         let last = bench.pieces.pop().unwrap();
         bench.clients.complete(last, true);
         let begun = bench.pieces.len();
         bench.clients.read(NUMBER, &mut bench.pieces);
-        assert_eq!((bench.pieces.len(), bench.clients.bare.len()), (begun, 0), "and nothing more of it begins");
+        assert_eq!((bench.pieces.len(), bench.clients.bare.len()), (begun, 0), "no further segment starts");
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused_or_hung_up_on() {
+    fn invalid_requests_are_rejected() {
         let mut bench = Bench::new();
         bench.ask(&request(99, 1, (0, 512), &[]));
         bench.ask(&request(1, 2, (0, 0), &[]));

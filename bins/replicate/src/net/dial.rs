@@ -1,4 +1,4 @@
-//! The ways to the other copies: one TCP connection each, opened by the node that comes first in the alphabet of ids, sealed.
+//! Establishes one encrypted TCP connection per peer replica. The node with the lower id connects.
 
 use crate::events::EngineEvent;
 use crate::net::line::Line;
@@ -16,16 +16,16 @@ use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How long a call may take, and how long a peer may take to say who it is.
+/// Timeout for connecting and for the handshake.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// Between two calls.
+/// Delay between connection attempts.
 const CALL_EVERY: Duration = Duration::from_millis(200);
-/// The same, where none of them lasts.
+/// Maximum delay when connections keep dropping.
 const CALL_RARELY: Duration = Duration::from_secs(10);
-/// Connections of strangers at a time.
+/// Limit on unauthenticated connections.
 const STRANGERS_MAX: usize = 16;
 
-/// Who we are, and who the others are.
+/// The local identity and the peers to connect to.
 pub struct Party {
     pub key: Key,
     pub cluster: Cluster,
@@ -37,10 +37,10 @@ pub struct Party {
     pub sessions: AtomicU64,
 }
 
-/// Listens and calls, in threads of their own.
+/// Starts the listener and dialer threads.
 ///
 /// # Errors
-/// If the port is taken.
+/// Fails if the port is in use.
 pub fn start(party: Arc<Party>) -> io::Result<()> {
     let listener = TcpListener::bind((Ipv6Addr::UNSPECIFIED, party.port))
         .or_else(|_| TcpListener::bind((std::net::Ipv4Addr::UNSPECIFIED, party.port)))?;
@@ -48,7 +48,7 @@ pub fn start(party: Arc<Party>) -> io::Result<()> {
         if party.me < peer {
             let party = party.clone();
             std::thread::Builder::new().name("caller".into()).spawn(move || {
-                let mut said = BTreeSet::new(); // since it answered last: a copy may be away for days
+                let mut said = BTreeSet::new(); // log each error once per outage, which may last days
                 let mut failures = Failures::default();
                 loop {
                     for link in &links {
@@ -61,15 +61,15 @@ pub fn start(party: Arc<Party>) -> io::Result<()> {
                                 let pause = failures.pause(CALL_RARELY);
                                 if !pause.is_zero() {
                                     tracing::warn!(
-                                        "the connection to the copy at {to} ends again and again soon after it was made: tried again in {} s. Do \
-                                         large packets arrive there? (hotspare doctor)",
+                                        "the connection to the replica at {to} keeps dropping; retrying in {} s. \
+                                         Check the path MTU with `hotspare doctor`.",
                                         pause.as_secs_f32()
                                     );
                                     std::thread::sleep(pause);
                                 }
                             }
                             Err(error) => {
-                                let what = format!("no way to the copy at {to}: {error}");
+                                let what = format!("cannot connect to the replica at {to}: {error}");
                                 if !said.contains(&what) {
                                     tracing::warn!("{what}");
                                     said.insert(what);
@@ -86,8 +86,8 @@ pub fn start(party: Arc<Party>) -> io::Result<()> {
     Ok(())
 }
 
-/// Those who have not said who they are. Where there are too many the eldest has to go: whoever is expected needs a moment, and whoever
-/// says nothing keeps nobody out.
+/// Connections that have not authenticated yet. At the limit the oldest is evicted. A real peer finishes quickly, so
+/// idle connections cannot lock it out.
 #[derive(Clone, Default)]
 struct Strangers(Arc<Mutex<VecDeque<(u64, TcpStream)>>>);
 
@@ -98,13 +98,13 @@ impl Strangers {
         if all.len() >= STRANGERS_MAX
             && let Some((_, eldest)) = all.pop_front()
         {
-            let _ = eldest.shutdown(std::net::Shutdown::Both); // its thread ends with that
+            let _ = eldest.shutdown(std::net::Shutdown::Both); // this ends its thread
         }
         all.push_back((number, socket));
         Ok(())
     }
 
-    /// False: it had to go.
+    /// Removes a connection. Returns false if it was evicted.
     fn leave(&self, number: u64) -> bool {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let before = all.len();
@@ -127,9 +127,9 @@ fn listen(listener: &TcpListener, party: &Arc<Party>) {
                 Ok(greeted) if stayed => drop(hand_over(&party, socket, greeted, None)),
                 Ok(_) => {}
                 Err(error) => {
-                    let from = socket.peer_addr().map_or("somebody".into(), |address| address.ip().to_string());
+                    let from = socket.peer_addr().map_or("an unknown address".into(), |address| address.ip().to_string());
                     let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
-                    tell_once(&mut last, format!("a connection from {from} was turned away: {error}"));
+                    tell_once(&mut last, format!("rejected a connection from {from}: {error}"));
                 }
             }
         });
@@ -139,7 +139,7 @@ fn listen(listener: &TcpListener, party: &Arc<Party>) {
     }
 }
 
-/// The same thing again is no news.
+/// Logs a warning unless it repeats the previous one.
 fn tell_once(last: &mut String, what: String) {
     if *last != what {
         tracing::warn!("{what}");
@@ -151,12 +151,12 @@ fn settle(socket: &TcpStream) -> io::Result<()> {
     socket.set_nodelay(true)?;
     let socket = SockRef::from(socket);
     socket.set_tcp_user_timeout(Some(PATIENCE))?;
-    // In whole seconds; the kernel knows no shorter ones.
+    // Keepalive timers have a resolution of one second.
     let second = Duration::from_secs(1);
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(second).with_interval(second).with_retries(2))
 }
 
-/// Lasts as long as the connection; true: the copies became equal over it.
+/// Connects and blocks until the connection closes. Returns whether the replicas got in sync over it.
 fn call(party: &Arc<Party>, peer: NodeId, key: &PublicKey, to: SocketAddr) -> io::Result<bool> {
     let socket = TcpStream::connect_timeout(&to, PATIENCE)?;
     settle(&socket)?;
@@ -167,7 +167,7 @@ fn call(party: &Arc<Party>, peer: NodeId, key: &PublicKey, to: SocketAddr) -> io
     let noise = framed(&mut &socket)?;
     let (mut seal, unseal, speaks) = call.answered(&noise).map_err(io::Error::other)?;
     let mut hello = Vec::new();
-    seal.seal(&Speaks::ALL.first_record(), &mut hello); // whoever was called believes us with the first record
+    seal.seal(&Speaks::ALL.first_record(), &mut hello); // the first record authenticates us to the responder
     (&socket).write_all(&hello)?;
     let (call, ended) = channel();
     hand_over(party, socket, (peer, seal, unseal, speaks), Some(call))?;
@@ -183,14 +183,14 @@ fn answer(party: &Party, socket: &TcpStream) -> io::Result<Greeted> {
     (&*socket).read_exact(&mut head)?;
     let (volume, length) = stream::called(&party.cluster, &head).map_err(io::Error::other)?;
     if volume != party.volume || length > 256 {
-        return Err(io::Error::other("it is about another volume"));
+        return Err(io::Error::other("the handshake is for another volume"));
     }
     let mut noise = vec![0; length];
     (&*socket).read_exact(&mut noise)?;
     let (key, second, seal, mut unseal) =
         stream::answer(&party.key, &party.cluster, volume, &noise).map_err(io::Error::other)?;
     let peer = party.peers.iter().find(|(_, (known, _))| *known == key).map(|(peer, _)| *peer);
-    let peer = peer.ok_or_else(|| io::Error::other("it is no candidate of this group"))?;
+    let peer = peer.ok_or_else(|| io::Error::other("the peer is not a candidate of this group"))?;
     (&*socket).write_all(&second)?;
     let first = framed(&mut &*socket)?;
     let mut said = vec![0; first.len()];
@@ -198,7 +198,7 @@ fn answer(party: &Party, socket: &TcpStream) -> io::Result<Greeted> {
     Ok((peer, seal, unseal, Speaks::of_record(&said[..length])))
 }
 
-/// Bytes that follow their two-byte length.
+/// Reads a frame with a two-byte length prefix.
 fn framed(wire: &mut impl Read) -> io::Result<Vec<u8>> {
     let mut length = [0; 2];
     wire.read_exact(&mut length)?;
@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_says_nothing_keeps_nobody_out() {
+    fn idle_connections_cannot_lock_out_a_peer() {
         let listener = TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)).unwrap();
         let to = listener.local_addr().unwrap();
         let strangers = Strangers::default();
@@ -235,7 +235,7 @@ mod tests {
         let (mut silent, _ours) = meet(0);
         let _others: Vec<_> = (1..STRANGERS_MAX as u64).map(&mut meet).collect();
         let _expected = meet(99);
-        assert_eq!(silent.read(&mut [0]).unwrap(), 0, "the eldest is hung up on");
+        assert_eq!(silent.read(&mut [0]).unwrap(), 0, "the oldest is evicted");
         assert_eq!([strangers.leave(0), strangers.leave(99), strangers.leave(99)], [false, true, false]);
     }
 }

@@ -1,4 +1,4 @@
-//! The engine's own NBD socket: greets its clients and hands them to the loop.
+//! The engine's NBD listener. It performs the handshake and passes clients to the engine's loop.
 
 use crate::events::EngineEvent;
 use crate::net::nbd::{Export, PATIENCE, greet};
@@ -9,7 +9,7 @@ use std::os::unix::net::UnixListener;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// The volume's sectors, while requests are taken.
+/// The volume's sector sizes while it is served, and `None` otherwise.
 #[derive(Clone, Default)]
 pub struct Served(Arc<Mutex<Option<Sectors>>>);
 
@@ -23,7 +23,7 @@ impl Served {
     }
 }
 
-/// Who may be greeted, and where to say that somebody was.
+/// The state that the listener needs for handshakes.
 pub struct Door {
     pub size: Arc<AtomicU64>,
     pub trims: bool,
@@ -31,7 +31,7 @@ pub struct Door {
     pub post: Post<EngineEvent>,
 }
 
-/// Greets whoever connects, until the program ends.
+/// Accepts clients until the process exits.
 pub fn listen(listener: UnixListener, door: Arc<Door>) {
     for stream in callers(listener.incoming()) {
         let door = door.clone();
@@ -44,11 +44,11 @@ pub fn listen(listener: UnixListener, door: Arc<Door>) {
                 Ok(true) => drop(door.post.send(EngineEvent::Client { stream })),
                 Ok(false) => {}
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
-                Err(error) => tracing::info!("an NBD connection ended: {error}"),
+                Err(error) => tracing::info!("NBD connection closed: {error}"),
             }
         });
         if let Err(error) = spawned {
-            tracing::warn!("no thread for an NBD connection: {error}");
+            tracing::warn!("cannot start a thread for an NBD connection: {error}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A sealed connection to another copy, past its greeting.
+//! An established, encrypted connection to a peer replica.
 
 use crate::buffer::Shared;
 use crate::net::sockets::{Inbox, Outbox, Poll};
@@ -9,19 +9,19 @@ use std::io;
 use std::net::TcpStream;
 use std::sync::mpsc::Sender;
 
-/// A session past its greeting, in the engine's loop; hung up when it is dropped.
+/// A peer session, driven by the engine's loop. Dropping it closes the socket.
 pub struct Line {
     socket: TcpStream,
     seal: Seal,
     unseal: Unseal,
-    /// What the other side understands.
+    /// The protocol features that the peer supports.
     speaks: Speaks,
     inbox: Inbox,
-    /// What was unsealed and is no whole message yet.
+    /// Decrypted bytes that do not yet form a complete message.
     plain: Inbox,
     out: Outbox,
     writes: bool,
-    /// Whoever called waits for the end of it, and hears whether it was of use.
+    /// Tells the dialer whether the session reached sync and, when dropped, that it has ended.
     call: Option<Sender<()>>,
 }
 
@@ -32,7 +32,7 @@ impl Line {
     }
 
     /// # Errors
-    /// If it cannot be waited for.
+    /// Fails if the socket cannot be registered.
     pub fn watch(&self, poll: &Poll, number: u64) -> io::Result<()> {
         self.socket.set_nonblocking(true)?;
         poll.add(&self.socket, number)
@@ -45,7 +45,8 @@ impl Line {
             && unsaid.logical() != Sectors::default().logical()
         {
             tracing::warn!(
-                "the volume has {unsaid}, and another copy's release would show {}: upgrade it before it leads",
+                "the volume has {unsaid}, but a peer runs an older release that would expose {}. Upgrade it before \
+                 it becomes primary.",
                 Sectors::default()
             );
         }
@@ -60,10 +61,10 @@ impl Line {
         self.seal.seal(&encode_to_primary(message), self.out.end());
     }
 
-    /// Takes in what has come: its messages go to `take`, in order. As much as fits the inbox at a time: others want to be heard, too.
+    /// Passes received messages to `take`, in order. Reads at most one buffer per call, for fairness.
     ///
     /// # Errors
-    /// If the session has ended, or makes no sense.
+    /// Fails on a connection or protocol error.
     pub fn read(&mut self, extents: usize, mut take: impl FnMut(Message<'_>)) -> io::Result<()> {
         self.inbox.fill(&mut self.socket)?;
         while let Some((length, rest)) = self.inbox.rest().split_first_chunk::<2>() {
@@ -81,7 +82,7 @@ impl Line {
         while let Some((length, more)) = rest.split_first_chunk::<4>() {
             let length = u32::from_be_bytes(*length) as usize;
             if length > MESSAGE_MAX {
-                return Err(io::Error::other(format!("a message of {length} bytes")));
+                return Err(io::Error::other(format!("message too long ({length} bytes)")));
             }
             let Some(message) = more.get(..length) else { break };
             take(decode(message, extents).map_err(io::Error::other)?);
@@ -92,22 +93,22 @@ impl Line {
         Ok(())
     }
 
-    /// The copies at both ends became equal: whatever ends it later, the way is a good one.
+    /// Records that the replicas got in sync, which resets the dialer's backoff.
     pub fn was_of_use(&self) {
         if let Some(call) = &self.call {
             let _ = call.send(());
         }
     }
 
-    /// What was said before hanging up is heard, as far as it goes.
+    /// Sends queued messages on a best-effort basis before closing.
     pub fn last_words(&mut self) {
         let _ = self.out.flush(&mut self.socket);
     }
 
-    /// Lets go what goes.
+    /// Sends as much as the socket accepts.
     ///
     /// # Errors
-    /// If the session has ended.
+    /// Fails if the connection is closed.
     pub fn flush(&mut self, poll: &Poll, number: u64) -> io::Result<()> {
         self.out.flush(&mut self.socket)?;
         let writes = !self.out.is_empty();

@@ -1,5 +1,5 @@
-//! The volume as an NBD server on a unix socket (the protocol: doc/proto.md of the NBD project): fixed newstyle, simple replies, and
-//! flush, FUA, trim and write-zeroes as what they are.
+//! The NBD protocol (doc/proto.md in the NBD project): fixed newstyle negotiation, simple replies, flush, FUA, trim and
+//! write-zeroes.
 
 use hotspare_volume::geometry::{BLOCK, PIECE_BLOCKS, SECTOR};
 use hotspare_volume::{Op, Range, Sectors, What};
@@ -10,33 +10,33 @@ use std::time::Duration;
 pub const REQUEST: u32 = 0x2560_9513;
 pub const REPLY: u32 = 0x6744_6698;
 const OPTION_REPLY: u64 = 0x0003_e889_0455_65a9;
-/// Bytes of a piece of a request at most.
+/// Maximum length of a request segment, in bytes.
 pub const PIECE: u64 = BLOCK * PIECE_BLOCKS;
-/// The longest read or write of data that is taken, in bytes.
+/// Maximum length of a read or write, in bytes.
 pub const DATA_MAX: u32 = 32 << 20;
-/// Has flags, flush, FUA, write zeroes, several connections.
+/// Transmission flags: HAS_FLAGS, SEND_FLUSH, SEND_FUA, SEND_WRITE_ZEROES and CAN_MULTI_CONN.
 const FLAGS: u16 = 1 | 1 << 2 | 1 << 3 | 1 << 6 | 1 << 8;
-/// And takes space back.
+/// `NBD_FLAG_SEND_TRIM`.
 pub const TRIM: u16 = 1 << 5;
-/// Connections at a time.
+/// Limit on concurrent connections.
 pub const CONNECTIONS_MAX: usize = 16;
-/// Zeros that are asked for with this flag keep their space.
+/// `NBD_CMD_FLAG_NO_HOLE`: write-zeroes must not deallocate.
 pub const NO_HOLE: u16 = 1 << 1;
-/// Bytes of the head of a request.
+/// Length of a request header.
 pub const HEAD: usize = 28;
-/// How long a greeting may take.
+/// Timeout of the handshake.
 pub const PATIENCE: Duration = Duration::from_secs(5);
-/// What a client is told when something is not done: the kernel's numbers.
+/// Error codes in replies: EIO, EINVAL and ENOSPC.
 pub const FAILED: u32 = 5;
 pub const INVALID: u32 = 22;
 pub const NO_SPACE: u32 = 28;
 
-/// What clients are told of a volume.
+/// The properties of a volume that are announced to clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Export {
     /// In bytes.
     pub size: u64,
-    /// The disk can take space back.
+    /// Whether the backing supports discard.
     pub trims: bool,
     pub sectors: Sectors,
 }
@@ -57,21 +57,21 @@ pub fn take<const N: usize>(stream: &mut impl Read) -> io::Result<[u8; N]> {
     Ok(bytes)
 }
 
-/// Greets whoever has called and haggles; false: the client went away in peace.
+/// Performs the server side of the handshake. Returns false if the client aborts cleanly.
 ///
 /// # Errors
-/// If it is no NBD client, or a client of a kind that is not served.
+/// Fails if the peer is not a supported NBD client.
 pub fn greet(wire: &mut &UnixStream, export: Export, serving: bool) -> io::Result<bool> {
     let told = [export.size.to_be_bytes().as_slice(), &export.flags().to_be_bytes()].concat();
     wire.write_all(b"NBDMAGICIHAVEOPT")?;
     wire.write_all(&(1_u16 | 2).to_be_bytes())?;
     let client = u32::from_be_bytes(take(wire)?);
     if client & 1 == 0 {
-        return Err(bad("this NBD client is too old: it does not speak the fixed newstyle"));
+        return Err(bad("the NBD client does not support fixed newstyle negotiation"));
     }
     loop {
         if take::<8>(wire)? != *b"IHAVEOPT" {
-            return Err(bad("this is no NBD client"));
+            return Err(bad("bad magic in an NBD option"));
         }
         let [option, length] = [u32::from_be_bytes(take(wire)?), u32::from_be_bytes(take(wire)?)];
         if length > 4096 {
@@ -99,7 +99,7 @@ pub fn greet(wire: &mut &UnixStream, export: Export, serving: bool) -> io::Resul
             6 | 7 if !serving => option_reply(wire, option, 0x8000_0006, b"the volume is not served on this node")?,
             6 | 7 => {
                 option_reply(wire, option, 3, &[[0, 0].as_slice(), &told].concat())?;
-                // The smallest request, the smallest good one, the largest.
+                // Minimum, preferred and maximum block size.
                 let sizes = [export.sectors.logical(), export.sectors.physical(), DATA_MAX];
                 let sizes: Vec<u8> =
                     [0, 3].into_iter().chain(sizes.iter().flat_map(|size| size.to_be_bytes())).collect();
@@ -114,14 +114,14 @@ pub fn greet(wire: &mut &UnixStream, export: Export, serving: bool) -> io::Resul
     }
 }
 
-/// Greets as a client; what is served.
+/// Performs the client side of the handshake and returns the export.
 ///
 /// # Errors
-/// If it is no server, or serves nothing at the moment.
+/// Fails if the peer is not an NBD server or has no export.
 pub fn join(wire: &mut &UnixStream) -> io::Result<Export> {
     let greeting: [u8; 18] = take(wire)?;
     if greeting[..16] != *b"NBDMAGICIHAVEOPT" {
-        return Err(bad("this is no NBD server"));
+        return Err(bad("bad magic in the NBD handshake"));
     }
     let flags = 1_u32 | 2; // fixed newstyle, no zeros
     let [flags, go, length] = [flags, 7, 6].map(u32::to_be_bytes);
@@ -129,9 +129,9 @@ pub fn join(wire: &mut &UnixStream) -> io::Result<Export> {
     let (mut export, mut sectors) = (None, Sectors::default());
     loop {
         let head: [u8; 20] = take(wire)?;
-        let word = |at: usize| u32::from_be_bytes(*head[at..].first_chunk().expect("four bytes of it"));
+        let word = |at: usize| u32::from_be_bytes(*head[at..].first_chunk().expect("four bytes"));
         if head[..8] != OPTION_REPLY.to_be_bytes() || word(16) > 4096 {
-            return Err(bad("an NBD server's answer makes no sense"));
+            return Err(bad("invalid NBD option reply"));
         }
         let mut data = vec![0; word(16) as usize];
         wire.read_exact(&mut data)?;
@@ -145,7 +145,7 @@ pub fn join(wire: &mut &UnixStream) -> io::Result<Export> {
             (3, _) if data.starts_with(&[0, 3]) => {
                 let [logical, physical, _] = data[2..].as_chunks().0 else { continue };
                 let told = Sectors::new(u32::from_be_bytes(*logical), u32::from_be_bytes(*physical));
-                sectors = told.unwrap_or_default(); // an engine of the first release names its block, which is no sector
+                sectors = told.unwrap_or_default(); // the first release reports its block size here
             }
             (3, _) => {}
             _ => return Err(bad(String::from_utf8_lossy(&data))),
@@ -159,29 +159,29 @@ fn option_reply(wire: &mut &UnixStream, option: u32, kind: u32, data: &[u8]) -> 
     wire.write_all(&[OPTION_REPLY.to_be_bytes().as_slice(), &words, data].concat())
 }
 
-/// What a client asks for.
+/// A parsed NBD request header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Asked {
     pub handle: u64,
-    /// `None`: something that is not known, and is answered with an error.
+    /// `None` for an unknown command, which is answered with an error.
     pub op: Option<Op>,
     pub range: Range,
-    /// Nobody needs what is there any more: nothing has to be done.
+    /// Whether this is a trim, which is advisory and may be ignored.
     pub trims: bool,
 }
 
 impl Asked {
-    /// Bytes that come with it.
+    /// Returns the payload length.
     pub fn data(&self) -> u64 {
         if matches!(self.op, Some(Op::Write { what: What::Data, .. })) { self.range.len } else { 0 }
     }
 
-    /// Bytes of memory that it takes until it is answered.
+    /// Returns the memory that the request needs until it is answered.
     pub fn weight(&self) -> u64 {
         if self.op == Some(Op::Read) { self.range.len } else { self.data() }
     }
 
-    /// What its client is told if it is not done, by a volume of `size` bytes.
+    /// Returns the error code to report if the request fails on a volume of `size` bytes.
     pub fn failure(&self, size: u64) -> u32 {
         let whole = self.range.at.is_multiple_of(SECTOR) && self.range.len.is_multiple_of(SECTOR);
         let past = self.range.at.checked_add(self.range.len).is_none_or(|end| end > size);
@@ -193,20 +193,20 @@ impl Asked {
         }
     }
 
-    /// What it is for the engine.
+    /// Splits the request into ranges for the engine.
     pub fn pieces(&self) -> Vec<Range> {
         if self.op == Some(Op::Flush) { vec![Range { at: 0, len: 0 }] } else { cut(self.range) }
     }
 }
 
-/// Reads the head of a request; `None`: the client says goodbye.
+/// Parses a request header. Returns `None` for a disconnect request.
 ///
 /// # Errors
-/// If it is none, or too long.
+/// Fails on bad magic or an oversized request.
 pub fn asked(head: &[u8; HEAD]) -> io::Result<Option<Asked>> {
     let word = |at: usize| u64::from_be_bytes(head[at..at + 8].try_into().expect("eight"));
     if u32::from_be_bytes(head[..4].try_into().expect("four")) != REQUEST {
-        return Err(bad("an NBD request has no magic"));
+        return Err(bad("bad magic in an NBD request"));
     }
     let [flags, kind] = [4, 6].map(|at| u16::from_be_bytes([head[at], head[at + 1]]));
     let (handle, at, length) = (word(8), word(16), u32::from_be_bytes(head[24..].try_into().expect("four")));
@@ -219,17 +219,17 @@ pub fn asked(head: &[u8; HEAD]) -> io::Result<Option<Asked>> {
         3 => Some(Op::Flush),
         4 => write(What::Discard),
         6 if keeps_space => write(What::Zeroes),
-        6 => write(What::Discard), // zeros are what a discard leaves
+        6 => write(What::Discard), // discarded ranges read as zeros
         _ => None,
     };
     let asked = Asked { handle, op, range: Range { at, len: u64::from(length) }, trims: kind == 4 };
     if asked.weight() > u64::from(DATA_MAX) {
-        return Err(bad(format!("an NBD request is for {length} bytes, more than {DATA_MAX}")));
+        return Err(bad(format!("NBD request of {length} bytes exceeds the limit of {DATA_MAX}")));
     }
     Ok(Some(asked))
 }
 
-/// The head of an answer; `error`: 0, or why it is not done.
+/// Encodes a reply header. `error` is 0 on success.
 pub fn answer(handle: u64, error: u32) -> [u8; 16] {
     let mut head = [0; 16];
     head[..4].copy_from_slice(&REPLY.to_be_bytes());
@@ -238,9 +238,9 @@ pub fn answer(handle: u64, error: u32) -> [u8; 16] {
     head
 }
 
-/// Cuts a long range into pieces.
+/// Splits a range into segments.
 fn cut(range: Range) -> Vec<Range> {
-    let Some(end) = range.at.checked_add(range.len) else { return vec![range] }; // refused as it is
+    let Some(end) = range.at.checked_add(range.len) else { return vec![range] }; // the engine rejects it
     let starts = (range.at..end).step_by(usize::try_from(PIECE).expect("small"));
     starts.map(|at| Range { at, len: PIECE.min(end - at) }).collect()
 }
@@ -250,7 +250,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_learns_the_size_or_why_it_cannot_have_it() {
+    fn handshake_returns_the_export_or_an_error() {
         let export = Export { size: 12345, trims: false, sectors: Sectors::new(4096, 16384).unwrap() };
         let meet = |serving| {
             let (client, server) = UnixStream::pair().unwrap();
@@ -263,20 +263,20 @@ mod tests {
         assert_eq!((joined.unwrap(), greeted.unwrap()), (export, true));
         let (joined, greeted) = meet(false);
         assert_eq!(joined.unwrap_err().to_string(), "the volume is not served on this node");
-        assert!(greeted.is_err(), "it waits for another option, and the client is gone");
+        assert!(greeted.is_err(), "the client disconnected during negotiation");
     }
 
     #[test]
-    fn whoever_asks_for_what_cannot_be_is_told_why() {
+    fn failed_requests_get_the_right_error_code() {
         let request = |flags: u16, kind: u16, at: u64, length: u32| {
             let words = [flags.to_be_bytes(), kind.to_be_bytes()].concat();
             let head = [&REQUEST.to_be_bytes(), words.as_slice(), &[0; 8], &at.to_be_bytes(), &length.to_be_bytes()];
             asked(head.concat().first_chunk().unwrap()).unwrap().unwrap()
         };
         let failure = |kind, at, length| request(0, kind, at, length).failure(8192);
-        assert_eq!([failure(0, 0, 512), failure(1, 4096, 4096), failure(3, 0, 0)], [FAILED; 3], "the disk's fault");
+        assert_eq!([failure(0, 0, 512), failure(1, 4096, 4096), failure(3, 0, 0)], [FAILED; 3], "valid requests");
         assert_eq!([failure(1, 8192, 512), failure(6, 4096, 8192), failure(1, u64::MAX - 511, 1024)], [NO_SPACE; 3]);
-        assert_eq!([failure(0, 8192, 512), failure(4, 8192, 512)], [INVALID; 2], "past the end, and no write");
+        assert_eq!([failure(0, 8192, 512), failure(4, 8192, 512)], [INVALID; 2], "read or trim past the end");
         assert_eq!([failure(1, 1, 512), failure(0, 0, 7), failure(1, 0, 0), failure(9, 0, 512)], [INVALID; 4]);
         let what = |flags, kind| request(flags, kind, 0, 512).op;
         let write = |what, durable| Some(Op::Write { what, durable });
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn long_ranges_are_cut_and_none_overflows() {
+    fn long_ranges_are_split_without_overflow() {
         let range = |at, len| Range { at, len };
         assert_eq!(cut(range(512, 1024)), [range(512, 1024)]);
         assert_eq!(cut(range(4096, PIECE + 512)), [range(4096, PIECE), range(4096 + PIECE, 512)]);

@@ -1,5 +1,4 @@
-//! Sockets that never block: what came and was not taken yet, what is to go and has not gone; and the one place where everything is
-//! waited for.
+//! Buffers for non-blocking sockets, and the epoll wrapper of the event loops.
 
 use crate::buffer::Shared;
 use crate::net::vigil::Vigil;
@@ -13,21 +12,21 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
-/// Bytes of the longest record of a sealed stream: so much room there is for what comes next.
+/// Maximum length of an encrypted record, and so the minimum free space for a read.
 const RECORD: usize = (64 << 10) + 2;
-/// Beside what is left of another one. What is taken in at a time is answered at a time: with more of it whoever waits has nothing to do.
+/// Room for one record and the rest of another. Each batch is answered as a whole, so larger ones leave the peer idle.
 const INBOX: usize = 2 * RECORD;
-/// Pieces that go with one call.
+/// Maximum buffers per vectored write.
 const SLICES: usize = 64;
-/// So many bytes do not wait for the end of a turn.
+/// This many queued bytes are sent without waiting for the end of the loop iteration.
 const LARGE: usize = 16 << 10;
-/// Small pieces are put together up to this length.
+/// Small writes are coalesced up to this length.
 const OWN_MAX: usize = 256 << 10;
 
-/// Between two tries to take somebody in.
+/// Delay after a failed accept.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// What came and was not taken yet.
+/// Received bytes that have not been consumed.
 pub struct Inbox {
     bytes: Vec<u8>,
     start: usize,
@@ -45,10 +44,10 @@ impl Inbox {
 
     pub fn skip(&mut self, length: usize) {
         self.start += length;
-        assert!(self.start <= self.end, "only what is there can be taken");
+        assert!(self.start <= self.end, "consumed more than was received");
     }
 
-    /// Where more can be put: at least `least` bytes, of which [`Inbox::came`] says how many came.
+    /// Returns at least `least` bytes of free space. Call [`RecvBuffer::commit`] after filling it.
     pub fn room(&mut self, least: usize) -> &mut [u8] {
         if self.start > 0 && (self.start == self.end || self.bytes.len() - self.end < least) {
             self.bytes.copy_within(self.start..self.end, 0);
@@ -60,24 +59,24 @@ impl Inbox {
         &mut self.bytes[self.end..]
     }
 
-    /// So many bytes were put there.
+    /// Marks `length` bytes of the free space as received.
     pub fn came(&mut self, length: usize) {
         self.end += length;
-        assert!(self.end <= self.bytes.len(), "only where there was room can be more");
+        assert!(self.end <= self.bytes.len(), "committed more than was reserved");
     }
 
-    /// Reads once. False: there is no more than that at the moment.
+    /// Reads once. Returns whether more data may be available.
     ///
     /// # Errors
-    /// Those of the socket, and [`io::ErrorKind::UnexpectedEof`] when the other side hung up.
+    /// Returns socket errors, and [`io::ErrorKind::UnexpectedEof`] if the peer has closed the connection.
     pub fn fill(&mut self, from: &mut impl Read) -> io::Result<bool> {
         let Some(length) = read_some(from, self.room(RECORD))? else { return Ok(false) };
         self.came(length);
-        Ok(self.end == self.bytes.len()) // a read that was not filled has found the end
+        Ok(self.end == self.bytes.len()) // a short read has drained the socket
     }
 }
 
-/// Reads once, into `place` (`None`: nothing at the moment).
+/// Reads once into `place`. Returns `None` if the read would block.
 ///
 /// # Errors
 /// As [`Inbox::fill`].
@@ -94,7 +93,7 @@ pub fn read_some(from: &mut impl Read, place: &mut [u8]) -> io::Result<Option<us
     }
 }
 
-/// Who comes in at `incoming`, for ever. After one who could not be taken in, for want of descriptors perhaps, there is a pause.
+/// Yields accepted connections. Pauses after an error, such as running out of file descriptors.
 pub fn callers<S>(incoming: impl Iterator<Item = io::Result<S>>) -> impl Iterator<Item = S> {
     incoming.filter_map(|caller| caller.inspect_err(|_| std::thread::sleep(PAUSE)).ok())
 }
@@ -113,15 +112,15 @@ impl Chunk {
     }
 }
 
-/// What is to go and has not gone.
+/// Bytes queued for sending.
 #[derive(Default)]
 pub struct Outbox {
     chunks: VecDeque<Chunk>,
-    /// Bytes of the first that have gone.
+    /// Bytes of the first chunk that have been sent.
     gone: usize,
-    /// Memory of one that has gone, for the next.
+    /// The allocation of a sent chunk, kept for reuse.
     spare: Vec<u8>,
-    /// Bytes that were added since the last try to let them go, as far as [`Outbox::hurry`] was told.
+    /// Bytes reported to [`SendQueue::flush_if_large`] since the last flush.
     fresh: usize,
 }
 
@@ -130,12 +129,12 @@ impl Outbox {
         self.chunks.is_empty()
     }
 
-    /// Bytes that have not gone.
+    /// Returns the number of unsent bytes.
     pub fn waiting(&self) -> usize {
         self.chunks.iter().map(|chunk| chunk.bytes().len()).sum::<usize>() - self.gone
     }
 
-    /// Where more bytes can be appended.
+    /// Returns a buffer at the end of the queue to append to.
     pub fn end(&mut self) -> &mut Vec<u8> {
         let fits = matches!(self.chunks.back(), Some(Chunk::Own(bytes)) if bytes.len() < OWN_MAX);
         if !fits {
@@ -143,19 +142,19 @@ impl Outbox {
         }
         match self.chunks.back_mut() {
             Some(Chunk::Own(bytes)) => bytes,
-            _ => unreachable!("it was just put there"),
+            _ => unreachable!("an owned chunk was just pushed"),
         }
     }
 
-    /// Lets a buffer go as it is.
+    /// Queues a buffer without copying it.
     pub fn share(&mut self, buffer: Shared) {
         self.chunks.push_back(Chunk::Shared(buffer));
     }
 
-    /// Lets go what goes.
+    /// Sends as much as the socket accepts.
     ///
     /// # Errors
-    /// Those of the socket.
+    /// Returns socket errors.
     pub fn flush(&mut self, to: &mut impl Write) -> io::Result<()> {
         self.fresh = 0;
         while !self.chunks.is_empty() {
@@ -174,8 +173,8 @@ impl Outbox {
         Ok(())
     }
 
-    /// `length` bytes were added: if there are many by now they go at once, so that the other side works while more is made ready here.
-    /// An error comes again with the next [`Outbox::flush`].
+    /// Accounts for `length` new bytes and flushes once enough have accumulated, so that the receiver works in
+    /// parallel. An error resurfaces in the next [`SendQueue::flush`].
     pub fn hurry(&mut self, length: usize, to: &mut impl Write) {
         self.fresh += length;
         if self.fresh >= LARGE {
@@ -198,7 +197,7 @@ impl Outbox {
     }
 }
 
-/// A way for other threads to tell the loop something.
+/// A channel sender that also wakes the receiving event loop.
 pub struct Post<T> {
     news: Sender<T>,
     bell: Arc<EventFd>,
@@ -212,29 +211,29 @@ impl<T> Clone for Post<T> {
 
 impl<T> Post<T> {
     /// # Errors
-    /// If the loop has ended.
+    /// Fails if the loop has exited.
     pub fn send(&self, news: T) -> io::Result<()> {
-        self.news.send(news).map_err(|_| io::Error::other("nobody hears it any more"))?;
+        self.news.send(news).map_err(|_| io::Error::other("the event loop has exited"))?;
         self.bell.write(1).map_err(io::Error::from)?;
         Ok(())
     }
 }
 
-/// What everything is waited for with.
+/// An epoll instance with a waker and adaptive busy-polling.
 pub struct Poll {
     epoll: Epoll,
     bell: Arc<EventFd>,
     vigil: Cell<Vigil>,
 }
 
-/// The number of the bell in [`Poll::wait`].
+/// The waker's token in [`Poll::wait`].
 pub const BELL: u64 = 0;
 
 impl Poll {
-    /// It, the way to it for other threads, and what came that way.
+    /// Creates a poller and a channel that wakes it.
     ///
     /// # Errors
-    /// If the kernel has no descriptor left.
+    /// Fails if no file descriptor is available.
     pub fn new<T>() -> io::Result<(Poll, Post<T>, Receiver<T>)> {
         let bell = Arc::new(EventFd::from_value_and_flags(0, EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC)?);
         let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?;
@@ -244,18 +243,18 @@ impl Poll {
         Ok((poll, Post { news: sender, bell }, news))
     }
 
-    /// Waits for something to come from `what`, which is called `number` from now on.
+    /// Registers `what` for readability under the token `number`.
     ///
     /// # Errors
-    /// Those of the kernel.
+    /// Returns epoll errors.
     pub fn add(&self, what: impl AsFd, number: u64) -> io::Result<()> {
         Ok(self.epoll.add(what, EpollEvent::new(EpollFlags::EPOLLIN, number))?)
     }
 
-    /// Waits for what comes, if `reads`, and for room for what is to go, if `writes`.
+    /// Changes the events that `what` is polled for.
     ///
     /// # Errors
-    /// Those of the kernel.
+    /// Returns epoll errors.
     pub fn change(&self, what: impl AsFd, number: u64, (reads, writes): (bool, bool)) -> io::Result<()> {
         let mut flags = EpollFlags::empty();
         flags.set(EpollFlags::EPOLLIN, reads);
@@ -263,7 +262,7 @@ impl Poll {
         Ok(self.epoll.modify(what, &mut EpollEvent::new(flags, number))?)
     }
 
-    /// The numbers of what is ready, in `ready`.
+    /// Waits up to `most` and stores the tokens of the ready descriptors in `ready`.
     pub fn wait(&self, most: Duration, ready: &mut Vec<u64>) {
         ready.clear();
         let least = Duration::from_millis(u64::from(!most.is_zero()));
@@ -271,7 +270,7 @@ impl Poll {
         let mut events = [EpollEvent::empty(); 32];
         let (began, mut vigil, mut count) = (Instant::now(), self.vigil.get(), 0);
         let mut wait = |most| {
-            count = self.epoll.wait(&mut events, most).unwrap_or(0); // interrupted: the turn goes on
+            count = self.epoll.wait(&mut events, most).unwrap_or(0); // treat EINTR as no events
             count > 0
         };
         if !(waits && vigil.keep(Instant::now, || wait(EpollTimeout::ZERO))) {
@@ -293,7 +292,7 @@ mod tests {
     use std::os::unix::net::UnixStream;
 
     #[test]
-    fn what_goes_out_in_pieces_comes_in_whole_however_little_fits_at_a_time() {
+    fn data_survives_partial_reads_and_writes() {
         let (mut ours, mut theirs) = UnixStream::pair().unwrap();
         [&ours, &theirs].iter().for_each(|end| end.set_nonblocking(true).unwrap());
         let (mut out, mut inbox) = (Outbox::default(), Inbox::new());
@@ -321,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn much_does_not_wait_for_the_end_of_a_turn() {
+    fn large_output_is_flushed_early() {
         let (mut ours, mut theirs) = UnixStream::pair().unwrap();
         [&ours, &theirs].iter().for_each(|end| end.set_nonblocking(true).unwrap());
         let (mut out, mut inbox) = (Outbox::default(), Inbox::new());
@@ -338,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bell_wakes_the_loop_and_rings_once() {
+    fn sender_wakes_the_loop_once() {
         let (poll, post, news) = Poll::new().unwrap();
         let other = std::thread::spawn(move || post.send(7));
         let mut ready = Vec::new();

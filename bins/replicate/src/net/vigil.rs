@@ -1,16 +1,16 @@
-//! Looking again instead of going to sleep. A small write passes from one program to the next, each of which has slept for some
-//! microseconds: on a machine whose idle processors halt (a virtual one above all), waking them took two thirds of the whole write
-//! (docs/volumes.md). Whoever looks gives way to everybody else all the time, and stops where somebody else needs the processor.
+//! Adaptive busy-polling before a blocking wait. A small write passes through several processes that each sleep for
+//! microseconds. Where idle CPUs halt, especially in virtual machines, the wake-ups took two thirds of the write
+//! latency. The spin loop yields on every iteration and backs off when the CPU is contended.
 
 use std::time::{Duration, Instant};
 
-/// How long it is looked at most before each sleep.
+/// Maximum spin time before each sleep.
 const VIGIL: Duration = Duration::from_micros(50);
-/// A wait that was shorter says that there is more to come soon.
+/// A wait shorter than this predicts more work soon.
 const BRIEF: Duration = Duration::from_micros(200);
-/// Whoever gave way for that long has met somebody with much to do.
+/// A yield that takes this long indicates CPU contention.
 const CROWDED: Duration = Duration::from_micros(500);
-/// How long nobody looks then.
+/// How long spinning is disabled after contention.
 const REST: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy, Default)]
@@ -21,7 +21,7 @@ pub struct Vigil {
 }
 
 impl Vigil {
-    /// Looks for a while, if that may be worth it; whether `look` has found something. `now` tells the time.
+    /// Spins on `probe` if that is likely to pay off. Returns whether it succeeded. `now` is the clock.
     pub fn keep(&mut self, now: impl Fn() -> Instant, mut look: impl FnMut() -> bool) -> bool {
         let began = now();
         if !self.busy || self.rests_until.is_some_and(|until| began < until) {
@@ -43,7 +43,7 @@ impl Vigil {
         false
     }
 
-    /// Something has come, or nothing has, after that long.
+    /// Records the duration of the last wait.
     pub fn waited(&mut self, span: Duration) {
         self.busy = span < BRIEF;
     }
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
     use std::cell::Cell;
 
-    /// How often it looks, at most `most` times, where each look takes `each`; and whether the last one found something.
+    /// Spins with a probe that takes `each` and succeeds on call number `most`. Returns the call count and the result.
     fn looks(vigil: &mut Vigil, time: &Cell<Instant>, each: Duration, most: usize) -> (usize, bool) {
         let mut count = 0;
         let found = vigil.keep(
@@ -69,18 +69,18 @@ mod tests {
     }
 
     #[test]
-    fn it_looks_for_a_while_and_only_where_there_is_much_to_do() {
+    fn spins_briefly_and_only_under_load() {
         let (mut vigil, time, each) = (Vigil::default(), Cell::new(Instant::now()), VIGIL / 10);
-        assert_eq!(looks(&mut vigil, &time, each, 3), (0, false), "nothing was asked of it yet");
+        assert_eq!(looks(&mut vigil, &time, each, 3), (0, false), "idle so far");
         vigil.waited(BRIEF / 2);
         assert_eq!(looks(&mut vigil, &time, each, 3), (3, true));
-        assert_eq!(looks(&mut vigil, &time, each, 100), (10, false), "then it may sleep");
+        assert_eq!(looks(&mut vigil, &time, each, 100), (10, false), "spinning is bounded");
         vigil.waited(BRIEF);
         assert_eq!(looks(&mut vigil, &time, each, 3), (0, false));
     }
 
     #[test]
-    fn it_stays_away_for_a_while_where_somebody_else_needs_the_processor() {
+    fn backs_off_under_cpu_contention() {
         let (mut vigil, time) = (Vigil::default(), Cell::new(Instant::now()));
         vigil.waited(Duration::ZERO);
         assert_eq!(looks(&mut vigil, &time, 2 * CROWDED, 3), (1, false));

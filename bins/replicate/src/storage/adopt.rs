@@ -1,5 +1,5 @@
-//! A volume that has got another name in the configuration. Its copy bears the former one, by a number that cannot be turned back into a name; but
-//! this node has files that are called like it. So the copy is known again, and goes on under the new name with all that it has.
+//! Follows the renaming of a volume. The metadata holds only a hash of the old name, but this node's state files are
+//! named after it, so the replica can be recognised and kept.
 
 use crate::storage::backing::Backing;
 use crate::{role, storage::length};
@@ -8,10 +8,10 @@ use hotspare_volume::Superblock;
 use std::io;
 use std::path::Path;
 
-/// Takes the copy for that of `volume`, if that is what it has become; the number of its superblock.
+/// Reassigns the replica to `volume` if that is its new name. Returns the superblock's sequence number.
 ///
 /// # Errors
-/// Those of the disk.
+/// Returns I/O errors from the disk.
 pub fn renamed(
     config: &Config,
     volume: &Volume,
@@ -21,15 +21,15 @@ pub fn renamed(
     let former = Some(&*content).filter(|content| content.volume != volume.id);
     let Some(former) = former.and_then(|content| former_name(config, content)) else { return Ok(sequence) };
     tracing::warn!(
-        "{}: the copy of \"{former}\", which the configuration has no more, goes on under this name",
+        "{}: adopting the replica of \"{former}\", which is no longer configured",
         volume.name
     );
     let sequence = rename(backing, (sequence, content), volume.id)?;
-    let _ = length::forget(&length::folder(), &former); // it may be in its way some day, and no more
+    let _ = length::forget(&length::folder(), &former); // a stale record is harmless until the name is reused
     Ok(sequence)
 }
 
-/// What the volume of `content` was called, if it was one of this cluster and there is no volume of that name any more.
+/// Returns the replica's old volume name, if it belonged to this cluster and is no longer configured.
 fn former_name(config: &Config, content: &Superblock) -> Option<String> {
     let names = [length::folder(), role::FOLDER.into()].into_iter().flat_map(|folder| names(&folder));
     known(config, content.volume, names)
@@ -39,17 +39,17 @@ fn known(config: &Config, id: u64, mut names: impl Iterator<Item = String>) -> O
     names.find(|name| Volume::id_of(&config.cluster, name) == id && config.volume(name).is_none())
 }
 
-/// The first parts of the names of its files.
+/// Lists the file stems in a directory.
 fn names(folder: &Path) -> Vec<String> {
     let files = std::fs::read_dir(folder).into_iter().flatten().flatten();
     files.filter_map(|file| Some(Path::new(&file.file_name()).file_stem()?.to_str()?.to_owned())).collect()
 }
 
-/// Gives the copy to the volume with the number `id`; the number of its superblock. Where the power goes meanwhile, it is still the old one's, and
-/// all of it may differ.
+/// Reassigns the replica to the volume `id` and returns the new sequence number. After a power loss in between, it
+/// still belongs to the old volume and needs a full resync.
 ///
 /// # Errors
-/// Those of the disk.
+/// Returns I/O errors from the disk.
 fn rename(backing: &Backing, (sequence, content): (u64, &mut Superblock), id: u64) -> io::Result<u64> {
     let bits = backing.bits(content);
     content.volume = id;
@@ -63,7 +63,7 @@ mod tests {
     use hotspare_volume::layout::{self, PAGE_WORDS};
 
     #[test]
-    fn a_copy_keeps_what_it_knows_under_its_new_name() {
+    fn renaming_preserves_the_bitmap() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(4 << 20).unwrap();
         let backing = Backing::open(&crate::storage::backing::in_one(file.path())).unwrap();
@@ -78,18 +78,18 @@ mod tests {
         assert_eq!(backing.bits(&content).count(0), 2);
         let sequence = rename(&backing, (4, &mut content), id).unwrap();
         assert_eq!(backing.superblock().unwrap(), Ok((sequence, content)));
-        assert_eq!((content.volume, backing.bits(&content).count(0)), (id, 2), "not everything is copied again");
+        assert_eq!((content.volume, backing.bits(&content).count(0)), (id, 2), "no full resync");
     }
 
     #[test]
-    fn a_former_name_is_one_of_this_cluster_that_is_free() {
+    fn old_name_must_be_unused_and_from_this_cluster() {
         let text = include_str!("../../../../kdl-examples/volume.kdl");
         let config = Config::parse("volume.kdl", text).unwrap();
         let id = Volume::id_of(&config.cluster, "old");
         let known = |id, names: &[&str]| known(&config, id, names.iter().map(|name| (*name).to_owned()));
         assert_eq!(known(id, &["data", "older", "old"]), Some("old".into()));
-        assert_eq!(known(id, &["data"]), None, "nobody knows that name here");
+        assert_eq!(known(id, &["data"]), None, "no state file has that name");
         assert_eq!(known(Volume::id_of("elsewhere", "old"), &["old"]), None, "another cluster's");
-        assert_eq!(known(config.volume("data").unwrap().1.id, &["data"]), None, "that volume is still there");
+        assert_eq!(known(config.volume("data").unwrap().1.id, &["data"]), None, "still configured");
     }
 }

@@ -1,11 +1,11 @@
-//! The place of a copy: a block device or a file. Data from its beginning on, so that it can be mounted read-only with nothing of ours;
-//! metadata at its end, or in a file of its own (`own`).
+//! The backing of a replica: a block device or a file. Data starts at offset 0, so it can be mounted read-only without
+//! hotspare. Metadata is at the end, or in an external file (`external`).
 //!
 //! ```text
-//!  | data: the volume as its user sees it ................. | superblocks, pages (room for seven other copies) |
+//!  | data: the volume as its user sees it ................. | superblocks, pages (slots for up to seven peers) |
 //!  0                                                        room                                              end
 //! ```
-//! When it is made larger, metadata moves to the new end before anything else happens ([`Backing::move_to_end`]).
+//! After the backing has grown, the metadata first moves to the new end ([`Backing::move_to_end`]).
 
 use crate::buffer::{ALIGN, Buffer};
 use crate::storage::direct::Direct;
@@ -20,22 +20,22 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-/// An open backing. Nobody else of ours has it open.
+/// An exclusively opened backing.
 pub struct Backing {
     path: PathBuf,
     disk: Direct,
-    /// Bytes of all of it.
+    /// Total size in bytes.
     pub total: u64,
-    /// Where the metadata begins: what there is room for.
+    /// The data capacity in bytes, which is also the offset of internal metadata.
     pub room: u64,
-    /// Where the metadata is, if not at the end.
+    /// The external metadata file, if one is configured.
     own: Option<Own>,
 }
 
-/// How much of `total` bytes is data; what is left takes the metadata.
+/// Returns the data capacity of `total` bytes with internal metadata.
 pub fn data_bytes(total: u64) -> u64 {
     let metadata = |size: u64| layout::metadata_bytes(&shape(size), PEERS_MAX);
-    // The metadata of the whole is at least as long as that of the part.
+    // Metadata sized for the whole backing is large enough for its data area.
     let size = total.saturating_sub(metadata(total.max(BLOCK)));
     size - size % ALIGN as u64
 }
@@ -45,15 +45,15 @@ fn shape(size: u64) -> Geometry {
 }
 
 impl Backing {
-    /// Opens `path` for this program alone.
+    /// Opens the backing exclusively.
     ///
     /// # Errors
-    /// If it is not there, too small, or in use.
+    /// Fails if it is missing, too small or in use.
     pub fn open(place: &Place) -> Result<Backing, Failure> {
         let path = place.path.as_path();
         let shown = path.display();
         let disk = Direct::open(path)?;
-        let total = disk.length().map_err(Exit::IoErr.why(format!("{shown}: cannot tell how long it is")))?;
+        let total = disk.length().map_err(Exit::IoErr.why(format!("cannot determine the size of {shown}")))?;
         let own = place.metadata.as_ref().map(|file| Own::open(file, path)).transpose();
         let own = own.map_err(|why| Failure::new(Exit::DataErr, why))?;
         let mut backing = Backing { path: path.to_owned(), disk, total, room: 0, own };
@@ -63,23 +63,23 @@ impl Backing {
             let least = BLOCK + metadata;
             return Err(Failure::new(
                 Exit::DataErr,
-                format!("{shown} has {total} bytes; a copy takes at least {least}"),
+                format!("{shown} has {total} bytes, but a replica needs at least {least}"),
             ));
         }
         Ok(backing)
     }
 
-    /// How much of `total` bytes is data.
+    /// Returns the data capacity for a backing of `total` bytes.
     pub fn room_of(&self, total: u64) -> u64 {
         if self.own.is_some() { total - total % ALIGN as u64 } else { data_bytes(total) }
     }
 
-    /// The metadata's file, if it has one.
+    /// Returns the external metadata file, if one is configured.
     pub fn own(&self) -> Option<&Own> {
         self.own.as_ref()
     }
 
-    /// How long it was when its metadata was written; at its end this is `noted` elsewhere.
+    /// Returns the backing's size when its metadata was written. For internal metadata, that is `noted`.
     pub fn length(&self, noted: Option<u64>) -> Option<u64> {
         self.own.as_ref().map_or(noted, Own::length)
     }
@@ -87,7 +87,7 @@ impl Backing {
     /// Reads metadata.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Returns I/O errors from the disk.
     pub fn read_meta(&self, at: u64, length: usize) -> io::Result<Buffer> {
         let Some(own) = &self.own else {
             return self.disk.read(Range { at: self.room + at, len: length as u64 });
@@ -97,22 +97,23 @@ impl Backing {
         Ok(sheets)
     }
 
-    /// New metadata is written from here on, for all of its length. Nothing of what there was is lost before [`Backing::finish`].
+    /// Starts writing new metadata for the current size. The old metadata remains until [`Backing::finish`].
     ///
     /// # Errors
-    /// Those of the file system.
+    /// Returns I/O errors from the file system.
     pub fn begin(&mut self) -> io::Result<()> {
         self.room = self.room_of(self.total);
         self.own.as_mut().map_or(Ok(()), |own| own.begin(self.total))
     }
 
-    /// Writes all of it, with superblocks after the one with the number `last`: each block may differ on every other copy. The new number.
+    /// Writes fresh metadata that marks every block out of sync on every peer. Continues after the sequence number
+    /// `last` and returns the new one.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Returns I/O errors from the disk.
     pub fn write_all(&self, last: u64, content: &Superblock) -> io::Result<u64> {
         let shape = content.geometry(self.room);
-        // Pages that are no pages: all of it may differ.
+        // An invalid bitmap page counts as entirely dirty.
         for page in 0..shape.pages() * content.peer_count() {
             self.write_meta(layout::page_at(&shape, 0, 0) + (page * SHEET) as u64, &[0; SHEET])?;
         }
@@ -124,19 +125,19 @@ impl Backing {
         Ok(last + 2)
     }
 
-    /// It is all there.
+    /// Commits the new metadata.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// Returns I/O errors from the file system.
     pub fn finish(&self) -> io::Result<()> {
         self.own.as_ref().map_or(Ok(()), Own::finish)
     }
 
-    /// Metadata at the end of a disk whose metadata has a file of its own from now on would be believed if the file was taken away. What
-    /// is no whole metadata of ours is somebody's data, and stays.
+    /// Erases internal metadata after a switch to an external file, so that it is not trusted if that file is removed.
+    /// Anything other than valid superblocks is user data and is left alone.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Returns I/O errors from the disk.
     pub fn forget_the_end(&self) -> io::Result<()> {
         let sheets = Range { at: data_bytes(self.total), len: 2 * SHEET as u64 };
         if layout::read_superblocks(self.disk.read(sheets)?.bytes()).is_ok() {
@@ -145,7 +146,7 @@ impl Backing {
         Ok(())
     }
 
-    /// The way to all of it.
+    /// Returns the underlying disk.
     pub fn disk(&self) -> &Direct {
         &self.disk
     }
@@ -154,10 +155,10 @@ impl Backing {
         &self.path
     }
 
-    /// What the copy says of itself; [`Unusable::Absent`] if there is none.
+    /// Reads the superblock. Returns [`Unusable::Absent`] if there is none.
     ///
     /// # Errors
-    /// If it cannot be read; inside, if it cannot be believed.
+    /// The outer error is an I/O error, and the inner one means invalid metadata.
     pub fn superblock(&self) -> io::Result<Result<(u64, Superblock), Unusable>> {
         if self.own.as_ref().is_some_and(|own| !own.exists()) {
             return Ok(Err(Unusable::Absent));
@@ -165,11 +166,11 @@ impl Backing {
         Ok(layout::read_superblocks(self.read_meta(0, 2 * SHEET)?.bytes()))
     }
 
-    /// The same, where it may have been made larger since it was `noted` to have so many bytes: the newer of what is at its end and what
-    /// is where that was.
+    /// Reads the superblock of a backing that may have grown from `noted` bytes. Returns the newer of those at the old
+    /// and the new end.
     ///
     /// # Errors
-    /// If it cannot be read.
+    /// Fails if the backing cannot be read.
     pub fn find(&mut self, noted: Option<u64>) -> io::Result<Result<(u64, Superblock), Unusable>> {
         let (at_end, end) = (self.superblock()?, self.room);
         let former = noted.filter(|noted| *noted < self.total).map(|noted| self.room_of(noted));
@@ -178,7 +179,7 @@ impl Backing {
         };
         self.room = former;
         if self.own.is_some() {
-            return Ok(at_end); // where it is, however long the disk
+            return Ok(at_end); // external metadata does not move
         }
         let there = self.superblock()?;
         let older = matches!((&at_end, &there), (Ok((end, _)), Ok((there, _))) if end >= there);
@@ -189,18 +190,18 @@ impl Backing {
         Ok(there)
     }
 
-    /// Moves the metadata of a copy that was made larger to its end. Whatever happens meanwhile, one of the two places has all of it:
-    /// the old one is not touched. Returns the number of its superblock, and whether anything moved.
+    /// Moves the metadata to the end of a grown backing. This is crash-safe, because the old copy is not touched.
+    /// Returns the sequence number and whether anything moved.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Returns I/O errors from the disk.
     pub fn move_to_end(
         &mut self,
         (sequence, content): (u64, &Superblock),
         noted: Option<u64>,
     ) -> io::Result<(u64, bool)> {
         let end = self.room_of(self.total);
-        // The two places must not overlap; those in a file of its own do not.
+        // The old and new locations must not overlap. External files never do.
         if self.room == end || self.own.is_none() && noted.is_none_or(|noted| end < noted) {
             return Ok((sequence, false));
         }
@@ -211,10 +212,10 @@ impl Backing {
         Ok((sequence, true))
     }
 
-    /// Writes all metadata for `content`, with the marks and samples of `former`; the number of its superblock.
+    /// Rewrites all metadata with the bitmaps and samples of `former`. Returns the new sequence number.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Returns I/O errors from the disk.
     pub fn write_again(&self, sequence: u64, content: &Superblock, former: &Bits) -> io::Result<u64> {
         let shape = content.geometry(self.room);
         for peer in 0..content.peer_count() {
@@ -234,7 +235,7 @@ impl Backing {
         Ok(sequence + 2)
     }
 
-    /// The bits of the other copies; a page that cannot be read means that all of it may differ.
+    /// Reads the peers' bitmaps. An unreadable page counts as entirely dirty.
     pub fn bits(&self, content: &Superblock) -> Bits {
         let shape = content.geometry(self.room);
         let read = |peer, page| {
@@ -248,7 +249,7 @@ impl Backing {
     /// Writes metadata, durably.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Returns I/O errors from the disk.
     pub fn write_meta(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
         match &self.own {
             Some(own) => own.file().write_all_at(bytes, Own::BASE + at),
@@ -257,13 +258,13 @@ impl Backing {
     }
 
     /// # Errors
-    /// Those of the disk.
+    /// Returns I/O errors from the disk.
     pub fn read(&self, range: Range) -> io::Result<Buffer> {
         self.disk.read(range)
     }
 }
 
-/// A place with its metadata at its end.
+/// Returns a backing location with internal metadata.
 #[cfg(test)]
 pub fn in_one(path: &Path) -> Place {
     Place { path: path.to_owned(), metadata: None }
@@ -287,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_and_one_program_has_it() {
+    fn backing_is_exclusive_and_reads_back_writes() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(4 << 20).unwrap();
         let backing = Backing::open(&in_one(file.path())).unwrap();
@@ -308,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn metadata_moves_to_the_new_end_and_a_move_that_was_cut_off_begins_anew() {
+    fn metadata_moves_after_growth_and_survives_interruption() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let (small, large) = (4 << 20, 600 << 20);
         file.as_file().set_len(small).unwrap();
@@ -329,11 +330,11 @@ mod tests {
             backing.write_meta(at, &bytes).unwrap();
         }
         assert_eq!(backing.find(Some(small)).unwrap(), Ok((5, content)));
-        assert_eq!(backing.move_to_end((5, &content), Some(small)).unwrap(), (5, false), "it is there");
+        assert_eq!(backing.move_to_end((5, &content), Some(small)).unwrap(), (5, false), "already at the end");
         drop(backing);
         file.as_file().set_len(large).unwrap();
         let mut lost = Backing::open(&in_one(file.path())).unwrap();
-        assert!(lost.find(None).unwrap().is_err(), "nobody knows where to look");
+        assert!(lost.find(None).unwrap().is_err(), "the old size is unknown");
         drop(lost);
         for cut_off in [true, false] {
             let mut backing = Backing::open(&in_one(file.path())).unwrap();
@@ -350,23 +351,23 @@ mod tests {
             assert_eq!(
                 backing.find(Some(noted)).unwrap(),
                 Ok((7, content)),
-                "the newer one, wherever it is looked for"
+                "the newer superblock wins"
             );
             let bits = backing.bits(&content);
             assert_eq!(
                 (bits.count(0), bits.count(1), bits.of(0)[0]),
                 (2, 0, 6),
-                "what was marked, and nothing of what is new"
+                "old marks are kept and the new space is clean"
             );
         }
         file.as_file().set_len(large + 4096).unwrap();
         let mut backing = Backing::open(&in_one(file.path())).unwrap();
         backing.find(Some(large)).unwrap().unwrap();
-        assert_eq!(backing.move_to_end((7, &content), Some(large)).unwrap(), (7, false), "the places would overlap");
+        assert_eq!(backing.move_to_end((7, &content), Some(large)).unwrap(), (7, false), "the locations would overlap");
     }
 
     #[test]
-    fn what_is_too_small_or_not_there_is_refused() {
+    fn small_or_missing_backing_is_rejected() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(1000).unwrap();
         let failure = Backing::open(&in_one(file.path())).err().unwrap();
@@ -376,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn metadata_in_a_file_of_its_own_leaves_all_of_the_disk_to_the_data_and_follows_when_that_grows() {
+    fn external_metadata_leaves_the_whole_disk_for_data_and_follows_growth() {
         let folder = tempfile::tempdir().unwrap();
         let (path, metadata) = (folder.path().join("disk"), folder.path().join("data.metadata"));
         let place = Place { path: path.clone(), metadata: Some(metadata.clone()) };
@@ -399,7 +400,7 @@ mod tests {
         };
         let mut backing = Backing::open(&place).unwrap();
         assert_eq!(backing.find(backing.length(None)).unwrap(), Err(Unusable::Absent));
-        assert_eq!(backing.room, small, "nothing is taken away");
+        assert_eq!(backing.room, small, "the whole disk is data");
         let shape = content.geometry(small);
         let marked = Bits::new(shape, 1, |_, _| Some([vec![6], vec![0; PAGE_WORDS - 1]].concat()));
         backing.begin().unwrap();
@@ -421,7 +422,7 @@ mod tests {
             assert_eq!(backing.bits(&content).of(0)[0], 6);
             assert_eq!(backing.move_to_end((2, &content), length).unwrap(), (4, true));
             if cut_off {
-                std::fs::write(&metadata, &before).unwrap(); // as if the new file had not come into its place
+                std::fs::write(&metadata, &before).unwrap(); // simulate a crash before the rename
             }
         }
         let mut backing = Backing::open(&place).unwrap();
@@ -433,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn metadata_that_was_at_the_end_is_not_found_there_once_it_has_a_file_of_its_own() {
+    fn switch_to_external_metadata_erases_only_internal_superblocks() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(4 << 20).unwrap();
         let backing = Backing::open(&in_one(file.path())).unwrap();
@@ -457,7 +458,7 @@ mod tests {
         assert_eq!(backing.superblock().unwrap(), Ok((2, content)));
         backing.forget_the_end().unwrap();
         assert_eq!(backing.superblock().unwrap(), Err(Unusable::Absent));
-        backing.disk.write(Range { at: backing.room, len: 512 }, &[9; 512], true).unwrap(); // data of somebody's
+        backing.disk.write(Range { at: backing.room, len: 512 }, &[9; 512], true).unwrap(); // user data
         backing.forget_the_end().unwrap();
         assert_eq!(backing.read(Range { at: backing.room, len: 512 }).unwrap().bytes(), [9; 512]);
     }

@@ -1,7 +1,7 @@
-//! Making a copy, and looking whether one is what the configuration says.
+//! Creates replicas and validates them against the configuration.
 //!
-//! Nothing is overwritten that somebody may miss and nobody has named: not what others have left on the disk ([`signatures`]), and not
-//! the only good copy of the volume ([`former`]).
+//! Foreign data ([`signatures`]) and the only up-to-date replica ([`existing`]) are overwritten only if `--destroy`
+//! names them.
 
 mod former;
 mod signatures;
@@ -22,31 +22,31 @@ use std::io;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// What `--destroy` calls a copy that may be the only good one.
+/// The `--destroy` keyword for what may be the only up-to-date replica.
 const LAST_COPY: &str = "last-copy";
 
-/// How a copy is made.
+/// The options of `create`.
 pub struct Making<'a> {
-    /// The data on the backing is the volume's data; elsewhere all of it is copied there.
+    /// This backing is the source of the initial sync.
     pub first: bool,
-    /// Also over a copy that is there.
+    /// Replace an existing replica.
     pub again: bool,
-    /// The file system to be made on it.
+    /// The type of file system to create.
     pub format: Option<&'a str>,
-    /// What may be lost, by name.
+    /// The signatures that may be overwritten.
     pub destroy: &'a [String],
-    /// Bytes of a logical sector, if not as the disk has them.
+    /// Overrides the logical sector size.
     pub sector_size: Option<u32>,
 }
 
 impl Making<'_> {
-    /// What is on the backing stays.
+    /// Returns whether the data on the backing is preserved.
     fn keeps(&self) -> bool {
         self.first && self.format.is_none()
     }
 
-    /// The sectors of data that begins on a disk with these. Data that stays gets those that it `needs`, or had as a volume: it may have come
-    /// from another disk.
+    /// Chooses the volume's sector sizes. Preserved data may come from another disk, so the size that it `needs`, or
+    /// had as a volume, takes precedence over that of `disk`.
     fn sectors(&self, disk: Sectors, former: &Former, needs: Option<u32>) -> Sectors {
         let had = former.content().and_then(|content| content.sectors).or(former.was_used().then(Sectors::default));
         let usual = had.filter(|_| self.keeps()).unwrap_or(disk);
@@ -59,7 +59,7 @@ impl Making<'_> {
     }
 }
 
-/// Makes this node's copy.
+/// Creates this node's replica.
 pub fn create(
     (cluster, group): (&str, &Group),
     volume: &Volume,
@@ -71,7 +71,7 @@ pub fn create(
     let mut backing = Backing::open(place)?;
     let folder = &length::folder();
     let noted = backing.length(length::noted(folder, &volume.name));
-    let unread = || Exit::IoErr.why(format!("{shown}: cannot read it"));
+    let unread = || Exit::IoErr.why(format!("cannot read {shown}"));
     let former = Former::find(&mut backing, noted).map_err(unread())?;
     let voted = Voted::ask(cluster, group);
     if let (Former::None, true, Some(_)) = (&former, making.first, length::noted(folder, &volume.name)) {
@@ -87,7 +87,7 @@ pub fn create(
     say!("{shown}: {}", what_happens(&volume.name, making, &former, &found, &gone));
     if !gone.is_empty() || making.format.is_some() {
         let size = backing.room;
-        drop(backing); // or their programs find it in use
+        drop(backing); // wipefs and mkfs need exclusive access
         if !gone.is_empty() {
             signatures::forget(&place.path, &gone)?;
         }
@@ -106,10 +106,10 @@ pub fn create(
     };
     noted.map_err(Exit::CantCreate.why(format!("cannot write {}", length::path(folder, &volume.name).display())))?;
     let what =
-        if making.first { "the data is here" } else { "empty, until the one that has the data has copied it here" };
-    say!("{shown}: a copy of \"{}\", {size} bytes for its user; {what}", volume.name);
+        if making.first { "it is the source of the initial sync" } else { "empty, until the initial sync has finished" };
+    say!("{shown}: created a replica of \"{}\" with {size} usable bytes; {what}", volume.name);
     if making.first {
-        say!("On every node it has {sectors}; --sector-size gives it others.");
+        say!("The volume has {sectors} on every node. Use --sector-size to override this.");
     }
     if !making.first && voted.copies.iter().all(|name| *name == me.name) {
         say!("{}", no_data_yet(&volume.name));
@@ -117,22 +117,23 @@ pub fn create(
     Ok(Exit::Done)
 }
 
-/// What is missing where every copy is empty.
+/// Returns the advice for a volume whose replicas are all empty.
 pub fn no_data_yet(volume: &str) -> String {
     format!(
-        "If no node has the data yet, on the one where it is or shall begin: hotspare-replicate create {volume} --first (with --again, if a \
-         copy was made there already; its hotspare-replicate@{volume} stopped meanwhile)"
+        "If no node has the data yet, run `hotspare-replicate create {volume} --first` on the node that should \
+         provide it. If that node already has a replica, stop hotspare-replicate@{volume} and add --again."
     )
 }
 
-/// What a new copy says of itself.
+/// Returns the superblock of a new replica.
 pub fn fresh(backing: &Backing, (volume, node): (u64, NodeId), peers: [NodeId; PEERS_MAX], whole: bool) -> Superblock {
     let (size, block, generation, min_epoch, past) = (backing.room, BLOCK, 0, Epoch(0), Past::default());
     Superblock { volume, node, peers, size, block, generation, min_epoch, whole, past, sectors: None }
 }
 
-/// Writes the metadata of a new copy; how many bytes its user has. `first`: it is the data, by the word of an operator in this epoch. That
-/// answers for what the voters have noted so far, and for nothing that they note later: an image of this moment may be restored some day (R12).
+/// Writes the metadata of a new replica and returns its usable size. With `first`, the operator declares the data
+/// authoritative as of that epoch. This overrides the voters' checkpoints so far but no later ones, because an image of
+/// this moment may be restored in the future (R12).
 fn write(
     backing: &mut Backing,
     group: &Group,
@@ -146,7 +147,7 @@ fn write(
     peers.iter_mut().zip(others).for_each(|(peer, name)| *peer = NodeId::of(name));
     let failed = failed();
     let written = (|| {
-        backing.begin()?; // not where an older copy was
+        backing.begin()?; // an older replica may have had its metadata elsewhere
         let mut content = fresh(backing, (volume.id, me.id), peers, first.is_some());
         let (epoch, sectors) = first.unzip();
         content.sectors = sectors;
@@ -157,7 +158,8 @@ fn write(
     Ok(backing.room)
 }
 
-/// This node had a copy of the volume, and its disk has none: was it replaced? With `--first` whatever is on it would go over the other copies.
+/// Refuses `--first` on a node whose replica has vanished, probably with a replaced disk. Its content would overwrite
+/// the other replicas.
 fn begins_anew(
     shown: &str,
     (volume, me): (&Volume, &Node),
@@ -170,18 +172,20 @@ fn begins_anew(
     let (name, others) = (&volume.name, counting.iter().filter(|name| **name != me.name).cloned().collect::<Vec<_>>());
     let help = if others.is_empty() {
         format!(
-            "by the voters this node alone had all of it, so bring its old disk back; or go on with an older copy: hotspare force --volume {name}, on its node"
+            "Only this node was in sync, so reattach its old disk, or run `hotspare force --volume {name}` on a \
+             node with an older replica"
         )
     } else {
-        format!("{} has it: leave out --first, and it is copied here", others.join(" and "))
+        format!("Omit --first to resync from {}", others.join(" and "))
     };
     let message = format!(
-        "{shown} has no copy of \"{name}\", and this node had one: {help}. To lose all data of the volume: --destroy {LAST_COPY}"
+        "{shown} has no replica of \"{name}\", but this node had one\n{help}. To discard all data of the volume, \
+         add --destroy {LAST_COPY}"
     );
     Err(Failure::new(Exit::CantCreate, message))
 }
 
-/// Refuses to write over a copy of the volume, unless somebody has said so and the data is elsewhere, too.
+/// Refuses to overwrite a replica unless that was requested and the data exists elsewhere.
 fn former_may_go(
     shown: &str,
     (volume, me): (&Volume, &Node),
@@ -190,17 +194,17 @@ fn former_may_go(
     voted: &Voted,
 ) -> Result<(), Failure> {
     let (name, refused) = (&volume.name, |message| Err(Failure::new(Exit::CantCreate, message)));
-    let keep = format!("to keep the data that is on it: hotspare-replicate create {name} --first --again");
+    let keep = format!("To keep its data, run: hotspare-replicate create {name} --first --again");
     match former {
         Former::Copy(content) if !making.again => refused(format!(
-            "{shown} has a copy of a volume already ({}); --again makes a new one, and what it has is lost",
+            "{shown} already contains a replica ({})\nAdd --again to replace it and discard its data.",
             told(content)
         )),
         Former::Damaged(why, rest) if !making.again => {
-            let rest = rest.as_ref().map(|rest| format!(" (what can be read of it: {})", told(rest)));
+            let rest = rest.as_ref().map(|rest| format!(" (readable part: {})", told(rest)));
             refused(format!(
-                "{shown} has a copy of a volume, and its metadata cannot be used: {why}{}. If another copy counts (hotspare status), --again \
-                 makes a new one here, and what it has is lost; {keep}",
+                "{shown} contains a replica with unusable metadata: {why}{}\nIf `hotspare status` shows another \
+                 replica in sync, add --again to replace this one and discard its data.\n{keep}",
                 rest.unwrap_or_default()
             ))
         }
@@ -208,18 +212,20 @@ fn former_may_go(
         _ => match former::missed(former, backing, (volume, me), voted) {
             None => Ok(()),
             Some(why) => refused(format!(
-                "{shown} has what may be the only good copy of the data: {why}. {}{keep}; to lose it: --destroy {LAST_COPY}",
-                if making.first { "" } else { "First let another copy become equal (hotspare status), or, " }
+                "{shown} may hold the only up-to-date replica: {why}\n{}{keep}\nTo discard it, add --destroy \
+                 {LAST_COPY}",
+                if making.first { "" } else { "Wait until `hotspare status` shows another replica in sync.\n" }
             )),
         },
     }
 }
 
 fn told(content: &Superblock) -> String {
-    format!("epoch {}, {}", content.min_epoch, if content.whole { "whole" } else { "not whole" })
+    format!("epoch {}, {}", content.min_epoch, if content.whole { "consistent" } else { "inconsistent" })
 }
 
-/// What of `found` is taken away, because somebody has named it. What is in a volume that was used is the volume's own.
+/// Returns the signatures that `--destroy` names, and refuses to overwrite any other. Signatures inside a used volume
+/// belong to that volume.
 fn others_may_go<'a>(
     shown: &str,
     making: &Making<'_>,
@@ -229,16 +235,16 @@ fn others_may_go<'a>(
 ) -> Result<Vec<&'a Signature>, Failure> {
     let absent = |kind: &&String| **kind != LAST_COPY && !found.iter().any(|one| one.is(kind));
     if let Some(kind) = making.destroy.iter().find(absent) {
-        let there = if found.is_empty() { "nothing that is known".into() } else { signatures::named(found) };
-        let message = format!("{shown}: there is no {kind} to destroy on it ({there}): is it the right disk?");
+        let there = if found.is_empty() { "no known signature".into() } else { signatures::named(found) };
+        let message = format!("{shown} has no {kind} signature to destroy (found: {there})\nCheck that this is the right disk.");
         return Err(Failure::new(Exit::DataErr, message));
     }
     let (gone, stays): (Vec<_>, Vec<_>) = found.iter().partition(|one| making.may_lose(&one.kind));
-    // A file of metadata stays when its disk is swapped, and metadata at the end when somebody makes a file system over all of the disk.
+    // External metadata survives a disk swap, and internal metadata can survive an mkfs over the whole disk.
     let used = former.was_used() && backing.own().is_none_or(|own| own.belongs().is_ok());
     let inside = |one: &Signature| used && one.end(head).is_none_or(|end| end <= backing.room);
     if making.keeps() {
-        // The metadata may have a file of its own, or be where it was: then nothing ends too late.
+        // Data cannot collide with metadata that is external or stays where it was.
         let same = former.content().is_some_and(|content| content.size <= backing.room);
         let mut unsure = stays.iter().filter(|one| backing.own().is_none() && !(same && inside(one)));
         unsure.try_for_each(|one| fits(shown, one, head, backing.room))?;
@@ -252,15 +258,15 @@ fn others_may_go<'a>(
     let mut kinds: Vec<&str> = missed.iter().map(|one| one.kind.as_str()).collect();
     kinds.dedup();
     let message = format!(
-        "{shown} has an {} on it, and all of that would be overwritten. If it is the volume's data: --first, without --format; if it may be lost: \
-         --destroy {}",
+        "{shown} contains data that would be overwritten: {}\nTo keep it as the volume's data, use --first without \
+         --format. To discard it, add --destroy {}",
         signatures::named(missed),
         kinds.join(",")
     );
     Err(Failure::new(Exit::CantCreate, message))
 }
 
-/// One line, before it happens.
+/// Describes in one line what is about to happen to the data.
 fn what_happens(
     volume: &str,
     making: &Making<'_>,
@@ -270,17 +276,17 @@ fn what_happens(
 ) -> String {
     let stays: Vec<&Signature> = found.iter().filter(|one| !gone.contains(one)).collect();
     let there = match (former, stays.as_slice()) {
-        (Former::None, []) => "what is on it (nothing that is known)".into(),
+        (Former::None, []) => "the existing content (no known signature)".into(),
         (Former::None, stays) => format!("the {}", signatures::named(stays.iter().copied())),
-        (_, []) => "the copy on it".into(),
-        (_, stays) => format!("the copy on it (with {})", signatures::named(stays.iter().copied())),
+        (_, []) => "the existing replica".into(),
+        (_, stays) => format!("the existing replica (with {})", signatures::named(stays.iter().copied())),
     };
     let mut line = match making.format {
-        Some(kind) => format!("{there} is lost; \"{volume}\" begins here with a new {kind} file system"),
+        Some(kind) => format!("{there} is discarded; \"{volume}\" starts with a new {kind} file system"),
         None if making.first => {
-            format!("{there} stays, and is the data of \"{volume}\": what the other copies have is overwritten with it")
+            format!("{there} is kept as the data of \"{volume}\" and will overwrite the other replicas")
         }
-        None => format!("{there} is lost: it is overwritten with the data of \"{volume}\" from the copy that has it"),
+        None => format!("{there} will be overwritten by the initial sync of \"{volume}\""),
     };
     if !gone.is_empty() {
         line = format!("the {} is destroyed; {line}", signatures::named(gone.iter().copied()));
@@ -288,20 +294,20 @@ fn what_happens(
     line
 }
 
-/// Whether an operator has said that this copy takes the place of those that counted (docs/volumes.md): as it is, it is the data, and
-/// the voters give it a generation of its own.
+/// Applies an operator's `abandon` decision that names this replica, and returns whether it did. The replica becomes
+/// authoritative, and the voters assign it a new generation.
 pub fn takes_over(content: &mut Superblock, volume: &Volume, me: &Node) -> bool {
     let chosen = volume.abandon.as_ref().filter(|abandon| abandon.to == me.name);
     let whole = content.whole || content.past.restored;
     let takes_over = whole && chosen.is_some_and(|abandon| abandon.generation == content.generation);
     if takes_over {
-        // It begins anew: what was noted of the data that it takes the place of doesn't count.
+        // The history of the abandoned generation no longer applies.
         (content.generation, content.whole, content.past) = (0, true, Past::default());
     }
     takes_over
 }
 
-/// Makes a file system on the part of `path` that is data.
+/// Creates a file system in the first `size` bytes of `path`.
 fn make_file_system(kind: &str, path: &Path, size: u64) -> Result<(), Failure> {
     let blocks = (size / 4096).to_string();
     let bytes = [format!("size={size}"), size.to_string()];
@@ -311,87 +317,89 @@ fn make_file_system(kind: &str, path: &Path, size: u64) -> Result<(), Failure> {
         _ => ("mkfs.btrfs", &["-q", "-f", "--byte-count", &bytes[1]], &[]),
     };
     let made = Command::new(program).args(before).arg(path).args(after).stdin(Stdio::null()).status();
-    match made.map_err(Exit::Unavailable.why(format!("cannot run {program}: is it installed?")))? {
+    match made.map_err(Exit::Unavailable.why(format!("cannot run {program}")))? {
         status if status.success() => Ok(()),
         status => Err(Failure::new(Exit::CantCreate, format!("{program} {}: {status}", path.display()))),
     }
 }
 
-/// What is on the backing stays as it is, so it must end before the metadata begins.
+/// Checks that preserved data ends before the internal metadata begins.
 fn fits(shown: &str, one: &Signature, head: &[u8], room: u64) -> Result<(), Failure> {
-    let file = "give the metadata a file of its own (metadata=\"...\" on the line backing)";
+    let file = "external metadata (add metadata=\"...\" to the `backing` line)";
     let message = match one.end(head) {
         Some(end) if end <= room => return Ok(()),
         Some(end) => {
-            let smaller = one.shrinks_by().map(|tool| format!("make it smaller ({tool}), or "));
+            let smaller = one.shrinks_by().map(|tool| format!("shrink it with {tool}, or "));
             format!(
-                "{shown}: the {one} on it has {end} bytes, and the metadata of the volume leaves {room}: make the device larger by {} bytes, or {}{file}",
+                "{shown}: the {one} occupies {end} bytes, but only {room} are left beside the metadata\nEnlarge \
+                 the device by {} bytes, or {}use {file}.",
                 end - room,
                 smaller.unwrap_or_default()
             )
         }
         None => format!(
-            "{shown}: the {one} on it may reach to the end of the disk, where the metadata of the volume would be: {file}; if it may be lost: \
-             --destroy {}",
+            "{shown}: the {one} may extend to the end of the disk, where the metadata would be stored\nUse {file}, \
+             or discard it with --destroy {}",
             one.kind
         ),
     };
     Err(Failure::new(Exit::DataErr, message))
 }
 
-/// Why metadata cannot be used, and what to do.
+/// Builds the error for unusable metadata, with advice.
 pub fn unusable(shown: &str, volume: &str, why: Unusable, noted: bool) -> Failure {
     let help = match why {
         Unusable::Absent | Unusable::Damaged if !noted => format!(
-            "make one: hotspare-replicate create {volume} (with --first where the data is). Or, if there was one and the device was made \
-             larger since: write its former length in bytes to {}",
+            "Run `hotspare-replicate create {volume}`, with --first on the node that has the data. If a replica \
+             existed and the device has grown since, write its previous size in bytes to {}",
             length::path(&length::folder(), volume).display()
         ),
-        Unusable::Absent => format!("make one: hotspare-replicate create {volume} (with --first where the data is)"),
-        Unusable::OtherVersion(_) => "install the version of hotspare that wrote it".into(),
+        Unusable::Absent => format!("Run `hotspare-replicate create {volume}`, with --first on the node that has the data."),
+        Unusable::OtherVersion(_) => "Install the version of hotspare that wrote it.".into(),
         Unusable::Damaged | Unusable::Nonsense => {
             format!(
-                "if another copy counts (hotspare status), make this one anew: hotspare-replicate create {volume} --again; with --first, too, what is \
-                 on it stays and is the data"
+                "If `hotspare status` shows another replica in sync, run `hotspare-replicate create {volume} \
+                 --again`. Add --first to keep the local data and make it authoritative."
             )
         }
     };
-    Failure::new(Exit::DataErr, format!("{shown}: {why}; {help}"))
+    Failure::new(Exit::DataErr, format!("{shown}: {why}\n{help}"))
 }
 
-/// Whether what was found is this node's copy of this volume.
+/// Checks that the superblock belongs to this volume and this node.
 pub fn belongs(shown: &str, content: &Superblock, volume: &Volume, me: &Node, room: u64) -> Result<(), Failure> {
     let wrong = |what: String| Err(Failure::new(Exit::DataErr, format!("{shown}: {what}")));
     if content.volume != volume.id {
         return wrong(format!(
-            "it is a copy of another volume, or of another cluster's \"{0}\". If it is this one's under a former name: hotspare-replicate create {0} \
-             --first --again on the node with the newest data, and --again without --first on the others",
+            "the replica belongs to another volume, or to another cluster's \"{0}\"\nIf the volume was renamed, \
+             run `hotspare-replicate create {0} --again` on every node, adding --first on the one with the newest \
+             data.",
             volume.name
         ));
     }
     if content.node != me.id {
-        return wrong(format!("it is another node's copy, not that of {}: was the disk moved?", me.name));
+        return wrong(format!("the replica belongs to another node, not to {}\nCheck whether the disk was moved or cloned.", me.name));
     }
     if content.size > room {
-        return wrong(format!("it is of {} bytes and has room for {room}: make it as large as it was", content.size));
+        return wrong(format!("the volume has {} bytes, but the capacity is only {room}\nRestore the backing's previous size.", content.size));
     }
     Ok(())
 }
 
-/// Candidates that were none when this copy was made get a place in its metadata: a free one, or that of somebody who is no candidate any
-/// more. All of the volume may differ on them. Whether there was one.
+/// Assigns a bitmap slot to each new candidate, reusing those of removed candidates if necessary, and marks it entirely
+/// dirty. Returns whether there was a new candidate.
 ///
-/// The pages go first: what is left of a former owner, or of whatever was on the disk, must not say what a newcomer has.
+/// The pages are written first, so that their old content is never attributed to the new peer.
 ///
 /// # Errors
-/// Those of the disk.
+/// Returns I/O errors from the disk.
 pub fn take_in(backing: &Backing, content: &mut Superblock, group: &Group, me: &Node) -> io::Result<bool> {
     let candidates: Vec<NodeId> = group.candidates.iter().map(|name| NodeId::of(name)).collect();
     let before = *content;
     for newcomer in candidates.iter().filter(|node| **node != me.id && !before.peers.contains(node)) {
         let free = content.peers.iter().position(|peer| *peer == NodeId::default());
         let place = free.or_else(|| content.peers.iter().position(|peer| !candidates.contains(peer)));
-        let place = place.expect("a group has no more candidates than a volume has places for copies");
+        let place = place.expect("the configuration limits candidates to the number of slots");
         let shape = content.geometry(backing.room);
         for page in 0..shape.pages() {
             backing.write_meta(layout::page_at(&shape, place, page), &[0; layout::SHEET])?;
@@ -408,7 +416,7 @@ mod tests {
     use crate::storage::backing::in_one;
 
     #[test]
-    fn only_a_whole_copy_of_what_was_given_up_takes_its_place() {
+    fn abandon_applies_only_to_a_consistent_replica_of_that_generation() {
         let config = |abandon: &str| {
             let text = include_str!("../../../../kdl-examples/volume.kdl")
                 .replace("volume \"data\" {", &format!("volume \"data\" {{ {abandon}"));
@@ -435,18 +443,18 @@ mod tests {
         };
         let given_up = config("abandon \"ab\" for=\"alpha\" reason=\"beta has burned down\"");
         assert!(takes(&given_up, "alpha", |_| {}));
-        assert!(!takes(&given_up, "beta", |_| {}), "another copy was chosen");
-        assert!(!takes(&given_up, "alpha", |content| content.whole = false), "a mixture of old and new");
+        assert!(!takes(&given_up, "beta", |_| {}), "another replica was chosen");
+        assert!(!takes(&given_up, "alpha", |content| content.whole = false), "inconsistent");
         assert!(
             takes(&given_up, "alpha", |content| (content.whole, content.past.restored) = (false, true)),
-            "old, and whole"
+            "rolled back but consistent"
         );
         assert!(!takes(&given_up, "alpha", |content| content.generation = 0xac), "a later generation");
         assert!(!takes(&config(""), "alpha", |_| {}));
     }
 
     #[test]
-    fn a_newcomer_gets_a_place_that_says_nothing_of_what_it_has() {
+    fn new_candidate_gets_a_fully_dirty_slot() {
         let text = include_str!("../../../../kdl-examples/volume.kdl");
         let changed = |candidates: &str| {
             let text =
@@ -468,23 +476,23 @@ mod tests {
             let (group, me) = (config.volume("data").unwrap().0, config.node("alpha").unwrap());
             take_in(&backing, content, group, me).unwrap()
         };
-        assert!(!take(&mut content, "candidates \"alpha\" \"beta\""), "nobody is new");
-        // What a former owner of the second place had: equal.
+        assert!(!take(&mut content, "candidates \"alpha\" \"beta\""), "no new candidate");
+        // The previous owner of the second slot was in sync.
         let shape = content.geometry(backing.room);
         let equal = hotspare_volume::bits::Bits::new(shape, 2, |_, _| Some(vec![0; layout::PAGE_WORDS])).page(1, 1, 0);
         backing.write_meta(layout::page_at(&shape, 1, 0), &equal).unwrap();
         let seen = |content: &Superblock| backing.bits(content).count(1);
         assert!(take(&mut content, "candidates \"alpha\" \"witness\" \"beta\""));
         assert_eq!(content.peers[..2], [NodeId::of("beta"), NodeId::of("witness")]);
-        assert_eq!(seen(&content), shape.blocks(), "all of it may differ");
+        assert_eq!(seen(&content), shape.blocks(), "every block is dirty");
         content.peers[1..].fill(NodeId(99));
         content.peers[0] = NodeId(98);
         assert!(take(&mut content, "candidates \"alpha\" \"witness\" \"beta\""));
-        assert_eq!(content.peers[0], NodeId::of("witness"), "the place of one who is no candidate any more");
+        assert_eq!(content.peers[0], NodeId::of("witness"), "reuses a removed candidate's slot");
     }
 
     #[test]
-    fn a_file_system_is_made_and_stays_within_its_part() {
+    fn new_file_system_stays_within_the_data_area() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("backing");
         std::fs::File::create(&path).unwrap().set_len(16 << 20).unwrap();
@@ -492,7 +500,7 @@ mod tests {
         let (head, found) = (std::fs::read(&path).unwrap(), signatures::on(&path).unwrap());
         assert!(fits("x", &found[0], &head, 8 << 20).is_ok());
         let refused = fits("x", &found[0], &head, (8 << 20) - 1).unwrap_err().message;
-        assert!(refused.contains("larger by 1 bytes") && refused.contains("resize2fs"), "{refused}");
-        assert!(make_file_system("ext4", &path, 4096).is_err(), "too small, and mkfs says so");
+        assert!(refused.contains("device by 1 bytes") && refused.contains("resize2fs"), "{refused}");
+        assert!(make_file_system("ext4", &path, 4096).is_err(), "too small for mkfs");
     }
 }

@@ -1,8 +1,8 @@
-//! The one way to the bytes of a backing: past the page cache. A page that somebody else has read into that cache may be older than the disk,
-//! and a small write through it would put all of that page back.
+//! Direct I/O to a backing. The page cache is always bypassed: a page cached by another reader may be stale, and a
+//! partial write through it would write the stale bytes back.
 //!
-//! One open file does everything. It has the device for itself, or the lock on the file, until its last request has ended: also one that
-//! outlives a program that was killed.
+//! All I/O uses one open file, which holds the exclusive claim or file lock until its last request has completed, even
+//! if that request outlives a killed process.
 
 use crate::buffer::{ALIGN, Buffer};
 use hotspare_daemon::{Exit, Failure, block};
@@ -22,26 +22,26 @@ use std::path::Path;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How long whoever has it may take to let go: a program that has just ended, with requests under way.
+/// How long to wait for a busy backing. A process that has just exited may still have I/O in flight.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// What is looked at and made zeros at a time, in bytes: no more than the smallest piece that a thin volume has.
+/// Granularity of zeroing by hand, in bytes. No larger than the smallest chunk of a thin volume.
 const PIECE: u64 = 64 << 10;
 
 pub struct Direct {
     file: File,
     is_device: bool,
-    /// On a file system in memory.
+    /// Whether the file is on tmpfs.
     pub in_memory: bool,
-    /// The disk reads and writes whole units of so many bytes.
+    /// The alignment that direct I/O requires, in bytes.
     unit: u64,
-    /// It can take space back.
+    /// Whether the backing supports discard.
     pub discards: bool,
-    /// Where somebody writes, if units are larger than the smallest request: whoever writes a part of one writes all of it.
+    /// Ranges being written. Needed when `unit` exceeds a sector, because a partial write is a read-modify-write.
     busy: Mutex<Vec<Range>>,
     free: Condvar,
 }
 
-/// The right to write somewhere, until it is dropped.
+/// A write lock on a range, released on drop.
 struct Turn<'a>(&'a Direct, Range);
 
 impl Drop for Turn<'_> {
@@ -50,7 +50,7 @@ impl Drop for Turn<'_> {
     }
 }
 
-/// Asks again until it succeeds, fails for another reason than that somebody has it, or time is up.
+/// Retries an operation while the backing is busy, up to the timeout.
 fn patiently<T>(mut ask: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -59,18 +59,18 @@ fn patiently<T>(mut ask: impl FnMut() -> io::Result<T>) -> io::Result<T> {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock && Instant::now() < deadline => {}
             other => return other,
         }
-        std::thread::sleep(Duration::from_millis(20)); // nobody tells when it is free
+        std::thread::sleep(Duration::from_millis(20)); // there is no event to wait for
     }
 }
 
 impl Direct {
-    /// Opens `path` for this program alone.
+    /// Opens `path` exclusively.
     ///
     /// # Errors
-    /// If it is not there, no place for a copy, or in use.
+    /// Fails if it is missing, in use, or neither a block device nor a file.
     pub fn open(path: &Path) -> Result<Direct, Failure> {
         let shown = path.display();
-        let failed = || Exit::IoErr.why(format!("{shown}: cannot open it"));
+        let failed = || Exit::IoErr.why(format!("cannot open {shown}"));
         let kind = fs::metadata(path).map_err(failed())?.file_type();
         let is_device = kind.is_block_device();
         if !is_device && !kind.is_file() {
@@ -94,25 +94,25 @@ impl Direct {
             io::ErrorKind::ResourceBusy => in_use(&error),
             _ => failed()(error),
         })?;
-        // A lock on a whole disk would keep udev from looking at it when it changes: a device has been opened for this program alone.
+        // Devices rely on O_EXCL alone, because flock on a whole disk would stop udev from probing it.
         if !is_device {
             hotspare_daemon::modes::close_to_others(&file);
             let lock = || flock(&file, FlockOperation::NonBlockingLockExclusive).map_err(io::Error::from);
             patiently(lock).map_err(|error| in_use(&error))?;
         }
-        // Of a device this would say where its node is: /dev is in memory, and the disk is not.
+        // For a device, fstatfs would describe /dev rather than the disk.
         let in_memory = !is_device && fstatfs(&file).is_ok_and(|found| found.filesystem_type() == TMPFS_MAGIC);
         let (busy, free) = (Mutex::default(), Condvar::new());
         let mut direct = Direct { file, is_device, in_memory, unit: SECTOR, discards: false, busy, free };
         direct.discards = direct.takes_back();
-        direct.unit = direct.choose_unit().map_err(Exit::IoErr.why(format!("{shown}: cannot read it")))?;
+        direct.unit = direct.choose_unit().map_err(Exit::IoErr.why(format!("cannot read {shown}")))?;
         Ok(direct)
     }
 
-    /// Its sectors, as far as a volume can have them. A file has none of its own.
+    /// Returns the sector sizes, limited to those that a volume supports. Files get the defaults.
     ///
     /// # Errors
-    /// If the kernel doesn't tell.
+    /// Fails if the ioctl fails.
     pub fn sectors(&self) -> io::Result<Sectors> {
         if !self.is_device {
             return Ok(Sectors::default());
@@ -122,8 +122,8 @@ impl Direct {
         Ok(sectors.or(Sectors::new(logical, LOGICAL_MAX)).unwrap_or_default())
     }
 
-    /// What the disk reads and writes at least. Where a file cannot be read past the page cache, all of it goes through the cache from now
-    /// on, which is one way as well.
+    /// Determines the I/O alignment. If a file does not support direct I/O, all access switches to the page cache,
+    /// which is equally coherent.
     fn choose_unit(&self) -> io::Result<u64> {
         let unit = if self.is_device { Some(u64::from(ioctl_blksszget(&self.file)?)) } else { self.unit_of_file()? };
         if let Some(unit) = unit.filter(|unit| self.is_device || (*unit <= ALIGN as u64 && !self.in_memory)) {
@@ -138,11 +138,11 @@ impl Direct {
         Ok(SECTOR)
     }
 
-    /// `None`: it has no way past the page cache.
+    /// Returns a file's direct I/O alignment, or `None` if direct I/O is unsupported.
     fn unit_of_file(&self) -> io::Result<Option<u64>> {
         let found = statx(&self.file, "", AtFlags::EMPTY_PATH, StatxFlags::BASIC_STATS | StatxFlags::DIOALIGN)?;
         let told = StatxFlags::from_bits_retain(found.stx_mask).contains(StatxFlags::DIOALIGN);
-        // A file system that does not say it wants whole blocks of its own.
+        // Fall back to the block size if the file system does not report an alignment.
         let unit = if told { found.stx_dio_offset_align } else { found.stx_blksize.min(ALIGN as u32) };
         Ok(Some(u64::from(unit)).filter(|unit| *unit > 0))
     }
@@ -155,31 +155,31 @@ impl Direct {
         }
         let Ok(number) = self.file.metadata().map(|device| device.rdev()) else { return false };
         let device = format!("/sys/dev/block/{}:{}", nix::sys::stat::major(number), nix::sys::stat::minor(number));
-        // A partition has the queue of its disk.
+        // A partition shares the queue of its disk.
         let most =
             ["", "/.."].iter().find_map(|up| fs::read_to_string(format!("{device}{up}/queue/discard_max_bytes")).ok());
         most.is_some_and(|most| most.trim() != "0")
     }
 
-    /// In bytes, at this moment.
+    /// Returns the current size in bytes.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Returns I/O errors from the disk.
     pub fn length(&self) -> io::Result<u64> {
         if self.is_device { (&self.file).seek(SeekFrom::End(0)) } else { Ok(self.file.metadata()?.len()) }
     }
 
-    /// What everything goes through; [`Direct::is_whole`] and [`Direct::begin`] say what may be asked of it.
+    /// Returns the open file. Check [`Direct::is_aligned`] and take [`Direct::try_lock`] before using it.
     pub fn file(&self) -> &File {
         &self.file
     }
 
-    /// The disk takes it as it is.
+    /// Returns whether `range` is aligned for direct I/O.
     pub fn is_whole(&self, range: Range) -> bool {
         range.at.is_multiple_of(self.unit) && range.len.is_multiple_of(self.unit)
     }
 
-    /// The units that `range` touches.
+    /// Rounds `range` outwards to the alignment.
     fn span(&self, range: Range) -> Range {
         let at = range.at - range.at % self.unit;
         Range { at, len: range.end().next_multiple_of(self.unit) - at }
@@ -189,10 +189,10 @@ impl Direct {
         self.busy.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether `range` may be written now; then nobody else writes to its units before [`Direct::end`].
+    /// Tries to lock the units of `range` for writing, until [`Direct::unlock`].
     pub fn begin(&self, range: Range) -> bool {
         if self.unit == SECTOR {
-            return true; // requests that overlap take turns already (R8)
+            return true; // overlapping requests are already serialised (R8)
         }
         let (span, mut busy) = (self.span(range), self.writers());
         let free = !busy.iter().any(|other| other.overlaps(&span));
@@ -200,7 +200,7 @@ impl Direct {
         free
     }
 
-    /// The write to `range` has ended.
+    /// Releases the lock on `range`.
     pub fn end(&self, range: Range) {
         if self.unit > SECTOR {
             let (span, mut busy) = (self.span(range), self.writers());
@@ -209,7 +209,7 @@ impl Direct {
         }
     }
 
-    /// Waits until `range` may be written.
+    /// Locks `range` for writing, blocking if necessary.
     fn turn(&self, range: Range) -> Turn<'_> {
         let span = self.span(range);
         if self.unit > SECTOR {
@@ -221,7 +221,7 @@ impl Direct {
     }
 
     /// # Errors
-    /// Those of the disk.
+    /// Returns I/O errors from the disk.
     pub fn read(&self, range: Range) -> io::Result<Buffer> {
         let span = self.span(range);
         let mut whole = Buffer::room(length(span));
@@ -233,13 +233,13 @@ impl Direct {
     }
 
     /// # Errors
-    /// Those of the disk.
+    /// Returns I/O errors from the disk.
     pub fn write(&self, range: Range, bytes: &[u8], durable: bool) -> io::Result<()> {
         let _turn = self.turn(range);
         self.write_in_turn(range, bytes, durable)
     }
 
-    /// What is around `bytes` in the first and the last unit stays as it is.
+    /// Writes to a locked range, using read-modify-write for unaligned ends.
     fn write_in_turn(&self, range: Range, bytes: &[u8], durable: bool) -> io::Result<()> {
         let span = self.span(range);
         if span == range {
@@ -270,14 +270,14 @@ impl Direct {
         Ok(())
     }
 
-    /// Makes `range` zeros, so that it is the same on every copy. `give_back`: and leaves its space to the disk, if that costs no more than
-    /// zeros do; otherwise the space stays.
+    /// Zeroes `range`, so that it reads the same on every replica. With `deallocate`, also frees the space if that is
+    /// no more expensive.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Returns I/O errors from the disk.
     pub fn zero(&self, range: Range, give_back: bool, durable: bool) -> io::Result<()> {
         let _turn = self.turn(range);
-        // Pages in part are written: a file system would make them zeros in the page cache.
+        // Write partial pages explicitly, because a file system would zero them through the page cache.
         let unit = self.unit.max(ALIGN as u64);
         let (from, to) = (range.at.next_multiple_of(unit), range.end() - range.end() % unit);
         let parts = if from < to { vec![(range.at, from), (to, range.end())] } else { vec![(range.at, range.end())] };
@@ -293,10 +293,10 @@ impl Direct {
 
     fn zero_pages(&self, range: Range, give_back: bool) -> io::Result<()> {
         if self.is_device && give_back && self.discards {
-            // What a disk leaves there is its own affair: mostly zeros, but nothing says so, and a thin volume keeps what it has of a piece in part.
+            // A discard does not guarantee zeros, and a thin volume keeps partly discarded chunks.
             self.discard(range)?;
             return match self.allocate(FallocateFlags::FALLOC_FL_PUNCH_HOLE, range) {
-                Err(Errno::EOPNOTSUPP) => self.clear(range), // it cannot make zeros without writing them
+                Err(Errno::EOPNOTSUPP) => self.clear(range), // no write-zeroes offload
                 other => Ok(other?),
             };
         }
@@ -317,15 +317,15 @@ impl Direct {
     fn discard(&self, range: Range) -> io::Result<()> {
         const BLKDISCARD: nix::libc::Ioctl = 0x1277;
         let place = [range.at, range.len];
-        // SAFETY: the kernel reads these two words, and writes nothing.
+        // SAFETY: the kernel only reads the two integers.
         let done = unsafe { nix::libc::ioctl(self.file.as_raw_fd(), BLKDISCARD, place.as_ptr()) };
         match Errno::result(done) {
-            Ok(_) | Err(Errno::EOPNOTSUPP) => Ok(()), // a disk may change its mind, and is written to then
+            Ok(_) | Err(Errno::EOPNOTSUPP) => Ok(()), // support can disappear, and the caller zeroes the range anyway
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Writes zeros where there are none.
+    /// Overwrites the chunks that are not already zero.
     fn clear(&self, range: Range) -> io::Result<()> {
         let zeros = Buffer::zeros(length(Range { at: 0, len: PIECE.min(range.len) }));
         for at in (range.at..range.end()).step_by(usize::try_from(PIECE).expect("small")) {
@@ -338,22 +338,22 @@ impl Direct {
         Ok(())
     }
 
-    /// Everything that was written before this is on the disk when it returns.
+    /// Makes all completed writes durable.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Returns I/O errors from the disk.
     pub fn flush(&self) -> io::Result<()> {
         self.file.sync_data()
     }
 }
 
 fn length(range: Range) -> usize {
-    usize::try_from(range.len).expect("a piece")
+    usize::try_from(range.len).expect("segments are small")
 }
 
-/// Where in the bytes of `span` this is.
+/// Returns the offset of `at` within `span`.
 fn offset(span: Range, at: u64) -> usize {
-    usize::try_from(at - span.at).expect("within a piece")
+    usize::try_from(at - span.at).expect("segments are small")
 }
 
 #[cfg(test)]

@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const MIB: u64 = 1 << 20;
 
 fn run(program: &str, words: &[&str]) -> String {
-    let done = Command::new(program).args(words).output().expect("the program is there (vm-tests/tools.sh)");
+    let done = Command::new(program).args(words).output().expect("installed by vm-tests/tools.sh");
     assert!(done.status.success(), "{program} {words:?}: {}", String::from_utf8_lossy(&done.stderr));
     String::from_utf8(done.stdout).unwrap().trim().to_owned()
 }
 
-/// A file as a disk with sectors of some size, and perhaps a file system on it; gone when this is. Whoever is not root has the file alone.
+/// A loop device, optionally with a mounted file system, removed on drop. Without root it is a plain file.
 pub struct Disk {
     pub path: PathBuf,
     device: Option<PathBuf>,
@@ -32,7 +32,7 @@ impl Disk {
         disk
     }
 
-    /// A file of 16 MiB on a file system of this kind.
+    /// Creates a 16 MiB file on a new file system of this type.
     fn with(kind: &str) -> (Disk, PathBuf) {
         let (mut disk, folder) = (Disk::new(320 * MIB, 512), tempfile::tempdir().unwrap().keep());
         if let Some(device) = &disk.device {
@@ -46,7 +46,7 @@ impl Disk {
         (disk, path)
     }
 
-    /// What it takes on the disk below, in bytes.
+    /// Returns the bytes allocated in the underlying file.
     fn takes(&self) -> u64 {
         self.file.as_file().sync_all().unwrap();
         self.file.as_file().metadata().unwrap().blocks() * 512
@@ -72,8 +72,8 @@ fn range(at: u64, len: u64) -> Range {
     Range { at, len }
 }
 
-/// Whole pages and single sectors are written in turn, each of them checked at once, while somebody reads through the page cache, as blkid
-/// and a scan for partitions do. How many were not there?
+/// Alternates page and sector writes while other threads read through the page cache, as blkid and partition scans do.
+/// Returns the number of lost writes.
 fn lost_beside_readers(path: &Path, rounds: u32) -> usize {
     const PAGES: u64 = 16;
     let (disk, done) = (Direct::open(path).unwrap(), AtomicBool::new(false));
@@ -107,14 +107,14 @@ fn lost_beside_readers(path: &Path, rounds: u32) -> usize {
 }
 
 #[test]
-fn nothing_is_lost_while_somebody_reads_the_device_through_the_page_cache() {
+fn buffered_readers_cause_no_lost_writes() {
     for sector in [512, 4096] {
         let disk = Disk::new(16 * MIB, sector);
         assert_eq!(lost_beside_readers(&disk.path, 200), 0, "sectors of {sector} bytes");
     }
 }
 
-/// Sectors of one page that several write at a time: none of them takes another one's along.
+/// Checks that concurrent writes to the sectors of one page do not overwrite each other.
 fn neighbours_stay(path: &Path) {
     let disk = Direct::open(path).unwrap();
     std::thread::scope(|scope| {
@@ -131,7 +131,7 @@ fn neighbours_stay(path: &Path) {
     });
 }
 
-/// What is made zeros is zeros, to the byte, and its space is given back if that is wanted.
+/// Checks that zeroing is byte-exact and deallocates only on request.
 fn zeros_are_zeros(path: &Path, takes: impl Fn() -> u64) {
     let disk = Direct::open(path).unwrap();
     assert!(disk.discards);
@@ -146,14 +146,14 @@ fn zeros_are_zeros(path: &Path, takes: impl Fn() -> u64) {
         let left = takes();
         assert_eq!(left + 3 * MIB < full, give_back, "{full} bytes before, {left} after");
     }
-    // As on a disk that takes space back and says nothing of what is there then.
+    // The fallback for disks whose discard does not guarantee zeros.
     disk.write(range(MIB + 8192, 512), &[7; 512], false).unwrap();
     disk.clear(range(0, 4 * MIB)).unwrap();
     assert!(disk.read(range(0, 4 * MIB)).unwrap().bytes().iter().all(|byte| *byte == 0));
 }
 
 #[test]
-fn a_disk_with_small_and_one_with_large_sectors_take_the_same() {
+fn devices_work_with_both_sector_sizes() {
     for sector in [512, 4096] {
         let disk = Disk::new(16 * MIB, sector);
         neighbours_stay(&disk.path);
@@ -165,7 +165,7 @@ fn a_disk_with_small_and_one_with_large_sectors_take_the_same() {
 }
 
 #[test]
-fn a_file_on_each_file_system_takes_the_same() {
+fn files_work_on_ext4_xfs_and_btrfs() {
     for kind in ["ext4", "xfs", "btrfs"] {
         let (disk, path) = Disk::with(kind);
         neighbours_stay(&path);
@@ -180,7 +180,7 @@ fn a_file_on_each_file_system_takes_the_same() {
 }
 
 #[test]
-fn a_file_in_memory_has_one_way_too() {
+fn tmpfs_files_use_buffered_io() {
     let file = tempfile::NamedTempFile::new_in("/dev/shm").unwrap();
     file.as_file().set_len(16 * MIB).unwrap();
     let disk = Direct::open(file.path()).unwrap();
@@ -192,7 +192,7 @@ fn a_file_in_memory_has_one_way_too() {
 }
 
 #[test]
-fn nobody_else_mounts_a_device_that_is_open_and_udev_may_look_at_it() {
+fn open_device_excludes_mounts_but_not_udev() {
     let disk = Disk::new(16 * MIB, 512);
     let open = Direct::open(&disk.path).unwrap();
     let other = Direct::open(&disk.path).err().unwrap();
@@ -200,15 +200,15 @@ fn nobody_else_mounts_a_device_that_is_open_and_udev_may_look_at_it() {
     if disk.device.is_some() {
         assert!(other.message.contains("pid"), "{}", other.message);
         let alone = File::options().read(true).custom_flags(nix::libc::O_EXCL).open(&disk.path);
-        assert_eq!(alone.unwrap_err().kind(), io::ErrorKind::ResourceBusy, "so mount(8) and LVM ask");
-        flock(File::open(&disk.path).unwrap(), FlockOperation::NonBlockingLockShared).expect("so udev asks");
+        assert_eq!(alone.unwrap_err().kind(), io::ErrorKind::ResourceBusy, "mount(8) and LVM use O_EXCL");
+        flock(File::open(&disk.path).unwrap(), FlockOperation::NonBlockingLockShared).expect("udev takes a shared lock");
     }
     drop(open);
     Direct::open(&disk.path).unwrap();
 }
 
 #[test]
-fn a_disk_tells_its_sectors_and_a_file_has_the_usual_ones() {
+fn sector_sizes_come_from_the_device_or_the_defaults() {
     for sector in [512_u32, 4096] {
         let disk = Disk::new(MIB, sector.into());
         let told = |path: &Path| Direct::open(path).unwrap().sectors().unwrap();

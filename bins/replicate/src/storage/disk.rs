@@ -1,5 +1,5 @@
-//! What the disk is asked for: by a ring where the kernel has one, and by a few threads what it is not for, or where it has none. Each
-//! task ends with a word to the engine.
+//! Asynchronous disk I/O: io_uring where possible and a thread pool otherwise. Every job ends with an event for the
+//! engine.
 
 use crate::buffer::Shared;
 use crate::events::EngineEvent;
@@ -13,16 +13,16 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Tasks that the threads do at a time, without a ring and beside one.
+/// Size of the thread pool without and with io_uring.
 const THREADS: usize = 8;
 const THREADS_BESIDE: usize = 3;
-/// The number of the ring in [`Poll::wait`].
+/// The ring's token in [`Poll::wait`].
 pub const RING: u64 = 1;
 
-/// What is to be done, and the number under which its end is told.
+/// A disk operation.
 pub enum Job {
     Read(Range),
-    /// What the bytes come to.
+    /// Hashes a range.
     Digest(Range),
     Write {
         what: What,
@@ -38,33 +38,33 @@ pub enum Job {
 }
 
 impl Job {
-    /// Where it writes data.
+    /// Returns the data range that the job writes.
     pub fn written(&self) -> Option<Range> {
         if let Job::Write { range, .. } = self { Some(*range) } else { None }
     }
 }
 
-/// The way to it.
+/// The I/O dispatcher of a backing.
 pub struct Disk {
     backing: Arc<Backing>,
     jobs: Sender<(u64, Job)>,
     ring: Option<Ring>,
     ends: Vec<(u64, End)>,
-    /// During a drill: until when nothing is done, and what waits for it.
+    /// During a drill, jobs are held in `waiting` until this instant.
     stalled: Option<Instant>,
     waiting: Vec<(u64, Job)>,
 }
 
 impl Disk {
-    /// Makes the ring and starts the threads.
+    /// Creates the ring and starts the threads.
     ///
     /// # Errors
-    /// If there are none to be had.
+    /// Fails if a thread cannot be spawned.
     pub fn start(backing: Backing, post: &Post<EngineEvent>, poll: &Poll) -> io::Result<Disk> {
         let backing = Arc::new(backing);
         let ring = Ring::new(backing.clone());
         if let Err(error) = &ring {
-            tracing::info!("no io_uring ({error}): the disk is asked by threads");
+            tracing::info!("io_uring is unavailable ({error}); using a thread pool");
         }
         let ring = ring.ok();
         if let Some(ring) = &ring {
@@ -79,12 +79,12 @@ impl Disk {
         Ok(Disk { backing, jobs: sender, ring, ends: Vec::new(), stalled: None, waiting: Vec::new() })
     }
 
-    /// It can take space back.
+    /// Returns whether the backing supports discard.
     pub fn trims(&self) -> bool {
         self.backing.disk().discards
     }
 
-    /// Does nothing for so long of what it is asked for from now on.
+    /// Holds back new jobs for `span`.
     pub fn stall(&mut self, span: Duration) {
         self.stalled = Some(Instant::now() + span);
     }
@@ -93,7 +93,7 @@ impl Disk {
         if self.stalled.is_some() {
             return self.waiting.push((id, job));
         }
-        // The memory of this machine is not waited for.
+        // tmpfs does not block, so run the job inline.
         if self.backing.disk().in_memory
             && matches!(job, Job::Read(_) | Job::Write { what: What::Data, .. } | Job::Flush)
         {
@@ -108,14 +108,14 @@ impl Disk {
         }
     }
 
-    /// What was asked for in this turn goes to the disk.
+    /// Submits the jobs queued in this loop iteration.
     pub fn submit(&mut self) {
         if let Some(ring) = &mut self.ring {
             ring.submit();
         }
     }
 
-    /// What was done without a word.
+    /// Collects the completions of ring and inline jobs.
     pub fn ended(&mut self) -> Vec<EngineEvent> {
         if self.stalled.take_if(|until| Instant::now() >= *until).is_some() {
             std::mem::take(&mut self.waiting).into_iter().for_each(|(id, job)| self.ask(id, job));
@@ -166,7 +166,7 @@ fn act(backing: &Backing, job: Job) -> io::Result<Option<Shared>> {
     match job {
         Job::Read(range) | Job::Digest(range) => return Ok(Some(Arc::new(backing.read(range)?))),
         Job::Write { what: What::Data, range, durable, bytes } => {
-            let bytes = bytes.ok_or_else(|| io::Error::other("a write came without its data"))?;
+            let bytes = bytes.ok_or_else(|| io::Error::other("write request without payload"))?;
             backing.disk().write(range, bytes.bytes(), durable)?;
         }
         Job::Write { what, range, durable, .. } => backing.disk().zero(range, what == What::Discard, durable)?,

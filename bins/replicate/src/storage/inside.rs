@@ -1,5 +1,5 @@
-//! What is on a disk with a copy is the volume's: a file system, a partition table, a label of LVM. udev asks here whether a disk has a copy
-//! (`units/udev/63-zz-hotspare-copies.rules`), and then shows nobody what is in it: a mount by UUID would take the copy instead of the volume.
+//! Identifies backing disks for udev (`units/udev/63-zz-hotspare-copies.rules`). A file system, partition table or LVM
+//! label on a backing belongs to the volume and must be hidden, or a mount by UUID would bypass replication.
 
 use crate::storage::backing::data_bytes;
 use crate::storage::length;
@@ -13,16 +13,17 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-/// What this program is told by udev alone, before the names of a disk.
+/// The internal flag that udev passes before the names of a disk.
 pub const WORD: &str = "--inside";
 
-/// Tells udev whose copy is on the disk `names`: the first is its node, the others are links in /dev.
+/// Prints the volume that a disk backs. `names` holds the device node followed by its symlinks in /dev.
 pub fn tell(names: &[PathBuf]) -> ExitCode {
     let config = hotspare_config::load(Path::new(hotspare_config::PATH)).ok();
     let found = config.as_ref().and_then(|config| {
         let me = identity::this_node(config, None).ok()?;
         let names: Vec<PathBuf> = names.iter().map(|name| Path::new("/dev").join(name)).collect();
-        // The end of a RAID's member, or of a physical volume, may be the end of the device above it, which is not there yet: it must be assembled.
+        // A RAID member or physical volume may end with the metadata of a device on top of it, and must stay visible so
+        // that this device can be assembled.
         let holds_others = std::env::var("ID_FS_USAGE").is_ok_and(|usage| ["raid", "crypto"].contains(&usage.as_str()));
         volume_on(config, me, &names, (&length::folder(), holds_others))
     });
@@ -31,8 +32,8 @@ pub fn tell(names: &[PathBuf]) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// The volume of which this node has a copy there: the configuration says so, and the disk does. Either alone may be long out of date, and
-/// somebody's file system would be missing.
+/// Returns the volume that the disk backs according to both the configuration and the metadata. Either alone may be
+/// outdated and would hide an unrelated file system.
 fn volume_on<'a>(
     config: &'a Config,
     me: &Node,
@@ -45,7 +46,7 @@ fn volume_on<'a>(
     config.volumes().map(|(_, volume)| volume).find(|volume| {
         let Some(place) = volume.backings.get(&me.name) else { return false };
         let noted = length::noted(lengths, &volume.name);
-        // A link that somebody's own rules make comes after this one, at the first event of a boot: the copy says itself whose it is.
+        // At boot, symlinks from later udev rules do not exist yet, so rely on the node id in the metadata.
         let unknown = || !holds_others && place.metadata.is_none() && !place.path.exists();
         let whose = if is_it(&place.path) { None } else { Some(me.id) };
         (whose.is_none() || unknown()) && has_copy(device, place, (volume, whose), noted)
@@ -54,18 +55,18 @@ fn volume_on<'a>(
 
 fn has_copy(device: &Path, place: &Place, (volume, whose): (&Volume, Option<NodeId>), noted: Option<u64>) -> bool {
     if let Some(metadata) = &place.metadata {
-        // At boot it may be on a file system that is mounted later; then not even the folder around its own is there.
+        // At boot, the file's file system may not be mounted yet. Then even its grandparent directory is missing.
         return metadata.exists() || metadata.ancestors().nth(2).is_some_and(|folder| !folder.exists());
     }
     let Ok(mut disk) = File::open(device) else { return false };
     let Ok(length) = disk.seek(SeekFrom::End(0)) else { return false };
-    // It may have been made larger since.
+    // The disk may have grown since the metadata was written.
     [Some(length), noted].into_iter().flatten().any(|length| {
         let mut sheets = vec![0; 2 * SHEET];
         let read = disk.read_exact_at(&mut sheets, data_bytes(length));
         read.is_ok()
             && match either_superblock(&sheets) {
-                // One is enough: with a rotten one no daemon holds the disk, and nothing else keeps a mount away.
+                // One valid superblock suffices. If the other is damaged, no daemon holds the disk to prevent a mount.
                 Some(content) => content.volume == volume.id && whose.is_none_or(|node| content.node == node),
                 None => matches!(read_superblocks(&sheets), Err(Unusable::OtherVersion(_))),
             }
@@ -81,7 +82,7 @@ mod tests {
     use hotspare_volume::{Superblock, layout};
 
     #[test]
-    fn a_disk_has_a_copy_if_the_configuration_and_the_disk_say_so() {
+    fn backing_is_identified_by_configuration_and_metadata() {
         let folder = tempfile::tempdir().unwrap();
         let (disk, link) = (folder.path().join("sdb"), folder.path().join("data"));
         File::create(&disk).unwrap().set_len(4 << 20).unwrap();
@@ -92,7 +93,7 @@ mod tests {
             volume_on(&config, config.node(node).unwrap(), &names, (folder.path(), false))
                 .map(|volume| volume.name.as_str())
         };
-        assert_eq!(found("alpha", &[&disk, &link]), None, "there is no copy yet: it may be anybody's");
+        assert_eq!(found("alpha", &[&disk, &link]), None, "no replica exists yet");
         let backing = Backing::open(&in_one(&disk)).unwrap();
         let (volume, node) = (config.volume("data").unwrap().1.id, NodeId::of("alpha"));
         let (peers, size, min_epoch) = ([NodeId::default(); layout::PEERS_MAX], backing.room, Epoch(1));
@@ -104,24 +105,24 @@ mod tests {
             backing.write_meta(at, &bytes).unwrap();
         }
         assert_eq!(found("alpha", &[&disk, &link]), Some("data"), "the link is about to be made");
-        assert_eq!(found("alpha", &[&disk]), Some("data"), "a rule behind ours will make the link");
+        assert_eq!(found("alpha", &[&disk]), Some("data"), "a later rule creates the link");
         File::create(&link).unwrap();
-        assert_eq!(found("alpha", &[&disk]), None, "another disk, with what was a copy");
+        assert_eq!(found("alpha", &[&disk]), None, "a former backing");
         fs::remove_file(&link).unwrap();
         std::os::unix::fs::symlink(&disk, &link).unwrap();
         assert_eq!(found("alpha", &[&disk]), Some("data"));
-        assert_eq!(found("beta", &[&disk]), None, "its copy is elsewhere");
+        assert_eq!(found("beta", &[&disk]), None, "beta uses another disk");
         let (at, bytes) = layout::superblock(3, &Superblock { node: NodeId::of("beta"), ..content });
         backing.write_meta(at, &bytes).unwrap();
-        assert_eq!(found("alpha", &[&disk]), Some("data"), "a copy of beta's disk, and the configuration names it");
+        assert_eq!(found("alpha", &[&disk]), Some("data"), "a configured clone of beta's disk");
         fs::remove_file(&link).unwrap();
-        assert_eq!(found("alpha", &[&disk]), None, "nobody says that this is alpha's");
+        assert_eq!(found("alpha", &[&disk]), None, "nothing ties the disk to alpha");
         std::os::unix::fs::symlink(&disk, &link).unwrap();
         File::options().write(true).open(&disk).unwrap().set_len(600 << 20).unwrap();
         assert_eq!(found("alpha", &[&disk]), None);
         length::note(folder.path(), "data", 4 << 20).unwrap();
-        assert_eq!(found("alpha", &[&disk]), Some("data"), "it was made larger");
+        assert_eq!(found("alpha", &[&disk]), Some("data"), "the disk has grown");
         backing.write_meta(0, &[0x5a; SHEET]).unwrap();
-        assert_eq!(found("alpha", &[&disk]), Some("data"), "one superblock has rotted");
+        assert_eq!(found("alpha", &[&disk]), Some("data"), "one superblock is damaged");
     }
 }

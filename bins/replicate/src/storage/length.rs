@@ -1,12 +1,12 @@
-//! How long a backing was when its metadata was written. Metadata is at its end, and the end is elsewhere when somebody has made it larger:
-//! without this the copy would look like a disk that has none.
+//! Records the size of a backing when its metadata was written. Internal metadata is at the end, so it could not be
+//! found after the backing has grown.
 
 use hotspare_daemon::{Exit, Failure};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-/// Where there is a file for each volume, with a number of bytes in it: the folder that process 1 gives to the program, which is the usual one.
+/// Returns the state directory, which holds one size record per volume.
 pub fn folder() -> PathBuf {
     std::env::var_os("STATE_DIRECTORY").map_or_else(|| "/var/lib/hotspare-replicate".into(), PathBuf::from)
 }
@@ -15,15 +15,15 @@ pub fn path(folder: &Path, volume: &str) -> PathBuf {
     folder.join(format!("{volume}.length"))
 }
 
-/// What is known; nothing, where nothing was noted or it cannot be read.
+/// Returns the recorded size, or `None` if the record is missing or unreadable.
 pub fn noted(folder: &Path, volume: &str) -> Option<u64> {
     fs::read_to_string(path(folder, volume)).ok()?.trim().parse().ok()
 }
 
-/// There is no metadata at its end any more.
+/// Removes the record.
 ///
 /// # Errors
-/// If that cannot be written.
+/// Fails if the file cannot be removed.
 pub fn forget(folder: &Path, volume: &str) -> io::Result<()> {
     match fs::remove_file(path(folder, volume)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -31,10 +31,10 @@ pub fn forget(folder: &Path, volume: &str) -> io::Result<()> {
     }
 }
 
-/// Notes that the metadata is at the end of `bytes`.
+/// Records that the metadata is at the end of a backing of `bytes`.
 ///
 /// # Errors
-/// If it cannot be written.
+/// Fails if the file cannot be written.
 pub fn note(folder: &Path, volume: &str, bytes: u64) -> io::Result<()> {
     if noted(folder, volume) == Some(bytes) {
         return Ok(());
@@ -48,16 +48,16 @@ pub fn note(folder: &Path, volume: &str, bytes: u64) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
-/// Refuses a backing that is shorter than it was.
+/// Checks the backing's size against the record.
 ///
 /// # Errors
-/// If it is.
+/// Fails if the backing has shrunk.
 pub fn not_shorter(shown: &str, noted: Option<u64>, total: u64) -> Result<(), Failure> {
     match noted.filter(|noted| *noted > total) {
         None => Ok(()),
         Some(noted) => Err(Failure::new(
             Exit::DataErr,
-            format!("{shown} had {noted} bytes and has {total} now: make it as large as it was"),
+            format!("{shown} had {noted} bytes and has shrunk to {total}\nRestore its previous size."),
         )),
     }
 }
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_noted_is_known_and_a_shorter_backing_is_refused() {
+    fn size_is_recorded_and_shrinking_is_rejected() {
         let folder = tempfile::tempdir().unwrap();
         let inside = folder.path().join("new");
         assert_eq!(noted(&inside, "data"), None);

@@ -1,11 +1,10 @@
-//! Metadata in a file of its own, for a backing that is full to its last byte: what is on it, and what belongs to which disk.
+//! External metadata, for a backing that has no space to spare.
 //!
 //! ```text
-//!  [what it is for: four lines of text, 4096] [superblocks, pages as in hotspare_volume::layout]
+//! [header: four lines of text, 4096 bytes] [superblocks and pages as in hotspare_volume::layout]
 //! ```
-//! At the end of a disk, metadata goes where its data goes. In a file it could be taken for another disk's, which has been put in the place
-//! of the one that it was made for and is said to be equal with others. So the file says which disk it is for, by what the disk says of
-//! itself, and is refused with any other.
+//! Internal metadata travels with its data. An external file could be applied to a replacement disk and declare it in
+//! sync. The header therefore identifies the disk, and the file is rejected with any other.
 
 use hotspare_volume::layout::SHEET;
 use nix::sys::stat::{major, minor};
@@ -16,15 +15,15 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 const TITLE: &str = "hotspare metadata 1";
-/// What udev knows of a device that stays when it has another name, the surest first.
+/// The udev properties that identify a device across renames, most reliable first.
 const NAMES: [&str; 5] = ["DM_UUID", "MD_UUID", "ID_PART_ENTRY_UUID", "ID_WWN_WITH_EXTENSION", "ID_SERIAL"];
 
-/// What the first part of the file says.
+/// The header of the metadata file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Title {
-    /// Which disk it is for.
+    /// The identity of the disk.
     pub disk: String,
-    /// How long that was, in bytes.
+    /// The size of the disk, in bytes.
     pub length: u64,
 }
 
@@ -45,33 +44,33 @@ impl Title {
     }
 }
 
-/// A metadata file, and the disk that it is said to be for.
+/// An external metadata file and its configured backing.
 pub struct Own {
     path: PathBuf,
     backing: PathBuf,
-    /// What the disk says of itself.
+    /// The current identity of the disk.
     disk: String,
-    /// What the file says; `None`: there is none yet.
+    /// `None` if the file does not exist yet.
     title: Option<Title>,
-    /// Written to, at [`Own::BASE`] and behind it.
+    /// The open file. Metadata starts at [`Own::BASE`].
     file: Option<File>,
 }
 
 impl Own {
-    /// Where superblocks begin.
+    /// The offset of the superblocks.
     pub const BASE: u64 = SHEET as u64;
 
-    /// Opens the metadata of `backing` in `path`, or gets ready to make it.
+    /// Opens the metadata of `backing` at `path`, which need not exist yet.
     ///
     /// # Errors
-    /// If it is no such file, or the disk says nothing of itself by which it would be known again; each says what to do.
+    /// Fails if the file is not a metadata file or the disk has no stable identity.
     pub fn open(path: &Path, backing: &Path) -> Result<Own, String> {
         let shown = path.display();
         let disk = disk(backing).map_err(|error| format!("{}: {error}", backing.display()))?;
         let disk = disk.ok_or_else(|| {
             format!(
-                "{}: neither serial number nor UUID: metadata in {shown} could be taken for that of another disk; leave `metadata` out, \
-                 or use a logical volume or a partition with a UUID",
+                "{} has neither serial number nor UUID, so the metadata in {shown} cannot be tied to it\nRemove \
+                 `metadata`, or use a logical volume or a partition with a UUID.",
                 backing.display()
             )
         })?;
@@ -81,8 +80,8 @@ impl Own {
                 let mut bytes = [0; SHEET];
                 let title = file.read_exact_at(&mut bytes, 0).ok().and_then(|()| Title::read(&bytes));
                 let title = title.ok_or_else(|| {
-                    format!("{shown} does not begin as metadata does: it is another file, or damaged; if another copy is whole: \
-                             move it away and make this copy anew (hotspare-replicate create)")
+                    format!("{shown} is not a metadata file, or is damaged\nIf another replica is in sync, move the file \
+                     away and recreate this replica with `hotspare-replicate create`.")
                 })?;
                 (Some(file), Some(title))
             }
@@ -93,29 +92,29 @@ impl Own {
     }
 
     /// # Panics
-    /// If there is none: look before.
+    /// Panics if the file does not exist.
     pub fn file(&self) -> &File {
-        self.file.as_ref().expect("metadata is read where there is some")
+        self.file.as_ref().expect("the caller checked that the file exists")
     }
 
     pub fn exists(&self) -> bool {
         self.title.is_some()
     }
 
-    /// How long the disk was when this was written.
+    /// Returns the size of the disk when the metadata was written.
     pub fn length(&self) -> Option<u64> {
         self.title.as_ref().map(|title| title.length)
     }
 
-    /// Is it for this disk?
+    /// Checks the identity of the disk.
     ///
     /// # Errors
-    /// If it is for another one.
+    /// Fails if the metadata belongs to another disk.
     pub fn belongs(&self) -> Result<(), String> {
         match &self.title {
             Some(title) if title.disk != self.disk => Err(format!(
-                "{} is for a disk that calls itself {}, and {} calls itself {}: was the disk replaced? Then this copy has to be made anew: \
-                 hotspare-replicate create with --again",
+                "{} belongs to the disk {}, but {} is {}\nIf the disk was replaced, recreate the replica with \
+                 `hotspare-replicate create --again`.",
                 self.path.display(),
                 title.disk,
                 self.backing.display(),
@@ -125,15 +124,15 @@ impl Own {
         }
     }
 
-    /// Is there no other metadata of this copy, at the end of a disk that was `noted` to be so long? It would be older or newer than this.
+    /// Checks that the replica has no internal metadata as well, which could be older or newer.
     ///
     /// # Errors
-    /// If there is.
+    /// Fails if a size was `noted` for internal metadata.
     pub fn only(&self, noted: Option<u64>) -> Result<(), String> {
         noted.map_or(Ok(()), |_| {
             Err(format!(
-                "the metadata of this copy was at the end of {}, and {} is another one: make the copy anew (hotspare-replicate create --again), \
-                 or leave `metadata` out",
+                "the replica on {} has internal metadata, which conflicts with {}\nRemove `metadata`, or recreate \
+                 the replica with `hotspare-replicate create --again`.",
                 self.backing.display(),
                 self.path.display()
             ))
@@ -146,10 +145,10 @@ impl Own {
         name.into()
     }
 
-    /// Writes to a new file from now on, for a disk of `length` bytes; [`Own::finish`] puts it in the place of the old one.
+    /// Starts a new file for a disk of `length` bytes. [`Own::finish`] moves it into place.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// Returns I/O errors from the file system.
     pub fn begin(&mut self, length: u64) -> io::Result<()> {
         let fresh = self.fresh();
         let _ = fs::remove_file(&fresh);
@@ -163,10 +162,10 @@ impl Own {
         Ok(())
     }
 
-    /// From now on the new file is the metadata, also after a power cut.
+    /// Replaces the old file atomically and durably.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// Returns I/O errors from the file system.
     pub fn finish(&self) -> io::Result<()> {
         self.file().sync_all()?;
         fs::rename(self.fresh(), &self.path)?;
@@ -178,7 +177,7 @@ impl Own {
     }
 }
 
-/// What the backing says of itself that no other one does: a device by udev, a file by its number and birth.
+/// Returns a stable identity: a udev property for a device, or the inode number and birth time for a file.
 fn disk(backing: &Path) -> io::Result<Option<String>> {
     let found = fs::metadata(backing)?;
     if !found.file_type().is_block_device() {
@@ -201,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_is_known_by_what_stays_when_its_name_does_not() {
+    fn disk_identity_prefers_the_most_specific_property() {
         let known = "S:disk/by-id/x\nE:ID_SERIAL=QEMU_1\nE:DM_UUID_OF=no\nE:ID_PART_ENTRY_UUID=ab-cd\n";
         assert_eq!(named(known).unwrap(), "ID_PART_ENTRY_UUID=ab-cd", "a partition, and not its disk");
         assert_eq!(named("E:DM_UUID=\nE:ID_SERIAL=QEMU_1\n").unwrap(), "ID_SERIAL=QEMU_1");
@@ -209,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn the_title_stays_as_it_is_on_disks() {
+    fn header_format_is_stable() {
         let title = Title { disk: "ID_SERIAL=QEMU_1".into(), length: 1 << 20 };
         let text = title.text(Path::new("/dev/sdb"));
         let expected = "hotspare metadata 1\nbacking /dev/sdb\ndisk ID_SERIAL=QEMU_1\nlength 1048576\n";
@@ -218,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn metadata_is_refused_with_another_disk_and_replaced_as_a_whole() {
+    fn metadata_is_tied_to_its_disk_and_replaced_atomically() {
         let folder = tempfile::tempdir().unwrap();
         let (disk, path) = (folder.path().join("disk"), folder.path().join("data.meta"));
         File::create(&disk).unwrap().set_len(1 << 20).unwrap();
@@ -233,13 +232,13 @@ mod tests {
         let mut found = [0; 3];
         own.file().read_exact_at(&mut found, Own::BASE).unwrap();
         assert_eq!(&found, b"abc");
-        // Another disk in its place, also one with the same number and bytes.
+        // Replace the disk with one that may have the same inode number and content.
         fs::remove_file(&disk).unwrap();
         File::create(&disk).unwrap().set_len(1 << 20).unwrap();
         let refused = Own::open(&path, &disk).unwrap().belongs().unwrap_err();
-        assert!(refused.contains("was the disk replaced"), "{refused}");
+        assert!(refused.contains("the disk was replaced"), "{refused}");
         fs::write(&path, b"something else").unwrap();
-        assert!(Own::open(&path, &disk).err().unwrap().contains("does not begin as metadata does"));
+        assert!(Own::open(&path, &disk).err().unwrap().contains("is not a metadata file"));
         assert!(Own::open(&path, Path::new("/nonexistent")).is_err());
     }
 }

@@ -1,5 +1,5 @@
-//! Metadata in a file of its own, and a disk that was restored without it, or the other way round. What the disk held last is in the metadata
-//! (`hotspare_volume::samples`): where it holds something else, the two are not of one time.
+//! Detects a disk that was restored without its external metadata, or the reverse, by comparing the disk with the
+//! checksums of recent writes in the metadata (`hotspare_volume::samples`).
 
 use crate::storage::backing::Backing;
 use blake2::{Blake2s256, Digest};
@@ -9,22 +9,22 @@ use hotspare_volume::samples::Sample;
 use std::io;
 
 impl Backing {
-    /// What the metadata says that the disk held, by page.
+    /// Returns the recorded samples with their page numbers.
     pub fn samples(&self, content: &Superblock) -> Vec<(usize, Sample)> {
         let shape = content.geometry(self.room);
         let pages = if self.own().is_some() { shape.pages() } else { 0 };
         let of = |page| {
             let sheet = self.read_meta(layout::page_at(&shape, 0, page), SHEET);
             let samples = sheet.map(|sheet| layout::read_samples(content.volume, &shape, page, sheet.bytes()));
-            samples.unwrap_or_default().into_iter().map(move |sample| (page, sample)) // what cannot be read says nothing
+            samples.unwrap_or_default().into_iter().map(move |sample| (page, sample)) // skip unreadable pages
         };
         (0..pages).flat_map(of).collect()
     }
 
-    /// Takes the copy for one that went back in time, if its disk and its metadata are not of one time (R11); the number of its superblock.
+    /// Marks the replica as rolled back if the disk does not match its samples (R11). Returns the sequence number.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// Returns I/O errors from the file system.
     pub fn look_back(&mut self, sequence: u64, content: &mut Superblock) -> io::Result<u64> {
         let differs = |sample: &Sample| {
             let bytes = self.read(sample.range);
@@ -34,8 +34,8 @@ impl Backing {
             return Ok(sequence);
         };
         tracing::error!(
-            "{} and its metadata are not of one time (by what is at byte {}): was one of them restored from a backup? All of it is \
-             compared with a copy that has everything, and it doesn't lead before",
+            "{} does not match its metadata at offset {}; one of them may have been restored from a backup. This \
+             node is not eligible until a full resync has finished",
             self.path().display(),
             sample.range.at
         );
@@ -64,7 +64,7 @@ mod tests {
         Backing::open(&place).unwrap()
     }
 
-    /// A copy that was equal to another one, with a sample of what its disk has.
+    /// Creates an in-sync replica with one sample.
     fn used(folder: &Path) -> (Backing, Superblock) {
         File::create(folder.join("disk")).unwrap().set_len(4 << 20).unwrap();
         let mut backing = open(folder);
@@ -87,11 +87,11 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_was_restored_without_its_metadata_is_one_that_went_back() {
+    fn disk_restored_without_its_metadata_is_marked_rolled_back() {
         let folder = tempfile::tempdir().unwrap();
         let (mut backing, mut content) = used(folder.path());
         let before = content;
-        assert_eq!((backing.look_back(2, &mut content).unwrap(), content), (2, before), "it has what it had");
+        assert_eq!((backing.look_back(2, &mut content).unwrap(), content), (2, before), "unchanged");
         assert_eq!(backing.bits(&content).count(0), 0);
         backing.disk().write(SAMPLED, &[6; 1024], true).unwrap();
         drop(backing);
@@ -100,13 +100,13 @@ mod tests {
         assert!(!content.whole && content.past.restored);
         drop(backing);
         let mut backing = open(folder.path());
-        assert_eq!(backing.superblock().unwrap(), Ok((4, content)), "also for the next program");
-        assert_eq!(backing.bits(&content).count(0), 64, "all of it may differ");
-        assert_eq!(backing.look_back(4, &mut content).unwrap(), 4, "it is said once");
+        assert_eq!(backing.superblock().unwrap(), Ok((4, content)), "the mark is persistent");
+        assert_eq!(backing.bits(&content).count(0), 64, "every block is dirty");
+        assert_eq!(backing.look_back(4, &mut content).unwrap(), 4, "detected only once");
     }
 
     #[test]
-    fn a_mixture_of_old_and_new_is_not_taken_for_an_old_state() {
+    fn inconsistent_replica_is_not_marked_as_restored() {
         let folder = tempfile::tempdir().unwrap();
         let (mut backing, mut content) = used(folder.path());
         content.whole = false;
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_disk_held_is_known_after_it_has_grown() {
+    fn samples_survive_growth() {
         let folder = tempfile::tempdir().unwrap();
         let content = used(folder.path()).1;
         File::options().write(true).open(folder.path().join("disk")).unwrap().set_len(3 << 30).unwrap();

@@ -1,4 +1,4 @@
-//! The disk by io_uring: the reads, writes and flushes of a whole turn with one call, and no thread in between.
+//! Disk I/O with io_uring: one system call submits the reads, writes and flushes of a loop iteration.
 
 use crate::buffer::{Buffer, Shared};
 use crate::storage::backing::Backing;
@@ -11,10 +11,10 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::sync::Arc;
 
-/// Tasks that are handed over at a time; the kernel may have more of them under way.
+/// Size of the submission queue. More jobs than this can be in flight.
 const ENTRIES: u32 = 256;
 
-/// A task under way, and what it reads into.
+/// An in-flight job and its read buffer.
 struct Flying {
     job: Job,
     buffer: Option<Buffer>,
@@ -30,10 +30,10 @@ impl Flying {
     }
 }
 
-/// What became of a task.
+/// The outcome of a job.
 pub enum End {
     Done(io::Result<Option<Shared>>),
-    /// In part: the whole of it again, some other way.
+    /// The job was short or interrupted and must be repeated in the thread pool.
     Again(Job),
 }
 
@@ -45,26 +45,26 @@ pub struct Ring {
 
 impl Ring {
     /// # Errors
-    /// If the kernel has none, or does not give it to this program.
+    /// Fails if io_uring is unavailable or not permitted.
     pub fn new(backing: Arc<Backing>) -> io::Result<Ring> {
         Ok(Ring { ring: IoUring::new(ENTRIES)?, backing, flying: HashMap::new() })
     }
 
-    /// Takes a task in, or gives it back if it is not for here, has to wait for its turn, or nothing more fits.
+    /// Queues a job. Returns it if it is unsupported, its range is locked or the queue is full.
     pub fn take(&mut self, id: u64, job: Job) -> Option<Job> {
         let mut buffer = None;
         let backing = self.backing.clone();
         let (disk, file) = (backing.disk(), Fd(backing.disk().file().as_raw_fd()));
         let entry = match &job {
             Job::Read(range) if disk.is_whole(*range) => {
-                let length = u32::try_from(range.len).expect("a piece");
+                let length = u32::try_from(range.len).expect("segments are small");
                 let place = buffer.insert(Buffer::room(length as usize)).bytes_mut().as_mut_ptr();
                 opcode::Read::new(file, place, length).offset(range.at).build()
             }
             Job::Write { what: What::Data, range, durable, bytes: Some(bytes) }
                 if disk.is_whole(*range) && disk.begin(*range) =>
             {
-                let (place, length) = (bytes.bytes().as_ptr(), u32::try_from(bytes.bytes().len()).expect("a piece"));
+                let (place, length) = (bytes.bytes().as_ptr(), u32::try_from(bytes.bytes().len()).expect("segments are small"));
                 let flags = if *durable { nix::libc::RWF_DSYNC } else { 0 };
                 opcode::Write::new(file, place, length).offset(range.at).rw_flags(flags).build()
             }
@@ -79,18 +79,18 @@ impl Ring {
         None
     }
 
-    /// What `entry` points to is on the heap and stays where it is, whoever owns it moves: it is kept until the kernel says that the
-    /// task has ended. Bytes that are written are shared and never changed (R9), those that are read into have no other owner.
+    /// Queues `entry`. Its buffer is on the heap, so moves do not affect it, and is kept until completion. Write
+    /// buffers are immutable (R9), and read buffers have no other owner.
     #[allow(unsafe_code)]
     fn push(&mut self, entry: &Entry) -> bool {
         if self.ring.submission().is_full() {
             self.submit();
         }
-        // SAFETY: the memory lives as long as the task, as said above; the descriptors are those of the backing, which is kept as long.
+        // SAFETY: the buffer and the backing's descriptor both outlive the job.
         unsafe { self.ring.submission().push(entry) }.is_ok()
     }
 
-    /// Hands over what was taken in since the last time. What the kernel has no room for goes with the next turn.
+    /// Submits the queued jobs. Those that the kernel cannot accept now go with the next call.
     pub fn submit(&mut self) {
         if self.ring.submission().is_empty() {
             return;
@@ -98,17 +98,17 @@ impl Ring {
         if let Err(error) = self.ring.submit() {
             let later = [nix::libc::EINTR, nix::libc::EAGAIN, nix::libc::EBUSY];
             let later = error.raw_os_error().is_some_and(|code| later.contains(&code));
-            assert!(later, "the kernel takes no tasks for the disk any more: {error}");
+            assert!(later, "io_uring submission failed: {error}");
         }
     }
 
-    /// What has ended.
+    /// Collects completions.
     pub fn ended(&mut self, ends: &mut Vec<(u64, End)>) {
         for done in self.ring.completion() {
             let Some(flying) = self.flying.remove(&done.user_data()) else { continue };
             flying.job.written().into_iter().for_each(|range| self.backing.disk().end(range));
             let end = match usize::try_from(done.result()) {
-                // Not the disk's word: the kernel could not do it this way at this moment.
+                // A transient kernel condition, not a disk error.
                 Err(_) if [nix::libc::EAGAIN, nix::libc::EINTR].contains(&-done.result()) => End::Again(flying.job),
                 Err(_) => End::Done(Err(io::Error::from_raw_os_error(-done.result()))),
                 Ok(length) if length < flying.length() => End::Again(flying.job),
@@ -122,14 +122,14 @@ impl Ring {
 impl AsFd for Ring {
     #[allow(unsafe_code)]
     fn as_fd(&self) -> BorrowedFd<'_> {
-        // SAFETY: the ring's own descriptor, for no longer than the ring.
+        // SAFETY: the borrow cannot outlive the ring that owns the descriptor.
         unsafe { BorrowedFd::borrow_raw(self.ring.as_raw_fd()) }
     }
 }
 
 impl Drop for Ring {
     fn drop(&mut self) {
-        // The kernel may still read from it and write to it: that memory is never given back.
+        // Leak the buffers, because the kernel may still access them.
         std::mem::forget(std::mem::take(&mut self.flying));
     }
 }
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_in_pieces_of_every_kind() {
+    fn writes_of_all_sizes_read_back() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(4 << 20).unwrap();
         let mut ring = Ring::new(Arc::new(Backing::open(&in_one(file.path())).unwrap())).unwrap();
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_for_here_is_given_back_and_what_ends_too_soon_is_done_again() {
+    fn unsupported_jobs_are_returned_and_short_ones_retried() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(4 << 20).unwrap();
         let mut ring = Ring::new(Arc::new(Backing::open(&in_one(file.path())).unwrap())).unwrap();
@@ -190,13 +190,13 @@ mod tests {
         assert!(matches!(ends(&mut ring, 1)[..], [(3, End::Again(Job::Read(Range { at: 0, len: 4096 })))]));
         file.as_file().set_len(4 << 20).unwrap();
         for id in 10..10 + 3 * u64::from(ENTRIES) {
-            assert!(ring.take(id, Job::Read(Range { at: 0, len: 512 })).is_none(), "a full queue is handed over");
+            assert!(ring.take(id, Job::Read(Range { at: 0, len: 512 })).is_none(), "a full queue is submitted");
         }
         assert_eq!(ends(&mut ring, 3 * ENTRIES as usize).len(), 3 * ENTRIES as usize);
     }
 
-    /// Whole pages and then a sector of each are written, while somebody reads the device through the page cache, as blkid and a scan for partitions
-    /// do. How many pages were not what they should be?
+    /// Writes pages and then one sector of each, while other threads read through the page cache, as blkid and
+    /// partition scans do. Returns the number of corrupted pages.
     fn lost_beside_readers(path: &Path, rounds: u32) -> usize {
         const PAGES: u64 = 32;
         let (mut ring, done) =
@@ -235,20 +235,20 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_lost_while_somebody_reads_the_device_through_the_page_cache() {
+    fn buffered_readers_cause_no_lost_writes() {
         let disk = Disk::new(16 << 20, 512);
         assert_eq!(lost_beside_readers(&disk.path, 300), 0);
     }
 
-    /// What a killed program has asked of the disk may land later: its successor must not read before.
+    /// The writes of a killed process can land late, and its successor must not read before then.
     #[test]
-    fn a_file_is_locked_until_the_last_request_to_it_has_ended() {
+    fn file_stays_locked_until_its_last_request_completes() {
         use rustix::fs::{FlockOperation, flock};
         use std::io::Write;
         let (folder, file) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
         file.as_file().set_len(4 << 20).unwrap();
         let mut ring = Ring::new(Arc::new(Backing::open(&in_one(file.path())).unwrap())).unwrap();
-        let slow = folder.path().join("slow"); // a request to it lasts as long as this test wants
+        let slow = folder.path().join("slow"); // a FIFO read blocks until the test writes
         nix::unistd::mkfifo(&slow, nix::sys::stat::Mode::S_IRWXU).unwrap();
         let open = || std::fs::File::options().read(true).write(true).open(&slow).unwrap();
         let lock = |file: &std::fs::File| flock(file, FlockOperation::NonBlockingLockExclusive);

@@ -1,4 +1,4 @@
-//! The copy that is on a backing already, and whether anybody would miss it.
+//! Finds an existing replica on a backing and decides whether it is safe to overwrite.
 
 use crate::storage::backing::Backing;
 use crate::storage::own::Own;
@@ -12,24 +12,24 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Duration;
 
-/// How long the lease client may take to say which copies count.
+/// Timeout for querying the in-sync set.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// Superblocks, and the first page of each other copy.
+/// Metadata pages to inspect: the superblocks and one bitmap page per peer.
 const SHEETS: usize = 2 + PEERS_MAX;
 
-/// What there is of our own.
+/// The replica found on a backing.
 pub enum Former {
     None,
     Copy(Superblock),
-    /// Something of ours, which must not be believed. One of the two superblocks may still say what it was.
+    /// Unusable metadata, with the surviving superblock if there is one.
     Damaged(Unusable, Option<Superblock>),
 }
 
 impl Former {
-    /// Looks at the end of `backing`, and where its end was when its length was `noted`.
+    /// Searches the end of `backing`, and its previous end at `noted` bytes.
     ///
     /// # Errors
-    /// If it cannot be read.
+    /// Fails if the backing cannot be read.
     pub fn find(backing: &mut Backing, noted: Option<u64>) -> io::Result<Former> {
         let why = match backing.find(noted)? {
             Ok((_, content)) => return Ok(Former::Copy(content)),
@@ -53,7 +53,7 @@ impl Former {
         }
     }
 
-    /// Somebody has written to the volume here: what is on the backing is the volume's.
+    /// Returns whether the replica has been used, so that the backing's content belongs to the volume.
     pub fn was_used(&self) -> bool {
         !matches!(self, Former::None) && self.content().is_none_or(|content| content.generation != 0)
     }
@@ -71,18 +71,18 @@ fn sheets(backing: &Backing, at: u64) -> io::Result<Vec<u8>> {
     }
 }
 
-/// What the voters say of a group.
+/// The voters' record of a group.
 #[derive(Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Voted {
-    /// Whose copies count.
+    /// The nodes whose replicas are in sync.
     pub copies: Vec<String>,
     pub epoch: u64,
     holder: Option<String>,
 }
 
 impl Voted {
-    /// As the lease client here has heard, or the voter of this machine; nothing, where neither can tell.
+    /// Queries the local lease client, then the local voter. Returns an empty record if neither knows.
     pub fn ask(cluster: &str, group: &Group) -> Voted {
         let heard = by_the_lease_client(group).filter(|heard| !heard.copies.is_empty());
         heard.or_else(|| by_the_voter(cluster, group)).unwrap_or_default()
@@ -103,14 +103,14 @@ fn by_the_voter(cluster: &str, group: &Group) -> Option<Voted> {
     noted(&client.line().ok()?, cluster, &group.name)
 }
 
-/// What an arbiter says of one of its clusters.
+/// Extracts a group's record from the arbiter's status JSON.
 fn noted(said: &str, cluster: &str, group: &str) -> Option<Voted> {
     let said: serde_json::Value = serde_json::from_str(said).ok()?;
     let said = said.as_array()?.iter().find(|seen| seen["cluster"] == cluster)?;
     Voted::deserialize(said["groups"].as_array()?.iter().find(|seen| seen["name"] == group)?).ok()
 }
 
-/// Why the data of `former` may be on no other copy; `None`: another one has all of it, or it is of no use.
+/// Explains why the replica may hold unique data. Returns `None` if another replica has it all, or if it is unusable.
 pub fn missed(former: &Former, backing: &Backing, (volume, me): (&Volume, &Node), voted: &Voted) -> Option<String> {
     let (content, counting) = (former.content(), &voted.copies);
     if !former.was_used() || content.is_some_and(|content| !content.whole && !content.past.restored) {
@@ -118,19 +118,19 @@ pub fn missed(former: &Former, backing: &Backing, (volume, me): (&Volume, &Node)
     }
     let mine = content.is_none_or(|content| (content.volume, content.node) == (volume.id, me.id));
     if mine && counting.iter().any(|name| *name != me.name) {
-        // The record is as old as the last tenure: only a copy that leads is known to be there still.
+        // The record dates from the last lease term. Only a current primary is known to still have its replica.
         let led = voted.holder.as_ref().is_some_and(|holder| *holder != me.name);
-        return (!led).then(|| "no other node leads with its copy, which may be gone since it last counted".into());
+        return (!led).then(|| "no other node is primary, so the other replicas may no longer exist".into());
     }
     if mine && !counting.is_empty() {
-        return Some("by the voters it is the only one that counts".into());
+        return Some("the voters list no other replica as in sync".into());
     }
     let equal = content.is_some_and(|content| {
         let bits = backing.bits(content);
         (0..content.peer_count()).any(|peer| bits.count(peer) == 0)
     });
-    let help = "neither hotspare-leased nor a voter here can tell";
-    (!equal).then(|| format!("its metadata knows of no other copy that is equal ({help})"))
+    let help = "neither hotspare-leased nor a local voter has a record";
+    (!equal).then(|| format!("its metadata shows no other up-to-date replica ({help})"))
 }
 
 #[cfg(test)]
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_voter_says_which_copies_count() {
+    fn in_sync_set_is_read_from_the_arbiter_status() {
         let said = r#"[{"cluster": "far", "groups": [{"name": "default", "copies": ["gamma"]}]},
             {"cluster": "lab", "groups": [{"name": "other"}, {"name": "default", "copies": ["alpha", "beta"]}]}]"#;
         assert_eq!(noted(said, "lab", "default").unwrap().copies, ["alpha", "beta"]);

@@ -1,6 +1,6 @@
-//! What others have left on a disk: file systems, partition tables, parts of an array or a volume group, encrypted disks. libblkid knows
-//! them all, also by what is at the end of a disk. It is asked by its program `wipefs`, which is on every machine with systemd: the library
-//! itself could not be had from a program without shared libraries.
+//! Detects foreign signatures on a disk: file systems, partition tables, RAID and LVM members, and encrypted
+//! containers, including those at the end of the disk. It uses libblkid through `wipefs`, which every systemd
+//! distribution has, to avoid linking a shared library.
 
 use hotspare_daemon::{Exit, Failure};
 use serde::Deserialize;
@@ -8,16 +8,16 @@ use std::fmt;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-/// What must be read of a disk for [`Signature::end`].
+/// Bytes at the start of a disk that [`Signature::end`] needs.
 pub const HEAD: u64 = 128 << 10;
 const BTRFS: usize = 64 << 10;
-/// A GPT has one for programs that know of no GPT.
+/// The protective MBR of a GPT.
 const PROTECTIVE: &str = "PMBR";
 
-/// One thing that somebody would miss.
+/// A signature found by libblkid.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Signature {
-    /// libblkid's word for it: "ext4", "gpt", "LVM2_member".
+    /// The libblkid type, such as "ext4", "gpt" or "LVM2_member".
     #[serde(rename = "type")]
     pub kind: String,
     #[serde(default)]
@@ -33,12 +33,12 @@ impl fmt::Display for Signature {
         let what = match self.usage.as_deref() {
             Some("filesystem") => " file system",
             Some("partition-table") => " partition table",
-            Some("raid") => " (a part of an array or a volume group)",
-            Some("crypto") => " (an encrypted disk)",
+            Some("raid") => " (RAID or LVM member)",
+            Some("crypto") => " (encrypted container)",
             _ => "",
         };
         write!(f, "{}{what}", self.kind)?;
-        // Whoever wrote the label may have meant harm to a terminal.
+        // Escape the label, which may contain terminal control sequences.
         let name = self.label.iter().map(|label| format!(" {label:?}")).next();
         write!(f, "{}", name.or_else(|| self.uuid.as_ref().map(|uuid| format!(" {uuid:?}"))).unwrap_or_default())
     }
@@ -49,7 +49,7 @@ impl Signature {
         self.kind.eq_ignore_ascii_case(kind)
     }
 
-    /// Where it ends, by what the `head` of the disk says. `None`: nobody knows, so that it is taken for as long as the disk.
+    /// Returns the end offset recorded in the `head` of the disk. `None` means unknown, so assume the whole disk.
     pub fn end(&self, head: &[u8]) -> Option<u64> {
         let short = |at: usize| Some(u64::from(u32::from_le_bytes(*head.get(at..)?.first_chunk()?)));
         match self.kind.as_str() {
@@ -66,20 +66,21 @@ impl Signature {
         }
     }
 
-    /// The logical sector without which it cannot be read, in bytes, if the `head` of the disk tells.
+    /// Returns the logical sector size that the content requires, if the `head` of the disk shows one.
     pub fn needs_sector(&self, head: &[u8]) -> Option<u32> {
         let small = match self.kind.as_str() {
             "ext2" | "ext3" | "ext4" => *head.get(1048)? < 2,
             "xfs" => u16::from_be_bytes(*head.get(102..)?.first_chunk()?) < 4096,
             _ => false,
         };
-        // A table's header is in its second sector. On a disk with other sectors only what protects it is recognised.
+        // The GPT header is in the second sector. With the wrong sector size, libblkid only finds the protective MBR.
         let header = |at: &u32| head.get(*at as usize..).is_some_and(|rest| rest.starts_with(b"EFI PART"));
         let table = [512, 4096].into_iter().find(header).filter(|_| self.is("gpt") || self.is(PROTECTIVE));
         table.or(small.then_some(512))
     }
 
-    /// An ext4 as mkfs leaves it, which is how rented disks come: never mounted, and without a file but `lost+found` and that for orphans.
+    /// Returns whether this is a pristine ext4, as on new cloud disks: never mounted, with only `lost+found` and the
+    /// orphan file.
     pub fn is_unused(&self, head: &[u8]) -> bool {
         let field = |at: usize| Some(u32::from_le_bytes(*head.get(1024 + at..)?.first_chunk()?));
         let [Some(inodes), Some(free), Some(mounted), Some(features)] = [0, 0x10, 0x2c, 0x5c].map(field) else {
@@ -88,7 +89,7 @@ impl Signature {
         self.is("ext4") && mounted == 0 && inodes.checked_sub(free) == Some(11 + u32::from(features & 0x1000 != 0))
     }
 
-    /// What makes it smaller.
+    /// Returns the tool that can shrink the file system.
     pub fn shrinks_by(&self) -> Option<&'static str> {
         match self.kind.as_str() {
             "ext2" | "ext3" | "ext4" => Some("resize2fs"),
@@ -98,14 +99,14 @@ impl Signature {
     }
 }
 
-/// "ext4 file system "home" and gpt partition table".
+/// Formats a list such as `ext4 file system "home" and gpt partition table`.
 pub fn named<'a>(all: impl IntoIterator<Item = &'a Signature>) -> String {
     all.into_iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ")
 }
 
 fn wipefs(arguments: &[&str], path: &Path) -> Result<Output, Failure> {
     let done = Command::new("wipefs").args(arguments).arg(path).env("LC_ALL", "C").stdin(Stdio::null()).output();
-    let help = "cannot run wipefs (of util-linux), which knows what is on a disk: is it installed?";
+    let help = "cannot run wipefs (from util-linux) to check the disk for existing data";
     let done = done.map_err(Exit::Unavailable.why(help))?;
     if done.status.success() {
         return Ok(done);
@@ -114,13 +115,13 @@ fn wipefs(arguments: &[&str], path: &Path) -> Result<Output, Failure> {
     Err(Failure::new(Exit::IoErr, format!("wipefs {}: {}: {}", path.display(), done.status, said.trim())))
 }
 
-/// Everything that is on `path`.
+/// Lists the signatures on `path`.
 ///
 /// # Errors
-/// If nobody can tell.
+/// Fails if wipefs fails or its output is invalid.
 pub fn on(path: &Path) -> Result<Vec<Signature>, Failure> {
     let said = wipefs(&["--json", "--output", "TYPE,USAGE,LABEL,UUID"], path)?.stdout;
-    listed(&said).map_err(Exit::Protocol.why("what wipefs says is not understood"))
+    listed(&said).map_err(Exit::Protocol.why("cannot parse the output of wipefs"))
 }
 
 fn listed(said: &[u8]) -> serde_json::Result<Vec<Signature>> {
@@ -133,7 +134,7 @@ fn listed(said: &[u8]) -> serde_json::Result<Vec<Signature>> {
     }
     let mut all: Vec<Signature> = Vec::new();
     for one in serde_json::from_slice::<Said>(said)?.signatures {
-        // Each place where it has left its mark is named, and one is enough.
+        // wipefs lists a signature once for each of its locations.
         if !all.contains(&one) {
             all.push(one);
         }
@@ -144,10 +145,10 @@ fn listed(said: &[u8]) -> serde_json::Result<Vec<Signature>> {
     Ok(all)
 }
 
-/// Takes these away, so that no program finds them any more.
+/// Erases the given signatures.
 ///
 /// # Errors
-/// If that fails.
+/// Fails if wipefs fails.
 pub fn forget(path: &Path, gone: &[&Signature]) -> Result<(), Failure> {
     let mut kinds: Vec<&str> = gone.iter().map(|one| one.kind.as_str()).collect();
     if kinds.contains(&"gpt") {
@@ -161,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_thing_is_named_once() {
+    fn signatures_are_deduplicated() {
         let said = br#"{"signatures": [
             {"type":"gpt", "usage":"partition-table", "uuid":null, "label":null},
             {"type":"gpt", "usage":"partition-table", "uuid":null, "label":null},
@@ -175,24 +176,24 @@ mod tests {
     }
 
     #[test]
-    fn a_file_system_says_where_it_ends() {
+    fn file_system_size_is_read_from_its_superblock() {
         let of = |kind: &str| Signature { kind: kind.into(), usage: None, label: None, uuid: None };
         let mut ext = vec![0; 2048];
         ext[1048] = 2; // blocks of 4096 bytes
         ext[1028] = 100;
         assert_eq!(of("ext4").end(&ext), Some(409_600));
-        ext[1120] = 0x80; // 64 bits, and the upper half says one
+        ext[1120] = 0x80; // the 64bit feature, with 1 in the upper half
         ext[1360] = 1;
         assert_eq!(of("ext4").end(&ext), Some((1 << 44) + 409_600));
         let mut xfs = b"XFSB\0\0\x10\0".to_vec();
         xfs.extend(100_u64.to_be_bytes());
         assert_eq!(of("xfs").end(&xfs), Some(409_600));
         assert_eq!(of("btrfs").end(&xfs), None, "too little was read");
-        assert_eq!(of("zfs_member").end(&ext), None, "nobody here knows");
+        assert_eq!(of("zfs_member").end(&ext), None, "unknown format");
     }
 
     #[test]
-    fn what_was_made_for_other_sectors_says_so() {
+    fn required_sector_size_is_detected() {
         let needs = |kind: &str, at: usize, bytes: &[u8]| {
             let mut head = vec![0; 8192];
             head[at..at + bytes.len()].copy_from_slice(bytes);
