@@ -9,19 +9,19 @@
 //! When the lease term ends, all I/O fails (R10). The server learns this from the engine or from the lease page.
 
 mod client;
-mod guests;
 mod kernel;
 mod netlink;
 pub mod queue;
 mod relay;
 mod request;
+mod session;
 pub mod settle;
 mod ublk;
 
+use crate::commands::{connect, receive};
+use crate::control::{self, EngineReply, EngineRequest};
 use crate::net::nbd::{self, Export};
 use crate::net::sockets::Post;
-use crate::role::{self, EngineReply, EngineRequest};
-use crate::serve::{connect, receive};
 use client::Stream;
 use hotspare_config::{Frontend, Volume};
 use hotspare_daemon::{Exit, Failure, block, clock, journal, notify, say};
@@ -91,7 +91,7 @@ pub fn hold(described: &Volume, group: &str) -> Result<Exit, Failure> {
     [Signal::SIGTERM, Signal::SIGINT].into_iter().for_each(|signal| set.add(signal));
     set.thread_block().map_err(Exit::OsErr.why("cannot handle signals"))?;
     journal::init();
-    crate::steady::steady(2); // the kernel's buffers and our retained copies
+    crate::memlock::steady(2); // the kernel's buffers and our retained copies
     let tenancy = LeaseWatch::open(group);
     let tenancy = tenancy.map_err(|why| Failure::new(Exit::TempFail, format!("volume {volume}: {why}")))?;
     let _lock = alone(volume)?;
@@ -100,8 +100,9 @@ pub fn hold(described: &Volume, group: &str) -> Result<Exit, Failure> {
         && let Some(source) = kernel::mounted_still(&mount.place)
     {
         let place = &mount.place;
-        let message =
-            format!("volume {volume}: the stale device {source} is still mounted on {place}\nUnmount it: umount {place}");
+        let message = format!(
+            "volume {volume}: the stale device {source} is still mounted on {place}\nUnmount it: umount {place}"
+        );
         return Err(Failure::new(Exit::TempFail, message));
     }
     let (told, lost) = channel();
@@ -166,11 +167,11 @@ pub fn end(volume: &str, id: u64) -> Result<Exit, Failure> {
 
 /// Takes the per-volume server lock. While it is held, any existing device of the volume is stale.
 fn alone(volume: &str) -> Result<std::fs::File, Failure> {
-    let path = role::holder_path(volume);
+    let path = control::holder_path(volume);
     let failed = || format!("cannot lock {}", path.display());
     // Anyone who can open the file can lock it, and an earlier release made it world-readable.
     let open = |()| std::fs::File::options().append(true).create(true).mode(0o600).open(&path);
-    let lock = std::fs::create_dir_all(role::FOLDER).and_then(open).map_err(Exit::CantCreate.why(failed()))?;
+    let lock = std::fs::create_dir_all(control::FOLDER).and_then(open).map_err(Exit::CantCreate.why(failed()))?;
     hotspare_daemon::modes::close_to_others(&lock);
     match lock.try_lock() {
         Ok(()) => Ok(lock),
@@ -291,13 +292,14 @@ impl Holder {
     fn open(self: &Arc<Self>, frontend: Frontend) -> Result<Option<kernel::Device>, Failure> {
         let volume = &self.volume;
         let mut device = None;
-        let (engine, export) = engine(volume).map_err(Exit::Unavailable.why("cannot connect to the replication daemon"))?;
+        let (engine, export) =
+            engine(volume).map_err(Exit::Unavailable.why("cannot connect to the replication daemon"))?;
         self.size.store(export.size, Ordering::Release);
         self.trims.store(export.trims, Ordering::Release);
         self.sectors.get_or_init(|| export.sectors);
         self.tell(Order::Engine(engine));
         if frontend == Frontend::Socket {
-            say!("{}", role::nbd_path(volume).display()); // a closed stdout is not an error
+            say!("{}", control::nbd_path(volume).display()); // a closed stdout is not an error
         } else {
             let module = if frontend == Frontend::Ublk { "ublk_drv" } else { "nbd" };
             let help = format!("cannot create a block device (run `modprobe {module}`, or set `frontend \"socket\"`)");
@@ -312,8 +314,8 @@ impl Holder {
             made.show().map_err(Exit::OsErr.why(format!("cannot activate /dev/{}", made.name)))?;
             say!("{}", made.path.display());
         }
-        let failed = Exit::CantCreate.why(format!("cannot create {}", role::nbd_path(volume).display()));
-        let listener = role::bind(&role::nbd_path(volume), 0o600).map_err(failed)?;
+        let failed = Exit::CantCreate.why(format!("cannot create {}", control::nbd_path(volume).display()));
+        let listener = control::bind(&control::nbd_path(volume), 0o600).map_err(failed)?;
         let holder = self.clone();
         spawn("clients", move || {
             for client in crate::net::sockets::callers(listener.incoming()) {
@@ -439,12 +441,15 @@ impl Holder {
 /// Treats an unresponsive engine as gone. An engine that is killed while one of its threads waits for a hung disk keeps
 /// its sockets open.
 fn be_patient(reader: &BufReader<UnixStream>) -> Result<(), Failure> {
-    reader.get_ref().set_read_timeout(Some(ENGINE_PATIENCE)).map_err(Exit::OsErr.why("cannot configure the control socket"))
+    reader
+        .get_ref()
+        .set_read_timeout(Some(ENGINE_PATIENCE))
+        .map_err(Exit::OsErr.why("cannot configure the control socket"))
 }
 
 /// Connects to the engine's NBD socket and completes the handshake.
 fn engine(volume: &str) -> std::io::Result<(UnixStream, Export)> {
-    let stream = UnixStream::connect(role::engine_path(volume))?;
+    let stream = UnixStream::connect(control::engine_path(volume))?;
     let export = nbd::join(&mut &stream)?;
     Ok((stream, export))
 }

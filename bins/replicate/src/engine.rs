@@ -12,21 +12,21 @@
 //! relying on any other process.
 
 pub mod bus;
-pub mod calls;
 pub mod leased;
+pub mod listener;
+pub mod log;
 mod progress;
+mod promotion;
 mod report;
-pub mod story;
-mod tenure;
 
+use crate::backoff;
 use crate::buffer::{Buffer, Shared};
+use crate::control::{self, EngineReply, EngineRequest};
 use crate::events::EngineEvent;
 use crate::net::clients::{Clients, Piece};
 use crate::net::export::Served;
-use crate::net::line::Line;
+use crate::net::peer::Line;
 use crate::net::sockets::{BELL, Poll};
-use crate::patience;
-use crate::role::{self, EngineReply, EngineRequest};
 use crate::storage::disk::{Disk, Job, RING};
 use hotspare_config::Config;
 use hotspare_core::{Epoch, NodeId, NodeSet, Noted};
@@ -144,7 +144,7 @@ impl Engine {
         (volume, disk): (Volume, Disk),
         (served, size, words, told): (Served, Arc<AtomicU64>, Sender<ControlRequest>, Told),
     ) -> Engine {
-        let why = if volume.status().restored { story::older() } else { "started".into() };
+        let why = if volume.status().restored { log::older() } else { "started".into() };
         Engine {
             config,
             group,
@@ -182,7 +182,7 @@ impl Engine {
 
     /// Runs until the daemon is asked to terminate.
     pub fn run(&mut self, poll: &Poll, news: &Receiver<EngineEvent>) {
-        let _ = std::fs::remove_file(role::open_path(&self.name)); // left by a previous process
+        let _ = std::fs::remove_file(control::open_path(&self.name)); // left by a previous process
         let (mut tick_at, mut ready, mut ends_at) = (Duration::ZERO, Vec::new(), None);
         self.tell_worth();
         loop {
@@ -422,7 +422,7 @@ impl Engine {
         if let Some((_, line)) = self.lines.get(&(peer, session)) {
             line.was_of_use();
         }
-        patience::well(&role::starts(&self.name));
+        backoff::well(&control::starts(&self.name));
     }
 
     fn disk_task(&mut self, id: u64, task: Task) {
@@ -453,7 +453,7 @@ impl Engine {
     }
 
     fn journal(&mut self, event: Event) {
-        self.why = story::tell(&self.config, (&self.group, &self.name), event);
+        self.why = log::tell(&self.config, (&self.group, &self.name), event);
         notify::status_soon(self.why.clone());
         match event {
             Event::Grown { size } => {
@@ -466,13 +466,13 @@ impl Engine {
                 self.answer_all(|engine| &mut engine.resizers, &EngineReply::Refused { reason });
             }
             Event::Serving { epoch, .. } => {
-                patience::well(&role::starts(&self.name));
+                backoff::well(&control::starts(&self.name));
                 self.size.store(self.volume.status().size, Ordering::Release);
                 self.served.set(Some(self.volume.sectors()));
-                if let Err(error) = std::fs::write(role::open_path(&self.name), "") {
+                if let Err(error) = std::fs::write(control::open_path(&self.name), "") {
                     tracing::error!(
                         "cannot write {}: {error}; the group's units cannot start",
-                        role::open_path(&self.name).display()
+                        control::open_path(&self.name).display()
                     );
                 }
                 self.answer(EngineReply::Serving { epoch: epoch.0 });
@@ -547,7 +547,9 @@ impl Engine {
                 let _ = answer.try_send(EngineReply::Stalled);
             }
             EngineRequest::Verify => {
-                let reason = "this node is not the primary\nRun the command on the primary, which `hotspare status` shows.".into();
+                let reason =
+                    "this node is not the primary\nRun the command on the primary, which `hotspare status` shows."
+                        .into();
                 let _ = answer.try_send(EngineReply::Refused { reason });
             }
             EngineRequest::Serve if self.serving.as_ref().is_some_and(|serving| serving.ends.is_some()) => {

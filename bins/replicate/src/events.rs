@@ -1,8 +1,8 @@
 //! Events that other threads send to the engine's loop.
 
 use crate::buffer::Shared;
-use crate::net::line::Line;
-use crate::role::{EngineReply, EngineRequest};
+use crate::control::{EngineReply, EngineRequest};
+use crate::net::peer::Line;
 use hotspare_core::NodeId;
 use std::os::unix::net::UnixStream;
 use tokio::sync::mpsc::Sender as Answers;

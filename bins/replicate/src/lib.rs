@@ -5,15 +5,15 @@
 extern crate hotspare_daemon;
 
 mod args;
+mod backoff;
 mod buffer;
+mod commands;
+mod control;
 mod device;
 mod engine;
 mod events;
+mod memlock;
 mod net;
-mod patience;
-mod role;
-mod serve;
-mod steady;
 mod storage;
 
 use args::{Act, Args};
@@ -34,7 +34,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 use storage::backing::Backing;
-use storage::{adopt, create, disk, inside, length};
+use storage::{adopt, create, disk, length, udev};
 
 /// How long writes wait for an unreachable in-sync replica. Long enough to upgrade its daemon.
 const GRACE: Duration = Duration::from_secs(2);
@@ -58,8 +58,8 @@ pub fn main() -> ExitCode {
     if word == device::settle::WORD {
         return device::settle::write_all(&paths.collect::<Vec<_>>());
     }
-    if word == inside::WORD {
-        return inside::tell(&paths.collect::<Vec<_>>());
+    if word == udev::WORD {
+        return udev::tell(&paths.collect::<Vec<_>>());
     }
     run(|args: Args| {
         let config = hotspare_daemon::in_force::load(&args.config)?;
@@ -73,10 +73,10 @@ pub fn main() -> ExitCode {
                 let described = described(&config, volume)?.1;
                 device::end(&described.name, described.id)
             }
-            Act::Verify { volume } => serve::verify(&described(&config, volume)?.1.name),
-            Act::Resize { volume } => serve::resize(described(&config, volume)?.1),
-            Act::Stall { volume, seconds } => serve::stall(&described(&config, volume)?.1.name, *seconds),
-            Act::Status { volume, json } => serve::status(&described(&config, volume)?.1.name, *json),
+            Act::Verify { volume } => commands::verify(&described(&config, volume)?.1.name),
+            Act::Resize { volume } => commands::resize(described(&config, volume)?.1),
+            Act::Stall { volume, seconds } => commands::stall(&described(&config, volume)?.1.name, *seconds),
+            Act::Status { volume, json } => commands::status(&described(&config, volume)?.1.name, *json),
             Act::Create { volume, first, again, format, destroy, sector_size } => {
                 let (group, described) = described(&config, volume)?;
                 let me = identity::this_node(&config, args.node.as_deref())?;
@@ -93,17 +93,17 @@ pub fn main() -> ExitCode {
             Act::Run { volume } => {
                 let (group, described) = described(&config, volume)?;
                 let me = identity::this_node(&config, args.node.as_deref())?;
-                let starts = role::starts(&described.name);
+                let starts = control::starts(&described.name);
                 if std::env::var_os("INVOCATION_ID").is_some() {
                     let unit = format!("hotspare-replicate@{}.service", described.name);
                     let place = place(group, described, me)?;
                     let changed = || std::fs::metadata(&args.config).and_then(|file| file.modified()).ok();
                     let look = || (place.path.exists(), changed());
-                    patience::before_a_start(&starts, &unit, || Duration::from_nanos(clock::now().boot), look);
+                    backoff::before_a_start(&starts, &unit, || Duration::from_nanos(clock::now().boot), look);
                 }
                 block::apart(&config, &me.name).map_err(|why| Failure::new(Exit::Config, why))?;
                 let end = replicate(&config, group, described, me)?;
-                patience::well(&starts);
+                backoff::well(&starts);
                 Ok(end)
             }
         }
@@ -121,7 +121,8 @@ fn described<'a>(config: &'a Config, name: &str) -> Result<(&'a Group, &'a Descr
 /// Returns the location of this node's replica.
 pub fn place<'a>(group: &Group, volume: &'a Described, me: &Node) -> Result<&'a Place, Failure> {
     volume.backings.get(&me.name).ok_or_else(|| {
-        let message = format!("{} is not a candidate of group {} and has no replica of \"{}\"", me.name, group.name, volume.name);
+        let message =
+            format!("{} is not a candidate of group {} and has no replica of \"{}\"", me.name, group.name, volume.name);
         Failure::new(Exit::Config, message)
     })
 }
@@ -133,7 +134,7 @@ fn replicate(config: &Config, group: &Group, described: &Described, me: &Node) -
     [Signal::SIGTERM, Signal::SIGINT].into_iter().for_each(|signal| set.add(signal));
     set.thread_block().map_err(Exit::OsErr.why("cannot handle signals"))?;
     journal::init();
-    steady::steady(1);
+    memlock::steady(1);
     let mut backing = Backing::open(place)?;
     let shown = backing.path().display().to_string();
     let folder = &length::folder();
@@ -153,7 +154,10 @@ fn replicate(config: &Config, group: &Group, described: &Described, me: &Node) -
     let (mut sequence, moved) = backing.move_to_end((sequence, &content), noted).map_err(failed())?;
     if moved {
         let room = backing.room;
-        tracing::info!("{shown} has grown to a capacity of {room} bytes. To use it, run: hotspare-replicate resize {}", described.name);
+        tracing::info!(
+            "{shown} has grown to a capacity of {room} bytes. To use it, run: hotspare-replicate resize {}",
+            described.name
+        );
     }
     if backing.own().is_none()
         && (moved || noted.is_none())
@@ -169,7 +173,10 @@ fn replicate(config: &Config, group: &Group, described: &Described, me: &Node) -
         backing.write_meta(at, &bytes).map_err(failed())?;
     }
     if takes_over {
-        tracing::warn!("{}: this replica was forced to become authoritative; writes that it missed are lost", described.name);
+        tracing::warn!(
+            "{}: this replica was forced to become authoritative; writes that it missed are lost",
+            described.name
+        );
     }
     if took_in {
         tracing::info!("{}: the group has a new candidate, which needs a full resync", described.name);
@@ -196,9 +203,9 @@ fn replicate(config: &Config, group: &Group, described: &Described, me: &Node) -
     let (poll, sender, news) = Poll::new().map_err(Exit::OsErr.why("cannot create the event loop"))?;
     let trims = backing.disk().discards;
     let disk = disk::Disk::start(backing, &sender, &poll).map_err(Exit::OsErr.why("cannot start threads"))?;
-    let boxed = |what: &str| Exit::CantCreate.why(format!("cannot create {what} in {}", role::FOLDER));
-    engine::calls::listen(&described.name, sender.clone()).map_err(boxed("the control socket"))?;
-    let nbd = role::bind(&role::engine_path(&described.name), 0o600).map_err(boxed("the NBD socket"))?;
+    let boxed = |what: &str| Exit::CantCreate.why(format!("cannot create {what} in {}", control::FOLDER));
+    engine::listener::listen(&described.name, sender.clone()).map_err(boxed("the control socket"))?;
+    let nbd = control::bind(&control::engine_path(&described.name), 0o600).map_err(boxed("the NBD socket"))?;
     let (words, said) = channel();
     let serving = export::Served::default();
     let size = Arc::new(AtomicU64::new(content.size));

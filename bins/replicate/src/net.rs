@@ -1,9 +1,9 @@
 //! Networking: connections to peer replicas and to NBD clients.
 
+mod busy_poll;
 pub mod clients;
 pub mod dial;
 pub mod export;
-pub mod line;
 pub mod nbd;
+pub mod peer;
 pub mod sockets;
-mod vigil;

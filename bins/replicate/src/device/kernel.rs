@@ -42,7 +42,7 @@ fn label(volume: &str) -> String {
 
 /// Returns the file from which udev imports the properties.
 fn label_path(name: &str) -> PathBuf {
-    Path::new(crate::role::FOLDER).join(format!("{name}.device"))
+    Path::new(crate::control::FOLDER).join(format!("{name}.device"))
 }
 
 /// Returns the device node for a kernel name.

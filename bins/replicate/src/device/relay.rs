@@ -10,8 +10,8 @@
 //! one engine connection, so requests have a single order, also on replay. A reader that saw two writes to one block
 //! therefore never sees the first again (R1). A single thread polls all sockets and forwards requests in batches.
 
-use super::guests::Guest;
 use super::request::{ANSWER, Client, Filling, Given, Kept, READ, handle, rename};
+use super::session::Guest;
 use crate::net::nbd::{self, FAILED, REPLY, answer, bad};
 use crate::net::sockets::{BELL, Inbox, Outbox, Poll, Post};
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 use super::*;
 use crate::device::client::Stream;
-use crate::device::guests::KEPT_MAX;
 use crate::device::request::{DISCONNECT, WRITE};
+use crate::device::session::KEPT_MAX;
 use crate::net::nbd::{DATA_MAX, HEAD, REQUEST};
 use std::io::{Read, Write};
 use std::sync::mpsc::channel;

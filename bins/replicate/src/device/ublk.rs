@@ -221,9 +221,7 @@ pub fn resize(index: u32, size: u64) -> io::Result<()> {
 pub fn end(index: u32) -> io::Result<()> {
     ask(STOP, index, None, 0)?;
     ask(DELETE, index, None, 0).map_err(|error| match error.raw_os_error() {
-        Some(nix::libc::ETIME) => {
-            io::Error::new(io::ErrorKind::ResourceBusy, "the device is still open or mounted")
-        }
+        Some(nix::libc::ETIME) => io::Error::new(io::ErrorKind::ResourceBusy, "the device is still open or mounted"),
         _ => error,
     })
 }

@@ -1,6 +1,6 @@
 //! Publishes the replica's status on D-Bus, on a best-effort basis and without blocking the engine.
 
-use crate::role::Status;
+use crate::control::Status;
 use hotspare_bus::replicate1::{self, Replicate1};
 use std::io;
 use std::time::Duration;
@@ -72,7 +72,7 @@ async fn publish_once(volume: &str, news: &mut Receiver<Replicate1>) -> zbus::Re
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::role::{Copy, Resync};
+    use crate::control::{Copy, Resync};
 
     #[test]
     fn resync_rate_is_published() {

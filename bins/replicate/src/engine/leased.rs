@@ -55,7 +55,9 @@ fn speak(
             }
         }
     });
-    let Ok(listening) = listening.map_err(|error| tracing::warn!("cannot start a thread: {error}")) else { return Some(()) };
+    let Ok(listening) = listening.map_err(|error| tracing::warn!("cannot start a thread: {error}")) else {
+        return Some(());
+    };
     let mut good = said.is_ok();
     while good && !listening.is_finished() {
         match words.recv_timeout(AGAIN) {

@@ -1,6 +1,6 @@
 //! Estimates resync rates.
 
-use crate::role::{Copy, Resync};
+use crate::control::{Copy, Resync};
 use hotspare_core::NodeId;
 use hotspare_local::CatchingUp;
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! Status reports for D-Bus, the control socket and the device server.
 
 use super::{Engine, progress};
-use crate::role::{Behind, Copy, EngineReply, Status, Waits};
+use crate::control::{Behind, Copy, EngineReply, Status, Waits};
 use hotspare_core::NodeId;
 use hotspare_local::ControlRequest;
 use std::time::Duration;

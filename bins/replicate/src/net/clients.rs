@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Per-client limits on in-flight requests and bytes. Reading pauses above them.
 const DEPTH: usize = 256;
-const BYTES_MAX: u64 = crate::steady::UNDER_WAY as u64;
+const BYTES_MAX: u64 = crate::memlock::UNDER_WAY as u64;
 
 /// Limit on in-flight discard and write-zeroes segments. One request can cover gigabytes. Submitting it all at once
 /// would starve other I/O and trip the disk timeout.

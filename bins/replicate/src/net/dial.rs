@@ -1,9 +1,9 @@
 //! Establishes one encrypted TCP connection per peer replica. The node with the lower id connects.
 
+use crate::backoff::Failures;
 use crate::events::EngineEvent;
-use crate::net::line::Line;
+use crate::net::peer::Line;
 use crate::net::sockets::{Post, callers};
-use crate::patience::Failures;
 use hotspare_core::NodeId;
 use hotspare_wire::stream::{self, CALL_HEAD, Call, Seal, Speaks, Unseal};
 use hotspare_wire::{Cluster, Key, PublicKey};
@@ -127,7 +127,8 @@ fn listen(listener: &TcpListener, party: &Arc<Party>) {
                 Ok(greeted) if stayed => drop(hand_over(&party, socket, greeted, None)),
                 Ok(_) => {}
                 Err(error) => {
-                    let from = socket.peer_addr().map_or("an unknown address".into(), |address| address.ip().to_string());
+                    let from =
+                        socket.peer_addr().map_or("an unknown address".into(), |address| address.ip().to_string());
                     let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
                     tell_once(&mut last, format!("rejected a connection from {from}: {error}"));
                 }

@@ -1,7 +1,7 @@
 //! Buffers for non-blocking sockets, and the epoll wrapper of the event loops.
 
 use crate::buffer::Shared;
-use crate::net::vigil::Vigil;
+use crate::net::busy_poll::Vigil;
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use std::cell::Cell;

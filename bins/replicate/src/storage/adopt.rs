@@ -2,7 +2,7 @@
 //! named after it, so the replica can be recognised and kept.
 
 use crate::storage::backing::Backing;
-use crate::{role, storage::length};
+use crate::{control, storage::length};
 use hotspare_config::{Config, Volume};
 use hotspare_volume::Superblock;
 use std::io;
@@ -20,10 +20,7 @@ pub fn renamed(
 ) -> io::Result<u64> {
     let former = Some(&*content).filter(|content| content.volume != volume.id);
     let Some(former) = former.and_then(|content| former_name(config, content)) else { return Ok(sequence) };
-    tracing::warn!(
-        "{}: adopting the replica of \"{former}\", which is no longer configured",
-        volume.name
-    );
+    tracing::warn!("{}: adopting the replica of \"{former}\", which is no longer configured", volume.name);
     let sequence = rename(backing, (sequence, content), volume.id)?;
     let _ = length::forget(&length::folder(), &former); // a stale record is harmless until the name is reused
     Ok(sequence)
@@ -31,7 +28,7 @@ pub fn renamed(
 
 /// Returns the replica's old volume name, if it belonged to this cluster and is no longer configured.
 fn former_name(config: &Config, content: &Superblock) -> Option<String> {
-    let names = [length::folder(), role::FOLDER.into()].into_iter().flat_map(|folder| names(&folder));
+    let names = [length::folder(), control::FOLDER.into()].into_iter().flat_map(|folder| names(&folder));
     known(config, content.volume, names)
 }
 

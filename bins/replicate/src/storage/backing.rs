@@ -9,7 +9,7 @@
 
 use crate::buffer::{ALIGN, Buffer};
 use crate::storage::direct::Direct;
-use crate::storage::own::Own;
+use crate::storage::external::Own;
 use hotspare_config::Place;
 use hotspare_daemon::{Exit, Failure};
 use hotspare_volume::bits::Bits;
@@ -348,11 +348,7 @@ mod tests {
         }
         for noted in [small, large] {
             let mut backing = Backing::open(&in_one(file.path())).unwrap();
-            assert_eq!(
-                backing.find(Some(noted)).unwrap(),
-                Ok((7, content)),
-                "the newer superblock wins"
-            );
+            assert_eq!(backing.find(Some(noted)).unwrap(), Ok((7, content)), "the newer superblock wins");
             let bits = backing.bits(&content);
             assert_eq!(
                 (bits.count(0), bits.count(1), bits.of(0)[0]),

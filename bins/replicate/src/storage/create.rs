@@ -3,13 +3,13 @@
 //! Foreign data ([`signatures`]) and the only up-to-date replica ([`existing`]) are overwritten only if `--destroy`
 //! names them.
 
-mod former;
+mod existing;
 mod signatures;
 
 use crate::place;
 use crate::storage::backing::Backing;
 use crate::storage::length;
-use former::{Former, Voted};
+use existing::{Former, Voted};
 use hotspare_config::{Group, Node, Volume};
 use hotspare_core::{Epoch, NodeId, Noted};
 use hotspare_daemon::{Exit, Failure, say};
@@ -105,8 +105,11 @@ pub fn create(
         length::note(folder, &volume.name, backing.total)
     };
     noted.map_err(Exit::CantCreate.why(format!("cannot write {}", length::path(folder, &volume.name).display())))?;
-    let what =
-        if making.first { "it is the source of the initial sync" } else { "empty, until the initial sync has finished" };
+    let what = if making.first {
+        "it is the source of the initial sync"
+    } else {
+        "empty, until the initial sync has finished"
+    };
     say!("{shown}: created a replica of \"{}\" with {size} usable bytes; {what}", volume.name);
     if making.first {
         say!("The volume has {sectors} on every node. Use --sector-size to override this.");
@@ -209,7 +212,7 @@ fn former_may_go(
             ))
         }
         _ if making.keeps() || making.may_lose(LAST_COPY) => Ok(()),
-        _ => match former::missed(former, backing, (volume, me), voted) {
+        _ => match existing::missed(former, backing, (volume, me), voted) {
             None => Ok(()),
             Some(why) => refused(format!(
                 "{shown} may hold the only up-to-date replica: {why}\n{}{keep}\nTo discard it, add --destroy \
@@ -236,7 +239,8 @@ fn others_may_go<'a>(
     let absent = |kind: &&String| **kind != LAST_COPY && !found.iter().any(|one| one.is(kind));
     if let Some(kind) = making.destroy.iter().find(absent) {
         let there = if found.is_empty() { "no known signature".into() } else { signatures::named(found) };
-        let message = format!("{shown} has no {kind} signature to destroy (found: {there})\nCheck that this is the right disk.");
+        let message =
+            format!("{shown} has no {kind} signature to destroy (found: {there})\nCheck that this is the right disk.");
         return Err(Failure::new(Exit::DataErr, message));
     }
     let (gone, stays): (Vec<_>, Vec<_>) = found.iter().partition(|one| making.may_lose(&one.kind));
@@ -354,7 +358,9 @@ pub fn unusable(shown: &str, volume: &str, why: Unusable, noted: bool) -> Failur
              existed and the device has grown since, write its previous size in bytes to {}",
             length::path(&length::folder(), volume).display()
         ),
-        Unusable::Absent => format!("Run `hotspare-replicate create {volume}`, with --first on the node that has the data."),
+        Unusable::Absent => {
+            format!("Run `hotspare-replicate create {volume}`, with --first on the node that has the data.")
+        }
         Unusable::OtherVersion(_) => "Install the version of hotspare that wrote it.".into(),
         Unusable::Damaged | Unusable::Nonsense => {
             format!(
@@ -378,10 +384,16 @@ pub fn belongs(shown: &str, content: &Superblock, volume: &Volume, me: &Node, ro
         ));
     }
     if content.node != me.id {
-        return wrong(format!("the replica belongs to another node, not to {}\nCheck whether the disk was moved or cloned.", me.name));
+        return wrong(format!(
+            "the replica belongs to another node, not to {}\nCheck whether the disk was moved or cloned.",
+            me.name
+        ));
     }
     if content.size > room {
-        return wrong(format!("the volume has {} bytes, but the capacity is only {room}\nRestore the backing's previous size.", content.size));
+        return wrong(format!(
+            "the volume has {} bytes, but the capacity is only {room}\nRestore the backing's previous size.",
+            content.size
+        ));
     }
     Ok(())
 }

@@ -201,7 +201,8 @@ fn open_device_excludes_mounts_but_not_udev() {
         assert!(other.message.contains("pid"), "{}", other.message);
         let alone = File::options().read(true).custom_flags(nix::libc::O_EXCL).open(&disk.path);
         assert_eq!(alone.unwrap_err().kind(), io::ErrorKind::ResourceBusy, "mount(8) and LVM use O_EXCL");
-        flock(File::open(&disk.path).unwrap(), FlockOperation::NonBlockingLockShared).expect("udev takes a shared lock");
+        flock(File::open(&disk.path).unwrap(), FlockOperation::NonBlockingLockShared)
+            .expect("udev takes a shared lock");
     }
     drop(open);
     Direct::open(&disk.path).unwrap();

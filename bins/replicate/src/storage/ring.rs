@@ -64,7 +64,8 @@ impl Ring {
             Job::Write { what: What::Data, range, durable, bytes: Some(bytes) }
                 if disk.is_whole(*range) && disk.begin(*range) =>
             {
-                let (place, length) = (bytes.bytes().as_ptr(), u32::try_from(bytes.bytes().len()).expect("segments are small"));
+                let (place, length) =
+                    (bytes.bytes().as_ptr(), u32::try_from(bytes.bytes().len()).expect("segments are small"));
                 let flags = if *durable { nix::libc::RWF_DSYNC } else { 0 };
                 opcode::Write::new(file, place, length).offset(range.at).rw_flags(flags).build()
             }

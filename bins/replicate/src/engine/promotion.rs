@@ -2,7 +2,7 @@
 //! the volume's unit.
 
 use super::{Engine, TICK, WORD_PATIENCE};
-use crate::role::{self, EngineReply};
+use crate::control::{self, EngineReply};
 use hotspare_core::NodeSet;
 use hotspare_daemon::clock;
 use hotspare_local::page::LeaseState;
@@ -57,7 +57,11 @@ impl Engine {
             tracing::warn!(
                 "{}: {}",
                 self.name,
-                if hold { "the lease is about to expire; suspending I/O completions" } else { "the lease was renewed; resuming I/O" }
+                if hold {
+                    "the lease is about to expire; suspending I/O completions"
+                } else {
+                    "the lease was renewed; resuming I/O"
+                }
             );
             self.handle(Input::SuspendCompletions(hold));
         }
@@ -69,7 +73,7 @@ impl Engine {
             return;
         }
         tracing::info!("{}: demoting: {why}", self.name);
-        let _ = std::fs::remove_file(role::open_path(&self.name));
+        let _ = std::fs::remove_file(control::open_path(&self.name));
         self.handle(Input::Revoke);
         self.serving = None;
         self.served.set(None);

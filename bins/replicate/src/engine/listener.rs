@@ -1,8 +1,8 @@
 //! Accepts requests on the control socket and forwards them to the engine.
 
+use crate::control::path;
 use crate::events::EngineEvent;
 use crate::net::sockets::Post;
-use crate::role::path;
 use hotspare_local::calls::{self, Call};
 use std::io;
 

@@ -1,7 +1,7 @@
 //! The client side of the control socket, and the subcommands that use it.
 
-use crate::engine::story;
-use crate::role::{self, Behind, EngineReply, EngineRequest, Resync, Status, Waits};
+use crate::control::{self, Behind, EngineReply, EngineRequest, Resync, Status, Waits};
+use crate::engine::log;
 use crate::storage::create;
 use hotspare_config::Volume;
 use hotspare_daemon::{Exit, Failure, say};
@@ -19,16 +19,26 @@ const GROWTH: Duration = Duration::from_secs(60);
 /// # Errors
 /// Fails if the daemon is not running.
 pub fn connect(volume: &str, ask: &EngineRequest) -> Result<BufReader<UnixStream>, Failure> {
-    let path = role::path(volume);
+    let path = control::path(volume);
     let help = format!("Start it with: systemctl start hotspare-replicate@{volume}.service");
     let shown = path.display();
     let mut stream = hotspare_local::reach(&path).map_err(|error| match error.kind() {
-        ErrorKind::PermissionDenied => Exit::NoPerm.why(format!("cannot connect to {shown} without root privileges"))(error),
-        ErrorKind::WouldBlock => Failure::new(Exit::TempFail, format!("cannot connect to {shown}: the replication daemon is not accepting connections")),
-        _ => Failure::new(Exit::Unavailable, format!("cannot connect to the replication daemon at {shown}: {error}\n{help}")),
+        ErrorKind::PermissionDenied => {
+            Exit::NoPerm.why(format!("cannot connect to {shown} without root privileges"))(error)
+        }
+        ErrorKind::WouldBlock => Failure::new(
+            Exit::TempFail,
+            format!("cannot connect to {shown}: the replication daemon is not accepting connections"),
+        ),
+        _ => Failure::new(
+            Exit::Unavailable,
+            format!("cannot connect to the replication daemon at {shown}: {error}\n{help}"),
+        ),
     })?;
     let line = serde_json::to_string(ask).expect("plain data") + "\n";
-    stream.write_all(line.as_bytes()).map_err(Exit::Unavailable.why("lost the connection to the replication daemon"))?;
+    stream
+        .write_all(line.as_bytes())
+        .map_err(Exit::Unavailable.why("lost the connection to the replication daemon"))?;
     Ok(BufReader::new(stream))
 }
 
@@ -79,9 +89,12 @@ pub fn verify(volume: &str) -> Result<Exit, Failure> {
     wait(&reader, &what, None)?;
     match receive(&mut reader)? {
         EngineReply::Verified { compared, differ, missed } => {
-            let message = format!("volume {volume}: {}", story::verified((compared, differ), &missed));
+            let message = format!("volume {volume}: {}", log::verified((compared, differ), &missed));
             if differ > 0 {
-                Err(Failure::new(Exit::No, format!("{message}\nFor the affected blocks, run: journalctl -u hotspare-replicate@{volume}")))
+                Err(Failure::new(
+                    Exit::No,
+                    format!("{message}\nFor the affected blocks, run: journalctl -u hotspare-replicate@{volume}"),
+                ))
             } else if missed.is_empty() {
                 say!("{message}");
                 Ok(Exit::Done)
@@ -164,9 +177,7 @@ fn show(status: &Status) {
         let counts = copy.counts.map_or("", |counts| if counts { ", in sync" } else { ", out of sync" });
         say!("  {}: {how}{counts}; up to {} bytes may differ", copy.node, copy.differs);
         if let Some(Behind { bytes, milliseconds, bytes_most, milliseconds_most }) = copy.behind {
-            say!(
-                "    lag: {bytes} bytes, {milliseconds} ms (limit: {bytes_most} bytes, {milliseconds_most} ms)"
-            );
+            say!("    lag: {bytes} bytes, {milliseconds} ms (limit: {bytes_most} bytes, {milliseconds_most} ms)");
         }
         if let Some(Resync { bytes_left, bytes_per_second, seconds_left }) = copy.resync {
             let left = seconds_left.map_or("estimating time left".into(), |seconds| format!("{seconds} s left"));

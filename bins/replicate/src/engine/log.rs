@@ -22,17 +22,19 @@ fn sentence(config: &Config, event: Event) -> (&'static str, Priority, Option<No
             (message_id::VOLUME_PROMOTED, Info, None, format!("promoted to primary, epoch {epoch}"))
         }
         Event::Serving { epoch, after } => {
-            let text =
-                format!("serving, epoch {epoch}: in-sync replicas were reconciled in {} ms", after.as_millis());
+            let text = format!("serving, epoch {epoch}: in-sync replicas were reconciled in {} ms", after.as_millis());
             (message_id::VOLUME_SERVING, Notice, None, text)
         }
         Event::PromotionRefused { epoch, why } => {
             let text = format!("cannot promote this replica in epoch {epoch}: {}", unfit(why));
             (message_id::VOLUME_REFUSED, Error, None, text)
         }
-        Event::Frozen { peer } => {
-            (message_id::VOLUME_FROZEN, Warning, Some(peer), format!("writes are waiting for the replica on {}", name(peer)))
-        }
+        Event::Frozen { peer } => (
+            message_id::VOLUME_FROZEN,
+            Warning,
+            Some(peer),
+            format!("writes are waiting for the replica on {}", name(peer)),
+        ),
         Event::Thawed { after } => {
             (message_id::VOLUME_THAWED, Notice, None, format!("writes resumed after {} ms", after.as_millis()))
         }
@@ -64,9 +66,7 @@ fn sentence(config: &Config, event: Event) -> (&'static str, Priority, Option<No
             );
             (message_id::COPY_SLOW, Warning, Some(peer), text)
         }
-        Event::Deposed { by } => {
-            (message_id::VOLUME_ENDED, Warning, None, format!("superseded by epoch {by}"))
-        }
+        Event::Deposed { by } => (message_id::VOLUME_ENDED, Warning, None, format!("superseded by epoch {by}")),
         Event::Sealed { requests } => {
             let text = format!("I/O revoked: failing {requests} pending requests and all further ones");
             (message_id::VOLUME_ENDED, Info, None, text)
@@ -76,13 +76,12 @@ fn sentence(config: &Config, event: Event) -> (&'static str, Priority, Option<No
         }
         Event::DiskFailed => (message_id::VOLUME_DISK, Error, None, "I/O error on the backing disk".into()),
         Event::DiskHangs { after, sealed } => {
-            let then = if sealed { "failing over to another replica" } else { "waiting, because no other replica is in sync" };
+            let then =
+                if sealed { "failing over to another replica" } else { "waiting, because no other replica is in sync" };
             let text = format!("the backing disk has not responded for {} ms: {then}", after.as_millis());
             (message_id::VOLUME_DISK, Error, None, text)
         }
-        Event::MetaFailed => {
-            (message_id::VOLUME_DISK, Error, None, "cannot write the metadata; retrying".into())
-        }
+        Event::MetaFailed => (message_id::VOLUME_DISK, Error, None, "cannot write the metadata; retrying".into()),
         Event::GrowthBegins { from, to } => {
             let text = format!("growing from {from} to {to} bytes: zeroing the new space on all replicas");
             (message_id::VOLUME_GROWN, Info, None, text)
@@ -93,9 +92,7 @@ fn sentence(config: &Config, event: Event) -> (&'static str, Priority, Option<No
         Event::NotGrown { why } => {
             (message_id::VOLUME_GROWN, Warning, None, format!("cannot resize: {}", no_growth(config, why)))
         }
-        Event::VerifyBegins => {
-            (message_id::COPIES_VERIFIED, Info, None, "verifying all up-to-date replicas".into())
-        }
+        Event::VerifyBegins => (message_id::COPIES_VERIFIED, Info, None, "verifying all up-to-date replicas".into()),
         Event::Differs { peer, at, len } => {
             let text = format!("{len} bytes at offset {at} differ on {}", name(peer));
             (message_id::COPY_DIFFERS, Error, Some(peer), text)
@@ -140,7 +137,9 @@ pub fn verified((compared, differ): (u64, u64), missed: &[impl AsRef<str>]) -> S
 fn no_growth(config: &Config, why: NoGrowth) -> String {
     let name = |node| config.node_name(node);
     match why {
-        NoGrowth::NotHere => "this node is not the primary; run the command on the primary, which `hotspare status` shows".into(),
+        NoGrowth::NotHere => {
+            "this node is not the primary; run the command on the primary, which `hotspare status` shows".into()
+        }
         NoGrowth::UnderWay => "a resize is already in progress".into(),
         NoGrowth::Missing(node) => format!("the replica on {} is disconnected or out of date", name(node)),
         NoGrowth::NoRoom(node) => format!(
@@ -178,7 +177,9 @@ fn refusal(why: Refusal) -> String {
             )
         }
         Refusal::OtherVolume => "it belongs to another volume".into(),
-        Refusal::NoRoom(room) => format!("its capacity is only {room} bytes; enlarge its backing and restart its replication daemon"),
+        Refusal::NoRoom(room) => {
+            format!("its capacity is only {room} bytes; enlarge its backing and restart its replication daemon")
+        }
         Refusal::NotWhole => "it is in the in-sync set but inconsistent; check its journal and its disk first".into(),
         Refusal::WentBack => "its disk was rolled back and needs a full resync".into(),
         Refusal::YouWentBack => "the local disk was rolled back, and the peer has newer data".into(),

@@ -1,7 +1,7 @@
 //! Finds an existing replica on a backing and decides whether it is safe to overwrite.
 
 use crate::storage::backing::Backing;
-use crate::storage::own::Own;
+use crate::storage::external::Own;
 use hotspare_config::{Group, Node, Volume};
 use hotspare_local::{Client, ControlReply, ControlRequest};
 use hotspare_volume::layout::{self, PEERS_MAX, SHEET, Unusable};

@@ -6,7 +6,7 @@ use crate::net::sockets::Poll;
 use std::io;
 
 /// Per-client limit on the bytes of pending requests and unsent replies. Reading pauses above it.
-pub const KEPT_MAX: usize = crate::steady::UNDER_WAY;
+pub const KEPT_MAX: usize = crate::memlock::UNDER_WAY;
 /// Per-client limit on pending requests.
 const KEPT_COUNT: usize = 4096;
 

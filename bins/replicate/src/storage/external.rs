@@ -80,8 +80,10 @@ impl Own {
                 let mut bytes = [0; SHEET];
                 let title = file.read_exact_at(&mut bytes, 0).ok().and_then(|()| Title::read(&bytes));
                 let title = title.ok_or_else(|| {
-                    format!("{shown} is not a metadata file, or is damaged\nIf another replica is in sync, move the file \
-                     away and recreate this replica with `hotspare-replicate create`.")
+                    format!(
+                        "{shown} is not a metadata file, or is damaged\nIf another replica is in sync, move the file \
+                     away and recreate this replica with `hotspare-replicate create`."
+                    )
                 })?;
                 (Some(file), Some(title))
             }
