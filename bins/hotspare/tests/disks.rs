@@ -15,8 +15,8 @@ const SIZE: u64 = 64 << 20;
 const DISKS: &str = include_str!("signatures/disks.txt");
 
 /// Creates the sample disk `kind`.
-fn disk(folder: &Path, kind: &str) -> PathBuf {
-    let (path, file) = (folder.join(kind), File::create(folder.join(kind)).unwrap());
+fn disk(dir: &Path, kind: &str) -> PathBuf {
+    let (path, file) = (dir.join(kind), File::create(dir.join(kind)).unwrap());
     file.set_len(SIZE).unwrap();
     let lines = DISKS.lines().skip_while(|line| *line != format!("disk {kind}")).skip(1);
     for line in lines.take_while(|line| !line.starts_with("disk ")) {
@@ -36,9 +36,9 @@ fn kinds() -> impl Iterator<Item = &'static str> {
 fn foreign_data_is_reported_and_preserved() {
     assert_eq!(kinds().count(), 10);
     for kind in kinds() {
-        let folder = tempfile::tempdir().unwrap();
-        let backing = disk(folder.path(), kind);
-        let (config, before) = (config(folder.path(), &backing), fs::read(&backing).unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let backing = disk(dir.path(), kind);
+        let (config, before) = (config(dir.path(), &backing), fs::read(&backing).unwrap());
         let text = said(&mut program(&config, &["create", "data"]), 73);
         assert!(text.contains(&format!("--destroy {kind}")) && text.contains("--first"), "{text}");
         // The content fills the disk or has an unknown size.
@@ -49,8 +49,8 @@ fn foreign_data_is_reported_and_preserved() {
         assert!(fs::read(&backing).unwrap() == before, "{kind}: nothing was written");
         // With external metadata, the whole disk is data.
         let place = format!("\"{}\"", backing.display());
-        let own = format!("{place} metadata=\"{}\"", folder.path().join("metadata").display());
-        let text = fs::read_to_string(&config).unwrap().replace(&place, &own);
+        let external = format!("{place} metadata=\"{}\"", dir.path().join("metadata").display());
+        let text = fs::read_to_string(&config).unwrap().replace(&place, &external);
         fs::write(&config, text).unwrap();
         let text = said(&mut program(&config, &["create", "data", "--first"]), 0);
         assert!(text.contains(kind) && text.contains("is kept as the data of \"data\""), "{text}");
@@ -61,17 +61,17 @@ fn foreign_data_is_reported_and_preserved() {
 #[test]
 fn destroy_erases_only_the_named_signatures() {
     for kind in kinds() {
-        let folder = tempfile::tempdir().unwrap();
-        let backing = disk(folder.path(), kind);
-        let config = config(folder.path(), &backing);
+        let dir = tempfile::tempdir().unwrap();
+        let backing = disk(dir.path(), kind);
+        let config = config(dir.path(), &backing);
         let text = said(&mut program(&config, &["create", "data", "--destroy", kind]), 0);
         assert!(text.contains("is destroyed") && text.contains("empty, until"), "{text}");
         let left = std::process::Command::new("wipefs").arg(&backing).output().unwrap();
         assert!(left.status.success() && left.stdout.is_empty(), "{kind}: {left:?}");
     }
-    let folder = tempfile::tempdir().unwrap();
-    let backing = disk(folder.path(), "btrfs");
-    let config = config(folder.path(), &backing);
+    let dir = tempfile::tempdir().unwrap();
+    let backing = disk(dir.path(), "btrfs");
+    let config = config(dir.path(), &backing);
     let before = fs::read(&backing).unwrap();
     let text = said(&mut program(&config, &["create", "data", "--first", "--format", "ext4"]), 73);
     assert!(text.contains("--destroy btrfs"), "{text}");
@@ -84,9 +84,9 @@ fn destroy_erases_only_the_named_signatures() {
 #[test]
 fn file_system_that_leaves_room_for_metadata_is_kept() {
     for kind in ["ext4", "xfs", "btrfs"] {
-        let folder = tempfile::tempdir().unwrap();
-        let backing = disk(folder.path(), kind);
-        let config = config(folder.path(), &backing);
+        let dir = tempfile::tempdir().unwrap();
+        let backing = disk(dir.path(), kind);
+        let config = config(dir.path(), &backing);
         let before = fs::read(&backing).unwrap();
         File::options().write(true).open(&backing).unwrap().set_len(SIZE + (4 << 20)).unwrap();
         let text = said(&mut program(&config, &["create", "data", "--first"]), 0);
@@ -101,10 +101,10 @@ fn file_system_that_leaves_room_for_metadata_is_kept() {
 }
 
 /// Creates a used replica for alpha. Returns the configuration, the backing and the metadata offset.
-fn used(folder: &Path) -> (PathBuf, PathBuf, u64) {
-    let backing = folder.join("disk");
+fn used_replica(dir: &Path) -> (PathBuf, PathBuf, u64) {
+    let backing = dir.join("disk");
     File::create(&backing).unwrap().set_len(1 << 20).unwrap();
-    let config = config(folder, &backing);
+    let config = config(dir, &backing);
     said(&mut program(&config, &["create", "data", "--first"]), 0);
     let bytes = fs::read(&backing).unwrap();
     let at = bytes.windows(8).position(|word| word == b"hotspvol").unwrap();
@@ -120,8 +120,8 @@ fn used(folder: &Path) -> (PathBuf, PathBuf, u64) {
 
 #[test]
 fn last_up_to_date_replica_is_protected() {
-    let folder = tempfile::tempdir().unwrap();
-    let (config, backing, at) = used(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let (config, backing, at) = used_replica(dir.path());
     let before = fs::read(&backing).unwrap();
     let text = said(&mut program(&config, &["create", "data", "--again"]), 73);
     assert!(text.contains("the only good copy") && text.contains("the only up-to-date replica"), "{text}");
@@ -134,15 +134,15 @@ fn last_up_to_date_replica_is_protected() {
     File::options().write(true).open(&backing).unwrap().write_all_at(&page, at + 2 * SHEET as u64).unwrap();
     let text = said(&mut program(&config, &["create", "data", "--again"]), 0);
     assert!(text.contains("will be overwritten"), "{text}");
-    let (config, ..) = used(folder.path());
+    let (config, ..) = used_replica(dir.path());
     said(&mut program(&config, &["create", "data", "--again", "--destroy", "last-copy"]), 0);
 }
 
 #[test]
 fn replica_with_damaged_metadata_is_protected() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for both in [false, true] {
-        let (config, backing, at) = used(folder.path());
+        let (config, backing, at) = used_replica(dir.path());
         let file = File::options().write(true).open(&backing).unwrap();
         file.write_all_at(&vec![0x5a; SHEET], at).unwrap();
         if both {
@@ -164,7 +164,7 @@ fn replica_with_damaged_metadata_is_protected() {
 }
 
 /// Creates an ext4 with one file over all of `backing`. Without discard, blocks that mkfs does not write survive.
-fn somebodys_files(backing: &Path) {
+fn make_foreign_ext4(backing: &Path) {
     let files = tempfile::tempdir().unwrap();
     fs::write(files.path().join("thesis"), "the only one").unwrap();
     let mut mkfs = std::process::Command::new("mkfs.ext4");
@@ -175,13 +175,13 @@ fn somebodys_files(backing: &Path) {
 
 #[test]
 fn format_does_not_overwrite_a_file_system_of_the_same_type() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for kind in ["ext4", "xfs", "btrfs"] {
-        let backing = disk(folder.path(), kind);
+        let backing = disk(dir.path(), kind);
         if kind == "ext4" {
-            somebodys_files(&backing);
+            make_foreign_ext4(&backing);
         }
-        let (config, before) = (config(folder.path(), &backing), fs::read(&backing).unwrap());
+        let (config, before) = (config(dir.path(), &backing), fs::read(&backing).unwrap());
         let text = said(&mut program(&config, &["create", "data", "--first", "--format", kind]), 73);
         assert!(text.contains(&format!("--destroy {kind}")) && fs::read(&backing).unwrap() == before, "{text}");
     }
@@ -189,28 +189,28 @@ fn format_does_not_overwrite_a_file_system_of_the_same_type() {
 
 #[test]
 fn stale_metadata_does_not_permit_overwriting_newer_data() {
-    let folder = tempfile::tempdir().unwrap();
-    let (config, backing, at) = used(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let (config, backing, at) = used_replica(dir.path());
     let metadata = fs::read(&backing).unwrap().split_off(at as usize);
-    somebodys_files(&backing);
+    make_foreign_ext4(&backing);
     File::options().write(true).open(&backing).unwrap().write_all_at(&metadata, at).unwrap();
     let again = ["create", "data", "--again", "--destroy", "last-copy"];
     assert!(said(&mut program(&config, &again), 73).contains("--destroy ext4"));
     said(&mut program(&config, &["create", "data", "--again", "--first"]), 65);
     // The same with external metadata and a replaced disk.
-    let (place, file) = (format!("\"{}\"", backing.display()), folder.path().join("metadata"));
-    let own = format!("{place} metadata=\"{}\"", file.display());
-    fs::write(&config, fs::read_to_string(&config).unwrap().replace(&place, &own)).unwrap();
+    let (place, file) = (format!("\"{}\"", backing.display()), dir.path().join("metadata"));
+    let external = format!("{place} metadata=\"{}\"", file.display());
+    fs::write(&config, fs::read_to_string(&config).unwrap().replace(&place, &external)).unwrap();
     said(&mut program(&config, &["create", "data", "--first"]), 0);
     File::options().write(true).open(&file).unwrap().write_all_at(&metadata[..2 * SHEET], SHEET as u64).unwrap();
-    fs::rename(disk(folder.path(), "crypto_LUKS"), &backing).unwrap();
+    fs::rename(disk(dir.path(), "crypto_LUKS"), &backing).unwrap();
     assert!(said(&mut program(&config, &again), 73).contains("--destroy crypto_LUKS"));
 }
 
 #[test]
 fn preserved_data_keeps_its_sector_size() {
-    let folder = tempfile::tempdir().unwrap();
-    let (config, backing, at) = used(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let (config, backing, at) = used_replica(dir.path());
     let sector_after = |more: &[&str]| {
         said(&mut program(&config, &[&["create", "data", "--again"], more].concat()), 0);
         let (_, content) = layout::read_superblocks(&fs::read(&backing).unwrap()[at as usize..]).unwrap();
@@ -226,16 +226,16 @@ fn preserved_data_keeps_its_sector_size() {
 
 #[test]
 fn image_of_a_4kn_disk_gets_4096_byte_sectors() {
-    let folder = tempfile::tempdir().unwrap();
-    let backing = disk(folder.path(), "gpt");
+    let dir = tempfile::tempdir().unwrap();
+    let backing = disk(dir.path(), "gpt");
     let mut bytes = fs::read(&backing).unwrap();
     bytes.copy_within(512..1024, 4096); // the offset of the GPT header on a 4Kn disk
     bytes[512..1024].fill(0);
     bytes[SIZE as usize - 512..].fill(0);
     fs::write(&backing, bytes).unwrap();
-    let (config, place) = (config(folder.path(), &backing), format!("\"{}\"", backing.display()));
-    let own = format!("{place} metadata=\"{}\"", folder.path().join("metadata").display());
-    fs::write(&config, fs::read_to_string(&config).unwrap().replace(&place, &own)).unwrap();
+    let (config, place) = (config(dir.path(), &backing), format!("\"{}\"", backing.display()));
+    let external = format!("{place} metadata=\"{}\"", dir.path().join("metadata").display());
+    fs::write(&config, fs::read_to_string(&config).unwrap().replace(&place, &external)).unwrap();
     let text = said(&mut program(&config, &["create", "data", "--first"]), 0);
     assert!(text.contains("sectors of 4096 bytes"), "{text}");
 }

@@ -8,9 +8,9 @@ use std::fs::File;
 
 #[test]
 fn replacing_a_replica_requires_again() {
-    let folder = tempfile::tempdir().unwrap();
-    let backing = folder.path().join("disk");
-    let config = config(folder.path(), &backing);
+    let dir = tempfile::tempdir().unwrap();
+    let backing = dir.path().join("disk");
+    let config = config(dir.path(), &backing);
     let text = said(&mut program(&config, &["create", "data", "--first"]), 74);
     assert!(text.contains("cannot open"), "{text}");
     File::create(&backing).unwrap().set_len(1 << 20).unwrap();
@@ -24,9 +24,9 @@ fn replacing_a_replica_requires_again() {
 
 #[test]
 fn first_replica_keeps_its_data() {
-    let folder = tempfile::tempdir().unwrap();
-    let backing = folder.path().join("disk");
-    let config = config(folder.path(), &backing);
+    let dir = tempfile::tempdir().unwrap();
+    let backing = dir.path().join("disk");
+    let config = config(dir.path(), &backing);
     std::fs::write(&backing, vec![0x5a; 1 << 20]).unwrap();
     program(&config, &["create", "data", "--first"]).assert().success();
     let bytes = std::fs::read(&backing).unwrap();
@@ -36,9 +36,9 @@ fn first_replica_keeps_its_data() {
 
 #[test]
 fn file_system_must_leave_room_for_metadata() {
-    let folder = tempfile::tempdir().unwrap();
-    let backing = folder.path().join("disk");
-    let config = config(folder.path(), &backing);
+    let dir = tempfile::tempdir().unwrap();
+    let backing = dir.path().join("disk");
+    let config = config(dir.path(), &backing);
     File::create(&backing).unwrap().set_len(16 << 20).unwrap();
     assert!(std::process::Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&backing).status().unwrap().success());
     let text = said(&mut program(&config, &["create", "data", "--first"]), 65);
@@ -50,8 +50,8 @@ fn file_system_must_leave_room_for_metadata() {
 
 #[test]
 fn usage_errors_are_explained() {
-    let folder = tempfile::tempdir().unwrap();
-    let config = config(folder.path(), &folder.path().join("disk"));
+    let dir = tempfile::tempdir().unwrap();
+    let config = config(dir.path(), &dir.path().join("disk"));
     let text = said(&mut program(&config, &["status", "date"]), 78);
     assert!(text.contains("no volume \"date\" (configured volumes: data)"), "{text}");
     let text = said(&mut program(&config, &["status", "data"]), 69);

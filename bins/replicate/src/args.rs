@@ -13,11 +13,11 @@ pub struct Args {
     #[arg(long, value_name = "NAME")]
     pub node: Option<String>,
     #[command(subcommand)]
-    pub act: Act,
+    pub action: Action,
 }
 
 #[derive(Debug, Subcommand)]
-pub enum Act {
+pub enum Action {
     /// Create this node's replica. Run once on every candidate, and with --first on one of them.
     Create {
         #[arg(value_name = "VOLUME")]

@@ -7,47 +7,46 @@ use std::process::Command;
 use std::time::Duration;
 
 /// An attempt that lasts this long counts as a success.
-const SHORT: Duration = Duration::from_secs(10);
+const MIN_UPTIME: Duration = Duration::from_secs(10);
 /// Consecutive failures that are retried without delay, as after a kill or a pulled cable.
-const FREE: u32 = 4;
-const FIRST: Duration = Duration::from_millis(250);
+const IMMEDIATE_RETRIES: u32 = 4;
+const INITIAL_DELAY: Duration = Duration::from_millis(250);
 /// Interval of the checks that can end a delay early.
-const LOOK: Duration = Duration::from_millis(250);
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A count of consecutive early failures.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Failures(u32);
+pub struct Backoff(u32);
 
-impl Failures {
+impl Backoff {
     /// Records an attempt that ended after `lasted`.
-    pub fn after(self, lasted: Duration) -> Failures {
-        Failures(if lasted < SHORT { self.0.saturating_add(1) } else { 0 })
+    pub fn after(self, lasted: Duration) -> Backoff {
+        Backoff(if lasted < MIN_UPTIME { self.0.saturating_add(1) } else { 0 })
     }
 
-    /// Returns the delay before the next attempt, capped at `most`.
-    pub fn pause(self, most: Duration) -> Duration {
-        let doubled = self.0.checked_sub(FREE + 1).map(|times| FIRST * (1 << times.min(16)));
-        doubled.unwrap_or_default().min(most)
+    /// Returns the delay before the next attempt, capped at `limit`.
+    pub fn pause(self, limit: Duration) -> Duration {
+        let doubled = self.0.checked_sub(IMMEDIATE_RETRIES + 1).map(|times| INITIAL_DELAY * (1 << times.min(16)));
+        doubled.unwrap_or_default().min(limit)
     }
 }
 
 /// Delays start-up if the previous starts all failed early. `file` holds the count until [`reset`]. A manual start is
 /// not delayed, and the delay ends when `probe` changes, for example because the disk appeared or the configuration
 /// changed.
-pub fn before_a_start<T: PartialEq>(file: &Path, unit: &str, now: impl Fn() -> Duration, look: impl Fn() -> T) {
-    const MOST: Duration = Duration::from_secs(30);
+pub fn delay_start<T: PartialEq>(file: &Path, unit: &str, now: impl Fn() -> Duration, probe: impl Fn() -> T) {
+    const MAX_DELAY: Duration = Duration::from_secs(30);
     let former = std::fs::read_to_string(file).unwrap_or_default();
     let former =
         former.trim().split_once(' ').and_then(|(count, began)| Some((count.parse().ok()?, began.parse().ok()?)));
-    let failures = former.map_or(Failures(0), |(count, began)| {
-        Failures(count).after(now().saturating_sub(Duration::from_millis(began)))
-    });
-    let pause = failures.pause(MOST);
+    let failures = former
+        .map_or(Backoff(0), |(count, began)| Backoff(count).after(now().saturating_sub(Duration::from_millis(began))));
+    let pause = failures.pause(MAX_DELAY);
     if !pause.is_zero() && restarted(unit) {
         eprintln!("exited shortly after starting {} times in a row; retrying in {} s", failures.0, pause.as_secs_f32());
-        let (until, seen) = (now() + pause, look());
-        while now() < until && look() == seen {
-            std::thread::sleep(LOOK);
+        let (until, seen) = (now() + pause, probe());
+        while now() < until && probe() == seen {
+            std::thread::sleep(PROBE_INTERVAL);
         }
     }
     if let Err(error) = std::fs::write(file, format!("{} {}\n", failures.0, now().as_millis())) {
@@ -56,14 +55,14 @@ pub fn before_a_start<T: PartialEq>(file: &Path, unit: &str, now: impl Fn() -> D
 }
 
 /// Resets the count after a successful run.
-pub fn well(file: &Path) {
+pub fn reset(file: &Path) {
     let _ = std::fs::remove_file(file);
 }
 
 /// Returns whether systemd is known to have restarted `unit` automatically.
 fn restarted(unit: &str) -> bool {
-    let asked = Command::new("systemctl").args(["show", "--property=NRestarts", "--value", unit]).output();
-    asked.is_ok_and(|said| said.status.success() && said.stdout.trim_ascii() != b"0")
+    let result = Command::new("systemctl").args(["show", "--property=NRestarts", "--value", unit]).output();
+    result.is_ok_and(|output| output.status.success() && output.stdout.trim_ascii() != b"0")
 }
 
 #[cfg(test)]
@@ -72,21 +71,21 @@ mod tests {
 
     #[test]
     fn delay_grows_with_early_failures_and_resets_on_success() {
-        let (mut failures, mut pauses, most) = (Failures::default(), Vec::new(), Duration::from_secs(5));
+        let (mut failures, mut pauses, limit) = (Backoff::default(), Vec::new(), Duration::from_secs(5));
         for _ in 0..11 {
             failures = failures.after(Duration::from_millis(100));
-            pauses.push(failures.pause(most).as_millis());
+            pauses.push(failures.pause(limit).as_millis());
         }
         assert_eq!(pauses, [0, 0, 0, 0, 250, 500, 1000, 2000, 4000, 5000, 5000]);
-        assert_eq!(Failures(u32::MAX).after(Duration::ZERO).pause(most), most);
-        assert_eq!(failures.after(SHORT).pause(most), Duration::ZERO);
+        assert_eq!(Backoff(u32::MAX).after(Duration::ZERO).pause(limit), limit);
+        assert_eq!(failures.after(MIN_UPTIME).pause(limit), Duration::ZERO);
     }
 
     #[test]
     fn failed_starts_are_counted_until_reset() {
-        let folder = tempfile::tempdir().unwrap();
-        let (file, at) = (folder.path().join("data.starts"), Duration::from_secs);
-        let start = |now: u64| before_a_start(&file, "no-such-unit.service", || at(now), || ());
+        let dir = tempfile::tempdir().unwrap();
+        let (file, at) = (dir.path().join("data.starts"), Duration::from_secs);
+        let start = |now: u64| delay_start(&file, "no-such-unit.service", || at(now), || ());
         let count = || std::fs::read_to_string(&file).unwrap().split(' ').next().unwrap().to_owned();
         for (now, expected) in [(100, "0"), (101, "1"), (103, "2"), (113, "0"), (114, "1")] {
             start(now);
@@ -95,7 +94,7 @@ mod tests {
         std::fs::write(&file, "nonsense").unwrap();
         start(115);
         assert_eq!(count(), "0");
-        well(&file);
+        reset(&file);
         assert!(!file.exists());
     }
 }

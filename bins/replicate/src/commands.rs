@@ -1,6 +1,6 @@
 //! The client side of the control socket, and the subcommands that use it.
 
-use crate::control::{self, Behind, EngineReply, EngineRequest, Resync, Status, Waits};
+use crate::control::{self, EngineReply, EngineRequest, ReplicationLag, ResyncProgress, Status, WriteStall};
 use crate::engine::log;
 use crate::storage::create;
 use hotspare_config::Volume;
@@ -10,15 +10,15 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 /// Timeout for a reply from the local daemon.
-const ANSWER: Duration = Duration::from_secs(10);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a resize, which involves all replicas.
-const GROWTH: Duration = Duration::from_secs(60);
+const RESIZE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Connects to the local daemon and sends a request.
 ///
 /// # Errors
 /// Fails if the daemon is not running.
-pub fn connect(volume: &str, ask: &EngineRequest) -> Result<BufReader<UnixStream>, Failure> {
+pub fn connect(volume: &str, request: &EngineRequest) -> Result<BufReader<UnixStream>, Failure> {
     let path = control::path(volume);
     let help = format!("Start it with: systemctl start hotspare-replicate@{volume}.service");
     let shown = path.display();
@@ -35,7 +35,7 @@ pub fn connect(volume: &str, ask: &EngineRequest) -> Result<BufReader<UnixStream
             format!("cannot connect to the replication daemon at {shown}: {error}\n{help}"),
         ),
     })?;
-    let line = serde_json::to_string(ask).expect("plain data") + "\n";
+    let line = serde_json::to_string(request).expect("plain data") + "\n";
     stream
         .write_all(line.as_bytes())
         .map_err(Exit::Unavailable.why("lost the connection to the replication daemon"))?;
@@ -59,25 +59,25 @@ pub fn receive(reader: &mut BufReader<UnixStream>) -> Result<EngineReply, Failur
 }
 
 /// Waits for the next reply, and prints `what` is awaited after one second.
-fn wait(reader: &BufReader<UnixStream>, what: &str, most: Option<Duration>) -> Result<(), Failure> {
-    let limit = most.map(|most| format!(" (timeout {} s)", most.as_secs())).unwrap_or_default();
-    if hotspare_local::comes(reader.get_ref(), most, || eprintln!("hotspare-replicate: waiting for {what}{limit}")) {
+fn wait(reader: &BufReader<UnixStream>, what: &str, limit: Option<Duration>) -> Result<(), Failure> {
+    let suffix = limit.map(|limit| format!(" (timeout {} s)", limit.as_secs())).unwrap_or_default();
+    if hotspare_local::comes(reader.get_ref(), limit, || eprintln!("hotspare-replicate: waiting for {what}{suffix}")) {
         return Ok(());
     }
-    Err(Failure::new(Exit::TempFail, format!("timed out waiting for {what}{limit}")))
+    Err(Failure::new(Exit::TempFail, format!("timed out waiting for {what}{suffix}")))
 }
 
 /// Prints the replication status.
 pub fn status(volume: &str, json: bool) -> Result<Exit, Failure> {
     let mut reader = connect(volume, &EngineRequest::Status)?;
-    wait(&reader, "the replication daemon", Some(ANSWER))?;
+    wait(&reader, "the replication daemon", Some(REPLY_TIMEOUT))?;
     let EngineReply::Status(status) = receive(&mut reader)? else {
         return Err(Failure::new(Exit::Protocol, "invalid reply from the replication daemon"));
     };
     if json {
         say!("{}", serde_json::to_string_pretty(&status).expect("plain data"));
     } else {
-        show(&status);
+        print_status(&status);
     }
     Ok(Exit::Done)
 }
@@ -89,7 +89,7 @@ pub fn verify(volume: &str) -> Result<Exit, Failure> {
     wait(&reader, &what, None)?;
     match receive(&mut reader)? {
         EngineReply::Verified { compared, differ, missed } => {
-            let message = format!("volume {volume}: {}", log::verified((compared, differ), &missed));
+            let message = format!("volume {volume}: {}", log::describe_verification(compared, differ, &missed));
             if differ > 0 {
                 Err(Failure::new(
                     Exit::No,
@@ -122,7 +122,7 @@ pub fn stall(volume: &str, seconds: u64) -> Result<Exit, Failure> {
 pub fn resize(volume: &Volume) -> Result<Exit, Failure> {
     let name = &volume.name;
     let mut reader = connect(name, &EngineRequest::Resize)?;
-    wait(&reader, "all replicas to confirm the new size", Some(GROWTH))?;
+    wait(&reader, "all replicas to confirm the new size", Some(RESIZE_TIMEOUT))?;
     match receive(&mut reader)? {
         EngineReply::Resized { bytes } => {
             say!("volume {name}: resized to {bytes} bytes on all replicas");
@@ -141,11 +141,11 @@ pub fn resize(volume: &Volume) -> Result<Exit, Failure> {
     }
 }
 
-fn show(status: &Status) {
+fn print_status(status: &Status) {
     let whole = if status.whole { "consistent" } else { "inconsistent" };
     say!("volume {} of group {}: {}, epoch {}, {whole}", status.volume, status.group, status.role, status.epoch);
     say!("  {}", status.state);
-    if let Some(Waits { node, milliseconds }) = &status.waits {
+    if let Some(WriteStall { node, milliseconds }) = &status.waits {
         say!("  writes have been waiting for the replica on {node} for {milliseconds} ms");
     }
     say!("  {} bytes on {}, generation {}", status.bytes, status.backing, status.generation);
@@ -161,11 +161,11 @@ fn show(status: &Status) {
     if let Some(seconds) = status.heard_seconds.filter(|_| status.role == "replica") {
         say!("  last message from the primary: {seconds} s ago");
     }
-    if let Some((looked, of)) = status.verifying {
-        say!("  verifying: block {looked} of {of}");
+    if let Some((done, of)) = status.verifying {
+        say!("  verifying: block {done} of {of}");
     }
     if !status.whole && status.generation == "0" {
-        say!("  empty: the initial sync has not started. {}", create::no_data_yet(&status.volume));
+        say!("  empty: the initial sync has not started. {}", create::initial_sync_advice(&status.volume));
     }
     for copy in &status.copies {
         let how = match (copy.connected, copy.joined) {
@@ -176,10 +176,10 @@ fn show(status: &Status) {
         let how = if copy.behind.is_some() && copy.joined { "streaming" } else { how };
         let counts = copy.counts.map_or("", |counts| if counts { ", in sync" } else { ", out of sync" });
         say!("  {}: {how}{counts}; up to {} bytes may differ", copy.node, copy.differs);
-        if let Some(Behind { bytes, milliseconds, bytes_most, milliseconds_most }) = copy.behind {
+        if let Some(ReplicationLag { bytes, milliseconds, bytes_most, milliseconds_most }) = copy.behind {
             say!("    lag: {bytes} bytes, {milliseconds} ms (limit: {bytes_most} bytes, {milliseconds_most} ms)");
         }
-        if let Some(Resync { bytes_left, bytes_per_second, seconds_left }) = copy.resync {
+        if let Some(ResyncProgress { bytes_left, bytes_per_second, seconds_left }) = copy.resync {
             let left = seconds_left.map_or("estimating time left".into(), |seconds| format!("{seconds} s left"));
             say!("    resyncing: {bytes_left} bytes left, {bytes_per_second} bytes/s, {left}");
         }

@@ -9,7 +9,7 @@ use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
 /// The runtime directory, shared by all volumes.
-pub use hotspare_local::COPIES as FOLDER;
+pub use hotspare_local::COPIES as RUNTIME_DIR;
 
 /// A request on the control socket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,7 +80,7 @@ pub struct Status {
     pub restored: bool,
     /// Bytes that would need a resync if this node lost power now.
     pub after_a_crash: u64,
-    pub copies: Vec<Copy>,
+    pub copies: Vec<ReplicaStatus>,
     /// Verified and total blocks, while a verification runs.
     pub verifying: Option<(u64, u64)>,
     /// Seconds since this process last received a message from the primary.
@@ -88,19 +88,19 @@ pub struct Status {
     pub heard_seconds: Option<u64>,
     /// Set while writes are blocked by a peer.
     #[serde(default)]
-    pub waits: Option<Waits>,
+    pub waits: Option<WriteStall>,
 }
 
 /// The replica that blocks writes, and for how long it has done so.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Waits {
+pub struct WriteStall {
     pub node: String,
     pub milliseconds: u64,
 }
 
 /// The state of a peer replica, as seen from this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Copy {
+pub struct ReplicaStatus {
     pub node: String,
     pub connected: bool,
     /// The replica is up to date.
@@ -111,14 +111,14 @@ pub struct Copy {
     pub differs: u64,
     /// The lag of an asynchronous replica. Only known on the primary.
     #[serde(default)]
-    pub behind: Option<Behind>,
+    pub behind: Option<ReplicationLag>,
     /// Set during a resync.
-    pub resync: Option<Resync>,
+    pub resync: Option<ResyncProgress>,
 }
 
 /// The lag of an asynchronous replica, and its limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Behind {
+pub struct ReplicationLag {
     /// Bytes not yet replicated. Only known while the replica is streaming.
     pub bytes: u64,
     /// Age of the oldest unreplicated write, or the time since streaming stopped.
@@ -129,7 +129,7 @@ pub struct Behind {
 
 /// The progress of a resync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Resync {
+pub struct ResyncProgress {
     pub bytes_left: u64,
     /// Averaged over at least one second. 0 if not yet known.
     pub bytes_per_second: u64,
@@ -138,32 +138,32 @@ pub struct Resync {
 
 /// Returns the path of the control socket.
 pub fn path(volume: &str) -> PathBuf {
-    Path::new(FOLDER).join(format!("{volume}.sock"))
+    Path::new(RUNTIME_DIR).join(format!("{volume}.sock"))
 }
 
 /// Returns the path of the NBD socket between the device server and the engine.
 pub fn engine_path(volume: &str) -> PathBuf {
-    Path::new(FOLDER).join(format!("{volume}.engine"))
+    Path::new(RUNTIME_DIR).join(format!("{volume}.engine"))
 }
 
 /// Returns the path of the NBD socket that the device server offers to applications.
 pub fn nbd_path(volume: &str) -> PathBuf {
-    Path::new(FOLDER).join(format!("{volume}.nbd"))
+    Path::new(RUNTIME_DIR).join(format!("{volume}.nbd"))
 }
 
 /// Returns the path of the device server's lock file.
-pub fn holder_path(volume: &str) -> PathBuf {
-    Path::new(FOLDER).join(format!("{volume}.holder"))
+pub fn lock_path(volume: &str) -> PathBuf {
+    Path::new(RUNTIME_DIR).join(format!("{volume}.holder"))
 }
 
 /// Returns the path of the file that counts early exits of the daemon.
-pub fn starts(volume: &str) -> PathBuf {
-    Path::new(FOLDER).join(format!("{volume}.starts"))
+pub fn backoff_path(volume: &str) -> PathBuf {
+    Path::new(RUNTIME_DIR).join(format!("{volume}.starts"))
 }
 
 /// Returns the path of the file that exists while the volume is served. The group's units require it to start.
 pub fn open_path(volume: &str) -> PathBuf {
-    Path::new(FOLDER).join(format!("{volume}.open"))
+    Path::new(RUNTIME_DIR).join(format!("{volume}.open"))
 }
 
 /// Binds a socket at `path`, replacing a stale one.

@@ -18,15 +18,16 @@ pub mod log;
 mod progress;
 mod promotion;
 mod report;
+mod requests;
 
 use crate::backoff;
 use crate::buffer::{Buffer, Shared};
-use crate::control::{self, EngineReply, EngineRequest};
+use crate::control::{self, EngineReply};
 use crate::events::EngineEvent;
-use crate::net::clients::{Clients, Piece};
-use crate::net::export::Served;
-use crate::net::peer::Line;
-use crate::net::sockets::{BELL, Poll};
+use crate::net::clients::{Clients, Segment};
+use crate::net::export::ExportState;
+use crate::net::peer::PeerConnection;
+use crate::net::sockets::{Poll, WAKER};
 use crate::storage::disk::{Disk, Job, RING};
 use hotspare_config::Config;
 use hotspare_core::{Epoch, NodeId, NodeSet, Noted};
@@ -35,49 +36,49 @@ use hotspare_local::ControlRequest;
 use hotspare_local::page::LeaseWatch;
 use hotspare_volume::codec::Message;
 use hotspare_volume::{Command, Event, Input, Request, Source, Task, ToPrimary, ToReplica, Volume, What};
-use progress::Progress;
+use progress::ResyncRates;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender};
 use std::time::Duration;
-use tokio::sync::mpsc::Sender as Answers;
+use tokio::sync::mpsc::Sender as ReplySender;
 
 /// Maximum interval between ticks of the state machine.
 const TICK: Duration = Duration::from_millis(50);
 /// The first socket token. Lower ones belong to the waker and the ring.
-const FIRST: u64 = 1 << 8;
+const FIRST_TOKEN: u64 = 1 << 8;
 /// How long the daemon may take to quiesce on shutdown. Application I/O is blocked meanwhile.
-const REST: Duration = Duration::from_millis(500);
+const QUIESCE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the replicas may take to record their position on demotion.
-const NOTED: Duration = Duration::from_millis(200);
+const CHECKPOINT_TIMEOUT: Duration = Duration::from_millis(200);
 /// How long a promotion waits for the in-sync set from the voters.
-const WORD_PATIENCE: Duration = Duration::from_secs(5);
+const IN_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sent after the welcome by a replica without discard support, encoded so that earlier releases ignore it. Discards
 /// run on all replicas or on none: if one would have to write zeros instead, all skip the discard and stay identical.
-const KEEPS: ToPrimary = ToPrimary::Grown { size: 0 };
+const NO_DISCARD: ToPrimary = ToPrimary::Grown { size: 0 };
 
 /// A message from a peer replica.
-enum Said {
-    ByPrimary(ToReplica, Option<Shared>),
-    ByReplica(ToPrimary),
+enum PeerMessage {
+    FromPrimary(ToReplica, Option<Shared>),
+    FromReplica(ToPrimary),
 }
 
 /// The state of a pending or active promotion.
-struct Serving {
+struct Promotion {
     caller: u64,
-    answer: Answers<EngineReply>,
-    tenancy: LeaseWatch,
+    answer: ReplySender<EngineReply>,
+    lease: LeaseWatch,
     since: Duration,
-    held: bool,
+    suspended: bool,
     promoted: bool,
     /// Set when the unit is stopped: the deadline for the replicas to record their position.
-    ends: Option<Duration>,
+    demote_by: Option<Duration>,
 }
 
 /// The in-sync set that the voters last reported.
-struct Copies {
+struct InSyncSet {
     epoch: Epoch,
     wish: u64,
     generation: u64,
@@ -88,8 +89,25 @@ struct Copies {
 }
 
 /// Publishes the status on D-Bus.
-pub type Told = tokio::sync::watch::Sender<hotspare_bus::replicate1::Replicate1>;
+pub type StatusPublisher = tokio::sync::watch::Sender<hotspare_bus::replicate1::Replicate1>;
 
+/// The components of an [`Engine`].
+pub struct EngineParts {
+    pub config: Config,
+    pub group: String,
+    pub name: String,
+    pub backing: String,
+    pub me: NodeId,
+    pub volume: Volume,
+    pub disk: Disk,
+    pub extents: usize,
+    pub served: ExportState,
+    pub size: Arc<AtomicU64>,
+    pub lease_requests: Sender<ControlRequest>,
+    pub publisher: StatusPublisher,
+}
+
+/// The replication daemon's event loop and its state.
 pub struct Engine {
     pub config: Config,
     pub group: String,
@@ -98,53 +116,61 @@ pub struct Engine {
     pub me: NodeId,
     pub volume: Volume,
     pub disk: Disk,
-    pub words: Sender<ControlRequest>,
+    pub lease_requests: Sender<ControlRequest>,
     /// The status published on D-Bus.
-    told: Told,
+    publisher: StatusPublisher,
     /// The size announced to clients, in bytes.
     size: Arc<AtomicU64>,
     pub extents: usize,
     /// Whether the NBD listener accepts clients.
-    served: Served,
+    served: ExportState,
     clients: Clients,
-    lines: BTreeMap<(NodeId, u64), (u64, Box<Line>)>,
+    connections: BTreeMap<(NodeId, u64), (u64, Box<PeerConnection>)>,
     /// Counter for socket tokens and request tags.
     next: u64,
-    pieces: HashMap<u64, Piece>,
+    segments: HashMap<u64, Segment>,
     /// Payloads received from the primary, with their session.
-    works: HashMap<u64, (u64, Shared)>,
+    payloads: HashMap<u64, (u64, Shared)>,
     reads: HashMap<u64, Shared>,
     /// Maps the disk tasks of client reads to request tags.
-    asked: HashMap<u64, u64>,
+    read_tags: HashMap<u64, u64>,
     next_bytes: u64,
-    serving: Option<Serving>,
-    copies: Option<Copies>,
+    serving: Option<Promotion>,
+    copies: Option<InSyncSet>,
     /// Peers without discard support.
-    keepers: BTreeSet<NodeId>,
+    peers_without_discard: BTreeSet<NodeId>,
     /// Callers that wait for a verification.
-    verifiers: Vec<Answers<EngineReply>>,
+    verifiers: Vec<ReplySender<EngineReply>>,
     /// Callers that wait for a resize.
-    resizers: Vec<Answers<EngineReply>>,
-    progress: Progress,
+    resizers: Vec<ReplySender<EngineReply>>,
+    progress: ResyncRates,
     /// Whether the last report to the lease client named a resyncing replica.
     catching_up: bool,
-    next_look: Duration,
-    worth: Option<(bool, bool)>,
+    next_report: Duration,
+    replica_state: Option<ControlRequest>,
     /// When the last message from the primary arrived.
-    heard: Option<Duration>,
-    why: String,
+    last_contact: Option<Duration>,
+    last_event: String,
 }
 
 impl Engine {
     /// Creates an engine in the secondary role.
-    pub fn new(
-        (config, group, name): (Config, String, String),
-        backing: String,
-        me: NodeId,
-        (volume, disk): (Volume, Disk),
-        (served, size, words, told): (Served, Arc<AtomicU64>, Sender<ControlRequest>, Told),
-    ) -> Engine {
-        let why = if volume.status().restored { log::older() } else { "started".into() };
+    pub fn new(parts: EngineParts) -> Engine {
+        let EngineParts {
+            config,
+            group,
+            name,
+            backing,
+            me,
+            volume,
+            disk,
+            extents,
+            served,
+            size,
+            lease_requests,
+            publisher,
+        } = parts;
+        let last_event = if volume.status().restored { log::rollback_advice() } else { "started".into() };
         Engine {
             config,
             group,
@@ -153,76 +179,76 @@ impl Engine {
             me,
             volume,
             disk,
-            words,
-            told,
+            lease_requests,
+            publisher,
             clients: Clients::new(size.clone()),
             size,
-            extents: 0,
+            extents,
             served,
-            lines: BTreeMap::new(),
-            next: FIRST,
-            pieces: HashMap::new(),
-            works: HashMap::new(),
+            connections: BTreeMap::new(),
+            next: FIRST_TOKEN,
+            segments: HashMap::new(),
+            payloads: HashMap::new(),
             reads: HashMap::new(),
-            asked: HashMap::new(),
+            read_tags: HashMap::new(),
             next_bytes: 0,
             serving: None,
             copies: None,
-            keepers: BTreeSet::new(),
+            peers_without_discard: BTreeSet::new(),
             verifiers: Vec::new(),
             resizers: Vec::new(),
-            progress: Progress::default(),
+            progress: ResyncRates::default(),
             catching_up: false,
-            next_look: Duration::ZERO,
-            worth: None,
-            heard: None,
-            why,
+            next_report: Duration::ZERO,
+            replica_state: None,
+            last_contact: None,
+            last_event,
         }
     }
 
     /// Runs until the daemon is asked to terminate.
-    pub fn run(&mut self, poll: &Poll, news: &Receiver<EngineEvent>) {
+    pub fn run(&mut self, poll: &Poll, events: &Receiver<EngineEvent>) {
         let _ = std::fs::remove_file(control::open_path(&self.name)); // left by a previous process
         let (mut tick_at, mut ready, mut ends_at) = (Duration::ZERO, Vec::new(), None);
-        self.tell_worth();
+        self.report_replica_state();
         loop {
             // Resume throttled clients first: no poll event announces input that is already buffered.
-            let hungry = self.clients.hungry();
+            let resumable = self.clients.resumable();
             let wait = tick_at.saturating_sub(self.now()).min(self.until_step());
-            poll.wait(if hungry.is_empty() { wait } else { Duration::ZERO }, &mut ready);
-            for number in hungry.into_iter().chain(ready.drain(..)) {
+            poll.wait(if resumable.is_empty() { wait } else { Duration::ZERO }, &mut ready);
+            for number in resumable.into_iter().chain(ready.drain(..)) {
                 match number {
-                    BELL | RING => {}
-                    number => self.socket_is_ready(number),
+                    WAKER | RING => {}
+                    number => self.on_socket_ready(number),
                 }
             }
-            while let Ok(item) = news.try_recv() {
+            while let Ok(item) = events.try_recv() {
                 if let EngineEvent::Terminate = item {
-                    ends_at.get_or_insert(self.now() + REST);
+                    ends_at.get_or_insert(self.now() + QUIESCE_TIMEOUT);
                     self.handle(Input::Rest);
                     continue;
                 }
-                self.take(item, poll);
+                self.on_event(item, poll);
             }
             loop {
-                let ends = self.disk.ended();
+                let ends = self.disk.collect_completions();
                 if ends.is_empty() {
                     break;
                 }
-                ends.into_iter().for_each(|end| self.take(end, poll));
+                ends.into_iter().for_each(|end| self.on_event(end, poll));
             }
             if self.now() >= tick_at {
                 tick_at = self.now() + TICK;
-                self.promote_when_told();
-                self.tell_sets();
+                self.try_promote();
+                self.apply_in_sync_set();
                 self.handle(Input::Tick);
-                self.tell_worth();
-                self.look_at_progress();
+                self.report_replica_state();
+                self.publish_status();
                 notify::alive();
             }
             self.watch_lease();
-            self.end_when_noted();
-            self.end_of_turn(poll);
+            self.finish_demotion();
+            self.flush_output(poll);
             if ends_at.is_some_and(|at| self.volume.is_at_rest() || self.now() >= at) {
                 return; // the device server replays unanswered requests to the next engine
             }
@@ -230,80 +256,80 @@ impl Engine {
     }
 
     /// Submits the disk I/O and sends the messages queued in this iteration.
-    fn end_of_turn(&mut self, poll: &Poll) {
+    fn flush_output(&mut self, poll: &Poll) {
         self.disk.submit();
-        let gone = self.lines.iter_mut().filter_map(|((peer, session), (number, line))| {
+        let gone = self.connections.iter_mut().filter_map(|((peer, session), (number, line))| {
             line.flush(poll, *number).err().map(|error| (*peer, *session, error))
         });
         for (peer, session, error) in gone.collect::<Vec<_>>() {
-            self.line_ended(peer, session, &error);
+            self.on_connection_closed(peer, session, &error);
         }
         self.clients.flush(poll);
     }
 
-    fn line_ended(&mut self, peer: NodeId, session: u64, error: &std::io::Error) {
+    fn on_connection_closed(&mut self, peer: NodeId, session: u64, error: &std::io::Error) {
         tracing::info!("connection to a replica closed: {error}");
-        self.forget(peer, session);
+        self.drop_connection(peer, session);
         self.handle(Input::Disconnected { peer, session });
     }
 
-    fn forget(&mut self, peer: NodeId, session: u64) {
-        self.lines.remove(&(peer, session));
-        self.works.retain(|_, (of, _)| *of != session); // started writes hold their own reference
+    fn drop_connection(&mut self, peer: NodeId, session: u64) {
+        self.connections.remove(&(peer, session));
+        self.payloads.retain(|_, (of, _)| *of != session); // started writes hold their own reference
     }
 
     /// Handles readiness of a client or peer socket.
-    fn socket_is_ready(&mut self, number: u64) {
-        let line = self.lines.iter().find(|(_, (known, _))| *known == number).map(|(key, _)| *key);
+    fn on_socket_ready(&mut self, number: u64) {
+        let line = self.connections.iter().find(|(_, (known, _))| *known == number).map(|(key, _)| *key);
         let Some((peer, session)) = line else {
-            let mut pieces = Vec::new();
-            self.clients.keeps = !self.disk.trims() || !self.keepers.is_empty();
-            self.clients.read(number, &mut pieces);
-            for piece in pieces {
+            let mut segments = Vec::new();
+            self.clients.ignore_discards = !self.disk.trims() || !self.peers_without_discard.is_empty();
+            self.clients.read(number, &mut segments);
+            for segment in segments {
                 self.watch_lease();
                 self.next += 1;
-                let (tag, request) = (self.next, Request { tag: self.next, op: piece.op, range: piece.range });
-                self.pieces.insert(tag, piece);
+                let (tag, request) = (self.next, Request { tag: self.next, op: segment.op, range: segment.range });
+                self.segments.insert(tag, segment);
                 self.handle(Input::Request(request));
             }
             return;
         };
-        let mut said = Vec::new();
-        let (_, line) = self.lines.get_mut(&(peer, session)).expect("it was just found");
+        let mut incoming = Vec::new();
+        let (_, line) = self.connections.get_mut(&(peer, session)).expect("it was just found");
         let read = line.read(self.extents, |message| {
-            said.push(match message {
+            incoming.push(match message {
                 Message::ToReplica(message, bytes) => {
                     let bytes = (!bytes.is_empty()).then(|| Arc::new(Buffer::from(bytes)));
-                    Said::ByPrimary(message, bytes)
+                    PeerMessage::FromPrimary(message, bytes)
                 }
-                Message::ToPrimary(message) => Said::ByReplica(message),
+                Message::ToPrimary(message) => PeerMessage::FromReplica(message),
             });
         });
-        for said in said {
+        for incoming in incoming {
             self.watch_lease();
-            if !self.lines.contains_key(&(peer, session)) {
+            if !self.connections.contains_key(&(peer, session)) {
                 return; // an earlier message closed the connection
             }
-            match said {
-                Said::ByPrimary(message, bytes) => {
-                    self.heard = Some(self.now());
+            match incoming {
+                PeerMessage::FromPrimary(message, bytes) => {
+                    self.last_contact = Some(self.now());
                     self.next_bytes += 1;
-                    self.works.extend(bytes.map(|bytes| (self.next_bytes, (session, bytes))));
+                    self.payloads.extend(bytes.map(|bytes| (self.next_bytes, (session, bytes))));
                     self.handle(Input::FromPrimary { peer, session, message, bytes: self.next_bytes });
                 }
-                Said::ByReplica(KEEPS) => self.keepers.extend([peer]),
-                Said::ByReplica(message) => {
+                PeerMessage::FromReplica(NO_DISCARD) => self.peers_without_discard.extend([peer]),
+                PeerMessage::FromReplica(message) => {
                     if let ToPrimary::Joined { .. } = message {
-                        self.went_well(peer, session);
+                        self.reset_backoff(peer, session);
                     }
                     self.handle(Input::FromReplica { peer, session, message });
                 }
             }
         }
         if let Err(error) = read
-            && self.lines.contains_key(&(peer, session))
+            && self.connections.contains_key(&(peer, session))
         {
-            self.line_ended(peer, session, &error);
+            self.on_connection_closed(peer, session, &error);
         }
     }
 
@@ -311,9 +337,9 @@ impl Engine {
         Duration::from_nanos(clock::now().boot)
     }
 
-    fn take(&mut self, news: EngineEvent, poll: &Poll) {
+    fn on_event(&mut self, events: EngineEvent, poll: &Poll) {
         self.watch_lease();
-        match news {
+        match events {
             EngineEvent::Client { stream } => {
                 self.next += 1;
                 if let Err(error) = self.clients.add(self.next, stream, poll) {
@@ -321,10 +347,10 @@ impl Engine {
                 }
             }
             EngineEvent::Done { id, ok, bytes } => {
-                let piece = self.asked.remove(&id).and_then(|tag| self.pieces.get_mut(&tag));
-                match (piece, bytes) {
+                let segment = self.read_tags.remove(&id).and_then(|tag| self.segments.get_mut(&tag));
+                match (segment, bytes) {
                     // Its completion may be held back until the lease is renewed.
-                    (Some(piece), bytes) => piece.bytes = bytes,
+                    (Some(segment), bytes) => segment.bytes = bytes,
                     (None, Some(bytes)) => drop(self.reads.insert(id, bytes)),
                     (None, None) => {}
                 }
@@ -333,34 +359,34 @@ impl Engine {
             }
             EngineEvent::Digested { id, digest } => self.handle(Input::Digested { id, digest }),
             EngineEvent::Connected { peer, session, counts, line } => {
-                let former = self.lines.keys().find(|(other, _)| *other == peer).copied();
+                let former = self.connections.keys().find(|(other, _)| *other == peer).copied();
                 if let Some((peer, session)) = former {
-                    self.forget(peer, session);
+                    self.drop_connection(peer, session);
                 }
-                self.keepers.remove(&peer);
+                self.peers_without_discard.remove(&peer);
                 self.next += 1;
                 let watched = line.watch(poll, self.next);
-                self.lines.insert((peer, session), (self.next, line));
+                self.connections.insert((peer, session), (self.next, line));
                 self.handle(Input::Connected { peer, session, counts });
                 if let Err(error) = watched {
-                    self.line_ended(peer, session, &error);
+                    self.on_connection_closed(peer, session, &error);
                 }
             }
-            EngineEvent::Copies { epoch, wish, generation, acks, chosen, noted } => {
+            EngineEvent::InSyncSet { epoch, wish, generation, acks, chosen, noted } => {
                 let set = |names: &[String]| NodeSet::of(names.iter().map(|name| NodeId::of(name)));
                 let (Some(acks), Some(chosen)) = (set(&acks), set(&chosen)) else { return };
                 let noted = noted.map(Noted::of_word);
-                self.copies = Some(Copies { epoch: Epoch(epoch), wish, generation, acks, chosen, noted });
-                self.promote_when_told();
-                self.tell_sets();
+                self.copies = Some(InSyncSet { epoch: Epoch(epoch), wish, generation, acks, chosen, noted });
+                self.try_promote();
+                self.apply_in_sync_set();
             }
-            EngineEvent::Call { caller, ask, answer } => self.call(caller, &ask, answer),
-            EngineEvent::HungUp { caller } => {
-                let until = self.now() + NOTED;
+            EngineEvent::Call { caller, ask, answer } => self.on_request(caller, &ask, answer),
+            EngineEvent::CallerClosed { caller } => {
+                let until = self.now() + CHECKPOINT_TIMEOUT;
                 if let Some(serving) = self.serving.as_mut().filter(|serving| serving.caller == caller) {
-                    serving.ends = Some(until);
+                    serving.demote_by = Some(until);
                     self.handle(Input::Note);
-                    self.end_when_noted();
+                    self.finish_demotion();
                 }
             }
             EngineEvent::Terminate => {}
@@ -371,102 +397,109 @@ impl Engine {
     fn handle(&mut self, input: Input) {
         let now = self.now();
         for command in self.volume.handle(now, input) {
-            self.carry_out(command);
+            self.execute(command);
         }
     }
 
-    fn carry_out(&mut self, command: Command) {
+    fn execute(&mut self, command: Command) {
         match command {
             Command::Disk { id, task } => self.disk_task(id, task),
-            Command::Meta { id, at, bytes } => self.disk.ask(id, Job::Meta { at, bytes }),
+            Command::Meta { id, at, bytes } => self.disk.enqueue(id, Job::Meta { at, bytes }),
             Command::ToReplica { peer, session, message, bytes } => {
                 let data = !matches!(message, ToReplica::Write { what: What::Discard | What::Zeroes, .. });
                 let bytes = bytes.filter(|_| data).and_then(|source| self.bytes_of(source));
-                if let Some((_, line)) = self.lines.get_mut(&(peer, session)) {
-                    line.tell_replica(message, bytes.as_ref());
+                if let Some((_, line)) = self.connections.get_mut(&(peer, session)) {
+                    line.send_to_replica(message, bytes.as_ref());
                 }
             }
             Command::ToPrimary { peer, session, message } => {
-                if let Some((_, line)) = self.lines.get_mut(&(peer, session)) {
-                    line.tell_primary(&message);
+                if let Some((_, line)) = self.connections.get_mut(&(peer, session)) {
+                    line.send_to_primary(&message);
                     match message {
-                        ToPrimary::Welcome { .. } if !self.disk.trims() => line.tell_primary(&KEEPS),
-                        ToPrimary::Joined { .. } => self.went_well(peer, session),
+                        ToPrimary::Welcome { .. } if !self.disk.trims() => line.send_to_primary(&NO_DISCARD),
+                        ToPrimary::Joined { .. } => self.reset_backoff(peer, session),
                         _ => {}
                     }
                 }
             }
             Command::Close { peer, session } => {
-                if let Some((_, line)) = self.lines.get_mut(&(peer, session)) {
-                    line.last_words();
+                if let Some((_, line)) = self.connections.get_mut(&(peer, session)) {
+                    line.flush_before_close();
                 }
-                self.forget(peer, session);
+                self.drop_connection(peer, session);
             }
             Command::Complete { tag, ok } => {
-                if let Some(piece) = self.pieces.remove(&tag) {
-                    self.clients.complete(piece, ok);
+                if let Some(segment) = self.segments.remove(&tag) {
+                    self.clients.complete(segment, ok);
                 }
             }
             Command::Want { epoch, wish, set, noted } => {
                 let set = set.iter().map(|node| self.config.node_name(node).to_owned()).collect();
                 let (group, volume) = (self.group.clone(), self.name.clone());
                 let noted = self.copies.as_ref().and_then(|copies| copies.noted).map(|_| noted.word());
-                let _ = self.words.send(ControlRequest::InSync { group, volume, epoch: epoch.0, wish, set, noted });
+                let _ = self.lease_requests.send(ControlRequest::InSync {
+                    group,
+                    volume,
+                    epoch: epoch.0,
+                    wish,
+                    set,
+                    noted,
+                });
             }
             Command::Journal(event) => self.journal(event),
         }
     }
 
     /// Resets the restart and reconnect backoff once two replicas are in sync.
-    fn went_well(&mut self, peer: NodeId, session: u64) {
-        if let Some((_, line)) = self.lines.get(&(peer, session)) {
-            line.was_of_use();
+    fn reset_backoff(&mut self, peer: NodeId, session: u64) {
+        if let Some((_, line)) = self.connections.get(&(peer, session)) {
+            line.mark_synced();
         }
-        backoff::well(&control::starts(&self.name));
+        backoff::reset(&control::backoff_path(&self.name));
     }
 
     fn disk_task(&mut self, id: u64, task: Task) {
         let job = match task {
             Task::Read { range, tag } => {
-                self.asked.extend(tag.map(|tag| (id, tag)));
+                self.read_tags.extend(tag.map(|tag| (id, tag)));
                 Job::Read(range)
             }
             Task::Write { what, range, durable, source } => {
                 let bytes = self.bytes_of(source);
                 if let Source::Work(work) = source {
-                    self.works.remove(&work);
+                    self.payloads.remove(&work);
                 }
                 Job::Write { what, range, durable, bytes }
             }
             Task::Flush => Job::Flush,
             Task::Digest { range } => Job::Digest(range),
         };
-        self.disk.ask(id, job);
+        self.disk.enqueue(id, job);
     }
 
     fn bytes_of(&self, source: Source) -> Option<Shared> {
         match source {
-            Source::Request(tag) => self.pieces.get(&tag).and_then(|piece| piece.bytes.clone()),
+            Source::Request(tag) => self.segments.get(&tag).and_then(|segment| segment.bytes.clone()),
             Source::Read(id) => self.reads.get(&id).cloned(),
-            Source::Work(work) => self.works.get(&work).map(|(_, bytes)| bytes.clone()),
+            Source::Work(work) => self.payloads.get(&work).map(|(_, bytes)| bytes.clone()),
         }
     }
 
     fn journal(&mut self, event: Event) {
-        self.why = log::tell(&self.config, (&self.group, &self.name), event);
-        notify::status_soon(self.why.clone());
+        self.last_event = log::log_event(&self.config, &self.group, &self.name, event);
+        notify::status_soon(self.last_event.clone());
         match event {
             Event::Grown { size } => {
                 self.size.store(size, Ordering::Release);
-                self.next_look = Duration::ZERO; // notify the device server immediately
+                self.next_report = Duration::ZERO; // notify the device server immediately
                 self.answer_all(|engine| &mut engine.resizers, &EngineReply::Resized { bytes: size });
             }
             Event::NotGrown { .. } => {
-                let reason = self.why.clone();
+                let reason = self.last_event.clone();
                 self.answer_all(|engine| &mut engine.resizers, &EngineReply::Refused { reason });
             }
             Event::Serving { epoch, .. } => {
-                backoff::well(&control::starts(&self.name));
+                backoff::reset(&control::backoff_path(&self.name));
                 self.size.store(self.volume.status().size, Ordering::Release);
                 self.served.set(Some(self.volume.sectors()));
                 if let Err(error) = std::fs::write(control::open_path(&self.name), "") {
@@ -478,7 +511,7 @@ impl Engine {
                 self.answer(EngineReply::Serving { epoch: epoch.0 });
             }
             Event::PromotionRefused { .. } => {
-                let reason = self.why.clone();
+                let reason = self.last_event.clone();
                 self.answer(EngineReply::Refused { reason });
                 self.serving = None;
             }
@@ -498,77 +531,32 @@ impl Engine {
     }
 
     /// Sends a reply to all callers in one waiting list.
-    fn answer_all(&mut self, who: impl Fn(&mut Engine) -> &mut Vec<Answers<EngineReply>>, tell: &EngineReply) {
+    fn answer_all(&mut self, who: impl Fn(&mut Engine) -> &mut Vec<ReplySender<EngineReply>>, reply: &EngineReply) {
         for answer in std::mem::take(who(self)) {
-            let _ = answer.try_send(tell.clone());
+            let _ = answer.try_send(reply.clone());
         }
     }
 
-    fn answer(&self, tell: EngineReply) {
+    fn answer(&self, reply: EngineReply) {
         if let Some(serving) = &self.serving {
-            let _ = serving.answer.try_send(tell);
+            let _ = serving.answer.try_send(reply);
         }
     }
 
     /// Reports changes of the replica's state to the lease client, which needs it to decide eligibility (H0).
-    fn tell_worth(&mut self) {
-        let worth = self.volume.worth();
-        if self.worth != Some(worth) {
-            self.worth = Some(worth);
-            let (group, volume) = (self.group.clone(), self.name.clone());
-            let _ = self.words.send(ControlRequest::Volume { group, volume, born: worth.0, fit: worth.1 });
+    fn report_replica_state(&mut self) {
+        let (born, fit) = self.volume.worth();
+        let report = ControlRequest::Volume { group: self.group.clone(), volume: self.name.clone(), born, fit };
+        if self.replica_state.as_ref() != Some(&report) {
+            self.replica_state = Some(report.clone());
+            let _ = self.lease_requests.send(report);
         }
     }
 
-    fn tell_sets(&mut self) {
-        if let Some(Copies { epoch, wish, acks, chosen, .. }) = &self.copies {
+    fn apply_in_sync_set(&mut self) {
+        if let Some(InSyncSet { epoch, wish, acks, chosen, .. }) = &self.copies {
             let (epoch, wish, acks, chosen) = (*epoch, *wish, *acks, *chosen);
             self.handle(Input::AckSet { epoch, wish, acks, chosen });
-        }
-    }
-
-    fn call(&mut self, caller: u64, ask: &EngineRequest, answer: Answers<EngineReply>) {
-        match ask {
-            EngineRequest::Status => drop(answer.try_send(EngineReply::Status(Box::new(self.status())))),
-            EngineRequest::Verify if self.volume.status().serving => {
-                self.verifiers.push(answer);
-                self.handle(Input::Verify);
-            }
-            EngineRequest::Resize if !self.resizers.is_empty() => {
-                let _ = answer.try_send(EngineReply::Refused { reason: "a resize is already in progress".into() });
-            }
-            EngineRequest::Resize => {
-                self.resizers.push(answer);
-                self.handle(Input::Grow);
-            }
-            EngineRequest::Stall { seconds } => {
-                tracing::warn!("drill: suspending disk I/O for {seconds} s");
-                self.disk.stall(Duration::from_secs(*seconds));
-                let _ = answer.try_send(EngineReply::Stalled);
-            }
-            EngineRequest::Verify => {
-                let reason =
-                    "this node is not the primary\nRun the command on the primary, which `hotspare status` shows."
-                        .into();
-                let _ = answer.try_send(EngineReply::Refused { reason });
-            }
-            EngineRequest::Serve if self.serving.as_ref().is_some_and(|serving| serving.ends.is_some()) => {
-                self.end_role("its unit was stopped");
-                self.call(caller, ask, answer);
-            }
-            EngineRequest::Serve if self.serving.is_some() => {
-                let reason = "the volume is already served on this node".into();
-                let _ = answer.try_send(EngineReply::Refused { reason });
-            }
-            EngineRequest::Serve => match LeaseWatch::open(&self.group) {
-                Ok(tenancy) => {
-                    let since = self.now();
-                    self.serving =
-                        Some(Serving { caller, answer, tenancy, since, held: false, promoted: false, ends: None });
-                    self.promote_when_told();
-                }
-                Err(why) => drop(answer.try_send(EngineReply::Refused { reason: why.to_string() })),
-            },
         }
     }
 }

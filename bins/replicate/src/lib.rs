@@ -16,10 +16,10 @@ mod memlock;
 mod net;
 mod storage;
 
-use args::{Act, Args};
+use args::{Action, Args};
 use engine::{Engine, bus, leased};
 use events::EngineEvent;
-use hotspare_config::{Config, Group, Node, Place, Volume as Described};
+use hotspare_config::{Config, Group, Node, Place, Volume as VolumeSpec};
 use hotspare_core::NodeId;
 use hotspare_daemon::{Exit, Failure, block, clock, identity, journal, notify, run};
 use hotspare_volume::{Lag, Volume, VolumeConfig};
@@ -53,64 +53,64 @@ const NOTE_EVERY: Duration = Duration::from_secs(16);
 /// Runs the program.
 #[must_use]
 pub fn main() -> ExitCode {
-    let mut words = std::env::args_os().skip(1);
-    let (word, paths) = (words.next().unwrap_or_default(), words.map(PathBuf::from));
-    if word == device::settle::WORD {
+    let mut argv = std::env::args_os().skip(1);
+    let (flag, paths) = (argv.next().unwrap_or_default(), argv.map(PathBuf::from));
+    if flag == device::settle::WORD {
         return device::settle::write_all(&paths.collect::<Vec<_>>());
     }
-    if word == udev::WORD {
-        return udev::tell(&paths.collect::<Vec<_>>());
+    if flag == udev::FLAG {
+        return udev::print_properties(&paths.collect::<Vec<_>>());
     }
     run(|args: Args| {
         let config = hotspare_daemon::in_force::load(&args.config)?;
-        match &args.act {
-            Act::Serve { volume } => {
-                let (group, described) = described(&config, volume)?;
+        match &args.action {
+            Action::Serve { volume } => {
+                let (group, spec) = find_volume(&config, volume)?;
                 identity::this_node(&config, args.node.as_deref())?; // fail early on an unknown node, with the real cause
-                device::hold(described, &group.name)
+                device::serve(spec, &group.name)
             }
-            Act::End { volume } => {
-                let described = described(&config, volume)?.1;
-                device::end(&described.name, described.id)
+            Action::End { volume } => {
+                let spec = find_volume(&config, volume)?.1;
+                device::remove(&spec.name, spec.id)
             }
-            Act::Verify { volume } => commands::verify(&described(&config, volume)?.1.name),
-            Act::Resize { volume } => commands::resize(described(&config, volume)?.1),
-            Act::Stall { volume, seconds } => commands::stall(&described(&config, volume)?.1.name, *seconds),
-            Act::Status { volume, json } => commands::status(&described(&config, volume)?.1.name, *json),
-            Act::Create { volume, first, again, format, destroy, sector_size } => {
-                let (group, described) = described(&config, volume)?;
+            Action::Verify { volume } => commands::verify(&find_volume(&config, volume)?.1.name),
+            Action::Resize { volume } => commands::resize(find_volume(&config, volume)?.1),
+            Action::Stall { volume, seconds } => commands::stall(&find_volume(&config, volume)?.1.name, *seconds),
+            Action::Status { volume, json } => commands::status(&find_volume(&config, volume)?.1.name, *json),
+            Action::Create { volume, first, again, format, destroy, sector_size } => {
+                let (group, spec) = find_volume(&config, volume)?;
                 let me = identity::this_node(&config, args.node.as_deref())?;
                 block::apart(&config, &me.name).map_err(|why| Failure::new(Exit::Config, why))?;
-                let making = create::Making {
+                let options = create::CreateOptions {
                     first: *first,
                     again: *again,
                     format: format.as_deref(),
                     destroy,
                     sector_size: *sector_size,
                 };
-                create::create((&config.cluster, group), described, me, &making)
+                create::create(&config.cluster, group, spec, me, &options)
             }
-            Act::Run { volume } => {
-                let (group, described) = described(&config, volume)?;
+            Action::Run { volume } => {
+                let (group, spec) = find_volume(&config, volume)?;
                 let me = identity::this_node(&config, args.node.as_deref())?;
-                let starts = control::starts(&described.name);
+                let starts = control::backoff_path(&spec.name);
                 if std::env::var_os("INVOCATION_ID").is_some() {
-                    let unit = format!("hotspare-replicate@{}.service", described.name);
-                    let place = place(group, described, me)?;
+                    let unit = format!("hotspare-replicate@{}.service", spec.name);
+                    let place = local_backing(group, spec, me)?;
                     let changed = || std::fs::metadata(&args.config).and_then(|file| file.modified()).ok();
-                    let look = || (place.path.exists(), changed());
-                    backoff::before_a_start(&starts, &unit, || Duration::from_nanos(clock::now().boot), look);
+                    let probe = || (place.path.exists(), changed());
+                    backoff::delay_start(&starts, &unit, || Duration::from_nanos(clock::now().boot), probe);
                 }
                 block::apart(&config, &me.name).map_err(|why| Failure::new(Exit::Config, why))?;
-                let end = replicate(&config, group, described, me)?;
-                backoff::well(&starts);
+                let end = replicate(&config, group, spec, me)?;
+                backoff::reset(&starts);
                 Ok(end)
             }
         }
     })
 }
 
-fn described<'a>(config: &'a Config, name: &str) -> Result<(&'a Group, &'a Described), Failure> {
+fn find_volume<'a>(config: &'a Config, name: &str) -> Result<(&'a Group, &'a VolumeSpec), Failure> {
     config.volume(name).ok_or_else(|| {
         let known: Vec<&str> = config.volumes().map(|(_, volume)| volume.name.as_str()).collect();
         let known = if known.is_empty() { "none".into() } else { known.join(", ") };
@@ -119,7 +119,7 @@ fn described<'a>(config: &'a Config, name: &str) -> Result<(&'a Group, &'a Descr
 }
 
 /// Returns the location of this node's replica.
-pub fn place<'a>(group: &Group, volume: &'a Described, me: &Node) -> Result<&'a Place, Failure> {
+pub fn local_backing<'a>(group: &Group, volume: &'a VolumeSpec, me: &Node) -> Result<&'a Place, Failure> {
     volume.backings.get(&me.name).ok_or_else(|| {
         let message =
             format!("{} is not a candidate of group {} and has no replica of \"{}\"", me.name, group.name, volume.name);
@@ -127,47 +127,51 @@ pub fn place<'a>(group: &Group, volume: &'a Described, me: &Node) -> Result<&'a 
     })
 }
 
-fn replicate(config: &Config, group: &Group, described: &Described, me: &Node) -> Result<Exit, Failure> {
-    let place = place(group, described, me)?;
+fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Result<Exit, Failure> {
+    let place = local_backing(group, spec, me)?;
     let key = identity::key_of(config, me)?;
     let mut set = SigSet::empty();
     [Signal::SIGTERM, Signal::SIGINT].into_iter().for_each(|signal| set.add(signal));
     set.thread_block().map_err(Exit::OsErr.why("cannot handle signals"))?;
     journal::init();
-    memlock::steady(1);
+    memlock::lock_and_reserve(1);
     let mut backing = Backing::open(place)?;
     let shown = backing.path().display().to_string();
-    let folder = &length::folder();
-    let noted = length::noted(folder, &described.name);
-    if let Some(own) = backing.own() {
-        own.belongs().and_then(|()| own.only(noted)).map_err(|why| Failure::new(Exit::DataErr, why))?;
+    let dir = &length::directory();
+    let noted = length::recorded(dir, &spec.name);
+    if let Some(external) = backing.external() {
+        external
+            .check_owner()
+            .and_then(|()| external.check_no_internal(noted))
+            .map_err(|why| Failure::new(Exit::DataErr, why))?;
     }
     let noted = backing.length(noted);
-    length::not_shorter(&shown, noted, backing.total)?;
+    length::check_not_shrunk(&shown, noted, backing.total)?;
     let superblock = backing.find(noted).map_err(Exit::IoErr.why(format!("{shown}: cannot read the metadata")))?;
-    let (sequence, mut content) = superblock
-        .map_err(|why| create::unusable(&shown, &described.name, why, noted.is_some() || backing.own().is_some()))?;
+    let (sequence, mut content) = superblock.map_err(|why| {
+        create::metadata_error(&shown, &spec.name, why, noted.is_some() || backing.external().is_some())
+    })?;
     let failed = || Exit::IoErr.why(format!("{shown}: cannot write the metadata"));
-    let sequence = backing.look_back(sequence, &mut content).map_err(failed())?;
-    let sequence = adopt::renamed(config, described, &backing, (sequence, &mut content)).map_err(failed())?;
-    create::belongs(&shown, &content, described, me, backing.room)?;
-    let (mut sequence, moved) = backing.move_to_end((sequence, &content), noted).map_err(failed())?;
+    let sequence = backing.detect_rollback(sequence, &mut content).map_err(failed())?;
+    let sequence = adopt::follow_rename(config, spec, &backing, sequence, &mut content).map_err(failed())?;
+    create::check_owner(&shown, &content, spec, me, backing.capacity)?;
+    let (mut sequence, moved) = backing.move_to_end(sequence, &content, noted).map_err(failed())?;
     if moved {
-        let room = backing.room;
+        let capacity = backing.capacity;
         tracing::info!(
-            "{shown} has grown to a capacity of {room} bytes. To use it, run: hotspare-replicate resize {}",
-            described.name
+            "{shown} has grown to a capacity of {capacity} bytes. To use it, run: hotspare-replicate resize {}",
+            spec.name
         );
     }
-    if backing.own().is_none()
+    if backing.external().is_none()
         && (moved || noted.is_none())
-        && let Err(error) = length::note(folder, &described.name, backing.total)
+        && let Err(error) = length::record(dir, &spec.name, backing.total)
     {
-        tracing::error!("{}: {error}", length::path(folder, &described.name).display());
+        tracing::error!("{}: {error}", length::path(dir, &spec.name).display());
     }
-    let takes_over = create::takes_over(&mut content, described, me);
-    let took_in = create::take_in(&backing, &mut content, group, me).map_err(failed())?;
-    if takes_over || took_in {
+    let takes_over = create::apply_abandon(&mut content, spec, me);
+    let peers_added = create::add_new_peers(&backing, &mut content, group, me).map_err(failed())?;
+    if takes_over || peers_added {
         sequence += 1;
         let (at, bytes) = hotspare_volume::layout::superblock(sequence, &content);
         backing.write_meta(at, &bytes).map_err(failed())?;
@@ -175,13 +179,13 @@ fn replicate(config: &Config, group: &Group, described: &Described, me: &Node) -
     if takes_over {
         tracing::warn!(
             "{}: this replica was forced to become authoritative; writes that it missed are lost",
-            described.name
+            spec.name
         );
     }
-    if took_in {
-        tracing::info!("{}: the group has a new candidate, which needs a full resync", described.name);
+    if peers_added {
+        tracing::info!("{}: the group has a new candidate, which needs a full resync", spec.name);
     }
-    let (room, bits) = (backing.room, backing.bits(&content));
+    let (capacity, bits) = (backing.capacity, backing.bits(&content));
     let others: Vec<&String> =
         group.candidates.iter().filter(|name| **name != me.name && !config.is_lost(name)).collect();
     let volume_config = VolumeConfig {
@@ -194,56 +198,72 @@ fn replicate(config: &Config, group: &Group, described: &Described, me: &Node) -
         note_every: NOTE_EVERY,
         start: clock::seed().max(1),
         others: others.iter().map(|name| NodeId::of(name)).collect(),
-        asynchronous: described.asynchronous.nodes.iter().map(|name| NodeId::of(name)).collect(),
-        lag: Lag { bytes: described.asynchronous.lag_bytes, span: described.asynchronous.lag },
+        asynchronous: spec.asynchronous.nodes.iter().map(|name| NodeId::of(name)).collect(),
+        lag: Lag { bytes: spec.asynchronous.lag_bytes, span: spec.asynchronous.lag },
     };
     let now = Duration::from_nanos(clock::now().boot);
-    let extents = content.geometry(room).extents();
+    let extents = content.geometry(capacity).extents();
     let volume = Volume::new(volume_config, now, (sequence, content), bits);
-    let (poll, sender, news) = Poll::new().map_err(Exit::OsErr.why("cannot create the event loop"))?;
+    let (poll, sender, events) = Poll::new().map_err(Exit::OsErr.why("cannot create the event loop"))?;
     let trims = backing.disk().discards;
     let disk = disk::Disk::start(backing, &sender, &poll).map_err(Exit::OsErr.why("cannot start threads"))?;
-    let boxed = |what: &str| Exit::CantCreate.why(format!("cannot create {what} in {}", control::FOLDER));
-    engine::listener::listen(&described.name, sender.clone()).map_err(boxed("the control socket"))?;
-    let nbd = control::bind(&control::engine_path(&described.name), 0o600).map_err(boxed("the NBD socket"))?;
-    let (words, said) = channel();
-    let serving = export::Served::default();
+    let boxed = |what: &str| Exit::CantCreate.why(format!("cannot create {what} in {}", control::RUNTIME_DIR));
+    engine::listener::listen(&spec.name, sender.clone()).map_err(boxed("the control socket"))?;
+    let nbd = control::bind(&control::engine_path(&spec.name), 0o600).map_err(boxed("the NBD socket"))?;
+    let (lease_requests, outgoing) = channel();
+    let serving = export::ExportState::default();
     let size = Arc::new(AtomicU64::new(content.size));
-    let door = Arc::new(export::Door { size: size.clone(), trims, serving: serving.clone(), post: sender.clone() });
+    let state = Arc::new(export::ExportListener {
+        size: size.clone(),
+        trims,
+        serving: serving.clone(),
+        sender: sender.clone(),
+    });
     let peers: BTreeMap<NodeId, _> = others
         .into_iter()
         .filter_map(|name| config.node(name))
         .map(|node| (node.id, (node.key, node.links.clone())))
         .collect();
-    let party = dial::Party {
+    let network = dial::PeerNetwork {
         key,
         cluster: identity::cluster_of(config),
-        volume: described.id,
-        port: described.port,
+        volume: spec.id,
+        port: spec.port,
         me: me.id,
         peers,
-        post: sender.clone(),
+        sender: sender.clone(),
         sessions: AtomicU64::new(clock::now().boot),
     };
-    dial::start(Arc::new(party))
-        .map_err(Exit::Unavailable.why(format!("cannot listen on TCP port {}", described.port)))?;
-    let (names, follower) = ((group.name.clone(), described.name.clone()), sender.clone());
+    dial::start(Arc::new(network))
+        .map_err(Exit::Unavailable.why(format!("cannot listen on TCP port {}", spec.port)))?;
+    let (names, follower) = ((group.name.clone(), spec.name.clone()), sender.clone());
     let threads = [
         std::thread::Builder::new()
             .name("leased".into())
-            .spawn(move || leased::follow((&names.0, &names.1), &said, &follower)),
-        std::thread::Builder::new().name("nbd".into()).spawn(move || export::listen(nbd, door)),
+            .spawn(move || leased::follow(&names.0, &names.1, &outgoing, &follower)),
+        std::thread::Builder::new().name("nbd".into()).spawn(move || export::listen(nbd, state)),
         std::thread::Builder::new().name("signals".into()).spawn(move || {
             let _ = set.wait();
             let _ = sender.send(EngineEvent::Terminate);
         }),
     ];
     threads.into_iter().collect::<Result<Vec<_>, _>>().map_err(Exit::OsErr.why("cannot start threads"))?;
-    let names = (config.clone(), group.name.clone(), described.name.clone());
-    let told = bus::start(&described.name).map_err(Exit::OsErr.why("cannot start threads"))?;
-    let mut engine = Engine::new(names, shown, me.id, (volume, disk), (serving, size, words, told));
-    engine.extents = extents;
+    let publisher = bus::start(&spec.name).map_err(Exit::OsErr.why("cannot start threads"))?;
+    let mut engine = Engine::new(engine::EngineParts {
+        config: config.clone(),
+        group: group.name.clone(),
+        name: spec.name.clone(),
+        backing: shown,
+        me: me.id,
+        volume,
+        disk,
+        extents,
+        served: serving,
+        size,
+        lease_requests,
+        publisher,
+    });
     notify::ready("running as a secondary");
-    engine.run(&poll, &news);
+    engine.run(&poll, &events);
     Ok(Exit::Done)
 }

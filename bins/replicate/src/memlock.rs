@@ -2,13 +2,13 @@
 //! path must never wait for memory itself.
 
 /// In-flight bytes per client before backpressure applies. Equal to a full ublk queue.
-pub const UNDER_WAY: usize = 16 << 20;
+pub const MAX_IN_FLIGHT_BYTES: usize = 16 << 20;
 /// Heap to reserve for those bytes, one more request and fragmentation.
-const KEPT: usize = UNDER_WAY / 4 * 5;
+const RESERVE: usize = MAX_IN_FLIGHT_BYTES / 4 * 5;
 
 /// Locks this process's memory and reserves `times` the in-flight limit. Call it before spawning threads, which inherit
 /// the settings.
-pub fn steady(times: usize) {
+pub fn lock_and_reserve(times: usize) {
     use rustix::mm::{MlockAllFlags, mlockall};
     if let Err(error) = mlockall(MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT) {
         tracing::warn!("cannot lock memory, so it may be swapped out: {error}");
@@ -16,9 +16,9 @@ pub fn steady(times: usize) {
     if let Err(error) = rustix::process::configure_io_flusher_behavior(true) {
         tracing::warn!("cannot set PR_SET_IO_FLUSHER, so I/O may deadlock under memory pressure: {error}");
     }
-    keep_memory();
+    disable_heap_trimming();
     // Prefault in the background, to keep start-up fast.
-    if let Err(error) = std::thread::Builder::new().spawn(move || fill(times)) {
+    if let Err(error) = std::thread::Builder::new().spawn(move || prefault_heap(times)) {
         tracing::warn!("cannot preallocate memory, so writes may stall under memory pressure: {error}");
     }
 }
@@ -26,7 +26,7 @@ pub fn steady(times: usize) {
 /// Makes malloc use a single heap and never return memory to the kernel.
 #[cfg(target_env = "gnu")]
 #[allow(unsafe_code)]
-fn keep_memory() {
+fn disable_heap_trimming() {
     use nix::libc::{M_ARENA_MAX, M_MMAP_MAX, M_TRIM_THRESHOLD, mallopt};
     // SAFETY: these options only affect future allocations.
     let set = unsafe { [mallopt(M_ARENA_MAX, 1), mallopt(M_MMAP_MAX, 0), mallopt(M_TRIM_THRESHOLD, i32::MAX)] };
@@ -37,11 +37,11 @@ fn keep_memory() {
 
 /// Other C libraries have no equivalent options.
 #[cfg(not(target_env = "gnu"))]
-fn keep_memory() {}
+fn disable_heap_trimming() {}
 
 /// Grows the heap to its working size.
-fn fill(times: usize) {
-    drop(std::hint::black_box(vec![1_u8; times * KEPT]));
+fn prefault_heap(times: usize) {
+    drop(std::hint::black_box(vec![1_u8; times * RESERVE]));
 }
 
 #[cfg(test)]
@@ -54,10 +54,10 @@ mod tests {
 
     #[test]
     fn in_flight_buffers_cause_no_page_faults() {
-        assert_eq!(usize::from(DEPTH) * BUFFER as usize, UNDER_WAY);
+        assert_eq!(usize::from(DEPTH) * BUFFER as usize, MAX_IN_FLIGHT_BYTES);
         let faults = || getrusage(UsageWho::RUSAGE_THREAD).unwrap().minor_page_faults();
-        keep_memory();
-        fill(2);
+        disable_heap_trimming();
+        prefault_heap(2);
         let before = faults();
         for length in [4096, BUFFER as usize] {
             let all = (0..DEPTH).map(|_| Buffer::from(vec![7; length].as_slice()));

@@ -1,84 +1,87 @@
 //! A client that speaks the NBD transmission phase over a socket.
 
-use super::request::{ANSWER, Asked, Client, DISCONNECT, Filling, Given, Kept, WRITE};
+use super::request::{Client, ClientInput, DISCONNECT, PartialMessage, Payload, REPLY_HEADER_LEN, RawRequest, WRITE};
 use crate::buffer::Shared;
-use crate::net::nbd::{DATA_MAX, HEAD, REQUEST, bad};
-use crate::net::sockets::{Inbox, Outbox, Poll};
+use crate::net::nbd::{DATA_MAX, HEADER_LEN, REQUEST_MAGIC, protocol_error};
+use crate::net::sockets::{Interest, Poll, RecvBuffer, SendQueue};
 use std::io;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
 /// An NBD socket client, such as QEMU, libnbd, fio or the kernel.
-pub struct Stream {
+pub struct SocketClient {
     stream: UnixStream,
-    inbox: Inbox,
-    filling: Option<Filling<HEAD>>,
-    out: Outbox,
-    interest: (bool, bool),
+    inbox: RecvBuffer,
+    partial: Option<PartialMessage<HEADER_LEN>>,
+    out: SendQueue,
+    interest: Interest,
     /// The poll token.
     number: u64,
     /// Whether the socket may have more unread data.
     more: bool,
 }
 
-impl Stream {
+impl SocketClient {
     /// # Errors
     /// Fails if the socket cannot be made non-blocking.
-    pub fn new(stream: UnixStream) -> io::Result<Stream> {
+    pub fn new(stream: UnixStream) -> io::Result<SocketClient> {
         stream.set_nonblocking(true)?;
-        let (inbox, out) = (Inbox::new(), Outbox::default());
-        Ok(Stream { stream, inbox, filling: None, out, interest: (true, false), number: 0, more: true })
+        let (inbox, out) = (RecvBuffer::new(), SendQueue::default());
+        Ok(SocketClient { stream, inbox, partial: None, out, interest: Interest::READ, number: 0, more: true })
     }
 }
 
-impl Client for Stream {
-    fn join(&mut self, poll: &Poll, number: u64) -> io::Result<()> {
+impl Client for SocketClient {
+    fn register(&mut self, poll: &Poll, number: u64) -> io::Result<()> {
         self.number = number;
         poll.add(&self.stream, number)
     }
 
-    fn next(&mut self) -> io::Result<Asked> {
+    fn next(&mut self) -> io::Result<ClientInput> {
         loop {
-            if let Some(filling) = &mut self.filling {
-                if !filling.fill(&mut self.inbox, &mut self.stream)? {
-                    return Ok(Asked::Nothing);
+            if let Some(partial) = &mut self.partial {
+                if !partial.fill(&mut self.inbox, &mut self.stream)? {
+                    return Ok(ClientInput::Pending);
                 }
-                let Some(filling) = self.filling.take() else { continue };
-                return Ok(Asked::This(Kept { head: filling.head, data: Some(Arc::new(filling.buffer)) }));
+                let Some(partial) = self.partial.take() else { continue };
+                return Ok(ClientInput::Request(RawRequest {
+                    head: partial.head,
+                    data: Some(Arc::new(partial.buffer)),
+                }));
             }
-            if let Some(head) = self.inbox.rest().first_chunk::<HEAD>().copied() {
-                self.inbox.skip(HEAD);
-                if u32::from_be_bytes(*head.first_chunk().expect("four bytes")) != REQUEST {
-                    return Err(bad("bad magic in an NBD request"));
+            if let Some(head) = self.inbox.rest().first_chunk::<HEADER_LEN>().copied() {
+                self.inbox.skip(HEADER_LEN);
+                if u32::from_be_bytes(*head.first_chunk().expect("four bytes")) != REQUEST_MAGIC {
+                    return Err(protocol_error("bad magic in an NBD request"));
                 }
-                match (Kept::kind(&head), Kept::length(&head)) {
-                    (DISCONNECT, _) => return Ok(Asked::Goodbye),
-                    (WRITE, length) if length > DATA_MAX => return Err(bad("an NBD request is too long")),
-                    (WRITE, length) => self.filling = Some(Filling::new(head, length)),
-                    _ => return Ok(Asked::This(Kept { head, data: None })),
+                match (RawRequest::kind(&head), RawRequest::length(&head)) {
+                    (DISCONNECT, _) => return Ok(ClientInput::Disconnect),
+                    (WRITE, length) if length > DATA_MAX => return Err(protocol_error("an NBD request is too long")),
+                    (WRITE, length) => self.partial = Some(PartialMessage::new(head, length)),
+                    _ => return Ok(ClientInput::Request(RawRequest { head, data: None })),
                 }
                 continue;
             }
             if !std::mem::replace(&mut self.more, true) {
-                return Ok(Asked::Nothing);
+                return Ok(ClientInput::Pending);
             }
             self.more = match self.inbox.fill(&mut self.stream) {
-                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(Asked::Goodbye),
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(ClientInput::Disconnect),
                 other => other?,
             };
         }
     }
 
-    fn is_amid(&self) -> bool {
-        self.filling.is_some()
+    fn has_partial_request(&self) -> bool {
+        self.partial.is_some()
     }
 
-    fn answer(&mut self, head: &[u8; ANSWER], data: Given<'_>) {
-        self.out.end().extend(head);
+    fn answer(&mut self, head: &[u8; REPLY_HEADER_LEN], data: Payload<'_>) {
+        self.out.tail().extend(head);
         match data {
-            Given::Nothing => {}
-            Given::Bytes(bytes) => self.out.end().extend(bytes),
-            Given::Whole(buffer) => self.out.share(Shared::new(buffer)),
+            Payload::Empty => {}
+            Payload::Bytes(bytes) => self.out.tail().extend(bytes),
+            Payload::Owned(buffer) => self.out.share(Shared::new(buffer)),
         }
     }
 
@@ -88,7 +91,7 @@ impl Client for Stream {
 
     fn flush(&mut self, poll: &Poll, reads: bool) -> io::Result<()> {
         self.out.flush(&mut self.stream)?;
-        let wants = (reads, !self.out.is_empty());
+        let wants = Interest { reads, writes: !self.out.is_empty() };
         if std::mem::replace(&mut self.interest, wants) != wants {
             poll.change(&self.stream, self.number, wants)?;
         }

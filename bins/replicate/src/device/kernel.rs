@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// How long udev may take to create the symlink.
-const NAME_PATIENCE: Duration = Duration::from_secs(30);
+const UDEV_TIMEOUT: Duration = Duration::from_secs(30);
 const UBLK: &str = "ublkb";
 const NBD: &str = "nbd";
 
@@ -25,7 +25,7 @@ pub struct Device {
 }
 
 /// How the device's requests arrive.
-pub enum Way {
+pub enum Transport {
     /// As NBD requests on a socket.
     Socket(UnixStream),
     Queue(Box<Queue>),
@@ -42,7 +42,7 @@ fn label(volume: &str) -> String {
 
 /// Returns the file from which udev imports the properties.
 fn label_path(name: &str) -> PathBuf {
-    Path::new(crate::control::FOLDER).join(format!("{name}.device"))
+    Path::new(crate::control::RUNTIME_DIR).join(format!("{name}.device"))
 }
 
 /// Returns the device node for a kernel name.
@@ -60,26 +60,26 @@ impl Device {
     ///
     /// # Errors
     /// Fails if the driver is missing or rejects the device.
-    pub fn make(frontend: Frontend, (volume, id): (&str, u64), export: Export) -> io::Result<(Device, Way)> {
+    pub fn create(frontend: Frontend, volume: &str, id: u64, export: Export) -> io::Result<(Device, Transport)> {
         let path = Path::new("/dev/hotspare").join(volume);
         let ublk = match frontend {
-            Frontend::Ublk => Some(ublk::make(id, export)?),
+            Frontend::Ublk => Some(ublk::create(id, export)?),
             Frontend::Nbd => None,
-            _ if !ublk::is_wanted() => None,
-            _ => ublk::make(id, export)
+            _ if !ublk::is_supported() => None,
+            _ => ublk::create(id, export)
                 .inspect_err(|error| tracing::warn!("cannot create a ublk device, falling back to NBD: {error}"))
                 .ok(),
         };
-        let (name, way) = match ublk {
-            Some((index, queue)) => (format!("{UBLK}{index}"), Way::Queue(Box::new(queue))),
+        let (name, transport) = match ublk {
+            Some((index, queue)) => (format!("{UBLK}{index}"), Transport::Queue(Box::new(queue))),
             None => {
                 let (index, socket) = netlink::connect(&identifier(volume), export)?;
-                (format!("{NBD}{index}"), Way::Socket(socket))
+                (format!("{NBD}{index}"), Transport::Socket(socket))
             }
         };
         let device = Device { name, path, open: true };
         fs::write(label_path(&device.name), label(volume))?;
-        Ok((device, way))
+        Ok((device, transport))
     }
 
     /// Starts the device and waits for udev to link it as /dev/hotspare/VOLUME, so that units can depend on it. Without
@@ -87,14 +87,14 @@ impl Device {
     ///
     /// # Errors
     /// Fails if the device cannot be started or linked.
-    pub fn show(&self) -> io::Result<()> {
+    pub fn activate(&self) -> io::Result<()> {
         let _ = fs::remove_file(&self.path);
         if self.name.starts_with(UBLK) {
             ublk::start(index(&self.name)?)?;
         }
         fs::write(format!("/sys/block/{}/uevent", self.name), "change")?;
         let device = dev(&self.name);
-        let deadline = Instant::now() + NAME_PATIENCE;
+        let deadline = Instant::now() + UDEV_TIMEOUT;
         while Path::new("/run/udev/control").exists() && Instant::now() < deadline {
             if fs::canonicalize(&self.path).is_ok_and(|found| found == device) {
                 return Ok(());
@@ -128,9 +128,9 @@ impl Device {
     ///
     /// # Errors
     /// Fails if the kernel rejects the request.
-    pub fn end(&mut self) -> io::Result<()> {
+    pub fn remove(&mut self) -> io::Result<()> {
         if std::mem::take(&mut self.open) {
-            end(&self.name)?;
+            remove(&self.name)?;
             let _ = fs::remove_file(&self.path);
         }
         Ok(())
@@ -139,7 +139,7 @@ impl Device {
 
 impl Drop for Device {
     fn drop(&mut self) {
-        if let Err(error) = self.end() {
+        if let Err(error) = self.remove() {
             tracing::warn!("cannot remove {}: {error}", self.name);
         }
     }
@@ -149,26 +149,27 @@ impl Drop for Device {
 ///
 /// # Errors
 /// Fails if the kernel rejects the request.
-pub fn end(name: &str) -> io::Result<()> {
+pub fn remove(name: &str) -> io::Result<()> {
     let index = index(name)?;
-    if name.starts_with(UBLK) { ublk::end(index) } else { netlink::disconnect(index) }?;
+    if name.starts_with(UBLK) { ublk::remove(index) } else { netlink::disconnect(index) }?;
     let _ = fs::remove_file(label_path(name));
     let _ = fs::write(format!("/sys/block/{name}/uevent"), "change");
     Ok(())
 }
 
 /// Lists the devices of `volume` that an earlier server left, using the owner tag that the kernel stores.
-pub fn left(volume: &str, id: u64) -> Vec<String> {
+pub fn find_stale(volume: &str, id: u64) -> Vec<String> {
     let entries = fs::read_dir("/sys/block").into_iter().flatten().flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
     let of_nbd = names.filter(|name| name.starts_with(NBD)).filter(|name| {
-        fs::read_to_string(format!("/sys/block/{name}/backend")).is_ok_and(|said| said.trim() == identifier(volume))
+        fs::read_to_string(format!("/sys/block/{name}/backend"))
+            .is_ok_and(|backend| backend.trim() == identifier(volume))
     });
-    of_nbd.chain(ublk::left(id).into_iter().map(|index| format!("{UBLK}{index}"))).collect()
+    of_nbd.chain(ublk::find_stale(id).into_iter().map(|index| format!("{UBLK}{index}"))).collect()
 }
 
 /// Returns the stale device that is still mounted at `place`. A removed ublk device may be visible only as a mount.
-pub fn mounted_still(place: &str) -> Option<String> {
+pub fn stale_mount(place: &str) -> Option<String> {
     source_of(place, &fs::read_to_string("/proc/self/mountinfo").unwrap_or_default())
 }
 

@@ -56,7 +56,7 @@ fn find(attributes: &[u8], kind: u16) -> Option<&[u8]> {
 }
 
 /// Sends `command` to `family` and returns the attributes of the reply, if any.
-fn ask(family: u16, command: u8, attributes: &[u8]) -> io::Result<Vec<u8>> {
+fn request(family: u16, command: u8, attributes: &[u8]) -> io::Result<Vec<u8>> {
     let mut socket = Socket::new(NETLINK_GENERIC)?;
     socket.bind_auto()?;
     socket.connect(&SocketAddr::new(0, 0))?;
@@ -85,7 +85,7 @@ fn ask(family: u16, command: u8, attributes: &[u8]) -> io::Result<Vec<u8>> {
 }
 
 fn family() -> io::Result<u16> {
-    let answer = ask(GENL_ID_CTRL, CTRL_CMD_GETFAMILY, &attribute(CTRL_ATTR_FAMILY_NAME, b"nbd\0"))?;
+    let answer = request(GENL_ID_CTRL, CTRL_CMD_GETFAMILY, &attribute(CTRL_ATTR_FAMILY_NAME, b"nbd\0"))?;
     let id = find(&answer, CTRL_ATTR_FAMILY_ID).and_then(|id| id.first_chunk());
     id.map(|id| u16::from_ne_bytes(*id)).ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
@@ -107,7 +107,7 @@ pub fn connect(identifier: &str, export: Export) -> io::Result<(u32, UnixStream)
         attribute(NBD_ATTR_SOCKETS | NESTED, &item),
         attribute(NBD_ATTR_BACKEND_IDENTIFIER, format!("{identifier}\0").as_bytes()),
     ];
-    let answer = ask(family()?, NBD_CMD_CONNECT, &attributes.concat())?;
+    let answer = request(family()?, NBD_CMD_CONNECT, &attributes.concat())?;
     let index = find(&answer, NBD_ATTR_INDEX).and_then(|index| index.first_chunk());
     Ok((index.map(|index| u32::from_ne_bytes(*index)).ok_or(io::ErrorKind::InvalidData)?, ours))
 }
@@ -122,7 +122,7 @@ pub fn resize(index: u32, identifier: &str, size: u64) -> io::Result<()> {
         attribute(NBD_ATTR_SIZE_BYTES, &size.to_ne_bytes()),
         attribute(NBD_ATTR_BACKEND_IDENTIFIER, format!("{identifier}\0").as_bytes()),
     ];
-    ask(family()?, NBD_CMD_RECONFIGURE, &attributes.concat()).map(drop)
+    request(family()?, NBD_CMD_RECONFIGURE, &attributes.concat()).map(drop)
 }
 
 /// Disconnects the device. Pending and future I/O fails.
@@ -130,7 +130,7 @@ pub fn resize(index: u32, identifier: &str, size: u64) -> io::Result<()> {
 /// # Errors
 /// Fails if the kernel rejects the request.
 pub fn disconnect(index: u32) -> io::Result<()> {
-    ask(family()?, NBD_CMD_DISCONNECT, &attribute(NBD_ATTR_INDEX, &index.to_ne_bytes())).map(drop)
+    request(family()?, NBD_CMD_DISCONNECT, &attribute(NBD_ATTR_INDEX, &index.to_ne_bytes())).map(drop)
 }
 
 #[cfg(test)]

@@ -10,10 +10,10 @@
 //! one engine connection, so requests have a single order, also on replay. A reader that saw two writes to one block
 //! therefore never sees the first again (R1). A single thread polls all sockets and forwards requests in batches.
 
-use super::request::{ANSWER, Client, Filling, Given, Kept, READ, handle, rename};
-use super::session::Guest;
-use crate::net::nbd::{self, FAILED, REPLY, answer, bad};
-use crate::net::sockets::{BELL, Inbox, Outbox, Poll, Post};
+use super::request::{Client, PartialMessage, Payload, READ, REPLY_HEADER_LEN, RawRequest, handle, set_handle};
+use super::session::Session;
+use crate::net::nbd::{self, FAILED, REPLY_MAGIC, answer, protocol_error};
+use crate::net::sockets::{EventSender, Interest, Poll, RecvBuffer, SendQueue, WAKER};
 use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::net::UnixStream;
@@ -25,68 +25,74 @@ use std::time::Duration;
 /// The engine's token in [`Poll::wait`]. Client tokens follow it.
 const ENGINE: u64 = 1;
 /// The poll timeout. The relay has no timers.
-const LONG: Duration = Duration::from_secs(60);
+const POLL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A request that awaits its reply.
-struct Waiting {
+struct PendingRequest {
     client: u64,
     /// The client's own handle for the request.
     handle: u64,
-    kept: Kept,
+    request: RawRequest,
 }
 
 /// The connection to the engine.
-struct End {
+struct EngineConnection {
     stream: UnixStream,
-    inbox: Inbox,
-    filling: Option<Filling<ANSWER>>,
-    out: Outbox,
+    inbox: RecvBuffer,
+    partial: Option<PartialMessage<REPLY_HEADER_LEN>>,
+    out: SendQueue,
     writes: bool,
 }
 
-impl End {
-    fn new(stream: UnixStream, poll: &Poll) -> io::Result<End> {
+impl EngineConnection {
+    fn new(stream: UnixStream, poll: &Poll) -> io::Result<EngineConnection> {
         stream.set_nonblocking(true)?;
         poll.add(&stream, ENGINE)?;
-        Ok(End { stream, inbox: Inbox::new(), filling: None, out: Outbox::default(), writes: false })
+        Ok(EngineConnection {
+            stream,
+            inbox: RecvBuffer::new(),
+            partial: None,
+            out: SendQueue::default(),
+            writes: false,
+        })
     }
 
     fn flush(&mut self, poll: &Poll) -> io::Result<()> {
         self.out.flush(&mut self.stream)?;
         let writes = !self.out.is_empty();
         if std::mem::replace(&mut self.writes, writes) != writes {
-            poll.change(&self.stream, ENGINE, (true, writes))?;
+            poll.change(&self.stream, ENGINE, Interest { reads: true, writes })?;
         }
         Ok(())
     }
 }
 
 /// A command for the relay thread.
-pub enum Order {
+pub enum RelayCommand {
     /// Adds a client. `device` marks the kernel device, whose loss ends the lease term.
     Client { client: Box<dyn Client + Send>, device: bool },
     /// Switches to this engine connection and replays the pending requests.
     Engine(UnixStream),
     /// Fails all pending and future requests (R10), and reports how many were pending.
-    Seal(Sender<usize>),
+    Revoke(Sender<usize>),
 }
 
 /// The relay. It runs in its own thread.
 pub struct Relay {
     poll: Poll,
-    orders: Receiver<Order>,
-    guests: BTreeMap<u64, Guest>,
+    commands: Receiver<RelayCommand>,
+    sessions: BTreeMap<u64, Session>,
     /// Number of clients, including disconnected ones with pending requests, so that reconnecting cannot evade the
     /// limit.
     open: Arc<AtomicUsize>,
-    engine: Option<End>,
+    engine: Option<EngineConnection>,
     /// Notified when the engine connection is lost.
     lost: Sender<()>,
-    waiting: BTreeMap<u64, Waiting>,
+    pending: BTreeMap<u64, PendingRequest>,
     next: u64,
-    sealed: bool,
+    revoked: bool,
     /// Set once the kernel device is gone.
-    over: bool,
+    device_gone: bool,
 }
 
 impl Relay {
@@ -95,11 +101,14 @@ impl Relay {
     ///
     /// # Errors
     /// Fails if no file descriptor is available.
-    pub fn new(lost: Sender<()>, open: Arc<AtomicUsize>) -> io::Result<(Relay, Post<Order>)> {
-        let (poll, post, orders) = Poll::new()?;
-        let (guests, waiting) = (BTreeMap::new(), BTreeMap::new());
-        let (engine, sealed, over) = (None, false, false);
-        Ok((Relay { poll, orders, guests, open, engine, lost, waiting, next: ENGINE, sealed, over }, post))
+    pub fn new(lost: Sender<()>, open: Arc<AtomicUsize>) -> io::Result<(Relay, EventSender<RelayCommand>)> {
+        let (poll, sender, commands) = Poll::new()?;
+        let (sessions, pending) = (BTreeMap::new(), BTreeMap::new());
+        let (engine, revoked, device_gone) = (None, false, false);
+        Ok((
+            Relay { poll, commands, sessions, open, engine, lost, pending, next: ENGINE, revoked, device_gone },
+            sender,
+        ))
     }
 
     /// Runs until the kernel's device is gone.
@@ -109,93 +118,94 @@ impl Relay {
     pub fn run(&mut self) -> io::Result<()> {
         let mut ready = Vec::new();
         loop {
-            self.poll.wait(LONG, &mut ready);
+            self.poll.wait(POLL_TIMEOUT, &mut ready);
             for number in ready.drain(..) {
                 match number {
-                    ENGINE => self.pass_on()?,
-                    BELL => {
-                        while let Ok(order) = self.orders.try_recv() {
-                            self.obey(order);
+                    ENGINE => self.forward_replies()?,
+                    WAKER => {
+                        while let Ok(command) = self.commands.try_recv() {
+                            self.execute(command);
                         }
                     }
-                    client => self.take_in(client),
+                    client => self.read_requests(client),
                 }
             }
             self.flush();
-            while let Some(client) = self.welcome_again() {
-                self.take_in(client);
+            while let Some(client) = self.next_resumable() {
+                self.read_requests(client);
                 self.flush();
             }
-            if self.over {
+            if self.device_gone {
                 return Ok(());
             }
         }
     }
 
-    fn welcome_again(&self) -> Option<u64> {
-        self.guests.iter().find(|(_, guest)| guest.is_welcome_again()).map(|(number, _)| *number)
+    fn next_resumable(&self) -> Option<u64> {
+        self.sessions.iter().find(|(_, session)| session.can_resume()).map(|(number, _)| *number)
     }
 
     fn flush(&mut self) {
-        let flushed = |(number, guest): (&u64, &mut Guest)| guest.flush(&self.poll).err().map(|error| (*number, error));
-        let lost: Vec<(u64, io::Error)> = self.guests.iter_mut().filter_map(flushed).collect();
-        lost.into_iter().for_each(|(client, error)| self.leave(client, &error));
+        let flushed =
+            |(number, session): (&u64, &mut Session)| session.flush(&self.poll).err().map(|error| (*number, error));
+        let lost: Vec<(u64, io::Error)> = self.sessions.iter_mut().filter_map(flushed).collect();
+        lost.into_iter().for_each(|(client, error)| self.disconnect(client, &error));
         if self.engine.as_mut().is_some_and(|engine| engine.flush(&self.poll).is_err()) {
-            self.engine_is_lost();
+            self.on_engine_lost();
         }
     }
 
     /// Handles a client's disconnect.
-    fn leave(&mut self, client: u64, why: &io::Error) {
+    fn disconnect(&mut self, client: u64, why: &io::Error) {
         if why.kind() != io::ErrorKind::UnexpectedEof {
             tracing::info!("NBD client disconnected: {why}");
         }
-        let Some(guest) = self.guests.get_mut(&client) else { return };
-        guest.leave();
-        self.over |= guest.device;
-        self.see_off(client);
+        let Some(session) = self.sessions.get_mut(&client) else { return };
+        session.disconnect();
+        self.device_gone |= session.device;
+        self.remove_if_finished(client);
     }
 
     /// Removes a disconnected client once it has no pending requests.
-    fn see_off(&mut self, client: u64) {
-        if self.guests.get(&client).is_some_and(Guest::is_over) {
-            self.guests.remove(&client);
+    fn remove_if_finished(&mut self, client: u64) {
+        if self.sessions.get(&client).is_some_and(Session::is_finished) {
+            self.sessions.remove(&client);
             self.open.fetch_sub(1, Ordering::AcqRel);
         }
     }
 
-    fn engine_is_lost(&mut self) {
+    fn on_engine_lost(&mut self) {
         if self.engine.take().is_some() {
             let _ = self.lost.send(()); // the receiver is gone during shutdown
         }
     }
 
-    fn obey(&mut self, order: Order) {
-        match order {
-            Order::Client { client, device } => {
+    fn execute(&mut self, command: RelayCommand) {
+        match command {
+            RelayCommand::Client { client, device } => {
                 self.next += 1;
-                match Guest::new(client, device, &self.poll, self.next) {
-                    Ok(guest) => {
-                        self.guests.insert(self.next, guest);
-                        self.take_in(self.next);
+                match Session::new(client, device, &self.poll, self.next) {
+                    Ok(session) => {
+                        self.sessions.insert(self.next, session);
+                        self.read_requests(self.next);
                     }
                     Err(error) => {
                         tracing::warn!("cannot register an NBD client: {error}");
                         self.open.fetch_sub(1, Ordering::AcqRel);
-                        self.over |= device;
+                        self.device_gone |= device;
                     }
                 }
             }
-            Order::Engine(_) if self.sealed => {}
-            Order::Engine(stream) => {
-                let Ok(mut engine) = End::new(stream, &self.poll) else {
+            RelayCommand::Engine(_) if self.revoked => {}
+            RelayCommand::Engine(stream) => {
+                let Ok(mut engine) = EngineConnection::new(stream, &self.poll) else {
                     let _ = self.lost.send(());
                     return;
                 };
-                self.waiting.values().for_each(|waiting| send(&mut engine.out, &waiting.kept));
+                self.pending.values().for_each(|pending| send(&mut engine.out, &pending.request));
                 self.engine = Some(engine);
             }
-            Order::Seal(count) => {
+            RelayCommand::Revoke(count) => {
                 let failed = self.fail_all();
                 let _ = count.send(failed);
             }
@@ -204,99 +214,101 @@ impl Relay {
 
     /// Fails all pending and future requests. Returns how many were pending.
     pub fn fail_all(&mut self) -> usize {
-        self.sealed = true;
+        self.revoked = true;
         self.engine = None; // late replies must not reach clients
-        let failed = std::mem::take(&mut self.waiting);
-        for (number, waiting) in &failed {
-            self.answer(waiting, answer(*number, FAILED), Given::Nothing);
+        let failed = std::mem::take(&mut self.pending);
+        for (number, pending) in &failed {
+            self.answer(pending, answer(*number, FAILED), Payload::Empty);
         }
         self.flush();
         failed.len()
     }
 
-    fn answer(&mut self, waiting: &Waiting, head: [u8; ANSWER], data: Given<'_>) {
-        if let Some(guest) = self.guests.get_mut(&waiting.client) {
-            guest.answer(&waiting.kept, waiting.handle, head, data);
+    fn answer(&mut self, pending: &PendingRequest, head: [u8; REPLY_HEADER_LEN], data: Payload<'_>) {
+        if let Some(session) = self.sessions.get_mut(&pending.client) {
+            session.answer(&pending.request, pending.handle, head, data);
         }
-        self.see_off(waiting.client);
+        self.remove_if_finished(pending.client);
     }
 
     /// Reads and forwards a client's requests.
-    fn take_in(&mut self, client: u64) {
-        while let Some(guest) = self.guests.get_mut(&client) {
-            let taken = match guest.next() {
+    fn read_requests(&mut self, client: u64) {
+        while let Some(session) = self.sessions.get_mut(&client) {
+            let taken = match session.next() {
                 Ok(None) => return,
-                Ok(Some(kept)) => self.ask(client, kept),
+                Ok(Some(request)) => self.forward(client, request),
                 Err(error) => Err(error),
             };
             if let Err(error) = taken {
-                return self.leave(client, &error);
+                return self.disconnect(client, &error);
             }
         }
     }
 
     /// Validates and forwards a request. A malformed one would make the engine close the shared connection.
-    fn ask(&mut self, client: u64, mut kept: Kept) -> io::Result<()> {
-        let asked = nbd::asked(&kept.head)?.ok_or(io::ErrorKind::UnexpectedEof)?;
-        let Some(guest) = self.guests.get_mut(&client) else { return Ok(()) };
-        if self.sealed {
-            guest.refuse(asked.handle);
+    fn forward(&mut self, client: u64, mut request: RawRequest) -> io::Result<()> {
+        let header = nbd::parse_request(&request.head)?.ok_or(io::ErrorKind::UnexpectedEof)?;
+        let Some(session) = self.sessions.get_mut(&client) else { return Ok(()) };
+        if self.revoked {
+            session.refuse(header.handle);
             return Ok(());
         }
-        guest.count_in(&kept);
+        session.track(&request);
         self.next += 1;
-        rename(&mut kept.head, self.next);
+        set_handle(&mut request.head, self.next);
         if let Some(engine) = &mut self.engine {
-            send(&mut engine.out, &kept);
-            engine.out.hurry(kept.data.as_ref().map_or(0, |data| data.bytes().len()), &mut engine.stream);
+            send(&mut engine.out, &request);
+            engine.out.flush_if_large(request.data.as_ref().map_or(0, |data| data.bytes().len()), &mut engine.stream);
         }
-        self.waiting.insert(self.next, Waiting { client, handle: asked.handle, kept });
+        self.pending.insert(self.next, PendingRequest { client, handle: header.handle, request });
         Ok(())
     }
 
     /// Forwards the engine's replies. A partial reply is discarded, and its request is replayed to the next engine.
-    fn pass_on(&mut self) -> io::Result<()> {
+    fn forward_replies(&mut self) -> io::Result<()> {
         let Some(mut engine) = self.engine.take() else { return Ok(()) };
-        let passed = self.answers(&mut engine);
+        let passed = self.read_replies(&mut engine);
         self.engine = Some(engine);
         match passed {
             Ok(()) => Ok(()),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(error),
             Err(_) => {
-                self.engine_is_lost();
+                self.on_engine_lost();
                 Ok(())
             }
         }
     }
 
-    fn answers(&mut self, engine: &mut End) -> io::Result<()> {
+    fn read_replies(&mut self, engine: &mut EngineConnection) -> io::Result<()> {
         let mut more = true;
         loop {
-            if let Some(filling) = &mut engine.filling {
-                if !filling.fill(&mut engine.inbox, &mut engine.stream)? {
+            if let Some(partial) = &mut engine.partial {
+                if !partial.fill(&mut engine.inbox, &mut engine.stream)? {
                     return Ok(());
                 }
-                let Some(filling) = engine.filling.take() else { continue };
-                self.pass(filling.head, Given::Whole(filling.buffer));
+                let Some(partial) = engine.partial.take() else { continue };
+                self.deliver(partial.head, Payload::Owned(partial.buffer));
             }
-            while let Some(head) = engine.inbox.rest().first_chunk::<ANSWER>().copied() {
+            while let Some(head) = engine.inbox.rest().first_chunk::<REPLY_HEADER_LEN>().copied() {
                 let word = |at: usize| u32::from_be_bytes(*head[at..].first_chunk().expect("four bytes"));
-                if word(0) != REPLY {
-                    return Err(bad("bad magic in an NBD reply"));
+                if word(0) != REPLY_MAGIC {
+                    return Err(protocol_error("bad magic in an NBD reply"));
                 }
-                let reads = self.waiting.get(&handle(&head)).filter(|waiting| Kept::kind(&waiting.kept.head) == READ);
-                let length = reads.filter(|_| word(4) == 0).map_or(0, |waiting| Kept::length(&waiting.kept.head));
-                let whole = ANSWER + length as usize;
+                let reads =
+                    self.pending.get(&handle(&head)).filter(|pending| RawRequest::kind(&pending.request.head) == READ);
+                let length =
+                    reads.filter(|_| word(4) == 0).map_or(0, |pending| RawRequest::length(&pending.request.head));
+                let whole = REPLY_HEADER_LEN + length as usize;
                 if engine.inbox.rest().len() >= whole {
-                    self.pass(head, Given::Bytes(&engine.inbox.rest()[ANSWER..whole]));
+                    self.deliver(head, Payload::Bytes(&engine.inbox.rest()[REPLY_HEADER_LEN..whole]));
                     engine.inbox.skip(whole);
                     continue;
                 }
-                engine.inbox.skip(ANSWER);
-                engine.filling = Some(Filling::new(head, length));
+                engine.inbox.skip(REPLY_HEADER_LEN);
+                engine.partial = Some(PartialMessage::new(head, length));
                 break;
             }
-            if engine.filling.is_some() {
+            if engine.partial.is_some() {
                 continue;
             }
             if !more {
@@ -307,16 +319,16 @@ impl Relay {
     }
 
     /// Delivers a reply. The request is removed first, because the client may reuse its handle immediately.
-    fn pass(&mut self, head: [u8; ANSWER], data: Given<'_>) {
-        if let Some(waiting) = self.waiting.remove(&handle(&head)) {
-            self.answer(&waiting, head, data);
+    fn deliver(&mut self, head: [u8; REPLY_HEADER_LEN], data: Payload<'_>) {
+        if let Some(pending) = self.pending.remove(&handle(&head)) {
+            self.answer(&pending, head, data);
         }
     }
 }
 
-fn send(out: &mut Outbox, kept: &Kept) {
-    out.end().extend(kept.head);
-    if let Some(data) = &kept.data {
+fn send(out: &mut SendQueue, request: &RawRequest) {
+    out.tail().extend(request.head);
+    if let Some(data) = &request.data {
         out.share(data.clone());
     }
 }

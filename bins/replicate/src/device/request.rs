@@ -1,8 +1,8 @@
 //! The relay's request types and its client interface.
 
 use crate::buffer::{Buffer, Shared};
-use crate::net::nbd::HEAD;
-use crate::net::sockets::{Inbox, Poll, read_some};
+use crate::net::nbd::HEADER_LEN;
+use crate::net::sockets::{Poll, RecvBuffer, read_some};
 use std::io;
 use std::os::unix::net::UnixStream;
 
@@ -10,11 +10,11 @@ pub const READ: u16 = 0;
 pub const WRITE: u16 = 1;
 pub const DISCONNECT: u16 = 2;
 /// Length of an NBD reply header.
-pub const ANSWER: usize = 16;
+pub const REPLY_HEADER_LEN: usize = 16;
 
 /// An NBD request in wire format.
-pub struct Kept {
-    pub head: [u8; HEAD],
+pub struct RawRequest {
+    pub head: [u8; HEADER_LEN],
     pub data: Option<Shared>,
 }
 
@@ -24,41 +24,41 @@ pub fn handle<const N: usize>(head: &[u8; N]) -> u64 {
 }
 
 /// Replaces the handle, which has the same offset in both header types.
-pub fn rename<const N: usize>(head: &mut [u8; N], handle: u64) {
+pub fn set_handle<const N: usize>(head: &mut [u8; N], handle: u64) {
     head[8..16].copy_from_slice(&handle.to_be_bytes());
 }
 
-impl Kept {
-    pub fn kind(head: &[u8; HEAD]) -> u16 {
+impl RawRequest {
+    pub fn kind(head: &[u8; HEADER_LEN]) -> u16 {
         u16::from_be_bytes([head[6], head[7]])
     }
 
-    pub fn length(head: &[u8; HEAD]) -> u32 {
+    pub fn length(head: &[u8; HEADER_LEN]) -> u32 {
         u32::from_be_bytes(*head[24..].first_chunk().expect("four bytes"))
     }
 
     /// Returns the memory that the request needs until its reply is sent: the bytes written or read.
-    pub fn weight(&self) -> usize {
-        let reads = Kept::kind(&self.head) == READ;
-        let read = if reads { Kept::length(&self.head) as usize } else { 0 };
+    pub fn memory_cost(&self) -> usize {
+        let reads = RawRequest::kind(&self.head) == READ;
+        let read = if reads { RawRequest::length(&self.head) as usize } else { 0 };
         self.data.as_ref().map_or(read, |data| data.bytes().len())
     }
 }
 
 /// A request or reply whose payload is still arriving.
-pub struct Filling<const N: usize> {
+pub struct PartialMessage<const N: usize> {
     pub head: [u8; N],
     pub buffer: Buffer,
     filled: usize,
 }
 
-impl<const N: usize> Filling<N> {
-    pub fn new(head: [u8; N], length: u32) -> Filling<N> {
-        Filling { head, buffer: Buffer::room(length as usize), filled: 0 }
+impl<const N: usize> PartialMessage<N> {
+    pub fn new(head: [u8; N], length: u32) -> PartialMessage<N> {
+        PartialMessage { head, buffer: Buffer::for_overwrite(length as usize), filled: 0 }
     }
 
     /// Reads more of the payload. Returns whether it is complete.
-    pub fn fill(&mut self, inbox: &mut Inbox, stream: &mut UnixStream) -> io::Result<bool> {
+    pub fn fill(&mut self, inbox: &mut RecvBuffer, stream: &mut UnixStream) -> io::Result<bool> {
         while self.filled < self.buffer.bytes().len() {
             let place = &mut self.buffer.bytes_mut()[self.filled..];
             let length = place.len().min(inbox.rest().len());
@@ -74,18 +74,18 @@ impl<const N: usize> Filling<N> {
 }
 
 /// The next input from a client.
-pub enum Asked {
-    This(Kept),
+pub enum ClientInput {
+    Request(RawRequest),
     /// No complete request is available.
-    Nothing,
-    Goodbye,
+    Pending,
+    Disconnect,
 }
 
 /// The payload of a reply.
-pub enum Given<'a> {
-    Nothing,
+pub enum Payload<'a> {
+    Empty,
     Bytes(&'a [u8]),
-    Whole(Buffer),
+    Owned(Buffer),
 }
 
 /// A source of requests: an NBD socket or a ublk queue.
@@ -94,19 +94,19 @@ pub trait Client {
     ///
     /// # Errors
     /// Returns epoll errors.
-    fn join(&mut self, poll: &Poll, number: u64) -> io::Result<()>;
+    fn register(&mut self, poll: &Poll, number: u64) -> io::Result<()>;
 
     /// Reads the next input.
     ///
     /// # Errors
     /// Fails on a protocol or connection error.
-    fn next(&mut self) -> io::Result<Asked>;
+    fn next(&mut self) -> io::Result<ClientInput>;
 
     /// Returns whether a request has been admitted but only partly received.
-    fn is_amid(&self) -> bool;
+    fn has_partial_request(&self) -> bool;
 
     /// Queues a reply, given as an NBD header and its payload.
-    fn answer(&mut self, head: &[u8; ANSWER], data: Given<'_>);
+    fn answer(&mut self, head: &[u8; REPLY_HEADER_LEN], data: Payload<'_>);
 
     /// Returns the bytes of queued replies.
     fn waiting(&self) -> usize;

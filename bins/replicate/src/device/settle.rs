@@ -9,7 +9,7 @@ use std::process::{Command, ExitCode, Stdio};
 use std::time::Duration;
 
 /// How long that may take: the unit is killed after twice as long, and the volume fails then.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// What this program is told by itself alone.
 pub const WORD: &str = "--settle";
 
@@ -36,9 +36,9 @@ pub fn settle(volume: &str, name: &str) -> bool {
     command.arg(WORD).args(paths.into_iter().flatten()).stdin(Stdio::null());
     match command.spawn() {
         Ok(mut child) => {
-            let ended = child::end_within(&mut child, PATIENCE);
+            let ended = child::end_within(&mut child, TIMEOUT);
             if !matches!(ended, Ok(Some(status)) if status.success()) {
-                tracing::error!("{volume}: not all of it could be written within {} s", PATIENCE.as_secs());
+                tracing::error!("{volume}: not all of it could be written within {} s", TIMEOUT.as_secs());
             }
         }
         Err(error) => tracing::error!("{volume}: {error}: what was written and not synced is lost"),

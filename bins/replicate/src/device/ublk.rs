@@ -12,39 +12,39 @@ use std::os::fd::AsRawFd;
 use std::path::PathBuf;
 
 /// Timeout of a control command, in seconds, so that a hung command cannot hang this process.
-const PATIENCE: u64 = 30;
+const TIMEOUT: u64 = 30;
 /// Timeout for deleting a device that is still open. The device is already dead, and the unit's stop timeout is short.
-const CLOSE_PATIENCE: u64 = 2;
+const DELETE_TIMEOUT: u64 = 2;
 /// Bytes of `struct ublksrv_ctrl_cmd`.
 const COMMAND: u32 = 32;
 const READS: u32 = 2;
 const READS_AND_WRITES: u32 = 3;
 
 /// Encodes a command like an ioctl(2) number (`UBLK_U_CMD_*`, `UBLK_U_IO_*`).
-pub const fn number(direction: u32, number: u32, size: u32) -> u32 {
+pub const fn command_code(direction: u32, number: u32, size: u32) -> u32 {
     direction << 30 | size << 16 | 0x75 << 8 | number
 }
 
-const GET_INFO: u32 = number(READS, 0x02, COMMAND);
-const ADD: u32 = number(READS_AND_WRITES, 0x04, COMMAND);
-const DELETE: u32 = number(READS_AND_WRITES, 0x05, COMMAND);
-const START: u32 = number(READS_AND_WRITES, 0x06, COMMAND);
-const STOP: u32 = number(READS_AND_WRITES, 0x07, COMMAND);
-const SET_PARAMETERS: u32 = number(READS_AND_WRITES, 0x08, COMMAND);
-const GET_FEATURES: u32 = number(READS, 0x13, COMMAND);
-const UPDATE_SIZE: u32 = number(READS_AND_WRITES, 0x15, COMMAND);
+const GET_INFO: u32 = command_code(READS, 0x02, COMMAND);
+const ADD: u32 = command_code(READS_AND_WRITES, 0x04, COMMAND);
+const DELETE: u32 = command_code(READS_AND_WRITES, 0x05, COMMAND);
+const START: u32 = command_code(READS_AND_WRITES, 0x06, COMMAND);
+const STOP: u32 = command_code(READS_AND_WRITES, 0x07, COMMAND);
+const SET_PARAMETERS: u32 = command_code(READS_AND_WRITES, 0x08, COMMAND);
+const GET_FEATURES: u32 = command_code(READS, 0x13, COMMAND);
+const UPDATE_SIZE: u32 = command_code(READS_AND_WRITES, 0x15, COMMAND);
 
 /// `UBLK_F_CMD_IOCTL_ENCODE`.
-const ENCODED: u64 = 1 << 6;
+const F_IOCTL_ENCODE: u64 = 1 << 6;
 /// `UBLK_F_UPDATE_SIZE`: devices can grow online.
-const GROWS: u64 = 1 << 10;
+const F_UPDATE_SIZE: u64 = 1 << 10;
 /// Features required to select ublk automatically. Online growth must work with either frontend.
-const WANTED: u64 = ENCODED | GROWS;
+const REQUIRED_FEATURES: u64 = F_IOCTL_ENCODE | F_UPDATE_SIZE;
 
 /// `struct ublksrv_ctrl_dev_info`.
 #[derive(Clone, Copy, Pod, Zeroable)]
 #[repr(C)]
-struct Info {
+struct DeviceInfo {
     queues: u16,
     depth: u16,
     state: u16,
@@ -69,14 +69,14 @@ struct Parameters {
     attributes: u32,
     /// Log2 of the logical block, physical block, optimal I/O and minimum I/O size.
     shifts: [u8; 4],
-    most: u32,
+    max_sectors: u32,
     chunk: u32,
     sectors: u64,
     boundary: u64,
     discard_alignment: u32,
     discard_granularity: u32,
-    discard_most: u32,
-    zeroes_most: u32,
+    max_discard_sectors: u32,
+    max_write_zeroes_sectors: u32,
     discard_segments: u16,
     reserved: [u16; 3],
 }
@@ -86,24 +86,24 @@ const BASIC_AND_DISCARD: u32 = 1 | 2;
 /// `UBLK_ATTR_VOLATILE_CACHE | UBLK_ATTR_FUA`.
 const CACHE_AND_FUA: u32 = 4 | 8;
 /// Maximum discard length in sectors. NBD lengths have 32 bits.
-const DISCARD_MOST: u32 = (1 << 30) >> 9;
+const MAX_DISCARD_SECTORS: u32 = (1 << 30) >> 9;
 
 /// Runs a control command. `bytes` is its input or output buffer.
-fn ask(command: u32, index: u32, bytes: Option<&mut [u8]>, data: u64) -> io::Result<()> {
+fn control_command(command: u32, index: u32, bytes: Option<&mut [u8]>, data: u64) -> io::Result<()> {
     let control = OpenOptions::new().read(true).write(true).open("/dev/ublk-control")?;
     let mut ring: IoUring<squeue::Entry128, cqueue::Entry> = IoUring::builder().build(2)?;
     let mut buffer = bytes.as_deref().unwrap_or_default().to_vec();
     let length = u16::try_from(buffer.len()).expect("short");
-    let place = if buffer.is_empty() { 0 } else { buffer.as_mut_ptr().expose_provenance() as u64 };
-    let mut said = [0; 80];
-    said[..4].copy_from_slice(&index.to_ne_bytes());
-    said[4..6].copy_from_slice(&u16::MAX.to_ne_bytes()); // no queue
-    said[6..8].copy_from_slice(&length.to_ne_bytes());
-    said[8..16].copy_from_slice(&place.to_ne_bytes());
-    said[16..24].copy_from_slice(&data.to_ne_bytes());
-    let entry = opcode::UringCmd80::new(Fd(control.as_raw_fd()), command).cmd(said).build();
+    let address = if buffer.is_empty() { 0 } else { buffer.as_mut_ptr().expose_provenance() as u64 };
+    let mut payload = [0; 80];
+    payload[..4].copy_from_slice(&index.to_ne_bytes());
+    payload[4..6].copy_from_slice(&u16::MAX.to_ne_bytes()); // no queue
+    payload[6..8].copy_from_slice(&length.to_ne_bytes());
+    payload[8..16].copy_from_slice(&address.to_ne_bytes());
+    payload[16..24].copy_from_slice(&data.to_ne_bytes());
+    let entry = opcode::UringCmd80::new(Fd(control.as_raw_fd()), command).cmd(payload).build();
     push(&mut ring, &entry);
-    let time = Timespec::new().sec(if command == DELETE { CLOSE_PATIENCE } else { PATIENCE });
+    let time = Timespec::new().sec(if command == DELETE { DELETE_TIMEOUT } else { TIMEOUT });
     let mut waited = Err(io::ErrorKind::Interrupted.into());
     while waited.as_ref().is_err_and(|error: &io::Error| error.kind() == io::ErrorKind::Interrupted) {
         waited = ring.submitter().submit_with_args(1, &SubmitArgs::new().timespec(&time));
@@ -136,26 +136,26 @@ fn push(ring: &mut IoUring<squeue::Entry128, cqueue::Entry>, entry: &squeue::Ent
 /// Fails if the driver is missing or too old to report them.
 fn features() -> io::Result<u64> {
     let mut bytes = [0; 8];
-    match ask(GET_FEATURES, 0, Some(&mut bytes), 0) {
+    match control_command(GET_FEATURES, 0, Some(&mut bytes), 0) {
         Ok(()) => Ok(u64::from_ne_bytes(bytes)),
         Err(error) => Err(io::Error::new(error.kind(), format!("the kernel has no ublk driver (ublk_drv): {error}"))),
     }
 }
 
 /// Returns whether the driver has every feature that a volume needs.
-pub fn is_wanted() -> bool {
-    features().is_ok_and(|features| features & WANTED == WANTED)
+pub fn is_supported() -> bool {
+    features().is_ok_and(|features| features & REQUIRED_FEATURES == REQUIRED_FEATURES)
 }
 
 /// Lists the devices of the volume `id`, in any state.
-pub fn left(id: u64) -> Vec<u32> {
+pub fn find_stale(id: u64) -> Vec<u32> {
     let entries = fs::read_dir("/sys/class/ublk-char").into_iter().flatten().flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
     let indices = names.filter_map(|name| name.trim_start_matches("ublkc").parse().ok());
     indices
         .filter(|index| {
-            let mut info = Info::zeroed();
-            ask(GET_INFO, *index, Some(bytemuck::bytes_of_mut(&mut info)), 0).is_ok() && info.owner_id == id
+            let mut info = DeviceInfo::zeroed();
+            control_command(GET_INFO, *index, Some(bytemuck::bytes_of_mut(&mut info)), 0).is_ok() && info.owner_id == id
         })
         .collect()
 }
@@ -164,15 +164,23 @@ pub fn left(id: u64) -> Vec<u32> {
 ///
 /// # Errors
 /// Fails if the driver is missing or rejects the device.
-pub fn make(id: u64, export: Export) -> io::Result<(u32, Queue)> {
-    if features()? & ENCODED == 0 {
+pub fn create(id: u64, export: Export) -> io::Result<(u32, Queue)> {
+    if features()? & F_IOCTL_ENCODE == 0 {
         return Err(io::Error::new(io::ErrorKind::Unsupported, "the kernel's ublk driver is too old"));
     }
     let (index, buffer) = (u32::MAX, BUFFER); // let the kernel pick the index
-    let mut info = Info { queues: 1, depth: DEPTH, buffer, index, flags: ENCODED, owner_id: id, ..Zeroable::zeroed() };
-    ask(ADD, u32::MAX, Some(bytemuck::bytes_of_mut(&mut info)), 0)?;
+    let mut info = DeviceInfo {
+        queues: 1,
+        depth: DEPTH,
+        buffer,
+        index,
+        flags: F_IOCTL_ENCODE,
+        owner_id: id,
+        ..Zeroable::zeroed()
+    };
+    control_command(ADD, u32::MAX, Some(bytemuck::bytes_of_mut(&mut info)), 0)?;
     let index = info.index;
-    queue(index, export).map(|queue| (index, queue)).inspect_err(|_| drop(ask(DELETE, index, None, 0)))
+    queue(index, export).map(|queue| (index, queue)).inspect_err(|_| drop(control_command(DELETE, index, None, 0)))
 }
 
 fn queue(index: u32, export: Export) -> io::Result<Queue> {
@@ -182,15 +190,15 @@ fn queue(index: u32, export: Export) -> io::Result<Queue> {
         types: BASIC_AND_DISCARD,
         attributes: CACHE_AND_FUA,
         shifts: [logical, physical, 16, physical], // optimal I/O size: 64 KiB
-        most: BUFFER >> 9,
+        max_sectors: BUFFER >> 9,
         sectors: export.size >> 9,
         discard_granularity: 4096,
-        discard_most: if export.trims { DISCARD_MOST } else { 0 },
-        zeroes_most: DISCARD_MOST,
+        max_discard_sectors: if export.trims { MAX_DISCARD_SECTORS } else { 0 },
+        max_write_zeroes_sectors: MAX_DISCARD_SECTORS,
         discard_segments: 1,
         ..Zeroable::zeroed()
     };
-    ask(SET_PARAMETERS, index, Some(bytemuck::bytes_of_mut(&mut parameters)), 0)?;
+    control_command(SET_PARAMETERS, index, Some(bytemuck::bytes_of_mut(&mut parameters)), 0)?;
     Queue::new(open(index)?)
 }
 
@@ -203,7 +211,7 @@ fn open(index: u32) -> io::Result<File> {
 /// # Errors
 /// Fails if the kernel rejects the request.
 pub fn start(index: u32) -> io::Result<()> {
-    ask(START, index, None, u64::from(std::process::id()))
+    control_command(START, index, None, u64::from(std::process::id()))
 }
 
 /// Sets the size in bytes.
@@ -211,16 +219,16 @@ pub fn start(index: u32) -> io::Result<()> {
 /// # Errors
 /// Fails if the kernel rejects or does not support the command.
 pub fn resize(index: u32, size: u64) -> io::Result<()> {
-    ask(UPDATE_SIZE, index, None, size >> 9)
+    control_command(UPDATE_SIZE, index, None, size >> 9)
 }
 
 /// Stops the device, failing pending and future I/O. It disappears when its last user closes it.
 ///
 /// # Errors
 /// Fails if the kernel rejects the command or the device is still open.
-pub fn end(index: u32) -> io::Result<()> {
-    ask(STOP, index, None, 0)?;
-    ask(DELETE, index, None, 0).map_err(|error| match error.raw_os_error() {
+pub fn remove(index: u32) -> io::Result<()> {
+    control_command(STOP, index, None, 0)?;
+    control_command(DELETE, index, None, 0).map_err(|error| match error.raw_os_error() {
         Some(nix::libc::ETIME) => io::Error::new(io::ErrorKind::ResourceBusy, "the device is still open or mounted"),
         _ => error,
     })
@@ -233,7 +241,7 @@ mod tests {
     /// linux/ublk_cmd.h
     #[test]
     fn layouts_match_the_kernel_abi() {
-        assert_eq!(size_of::<Info>(), 64);
+        assert_eq!(size_of::<DeviceInfo>(), 64);
         assert_eq!(size_of::<Parameters>(), 64);
         assert_eq!([ADD, START, GET_FEATURES], [0xc020_7504, 0xc020_7506, 0x8020_7513]);
     }
@@ -241,9 +249,9 @@ mod tests {
     #[test]
     fn creation_fails_without_the_driver() {
         if !std::path::Path::new("/dev/ublk-control").exists() {
-            assert!(!is_wanted());
-            assert_eq!(left(7), Vec::<u32>::new());
-            let Err(error) = make(7, Export { size: 1 << 20, trims: true, sectors: Default::default() }) else {
+            assert!(!is_supported());
+            assert_eq!(find_stale(7), Vec::<u32>::new());
+            let Err(error) = create(7, Export { size: 1 << 20, trims: true, sectors: Default::default() }) else {
                 panic!("created a device without a driver")
             };
             assert!(error.to_string().contains("ublk_drv"), "{error}");

@@ -7,10 +7,10 @@ use std::time::Duration;
 use tokio::sync::watch::{Receiver, Sender, channel};
 
 /// Delay before reconnecting to the bus.
-const AGAIN: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Converts `status` to D-Bus properties.
-pub fn of(status: &Status) -> Replicate1 {
+pub fn properties(status: &Status) -> Replicate1 {
     let copies = status.copies.iter().map(|copy| {
         let rate = copy.resync.map_or(0, |resync| resync.bytes_per_second);
         (copy.node.clone(), copy.connected, copy.joined, copy.differs, rate)
@@ -29,11 +29,11 @@ pub fn of(status: &Status) -> Replicate1 {
 /// # Errors
 /// Fails if the thread cannot be spawned.
 pub fn start(volume: &str) -> io::Result<Sender<Replicate1>> {
-    let (sender, news) = channel(Replicate1::default());
+    let (sender, events) = channel(Replicate1::default());
     let volume = volume.to_owned();
     std::thread::Builder::new().name("bus".into()).spawn(
         move || match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-            Ok(runtime) => runtime.block_on(publish(&volume, news)),
+            Ok(runtime) => runtime.block_on(publish(&volume, events)),
             Err(error) => tracing::warn!("cannot publish the status on D-Bus: {error}"),
         },
     )?;
@@ -41,29 +41,29 @@ pub fn start(volume: &str) -> io::Result<Sender<Replicate1>> {
 }
 
 /// Publishes updates until the engine exits, reconnecting as needed.
-async fn publish(volume: &str, mut news: Receiver<Replicate1>) {
+async fn publish(volume: &str, mut events: Receiver<Replicate1>) {
     loop {
-        if let Err(error) = publish_once(volume, &mut news).await {
+        if let Err(error) = publish_once(volume, &mut events).await {
             tracing::debug!("D-Bus is unavailable: {error}");
         }
-        if news.has_changed().is_err() {
+        if events.has_changed().is_err() {
             return;
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
-async fn publish_once(volume: &str, news: &mut Receiver<Replicate1>) -> zbus::Result<()> {
+async fn publish_once(volume: &str, events: &mut Receiver<Replicate1>) -> zbus::Result<()> {
     let connection = zbus::Connection::system().await?;
-    let first = news.borrow_and_update().clone();
+    let first = events.borrow_and_update().clone();
     connection.object_server().at(replicate1::path(volume), first).await?;
     for name in [replicate1::name(volume), replicate1::ALL.into()] {
         let refused = move |error: &zbus::Error| tracing::warn!("cannot acquire the D-Bus name, retrying: {error}");
         tokio::spawn(hotspare_bus::own(connection.clone(), name, refused));
     }
     let interface = connection.object_server().interface::<_, Replicate1>(replicate1::path(volume)).await?;
-    while news.changed().await.is_ok() {
-        let newer = news.borrow_and_update().clone();
+    while events.changed().await.is_ok() {
+        let newer = events.borrow_and_update().clone();
         interface.get_mut().await.update(newer, interface.signal_emitter()).await?;
     }
     Ok(())
@@ -72,12 +72,12 @@ async fn publish_once(volume: &str, news: &mut Receiver<Replicate1>) -> zbus::Re
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::control::{Copy, Resync};
+    use crate::control::{ReplicaStatus, ResyncProgress};
 
     #[test]
     fn resync_rate_is_published() {
-        let resync = Some(Resync { bytes_left: 10, bytes_per_second: 5, seconds_left: Some(2) });
-        let copy = |node: &str, resync| Copy {
+        let resync = Some(ResyncProgress { bytes_left: 10, bytes_per_second: 5, seconds_left: Some(2) });
+        let copy = |node: &str, resync| ReplicaStatus {
             node: node.into(),
             connected: true,
             joined: resync_is_over(resync),
@@ -106,12 +106,15 @@ mod tests {
             heard_seconds: None,
             waits: None,
         };
-        let told = of(&status);
+        let publisher = properties(&status);
         let copies = [("beta".into(), true, false, 4096, 5), ("gamma".into(), true, true, 4096, 0)];
-        assert_eq!((told.role.as_str(), told.epoch, told.copies.as_slice()), ("primary", 7, copies.as_slice()));
+        assert_eq!(
+            (publisher.role.as_str(), publisher.epoch, publisher.copies.as_slice()),
+            ("primary", 7, copies.as_slice())
+        );
     }
 
-    fn resync_is_over(resync: Option<Resync>) -> bool {
+    fn resync_is_over(resync: Option<ResyncProgress>) -> bool {
         resync.is_none()
     }
 }

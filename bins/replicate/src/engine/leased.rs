@@ -1,52 +1,52 @@
 //! The connection to the local lease client, which receives the replica's state and reports the in-sync set.
 
 use crate::events::EngineEvent;
-use crate::net::sockets::Post;
+use crate::net::sockets::EventSender;
 use hotspare_local::{Client, ControlReply, ControlRequest};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 /// Delay between connection attempts.
-const AGAIN: Duration = Duration::from_millis(300);
+const RETRY_DELAY: Duration = Duration::from_millis(300);
 
 /// Forwards the engine's requests to the lease client until the engine exits. The latest replica state is sent again
 /// after each reconnect.
-pub fn follow((group, volume): (&str, &str), words: &Receiver<ControlRequest>, news: &Post<EngineEvent>) {
+pub fn follow(group: &str, volume: &str, lease_requests: &Receiver<ControlRequest>, events: &EventSender<EngineEvent>) {
     let (group, volume) = (group.to_owned(), volume.to_owned());
-    let mut worth = ControlRequest::Volume { group, volume, born: false, fit: false };
+    let mut replica_state = ControlRequest::Volume { group, volume, born: false, fit: false };
     loop {
         let Ok(mut client) = Client::leased() else {
-            match words.recv_timeout(AGAIN) {
-                Ok(word @ ControlRequest::Volume { .. }) => worth = word,
+            match lease_requests.recv_timeout(RETRY_DELAY) {
+                Ok(request @ ControlRequest::Volume { .. }) => replica_state = request,
                 Err(RecvTimeoutError::Disconnected) => return,
                 Ok(_) | Err(RecvTimeoutError::Timeout) => {}
             }
             continue;
         };
-        if speak(&mut client, &mut worth, words, news).is_none() {
+        if run_connection(&mut client, &mut replica_state, lease_requests, events).is_none() {
             return;
         }
-        std::thread::sleep(AGAIN);
+        std::thread::sleep(RETRY_DELAY);
     }
 }
 
 /// Runs one connection. Returns `None` once the engine has exited.
-fn speak(
+fn run_connection(
     client: &mut Client,
-    worth: &mut ControlRequest,
-    words: &Receiver<ControlRequest>,
-    news: &Post<EngineEvent>,
+    replica_state: &mut ControlRequest,
+    lease_requests: &Receiver<ControlRequest>,
+    events: &EventSender<EngineEvent>,
 ) -> Option<()> {
     let Ok(socket) = client.socket().try_clone() else { return Some(()) };
-    let said = client.send(worth);
-    let news = news.clone();
+    let incoming = client.send(replica_state);
+    let events = events.clone();
     let mut reader = Client::over(socket);
     let listening = std::thread::Builder::new().name("from-leased".into()).spawn(move || {
-        while let Ok(tell) = reader.receive() {
-            match tell {
+        while let Ok(reply) = reader.receive() {
+            match reply {
                 ControlReply::Copies { epoch, wish, generation, acks, chosen, noted } => {
                     let Ok(generation) = generation.parse() else { continue };
-                    if news.send(EngineEvent::Copies { epoch, wish, generation, acks, chosen, noted }).is_err() {
+                    if events.send(EngineEvent::InSyncSet { epoch, wish, generation, acks, chosen, noted }).is_err() {
                         return;
                     }
                 }
@@ -58,14 +58,14 @@ fn speak(
     let Ok(listening) = listening.map_err(|error| tracing::warn!("cannot start a thread: {error}")) else {
         return Some(());
     };
-    let mut good = said.is_ok();
+    let mut good = incoming.is_ok();
     while good && !listening.is_finished() {
-        match words.recv_timeout(AGAIN) {
-            Ok(word) => {
-                if matches!(word, ControlRequest::Volume { .. }) {
-                    *worth = word.clone();
+        match lease_requests.recv_timeout(RETRY_DELAY) {
+            Ok(request) => {
+                if matches!(request, ControlRequest::Volume { .. }) {
+                    *replica_state = request.clone();
                 }
-                good = client.send(&word).is_ok();
+                good = client.send(&request).is_ok();
             }
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return None,

@@ -2,7 +2,7 @@
 
 use crate::control::path;
 use crate::events::EngineEvent;
-use crate::net::sockets::Post;
+use crate::net::sockets::EventSender;
 use hotspare_local::calls::{self, Call};
 use std::io;
 
@@ -10,7 +10,7 @@ use std::io;
 ///
 /// # Errors
 /// Fails if the socket or the thread cannot be created.
-pub fn listen(volume: &str, news: Post<EngineEvent>) -> io::Result<()> {
+pub fn listen(volume: &str, events: EventSender<EngineEvent>) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut calls = {
         let _inside = runtime.enter();
@@ -18,9 +18,9 @@ pub fn listen(volume: &str, news: Post<EngineEvent>) -> io::Result<()> {
     };
     let pass_on = async move {
         while let Some(call) = calls.recv().await {
-            let passed = news.send(match call {
+            let passed = events.send(match call {
                 Call::Asks { caller, ask, answer, .. } => EngineEvent::Call { caller, ask, answer },
-                Call::HungUp { caller } => EngineEvent::HungUp { caller },
+                Call::HungUp { caller } => EngineEvent::CallerClosed { caller },
             });
             if passed.is_err() {
                 return;

@@ -6,15 +6,15 @@ use hotspare_daemon::{Priority, message_id, record};
 use hotspare_volume::{Event, NoGrowth, Refusal, Unfit};
 
 /// Logs `event` and returns the message.
-pub fn tell(config: &Config, (group, volume): (&str, &str), event: Event) -> String {
-    let (id, priority, peer, sentence) = sentence(config, event);
-    let mut fields = vec![("GROUP", group.to_owned()), ("VOLUME", volume.to_owned()), ("REASON", sentence.clone())];
+pub fn log_event(config: &Config, group: &str, volume: &str, event: Event) -> String {
+    let (id, priority, peer, message) = describe(config, event);
+    let mut fields = vec![("GROUP", group.to_owned()), ("VOLUME", volume.to_owned()), ("REASON", message.clone())];
     fields.extend(peer.map(|peer| ("PEER", config.node_name(peer).to_owned())));
-    record(id, priority, format!("volume {volume}: {sentence}"), &fields);
-    sentence
+    record(id, priority, format!("volume {volume}: {message}"), &fields);
+    message
 }
 
-fn sentence(config: &Config, event: Event) -> (&'static str, Priority, Option<NodeId>, String) {
+fn describe(config: &Config, event: Event) -> (&'static str, Priority, Option<NodeId>, String) {
     use Priority::{Error, Info, Notice, Warning};
     let name = |node| config.node_name(node);
     match event {
@@ -26,7 +26,7 @@ fn sentence(config: &Config, event: Event) -> (&'static str, Priority, Option<No
             (message_id::VOLUME_SERVING, Notice, None, text)
         }
         Event::PromotionRefused { epoch, why } => {
-            let text = format!("cannot promote this replica in epoch {epoch}: {}", unfit(why));
+            let text = format!("cannot promote this replica in epoch {epoch}: {}", describe_unfit(why));
             (message_id::VOLUME_REFUSED, Error, None, text)
         }
         Event::Frozen { peer } => (
@@ -50,7 +50,7 @@ fn sentence(config: &Config, event: Event) -> (&'static str, Priority, Option<No
             (message_id::COPY_JOINED, Notice, Some(peer), format!("the replica on {} is up to date", name(peer)))
         }
         Event::Refused { peer, why } => {
-            let text = format!("the replica on {} refused replication: {}", name(peer), refusal(why));
+            let text = format!("the replica on {} refused replication: {}", name(peer), describe_refusal(why));
             (message_id::COPY_REFUSED, Error, Some(peer), text)
         }
         Event::TooSlow { peer } => {
@@ -90,7 +90,7 @@ fn sentence(config: &Config, event: Event) -> (&'static str, Priority, Option<No
             (message_id::VOLUME_GROWN, Notice, None, format!("resized to {size} bytes on all replicas"))
         }
         Event::NotGrown { why } => {
-            (message_id::VOLUME_GROWN, Warning, None, format!("cannot resize: {}", no_growth(config, why)))
+            (message_id::VOLUME_GROWN, Warning, None, format!("cannot resize: {}", describe_resize_error(config, why)))
         }
         Event::VerifyBegins => (message_id::COPIES_VERIFIED, Info, None, "verifying all up-to-date replicas".into()),
         Event::Differs { peer, at, len } => {
@@ -104,7 +104,7 @@ fn sentence(config: &Config, event: Event) -> (&'static str, Priority, Option<No
                 (0, false) => Warning,
                 _ => Error,
             };
-            (message_id::COPIES_VERIFIED, priority, None, verified((compared, differ), &missed))
+            (message_id::COPIES_VERIFIED, priority, None, describe_verification(compared, differ, &missed))
         }
         Event::WentBack { by } => {
             let text = format!(
@@ -122,7 +122,7 @@ fn sentence(config: &Config, event: Event) -> (&'static str, Priority, Option<No
 }
 
 /// Describes the result of a verification. `missed` lists the replicas that were unavailable for part of it.
-pub fn verified((compared, differ): (u64, u64), missed: &[impl AsRef<str>]) -> String {
+pub fn describe_verification(compared: u64, differ: u64, missed: &[impl AsRef<str>]) -> String {
     let missed: Vec<&str> = missed.iter().map(AsRef::as_ref).collect();
     let absent = format!("the replica on {} was disconnected or out of date", missed.join(" and on "));
     match (compared, differ, missed.is_empty()) {
@@ -134,7 +134,7 @@ pub fn verified((compared, differ): (u64, u64), missed: &[impl AsRef<str>]) -> S
     }
 }
 
-fn no_growth(config: &Config, why: NoGrowth) -> String {
+fn describe_resize_error(config: &Config, why: NoGrowth) -> String {
     let name = |node| config.node_name(node);
     match why {
         NoGrowth::NotHere => {
@@ -150,24 +150,24 @@ fn no_growth(config: &Config, why: NoGrowth) -> String {
     }
 }
 
-fn unfit(why: Unfit) -> String {
+fn describe_unfit(why: Unfit) -> String {
     match why {
         Unfit::NotWhole => "it is inconsistent, because its last resync did not finish".into(),
         Unfit::LaterEpoch(epoch) => format!("it has seen the later epoch {epoch}"),
         Unfit::OtherGeneration(generation) => format!("it holds unrelated data (generation {generation:x})"),
-        Unfit::WentBack => older(),
+        Unfit::WentBack => rollback_advice(),
     }
 }
 
 /// Explains how to recover from a rolled-back replica.
-pub fn older() -> String {
+pub fn rollback_advice() -> String {
     "the backing disk was rolled back or modified outside hotspare. A node with an up-to-date replica will become \
      primary. If there is none, accept this data with `hotspare force --volume`, or with `hotspare-replicate \
      create --first --again` if it predates the volume's first use"
         .into()
 }
 
-fn refusal(why: Refusal) -> String {
+fn describe_refusal(why: Refusal) -> String {
     match why {
         Refusal::LaterEpoch(epoch) => format!("it has seen the later epoch {epoch}"),
         Refusal::OtherGeneration(generation) => {

@@ -1,7 +1,7 @@
 //! Promotion and demotion. The primary role begins when the voters report the in-sync set, and ends with the lease or
 //! the volume's unit.
 
-use super::{Engine, TICK, WORD_PATIENCE};
+use super::{Engine, IN_SYNC_TIMEOUT, TICK};
 use crate::control::{self, EngineReply};
 use hotspare_core::NodeSet;
 use hotspare_daemon::clock;
@@ -11,16 +11,16 @@ use std::time::Duration;
 
 impl Engine {
     /// Promotes the replica once the in-sync set for the current epoch is known.
-    pub(super) fn promote_when_told(&mut self) {
+    pub(super) fn try_promote(&mut self) {
         let now = self.now();
         let Some(serving) = self.serving.as_mut().filter(|serving| !serving.promoted) else { return };
-        let epoch = serving.tenancy.epoch();
+        let epoch = serving.lease.epoch();
         if let Some(copies) = self.copies.as_ref().filter(|copies| copies.epoch == epoch) {
             serving.promoted = true;
             let (generation, alone) = (copies.generation, copies.chosen == NodeSet::only(self.me));
             let noted = copies.noted.unwrap_or_default();
             self.handle(Input::Promote { epoch, generation, alone, noted });
-        } else if now > serving.since + WORD_PATIENCE {
+        } else if now > serving.since + IN_SYNC_TIMEOUT {
             let reason =
                 "hotspare-leased has not reported the in-sync replicas. Check that it is running with the same \
                  configuration, and that one replica was created with --first"
@@ -32,28 +32,28 @@ impl Engine {
 
     /// Finishes a planned demotion once the replicas have recorded their position, so that any earlier disk image is
     /// detected as a rollback.
-    pub(super) fn end_when_noted(&mut self) {
-        let Some(ends) = self.serving.as_ref().and_then(|serving| serving.ends) else { return };
-        if self.volume.is_noted() || self.now() >= ends {
-            self.end_role("its unit was stopped");
+    pub(super) fn finish_demotion(&mut self) {
+        let Some(demote_by) = self.serving.as_ref().and_then(|serving| serving.demote_by) else { return };
+        if self.volume.is_noted() || self.now() >= demote_by {
+            self.demote("its unit was stopped");
         }
     }
 
     /// Returns the time until the next lease deadline.
     pub(super) fn until_step(&self) -> Duration {
-        self.serving.as_ref().map_or(TICK, |serving| serving.tenancy.until_step(clock::now(), true).min(TICK))
+        self.serving.as_ref().map_or(TICK, |serving| serving.lease.until_step(clock::now(), true).min(TICK))
     }
 
     /// Enforces the stop timetable (R10): suspend completions at 8/12 of the lease and revoke I/O at 9/12.
     pub(super) fn watch_lease(&mut self) {
         let Some(serving) = &mut self.serving else { return };
-        let standing = serving.tenancy.look(clock::now());
+        let standing = serving.lease.look(clock::now());
         if standing == LeaseState::Expired {
             let _ = serving.answer.try_send(EngineReply::Refused { reason: "the lease expired".into() });
-            return self.end_role("the lease expired");
+            return self.demote("the lease expired");
         }
         let hold = standing == LeaseState::Expiring;
-        if hold != std::mem::replace(&mut serving.held, hold) {
+        if hold != std::mem::replace(&mut serving.suspended, hold) {
             tracing::warn!(
                 "{}: {}",
                 self.name,
@@ -68,7 +68,7 @@ impl Engine {
     }
 
     /// Fails all pending I/O and returns to the secondary role.
-    pub(super) fn end_role(&mut self, why: &str) {
+    pub(super) fn demote(&mut self, why: &str) {
         if self.serving.is_none() {
             return;
         }
@@ -77,8 +77,8 @@ impl Engine {
         self.handle(Input::Revoke);
         self.serving = None;
         self.served.set(None);
-        self.clients.hang_up();
+        self.clients.disconnect_all();
         self.handle(Input::Demote);
-        self.pieces.clear();
+        self.segments.clear();
     }
 }

@@ -1,22 +1,22 @@
 //! Status reports for D-Bus, the control socket and the device server.
 
 use super::{Engine, progress};
-use crate::control::{Behind, Copy, EngineReply, Status, Waits};
+use crate::control::{EngineReply, ReplicaStatus, ReplicationLag, Status, WriteStall};
 use hotspare_core::NodeId;
 use hotspare_local::ControlRequest;
 use std::time::Duration;
 
 impl Engine {
-    pub(super) fn look_at_progress(&mut self) {
+    pub(super) fn publish_status(&mut self) {
         let now = self.now();
-        if now >= self.next_look {
-            self.next_look = now + Duration::from_secs(1);
-            self.progress.look(now, &self.volume.to_copy());
+        if now >= self.next_report {
+            self.next_report = now + Duration::from_secs(1);
+            self.progress.sample(now, &self.volume.to_copy());
             let status = self.status();
-            self.tell_catching_up(&status);
-            let new = crate::engine::bus::of(&status);
+            self.report_resync(&status);
+            let new = crate::engine::bus::properties(&status);
             self.answer(EngineReply::Status(Box::new(status)));
-            self.told.send_if_modified(|old| {
+            self.publisher.send_if_modified(|old| {
                 *old != new && {
                     *old = new;
                     true
@@ -26,35 +26,38 @@ impl Engine {
     }
 
     /// Reports resync progress to the lease client, which forwards it to all voters for `hotspare status`.
-    fn tell_catching_up(&mut self, status: &Status) {
-        let copy = progress::nearest(status.bytes, &status.copies);
+    fn report_resync(&mut self, status: &Status) {
+        let copy = progress::closest_to_sync(status.bytes, &status.copies);
         let before = std::mem::replace(&mut self.catching_up, copy.is_some());
         let understood = self.copies.as_ref().is_some_and(|copies| copies.noted.is_some());
         if understood && (before || copy.is_some()) {
             let (group, volume) = (self.group.clone(), self.name.clone());
-            let _ = self.words.send(ControlRequest::CatchingUp { group, volume, copy });
+            let _ = self.lease_requests.send(ControlRequest::CatchingUp { group, volume, copy });
         }
     }
 
     pub(super) fn status(&self) -> Status {
         let (status, to_copy, lags) = (self.volume.status(), self.volume.to_copy(), self.volume.lags());
-        let most = self.config.volume(&self.name).map(|(_, volume)| &volume.asynchronous);
+        let limit = self.config.volume(&self.name).map(|(_, volume)| &volume.asynchronous);
         let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         let behind = |node: &NodeId| {
             let (_, lag) = lags.iter().find(|(other, _)| other == node)?;
-            let (bytes_most, milliseconds_most) = most.map(|most| (most.lag_bytes, millis(most.lag)))?;
-            Some(Behind { bytes: lag.bytes, milliseconds: millis(lag.span), bytes_most, milliseconds_most })
+            let (bytes_most, milliseconds_most) = limit.map(|limit| (limit.lag_bytes, millis(limit.lag)))?;
+            Some(ReplicationLag { bytes: lag.bytes, milliseconds: millis(lag.span), bytes_most, milliseconds_most })
         };
         let chosen =
             self.copies.as_ref().filter(|copies| Some(copies.epoch) == status.primary).map(|copies| copies.chosen);
-        let copies = status.peers.iter().map(|(node, joined, differs)| Copy {
+        let copies = status.peers.iter().map(|(node, joined, differs)| ReplicaStatus {
             node: self.config.node_name(*node).to_owned(),
-            connected: self.lines.keys().any(|(peer, _)| peer == node),
+            connected: self.connections.keys().any(|(peer, _)| peer == node),
             joined: *joined,
             counts: chosen.map(|chosen| chosen.contains(*node)),
             differs: *differs,
             behind: behind(node),
-            resync: to_copy.iter().find(|(other, _)| other == node).map(|(node, left)| self.progress.of(*node, *left)),
+            resync: to_copy
+                .iter()
+                .find(|(other, _)| other == node)
+                .map(|(node, left)| self.progress.estimate(*node, *left)),
         });
         Status {
             volume: self.name.clone(),
@@ -63,7 +66,7 @@ impl Engine {
             bytes: status.size,
             room: self.volume.room(),
             role: if status.primary.is_some() { "primary" } else { "replica" }.into(),
-            state: self.why.clone(),
+            state: self.last_event.clone(),
             epoch: status.primary.unwrap_or(status.min_epoch).0,
             whole: status.whole,
             generation: format!("{:x}", status.generation),
@@ -71,11 +74,12 @@ impl Engine {
             restored: status.restored,
             sectors: Some((self.volume.sectors().logical(), self.volume.sectors().physical())),
             verifying: self.volume.verifying(),
-            heard_seconds: self.heard.map(|heard| self.now().saturating_sub(heard).as_secs()),
+            heard_seconds: self.last_contact.map(|last_contact| self.now().saturating_sub(last_contact).as_secs()),
             after_a_crash: status.after_a_crash,
-            waits: status
-                .waits_for
-                .map(|(node, span)| Waits { node: self.config.node_name(node).to_owned(), milliseconds: millis(span) }),
+            waits: status.waits_for.map(|(node, span)| WriteStall {
+                node: self.config.node_name(node).to_owned(),
+                milliseconds: millis(span),
+            }),
             copies: copies.collect(),
         }
     }

@@ -5,37 +5,37 @@
 use std::time::{Duration, Instant};
 
 /// Maximum spin time before each sleep.
-const VIGIL: Duration = Duration::from_micros(50);
+const MAX_SPIN: Duration = Duration::from_micros(50);
 /// A wait shorter than this predicts more work soon.
-const BRIEF: Duration = Duration::from_micros(200);
+const SHORT_WAIT: Duration = Duration::from_micros(200);
 /// A yield that takes this long indicates CPU contention.
-const CROWDED: Duration = Duration::from_micros(500);
+const CONTENDED_YIELD: Duration = Duration::from_micros(500);
 /// How long spinning is disabled after contention.
-const REST: Duration = Duration::from_millis(20);
+const COOLDOWN: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy, Default)]
-pub struct Vigil {
+pub struct BusyPoll {
     /// The last wait was brief.
     busy: bool,
-    rests_until: Option<Instant>,
+    disabled_until: Option<Instant>,
 }
 
-impl Vigil {
+impl BusyPoll {
     /// Spins on `probe` if that is likely to pay off. Returns whether it succeeded. `now` is the clock.
-    pub fn keep(&mut self, now: impl Fn() -> Instant, mut look: impl FnMut() -> bool) -> bool {
+    pub fn spin(&mut self, now: impl Fn() -> Instant, mut probe: impl FnMut() -> bool) -> bool {
         let began = now();
-        if !self.busy || self.rests_until.is_some_and(|until| began < until) {
+        if !self.busy || self.disabled_until.is_some_and(|until| began < until) {
             return false;
         }
         let mut last = began;
-        while last.duration_since(began) < VIGIL {
-            if look() {
+        while last.duration_since(began) < MAX_SPIN {
+            if probe() {
                 return true;
             }
             std::thread::yield_now();
             let after = now();
-            if after.duration_since(last) > CROWDED {
-                self.rests_until = Some(after + REST);
+            if after.duration_since(last) > CONTENDED_YIELD {
+                self.disabled_until = Some(after + COOLDOWN);
                 return false;
             }
             last = after;
@@ -44,8 +44,8 @@ impl Vigil {
     }
 
     /// Records the duration of the last wait.
-    pub fn waited(&mut self, span: Duration) {
-        self.busy = span < BRIEF;
+    pub fn record_wait(&mut self, span: Duration) {
+        self.busy = span < SHORT_WAIT;
     }
 }
 
@@ -54,15 +54,15 @@ mod tests {
     use super::*;
     use std::cell::Cell;
 
-    /// Spins with a probe that takes `each` and succeeds on call number `most`. Returns the call count and the result.
-    fn looks(vigil: &mut Vigil, time: &Cell<Instant>, each: Duration, most: usize) -> (usize, bool) {
+    /// Spins with a probe that takes `each` and succeeds on call number `limit`. Returns the call count and the result.
+    fn count_probes(busy_poll: &mut BusyPoll, time: &Cell<Instant>, each: Duration, limit: usize) -> (usize, bool) {
         let mut count = 0;
-        let found = vigil.keep(
+        let found = busy_poll.spin(
             || time.get(),
             || {
                 time.set(time.get() + each);
                 count += 1;
-                count == most
+                count == limit
             },
         );
         (count, found)
@@ -70,22 +70,22 @@ mod tests {
 
     #[test]
     fn spins_briefly_and_only_under_load() {
-        let (mut vigil, time, each) = (Vigil::default(), Cell::new(Instant::now()), VIGIL / 10);
-        assert_eq!(looks(&mut vigil, &time, each, 3), (0, false), "idle so far");
-        vigil.waited(BRIEF / 2);
-        assert_eq!(looks(&mut vigil, &time, each, 3), (3, true));
-        assert_eq!(looks(&mut vigil, &time, each, 100), (10, false), "spinning is bounded");
-        vigil.waited(BRIEF);
-        assert_eq!(looks(&mut vigil, &time, each, 3), (0, false));
+        let (mut busy_poll, time, each) = (BusyPoll::default(), Cell::new(Instant::now()), MAX_SPIN / 10);
+        assert_eq!(count_probes(&mut busy_poll, &time, each, 3), (0, false), "idle so far");
+        busy_poll.record_wait(SHORT_WAIT / 2);
+        assert_eq!(count_probes(&mut busy_poll, &time, each, 3), (3, true));
+        assert_eq!(count_probes(&mut busy_poll, &time, each, 100), (10, false), "spinning is bounded");
+        busy_poll.record_wait(SHORT_WAIT);
+        assert_eq!(count_probes(&mut busy_poll, &time, each, 3), (0, false));
     }
 
     #[test]
     fn backs_off_under_cpu_contention() {
-        let (mut vigil, time) = (Vigil::default(), Cell::new(Instant::now()));
-        vigil.waited(Duration::ZERO);
-        assert_eq!(looks(&mut vigil, &time, 2 * CROWDED, 3), (1, false));
-        assert_eq!(looks(&mut vigil, &time, Duration::ZERO, 3), (0, false));
-        time.set(time.get() + REST);
-        assert_eq!(looks(&mut vigil, &time, Duration::ZERO, 3), (3, true));
+        let (mut busy_poll, time) = (BusyPoll::default(), Cell::new(Instant::now()));
+        busy_poll.record_wait(Duration::ZERO);
+        assert_eq!(count_probes(&mut busy_poll, &time, 2 * CONTENDED_YIELD, 3), (1, false));
+        assert_eq!(count_probes(&mut busy_poll, &time, Duration::ZERO, 3), (0, false));
+        time.set(time.get() + COOLDOWN);
+        assert_eq!(count_probes(&mut busy_poll, &time, Duration::ZERO, 3), (3, true));
     }
 }

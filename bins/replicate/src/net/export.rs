@@ -1,8 +1,8 @@
 //! The engine's NBD listener. It performs the handshake and passes clients to the engine's loop.
 
 use crate::events::EngineEvent;
-use crate::net::nbd::{Export, PATIENCE, greet};
-use crate::net::sockets::{Post, callers};
+use crate::net::nbd::{Export, TIMEOUT, server_handshake};
+use crate::net::sockets::{EventSender, accepted};
 use hotspare_volume::Sectors;
 use std::io;
 use std::os::unix::net::UnixListener;
@@ -11,9 +11,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// The volume's sector sizes while it is served, and `None` otherwise.
 #[derive(Clone, Default)]
-pub struct Served(Arc<Mutex<Option<Sectors>>>);
+pub struct ExportState(Arc<Mutex<Option<Sectors>>>);
 
-impl Served {
+impl ExportState {
     pub fn set(&self, sectors: Option<Sectors>) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = sectors;
     }
@@ -24,24 +24,24 @@ impl Served {
 }
 
 /// The state that the listener needs for handshakes.
-pub struct Door {
+pub struct ExportListener {
     pub size: Arc<AtomicU64>,
     pub trims: bool,
-    pub serving: Served,
-    pub post: Post<EngineEvent>,
+    pub serving: ExportState,
+    pub sender: EventSender<EngineEvent>,
 }
 
 /// Accepts clients until the process exits.
-pub fn listen(listener: UnixListener, door: Arc<Door>) {
-    for stream in callers(listener.incoming()) {
-        let door = door.clone();
+pub fn listen(listener: UnixListener, state: Arc<ExportListener>) {
+    for stream in accepted(listener.incoming()) {
+        let state = state.clone();
         let spawned = std::thread::Builder::new().name("nbd".into()).spawn(move || {
-            let _ = stream.set_read_timeout(Some(PATIENCE));
-            let served = door.serving.get();
+            let _ = stream.set_read_timeout(Some(TIMEOUT));
+            let served = state.serving.get();
             let sectors = served.unwrap_or_default();
-            let export = Export { size: door.size.load(Ordering::Acquire), trims: door.trims, sectors };
-            match greet(&mut &stream, export, served.is_some()) {
-                Ok(true) => drop(door.post.send(EngineEvent::Client { stream })),
+            let export = Export { size: state.size.load(Ordering::Acquire), trims: state.trims, sectors };
+            match server_handshake(&mut &stream, export, served.is_some()) {
+                Ok(true) => drop(state.sender.send(EngineEvent::Client { stream })),
                 Ok(false) => {}
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
                 Err(error) => tracing::info!("NBD connection closed: {error}"),

@@ -7,11 +7,11 @@ use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-pub const REQUEST: u32 = 0x2560_9513;
-pub const REPLY: u32 = 0x6744_6698;
+pub const REQUEST_MAGIC: u32 = 0x2560_9513;
+pub const REPLY_MAGIC: u32 = 0x6744_6698;
 const OPTION_REPLY: u64 = 0x0003_e889_0455_65a9;
 /// Maximum length of a request segment, in bytes.
-pub const PIECE: u64 = BLOCK * PIECE_BLOCKS;
+pub const SEGMENT_LEN: u64 = BLOCK * PIECE_BLOCKS;
 /// Maximum length of a read or write, in bytes.
 pub const DATA_MAX: u32 = 32 << 20;
 /// Transmission flags: HAS_FLAGS, SEND_FLUSH, SEND_FUA, SEND_WRITE_ZEROES and CAN_MULTI_CONN.
@@ -23,9 +23,9 @@ pub const CONNECTIONS_MAX: usize = 16;
 /// `NBD_CMD_FLAG_NO_HOLE`: write-zeroes must not deallocate.
 pub const NO_HOLE: u16 = 1 << 1;
 /// Length of a request header.
-pub const HEAD: usize = 28;
+pub const HEADER_LEN: usize = 28;
 /// Timeout of the handshake.
-pub const PATIENCE: Duration = Duration::from_secs(5);
+pub const TIMEOUT: Duration = Duration::from_secs(5);
 /// Error codes in replies: EIO, EINVAL and ENOSPC.
 pub const FAILED: u32 = 5;
 pub const INVALID: u32 = 22;
@@ -47,11 +47,11 @@ impl Export {
     }
 }
 
-pub fn bad(what: impl Into<String>) -> io::Error {
+pub fn protocol_error(what: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.into())
 }
 
-pub fn take<const N: usize>(stream: &mut impl Read) -> io::Result<[u8; N]> {
+pub fn read_array<const N: usize>(stream: &mut impl Read) -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
     stream.read_exact(&mut bytes)?;
     Ok(bytes)
@@ -61,28 +61,28 @@ pub fn take<const N: usize>(stream: &mut impl Read) -> io::Result<[u8; N]> {
 ///
 /// # Errors
 /// Fails if the peer is not a supported NBD client.
-pub fn greet(wire: &mut &UnixStream, export: Export, serving: bool) -> io::Result<bool> {
-    let told = [export.size.to_be_bytes().as_slice(), &export.flags().to_be_bytes()].concat();
+pub fn server_handshake(wire: &mut &UnixStream, export: Export, serving: bool) -> io::Result<bool> {
+    let info = [export.size.to_be_bytes().as_slice(), &export.flags().to_be_bytes()].concat();
     wire.write_all(b"NBDMAGICIHAVEOPT")?;
     wire.write_all(&(1_u16 | 2).to_be_bytes())?;
-    let client = u32::from_be_bytes(take(wire)?);
+    let client = u32::from_be_bytes(read_array(wire)?);
     if client & 1 == 0 {
-        return Err(bad("the NBD client does not support fixed newstyle negotiation"));
+        return Err(protocol_error("the NBD client does not support fixed newstyle negotiation"));
     }
     loop {
-        if take::<8>(wire)? != *b"IHAVEOPT" {
-            return Err(bad("bad magic in an NBD option"));
+        if read_array::<8>(wire)? != *b"IHAVEOPT" {
+            return Err(protocol_error("bad magic in an NBD option"));
         }
-        let [option, length] = [u32::from_be_bytes(take(wire)?), u32::from_be_bytes(take(wire)?)];
+        let [option, length] = [u32::from_be_bytes(read_array(wire)?), u32::from_be_bytes(read_array(wire)?)];
         if length > 4096 {
-            return Err(bad("an NBD option is too long"));
+            return Err(protocol_error("an NBD option is too long"));
         }
         let mut data = vec![0; length as usize];
         wire.read_exact(&mut data)?;
         match option {
-            1 if !serving => return Err(bad("the volume is not served on this node")),
+            1 if !serving => return Err(protocol_error("the volume is not served on this node")),
             1 => {
-                wire.write_all(&told)?;
+                wire.write_all(&info)?;
                 if client & 2 == 0 {
                     wire.write_all(&[0; 124])?;
                 }
@@ -98,7 +98,7 @@ pub fn greet(wire: &mut &UnixStream, export: Export, serving: bool) -> io::Resul
             }
             6 | 7 if !serving => option_reply(wire, option, 0x8000_0006, b"the volume is not served on this node")?,
             6 | 7 => {
-                option_reply(wire, option, 3, &[[0, 0].as_slice(), &told].concat())?;
+                option_reply(wire, option, 3, &[[0, 0].as_slice(), &info].concat())?;
                 // Minimum, preferred and maximum block size.
                 let sizes = [export.sectors.logical(), export.sectors.physical(), DATA_MAX];
                 let sizes: Vec<u8> =
@@ -118,20 +118,20 @@ pub fn greet(wire: &mut &UnixStream, export: Export, serving: bool) -> io::Resul
 ///
 /// # Errors
 /// Fails if the peer is not an NBD server or has no export.
-pub fn join(wire: &mut &UnixStream) -> io::Result<Export> {
-    let greeting: [u8; 18] = take(wire)?;
+pub fn client_handshake(wire: &mut &UnixStream) -> io::Result<Export> {
+    let greeting: [u8; 18] = read_array(wire)?;
     if greeting[..16] != *b"NBDMAGICIHAVEOPT" {
-        return Err(bad("bad magic in the NBD handshake"));
+        return Err(protocol_error("bad magic in the NBD handshake"));
     }
     let flags = 1_u32 | 2; // fixed newstyle, no zeros
     let [flags, go, length] = [flags, 7, 6].map(u32::to_be_bytes);
     wire.write_all(&[flags.as_slice(), b"IHAVEOPT", &go, &length, &[0; 6]].concat())?;
     let (mut export, mut sectors) = (None, Sectors::default());
     loop {
-        let head: [u8; 20] = take(wire)?;
+        let head: [u8; 20] = read_array(wire)?;
         let word = |at: usize| u32::from_be_bytes(*head[at..].first_chunk().expect("four bytes"));
         if head[..8] != OPTION_REPLY.to_be_bytes() || word(16) > 4096 {
-            return Err(bad("invalid NBD option reply"));
+            return Err(protocol_error("invalid NBD option reply"));
         }
         let mut data = vec![0; word(16) as usize];
         wire.read_exact(&mut data)?;
@@ -144,11 +144,11 @@ pub fn join(wire: &mut &UnixStream) -> io::Result<Export> {
             }
             (3, _) if data.starts_with(&[0, 3]) => {
                 let [logical, physical, _] = data[2..].as_chunks().0 else { continue };
-                let told = Sectors::new(u32::from_be_bytes(*logical), u32::from_be_bytes(*physical));
-                sectors = told.unwrap_or_default(); // the first release reports its block size here
+                let info = Sectors::new(u32::from_be_bytes(*logical), u32::from_be_bytes(*physical));
+                sectors = info.unwrap_or_default(); // the first release reports its block size here
             }
             (3, _) => {}
-            _ => return Err(bad(String::from_utf8_lossy(&data))),
+            _ => return Err(protocol_error(String::from_utf8_lossy(&data))),
         }
     }
 }
@@ -161,7 +161,7 @@ fn option_reply(wire: &mut &UnixStream, option: u32, kind: u32, data: &[u8]) -> 
 
 /// A parsed NBD request header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Asked {
+pub struct RequestHeader {
     pub handle: u64,
     /// `None` for an unknown command, which is answered with an error.
     pub op: Option<Op>,
@@ -170,32 +170,32 @@ pub struct Asked {
     pub trims: bool,
 }
 
-impl Asked {
+impl RequestHeader {
     /// Returns the payload length.
     pub fn data(&self) -> u64 {
         if matches!(self.op, Some(Op::Write { what: What::Data, .. })) { self.range.len } else { 0 }
     }
 
     /// Returns the memory that the request needs until it is answered.
-    pub fn weight(&self) -> u64 {
+    pub fn memory_cost(&self) -> u64 {
         if self.op == Some(Op::Read) { self.range.len } else { self.data() }
     }
 
     /// Returns the error code to report if the request fails on a volume of `size` bytes.
     pub fn failure(&self, size: u64) -> u32 {
-        let whole = self.range.at.is_multiple_of(SECTOR) && self.range.len.is_multiple_of(SECTOR);
+        let aligned = self.range.at.is_multiple_of(SECTOR) && self.range.len.is_multiple_of(SECTOR);
         let past = self.range.at.checked_add(self.range.len).is_none_or(|end| end > size);
         match self.op {
             Some(Op::Flush) => FAILED,
-            Some(_) if self.range.len > 0 && whole && !past => FAILED,
-            Some(Op::Write { .. }) if self.range.len > 0 && whole && !self.trims => NO_SPACE,
+            Some(_) if self.range.len > 0 && aligned && !past => FAILED,
+            Some(Op::Write { .. }) if self.range.len > 0 && aligned && !self.trims => NO_SPACE,
             _ => INVALID,
         }
     }
 
     /// Splits the request into ranges for the engine.
-    pub fn pieces(&self) -> Vec<Range> {
-        if self.op == Some(Op::Flush) { vec![Range { at: 0, len: 0 }] } else { cut(self.range) }
+    pub fn segments(&self) -> Vec<Range> {
+        if self.op == Some(Op::Flush) { vec![Range { at: 0, len: 0 }] } else { split(self.range) }
     }
 }
 
@@ -203,10 +203,10 @@ impl Asked {
 ///
 /// # Errors
 /// Fails on bad magic or an oversized request.
-pub fn asked(head: &[u8; HEAD]) -> io::Result<Option<Asked>> {
+pub fn parse_request(head: &[u8; HEADER_LEN]) -> io::Result<Option<RequestHeader>> {
     let word = |at: usize| u64::from_be_bytes(head[at..at + 8].try_into().expect("eight"));
-    if u32::from_be_bytes(head[..4].try_into().expect("four")) != REQUEST {
-        return Err(bad("bad magic in an NBD request"));
+    if u32::from_be_bytes(head[..4].try_into().expect("four")) != REQUEST_MAGIC {
+        return Err(protocol_error("bad magic in an NBD request"));
     }
     let [flags, kind] = [4, 6].map(|at| u16::from_be_bytes([head[at], head[at + 1]]));
     let (handle, at, length) = (word(8), word(16), u32::from_be_bytes(head[24..].try_into().expect("four")));
@@ -222,27 +222,27 @@ pub fn asked(head: &[u8; HEAD]) -> io::Result<Option<Asked>> {
         6 => write(What::Discard), // discarded ranges read as zeros
         _ => None,
     };
-    let asked = Asked { handle, op, range: Range { at, len: u64::from(length) }, trims: kind == 4 };
-    if asked.weight() > u64::from(DATA_MAX) {
-        return Err(bad(format!("NBD request of {length} bytes exceeds the limit of {DATA_MAX}")));
+    let header = RequestHeader { handle, op, range: Range { at, len: u64::from(length) }, trims: kind == 4 };
+    if header.memory_cost() > u64::from(DATA_MAX) {
+        return Err(protocol_error(format!("NBD request of {length} bytes exceeds the limit of {DATA_MAX}")));
     }
-    Ok(Some(asked))
+    Ok(Some(header))
 }
 
 /// Encodes a reply header. `error` is 0 on success.
 pub fn answer(handle: u64, error: u32) -> [u8; 16] {
     let mut head = [0; 16];
-    head[..4].copy_from_slice(&REPLY.to_be_bytes());
+    head[..4].copy_from_slice(&REPLY_MAGIC.to_be_bytes());
     head[4..8].copy_from_slice(&error.to_be_bytes());
     head[8..].copy_from_slice(&handle.to_be_bytes());
     head
 }
 
 /// Splits a range into segments.
-fn cut(range: Range) -> Vec<Range> {
+fn split(range: Range) -> Vec<Range> {
     let Some(end) = range.at.checked_add(range.len) else { return vec![range] }; // the engine rejects it
-    let starts = (range.at..end).step_by(usize::try_from(PIECE).expect("small"));
-    starts.map(|at| Range { at, len: PIECE.min(end - at) }).collect()
+    let starts = (range.at..end).step_by(usize::try_from(SEGMENT_LEN).expect("small"));
+    starts.map(|at| Range { at, len: SEGMENT_LEN.min(end - at) }).collect()
 }
 
 #[cfg(test)]
@@ -254,8 +254,8 @@ mod tests {
         let export = Export { size: 12345, trims: false, sectors: Sectors::new(4096, 16384).unwrap() };
         let meet = |serving| {
             let (client, server) = UnixStream::pair().unwrap();
-            let greeting = std::thread::spawn(move || greet(&mut &server, export, serving));
-            let joined = join(&mut &client);
+            let greeting = std::thread::spawn(move || server_handshake(&mut &server, export, serving));
+            let joined = client_handshake(&mut &client);
             drop(client);
             (joined, greeting.join().unwrap())
         };
@@ -270,8 +270,9 @@ mod tests {
     fn failed_requests_get_the_right_error_code() {
         let request = |flags: u16, kind: u16, at: u64, length: u32| {
             let words = [flags.to_be_bytes(), kind.to_be_bytes()].concat();
-            let head = [&REQUEST.to_be_bytes(), words.as_slice(), &[0; 8], &at.to_be_bytes(), &length.to_be_bytes()];
-            asked(head.concat().first_chunk().unwrap()).unwrap().unwrap()
+            let head =
+                [&REQUEST_MAGIC.to_be_bytes(), words.as_slice(), &[0; 8], &at.to_be_bytes(), &length.to_be_bytes()];
+            parse_request(head.concat().first_chunk().unwrap()).unwrap().unwrap()
         };
         let failure = |kind, at, length| request(0, kind, at, length).failure(8192);
         assert_eq!([failure(0, 0, 512), failure(1, 4096, 4096), failure(3, 0, 0)], [FAILED; 3], "valid requests");
@@ -287,9 +288,9 @@ mod tests {
     #[test]
     fn long_ranges_are_split_without_overflow() {
         let range = |at, len| Range { at, len };
-        assert_eq!(cut(range(512, 1024)), [range(512, 1024)]);
-        assert_eq!(cut(range(4096, PIECE + 512)), [range(4096, PIECE), range(4096 + PIECE, 512)]);
-        assert_eq!(cut(range(0, 0)), []);
-        assert_eq!(cut(range(u64::MAX - 5, 100)), [range(u64::MAX - 5, 100)]);
+        assert_eq!(split(range(512, 1024)), [range(512, 1024)]);
+        assert_eq!(split(range(4096, SEGMENT_LEN + 512)), [range(4096, SEGMENT_LEN), range(4096 + SEGMENT_LEN, 512)]);
+        assert_eq!(split(range(0, 0)), []);
+        assert_eq!(split(range(u64::MAX - 5, 100)), [range(u64::MAX - 5, 100)]);
     }
 }

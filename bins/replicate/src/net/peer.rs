@@ -1,7 +1,7 @@
 //! An established, encrypted connection to a peer replica.
 
 use crate::buffer::Shared;
-use crate::net::sockets::{Inbox, Outbox, Poll};
+use crate::net::sockets::{Interest, Poll, RecvBuffer, SendQueue};
 use hotspare_volume::codec::{MESSAGE_MAX, Message, decode, encode_to_primary, encode_to_replica};
 use hotspare_volume::{Sectors, ToPrimary, ToReplica};
 use hotspare_wire::stream::{Seal, Speaks, Unseal};
@@ -10,25 +10,31 @@ use std::net::TcpStream;
 use std::sync::mpsc::Sender;
 
 /// A peer session, driven by the engine's loop. Dropping it closes the socket.
-pub struct Line {
+pub struct PeerConnection {
     socket: TcpStream,
     seal: Seal,
     unseal: Unseal,
     /// The protocol features that the peer supports.
     speaks: Speaks,
-    inbox: Inbox,
+    inbox: RecvBuffer,
     /// Decrypted bytes that do not yet form a complete message.
-    plain: Inbox,
-    out: Outbox,
+    plain: RecvBuffer,
+    out: SendQueue,
     writes: bool,
     /// Tells the dialer whether the session reached sync and, when dropped, that it has ended.
-    call: Option<Sender<()>>,
+    dialer: Option<Sender<()>>,
 }
 
-impl Line {
-    pub fn new(socket: TcpStream, seal: Seal, unseal: Unseal, speaks: Speaks, call: Option<Sender<()>>) -> Line {
-        let (inbox, plain, out) = (Inbox::new(), Inbox::new(), Outbox::default());
-        Line { socket, seal, unseal, speaks, inbox, plain, out, writes: false, call }
+impl PeerConnection {
+    pub fn new(
+        socket: TcpStream,
+        seal: Seal,
+        unseal: Unseal,
+        speaks: Speaks,
+        dialer: Option<Sender<()>>,
+    ) -> PeerConnection {
+        let (inbox, plain, out) = (RecvBuffer::new(), RecvBuffer::new(), SendQueue::default());
+        PeerConnection { socket, seal, unseal, speaks, inbox, plain, out, writes: false, dialer }
     }
 
     /// # Errors
@@ -38,7 +44,7 @@ impl Line {
         poll.add(&self.socket, number)
     }
 
-    pub fn tell_replica(&mut self, mut message: ToReplica, bytes: Option<&Shared>) {
+    pub fn send_to_replica(&mut self, mut message: ToReplica, bytes: Option<&Shared>) {
         if let ToReplica::Hello { sectors, .. } = &mut message
             && !self.speaks.of_sectors()
             && let Some(unsaid) = sectors.take()
@@ -52,13 +58,13 @@ impl Line {
         }
         let bytes = bytes.map_or([].as_slice(), |bytes| bytes.bytes());
         let head = encode_to_replica(&message, bytes);
-        self.seal.seal(&head, self.out.end());
-        self.seal.seal(bytes, self.out.end());
-        self.out.hurry(bytes.len(), &mut self.socket);
+        self.seal.seal(&head, self.out.tail());
+        self.seal.seal(bytes, self.out.tail());
+        self.out.flush_if_large(bytes.len(), &mut self.socket);
     }
 
-    pub fn tell_primary(&mut self, message: &ToPrimary) {
-        self.seal.seal(&encode_to_primary(message), self.out.end());
+    pub fn send_to_primary(&mut self, message: &ToPrimary) {
+        self.seal.seal(&encode_to_primary(message), self.out.tail());
     }
 
     /// Passes received messages to `take`, in order. Reads at most one buffer per call, for fairness.
@@ -70,8 +76,8 @@ impl Line {
         while let Some((length, rest)) = self.inbox.rest().split_first_chunk::<2>() {
             let length = usize::from(u16::from_be_bytes(*length));
             let Some(record) = rest.get(..length) else { break };
-            let opened = self.unseal.open(record, self.plain.room(length)).map_err(io::Error::other)?;
-            self.plain.came(opened);
+            let opened = self.unseal.open(record, self.plain.reserve(length)).map_err(io::Error::other)?;
+            self.plain.commit(opened);
             self.inbox.skip(2 + length);
         }
         self.messages(extents, &mut take)
@@ -94,14 +100,14 @@ impl Line {
     }
 
     /// Records that the replicas got in sync, which resets the dialer's backoff.
-    pub fn was_of_use(&self) {
-        if let Some(call) = &self.call {
-            let _ = call.send(());
+    pub fn mark_synced(&self) {
+        if let Some(dialer) = &self.dialer {
+            let _ = dialer.send(());
         }
     }
 
     /// Sends queued messages on a best-effort basis before closing.
-    pub fn last_words(&mut self) {
+    pub fn flush_before_close(&mut self) {
         let _ = self.out.flush(&mut self.socket);
     }
 
@@ -113,13 +119,13 @@ impl Line {
         self.out.flush(&mut self.socket)?;
         let writes = !self.out.is_empty();
         if std::mem::replace(&mut self.writes, writes) != writes {
-            poll.change(&self.socket, number, (true, writes))?;
+            poll.change(&self.socket, number, Interest { reads: true, writes })?;
         }
         Ok(())
     }
 }
 
-impl Drop for Line {
+impl Drop for PeerConnection {
     fn drop(&mut self) {
         let _ = self.socket.shutdown(std::net::Shutdown::Both);
     }

@@ -1,7 +1,7 @@
 //! Buffers for non-blocking sockets, and the epoll wrapper of the event loops.
 
 use crate::buffer::Shared;
-use crate::net::busy_poll::Vigil;
+use crate::net::busy_poll::BusyPoll;
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use std::cell::Cell;
@@ -15,27 +15,27 @@ use std::time::{Duration, Instant};
 /// Maximum length of an encrypted record, and so the minimum free space for a read.
 const RECORD: usize = (64 << 10) + 2;
 /// Room for one record and the rest of another. Each batch is answered as a whole, so larger ones leave the peer idle.
-const INBOX: usize = 2 * RECORD;
+const RECV_BUFFER_LEN: usize = 2 * RECORD;
 /// Maximum buffers per vectored write.
 const SLICES: usize = 64;
 /// This many queued bytes are sent without waiting for the end of the loop iteration.
-const LARGE: usize = 16 << 10;
+const EARLY_FLUSH_BYTES: usize = 16 << 10;
 /// Small writes are coalesced up to this length.
-const OWN_MAX: usize = 256 << 10;
+const COALESCE_MAX: usize = 256 << 10;
 
 /// Delay after a failed accept.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Received bytes that have not been consumed.
-pub struct Inbox {
+pub struct RecvBuffer {
     bytes: Vec<u8>,
     start: usize,
     end: usize,
 }
 
-impl Inbox {
-    pub fn new() -> Inbox {
-        Inbox { bytes: vec![0; INBOX], start: 0, end: 0 }
+impl RecvBuffer {
+    pub fn new() -> RecvBuffer {
+        RecvBuffer { bytes: vec![0; RECV_BUFFER_LEN], start: 0, end: 0 }
     }
 
     pub fn rest(&self) -> &[u8] {
@@ -48,7 +48,7 @@ impl Inbox {
     }
 
     /// Returns at least `least` bytes of free space. Call [`RecvBuffer::commit`] after filling it.
-    pub fn room(&mut self, least: usize) -> &mut [u8] {
+    pub fn reserve(&mut self, least: usize) -> &mut [u8] {
         if self.start > 0 && (self.start == self.end || self.bytes.len() - self.end < least) {
             self.bytes.copy_within(self.start..self.end, 0);
             (self.start, self.end) = (0, self.end - self.start);
@@ -60,7 +60,7 @@ impl Inbox {
     }
 
     /// Marks `length` bytes of the free space as received.
-    pub fn came(&mut self, length: usize) {
+    pub fn commit(&mut self, length: usize) {
         self.end += length;
         assert!(self.end <= self.bytes.len(), "committed more than was reserved");
     }
@@ -70,8 +70,8 @@ impl Inbox {
     /// # Errors
     /// Returns socket errors, and [`io::ErrorKind::UnexpectedEof`] if the peer has closed the connection.
     pub fn fill(&mut self, from: &mut impl Read) -> io::Result<bool> {
-        let Some(length) = read_some(from, self.room(RECORD))? else { return Ok(false) };
-        self.came(length);
+        let Some(length) = read_some(from, self.reserve(RECORD))? else { return Ok(false) };
+        self.commit(length);
         Ok(self.end == self.bytes.len()) // a short read has drained the socket
     }
 }
@@ -79,7 +79,7 @@ impl Inbox {
 /// Reads once into `place`. Returns `None` if the read would block.
 ///
 /// # Errors
-/// As [`Inbox::fill`].
+/// As [`RecvBuffer::fill`].
 pub fn read_some(from: &mut impl Read, place: &mut [u8]) -> io::Result<Option<usize>> {
     if place.is_empty() {
         return Ok(None);
@@ -94,19 +94,19 @@ pub fn read_some(from: &mut impl Read, place: &mut [u8]) -> io::Result<Option<us
 }
 
 /// Yields accepted connections. Pauses after an error, such as running out of file descriptors.
-pub fn callers<S>(incoming: impl Iterator<Item = io::Result<S>>) -> impl Iterator<Item = S> {
+pub fn accepted<S>(incoming: impl Iterator<Item = io::Result<S>>) -> impl Iterator<Item = S> {
     incoming.filter_map(|caller| caller.inspect_err(|_| std::thread::sleep(PAUSE)).ok())
 }
 
 enum Chunk {
-    Own(Vec<u8>),
+    Owned(Vec<u8>),
     Shared(Shared),
 }
 
 impl Chunk {
     fn bytes(&self) -> &[u8] {
         match self {
-            Chunk::Own(bytes) => bytes,
+            Chunk::Owned(bytes) => bytes,
             Chunk::Shared(buffer) => buffer.bytes(),
         }
     }
@@ -114,34 +114,34 @@ impl Chunk {
 
 /// Bytes queued for sending.
 #[derive(Default)]
-pub struct Outbox {
+pub struct SendQueue {
     chunks: VecDeque<Chunk>,
     /// Bytes of the first chunk that have been sent.
-    gone: usize,
+    sent: usize,
     /// The allocation of a sent chunk, kept for reuse.
     spare: Vec<u8>,
     /// Bytes reported to [`SendQueue::flush_if_large`] since the last flush.
-    fresh: usize,
+    unflushed: usize,
 }
 
-impl Outbox {
+impl SendQueue {
     pub fn is_empty(&self) -> bool {
         self.chunks.is_empty()
     }
 
     /// Returns the number of unsent bytes.
     pub fn waiting(&self) -> usize {
-        self.chunks.iter().map(|chunk| chunk.bytes().len()).sum::<usize>() - self.gone
+        self.chunks.iter().map(|chunk| chunk.bytes().len()).sum::<usize>() - self.sent
     }
 
     /// Returns a buffer at the end of the queue to append to.
-    pub fn end(&mut self) -> &mut Vec<u8> {
-        let fits = matches!(self.chunks.back(), Some(Chunk::Own(bytes)) if bytes.len() < OWN_MAX);
+    pub fn tail(&mut self) -> &mut Vec<u8> {
+        let fits = matches!(self.chunks.back(), Some(Chunk::Owned(bytes)) if bytes.len() < COALESCE_MAX);
         if !fits {
-            self.chunks.push_back(Chunk::Own(std::mem::take(&mut self.spare)));
+            self.chunks.push_back(Chunk::Owned(std::mem::take(&mut self.spare)));
         }
         match self.chunks.back_mut() {
-            Some(Chunk::Own(bytes)) => bytes,
+            Some(Chunk::Owned(bytes)) => bytes,
             _ => unreachable!("an owned chunk was just pushed"),
         }
     }
@@ -156,15 +156,15 @@ impl Outbox {
     /// # Errors
     /// Returns socket errors.
     pub fn flush(&mut self, to: &mut impl Write) -> io::Result<()> {
-        self.fresh = 0;
+        self.unflushed = 0;
         while !self.chunks.is_empty() {
             let mut slices: Vec<IoSlice<'_>> =
                 self.chunks.iter().take(SLICES).map(|chunk| IoSlice::new(chunk.bytes())).collect();
             let mut slices = slices.as_mut_slice();
-            IoSlice::advance_slices(&mut slices, self.gone);
+            IoSlice::advance_slices(&mut slices, self.sent);
             match to.write_vectored(slices) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(length) => self.forget(length),
+                Ok(length) => self.advance(length),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
@@ -175,20 +175,20 @@ impl Outbox {
 
     /// Accounts for `length` new bytes and flushes once enough have accumulated, so that the receiver works in
     /// parallel. An error resurfaces in the next [`SendQueue::flush`].
-    pub fn hurry(&mut self, length: usize, to: &mut impl Write) {
-        self.fresh += length;
-        if self.fresh >= LARGE {
+    pub fn flush_if_large(&mut self, length: usize, to: &mut impl Write) {
+        self.unflushed += length;
+        if self.unflushed >= EARLY_FLUSH_BYTES {
             let _ = self.flush(to);
         }
     }
 
-    fn forget(&mut self, length: usize) {
-        self.gone += length;
-        while let Some(first) = self.chunks.front().map(|chunk| chunk.bytes().len()).filter(|first| *first <= self.gone)
+    fn advance(&mut self, length: usize) {
+        self.sent += length;
+        while let Some(first) = self.chunks.front().map(|chunk| chunk.bytes().len()).filter(|first| *first <= self.sent)
         {
-            self.gone -= first;
-            if let Some(Chunk::Own(mut bytes)) = self.chunks.pop_front()
-                && bytes.capacity() <= 2 * OWN_MAX
+            self.sent -= first;
+            if let Some(Chunk::Owned(mut bytes)) = self.chunks.pop_front()
+                && bytes.capacity() <= 2 * COALESCE_MAX
             {
                 bytes.clear();
                 self.spare = bytes;
@@ -198,23 +198,23 @@ impl Outbox {
 }
 
 /// A channel sender that also wakes the receiving event loop.
-pub struct Post<T> {
-    news: Sender<T>,
-    bell: Arc<EventFd>,
+pub struct EventSender<T> {
+    events: Sender<T>,
+    waker: Arc<EventFd>,
 }
 
-impl<T> Clone for Post<T> {
-    fn clone(&self) -> Post<T> {
-        Post { news: self.news.clone(), bell: self.bell.clone() }
+impl<T> Clone for EventSender<T> {
+    fn clone(&self) -> EventSender<T> {
+        EventSender { events: self.events.clone(), waker: self.waker.clone() }
     }
 }
 
-impl<T> Post<T> {
+impl<T> EventSender<T> {
     /// # Errors
     /// Fails if the loop has exited.
-    pub fn send(&self, news: T) -> io::Result<()> {
-        self.news.send(news).map_err(|_| io::Error::other("the event loop has exited"))?;
-        self.bell.write(1).map_err(io::Error::from)?;
+    pub fn send(&self, events: T) -> io::Result<()> {
+        self.events.send(events).map_err(|_| io::Error::other("the event loop has exited"))?;
+        self.waker.write(1).map_err(io::Error::from)?;
         Ok(())
     }
 }
@@ -222,25 +222,36 @@ impl<T> Post<T> {
 /// An epoll instance with a waker and adaptive busy-polling.
 pub struct Poll {
     epoll: Epoll,
-    bell: Arc<EventFd>,
-    vigil: Cell<Vigil>,
+    waker: Arc<EventFd>,
+    busy_poll: Cell<BusyPoll>,
+}
+
+/// The events that a socket is polled for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Interest {
+    pub reads: bool,
+    pub writes: bool,
+}
+
+impl Interest {
+    pub const READ: Interest = Interest { reads: true, writes: false };
 }
 
 /// The waker's token in [`Poll::wait`].
-pub const BELL: u64 = 0;
+pub const WAKER: u64 = 0;
 
 impl Poll {
     /// Creates a poller and a channel that wakes it.
     ///
     /// # Errors
     /// Fails if no file descriptor is available.
-    pub fn new<T>() -> io::Result<(Poll, Post<T>, Receiver<T>)> {
-        let bell = Arc::new(EventFd::from_value_and_flags(0, EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC)?);
+    pub fn new<T>() -> io::Result<(Poll, EventSender<T>, Receiver<T>)> {
+        let waker = Arc::new(EventFd::from_value_and_flags(0, EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC)?);
         let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?;
-        let poll = Poll { epoll, bell: bell.clone(), vigil: Cell::default() };
-        poll.add(&*bell, BELL)?;
-        let (sender, news) = channel();
-        Ok((poll, Post { news: sender, bell }, news))
+        let poll = Poll { epoll, waker: waker.clone(), busy_poll: Cell::default() };
+        poll.add(&*waker, WAKER)?;
+        let (sender, events) = channel();
+        Ok((poll, EventSender { events: sender, waker }, events))
     }
 
     /// Registers `what` for readability under the token `number`.
@@ -255,32 +266,32 @@ impl Poll {
     ///
     /// # Errors
     /// Returns epoll errors.
-    pub fn change(&self, what: impl AsFd, number: u64, (reads, writes): (bool, bool)) -> io::Result<()> {
+    pub fn change(&self, what: impl AsFd, number: u64, Interest { reads, writes }: Interest) -> io::Result<()> {
         let mut flags = EpollFlags::empty();
         flags.set(EpollFlags::EPOLLIN, reads);
         flags.set(EpollFlags::EPOLLOUT, writes);
         Ok(self.epoll.modify(what, &mut EpollEvent::new(flags, number))?)
     }
 
-    /// Waits up to `most` and stores the tokens of the ready descriptors in `ready`.
-    pub fn wait(&self, most: Duration, ready: &mut Vec<u64>) {
+    /// Waits up to `limit` and stores the tokens of the ready descriptors in `ready`.
+    pub fn wait(&self, limit: Duration, ready: &mut Vec<u64>) {
         ready.clear();
-        let least = Duration::from_millis(u64::from(!most.is_zero()));
-        let (waits, most) = (!most.is_zero(), EpollTimeout::try_from(most.max(least)).unwrap_or(EpollTimeout::ZERO));
+        let least = Duration::from_millis(u64::from(!limit.is_zero()));
+        let (waits, limit) = (!limit.is_zero(), EpollTimeout::try_from(limit.max(least)).unwrap_or(EpollTimeout::ZERO));
         let mut events = [EpollEvent::empty(); 32];
-        let (began, mut vigil, mut count) = (Instant::now(), self.vigil.get(), 0);
-        let mut wait = |most| {
-            count = self.epoll.wait(&mut events, most).unwrap_or(0); // treat EINTR as no events
+        let (began, mut busy_poll, mut count) = (Instant::now(), self.busy_poll.get(), 0);
+        let mut wait = |limit| {
+            count = self.epoll.wait(&mut events, limit).unwrap_or(0); // treat EINTR as no events
             count > 0
         };
-        if !(waits && vigil.keep(Instant::now, || wait(EpollTimeout::ZERO))) {
-            wait(most);
+        if !(waits && busy_poll.spin(Instant::now, || wait(EpollTimeout::ZERO))) {
+            wait(limit);
         }
-        vigil.waited(began.elapsed());
-        self.vigil.set(vigil);
+        busy_poll.record_wait(began.elapsed());
+        self.busy_poll.set(busy_poll);
         ready.extend(events[..count].iter().map(EpollEvent::data));
-        if ready.contains(&BELL) {
-            let _ = self.bell.read();
+        if ready.contains(&WAKER) {
+            let _ = self.waker.read();
         }
     }
 }
@@ -295,7 +306,7 @@ mod tests {
     fn data_survives_partial_reads_and_writes() {
         let (mut ours, mut theirs) = UnixStream::pair().unwrap();
         [&ours, &theirs].iter().for_each(|end| end.set_nonblocking(true).unwrap());
-        let (mut out, mut inbox) = (Outbox::default(), Inbox::new());
+        let (mut out, mut inbox) = (SendQueue::default(), RecvBuffer::new());
         let mut sent: Vec<u8> = Vec::new();
         for n in 0..200_u32 {
             let bytes = vec![n.to_le_bytes()[0]; 1 + n as usize * 37];
@@ -303,7 +314,7 @@ mod tests {
             if n % 3 == 0 {
                 out.share(Arc::new(Buffer::from(bytes.as_slice())));
             } else {
-                out.end().extend(&bytes);
+                out.tail().extend(&bytes);
             }
         }
         let mut came: Vec<u8> = Vec::new();
@@ -323,29 +334,36 @@ mod tests {
     fn large_output_is_flushed_early() {
         let (mut ours, mut theirs) = UnixStream::pair().unwrap();
         [&ours, &theirs].iter().for_each(|end| end.set_nonblocking(true).unwrap());
-        let (mut out, mut inbox) = (Outbox::default(), Inbox::new());
-        let mut came = |out: &mut Outbox, length: usize| {
-            out.end().extend(vec![7; length]);
-            out.hurry(length, &mut ours);
+        let (mut out, mut inbox) = (SendQueue::default(), RecvBuffer::new());
+        let mut came = |out: &mut SendQueue, length: usize| {
+            out.tail().extend(vec![7; length]);
+            out.flush_if_large(length, &mut ours);
             inbox.fill(&mut theirs).unwrap();
             let came = inbox.rest().len();
             inbox.skip(came);
             came
         };
-        assert_eq!([came(&mut out, LARGE / 2), came(&mut out, LARGE / 2), came(&mut out, LARGE / 2)], [0, LARGE, 0]);
-        assert_eq!(out.waiting(), LARGE / 2);
+        assert_eq!(
+            [
+                came(&mut out, EARLY_FLUSH_BYTES / 2),
+                came(&mut out, EARLY_FLUSH_BYTES / 2),
+                came(&mut out, EARLY_FLUSH_BYTES / 2)
+            ],
+            [0, EARLY_FLUSH_BYTES, 0]
+        );
+        assert_eq!(out.waiting(), EARLY_FLUSH_BYTES / 2);
     }
 
     #[test]
     fn sender_wakes_the_loop_once() {
-        let (poll, post, news) = Poll::new().unwrap();
-        let other = std::thread::spawn(move || post.send(7));
+        let (poll, sender, events) = Poll::new().unwrap();
+        let other = std::thread::spawn(move || sender.send(7));
         let mut ready = Vec::new();
         while ready.is_empty() {
             poll.wait(Duration::from_secs(1), &mut ready);
         }
-        assert_eq!(ready, [BELL]);
-        assert_eq!(news.try_recv(), Ok(7));
+        assert_eq!(ready, [WAKER]);
+        assert_eq!(events.try_recv(), Ok(7));
         other.join().unwrap().unwrap();
         poll.wait(Duration::from_millis(1), &mut ready);
         assert!(ready.is_empty());

@@ -8,8 +8,8 @@
 //! After the backing has grown, the metadata first moves to the new end ([`Backing::move_to_end`]).
 
 use crate::buffer::{ALIGN, Buffer};
-use crate::storage::direct::Direct;
-use crate::storage::external::Own;
+use crate::storage::direct::DirectFile;
+use crate::storage::external::ExternalMetadata;
 use hotspare_config::Place;
 use hotspare_daemon::{Exit, Failure};
 use hotspare_volume::bits::Bits;
@@ -23,24 +23,24 @@ use std::path::{Path, PathBuf};
 /// An exclusively opened backing.
 pub struct Backing {
     path: PathBuf,
-    disk: Direct,
+    disk: DirectFile,
     /// Total size in bytes.
     pub total: u64,
     /// The data capacity in bytes, which is also the offset of internal metadata.
-    pub room: u64,
+    pub capacity: u64,
     /// The external metadata file, if one is configured.
-    own: Option<Own>,
+    external: Option<ExternalMetadata>,
 }
 
 /// Returns the data capacity of `total` bytes with internal metadata.
 pub fn data_bytes(total: u64) -> u64 {
-    let metadata = |size: u64| layout::metadata_bytes(&shape(size), PEERS_MAX);
+    let metadata = |size: u64| layout::metadata_bytes(&geometry(size), PEERS_MAX);
     // Metadata sized for the whole backing is large enough for its data area.
     let size = total.saturating_sub(metadata(total.max(BLOCK)));
     size - size % ALIGN as u64
 }
 
-fn shape(size: u64) -> Geometry {
+fn geometry(size: u64) -> Geometry {
     Geometry { size, block: BLOCK, page_extents: PAGE_WORDS }
 }
 
@@ -52,14 +52,15 @@ impl Backing {
     pub fn open(place: &Place) -> Result<Backing, Failure> {
         let path = place.path.as_path();
         let shown = path.display();
-        let disk = Direct::open(path)?;
+        let disk = DirectFile::open(path)?;
         let total = disk.length().map_err(Exit::IoErr.why(format!("cannot determine the size of {shown}")))?;
-        let own = place.metadata.as_ref().map(|file| Own::open(file, path)).transpose();
-        let own = own.map_err(|why| Failure::new(Exit::DataErr, why))?;
-        let mut backing = Backing { path: path.to_owned(), disk, total, room: 0, own };
-        backing.room = backing.room_of(total);
-        if backing.room < BLOCK {
-            let metadata = if backing.own.is_some() { 0 } else { layout::metadata_bytes(&shape(BLOCK), PEERS_MAX) };
+        let external = place.metadata.as_ref().map(|file| ExternalMetadata::open(file, path)).transpose();
+        let external = external.map_err(|why| Failure::new(Exit::DataErr, why))?;
+        let mut backing = Backing { path: path.to_owned(), disk, total, capacity: 0, external };
+        backing.capacity = backing.capacity_of(total);
+        if backing.capacity < BLOCK {
+            let metadata =
+                if backing.external.is_some() { 0 } else { layout::metadata_bytes(&geometry(BLOCK), PEERS_MAX) };
             let least = BLOCK + metadata;
             return Err(Failure::new(
                 Exit::DataErr,
@@ -70,18 +71,18 @@ impl Backing {
     }
 
     /// Returns the data capacity for a backing of `total` bytes.
-    pub fn room_of(&self, total: u64) -> u64 {
-        if self.own.is_some() { total - total % ALIGN as u64 } else { data_bytes(total) }
+    pub fn capacity_of(&self, total: u64) -> u64 {
+        if self.external.is_some() { total - total % ALIGN as u64 } else { data_bytes(total) }
     }
 
     /// Returns the external metadata file, if one is configured.
-    pub fn own(&self) -> Option<&Own> {
-        self.own.as_ref()
+    pub fn external(&self) -> Option<&ExternalMetadata> {
+        self.external.as_ref()
     }
 
     /// Returns the backing's size when its metadata was written. For internal metadata, that is `noted`.
     pub fn length(&self, noted: Option<u64>) -> Option<u64> {
-        self.own.as_ref().map_or(noted, Own::length)
+        self.external.as_ref().map_or(noted, ExternalMetadata::length)
     }
 
     /// Reads metadata.
@@ -89,11 +90,11 @@ impl Backing {
     /// # Errors
     /// Returns I/O errors from the disk.
     pub fn read_meta(&self, at: u64, length: usize) -> io::Result<Buffer> {
-        let Some(own) = &self.own else {
-            return self.disk.read(Range { at: self.room + at, len: length as u64 });
+        let Some(external) = &self.external else {
+            return self.disk.read(Range { at: self.capacity + at, len: length as u64 });
         };
-        let mut sheets = Buffer::room(length);
-        own.file().read_exact_at(sheets.bytes_mut(), Own::BASE + at)?;
+        let mut sheets = Buffer::for_overwrite(length);
+        external.file().read_exact_at(sheets.bytes_mut(), ExternalMetadata::BASE + at)?;
         Ok(sheets)
     }
 
@@ -102,8 +103,8 @@ impl Backing {
     /// # Errors
     /// Returns I/O errors from the file system.
     pub fn begin(&mut self) -> io::Result<()> {
-        self.room = self.room_of(self.total);
-        self.own.as_mut().map_or(Ok(()), |own| own.begin(self.total))
+        self.capacity = self.capacity_of(self.total);
+        self.external.as_mut().map_or(Ok(()), |external| external.begin(self.total))
     }
 
     /// Writes fresh metadata that marks every block out of sync on every peer. Continues after the sequence number
@@ -112,10 +113,10 @@ impl Backing {
     /// # Errors
     /// Returns I/O errors from the disk.
     pub fn write_all(&self, last: u64, content: &Superblock) -> io::Result<u64> {
-        let shape = content.geometry(self.room);
+        let geometry = content.geometry(self.capacity);
         // An invalid bitmap page counts as entirely dirty.
-        for page in 0..shape.pages() * content.peer_count() {
-            self.write_meta(layout::page_at(&shape, 0, 0) + (page * SHEET) as u64, &[0; SHEET])?;
+        for page in 0..geometry.pages() * content.peer_count() {
+            self.write_meta(layout::page_at(&geometry, 0, 0) + (page * SHEET) as u64, &[0; SHEET])?;
         }
         for sequence in [last + 1, last + 2] {
             let (at, bytes) = layout::superblock(sequence, content);
@@ -130,7 +131,7 @@ impl Backing {
     /// # Errors
     /// Returns I/O errors from the file system.
     pub fn finish(&self) -> io::Result<()> {
-        self.own.as_ref().map_or(Ok(()), Own::finish)
+        self.external.as_ref().map_or(Ok(()), ExternalMetadata::finish)
     }
 
     /// Erases internal metadata after a switch to an external file, so that it is not trusted if that file is removed.
@@ -138,7 +139,7 @@ impl Backing {
     ///
     /// # Errors
     /// Returns I/O errors from the disk.
-    pub fn forget_the_end(&self) -> io::Result<()> {
+    pub fn erase_internal_metadata(&self) -> io::Result<()> {
         let sheets = Range { at: data_bytes(self.total), len: 2 * SHEET as u64 };
         if layout::read_superblocks(self.disk.read(sheets)?.bytes()).is_ok() {
             self.disk.write(sheets, &[0; 2 * SHEET], true)?;
@@ -147,7 +148,7 @@ impl Backing {
     }
 
     /// Returns the underlying disk.
-    pub fn disk(&self) -> &Direct {
+    pub fn disk(&self) -> &DirectFile {
         &self.disk
     }
 
@@ -160,7 +161,7 @@ impl Backing {
     /// # Errors
     /// The outer error is an I/O error, and the inner one means invalid metadata.
     pub fn superblock(&self) -> io::Result<Result<(u64, Superblock), Unusable>> {
-        if self.own.as_ref().is_some_and(|own| !own.exists()) {
+        if self.external.as_ref().is_some_and(|external| !external.exists()) {
             return Ok(Err(Unusable::Absent));
         }
         Ok(layout::read_superblocks(self.read_meta(0, 2 * SHEET)?.bytes()))
@@ -172,19 +173,19 @@ impl Backing {
     /// # Errors
     /// Fails if the backing cannot be read.
     pub fn find(&mut self, noted: Option<u64>) -> io::Result<Result<(u64, Superblock), Unusable>> {
-        let (at_end, end) = (self.superblock()?, self.room);
-        let former = noted.filter(|noted| *noted < self.total).map(|noted| self.room_of(noted));
-        let Some(former) = former.filter(|room| *room >= BLOCK) else {
+        let (at_end, end) = (self.superblock()?, self.capacity);
+        let former = noted.filter(|noted| *noted < self.total).map(|noted| self.capacity_of(noted));
+        let Some(former) = former.filter(|capacity| *capacity >= BLOCK) else {
             return Ok(at_end);
         };
-        self.room = former;
-        if self.own.is_some() {
+        self.capacity = former;
+        if self.external.is_some() {
             return Ok(at_end); // external metadata does not move
         }
         let there = self.superblock()?;
         let older = matches!((&at_end, &there), (Ok((end, _)), Ok((there, _))) if end >= there);
         if older || there.is_err() {
-            self.room = end;
+            self.capacity = end;
             return Ok(at_end);
         }
         Ok(there)
@@ -195,19 +196,15 @@ impl Backing {
     ///
     /// # Errors
     /// Returns I/O errors from the disk.
-    pub fn move_to_end(
-        &mut self,
-        (sequence, content): (u64, &Superblock),
-        noted: Option<u64>,
-    ) -> io::Result<(u64, bool)> {
-        let end = self.room_of(self.total);
+    pub fn move_to_end(&mut self, sequence: u64, content: &Superblock, noted: Option<u64>) -> io::Result<(u64, bool)> {
+        let end = self.capacity_of(self.total);
         // The old and new locations must not overlap. External files never do.
-        if self.room == end || self.own.is_none() && noted.is_none_or(|noted| end < noted) {
+        if self.capacity == end || self.external.is_none() && noted.is_none_or(|noted| end < noted) {
             return Ok((sequence, false));
         }
         let former = self.bits(content);
         self.begin()?;
-        let sequence = self.write_again(sequence, content, &former)?;
+        let sequence = self.rewrite_metadata(sequence, content, &former)?;
         self.finish()?;
         Ok((sequence, true))
     }
@@ -216,16 +213,16 @@ impl Backing {
     ///
     /// # Errors
     /// Returns I/O errors from the disk.
-    pub fn write_again(&self, sequence: u64, content: &Superblock, former: &Bits) -> io::Result<u64> {
-        let shape = content.geometry(self.room);
+    pub fn rewrite_metadata(&self, sequence: u64, content: &Superblock, former: &Bits) -> io::Result<u64> {
+        let geometry = content.geometry(self.capacity);
         for peer in 0..content.peer_count() {
-            for page in 0..shape.pages() {
+            for page in 0..geometry.pages() {
                 let words = former.of(peer).iter().copied().chain(std::iter::repeat(0)).skip(page * PAGE_WORDS);
                 let sheet = layout::page(content.volume, peer, page, words.take(PAGE_WORDS));
                 let samples = if peer == 0 { former.samples.of(page) } else { Vec::new() };
-                let newest = &samples[samples.len().saturating_sub(layout::spare_words(&shape, page))..];
-                let sheet = layout::with_samples(sheet, &shape, page, newest);
-                self.write_meta(layout::page_at(&shape, peer, page), &sheet)?;
+                let newest = &samples[samples.len().saturating_sub(layout::spare_words(&geometry, page))..];
+                let sheet = layout::with_samples(sheet, &geometry, page, newest);
+                self.write_meta(layout::page_at(&geometry, peer, page), &sheet)?;
             }
         }
         for sequence in [sequence + 1, sequence + 2] {
@@ -237,13 +234,13 @@ impl Backing {
 
     /// Reads the peers' bitmaps. An unreadable page counts as entirely dirty.
     pub fn bits(&self, content: &Superblock) -> Bits {
-        let shape = content.geometry(self.room);
+        let geometry = content.geometry(self.capacity);
         let read = |peer, page| {
-            let sheet = self.read_meta(layout::page_at(&shape, peer, page), SHEET).ok()?;
+            let sheet = self.read_meta(layout::page_at(&geometry, peer, page), SHEET).ok()?;
             layout::read_page(content.volume, peer, page, sheet.bytes())
         };
-        let bits = Bits::new(shape, content.peer_count(), read);
-        if self.own.is_some() { bits.with_samples(self.samples(content)) } else { bits }
+        let bits = Bits::new(geometry, content.peer_count(), read);
+        if self.external.is_some() { bits.with_samples(self.samples(content)) } else { bits }
     }
 
     /// Writes metadata, durably.
@@ -251,9 +248,9 @@ impl Backing {
     /// # Errors
     /// Returns I/O errors from the disk.
     pub fn write_meta(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
-        match &self.own {
-            Some(own) => own.file().write_all_at(bytes, Own::BASE + at),
-            None => self.disk.write(Range { at: self.room + at, len: bytes.len() as u64 }, bytes, true),
+        match &self.external {
+            Some(external) => external.file().write_all_at(bytes, ExternalMetadata::BASE + at),
+            None => self.disk.write(Range { at: self.capacity + at, len: bytes.len() as u64 }, bytes, true),
         }
     }
 
@@ -266,7 +263,7 @@ impl Backing {
 
 /// Returns a backing location with internal metadata.
 #[cfg(test)]
-pub fn in_one(path: &Path) -> Place {
+pub fn internal_metadata(path: &Path) -> Place {
     Place { path: path.to_owned(), metadata: None }
 }
 
@@ -280,7 +277,7 @@ mod tests {
     fn data_and_metadata_fit_and_little_is_wasted() {
         for total in [1 << 20, 100 << 20, (1 << 40) + 12345] {
             let size = data_bytes(total);
-            let metadata = layout::metadata_bytes(&shape(size), PEERS_MAX);
+            let metadata = layout::metadata_bytes(&geometry(size), PEERS_MAX);
             assert!(size + metadata <= total && size.is_multiple_of(4096), "{total}");
             assert!(total - size - metadata < 64 << 10, "{total}: {}", total - size - metadata);
         }
@@ -291,8 +288,11 @@ mod tests {
     fn backing_is_exclusive_and_reads_back_writes() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(4 << 20).unwrap();
-        let backing = Backing::open(&in_one(file.path())).unwrap();
-        assert_eq!(Backing::open(&in_one(file.path())).err().map(|failure| failure.exit), Some(Exit::TempFail));
+        let backing = Backing::open(&internal_metadata(file.path())).unwrap();
+        assert_eq!(
+            Backing::open(&internal_metadata(file.path())).err().map(|failure| failure.exit),
+            Some(Exit::TempFail)
+        );
         assert!(matches!(backing.superblock(), Ok(Err(Unusable::Absent))));
         for (range, durable) in [
             (Range { at: 0, len: 8192 }, false),
@@ -313,41 +313,41 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let (small, large) = (4 << 20, 600 << 20);
         file.as_file().set_len(small).unwrap();
-        let mut backing = Backing::open(&in_one(file.path())).unwrap();
+        let mut backing = Backing::open(&internal_metadata(file.path())).unwrap();
         let mut peers = [NodeId::default(); PEERS_MAX];
         peers[..2].copy_from_slice(&[NodeId(7), NodeId(8)]);
-        let (size, node, min_epoch) = (backing.room, NodeId(3), Epoch(5));
+        let (size, node, min_epoch) = (backing.capacity, NodeId(3), Epoch(5));
         let (volume, block, generation, whole, past) = (1, BLOCK, 9, true, Default::default());
         let content =
             Superblock { volume, node, peers, size, block, generation, min_epoch, whole, past, sectors: None };
-        let shape = content.geometry(size);
-        let marked = Bits::new(shape, 2, |peer, _| Some(vec![if peer == 0 { 6 } else { 0 }; PAGE_WORDS]));
+        let geometry = content.geometry(size);
+        let marked = Bits::new(geometry, 2, |peer, _| Some(vec![if peer == 0 { 6 } else { 0 }; PAGE_WORDS]));
         for peer in [0, 1] {
-            backing.write_meta(layout::page_at(&shape, peer, 0), &marked.page(1, peer, 0)).unwrap();
+            backing.write_meta(layout::page_at(&geometry, peer, 0), &marked.page(1, peer, 0)).unwrap();
         }
         for sequence in [4, 5] {
             let (at, bytes) = layout::superblock(sequence, &content);
             backing.write_meta(at, &bytes).unwrap();
         }
         assert_eq!(backing.find(Some(small)).unwrap(), Ok((5, content)));
-        assert_eq!(backing.move_to_end((5, &content), Some(small)).unwrap(), (5, false), "already at the end");
+        assert_eq!(backing.move_to_end(5, &content, Some(small)).unwrap(), (5, false), "already at the end");
         drop(backing);
         file.as_file().set_len(large).unwrap();
-        let mut lost = Backing::open(&in_one(file.path())).unwrap();
+        let mut lost = Backing::open(&internal_metadata(file.path())).unwrap();
         assert!(lost.find(None).unwrap().is_err(), "the old size is unknown");
         drop(lost);
         for cut_off in [true, false] {
-            let mut backing = Backing::open(&in_one(file.path())).unwrap();
+            let mut backing = Backing::open(&internal_metadata(file.path())).unwrap();
             assert_eq!(backing.find(Some(small)).unwrap(), Ok((5, content)));
-            assert_eq!(backing.move_to_end((5, &content), Some(small)).unwrap(), (7, true));
-            let end = backing.room;
+            assert_eq!(backing.move_to_end(5, &content, Some(small)).unwrap(), (7, true));
+            let end = backing.capacity;
             assert!(end > 590 << 20);
             if cut_off {
                 backing.disk.write(Range { at: end + SHEET as u64, len: SHEET as u64 }, &[0x5a; SHEET], true).unwrap(); // its second superblock
             }
         }
         for noted in [small, large] {
-            let mut backing = Backing::open(&in_one(file.path())).unwrap();
+            let mut backing = Backing::open(&internal_metadata(file.path())).unwrap();
             assert_eq!(backing.find(Some(noted)).unwrap(), Ok((7, content)), "the newer superblock wins");
             let bits = backing.bits(&content);
             assert_eq!(
@@ -357,25 +357,31 @@ mod tests {
             );
         }
         file.as_file().set_len(large + 4096).unwrap();
-        let mut backing = Backing::open(&in_one(file.path())).unwrap();
+        let mut backing = Backing::open(&internal_metadata(file.path())).unwrap();
         backing.find(Some(large)).unwrap().unwrap();
-        assert_eq!(backing.move_to_end((7, &content), Some(large)).unwrap(), (7, false), "the locations would overlap");
+        assert_eq!(backing.move_to_end(7, &content, Some(large)).unwrap(), (7, false), "the locations would overlap");
     }
 
     #[test]
     fn small_or_missing_backing_is_rejected() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(1000).unwrap();
-        let failure = Backing::open(&in_one(file.path())).err().unwrap();
+        let failure = Backing::open(&internal_metadata(file.path())).err().unwrap();
         assert!(failure.message.contains("at least") && failure.exit == Exit::DataErr, "{}", failure.message);
-        assert!(Backing::open(&in_one(Path::new("/nonexistent/disk"))).err().unwrap().message.contains("cannot open"));
-        assert!(Backing::open(&in_one(Path::new("/dev/null"))).err().unwrap().message.contains("neither"));
+        assert!(
+            Backing::open(&internal_metadata(Path::new("/nonexistent/disk")))
+                .err()
+                .unwrap()
+                .message
+                .contains("cannot open")
+        );
+        assert!(Backing::open(&internal_metadata(Path::new("/dev/null"))).err().unwrap().message.contains("neither"));
     }
 
     #[test]
     fn external_metadata_leaves_the_whole_disk_for_data_and_follows_growth() {
-        let folder = tempfile::tempdir().unwrap();
-        let (path, metadata) = (folder.path().join("disk"), folder.path().join("data.metadata"));
+        let dir = tempfile::tempdir().unwrap();
+        let (path, metadata) = (dir.path().join("disk"), dir.path().join("data.metadata"));
         let place = Place { path: path.clone(), metadata: Some(metadata.clone()) };
         let (small, large) = (4 << 20, 600 << 20);
         File::create(&path).unwrap().set_len(small).unwrap();
@@ -396,11 +402,11 @@ mod tests {
         };
         let mut backing = Backing::open(&place).unwrap();
         assert_eq!(backing.find(backing.length(None)).unwrap(), Err(Unusable::Absent));
-        assert_eq!(backing.room, small, "the whole disk is data");
-        let shape = content.geometry(small);
-        let marked = Bits::new(shape, 1, |_, _| Some([vec![6], vec![0; PAGE_WORDS - 1]].concat()));
+        assert_eq!(backing.capacity, small, "the whole disk is data");
+        let geometry = content.geometry(small);
+        let marked = Bits::new(geometry, 1, |_, _| Some([vec![6], vec![0; PAGE_WORDS - 1]].concat()));
         backing.begin().unwrap();
-        backing.write_meta(layout::page_at(&shape, 0, 0), &marked.page(1, 0, 0)).unwrap();
+        backing.write_meta(layout::page_at(&geometry, 0, 0), &marked.page(1, 0, 0)).unwrap();
         for sequence in [1, 2] {
             let (at, bytes) = layout::superblock(sequence, &content);
             backing.write_meta(at, &bytes).unwrap();
@@ -416,13 +422,13 @@ mod tests {
             let length = backing.length(None);
             assert_eq!((length, backing.find(length).unwrap()), (Some(small), Ok((2, content))));
             assert_eq!(backing.bits(&content).of(0)[0], 6);
-            assert_eq!(backing.move_to_end((2, &content), length).unwrap(), (4, true));
+            assert_eq!(backing.move_to_end(2, &content, length).unwrap(), (4, true));
             if cut_off {
                 std::fs::write(&metadata, &before).unwrap(); // simulate a crash before the rename
             }
         }
         let mut backing = Backing::open(&place).unwrap();
-        assert_eq!((backing.length(None), backing.room), (Some(large), large));
+        assert_eq!((backing.length(None), backing.capacity), (Some(large), large));
         assert_eq!(backing.find(Some(large)).unwrap(), Ok((4, content)));
         assert_eq!(backing.bits(&content).of(0)[0], 6);
         let last = Range { at: small - ALIGN as u64, len: ALIGN as u64 };
@@ -433,8 +439,8 @@ mod tests {
     fn switch_to_external_metadata_erases_only_internal_superblocks() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(4 << 20).unwrap();
-        let backing = Backing::open(&in_one(file.path())).unwrap();
-        let (peers, size, node) = ([NodeId::default(); PEERS_MAX], backing.room, NodeId(3));
+        let backing = Backing::open(&internal_metadata(file.path())).unwrap();
+        let (peers, size, node) = ([NodeId::default(); PEERS_MAX], backing.capacity, NodeId(3));
         let content = Superblock {
             volume: 1,
             node,
@@ -452,10 +458,10 @@ mod tests {
             backing.write_meta(at, &bytes).unwrap();
         }
         assert_eq!(backing.superblock().unwrap(), Ok((2, content)));
-        backing.forget_the_end().unwrap();
+        backing.erase_internal_metadata().unwrap();
         assert_eq!(backing.superblock().unwrap(), Err(Unusable::Absent));
-        backing.disk.write(Range { at: backing.room, len: 512 }, &[9; 512], true).unwrap(); // user data
-        backing.forget_the_end().unwrap();
-        assert_eq!(backing.read(Range { at: backing.room, len: 512 }).unwrap().bytes(), [9; 512]);
+        backing.disk.write(Range { at: backing.capacity, len: 512 }, &[9; 512], true).unwrap(); // user data
+        backing.erase_internal_metadata().unwrap();
+        assert_eq!(backing.read(Range { at: backing.capacity, len: 512 }).unwrap().bytes(), [9; 512]);
     }
 }

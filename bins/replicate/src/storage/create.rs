@@ -6,10 +6,10 @@
 mod existing;
 mod signatures;
 
-use crate::place;
+use crate::local_backing;
 use crate::storage::backing::Backing;
 use crate::storage::length;
-use existing::{Former, Voted};
+use existing::{ExistingReplica, VoterRecord};
 use hotspare_config::{Group, Node, Volume};
 use hotspare_core::{Epoch, NodeId, Noted};
 use hotspare_daemon::{Exit, Failure, say};
@@ -26,7 +26,7 @@ use std::process::{Command, Stdio};
 const LAST_COPY: &str = "last-copy";
 
 /// The options of `create`.
-pub struct Making<'a> {
+pub struct CreateOptions<'a> {
     /// This backing is the source of the initial sync.
     pub first: bool,
     /// Replace an existing replica.
@@ -39,89 +39,93 @@ pub struct Making<'a> {
     pub sector_size: Option<u32>,
 }
 
-impl Making<'_> {
+impl CreateOptions<'_> {
     /// Returns whether the data on the backing is preserved.
-    fn keeps(&self) -> bool {
+    fn keeps_data(&self) -> bool {
         self.first && self.format.is_none()
     }
 
     /// Chooses the volume's sector sizes. Preserved data may come from another disk, so the size that it `needs`, or
     /// had as a volume, takes precedence over that of `disk`.
-    fn sectors(&self, disk: Sectors, former: &Former, needs: Option<u32>) -> Sectors {
-        let had = former.content().and_then(|content| content.sectors).or(former.was_used().then(Sectors::default));
-        let usual = had.filter(|_| self.keeps()).unwrap_or(disk);
-        let logical = self.sector_size.or(needs.filter(|_| self.keeps()));
+    fn sectors(&self, disk: Sectors, existing: &ExistingReplica, needs: Option<u32>) -> Sectors {
+        let had = existing.content().and_then(|content| content.sectors).or(existing.was_used().then(Sectors::default));
+        let usual = had.filter(|_| self.keeps_data()).unwrap_or(disk);
+        let logical = self.sector_size.or(needs.filter(|_| self.keeps_data()));
         logical.and_then(|logical| Sectors::new(logical, usual.physical().max(logical))).unwrap_or(usual)
     }
 
-    fn may_lose(&self, kind: &str) -> bool {
+    fn may_destroy(&self, kind: &str) -> bool {
         self.destroy.iter().any(|named| named.eq_ignore_ascii_case(kind))
     }
 }
 
 /// Creates this node's replica.
 pub fn create(
-    (cluster, group): (&str, &Group),
+    cluster: &str,
+    group: &Group,
     volume: &Volume,
     me: &Node,
-    making: &Making<'_>,
+    options: &CreateOptions<'_>,
 ) -> Result<Exit, Failure> {
-    let place = place(group, volume, me)?;
+    let place = local_backing(group, volume, me)?;
     let shown = place.path.display().to_string();
     let mut backing = Backing::open(place)?;
-    let folder = &length::folder();
-    let noted = backing.length(length::noted(folder, &volume.name));
+    let dir = &length::directory();
+    let noted = backing.length(length::recorded(dir, &volume.name));
     let unread = || Exit::IoErr.why(format!("cannot read {shown}"));
-    let former = Former::find(&mut backing, noted).map_err(unread())?;
-    let voted = Voted::ask(cluster, group);
-    if let (Former::None, true, Some(_)) = (&former, making.first, length::noted(folder, &volume.name)) {
-        begins_anew(&shown, (volume, me), making, &voted.copies)?;
+    let existing = ExistingReplica::find(&mut backing, noted).map_err(unread())?;
+    let record = VoterRecord::query(cluster, group);
+    if let (ExistingReplica::None, true, Some(_)) = (&existing, options.first, length::recorded(dir, &volume.name)) {
+        check_first_after_disk_loss(&shown, volume, me, options, &record.copies)?;
     }
-    former_may_go(&shown, (volume, me), making, (&former, &backing), &voted)?;
-    let found = signatures::on(&place.path)?;
-    backing.room = backing.room_of(backing.total);
-    let head = backing.read(Range { at: 0, len: backing.room.min(signatures::HEAD) }).map_err(unread())?;
-    let gone = others_may_go(&shown, making, &former, &found, (head.bytes(), &backing))?;
-    let needs = found.iter().filter(|one| !gone.contains(one)).find_map(|one| one.needs_sector(head.bytes()));
-    let sectors = making.sectors(backing.disk().sectors().map_err(unread())?, &former, needs);
-    say!("{shown}: {}", what_happens(&volume.name, making, &former, &found, &gone));
-    if !gone.is_empty() || making.format.is_some() {
-        let size = backing.room;
+    check_existing_replica(&shown, volume, me, options, &existing, &backing, &record)?;
+    let found = signatures::scan(&place.path)?;
+    backing.capacity = backing.capacity_of(backing.total);
+    let head = backing.read(Range { at: 0, len: backing.capacity.min(signatures::PROBE_LEN) }).map_err(unread())?;
+    let destroyed = check_signatures(&shown, options, &existing, &found, head.bytes(), &backing)?;
+    let needs = found
+        .iter()
+        .filter(|signature| !destroyed.contains(signature))
+        .find_map(|signature| signature.needs_sector(head.bytes()));
+    let sectors = options.sectors(backing.disk().sectors().map_err(unread())?, &existing, needs);
+    say!("{shown}: {}", describe_plan(&volume.name, options, &existing, &found, &destroyed));
+    if !destroyed.is_empty() || options.format.is_some() {
+        let size = backing.capacity;
         drop(backing); // wipefs and mkfs need exclusive access
-        if !gone.is_empty() {
-            signatures::forget(&place.path, &gone)?;
+        if !destroyed.is_empty() {
+            signatures::erase(&place.path, &destroyed)?;
         }
-        if let Some(kind) = making.format {
+        if let Some(kind) = options.format {
             make_file_system(kind, &place.path, size)?;
         }
         backing = Backing::open(place)?;
     }
-    let epoch = former.content().map_or(Epoch(0), |content| content.min_epoch).max(Epoch(voted.epoch));
-    let size = write(&mut backing, group, volume, me, making.first.then_some((epoch, sectors)))?;
-    let noted = if backing.own().is_some() {
-        backing.forget_the_end().map_err(Exit::IoErr.why(format!("{shown}: cannot write the metadata")))?;
-        length::forget(folder, &volume.name)
+    let epoch = existing.content().map_or(Epoch(0), |content| content.min_epoch).max(Epoch(record.epoch));
+    let size = write_metadata(&mut backing, group, volume, me, options.first.then_some((epoch, sectors)))?;
+    let noted = if backing.external().is_some() {
+        backing.erase_internal_metadata().map_err(Exit::IoErr.why(format!("{shown}: cannot write the metadata")))?;
+        length::forget(dir, &volume.name)
     } else {
-        length::note(folder, &volume.name, backing.total)
+        length::record(dir, &volume.name, backing.total)
     };
-    noted.map_err(Exit::CantCreate.why(format!("cannot write {}", length::path(folder, &volume.name).display())))?;
-    let what = if making.first {
+    noted.map_err(Exit::CantCreate.why(format!("cannot write {}", length::path(dir, &volume.name).display())))?;
+    let what = if options.first {
         "it is the source of the initial sync"
     } else {
         "empty, until the initial sync has finished"
     };
     say!("{shown}: created a replica of \"{}\" with {size} usable bytes; {what}", volume.name);
-    if making.first {
+    if options.first {
         say!("The volume has {sectors} on every node. Use --sector-size to override this.");
     }
-    if !making.first && voted.copies.iter().all(|name| *name == me.name) {
-        say!("{}", no_data_yet(&volume.name));
+    if !options.first && record.copies.iter().all(|name| *name == me.name) {
+        say!("{}", initial_sync_advice(&volume.name));
     }
     Ok(Exit::Done)
 }
 
 /// Returns the advice for a volume whose replicas are all empty.
-pub fn no_data_yet(volume: &str) -> String {
+pub fn initial_sync_advice(volume: &str) -> String {
     format!(
         "If no node has the data yet, run `hotspare-replicate create {volume} --first` on the node that should \
          provide it. If that node already has a replica, stop hotspare-replicate@{volume} and add --again."
@@ -129,15 +133,21 @@ pub fn no_data_yet(volume: &str) -> String {
 }
 
 /// Returns the superblock of a new replica.
-pub fn fresh(backing: &Backing, (volume, node): (u64, NodeId), peers: [NodeId; PEERS_MAX], whole: bool) -> Superblock {
-    let (size, block, generation, min_epoch, past) = (backing.room, BLOCK, 0, Epoch(0), Past::default());
+pub fn new_superblock(
+    backing: &Backing,
+    volume: u64,
+    node: NodeId,
+    peers: [NodeId; PEERS_MAX],
+    whole: bool,
+) -> Superblock {
+    let (size, block, generation, min_epoch, past) = (backing.capacity, BLOCK, 0, Epoch(0), Past::default());
     Superblock { volume, node, peers, size, block, generation, min_epoch, whole, past, sectors: None }
 }
 
 /// Writes the metadata of a new replica and returns its usable size. With `first`, the operator declares the data
 /// authoritative as of that epoch. This overrides the voters' checkpoints so far but no later ones, because an image of
 /// this moment may be restored in the future (R12).
-fn write(
+fn write_metadata(
     backing: &mut Backing,
     group: &Group,
     volume: &Volume,
@@ -151,28 +161,29 @@ fn write(
     let failed = failed();
     let written = (|| {
         backing.begin()?; // an older replica may have had its metadata elsewhere
-        let mut content = fresh(backing, (volume.id, me.id), peers, first.is_some());
+        let mut content = new_superblock(backing, volume.id, me.id, peers, first.is_some());
         let (epoch, sectors) = first.unzip();
         content.sectors = sectors;
         content.past.noted = epoch.filter(|epoch| epoch.0 > 0).map(Noted::last_of).unwrap_or_default();
         backing.write_all(0, &content)
     })();
     written.map_err(failed)?;
-    Ok(backing.room)
+    Ok(backing.capacity)
 }
 
 /// Refuses `--first` on a node whose replica has vanished, probably with a replaced disk. Its content would overwrite
 /// the other replicas.
-fn begins_anew(
+fn check_first_after_disk_loss(
     shown: &str,
-    (volume, me): (&Volume, &Node),
-    making: &Making<'_>,
-    counting: &[String],
+    volume: &Volume,
+    me: &Node,
+    options: &CreateOptions<'_>,
+    in_sync: &[String],
 ) -> Result<(), Failure> {
-    if counting.is_empty() || making.may_lose(LAST_COPY) {
+    if in_sync.is_empty() || options.may_destroy(LAST_COPY) {
         return Ok(());
     }
-    let (name, others) = (&volume.name, counting.iter().filter(|name| **name != me.name).cloned().collect::<Vec<_>>());
+    let (name, others) = (&volume.name, in_sync.iter().filter(|name| **name != me.name).cloned().collect::<Vec<_>>());
     let help = if others.is_empty() {
         format!(
             "Only this node was in sync, so reattach its old disk, or run `hotspare force --volume {name}` on a \
@@ -189,118 +200,123 @@ fn begins_anew(
 }
 
 /// Refuses to overwrite a replica unless that was requested and the data exists elsewhere.
-fn former_may_go(
+fn check_existing_replica(
     shown: &str,
-    (volume, me): (&Volume, &Node),
-    making: &Making<'_>,
-    (former, backing): (&Former, &Backing),
-    voted: &Voted,
+    volume: &Volume,
+    me: &Node,
+    options: &CreateOptions<'_>,
+    existing: &ExistingReplica,
+    backing: &Backing,
+    record: &VoterRecord,
 ) -> Result<(), Failure> {
     let (name, refused) = (&volume.name, |message| Err(Failure::new(Exit::CantCreate, message)));
     let keep = format!("To keep its data, run: hotspare-replicate create {name} --first --again");
-    match former {
-        Former::Copy(content) if !making.again => refused(format!(
+    match existing {
+        ExistingReplica::Valid(content) if !options.again => refused(format!(
             "{shown} already contains a replica ({})\nAdd --again to replace it and discard its data.",
-            told(content)
+            summarize(content)
         )),
-        Former::Damaged(why, rest) if !making.again => {
-            let rest = rest.as_ref().map(|rest| format!(" (readable part: {})", told(rest)));
+        ExistingReplica::Damaged(why, rest) if !options.again => {
+            let rest = rest.as_ref().map(|rest| format!(" (readable part: {})", summarize(rest)));
             refused(format!(
                 "{shown} contains a replica with unusable metadata: {why}{}\nIf `hotspare status` shows another \
                  replica in sync, add --again to replace this one and discard its data.\n{keep}",
                 rest.unwrap_or_default()
             ))
         }
-        _ if making.keeps() || making.may_lose(LAST_COPY) => Ok(()),
-        _ => match existing::missed(former, backing, (volume, me), voted) {
+        _ if options.keeps_data() || options.may_destroy(LAST_COPY) => Ok(()),
+        _ => match existing::unique_data_reason(existing, backing, volume, me, record) {
             None => Ok(()),
             Some(why) => refused(format!(
                 "{shown} may hold the only up-to-date replica: {why}\n{}{keep}\nTo discard it, add --destroy \
                  {LAST_COPY}",
-                if making.first { "" } else { "Wait until `hotspare status` shows another replica in sync.\n" }
+                if options.first { "" } else { "Wait until `hotspare status` shows another replica in sync.\n" }
             )),
         },
     }
 }
 
-fn told(content: &Superblock) -> String {
+fn summarize(content: &Superblock) -> String {
     format!("epoch {}, {}", content.min_epoch, if content.whole { "consistent" } else { "inconsistent" })
 }
 
 /// Returns the signatures that `--destroy` names, and refuses to overwrite any other. Signatures inside a used volume
 /// belong to that volume.
-fn others_may_go<'a>(
+fn check_signatures<'a>(
     shown: &str,
-    making: &Making<'_>,
-    former: &Former,
+    options: &CreateOptions<'_>,
+    existing: &ExistingReplica,
     found: &'a [Signature],
-    (head, backing): (&[u8], &Backing),
+    head: &[u8],
+    backing: &Backing,
 ) -> Result<Vec<&'a Signature>, Failure> {
-    let absent = |kind: &&String| **kind != LAST_COPY && !found.iter().any(|one| one.is(kind));
-    if let Some(kind) = making.destroy.iter().find(absent) {
-        let there = if found.is_empty() { "no known signature".into() } else { signatures::named(found) };
+    let absent = |kind: &&String| **kind != LAST_COPY && !found.iter().any(|signature| signature.is(kind));
+    if let Some(kind) = options.destroy.iter().find(absent) {
+        let there = if found.is_empty() { "no known signature".into() } else { signatures::describe(found) };
         let message =
             format!("{shown} has no {kind} signature to destroy (found: {there})\nCheck that this is the right disk.");
         return Err(Failure::new(Exit::DataErr, message));
     }
-    let (gone, stays): (Vec<_>, Vec<_>) = found.iter().partition(|one| making.may_lose(&one.kind));
+    let (destroyed, kept): (Vec<_>, Vec<_>) = found.iter().partition(|signature| options.may_destroy(&signature.kind));
     // External metadata survives a disk swap, and internal metadata can survive an mkfs over the whole disk.
-    let used = former.was_used() && backing.own().is_none_or(|own| own.belongs().is_ok());
-    let inside = |one: &Signature| used && one.end(head).is_none_or(|end| end <= backing.room);
-    if making.keeps() {
+    let used = existing.was_used() && backing.external().is_none_or(|external| external.check_owner().is_ok());
+    let inside = |signature: &Signature| used && signature.end(head).is_none_or(|end| end <= backing.capacity);
+    if options.keeps_data() {
         // Data cannot collide with metadata that is external or stays where it was.
-        let same = former.content().is_some_and(|content| content.size <= backing.room);
-        let mut unsure = stays.iter().filter(|one| backing.own().is_none() && !(same && inside(one)));
-        unsure.try_for_each(|one| fits(shown, one, head, backing.room))?;
-        return Ok(gone);
+        let same = existing.content().is_some_and(|content| content.size <= backing.capacity);
+        let mut unsure = kept.iter().filter(|signature| backing.external().is_none() && !(same && inside(signature)));
+        unsure.try_for_each(|signature| check_fits(shown, signature, head, backing.capacity))?;
+        return Ok(destroyed);
     }
-    let made_again = |one: &Signature| making.format.is_some_and(|kind| one.is(kind)) && one.is_unused(head);
-    let missed: Vec<&Signature> = stays.into_iter().filter(|one| !inside(one) && !made_again(one)).collect();
+    let made_again =
+        |signature: &Signature| options.format.is_some_and(|kind| signature.is(kind)) && signature.is_unused(head);
+    let missed: Vec<&Signature> =
+        kept.into_iter().filter(|signature| !inside(signature) && !made_again(signature)).collect();
     if missed.is_empty() {
-        return Ok(gone);
+        return Ok(destroyed);
     }
-    let mut kinds: Vec<&str> = missed.iter().map(|one| one.kind.as_str()).collect();
+    let mut kinds: Vec<&str> = missed.iter().map(|signature| signature.kind.as_str()).collect();
     kinds.dedup();
     let message = format!(
         "{shown} contains data that would be overwritten: {}\nTo keep it as the volume's data, use --first without \
          --format. To discard it, add --destroy {}",
-        signatures::named(missed),
+        signatures::describe(missed),
         kinds.join(",")
     );
     Err(Failure::new(Exit::CantCreate, message))
 }
 
 /// Describes in one line what is about to happen to the data.
-fn what_happens(
+fn describe_plan(
     volume: &str,
-    making: &Making<'_>,
-    former: &Former,
+    options: &CreateOptions<'_>,
+    existing: &ExistingReplica,
     found: &[Signature],
-    gone: &[&Signature],
+    destroyed: &[&Signature],
 ) -> String {
-    let stays: Vec<&Signature> = found.iter().filter(|one| !gone.contains(one)).collect();
-    let there = match (former, stays.as_slice()) {
-        (Former::None, []) => "the existing content (no known signature)".into(),
-        (Former::None, stays) => format!("the {}", signatures::named(stays.iter().copied())),
+    let kept: Vec<&Signature> = found.iter().filter(|signature| !destroyed.contains(signature)).collect();
+    let there = match (existing, kept.as_slice()) {
+        (ExistingReplica::None, []) => "the existing content (no known signature)".into(),
+        (ExistingReplica::None, kept) => format!("the {}", signatures::describe(kept.iter().copied())),
         (_, []) => "the existing replica".into(),
-        (_, stays) => format!("the existing replica (with {})", signatures::named(stays.iter().copied())),
+        (_, kept) => format!("the existing replica (with {})", signatures::describe(kept.iter().copied())),
     };
-    let mut line = match making.format {
+    let mut line = match options.format {
         Some(kind) => format!("{there} is discarded; \"{volume}\" starts with a new {kind} file system"),
-        None if making.first => {
+        None if options.first => {
             format!("{there} is kept as the data of \"{volume}\" and will overwrite the other replicas")
         }
         None => format!("{there} will be overwritten by the initial sync of \"{volume}\""),
     };
-    if !gone.is_empty() {
-        line = format!("the {} is destroyed; {line}", signatures::named(gone.iter().copied()));
+    if !destroyed.is_empty() {
+        line = format!("the {} is destroyed; {line}", signatures::describe(destroyed.iter().copied()));
     }
     line
 }
 
 /// Applies an operator's `abandon` decision that names this replica, and returns whether it did. The replica becomes
 /// authoritative, and the voters assign it a new generation.
-pub fn takes_over(content: &mut Superblock, volume: &Volume, me: &Node) -> bool {
+pub fn apply_abandon(content: &mut Superblock, volume: &Volume, me: &Node) -> bool {
     let chosen = volume.abandon.as_ref().filter(|abandon| abandon.to == me.name);
     let whole = content.whole || content.past.restored;
     let takes_over = whole && chosen.is_some_and(|abandon| abandon.generation == content.generation);
@@ -328,35 +344,35 @@ fn make_file_system(kind: &str, path: &Path, size: u64) -> Result<(), Failure> {
 }
 
 /// Checks that preserved data ends before the internal metadata begins.
-fn fits(shown: &str, one: &Signature, head: &[u8], room: u64) -> Result<(), Failure> {
+fn check_fits(shown: &str, signature: &Signature, head: &[u8], capacity: u64) -> Result<(), Failure> {
     let file = "external metadata (add metadata=\"...\" to the `backing` line)";
-    let message = match one.end(head) {
-        Some(end) if end <= room => return Ok(()),
+    let message = match signature.end(head) {
+        Some(end) if end <= capacity => return Ok(()),
         Some(end) => {
-            let smaller = one.shrinks_by().map(|tool| format!("shrink it with {tool}, or "));
+            let smaller = signature.shrink_tool().map(|tool| format!("shrink it with {tool}, or "));
             format!(
-                "{shown}: the {one} occupies {end} bytes, but only {room} are left beside the metadata\nEnlarge \
+                "{shown}: the {signature} occupies {end} bytes, but only {capacity} are left beside the metadata\nEnlarge \
                  the device by {} bytes, or {}use {file}.",
-                end - room,
+                end - capacity,
                 smaller.unwrap_or_default()
             )
         }
         None => format!(
-            "{shown}: the {one} may extend to the end of the disk, where the metadata would be stored\nUse {file}, \
+            "{shown}: the {signature} may extend to the end of the disk, where the metadata would be stored\nUse {file}, \
              or discard it with --destroy {}",
-            one.kind
+            signature.kind
         ),
     };
     Err(Failure::new(Exit::DataErr, message))
 }
 
 /// Builds the error for unusable metadata, with advice.
-pub fn unusable(shown: &str, volume: &str, why: Unusable, noted: bool) -> Failure {
+pub fn metadata_error(shown: &str, volume: &str, why: Unusable, noted: bool) -> Failure {
     let help = match why {
         Unusable::Absent | Unusable::Damaged if !noted => format!(
             "Run `hotspare-replicate create {volume}`, with --first on the node that has the data. If a replica \
              existed and the device has grown since, write its previous size in bytes to {}",
-            length::path(&length::folder(), volume).display()
+            length::path(&length::directory(), volume).display()
         ),
         Unusable::Absent => {
             format!("Run `hotspare-replicate create {volume}`, with --first on the node that has the data.")
@@ -373,7 +389,13 @@ pub fn unusable(shown: &str, volume: &str, why: Unusable, noted: bool) -> Failur
 }
 
 /// Checks that the superblock belongs to this volume and this node.
-pub fn belongs(shown: &str, content: &Superblock, volume: &Volume, me: &Node, room: u64) -> Result<(), Failure> {
+pub fn check_owner(
+    shown: &str,
+    content: &Superblock,
+    volume: &Volume,
+    me: &Node,
+    capacity: u64,
+) -> Result<(), Failure> {
     let wrong = |what: String| Err(Failure::new(Exit::DataErr, format!("{shown}: {what}")));
     if content.volume != volume.id {
         return wrong(format!(
@@ -389,9 +411,9 @@ pub fn belongs(shown: &str, content: &Superblock, volume: &Volume, me: &Node, ro
             me.name
         ));
     }
-    if content.size > room {
+    if content.size > capacity {
         return wrong(format!(
-            "the volume has {} bytes, but the capacity is only {room}\nRestore the backing's previous size.",
+            "the volume has {} bytes, but the capacity is only {capacity}\nRestore the backing's previous size.",
             content.size
         ));
     }
@@ -405,16 +427,16 @@ pub fn belongs(shown: &str, content: &Superblock, volume: &Volume, me: &Node, ro
 ///
 /// # Errors
 /// Returns I/O errors from the disk.
-pub fn take_in(backing: &Backing, content: &mut Superblock, group: &Group, me: &Node) -> io::Result<bool> {
+pub fn add_new_peers(backing: &Backing, content: &mut Superblock, group: &Group, me: &Node) -> io::Result<bool> {
     let candidates: Vec<NodeId> = group.candidates.iter().map(|name| NodeId::of(name)).collect();
     let before = *content;
     for newcomer in candidates.iter().filter(|node| **node != me.id && !before.peers.contains(node)) {
         let free = content.peers.iter().position(|peer| *peer == NodeId::default());
         let place = free.or_else(|| content.peers.iter().position(|peer| !candidates.contains(peer)));
         let place = place.expect("the configuration limits candidates to the number of slots");
-        let shape = content.geometry(backing.room);
-        for page in 0..shape.pages() {
-            backing.write_meta(layout::page_at(&shape, place, page), &[0; layout::SHEET])?;
+        let geometry = content.geometry(backing.capacity);
+        for page in 0..geometry.pages() {
+            backing.write_meta(layout::page_at(&geometry, place, page), &[0; layout::SHEET])?;
         }
         content.peers[place] = *newcomer;
         content.past.forget(place);
@@ -425,7 +447,7 @@ pub fn take_in(backing: &Backing, content: &mut Superblock, group: &Group, me: &
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::backing::in_one;
+    use crate::storage::backing::internal_metadata;
 
     #[test]
     fn abandon_applies_only_to_a_consistent_replica_of_that_generation() {
@@ -449,7 +471,7 @@ mod tests {
         let takes = |config: &hotspare_config::Config, node: &str, change: fn(&mut Superblock)| {
             let mut content = content;
             change(&mut content);
-            let took = takes_over(&mut content, config.volume("data").unwrap().1, config.node(node).unwrap());
+            let took = apply_abandon(&mut content, config.volume("data").unwrap().1, config.node(node).unwrap());
             assert!(!took || content.generation == 0);
             took
         };
@@ -475,10 +497,10 @@ mod tests {
         };
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(4 << 20).unwrap();
-        let backing = Backing::open(&in_one(file.path())).unwrap();
+        let backing = Backing::open(&internal_metadata(file.path())).unwrap();
         let mut peers = [NodeId::default(); PEERS_MAX];
         peers[0] = NodeId::of("beta");
-        let (size, node) = (backing.room, NodeId::of("alpha"));
+        let (size, node) = (backing.capacity, NodeId::of("alpha"));
         let (generation, min_epoch, past) = (1, Epoch(1), Past::default());
         let (volume, block, whole) = (1, BLOCK, true);
         let mut content =
@@ -486,17 +508,18 @@ mod tests {
         let take = |content: &mut Superblock, candidates: &str| {
             let config = changed(candidates);
             let (group, me) = (config.volume("data").unwrap().0, config.node("alpha").unwrap());
-            take_in(&backing, content, group, me).unwrap()
+            add_new_peers(&backing, content, group, me).unwrap()
         };
         assert!(!take(&mut content, "candidates \"alpha\" \"beta\""), "no new candidate");
         // The previous owner of the second slot was in sync.
-        let shape = content.geometry(backing.room);
-        let equal = hotspare_volume::bits::Bits::new(shape, 2, |_, _| Some(vec![0; layout::PAGE_WORDS])).page(1, 1, 0);
-        backing.write_meta(layout::page_at(&shape, 1, 0), &equal).unwrap();
+        let geometry = content.geometry(backing.capacity);
+        let equal =
+            hotspare_volume::bits::Bits::new(geometry, 2, |_, _| Some(vec![0; layout::PAGE_WORDS])).page(1, 1, 0);
+        backing.write_meta(layout::page_at(&geometry, 1, 0), &equal).unwrap();
         let seen = |content: &Superblock| backing.bits(content).count(1);
         assert!(take(&mut content, "candidates \"alpha\" \"witness\" \"beta\""));
         assert_eq!(content.peers[..2], [NodeId::of("beta"), NodeId::of("witness")]);
-        assert_eq!(seen(&content), shape.blocks(), "every block is dirty");
+        assert_eq!(seen(&content), geometry.blocks(), "every block is dirty");
         content.peers[1..].fill(NodeId(99));
         content.peers[0] = NodeId(98);
         assert!(take(&mut content, "candidates \"alpha\" \"witness\" \"beta\""));
@@ -505,13 +528,13 @@ mod tests {
 
     #[test]
     fn new_file_system_stays_within_the_data_area() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("backing");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("backing");
         std::fs::File::create(&path).unwrap().set_len(16 << 20).unwrap();
         make_file_system("ext4", &path, 8 << 20).unwrap();
-        let (head, found) = (std::fs::read(&path).unwrap(), signatures::on(&path).unwrap());
-        assert!(fits("x", &found[0], &head, 8 << 20).is_ok());
-        let refused = fits("x", &found[0], &head, (8 << 20) - 1).unwrap_err().message;
+        let (head, found) = (std::fs::read(&path).unwrap(), signatures::scan(&path).unwrap());
+        assert!(check_fits("x", &found[0], &head, 8 << 20).is_ok());
+        let refused = check_fits("x", &found[0], &head, (8 << 20) - 1).unwrap_err().message;
         assert!(refused.contains("device by 1 bytes") && refused.contains("resize2fs"), "{refused}");
         assert!(make_file_system("ext4", &path, 4096).is_err(), "too small for mkfs");
     }

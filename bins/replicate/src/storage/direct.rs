@@ -23,11 +23,11 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// How long to wait for a busy backing. A process that has just exited may still have I/O in flight.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// Granularity of zeroing by hand, in bytes. No larger than the smallest chunk of a thin volume.
-const PIECE: u64 = 64 << 10;
+const ZERO_CHUNK: u64 = 64 << 10;
 
-pub struct Direct {
+pub struct DirectFile {
     file: File,
     is_device: bool,
     /// Whether the file is on tmpfs.
@@ -42,19 +42,19 @@ pub struct Direct {
 }
 
 /// A write lock on a range, released on drop.
-struct Turn<'a>(&'a Direct, Range);
+struct RangeLock<'a>(&'a DirectFile, Range);
 
-impl Drop for Turn<'_> {
+impl Drop for RangeLock<'_> {
     fn drop(&mut self) {
-        self.0.end(self.1);
+        self.0.unlock(self.1);
     }
 }
 
 /// Retries an operation while the backing is busy, up to the timeout.
-fn patiently<T>(mut ask: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-    let deadline = Instant::now() + PATIENCE;
+fn retry_while_busy<T>(mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    let deadline = Instant::now() + TIMEOUT;
     loop {
-        match ask() {
+        match attempt() {
             Err(error) if error.kind() == io::ErrorKind::ResourceBusy && Instant::now() < deadline => {}
             Err(error) if error.kind() == io::ErrorKind::WouldBlock && Instant::now() < deadline => {}
             other => return other,
@@ -63,12 +63,12 @@ fn patiently<T>(mut ask: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     }
 }
 
-impl Direct {
+impl DirectFile {
     /// Opens `path` exclusively.
     ///
     /// # Errors
     /// Fails if it is missing, in use, or neither a block device nor a file.
-    pub fn open(path: &Path) -> Result<Direct, Failure> {
+    pub fn open(path: &Path) -> Result<DirectFile, Failure> {
         let shown = path.display();
         let failed = || Exit::IoErr.why(format!("cannot open {shown}"));
         let kind = fs::metadata(path).map_err(failed())?.file_type();
@@ -78,7 +78,7 @@ impl Direct {
         }
         let open = |flags: OFlag| OpenOptions::new().read(true).write(true).custom_flags(flags.bits()).open(path);
         let opened = if is_device {
-            patiently(|| open(OFlag::O_DIRECT | OFlag::O_EXCL))
+            retry_while_busy(|| open(OFlag::O_DIRECT | OFlag::O_EXCL))
         } else {
             open(OFlag::O_DIRECT).or_else(|error| match error.raw_os_error() {
                 Some(code) if code == Errno::EINVAL as i32 => open(OFlag::empty()),
@@ -98,13 +98,13 @@ impl Direct {
         if !is_device {
             hotspare_daemon::modes::close_to_others(&file);
             let lock = || flock(&file, FlockOperation::NonBlockingLockExclusive).map_err(io::Error::from);
-            patiently(lock).map_err(|error| in_use(&error))?;
+            retry_while_busy(lock).map_err(|error| in_use(&error))?;
         }
         // For a device, fstatfs would describe /dev rather than the disk.
         let in_memory = !is_device && fstatfs(&file).is_ok_and(|found| found.filesystem_type() == TMPFS_MAGIC);
         let (busy, free) = (Mutex::default(), Condvar::new());
-        let mut direct = Direct { file, is_device, in_memory, unit: SECTOR, discards: false, busy, free };
-        direct.discards = direct.takes_back();
+        let mut direct = DirectFile { file, is_device, in_memory, unit: SECTOR, discards: false, busy, free };
+        direct.discards = direct.supports_discard();
         direct.unit = direct.choose_unit().map_err(Exit::IoErr.why(format!("cannot read {shown}")))?;
         Ok(direct)
     }
@@ -127,7 +127,7 @@ impl Direct {
     fn choose_unit(&self) -> io::Result<u64> {
         let unit = if self.is_device { Some(u64::from(ioctl_blksszget(&self.file)?)) } else { self.unit_of_file()? };
         if let Some(unit) = unit.filter(|unit| self.is_device || (*unit <= ALIGN as u64 && !self.in_memory)) {
-            let mut probe = Buffer::room(usize::try_from(unit).expect("small"));
+            let mut probe = Buffer::for_overwrite(usize::try_from(unit).expect("small"));
             match self.file.read_at(probe.bytes_mut(), 0) {
                 Err(error) if !self.is_device && error.raw_os_error() == Some(Errno::EINVAL as i32) => {}
                 other => return other.map(|_| unit.max(SECTOR)),
@@ -141,13 +141,13 @@ impl Direct {
     /// Returns a file's direct I/O alignment, or `None` if direct I/O is unsupported.
     fn unit_of_file(&self) -> io::Result<Option<u64>> {
         let found = statx(&self.file, "", AtFlags::EMPTY_PATH, StatxFlags::BASIC_STATS | StatxFlags::DIOALIGN)?;
-        let told = StatxFlags::from_bits_retain(found.stx_mask).contains(StatxFlags::DIOALIGN);
+        let reported = StatxFlags::from_bits_retain(found.stx_mask).contains(StatxFlags::DIOALIGN);
         // Fall back to the block size if the file system does not report an alignment.
-        let unit = if told { found.stx_dio_offset_align } else { found.stx_blksize.min(ALIGN as u32) };
+        let unit = if reported { found.stx_dio_offset_align } else { found.stx_blksize.min(ALIGN as u32) };
         Ok(Some(u64::from(unit)).filter(|unit| *unit > 0))
     }
 
-    fn takes_back(&self) -> bool {
+    fn supports_discard(&self) -> bool {
         if !self.is_device {
             let hole = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
             let behind = self.length().unwrap_or(0).next_multiple_of(ALIGN as u64).cast_signed();
@@ -156,9 +156,9 @@ impl Direct {
         let Ok(number) = self.file.metadata().map(|device| device.rdev()) else { return false };
         let device = format!("/sys/dev/block/{}:{}", nix::sys::stat::major(number), nix::sys::stat::minor(number));
         // A partition shares the queue of its disk.
-        let most =
+        let limit =
             ["", "/.."].iter().find_map(|up| fs::read_to_string(format!("{device}{up}/queue/discard_max_bytes")).ok());
-        most.is_some_and(|most| most.trim() != "0")
+        limit.is_some_and(|limit| limit.trim() != "0")
     }
 
     /// Returns the current size in bytes.
@@ -169,13 +169,13 @@ impl Direct {
         if self.is_device { (&self.file).seek(SeekFrom::End(0)) } else { Ok(self.file.metadata()?.len()) }
     }
 
-    /// Returns the open file. Check [`Direct::is_aligned`] and take [`Direct::try_lock`] before using it.
+    /// Returns the open file. Check [`DirectFile::is_aligned`] and take [`DirectFile::try_lock`] before using it.
     pub fn file(&self) -> &File {
         &self.file
     }
 
     /// Returns whether `range` is aligned for direct I/O.
-    pub fn is_whole(&self, range: Range) -> bool {
+    pub fn is_aligned(&self, range: Range) -> bool {
         range.at.is_multiple_of(self.unit) && range.len.is_multiple_of(self.unit)
     }
 
@@ -189,8 +189,8 @@ impl Direct {
         self.busy.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Tries to lock the units of `range` for writing, until [`Direct::unlock`].
-    pub fn begin(&self, range: Range) -> bool {
+    /// Tries to lock the units of `range` for writing, until [`DirectFile::unlock`].
+    pub fn try_lock(&self, range: Range) -> bool {
         if self.unit == SECTOR {
             return true; // overlapping requests are already serialised (R8)
         }
@@ -201,7 +201,7 @@ impl Direct {
     }
 
     /// Releases the lock on `range`.
-    pub fn end(&self, range: Range) {
+    pub fn unlock(&self, range: Range) {
         if self.unit > SECTOR {
             let (span, mut busy) = (self.span(range), self.writers());
             busy.retain(|other| *other != span);
@@ -210,21 +210,21 @@ impl Direct {
     }
 
     /// Locks `range` for writing, blocking if necessary.
-    fn turn(&self, range: Range) -> Turn<'_> {
+    fn lock(&self, range: Range) -> RangeLock<'_> {
         let span = self.span(range);
         if self.unit > SECTOR {
             let taken = |busy: &mut Vec<Range>| busy.iter().any(|other| other.overlaps(&span));
             let waited = self.free.wait_while(self.writers(), taken);
             waited.unwrap_or_else(PoisonError::into_inner).push(span);
         }
-        Turn(self, span)
+        RangeLock(self, span)
     }
 
     /// # Errors
     /// Returns I/O errors from the disk.
     pub fn read(&self, range: Range) -> io::Result<Buffer> {
         let span = self.span(range);
-        let mut whole = Buffer::room(length(span));
+        let mut whole = Buffer::for_overwrite(length(span));
         self.file.read_exact_at(whole.bytes_mut(), span.at)?;
         if span == range {
             return Ok(whole);
@@ -235,28 +235,28 @@ impl Direct {
     /// # Errors
     /// Returns I/O errors from the disk.
     pub fn write(&self, range: Range, bytes: &[u8], durable: bool) -> io::Result<()> {
-        let _turn = self.turn(range);
-        self.write_in_turn(range, bytes, durable)
+        let _lock = self.lock(range);
+        self.write_locked(range, bytes, durable)
     }
 
     /// Writes to a locked range, using read-modify-write for unaligned ends.
-    fn write_in_turn(&self, range: Range, bytes: &[u8], durable: bool) -> io::Result<()> {
+    fn write_locked(&self, range: Range, bytes: &[u8], durable: bool) -> io::Result<()> {
         let span = self.span(range);
         if span == range {
-            return self.put(range.at, bytes, durable);
+            return self.write_aligned(range.at, bytes, durable);
         }
-        let mut whole = Buffer::room(length(span));
+        let mut whole = Buffer::for_overwrite(length(span));
         for at in [span.at, span.end() - self.unit] {
             let place = &mut whole.bytes_mut()[offset(span, at)..][..length(Range { at, len: self.unit })];
             self.file.read_exact_at(place, at)?;
         }
         whole.bytes_mut()[offset(span, range.at)..][..bytes.len()].copy_from_slice(bytes);
-        self.put(span.at, whole.bytes(), durable)
+        self.write_aligned(span.at, whole.bytes(), durable)
     }
 
-    fn put(&self, at: u64, bytes: &[u8], durable: bool) -> io::Result<()> {
+    fn write_aligned(&self, at: u64, bytes: &[u8], durable: bool) -> io::Result<()> {
         if !bytes.as_ptr().addr().is_multiple_of(ALIGN) {
-            return self.put(at, Buffer::from(bytes).bytes(), durable);
+            return self.write_aligned(at, Buffer::from(bytes).bytes(), durable);
         }
         let flags = if durable { ReadWriteFlags::DSYNC } else { ReadWriteFlags::empty() };
         let mut done = 0;
@@ -275,24 +275,24 @@ impl Direct {
     ///
     /// # Errors
     /// Returns I/O errors from the disk.
-    pub fn zero(&self, range: Range, give_back: bool, durable: bool) -> io::Result<()> {
-        let _turn = self.turn(range);
+    pub fn zero(&self, range: Range, deallocate: bool, durable: bool) -> io::Result<()> {
+        let _lock = self.lock(range);
         // Write partial pages explicitly, because a file system would zero them through the page cache.
         let unit = self.unit.max(ALIGN as u64);
         let (from, to) = (range.at.next_multiple_of(unit), range.end() - range.end() % unit);
         let parts = if from < to { vec![(range.at, from), (to, range.end())] } else { vec![(range.at, range.end())] };
         for (at, end) in parts.into_iter().filter(|(at, end)| at < end) {
             let part = Range { at, len: end - at };
-            self.write_in_turn(part, Buffer::zeros(length(part)).bytes(), false)?;
+            self.write_locked(part, Buffer::zeros(length(part)).bytes(), false)?;
         }
         if from < to {
-            self.zero_pages(Range { at: from, len: to - from }, give_back)?;
+            self.zero_pages(Range { at: from, len: to - from }, deallocate)?;
         }
         if durable { self.flush() } else { Ok(()) }
     }
 
-    fn zero_pages(&self, range: Range, give_back: bool) -> io::Result<()> {
-        if self.is_device && give_back && self.discards {
+    fn zero_pages(&self, range: Range, deallocate: bool) -> io::Result<()> {
+        if self.is_device && deallocate && self.discards {
             // A discard does not guarantee zeros, and a thin volume keeps partly discarded chunks.
             self.discard(range)?;
             return match self.allocate(FallocateFlags::FALLOC_FL_PUNCH_HOLE, range) {
@@ -300,10 +300,10 @@ impl Direct {
                 other => Ok(other?),
             };
         }
-        let hole = give_back && !self.is_device;
+        let hole = deallocate && !self.is_device;
         let how = if hole { FallocateFlags::FALLOC_FL_PUNCH_HOLE } else { FallocateFlags::FALLOC_FL_ZERO_RANGE };
         match self.allocate(how, range) {
-            Err(Errno::EOPNOTSUPP) => self.put(range.at, Buffer::zeros(length(range)).bytes(), false),
+            Err(Errno::EOPNOTSUPP) => self.write_aligned(range.at, Buffer::zeros(length(range)).bytes(), false),
             other => Ok(other?),
         }
     }
@@ -327,12 +327,12 @@ impl Direct {
 
     /// Overwrites the chunks that are not already zero.
     fn clear(&self, range: Range) -> io::Result<()> {
-        let zeros = Buffer::zeros(length(Range { at: 0, len: PIECE.min(range.len) }));
-        for at in (range.at..range.end()).step_by(usize::try_from(PIECE).expect("small")) {
-            let piece = Range { at, len: PIECE.min(range.end() - at) };
-            let zeros = &zeros.bytes()[..length(piece)];
-            if self.read(piece)?.bytes() != zeros {
-                self.put(at, zeros, false)?;
+        let zeros = Buffer::zeros(length(Range { at: 0, len: ZERO_CHUNK.min(range.len) }));
+        for at in (range.at..range.end()).step_by(usize::try_from(ZERO_CHUNK).expect("small")) {
+            let segment = Range { at, len: ZERO_CHUNK.min(range.end() - at) };
+            let zeros = &zeros.bytes()[..length(segment)];
+            if self.read(segment)?.bytes() != zeros {
+                self.write_aligned(at, zeros, false)?;
             }
         }
         Ok(())

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 const MIB: u64 = 1 << 20;
 
-fn run(program: &str, words: &[&str]) -> String {
-    let done = Command::new(program).args(words).output().expect("installed by vm-tests/tools.sh");
-    assert!(done.status.success(), "{program} {words:?}: {}", String::from_utf8_lossy(&done.stderr));
+fn run(program: &str, args: &[&str]) -> String {
+    let done = Command::new(program).args(args).output().expect("installed by vm-tests/tools.sh");
+    assert!(done.status.success(), "{program} {args:?}: {}", String::from_utf8_lossy(&done.stderr));
     String::from_utf8(done.stdout).unwrap().trim().to_owned()
 }
 
@@ -34,20 +34,20 @@ impl Disk {
 
     /// Creates a 16 MiB file on a new file system of this type.
     fn with(kind: &str) -> (Disk, PathBuf) {
-        let (mut disk, folder) = (Disk::new(320 * MIB, 512), tempfile::tempdir().unwrap().keep());
+        let (mut disk, dir) = (Disk::new(320 * MIB, 512), tempfile::tempdir().unwrap().keep());
         if let Some(device) = &disk.device {
-            let (device, place) = (device.to_str().unwrap(), folder.to_str().unwrap());
+            let (device, place) = (device.to_str().unwrap(), dir.to_str().unwrap());
             run(&format!("mkfs.{kind}"), &["-q", device]);
             run("mount", &["-t", kind, device, place]);
         }
-        let path = folder.join("backing");
+        let path = dir.join("backing");
         File::create(&path).unwrap().set_len(16 * MIB).unwrap();
-        disk.mounted = Some(folder);
+        disk.mounted = Some(dir);
         (disk, path)
     }
 
     /// Returns the bytes allocated in the underlying file.
-    fn takes(&self) -> u64 {
+    fn allocated(&self) -> u64 {
         self.file.as_file().sync_all().unwrap();
         self.file.as_file().metadata().unwrap().blocks() * 512
     }
@@ -55,12 +55,12 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        if let Some(folder) = &self.mounted {
+        if let Some(dir) = &self.mounted {
             if self.device.is_some() {
-                let _ = Command::new("umount").arg(folder).status();
+                let _ = Command::new("umount").arg(dir).status();
             }
-            let _ = fs::remove_file(folder.join("backing"));
-            let _ = fs::remove_dir(folder);
+            let _ = fs::remove_file(dir.join("backing"));
+            let _ = fs::remove_dir(dir);
         }
         if let Some(device) = &self.device {
             let _ = Command::new("losetup").arg("--detach").arg(device).status();
@@ -74,9 +74,9 @@ fn range(at: u64, len: u64) -> Range {
 
 /// Alternates page and sector writes while other threads read through the page cache, as blkid and partition scans do.
 /// Returns the number of lost writes.
-fn lost_beside_readers(path: &Path, rounds: u32) -> usize {
+fn count_lost_writes(path: &Path, rounds: u32) -> usize {
     const PAGES: u64 = 16;
-    let (disk, done) = (Direct::open(path).unwrap(), AtomicBool::new(false));
+    let (disk, done) = (DirectFile::open(path).unwrap(), AtomicBool::new(false));
     std::thread::scope(|scope| {
         for _ in 0..2 {
             scope.spawn(|| {
@@ -110,13 +110,13 @@ fn lost_beside_readers(path: &Path, rounds: u32) -> usize {
 fn buffered_readers_cause_no_lost_writes() {
     for sector in [512, 4096] {
         let disk = Disk::new(16 * MIB, sector);
-        assert_eq!(lost_beside_readers(&disk.path, 200), 0, "sectors of {sector} bytes");
+        assert_eq!(count_lost_writes(&disk.path, 200), 0, "sectors of {sector} bytes");
     }
 }
 
 /// Checks that concurrent writes to the sectors of one page do not overwrite each other.
-fn neighbours_stay(path: &Path) {
-    let disk = Direct::open(path).unwrap();
+fn check_adjacent_writes(path: &Path) {
+    let disk = DirectFile::open(path).unwrap();
     std::thread::scope(|scope| {
         for sector in 0..8 {
             let disk = &disk;
@@ -132,19 +132,19 @@ fn neighbours_stay(path: &Path) {
 }
 
 /// Checks that zeroing is byte-exact and deallocates only on request.
-fn zeros_are_zeros(path: &Path, takes: impl Fn() -> u64) {
-    let disk = Direct::open(path).unwrap();
+fn check_zeroing(path: &Path, allocated: impl Fn() -> u64) {
+    let disk = DirectFile::open(path).unwrap();
     assert!(disk.discards);
-    for give_back in [true, false] {
+    for deallocate in [true, false] {
         disk.write(range(0, 4 * MIB), &vec![7; 4 << 20], true).unwrap();
-        let full = takes();
-        disk.zero(range(512, 4 * MIB - 1024), give_back, true).unwrap();
+        let full = allocated();
+        disk.zero(range(512, 4 * MIB - 1024), deallocate, true).unwrap();
         let found = disk.read(range(0, 4 * MIB)).unwrap();
         let (first, rest) = found.bytes().split_at(512);
         let (zeros, last) = rest.split_at(rest.len() - 512);
         assert!(first == [7; 512] && last == [7; 512] && zeros.iter().all(|byte| *byte == 0));
-        let left = takes();
-        assert_eq!(left + 3 * MIB < full, give_back, "{full} bytes before, {left} after");
+        let left = allocated();
+        assert_eq!(left + 3 * MIB < full, deallocate, "{full} bytes before, {left} after");
     }
     // The fallback for disks whose discard does not guarantee zeros.
     disk.write(range(MIB + 8192, 512), &[7; 512], false).unwrap();
@@ -156,11 +156,11 @@ fn zeros_are_zeros(path: &Path, takes: impl Fn() -> u64) {
 fn devices_work_with_both_sector_sizes() {
     for sector in [512, 4096] {
         let disk = Disk::new(16 * MIB, sector);
-        neighbours_stay(&disk.path);
+        check_adjacent_writes(&disk.path);
         if disk.device.is_some() {
-            assert_eq!(Direct::open(&disk.path).unwrap().unit, sector);
+            assert_eq!(DirectFile::open(&disk.path).unwrap().unit, sector);
         }
-        zeros_are_zeros(&disk.path, || disk.takes());
+        check_zeroing(&disk.path, || disk.allocated());
     }
 }
 
@@ -168,9 +168,9 @@ fn devices_work_with_both_sector_sizes() {
 fn files_work_on_ext4_xfs_and_btrfs() {
     for kind in ["ext4", "xfs", "btrfs"] {
         let (disk, path) = Disk::with(kind);
-        neighbours_stay(&path);
-        assert_eq!(lost_beside_readers(&path, 20), 0, "{kind}");
-        zeros_are_zeros(&path, || {
+        check_adjacent_writes(&path);
+        assert_eq!(count_lost_writes(&path, 20), 0, "{kind}");
+        check_zeroing(&path, || {
             let file = File::open(&path).unwrap();
             file.sync_all().unwrap();
             file.metadata().unwrap().blocks() * 512
@@ -183,19 +183,19 @@ fn files_work_on_ext4_xfs_and_btrfs() {
 fn tmpfs_files_use_buffered_io() {
     let file = tempfile::NamedTempFile::new_in("/dev/shm").unwrap();
     file.as_file().set_len(16 * MIB).unwrap();
-    let disk = Direct::open(file.path()).unwrap();
+    let disk = DirectFile::open(file.path()).unwrap();
     assert!(disk.in_memory);
     assert!(!OFlag::from_bits_retain(fcntl(&disk.file, FcntlArg::F_GETFL).unwrap()).contains(OFlag::O_DIRECT));
     drop(disk);
-    neighbours_stay(file.path());
-    assert_eq!(lost_beside_readers(file.path(), 20), 0);
+    check_adjacent_writes(file.path());
+    assert_eq!(count_lost_writes(file.path(), 20), 0);
 }
 
 #[test]
 fn open_device_excludes_mounts_but_not_udev() {
     let disk = Disk::new(16 * MIB, 512);
-    let open = Direct::open(&disk.path).unwrap();
-    let other = Direct::open(&disk.path).err().unwrap();
+    let open = DirectFile::open(&disk.path).unwrap();
+    let other = DirectFile::open(&disk.path).err().unwrap();
     assert!(other.exit == Exit::TempFail && other.message.contains("in use"), "{}", other.message);
     if disk.device.is_some() {
         assert!(other.message.contains("pid"), "{}", other.message);
@@ -205,18 +205,21 @@ fn open_device_excludes_mounts_but_not_udev() {
             .expect("udev takes a shared lock");
     }
     drop(open);
-    Direct::open(&disk.path).unwrap();
+    DirectFile::open(&disk.path).unwrap();
 }
 
 #[test]
 fn sector_sizes_come_from_the_device_or_the_defaults() {
     for sector in [512_u32, 4096] {
         let disk = Disk::new(MIB, sector.into());
-        let told = |path: &Path| Direct::open(path).unwrap().sectors().unwrap();
-        assert_eq!(told(disk.file.path()), Sectors::default());
+        let reported = |path: &Path| DirectFile::open(path).unwrap().sectors().unwrap();
+        assert_eq!(reported(disk.file.path()), Sectors::default());
         if let Some(device) = &disk.device {
             let sizes = run("blockdev", &["--getss", "--getpbsz", device.to_str().unwrap()]);
-            assert_eq!((told(device).logical(), format!("{sector}\n{}", told(device).physical())), (sector, sizes));
+            assert_eq!(
+                (reported(device).logical(), format!("{sector}\n{}", reported(device).physical())),
+                (sector, sizes)
+            );
         }
     }
 }

@@ -3,9 +3,9 @@
 
 use crate::buffer::Shared;
 use crate::events::EngineEvent;
-use crate::net::sockets::{Poll, Post};
+use crate::net::sockets::{EventSender, Poll};
 use crate::storage::backing::Backing;
-use crate::storage::ring::{End, Ring};
+use crate::storage::ring::{Outcome, Ring};
 use blake2::{Blake2s256, Digest};
 use hotspare_volume::{Range, What};
 use std::io;
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 /// Size of the thread pool without and with io_uring.
 const THREADS: usize = 8;
-const THREADS_BESIDE: usize = 3;
+const THREADS_WITH_RING: usize = 3;
 /// The ring's token in [`Poll::wait`].
 pub const RING: u64 = 1;
 
@@ -49,7 +49,7 @@ pub struct Disk {
     backing: Arc<Backing>,
     jobs: Sender<(u64, Job)>,
     ring: Option<Ring>,
-    ends: Vec<(u64, End)>,
+    completions: Vec<(u64, Outcome)>,
     /// During a drill, jobs are held in `waiting` until this instant.
     stalled: Option<Instant>,
     waiting: Vec<(u64, Job)>,
@@ -60,7 +60,7 @@ impl Disk {
     ///
     /// # Errors
     /// Fails if a thread cannot be spawned.
-    pub fn start(backing: Backing, post: &Post<EngineEvent>, poll: &Poll) -> io::Result<Disk> {
+    pub fn start(backing: Backing, sender: &EventSender<EngineEvent>, poll: &Poll) -> io::Result<Disk> {
         let backing = Arc::new(backing);
         let ring = Ring::new(backing.clone());
         if let Err(error) = &ring {
@@ -70,13 +70,15 @@ impl Disk {
         if let Some(ring) = &ring {
             poll.add(ring, RING)?;
         }
-        let (sender, jobs) = channel();
+        let (queue, jobs) = channel();
         let jobs = Arc::new(Mutex::new(jobs));
-        for n in 0..if ring.is_some() { THREADS_BESIDE } else { THREADS } {
-            let (jobs, backing, post) = (jobs.clone(), backing.clone(), post.clone());
-            std::thread::Builder::new().name(format!("disk-{n}")).spawn(move || work(&jobs, &backing, &post))?;
+        for n in 0..if ring.is_some() { THREADS_WITH_RING } else { THREADS } {
+            let (jobs, backing, sender) = (jobs.clone(), backing.clone(), sender.clone());
+            std::thread::Builder::new()
+                .name(format!("disk-{n}"))
+                .spawn(move || run_worker(&jobs, &backing, &sender))?;
         }
-        Ok(Disk { backing, jobs: sender, ring, ends: Vec::new(), stalled: None, waiting: Vec::new() })
+        Ok(Disk { backing, jobs: queue, ring, completions: Vec::new(), stalled: None, waiting: Vec::new() })
     }
 
     /// Returns whether the backing supports discard.
@@ -89,7 +91,7 @@ impl Disk {
         self.stalled = Some(Instant::now() + span);
     }
 
-    pub fn ask(&mut self, id: u64, job: Job) {
+    pub fn enqueue(&mut self, id: u64, job: Job) {
         if self.stalled.is_some() {
             return self.waiting.push((id, job));
         }
@@ -97,10 +99,10 @@ impl Disk {
         if self.backing.disk().in_memory
             && matches!(job, Job::Read(_) | Job::Write { what: What::Data, .. } | Job::Flush)
         {
-            return self.ends.push((id, End::Done(act(&self.backing, job))));
+            return self.completions.push((id, Outcome::Done(run_job(&self.backing, job))));
         }
         let left = match &mut self.ring {
-            Some(ring) => ring.take(id, job),
+            Some(ring) => ring.enqueue(id, job),
             None => Some(job),
         };
         if let Some(job) = left {
@@ -116,37 +118,37 @@ impl Disk {
     }
 
     /// Collects the completions of ring and inline jobs.
-    pub fn ended(&mut self) -> Vec<EngineEvent> {
+    pub fn collect_completions(&mut self) -> Vec<EngineEvent> {
         if self.stalled.take_if(|until| Instant::now() >= *until).is_some() {
-            std::mem::take(&mut self.waiting).into_iter().for_each(|(id, job)| self.ask(id, job));
+            std::mem::take(&mut self.waiting).into_iter().for_each(|(id, job)| self.enqueue(id, job));
             self.submit();
         }
         if let Some(ring) = &mut self.ring {
-            ring.ended(&mut self.ends);
+            ring.collect_completions(&mut self.completions);
         }
-        let mut news = Vec::new();
-        for (id, end) in self.ends.drain(..) {
+        let mut events = Vec::new();
+        for (id, end) in self.completions.drain(..) {
             match end {
-                End::Done(Ok(bytes)) => news.push(EngineEvent::Done { id, ok: true, bytes }),
-                End::Done(Err(error)) => {
+                Outcome::Done(Ok(bytes)) => events.push(EngineEvent::Done { id, ok: true, bytes }),
+                Outcome::Done(Err(error)) => {
                     tracing::error!("{}: {error}", self.backing.path().display());
-                    news.push(EngineEvent::Done { id, ok: false, bytes: None });
+                    events.push(EngineEvent::Done { id, ok: false, bytes: None });
                 }
-                End::Again(job) => {
+                Outcome::Retry(job) => {
                     self.jobs.send((id, job)).expect("the disk's threads live as long as this program");
                 }
             }
         }
-        news
+        events
     }
 }
 
-fn work(jobs: &Mutex<Receiver<(u64, Job)>>, backing: &Backing, post: &Post<EngineEvent>) {
+fn run_worker(jobs: &Mutex<Receiver<(u64, Job)>>, backing: &Backing, sender: &EventSender<EngineEvent>) {
     loop {
         let next = jobs.lock().unwrap_or_else(PoisonError::into_inner).recv();
         let Ok((id, job)) = next else { return };
         let digests = matches!(job, Job::Digest(_));
-        let done = act(backing, job);
+        let done = run_job(backing, job);
         if let Err(error) = &done {
             tracing::error!("{}: {error}", backing.path().display());
         }
@@ -156,13 +158,13 @@ fn work(jobs: &Mutex<Receiver<(u64, Job)>>, backing: &Backing, post: &Post<Engin
             Some(bytes) => EngineEvent::Digested { id, digest: Blake2s256::digest(bytes.bytes()).into() },
             None => EngineEvent::Done { id, ok, bytes: kept },
         };
-        if post.send(end).is_err() {
+        if sender.send(end).is_err() {
             return;
         }
     }
 }
 
-fn act(backing: &Backing, job: Job) -> io::Result<Option<Shared>> {
+fn run_job(backing: &Backing, job: Job) -> io::Result<Option<Shared>> {
     match job {
         Job::Read(range) | Job::Digest(range) => return Ok(Some(Arc::new(backing.read(range)?))),
         Job::Write { what: What::Data, range, durable, bytes } => {

@@ -14,49 +14,49 @@ use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-const TITLE: &str = "hotspare metadata 1";
+const MAGIC: &str = "hotspare metadata 1";
 /// The udev properties that identify a device across renames, most reliable first.
-const NAMES: [&str; 5] = ["DM_UUID", "MD_UUID", "ID_PART_ENTRY_UUID", "ID_WWN_WITH_EXTENSION", "ID_SERIAL"];
+const ID_PROPERTIES: [&str; 5] = ["DM_UUID", "MD_UUID", "ID_PART_ENTRY_UUID", "ID_WWN_WITH_EXTENSION", "ID_SERIAL"];
 
 /// The header of the metadata file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Title {
+pub struct Header {
     /// The identity of the disk.
     pub disk: String,
     /// The size of the disk, in bytes.
     pub length: u64,
 }
 
-impl Title {
+impl Header {
     fn text(&self, backing: &Path) -> Vec<u8> {
-        let lines = format!("{TITLE}\nbacking {}\ndisk {}\nlength {}\n", backing.display(), self.disk, self.length);
+        let lines = format!("{MAGIC}\nbacking {}\ndisk {}\nlength {}\n", backing.display(), self.disk, self.length);
         let mut bytes = lines.into_bytes();
         bytes.resize(SHEET, 0);
         bytes
     }
 
-    fn read(bytes: &[u8]) -> Option<Title> {
+    fn read(bytes: &[u8]) -> Option<Header> {
         let text = std::str::from_utf8(bytes).ok()?;
         let lines: Vec<&str> = text.trim_end_matches('\0').lines().collect();
-        let [TITLE, _, disk, length] = lines[..] else { return None };
+        let [MAGIC, _, disk, length] = lines[..] else { return None };
         let (disk, length) = (disk.strip_prefix("disk ")?, length.strip_prefix("length ")?);
-        Some(Title { disk: disk.to_owned(), length: length.parse().ok()? })
+        Some(Header { disk: disk.to_owned(), length: length.parse().ok()? })
     }
 }
 
 /// An external metadata file and its configured backing.
-pub struct Own {
+pub struct ExternalMetadata {
     path: PathBuf,
     backing: PathBuf,
     /// The current identity of the disk.
     disk: String,
     /// `None` if the file does not exist yet.
-    title: Option<Title>,
-    /// The open file. Metadata starts at [`Own::BASE`].
+    header: Option<Header>,
+    /// The open file. Metadata starts at [`ExternalMetadata::BASE`].
     file: Option<File>,
 }
 
-impl Own {
+impl ExternalMetadata {
     /// The offset of the superblocks.
     pub const BASE: u64 = SHEET as u64;
 
@@ -64,9 +64,9 @@ impl Own {
     ///
     /// # Errors
     /// Fails if the file is not a metadata file or the disk has no stable identity.
-    pub fn open(path: &Path, backing: &Path) -> Result<Own, String> {
+    pub fn open(path: &Path, backing: &Path) -> Result<ExternalMetadata, String> {
         let shown = path.display();
-        let disk = disk(backing).map_err(|error| format!("{}: {error}", backing.display()))?;
+        let disk = disk_identity(backing).map_err(|error| format!("{}: {error}", backing.display()))?;
         let disk = disk.ok_or_else(|| {
             format!(
                 "{} has neither serial number nor UUID, so the metadata in {shown} cannot be tied to it\nRemove \
@@ -75,22 +75,22 @@ impl Own {
             )
         })?;
         let open = OpenOptions::new().read(true).write(true).custom_flags(nix::libc::O_DSYNC).open(path);
-        let (file, title) = match open {
+        let (file, header) = match open {
             Ok(file) => {
                 let mut bytes = [0; SHEET];
-                let title = file.read_exact_at(&mut bytes, 0).ok().and_then(|()| Title::read(&bytes));
-                let title = title.ok_or_else(|| {
+                let header = file.read_exact_at(&mut bytes, 0).ok().and_then(|()| Header::read(&bytes));
+                let header = header.ok_or_else(|| {
                     format!(
                         "{shown} is not a metadata file, or is damaged\nIf another replica is in sync, move the file \
                      away and recreate this replica with `hotspare-replicate create`."
                     )
                 })?;
-                (Some(file), Some(title))
+                (Some(file), Some(header))
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => (None, None),
             Err(error) => return Err(format!("{shown}: {error}")),
         };
-        Ok(Own { path: path.to_owned(), backing: backing.to_owned(), disk, title, file })
+        Ok(ExternalMetadata { path: path.to_owned(), backing: backing.to_owned(), disk, header, file })
     }
 
     /// # Panics
@@ -100,25 +100,25 @@ impl Own {
     }
 
     pub fn exists(&self) -> bool {
-        self.title.is_some()
+        self.header.is_some()
     }
 
     /// Returns the size of the disk when the metadata was written.
     pub fn length(&self) -> Option<u64> {
-        self.title.as_ref().map(|title| title.length)
+        self.header.as_ref().map(|header| header.length)
     }
 
     /// Checks the identity of the disk.
     ///
     /// # Errors
     /// Fails if the metadata belongs to another disk.
-    pub fn belongs(&self) -> Result<(), String> {
-        match &self.title {
-            Some(title) if title.disk != self.disk => Err(format!(
+    pub fn check_owner(&self) -> Result<(), String> {
+        match &self.header {
+            Some(header) if header.disk != self.disk => Err(format!(
                 "{} belongs to the disk {}, but {} is {}\nIf the disk was replaced, recreate the replica with \
                  `hotspare-replicate create --again`.",
                 self.path.display(),
-                title.disk,
+                header.disk,
                 self.backing.display(),
                 self.disk
             )),
@@ -130,7 +130,7 @@ impl Own {
     ///
     /// # Errors
     /// Fails if a size was `noted` for internal metadata.
-    pub fn only(&self, noted: Option<u64>) -> Result<(), String> {
+    pub fn check_no_internal(&self, noted: Option<u64>) -> Result<(), String> {
         noted.map_or(Ok(()), |_| {
             Err(format!(
                 "the replica on {} has internal metadata, which conflicts with {}\nRemove `metadata`, or recreate \
@@ -141,26 +141,26 @@ impl Own {
         })
     }
 
-    fn fresh(&self) -> PathBuf {
+    fn temporary_path(&self) -> PathBuf {
         let mut name = self.path.clone().into_os_string();
         name.push(".new");
         name.into()
     }
 
-    /// Starts a new file for a disk of `length` bytes. [`Own::finish`] moves it into place.
+    /// Starts a new file for a disk of `length` bytes. [`ExternalMetadata::finish`] moves it into place.
     ///
     /// # Errors
     /// Returns I/O errors from the file system.
     pub fn begin(&mut self, length: u64) -> io::Result<()> {
-        let fresh = self.fresh();
+        let fresh = self.temporary_path();
         let _ = fs::remove_file(&fresh);
-        fs::create_dir_all(self.folder())?;
+        fs::create_dir_all(self.directory())?;
         let mut options = OpenOptions::new();
         options.read(true).write(true).create_new(true).mode(0o600).custom_flags(nix::libc::O_DSYNC);
         let mut file = options.open(&fresh)?;
-        let title = Title { disk: self.disk.clone(), length };
-        file.write_all(&title.text(&self.backing))?;
-        (self.file, self.title) = (Some(file), Some(title));
+        let header = Header { disk: self.disk.clone(), length };
+        file.write_all(&header.text(&self.backing))?;
+        (self.file, self.header) = (Some(file), Some(header));
         Ok(())
     }
 
@@ -170,28 +170,28 @@ impl Own {
     /// Returns I/O errors from the file system.
     pub fn finish(&self) -> io::Result<()> {
         self.file().sync_all()?;
-        fs::rename(self.fresh(), &self.path)?;
-        File::open(self.folder())?.sync_all()
+        fs::rename(self.temporary_path(), &self.path)?;
+        File::open(self.directory())?.sync_all()
     }
 
-    fn folder(&self) -> &Path {
+    fn directory(&self) -> &Path {
         self.path.parent().unwrap_or(Path::new("/"))
     }
 }
 
 /// Returns a stable identity: a udev property for a device, or the inode number and birth time for a file.
-fn disk(backing: &Path) -> io::Result<Option<String>> {
+fn disk_identity(backing: &Path) -> io::Result<Option<String>> {
     let found = fs::metadata(backing)?;
     if !found.file_type().is_block_device() {
         let born = found.created().ok().and_then(|born| born.duration_since(UNIX_EPOCH).ok());
         return Ok(born.map(|born| format!("file {} born {}", found.ino(), born.as_nanos())));
     }
     let (major, minor) = (major(found.rdev()), minor(found.rdev()));
-    Ok(named(&fs::read_to_string(format!("/run/udev/data/b{major}:{minor}")).unwrap_or_default()))
+    Ok(udev_identity(&fs::read_to_string(format!("/run/udev/data/b{major}:{minor}")).unwrap_or_default()))
 }
 
-fn named(known: &str) -> Option<String> {
-    NAMES.iter().find_map(|name| {
+fn udev_identity(known: &str) -> Option<String> {
+    ID_PROPERTIES.iter().find_map(|name| {
         let mut lines = known.lines().filter_map(|line| line.strip_prefix("E:")?.strip_prefix(name)?.strip_prefix('='));
         lines.next().filter(|value| !value.is_empty()).map(|value| format!("{name}={value}"))
     })
@@ -204,43 +204,43 @@ mod tests {
     #[test]
     fn disk_identity_prefers_the_most_specific_property() {
         let known = "S:disk/by-id/x\nE:ID_SERIAL=QEMU_1\nE:DM_UUID_OF=no\nE:ID_PART_ENTRY_UUID=ab-cd\n";
-        assert_eq!(named(known).unwrap(), "ID_PART_ENTRY_UUID=ab-cd", "a partition, and not its disk");
-        assert_eq!(named("E:DM_UUID=\nE:ID_SERIAL=QEMU_1\n").unwrap(), "ID_SERIAL=QEMU_1");
-        assert_eq!(named("E:MAJOR=7\n"), None);
+        assert_eq!(udev_identity(known).unwrap(), "ID_PART_ENTRY_UUID=ab-cd", "a partition, and not its disk");
+        assert_eq!(udev_identity("E:DM_UUID=\nE:ID_SERIAL=QEMU_1\n").unwrap(), "ID_SERIAL=QEMU_1");
+        assert_eq!(udev_identity("E:MAJOR=7\n"), None);
     }
 
     #[test]
     fn header_format_is_stable() {
-        let title = Title { disk: "ID_SERIAL=QEMU_1".into(), length: 1 << 20 };
-        let text = title.text(Path::new("/dev/sdb"));
+        let header = Header { disk: "ID_SERIAL=QEMU_1".into(), length: 1 << 20 };
+        let text = header.text(Path::new("/dev/sdb"));
         let expected = "hotspare metadata 1\nbacking /dev/sdb\ndisk ID_SERIAL=QEMU_1\nlength 1048576\n";
         assert_eq!(String::from_utf8_lossy(&text).trim_end_matches('\0'), expected);
-        assert_eq!(text.len() as u64, Own::BASE);
+        assert_eq!(text.len() as u64, ExternalMetadata::BASE);
     }
 
     #[test]
     fn metadata_is_tied_to_its_disk_and_replaced_atomically() {
-        let folder = tempfile::tempdir().unwrap();
-        let (disk, path) = (folder.path().join("disk"), folder.path().join("data.meta"));
+        let dir = tempfile::tempdir().unwrap();
+        let (disk, path) = (dir.path().join("disk"), dir.path().join("data.meta"));
         File::create(&disk).unwrap().set_len(1 << 20).unwrap();
-        let mut own = Own::open(&path, &disk).unwrap();
-        assert!(!own.exists() && own.length().is_none());
-        own.begin(1 << 20).unwrap();
-        own.file().write_all_at(b"abc", Own::BASE).unwrap();
-        assert!(!Own::open(&path, &disk).unwrap().exists(), "not before it is finished");
-        own.finish().unwrap();
-        let own = Own::open(&path, &disk).unwrap();
-        assert_eq!((own.length(), own.belongs()), (Some(1 << 20), Ok(())));
+        let mut external = ExternalMetadata::open(&path, &disk).unwrap();
+        assert!(!external.exists() && external.length().is_none());
+        external.begin(1 << 20).unwrap();
+        external.file().write_all_at(b"abc", ExternalMetadata::BASE).unwrap();
+        assert!(!ExternalMetadata::open(&path, &disk).unwrap().exists(), "not before it is finished");
+        external.finish().unwrap();
+        let external = ExternalMetadata::open(&path, &disk).unwrap();
+        assert_eq!((external.length(), external.check_owner()), (Some(1 << 20), Ok(())));
         let mut found = [0; 3];
-        own.file().read_exact_at(&mut found, Own::BASE).unwrap();
+        external.file().read_exact_at(&mut found, ExternalMetadata::BASE).unwrap();
         assert_eq!(&found, b"abc");
         // Replace the disk with one that may have the same inode number and content.
         fs::remove_file(&disk).unwrap();
         File::create(&disk).unwrap().set_len(1 << 20).unwrap();
-        let refused = Own::open(&path, &disk).unwrap().belongs().unwrap_err();
+        let refused = ExternalMetadata::open(&path, &disk).unwrap().check_owner().unwrap_err();
         assert!(refused.contains("the disk was replaced"), "{refused}");
         fs::write(&path, b"something else").unwrap();
-        assert!(Own::open(&path, &disk).err().unwrap().contains("is not a metadata file"));
-        assert!(Own::open(&path, Path::new("/nonexistent")).is_err());
+        assert!(ExternalMetadata::open(&path, &disk).err().unwrap().contains("is not a metadata file"));
+        assert!(ExternalMetadata::open(&path, Path::new("/nonexistent")).is_err());
     }
 }

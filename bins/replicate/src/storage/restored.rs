@@ -11,11 +11,11 @@ use std::io;
 impl Backing {
     /// Returns the recorded samples with their page numbers.
     pub fn samples(&self, content: &Superblock) -> Vec<(usize, Sample)> {
-        let shape = content.geometry(self.room);
-        let pages = if self.own().is_some() { shape.pages() } else { 0 };
+        let geometry = content.geometry(self.capacity);
+        let pages = if self.external().is_some() { geometry.pages() } else { 0 };
         let of = |page| {
-            let sheet = self.read_meta(layout::page_at(&shape, 0, page), SHEET);
-            let samples = sheet.map(|sheet| layout::read_samples(content.volume, &shape, page, sheet.bytes()));
+            let sheet = self.read_meta(layout::page_at(&geometry, 0, page), SHEET);
+            let samples = sheet.map(|sheet| layout::read_samples(content.volume, &geometry, page, sheet.bytes()));
             samples.unwrap_or_default().into_iter().map(move |sample| (page, sample)) // skip unreadable pages
         };
         (0..pages).flat_map(of).collect()
@@ -25,7 +25,7 @@ impl Backing {
     ///
     /// # Errors
     /// Returns I/O errors from the file system.
-    pub fn look_back(&mut self, sequence: u64, content: &mut Superblock) -> io::Result<u64> {
+    pub fn detect_rollback(&mut self, sequence: u64, content: &mut Superblock) -> io::Result<u64> {
         let differs = |sample: &Sample| {
             let bytes = self.read(sample.range);
             bytes.is_ok_and(|bytes| !sample.fits(&Blake2s256::digest(bytes.bytes()).into()))
@@ -59,70 +59,70 @@ mod tests {
 
     const SAMPLED: Range = Range { at: 65536 + 512, len: 1024 };
 
-    fn open(folder: &Path) -> Backing {
-        let place = Place { path: folder.join("disk"), metadata: Some(folder.join("data.metadata")) };
+    fn open(dir: &Path) -> Backing {
+        let place = Place { path: dir.join("disk"), metadata: Some(dir.join("data.metadata")) };
         Backing::open(&place).unwrap()
     }
 
     /// Creates an in-sync replica with one sample.
-    fn used(folder: &Path) -> (Backing, Superblock) {
-        File::create(folder.join("disk")).unwrap().set_len(4 << 20).unwrap();
-        let mut backing = open(folder);
+    fn used(dir: &Path) -> (Backing, Superblock) {
+        File::create(dir.join("disk")).unwrap().set_len(4 << 20).unwrap();
+        let mut backing = open(dir);
         backing.disk().write(SAMPLED, &[7; 1024], true).unwrap();
         let mut peers = [NodeId::default(); PEERS_MAX];
         peers[0] = NodeId(7);
         backing.begin().unwrap();
-        let content = Superblock { generation: 9, ..fresh(&backing, (1, NodeId(3)), peers, true) };
+        let content = Superblock { generation: 9, ..new_superblock(&backing, 1, NodeId(3), peers, true) };
         assert_eq!(backing.write_all(0, &content).unwrap(), 2);
-        let shape = content.geometry(backing.room);
+        let geometry = content.geometry(backing.capacity);
         let digest = Blake2s256::digest([7; 1024]);
         let sample = Sample { range: SAMPLED, sum: u32::from_be_bytes(digest[..4].try_into().unwrap()) };
-        backing.write_meta(layout::page_at(&shape, 0, 0), &page(&shape, sample)).unwrap();
+        backing.write_meta(layout::page_at(&geometry, 0, 0), &page(&geometry, sample)).unwrap();
         (backing, content)
     }
 
-    fn page(shape: &Geometry, sample: Sample) -> Vec<u8> {
-        let equal = Bits::new(*shape, 1, |_, _| Some(vec![0; PAGE_WORDS]));
-        layout::with_samples(equal.page(1, 0, 0), shape, 0, &[sample])
+    fn page(geometry: &Geometry, sample: Sample) -> Vec<u8> {
+        let equal = Bits::new(*geometry, 1, |_, _| Some(vec![0; PAGE_WORDS]));
+        layout::with_samples(equal.page(1, 0, 0), geometry, 0, &[sample])
     }
 
     #[test]
     fn disk_restored_without_its_metadata_is_marked_rolled_back() {
-        let folder = tempfile::tempdir().unwrap();
-        let (mut backing, mut content) = used(folder.path());
+        let dir = tempfile::tempdir().unwrap();
+        let (mut backing, mut content) = used(dir.path());
         let before = content;
-        assert_eq!((backing.look_back(2, &mut content).unwrap(), content), (2, before), "unchanged");
+        assert_eq!((backing.detect_rollback(2, &mut content).unwrap(), content), (2, before), "unchanged");
         assert_eq!(backing.bits(&content).count(0), 0);
         backing.disk().write(SAMPLED, &[6; 1024], true).unwrap();
         drop(backing);
-        let mut backing = open(folder.path());
-        assert_eq!(backing.look_back(2, &mut content).unwrap(), 4);
+        let mut backing = open(dir.path());
+        assert_eq!(backing.detect_rollback(2, &mut content).unwrap(), 4);
         assert!(!content.whole && content.past.restored);
         drop(backing);
-        let mut backing = open(folder.path());
+        let mut backing = open(dir.path());
         assert_eq!(backing.superblock().unwrap(), Ok((4, content)), "the mark is persistent");
         assert_eq!(backing.bits(&content).count(0), 64, "every block is dirty");
-        assert_eq!(backing.look_back(4, &mut content).unwrap(), 4, "detected only once");
+        assert_eq!(backing.detect_rollback(4, &mut content).unwrap(), 4, "detected only once");
     }
 
     #[test]
     fn inconsistent_replica_is_not_marked_as_restored() {
-        let folder = tempfile::tempdir().unwrap();
-        let (mut backing, mut content) = used(folder.path());
+        let dir = tempfile::tempdir().unwrap();
+        let (mut backing, mut content) = used(dir.path());
         content.whole = false;
         backing.disk().write(SAMPLED, &[6; 1024], true).unwrap();
-        assert_eq!(backing.look_back(2, &mut content).unwrap(), 4);
+        assert_eq!(backing.detect_rollback(2, &mut content).unwrap(), 4);
         assert!(!content.whole && !content.past.restored);
     }
 
     #[test]
     fn samples_survive_growth() {
-        let folder = tempfile::tempdir().unwrap();
-        let content = used(folder.path()).1;
-        File::options().write(true).open(folder.path().join("disk")).unwrap().set_len(3 << 30).unwrap();
-        let mut backing = open(folder.path());
+        let dir = tempfile::tempdir().unwrap();
+        let content = used(dir.path()).1;
+        File::options().write(true).open(dir.path().join("disk")).unwrap().set_len(3 << 30).unwrap();
+        let mut backing = open(dir.path());
         backing.find(Some(4 << 20)).unwrap().unwrap();
-        assert_eq!(backing.move_to_end((2, &content), Some(4 << 20)).unwrap(), (4, true));
+        assert_eq!(backing.move_to_end(2, &content, Some(4 << 20)).unwrap(), (4, true));
         assert_eq!(backing.samples(&content).iter().map(|(_, one)| one.range).collect::<Vec<_>>(), [SAMPLED]);
     }
 }

@@ -15,12 +15,12 @@ use std::sync::Arc;
 const ENTRIES: u32 = 256;
 
 /// An in-flight job and its read buffer.
-struct Flying {
+struct InFlight {
     job: Job,
     buffer: Option<Buffer>,
 }
 
-impl Flying {
+impl InFlight {
     fn length(&self) -> usize {
         match (&self.job, &self.buffer) {
             (_, Some(buffer)) => buffer.bytes().len(),
@@ -31,38 +31,38 @@ impl Flying {
 }
 
 /// The outcome of a job.
-pub enum End {
+pub enum Outcome {
     Done(io::Result<Option<Shared>>),
     /// The job was short or interrupted and must be repeated in the thread pool.
-    Again(Job),
+    Retry(Job),
 }
 
 pub struct Ring {
     ring: IoUring,
     backing: Arc<Backing>,
-    flying: HashMap<u64, Flying>,
+    in_flight: HashMap<u64, InFlight>,
 }
 
 impl Ring {
     /// # Errors
     /// Fails if io_uring is unavailable or not permitted.
     pub fn new(backing: Arc<Backing>) -> io::Result<Ring> {
-        Ok(Ring { ring: IoUring::new(ENTRIES)?, backing, flying: HashMap::new() })
+        Ok(Ring { ring: IoUring::new(ENTRIES)?, backing, in_flight: HashMap::new() })
     }
 
     /// Queues a job. Returns it if it is unsupported, its range is locked or the queue is full.
-    pub fn take(&mut self, id: u64, job: Job) -> Option<Job> {
+    pub fn enqueue(&mut self, id: u64, job: Job) -> Option<Job> {
         let mut buffer = None;
         let backing = self.backing.clone();
         let (disk, file) = (backing.disk(), Fd(backing.disk().file().as_raw_fd()));
         let entry = match &job {
-            Job::Read(range) if disk.is_whole(*range) => {
+            Job::Read(range) if disk.is_aligned(*range) => {
                 let length = u32::try_from(range.len).expect("segments are small");
-                let place = buffer.insert(Buffer::room(length as usize)).bytes_mut().as_mut_ptr();
+                let place = buffer.insert(Buffer::for_overwrite(length as usize)).bytes_mut().as_mut_ptr();
                 opcode::Read::new(file, place, length).offset(range.at).build()
             }
             Job::Write { what: What::Data, range, durable, bytes: Some(bytes) }
-                if disk.is_whole(*range) && disk.begin(*range) =>
+                if disk.is_aligned(*range) && disk.try_lock(*range) =>
             {
                 let (place, length) =
                     (bytes.bytes().as_ptr(), u32::try_from(bytes.bytes().len()).expect("segments are small"));
@@ -73,10 +73,10 @@ impl Ring {
             _ => return Some(job),
         };
         if !self.push(&entry.user_data(id)) {
-            job.written().into_iter().for_each(|range| disk.end(range));
+            job.written().into_iter().for_each(|range| disk.unlock(range));
             return Some(job);
         }
-        self.flying.insert(id, Flying { job, buffer });
+        self.in_flight.insert(id, InFlight { job, buffer });
         None
     }
 
@@ -104,18 +104,20 @@ impl Ring {
     }
 
     /// Collects completions.
-    pub fn ended(&mut self, ends: &mut Vec<(u64, End)>) {
+    pub fn collect_completions(&mut self, completions: &mut Vec<(u64, Outcome)>) {
         for done in self.ring.completion() {
-            let Some(flying) = self.flying.remove(&done.user_data()) else { continue };
-            flying.job.written().into_iter().for_each(|range| self.backing.disk().end(range));
+            let Some(in_flight) = self.in_flight.remove(&done.user_data()) else { continue };
+            in_flight.job.written().into_iter().for_each(|range| self.backing.disk().unlock(range));
             let end = match usize::try_from(done.result()) {
                 // A transient kernel condition, not a disk error.
-                Err(_) if [nix::libc::EAGAIN, nix::libc::EINTR].contains(&-done.result()) => End::Again(flying.job),
-                Err(_) => End::Done(Err(io::Error::from_raw_os_error(-done.result()))),
-                Ok(length) if length < flying.length() => End::Again(flying.job),
-                Ok(_) => End::Done(Ok(flying.buffer.map(Arc::new))),
+                Err(_) if [nix::libc::EAGAIN, nix::libc::EINTR].contains(&-done.result()) => {
+                    Outcome::Retry(in_flight.job)
+                }
+                Err(_) => Outcome::Done(Err(io::Error::from_raw_os_error(-done.result()))),
+                Ok(length) if length < in_flight.length() => Outcome::Retry(in_flight.job),
+                Ok(_) => Outcome::Done(Ok(in_flight.buffer.map(Arc::new))),
             };
-            ends.push((done.user_data(), end));
+            completions.push((done.user_data(), end));
         }
     }
 }
@@ -131,14 +133,14 @@ impl AsFd for Ring {
 impl Drop for Ring {
     fn drop(&mut self) {
         // Leak the buffers, because the kernel may still access them.
-        std::mem::forget(std::mem::take(&mut self.flying));
+        std::mem::forget(std::mem::take(&mut self.in_flight));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::backing::in_one;
+    use crate::storage::backing::internal_metadata;
     use crate::storage::direct::tests::Disk;
     use hotspare_volume::Range;
     use std::fs::File;
@@ -146,35 +148,35 @@ mod tests {
     use std::path::Path;
     use std::sync::atomic::{AtomicBool, Ordering};
 
-    fn ends(ring: &mut Ring, count: usize) -> Vec<(u64, End)> {
-        let mut ends = Vec::new();
+    fn completions(ring: &mut Ring, count: usize) -> Vec<(u64, Outcome)> {
+        let mut completions = Vec::new();
         ring.submit();
-        while ends.len() < count {
+        while completions.len() < count {
             ring.ring.submit_and_wait(1).unwrap();
-            ring.ended(&mut ends);
+            ring.collect_completions(&mut completions);
         }
-        ends
+        completions
     }
 
     #[test]
     fn writes_of_all_sizes_read_back() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(4 << 20).unwrap();
-        let mut ring = Ring::new(Arc::new(Backing::open(&in_one(file.path())).unwrap())).unwrap();
+        let mut ring = Ring::new(Arc::new(Backing::open(&internal_metadata(file.path())).unwrap())).unwrap();
         let ranges = [(0, 8192, false), (8192, 4096, true), (12_800, 1024, true), (16_384, 512, false)];
         for (id, (at, len, durable)) in (1..).zip(ranges) {
             let bytes = Buffer::from(vec![u8::try_from(id).unwrap(); usize::try_from(len).unwrap()].as_slice());
             let (range, bytes) = (Range { at, len }, Some(Arc::new(bytes)));
-            assert!(ring.take(id, Job::Write { what: What::Data, range, durable, bytes }).is_none());
-            assert!(matches!(ends(&mut ring, 1)[0], (done, End::Done(Ok(None))) if done == id));
+            assert!(ring.enqueue(id, Job::Write { what: What::Data, range, durable, bytes }).is_none());
+            assert!(matches!(completions(&mut ring, 1)[0], (done, Outcome::Done(Ok(None))) if done == id));
         }
-        assert!(ring.take(9, Job::Flush).is_none());
-        assert!(matches!(ends(&mut ring, 1)[..], [(9, End::Done(Ok(None)))]));
+        assert!(ring.enqueue(9, Job::Flush).is_none());
+        assert!(matches!(completions(&mut ring, 1)[..], [(9, Outcome::Done(Ok(None)))]));
         for (id, (at, len, _)) in (1..).zip(ranges) {
-            ring.take(id, Job::Read(Range { at, len }));
+            ring.enqueue(id, Job::Read(Range { at, len }));
         }
-        for (id, end) in ends(&mut ring, 4) {
-            let End::Done(Ok(Some(buffer))) = end else { panic!("{id} was not read") };
+        for (id, end) in completions(&mut ring, 4) {
+            let Outcome::Done(Ok(Some(buffer))) = end else { panic!("{id} was not read") };
             assert!(buffer.bytes().iter().all(|byte| u64::from(*byte) == id));
         }
     }
@@ -183,25 +185,25 @@ mod tests {
     fn unsupported_jobs_are_returned_and_short_ones_retried() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(4 << 20).unwrap();
-        let mut ring = Ring::new(Arc::new(Backing::open(&in_one(file.path())).unwrap())).unwrap();
-        assert!(ring.take(1, Job::Meta { at: 0, bytes: vec![0; 4096] }).is_some());
-        assert!(ring.take(2, Job::Digest(Range { at: 0, len: 4096 })).is_some());
+        let mut ring = Ring::new(Arc::new(Backing::open(&internal_metadata(file.path())).unwrap())).unwrap();
+        assert!(ring.enqueue(1, Job::Meta { at: 0, bytes: vec![0; 4096] }).is_some());
+        assert!(ring.enqueue(2, Job::Digest(Range { at: 0, len: 4096 })).is_some());
         file.as_file().set_len(2048).unwrap();
-        ring.take(3, Job::Read(Range { at: 0, len: 4096 }));
-        assert!(matches!(ends(&mut ring, 1)[..], [(3, End::Again(Job::Read(Range { at: 0, len: 4096 })))]));
+        ring.enqueue(3, Job::Read(Range { at: 0, len: 4096 }));
+        assert!(matches!(completions(&mut ring, 1)[..], [(3, Outcome::Retry(Job::Read(Range { at: 0, len: 4096 })))]));
         file.as_file().set_len(4 << 20).unwrap();
         for id in 10..10 + 3 * u64::from(ENTRIES) {
-            assert!(ring.take(id, Job::Read(Range { at: 0, len: 512 })).is_none(), "a full queue is submitted");
+            assert!(ring.enqueue(id, Job::Read(Range { at: 0, len: 512 })).is_none(), "a full queue is submitted");
         }
-        assert_eq!(ends(&mut ring, 3 * ENTRIES as usize).len(), 3 * ENTRIES as usize);
+        assert_eq!(completions(&mut ring, 3 * ENTRIES as usize).len(), 3 * ENTRIES as usize);
     }
 
     /// Writes pages and then one sector of each, while other threads read through the page cache, as blkid and
     /// partition scans do. Returns the number of corrupted pages.
-    fn lost_beside_readers(path: &Path, rounds: u32) -> usize {
+    fn count_lost_writes(path: &Path, rounds: u32) -> usize {
         const PAGES: u64 = 32;
         let (mut ring, done) =
-            (Ring::new(Arc::new(Backing::open(&in_one(path)).unwrap())).unwrap(), AtomicBool::new(false));
+            (Ring::new(Arc::new(Backing::open(&internal_metadata(path)).unwrap())).unwrap(), AtomicBool::new(false));
         std::thread::scope(|scope| {
             for _ in 0..2 {
                 scope.spawn(|| {
@@ -219,16 +221,16 @@ mod tests {
                         let (range, what) = (Range { at: page * 4096 + at, len }, What::Data);
                         let bytes = word.to_le_bytes().repeat(usize::try_from(len / 4).unwrap());
                         let bytes = Some(Arc::new(Buffer::from(bytes.as_slice())));
-                        ring.take(page, Job::Write { what, range, durable: false, bytes });
+                        ring.enqueue(page, Job::Write { what, range, durable: false, bytes });
                     }
-                    ends(&mut ring, PAGES as usize);
+                    completions(&mut ring, PAGES as usize);
                 }
-                (0..PAGES).for_each(|page| _ = ring.take(page, Job::Read(Range { at: page * 4096, len: 4096 })));
+                (0..PAGES).for_each(|page| _ = ring.enqueue(page, Job::Read(Range { at: page * 4096, len: 4096 })));
                 let mut expected = (2 * round).to_le_bytes().repeat(1024);
                 expected[usize::try_from(sector).unwrap()..][..512]
                     .copy_from_slice(&(2 * round + 1).to_le_bytes().repeat(128));
-                let same = |end: &End| matches!(end, End::Done(Ok(Some(page))) if page.bytes() == expected);
-                lost += ends(&mut ring, PAGES as usize).iter().filter(|(_, end)| !same(end)).count();
+                let same = |end: &Outcome| matches!(end, Outcome::Done(Ok(Some(page))) if page.bytes() == expected);
+                lost += completions(&mut ring, PAGES as usize).iter().filter(|(_, end)| !same(end)).count();
             }
             done.store(true, Ordering::Relaxed);
             lost
@@ -238,7 +240,7 @@ mod tests {
     #[test]
     fn buffered_readers_cause_no_lost_writes() {
         let disk = Disk::new(16 << 20, 512);
-        assert_eq!(lost_beside_readers(&disk.path, 300), 0);
+        assert_eq!(count_lost_writes(&disk.path, 300), 0);
     }
 
     /// The writes of a killed process can land late, and its successor must not read before then.
@@ -246,14 +248,14 @@ mod tests {
     fn file_stays_locked_until_its_last_request_completes() {
         use rustix::fs::{FlockOperation, flock};
         use std::io::Write;
-        let (folder, file) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
+        let (dir, file) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
         file.as_file().set_len(4 << 20).unwrap();
-        let mut ring = Ring::new(Arc::new(Backing::open(&in_one(file.path())).unwrap())).unwrap();
-        let slow = folder.path().join("slow"); // a FIFO read blocks until the test writes
+        let mut ring = Ring::new(Arc::new(Backing::open(&internal_metadata(file.path())).unwrap())).unwrap();
+        let slow = dir.path().join("slow"); // a FIFO read blocks until the test writes
         nix::unistd::mkfifo(&slow, nix::sys::stat::Mode::S_IRWXU).unwrap();
         let open = || std::fs::File::options().read(true).write(true).open(&slow).unwrap();
         let lock = |file: &std::fs::File| flock(file, FlockOperation::NonBlockingLockExclusive);
-        let (ours, other, mut place) = (open(), open(), Buffer::room(1));
+        let (ours, other, mut place) = (open(), open(), Buffer::for_overwrite(1));
         lock(&ours).unwrap();
         assert!(ring.push(&opcode::Read::new(Fd(ours.as_raw_fd()), place.bytes_mut().as_mut_ptr(), 1).build()));
         ring.submit();

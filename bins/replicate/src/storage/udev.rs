@@ -14,10 +14,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 /// The internal flag that udev passes before the names of a disk.
-pub const WORD: &str = "--inside";
+pub const FLAG: &str = "--inside";
 
 /// Prints the volume that a disk backs. `names` holds the device node followed by its symlinks in /dev.
-pub fn tell(names: &[PathBuf]) -> ExitCode {
+pub fn print_properties(names: &[PathBuf]) -> ExitCode {
     let config = hotspare_config::load(Path::new(hotspare_config::PATH)).ok();
     let found = config.as_ref().and_then(|config| {
         let me = identity::this_node(config, None).ok()?;
@@ -25,7 +25,7 @@ pub fn tell(names: &[PathBuf]) -> ExitCode {
         // A RAID member or physical volume may end with the metadata of a device on top of it, and must stay visible so
         // that this device can be assembled.
         let holds_others = std::env::var("ID_FS_USAGE").is_ok_and(|usage| ["raid", "crypto"].contains(&usage.as_str()));
-        volume_on(config, me, &names, (&length::folder(), holds_others))
+        volume_on(config, me, &names, &length::directory(), holds_others)
     });
     let Some(volume) = found else { return ExitCode::FAILURE };
     say!("HOTSPARE_COPY={}", volume.name);
@@ -38,25 +38,26 @@ fn volume_on<'a>(
     config: &'a Config,
     me: &Node,
     names: &[PathBuf],
-    (lengths, holds_others): (&Path, bool),
+    lengths: &Path,
+    holds_others: bool,
 ) -> Option<&'a Volume> {
     let device = names.first()?;
-    let is_it =
+    let is_device =
         |path: &Path| names.iter().any(|name| name == path) || fs::canonicalize(path).is_ok_and(|at| at == *device);
     config.volumes().map(|(_, volume)| volume).find(|volume| {
         let Some(place) = volume.backings.get(&me.name) else { return false };
-        let noted = length::noted(lengths, &volume.name);
+        let noted = length::recorded(lengths, &volume.name);
         // At boot, symlinks from later udev rules do not exist yet, so rely on the node id in the metadata.
         let unknown = || !holds_others && place.metadata.is_none() && !place.path.exists();
-        let whose = if is_it(&place.path) { None } else { Some(me.id) };
-        (whose.is_none() || unknown()) && has_copy(device, place, (volume, whose), noted)
+        let owner = if is_device(&place.path) { None } else { Some(me.id) };
+        (owner.is_none() || unknown()) && has_replica(device, place, volume, owner, noted)
     })
 }
 
-fn has_copy(device: &Path, place: &Place, (volume, whose): (&Volume, Option<NodeId>), noted: Option<u64>) -> bool {
+fn has_replica(device: &Path, place: &Place, volume: &Volume, owner: Option<NodeId>, noted: Option<u64>) -> bool {
     if let Some(metadata) = &place.metadata {
         // At boot, the file's file system may not be mounted yet. Then even its grandparent directory is missing.
-        return metadata.exists() || metadata.ancestors().nth(2).is_some_and(|folder| !folder.exists());
+        return metadata.exists() || metadata.ancestors().nth(2).is_some_and(|dir| !dir.exists());
     }
     let Ok(mut disk) = File::open(device) else { return false };
     let Ok(length) = disk.seek(SeekFrom::End(0)) else { return false };
@@ -67,7 +68,7 @@ fn has_copy(device: &Path, place: &Place, (volume, whose): (&Volume, Option<Node
         read.is_ok()
             && match either_superblock(&sheets) {
                 // One valid superblock suffices. If the other is damaged, no daemon holds the disk to prevent a mount.
-                Some(content) => content.volume == volume.id && whose.is_none_or(|node| content.node == node),
+                Some(content) => content.volume == volume.id && owner.is_none_or(|node| content.node == node),
                 None => matches!(read_superblocks(&sheets), Err(Unusable::OtherVersion(_))),
             }
     })
@@ -76,27 +77,26 @@ fn has_copy(device: &Path, place: &Place, (volume, whose): (&Volume, Option<Node
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::backing::{Backing, in_one};
+    use crate::storage::backing::{Backing, internal_metadata};
     use hotspare_core::Epoch;
     use hotspare_volume::geometry::BLOCK;
     use hotspare_volume::{Superblock, layout};
 
     #[test]
     fn backing_is_identified_by_configuration_and_metadata() {
-        let folder = tempfile::tempdir().unwrap();
-        let (disk, link) = (folder.path().join("sdb"), folder.path().join("data"));
+        let dir = tempfile::tempdir().unwrap();
+        let (disk, link) = (dir.path().join("sdb"), dir.path().join("data"));
         File::create(&disk).unwrap().set_len(4 << 20).unwrap();
         let text = include_str!("../../../../kdl-examples/volume.kdl").replace("/dev/vg0/data", link.to_str().unwrap());
         let config = Config::parse("volume.kdl", &text).unwrap();
         let found = |node: &str, names: &[&PathBuf]| {
             let names: Vec<PathBuf> = names.iter().map(|name| (*name).clone()).collect();
-            volume_on(&config, config.node(node).unwrap(), &names, (folder.path(), false))
-                .map(|volume| volume.name.as_str())
+            volume_on(&config, config.node(node).unwrap(), &names, dir.path(), false).map(|volume| volume.name.as_str())
         };
         assert_eq!(found("alpha", &[&disk, &link]), None, "no replica exists yet");
-        let backing = Backing::open(&in_one(&disk)).unwrap();
+        let backing = Backing::open(&internal_metadata(&disk)).unwrap();
         let (volume, node) = (config.volume("data").unwrap().1.id, NodeId::of("alpha"));
-        let (peers, size, min_epoch) = ([NodeId::default(); layout::PEERS_MAX], backing.room, Epoch(1));
+        let (peers, size, min_epoch) = ([NodeId::default(); layout::PEERS_MAX], backing.capacity, Epoch(1));
         let (block, generation, whole, past) = (BLOCK, 1, true, Default::default());
         let content =
             Superblock { volume, node, peers, size, block, generation, min_epoch, whole, past, sectors: None };
@@ -120,7 +120,7 @@ mod tests {
         std::os::unix::fs::symlink(&disk, &link).unwrap();
         File::options().write(true).open(&disk).unwrap().set_len(600 << 20).unwrap();
         assert_eq!(found("alpha", &[&disk]), None);
-        length::note(folder.path(), "data", 4 << 20).unwrap();
+        length::record(dir.path(), "data", 4 << 20).unwrap();
         assert_eq!(found("alpha", &[&disk]), Some("data"), "the disk has grown");
         backing.write_meta(0, &[0x5a; SHEET]).unwrap();
         assert_eq!(found("alpha", &[&disk]), Some("data"), "one superblock is damaged");

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 /// Bytes at the start of a disk that [`Signature::end`] needs.
-pub const HEAD: u64 = 128 << 10;
+pub const PROBE_LEN: u64 = 128 << 10;
 const BTRFS: usize = 64 << 10;
 /// The protective MBR of a GPT.
 const PROTECTIVE: &str = "PMBR";
@@ -90,7 +90,7 @@ impl Signature {
     }
 
     /// Returns the tool that can shrink the file system.
-    pub fn shrinks_by(&self) -> Option<&'static str> {
+    pub fn shrink_tool(&self) -> Option<&'static str> {
         match self.kind.as_str() {
             "ext2" | "ext3" | "ext4" => Some("resize2fs"),
             "btrfs" => Some("btrfs filesystem resize"),
@@ -100,7 +100,7 @@ impl Signature {
 }
 
 /// Formats a list such as `ext4 file system "home" and gpt partition table`.
-pub fn named<'a>(all: impl IntoIterator<Item = &'a Signature>) -> String {
+pub fn describe<'a>(all: impl IntoIterator<Item = &'a Signature>) -> String {
     all.into_iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ")
 }
 
@@ -111,36 +111,36 @@ fn wipefs(arguments: &[&str], path: &Path) -> Result<Output, Failure> {
     if done.status.success() {
         return Ok(done);
     }
-    let said = String::from_utf8_lossy(&done.stderr);
-    Err(Failure::new(Exit::IoErr, format!("wipefs {}: {}: {}", path.display(), done.status, said.trim())))
+    let output = String::from_utf8_lossy(&done.stderr);
+    Err(Failure::new(Exit::IoErr, format!("wipefs {}: {}: {}", path.display(), done.status, output.trim())))
 }
 
 /// Lists the signatures on `path`.
 ///
 /// # Errors
 /// Fails if wipefs fails or its output is invalid.
-pub fn on(path: &Path) -> Result<Vec<Signature>, Failure> {
-    let said = wipefs(&["--json", "--output", "TYPE,USAGE,LABEL,UUID"], path)?.stdout;
-    listed(&said).map_err(Exit::Protocol.why("cannot parse the output of wipefs"))
+pub fn scan(path: &Path) -> Result<Vec<Signature>, Failure> {
+    let output = wipefs(&["--json", "--output", "TYPE,USAGE,LABEL,UUID"], path)?.stdout;
+    parse(&output).map_err(Exit::Protocol.why("cannot parse the output of wipefs"))
 }
 
-fn listed(said: &[u8]) -> serde_json::Result<Vec<Signature>> {
+fn parse(output: &[u8]) -> serde_json::Result<Vec<Signature>> {
     #[derive(Deserialize)]
-    struct Said {
+    struct WipefsOutput {
         signatures: Vec<Signature>,
     }
-    if said.trim_ascii().is_empty() {
+    if output.trim_ascii().is_empty() {
         return Ok(Vec::new());
     }
     let mut all: Vec<Signature> = Vec::new();
-    for one in serde_json::from_slice::<Said>(said)?.signatures {
+    for signature in serde_json::from_slice::<WipefsOutput>(output)?.signatures {
         // wipefs lists a signature once for each of its locations.
-        if !all.contains(&one) {
-            all.push(one);
+        if !all.contains(&signature) {
+            all.push(signature);
         }
     }
-    if all.iter().any(|one| one.kind == "gpt") {
-        all.retain(|one| one.kind != PROTECTIVE);
+    if all.iter().any(|signature| signature.kind == "gpt") {
+        all.retain(|signature| signature.kind != PROTECTIVE);
     }
     Ok(all)
 }
@@ -149,8 +149,8 @@ fn listed(said: &[u8]) -> serde_json::Result<Vec<Signature>> {
 ///
 /// # Errors
 /// Fails if wipefs fails.
-pub fn forget(path: &Path, gone: &[&Signature]) -> Result<(), Failure> {
-    let mut kinds: Vec<&str> = gone.iter().map(|one| one.kind.as_str()).collect();
+pub fn erase(path: &Path, destroyed: &[&Signature]) -> Result<(), Failure> {
+    let mut kinds: Vec<&str> = destroyed.iter().map(|signature| signature.kind.as_str()).collect();
     if kinds.contains(&"gpt") {
         kinds.push(PROTECTIVE);
     }
@@ -163,16 +163,16 @@ mod tests {
 
     #[test]
     fn signatures_are_deduplicated() {
-        let said = br#"{"signatures": [
+        let output = br#"{"signatures": [
             {"type":"gpt", "usage":"partition-table", "uuid":null, "label":null},
             {"type":"gpt", "usage":"partition-table", "uuid":null, "label":null},
             {"type":"PMBR", "usage":"partition-table", "uuid":null, "label":null},
             {"type":"ext4", "usage":"filesystem", "uuid":"1-2", "label":"a\u001bb"}
         ]}"#;
-        let all = listed(said).unwrap();
-        assert_eq!(named(&all), "gpt partition table and ext4 file system \"a\\u{1b}b\"");
-        assert!(listed(b"\n").unwrap().is_empty());
-        assert!(listed(b"{}").is_err());
+        let all = parse(output).unwrap();
+        assert_eq!(describe(&all), "gpt partition table and ext4 file system \"a\\u{1b}b\"");
+        assert!(parse(b"\n").unwrap().is_empty());
+        assert!(parse(b"{}").is_err());
     }
 
     #[test]

@@ -1,0 +1,61 @@
+//! Handles requests from the control socket.
+
+use super::{Engine, Promotion, ReplySender};
+use crate::control::{EngineReply, EngineRequest};
+use hotspare_local::page::LeaseWatch;
+use hotspare_volume::Input;
+use std::time::Duration;
+
+impl Engine {
+    pub(super) fn on_request(&mut self, caller: u64, request: &EngineRequest, answer: ReplySender<EngineReply>) {
+        match request {
+            EngineRequest::Status => drop(answer.try_send(EngineReply::Status(Box::new(self.status())))),
+            EngineRequest::Verify if self.volume.status().serving => {
+                self.verifiers.push(answer);
+                self.handle(Input::Verify);
+            }
+            EngineRequest::Resize if !self.resizers.is_empty() => {
+                let _ = answer.try_send(EngineReply::Refused { reason: "a resize is already in progress".into() });
+            }
+            EngineRequest::Resize => {
+                self.resizers.push(answer);
+                self.handle(Input::Grow);
+            }
+            EngineRequest::Stall { seconds } => {
+                tracing::warn!("drill: suspending disk I/O for {seconds} s");
+                self.disk.stall(Duration::from_secs(*seconds));
+                let _ = answer.try_send(EngineReply::Stalled);
+            }
+            EngineRequest::Verify => {
+                let reason =
+                    "this node is not the primary\nRun the command on the primary, which `hotspare status` shows."
+                        .into();
+                let _ = answer.try_send(EngineReply::Refused { reason });
+            }
+            EngineRequest::Serve if self.serving.as_ref().is_some_and(|serving| serving.demote_by.is_some()) => {
+                self.demote("its unit was stopped");
+                self.on_request(caller, request, answer);
+            }
+            EngineRequest::Serve if self.serving.is_some() => {
+                let reason = "the volume is already served on this node".into();
+                let _ = answer.try_send(EngineReply::Refused { reason });
+            }
+            EngineRequest::Serve => match LeaseWatch::open(&self.group) {
+                Ok(lease) => {
+                    let since = self.now();
+                    self.serving = Some(Promotion {
+                        caller,
+                        answer,
+                        lease,
+                        since,
+                        suspended: false,
+                        promoted: false,
+                        demote_by: None,
+                    });
+                    self.try_promote();
+                }
+                Err(why) => drop(answer.try_send(EngineReply::Refused { reason: why.to_string() })),
+            },
+        }
+    }
+}
