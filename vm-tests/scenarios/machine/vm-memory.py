@@ -35,7 +35,7 @@ with subtest("memory of the engine and the holder is locked, and what they write
         pid = node.get_unit_property(f"{unit}.service", "MainPID")
         node.succeed(f"test $(awk '/^VmLck/ {{ print $2 }}' /proc/{pid}/status) -gt 1000")
         t.assertEqual(node.get_unit_property(f"{unit}.service", "OOMScoreAdjust"), "-1000")
-        t.assertEqual(says(node, "no I/O flusher"), "")
+        t.assertEqual(says(node, "PR_SET_IO_FLUSHER"), "")
 
 with subtest("dirty pages, more than memory is taken, and the machine swaps: all of it ends, and nobody is killed"):
     pids = [alpha.get_unit_property(f"{unit}.service", "MainPID") for unit in ("hotspare-replicate@data", "hotspare-volume@data")]

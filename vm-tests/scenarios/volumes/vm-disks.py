@@ -33,7 +33,7 @@ wait_writes(alpha, SLOW)
 
 with subtest("the standby's disk fails: its copy does not count any more, and the primary goes on"):
     disk(beta, FAILS)
-    says(alpha, "the copy on beta does not count any more")
+    says(alpha, "the replica on beta is out of sync")
     wait_writes(alpha, SLOW)
     alpha.require_unit_state("writer.service")
     beta.wait_until_succeeds("journalctl -b -o cat -u hotspare-replicate@data | grep -i 'Input/output error'", timeout=SLOW)
@@ -45,7 +45,7 @@ with subtest("it is well again: it gets what it missed, and counts"):
 
 with subtest("the primary's disk hangs: the role moves, though nothing says that anything is wrong"):
     alpha.succeed("dmsetup suspend --noflush --nolockfs data")
-    says(alpha, "has not answered for")
+    says(alpha, "has not responded for")
     beta.wait_for_unit("cluster-up.service", timeout=SLOW)
     nothing_is_lost(beta, acknowledged(alpha))
     wait_writes(beta, SLOW)
@@ -63,7 +63,7 @@ with subtest("it answers again: it gets what it missed, and leads again when som
 
 with subtest("the primary's disk takes no writes any more: the role moves"):
     disk(alpha, TAKES_NO_WRITES)
-    says(alpha, "the disk of this copy failed")
+    says(alpha, "I/O error on the backing disk")
     beta.wait_for_unit("cluster-up.service", timeout=SLOW)
     nothing_is_lost(beta, acknowledged(alpha))
     wait_writes(beta, SLOW)

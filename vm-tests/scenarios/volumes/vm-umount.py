@@ -37,7 +37,7 @@ with subtest("handed over while the disk hangs: the other node leads, with every
     before = acknowledged(alpha)
     alpha.succeed("hotspare switchover", timeout=SLOW)
     leads(beta, before)
-    alpha.succeed("journalctl -b -o cat -u hotspare-replicate@data | grep 'has not answered for'")
+    alpha.succeed("journalctl -b -o cat -u hotspare-replicate@data | grep 'has not responded for'")
     alpha.wait_until_fails("findmnt /srv/files", timeout=SLOW)
 
 with subtest("the disk answers again: its copy is made equal, and nobody had to reboot"):
@@ -81,6 +81,6 @@ with subtest("whoever sits there does not keep his node from leading when it has
     beta.succeed(f"test -d /proc/{pid}")
     t.assertNotEqual(beta.succeed("findmnt -n -o SOURCE /srv/files").strip(), dead)
     if "nbd" in dead:  # one of ublk is taken away as soon as it is dead
-        beta.succeed(f"journalctl -b -o cat -u hotspare-volume@data | grep 'of an earlier tenure is dead, and still in use: .*pid {pid} (sleep)'")
+        beta.succeed(f"journalctl -b -o cat -u hotspare-volume@data | grep 'is disconnected but still in use: .*pid {pid} (sleep)'")
     beta.fail("ls /srv/files/more")
     t.assertEqual(beta.succeed("cat /proc/sys/kernel/random/boot_id"), boots[1])

@@ -73,8 +73,8 @@ with subtest("it becomes larger"):
 with subtest("another disk is in its place: the file is not believed, and the copy is made anew"):
     alpha.succeed(f"systemctl stop hotspare-replicate@data; cp {IMAGE} {IMAGE}.new; mv {IMAGE}.new {IMAGE}")
     alpha.execute("systemctl start hotspare-replicate@data")
-    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep 'was the disk replaced'")
-    assert "--again makes a new one" in alpha.fail("hotspare-replicate create data 2>&1")
+    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep 'the disk was replaced'")
+    assert "--again to replace it" in alpha.fail("hotspare-replicate create data 2>&1")
     alpha.succeed("hotspare-replicate create data --again; systemctl reset-failed hotspare-replicate@data; systemctl start hotspare-replicate@data")
     wait_equal(beta, alpha)
     beta.succeed("hotspare switchover")
@@ -89,4 +89,4 @@ with subtest("metadata that was at the end of the disk is not there when the fil
     assert "there is no volume on it" in alpha.fail("hotspare-replicate run data 2>&1")
     alpha.succeed("truncate -s 80M /var/lib/data.img; hotspare-replicate create data --again")
     alpha.copy_text("/etc/hotspare/cluster.kdl", text)
-    assert "is another one" in alpha.fail("hotspare-replicate run data 2>&1")
+    assert "has internal metadata" in alpha.fail("hotspare-replicate run data 2>&1")

@@ -26,16 +26,16 @@ pid = alpha.get_unit_property("writer.service", "MainPID")
 size = status(alpha)["bytes"]
 
 with subtest("nothing has become larger: that is said, and where it is asked on the standby as well"):
-    refused(alpha, "has no room for more: make its backing larger")
-    refused(beta, "this copy is not the one that is written to")
+    refused(alpha, "has no spare capacity; enlarge its backing")
+    refused(beta, "is not the primary")
 
 with subtest("one backing is larger: its metadata is found again and moves, and the other copy is named"):
     alpha.succeed(f"truncate -s 200M /var/lib/data.img; {RESTART}")
-    alpha.wait_until_succeeds("hotspare-replicate status data | grep 'room for .* bytes: hotspare-replicate resize data'")
+    alpha.wait_until_succeeds("hotspare-replicate status data | grep 'capacity is .* hotspare-replicate resize data'")
     wait_equal(alpha, beta)
     wait_writes(alpha)
     t.assertEqual(status(alpha)["bytes"], size)
-    refused(alpha, "the copy on beta has no room for more")
+    refused(alpha, "the replica on beta has no spare capacity")
 
 with subtest("a backing is larger and its engine was down, and killed at once, and started again: it is the same copy"):
     beta.succeed("systemctl stop hotspare-replicate@data; truncate -s 150M /var/lib/data.img; systemctl start hotspare-replicate@data")
@@ -50,12 +50,12 @@ with subtest("a backing is larger and its engine was down, and killed at once, a
 with subtest("it grows under load, as far as all have room; nobody is interrupted"):
     said = alpha.succeed("hotspare-replicate resize data")
     new = status(beta)["room"]
-    assert f"{new} bytes from now on, on all copies" in said, said
+    assert f"resized to {new} bytes on all replicas" in said, said
     t.assertEqual([status(node)["bytes"] for node in (alpha, beta)], [new, new])
     wait_writes(alpha)
     t.assertEqual(alpha.get_unit_property("writer.service", "MainPID"), pid)
-    refused(alpha, "the copy on beta has no room for more")
-    alpha.wait_until_succeeds(f"journalctl -o cat -u hotspare-volume@data | grep '{new} bytes are shown'")
+    refused(alpha, "the replica on beta has no spare capacity")
+    alpha.wait_until_succeeds(f"journalctl -o cat -u hotspare-volume@data | grep 'resized to {new} bytes'")
     alpha.succeed(f"lab-volume size {SOCKET} | grep -x {new}")
     alpha.succeed("hotspare-replicate verify data")
 
@@ -76,10 +76,10 @@ with subtest("a copy that is not there stops it, and a backing that has become s
     wait_equal(beta, alpha)
     alpha.succeed("systemctl stop hotspare-replicate@data")
     beta.wait_until_succeeds("hotspare-replicate status data --json | jq -e '.copies[0].connected | not'")
-    refused(beta, "the copy on alpha is not there or not equal")
+    refused(beta, "the replica on alpha is disconnected or out of date")
     alpha.succeed("cp --sparse=always /var/lib/data.img /var/lib/kept.img; truncate -s 100M /var/lib/data.img")
     alpha.execute("systemctl start hotspare-replicate@data")
-    alpha.wait_until_succeeds(f"journalctl -o cat -u hotspare-replicate@data | grep 'had {200 * MIB} bytes and has {100 * MIB} now'")
+    alpha.wait_until_succeeds(f"journalctl -o cat -u hotspare-replicate@data | grep 'had {200 * MIB} bytes and has shrunk to {100 * MIB}'")
     alpha.succeed("mv /var/lib/kept.img /var/lib/data.img; systemctl reset-failed; systemctl start hotspare-replicate@data")
     wait_equal(beta, alpha)
     beta.wait_until_succeeds("hotspare-replicate resize data")

@@ -44,7 +44,7 @@ with subtest("the primary stands still, and wakes up when another one leads"):
 
 with subtest("the standby is cut off, and the primary loses its power while it waits for it: what only its disk has nobody was told"):
     beta.block()
-    alpha.wait_until_succeeds("hotspare-replicate status data | grep 'writes wait for the copy on beta'")
+    alpha.wait_until_succeeds("hotspare-replicate status data | grep 'writes have been waiting for the replica on beta'")
     alpha.crash()
     beta.unblock()
     beta.wait_for_unit("cluster-up.service")

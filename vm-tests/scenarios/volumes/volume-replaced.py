@@ -37,7 +37,7 @@ with subtest("witness gets a copy beside that of beta: the primary takes it in w
     witness.succeed("hotspare volume create data")
     witness.succeed("systemctl start hotspare-arbiter hotspare-heartbeat hotspare-leased; hotspare apply")
     beta.succeed("hotspare apply")
-    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep 'another candidate'")
+    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep 'a new candidate'")
     wait_equal(alpha, witness)
     wait_equal(alpha, beta)
     t.assertEqual(alpha.get_unit_property("cluster-lease.service", "MainPID"), gate)

@@ -1,10 +1,10 @@
-# A disk is restored, and the file with its metadata is not; and the other way round. The copy notices that the two are not of one time, is
+# A disk is restored, and the file with its metadata is not; and the other way round. The copy notices that the two are does not match its metadata, is
 # compared as a whole, and does not lead before.
 # lab-config: volume "data" { backing "/var/lib/data.img" metadata="/var/lib/hotspare-replicate/data.metadata"; frontend "socket"; }; unit "writer.service"; hold-down "2s"
 from volumes import acknowledged, make_copies, nothing_is_lost, wait_equal, wait_writes
 
 IMAGE, METADATA = "/var/lib/data.img", "/var/lib/hotspare-replicate/data.metadata"
-OTHER = "journalctl -o cat -u hotspare-replicate@data | grep 'not of one time'"
+OTHER = "journalctl -o cat -u hotspare-replicate@data | grep 'does not match its metadata'"
 
 
 def returns(node, path: str, leader) -> None:
@@ -33,7 +33,7 @@ with subtest("the standby's disk is restored: all of it is compared, and then it
 
 with subtest("only its metadata is restored: the same"):
     returns(alpha, METADATA, beta)
-    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep -e 'not of one time' -e 'older than it was'")
+    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep -e 'does not match its metadata' -e 'was rolled back'")
     wait_equal(beta, alpha)
     beta.succeed("hotspare-replicate verify data")
 
@@ -45,7 +45,7 @@ with subtest("the leader's disk is restored while both copies are off: alone it 
         node.succeed("systemctl stop hotspare-replicate@data")
     beta.succeed(f"cp --sparse=always /var/lib/backup {IMAGE}")
     beta.succeed("systemctl start hotspare-replicate@data cluster-standby.target")
-    beta.wait_until_succeeds("hotspare-replicate status data | grep 'older than it was'")
+    beta.wait_until_succeeds("hotspare-replicate status data | grep 'was rolled back'")
     beta.fail("systemctl is-active writer.service")
     alpha.succeed("systemctl start hotspare-replicate@data cluster-standby.target")
     alpha.wait_for_unit("cluster-up.service", timeout=90)
