@@ -48,7 +48,7 @@ impl Backing {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::create::fresh;
+    use crate::storage::create::new_superblock;
     use hotspare_config::Place;
     use hotspare_core::NodeId;
     use hotspare_volume::bits::Bits;

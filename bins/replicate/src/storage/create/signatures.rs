@@ -133,7 +133,8 @@ fn parse(output: &[u8]) -> serde_json::Result<Vec<Signature>> {
         return Ok(Vec::new());
     }
     let mut all: Vec<Signature> = Vec::new();
-    for signature in serde_json::from_slice::<WipefsOutput>(output)?.signatures {
+    // wipefs prints labels as raw bytes, in any encoding.
+    for signature in serde_json::from_str::<WipefsOutput>(&String::from_utf8_lossy(output))?.signatures {
         // wipefs lists a signature once for each of its locations.
         if !all.contains(&signature) {
             all.push(signature);
