@@ -239,3 +239,37 @@ fn image_of_a_4kn_disk_gets_4096_byte_sectors() {
     let text = said(&mut program(&config, &["create", "data", "--first"]), 0);
     assert!(text.contains("sectors of 4096 bytes"), "{text}");
 }
+
+#[test]
+fn label_that_is_not_utf8_is_reported() {
+    use std::os::unix::ffi::OsStrExt;
+    let dir = tempfile::tempdir().unwrap();
+    let backing = disk(dir.path(), "ext4");
+    let label = std::ffi::OsStr::from_bytes(b"B\xfccher");
+    let mut mkfs = std::process::Command::new("mkfs.ext4");
+    assert!(mkfs.args(["-q", "-F", "-L"]).arg(label).arg(&backing).status().unwrap().success());
+    let text = said(&mut program(&config(dir.path(), &backing), &["create", "data"]), 73);
+    assert!(text.contains("cher") && text.contains("--destroy ext4"), "{text}");
+}
+
+#[test]
+fn if_blank_writes_only_to_a_blank_disk() {
+    let dir = tempfile::tempdir().unwrap();
+    let backing = disk(dir.path(), "xfs");
+    let (config, before) = (config(dir.path(), &backing), fs::read(&backing).unwrap());
+    let create =
+        |status| said(&mut program(&config, &["create", "data", "--if-blank", "--first", "--format", "ext4"]), status);
+    assert!(create(73).contains("not blank") && fs::read(&backing).unwrap() == before);
+
+    File::create(&backing).unwrap().set_len(SIZE).unwrap();
+    assert!(create(0).contains("source of the initial sync"));
+    let before = fs::read(&backing).unwrap();
+    let daemon = File::open(&backing).unwrap();
+    daemon.lock().unwrap();
+    assert!(create(0).contains("nothing to do") && fs::read(&backing).unwrap() == before);
+    daemon.unlock().unwrap();
+
+    // A replaced disk must resync, and not become a second source.
+    File::create(&backing).unwrap().set_len(SIZE).unwrap();
+    assert!(create(0).contains("empty, until"));
+}

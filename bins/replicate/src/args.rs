@@ -28,6 +28,10 @@ pub enum Action {
         /// Replace an existing replica. Refused if it may be the only up-to-date one.
         #[arg(long)]
         again: bool,
+        /// Do nothing if the replica exists, and refuse a backing with any other signature. --first and --format are
+        /// ignored if the volume is known to have data already. Safe to run at every boot.
+        #[arg(long, conflicts_with_all = ["again", "destroy"])]
+        if_blank: bool,
         /// Create a file system first. An existing one requires --destroy, unless it is an ext4 that was never used.
         #[arg(long, value_name = "TYPE", requires = "first", value_parser = ["ext4", "xfs", "btrfs"])]
         format: Option<String>,

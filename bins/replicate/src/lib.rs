@@ -77,7 +77,7 @@ pub fn main() -> ExitCode {
             Action::Resize { volume } => commands::resize(find_volume(&config, volume)?.1),
             Action::Stall { volume, seconds } => commands::stall(&find_volume(&config, volume)?.1.name, *seconds),
             Action::Status { volume, json } => commands::status(&find_volume(&config, volume)?.1.name, *json),
-            Action::Create { volume, first, again, format, destroy, sector_size } => {
+            Action::Create { volume, first, again, if_blank, format, destroy, sector_size } => {
                 let (group, spec) = find_volume(&config, volume)?;
                 let me = identity::this_node(&config, args.node.as_deref())?;
                 block::apart(&config, &me.name).map_err(|why| Failure::new(Exit::Config, why))?;
@@ -88,9 +88,17 @@ pub fn main() -> ExitCode {
                     destroy,
                     sector_size: *sector_size,
                 };
+                if *if_blank {
+                    return create::create_if_blank(&config.cluster, group, spec, me, options);
+                }
                 create::create(&config.cluster, group, spec, me, &options)
             }
             Action::Run { volume } => {
+                let config = if std::env::var_os("NOTIFY_SOCKET").is_some() {
+                    wait_until_created(&args, config, volume)?
+                } else {
+                    config
+                };
                 let (group, spec) = find_volume(&config, volume)?;
                 let me = identity::this_node(&config, args.node.as_deref())?;
                 let starts = control::backoff_path(&spec.name);
@@ -108,6 +116,37 @@ pub fn main() -> ExitCode {
             }
         }
     })
+}
+
+/// Waits until this node's replica has been created, and returns the configuration that is active by then. A volume that
+/// is configured but not created yet is a normal state, which must not fail the unit.
+fn wait_until_created(args: &Args, mut config: Config, volume: &str) -> Result<Config, Failure> {
+    loop {
+        let (group, spec) = find_volume(&config, volume)?;
+        let backing = local_backing(group, spec, identity::this_node(&config, args.node.as_deref())?)?;
+        // `create` writes the size record or the metadata file last. The backing stays closed, because `create` needs it.
+        let has_record = || length::recorded(&length::directory(), volume).is_some();
+        let probe = || {
+            let modified = std::fs::metadata(&args.config).and_then(|file| file.modified()).ok();
+            (has_record(), backing.path.exists(), backing.metadata.as_ref().map(|file| file.exists()), modified)
+        };
+        let before = probe();
+        if has_record() || create::has_metadata(backing, volume) {
+            return Ok(config);
+        }
+        let status = format!(
+            "waiting for the replica on {} to be created: run `hotspare-replicate create {volume}`, with --first on \
+             the node that has the data",
+            backing.path.display()
+        );
+        eprintln!("volume {volume}: {status}");
+        notify::ready(&status);
+        while probe() == before {
+            notify::alive();
+            std::thread::sleep(Duration::from_millis(200));
+        }
+        config = hotspare_daemon::in_force::load(&args.config)?;
+    }
 }
 
 fn find_volume<'a>(config: &'a Config, name: &str) -> Result<(&'a Group, &'a VolumeSpec), Failure> {

@@ -3,8 +3,11 @@
 //! Foreign data ([`signatures`]) and the only up-to-date replica ([`existing`]) are overwritten only if `--destroy`
 //! names them.
 
+mod blank;
 mod existing;
 mod signatures;
+
+pub use blank::{create_if_blank, has_metadata};
 
 use crate::local_backing;
 use crate::storage::backing::Backing;

@@ -1,0 +1,86 @@
+//! `create --if-blank`: idempotent creation for declarative deployments.
+
+use super::existing::VoterRecord;
+use super::{CreateOptions, create, signatures};
+use crate::local_backing;
+use crate::storage::backing::data_bytes;
+use crate::storage::length;
+use hotspare_config::{Group, Node, Place, Volume};
+use hotspare_daemon::{Exit, Failure, say};
+use hotspare_local::Client;
+use hotspare_volume::layout::{self, SHEET};
+use std::fs::File;
+use std::io::{Seek, SeekFrom};
+use std::os::unix::fs::FileExt;
+use std::time::{Duration, Instant};
+
+/// How long a lease client that has just started may take to learn from the voters that the volume has data.
+const VOTER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns whether the backing has hotspare metadata, valid or not. Works while the backing is in use.
+pub fn has_metadata(backing: &Place, volume: &str) -> bool {
+    if let Some(file) = &backing.metadata {
+        return file.exists();
+    }
+    let Ok(mut disk) = File::open(&backing.path) else { return false };
+    let sizes = [disk.seek(SeekFrom::End(0)).ok(), length::recorded(&length::directory(), volume)];
+    sizes.into_iter().flatten().any(|size| {
+        let mut pages = vec![0; 2 * SHEET];
+        disk.read_exact_at(&mut pages, data_bytes(size)).is_ok() && layout::is_ours(&pages)
+    })
+}
+
+/// Creates this node's replica unless it exists.
+///
+/// # Errors
+/// Fails without writing if the backing has a foreign signature.
+pub fn create_if_blank(
+    cluster: &str,
+    group: &Group,
+    volume: &Volume,
+    me: &Node,
+    mut options: CreateOptions<'_>,
+) -> Result<Exit, Failure> {
+    let backing = local_backing(group, volume, me)?;
+    let (path, name) = (backing.path.display(), &volume.name);
+    if has_metadata(backing, name) {
+        say!("{path} already contains a replica; nothing to do");
+        return Ok(Exit::Done);
+    }
+    let found = signatures::scan(&backing.path)?;
+    if !found.is_empty() {
+        let message = format!(
+            "cannot create a replica on {path}: it is not blank ({})\n\
+             For the ways to keep or discard its data, run: hotspare-replicate create {name}",
+            signatures::describe(&found)
+        );
+        return Err(Failure::new(Exit::CantCreate, message));
+    }
+    if options.first && has_data_elsewhere(cluster, group, volume, me) {
+        say!("volume {name} may already have data; ignoring --first");
+        options = CreateOptions { first: false, format: None, sector_size: None, ..options };
+    }
+    create(cluster, group, volume, me, &options)
+}
+
+/// Returns whether a blank backing is a replacement for a lost replica, and not the start of a new volume. A wrong "no"
+/// loses nothing, because a new replica is never promoted in place of one that the voters know.
+fn has_data_elsewhere(cluster: &str, group: &Group, volume: &Volume, me: &Node) -> bool {
+    if length::recorded(&length::directory(), &volume.name).is_some() {
+        return true;
+    }
+    // The voters' record covers the whole group. If this node has another of its volumes, this one is being added.
+    let exists =
+        |other: &Volume| other.backings.get(&me.name).is_some_and(|backing| has_metadata(backing, &other.name));
+    if group.volumes.iter().any(exists) {
+        return false;
+    }
+    let deadline = Instant::now() + VOTER_TIMEOUT;
+    while VoterRecord::query(cluster, group).copies.is_empty() {
+        if Instant::now() >= deadline || Client::leased().is_err() {
+            return false;
+        }
+        std::thread::sleep(Duration::from_millis(200));
+    }
+    true
+}
