@@ -22,7 +22,7 @@ const UNSAFE: [&str; 14] = [
     "bins/replicate/src/storage/ring.rs",   // memory that the kernel reads and writes meanwhile
     "bins/replicate/src/device/queue.rs",   // the same, and a shared mapping
     "bins/replicate/src/device/ublk.rs",    // the same
-    "bins/replicate/src/steady.rs",         // mallopt
+    "bins/replicate/src/memlock.rs",        // mallopt
 ];
 /// APIs that the sans-io crates must not use.
 const IO_APIS: [&str; 7] = ["Instant::now", "SystemTime", "std::fs", "std::net", "std::thread", "tokio", "std::env"];

@@ -49,7 +49,7 @@ with subtest("a third candidate far away: it gets everything, follows, and does 
     copy = wait_follows(alpha)
     t.assertEqual((copy["behind"]["bytes_most"], copy["behind"]["milliseconds_most"]), (256 << 20, 20000))
     wait_equal(alpha, beta)
-    alpha.wait_until_succeeds("hotspare-replicate status data | grep -A1 'witness: follows, does not count' | grep 'ms behind; left behind from 268435456 bytes or 20000 ms on'")
+    alpha.wait_until_succeeds("hotspare-replicate status data | grep -A1 'witness: streaming, out of sync' | grep 'limit: 268435456 bytes, 20000 ms'")
     wait_writes(alpha)
 
 with subtest("the way to it is cut: nobody waits, it is missed once, and it follows again when there is one"):
@@ -58,10 +58,10 @@ with subtest("the way to it is cut: nobody waits, it is missed once, and it foll
     alpha.succeed("ip route add unreachable 192.0.2.4; ip route add unreachable 198.51.100.4")
     alpha.wait_until_succeeds("hotspare-replicate status data --json | jq -e '[.copies[] | select(.node == \"witness\" and .joined)] | length == 0'")
     wait_writes(alpha)
-    t.assertEqual(journal(alpha, "waits for the copy on witness"), "")
-    alpha.wait_until_succeeds("test $(journalctl -o cat -u hotspare-replicate@data | grep -c '^no way to the copy at.*No route') -ge 2")
+    t.assertEqual(journal(alpha, "waiting for the replica on witness"), "")
+    alpha.wait_until_succeeds("test $(journalctl -o cat -u hotspare-replicate@data | grep -c '^cannot connect to the replica at.*No route') -ge 2")
     # The connection times out after four seconds; the calls begin then.
-    witness.wait_until_succeeds("hotspare-replicate status data | grep -E 'the copy that is written to was heard ([7-9]|[0-9]{2,}) s ago'")
+    witness.wait_until_succeeds("hotspare-replicate status data | grep -E 'last message from the primary: ([7-9]|[0-9]{2,}) s ago'")
     missed = [line for line in alpha.succeed(news).splitlines() if line.startswith("no way to the copy at")]
     t.assertEqual(len(missed), 2, missed)  # once for each of its addresses, which are called several times a second
     alpha.succeed("ip route del unreachable 192.0.2.4; ip route del unreachable 198.51.100.4")
@@ -70,9 +70,9 @@ with subtest("the way to it is cut: nobody waits, it is missed once, and it foll
 with subtest("it stands still: it is left behind, and made equal when it goes on"):
     allow_behind(1)
     witness.succeed("systemctl kill -s STOP hotspare-replicate@data")
-    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep 'the copy on witness is .* behind, more than it may be'")
+    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep 'the replica on witness exceeded its lag limit'")
     wait_writes(alpha)
-    t.assertEqual(journal(alpha, "waits for the copy on witness"), "")
+    t.assertEqual(journal(alpha, "waiting for the replica on witness"), "")
     witness.succeed("systemctl kill -s CONT hotspare-replicate@data")
     wait_follows(alpha)
     allow_behind(256)
@@ -90,7 +90,7 @@ with subtest("the role is handed over: it follows the new primary, and is not as
     wait_equal(beta, alpha)
     wait_writes(beta)  # nothing is sent before
     wait_follows(beta)
-    witness.succeed("hotspare-replicate status data | grep 'the copy that is written to was heard 0 s ago'")
+    witness.succeed("hotspare-replicate status data | grep 'last message from the primary: 0 s ago'")
     witness.succeed("(hotspare status -v || true) | grep 'standby for beta; not eligible: its replica is not in sync (it is asynchronous)'")
     wait_writes(beta)
 

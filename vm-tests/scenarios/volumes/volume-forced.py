@@ -17,7 +17,7 @@ with subtest("where a copy that counts can lead there is nothing to force"):
 
 with subtest("the standby is away, the primary goes on, and burns down with its disk"):
     beta.crash()
-    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep 'the copy on beta does not count any more'")
+    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep 'the replica on beta is out of sync'")
     kept = wait_writes(alpha)
     wait_writes(alpha)
     alpha.crash()
@@ -50,7 +50,7 @@ with subtest("the old disk turns up again with the old file: it is not heard, an
 with subtest("with the new file it is refused as other data, made anew, and counts"):
     alpha.copy_text(FILE, beta.succeed(f"cat {FILE}"))
     alpha.succeed("hotspare apply")
-    beta.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep 'the copy on alpha takes nothing from here'", timeout=60)
+    beta.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep 'the replica on alpha refused replication'", timeout=60)
     alpha.succeed("systemctl stop hotspare-replicate@data; hotspare-replicate create data --again; systemctl start hotspare-replicate@data")
     beta.wait_until_succeeds(f"hotspare-replicate status data --json | jq -e '{EQUAL}'", timeout=60)
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'alpha (ready)'", timeout=60)

@@ -44,19 +44,19 @@ with subtest("the role is handed over: everything is there"):
 
 with subtest("the standby's daemon is killed under load: the user sees a pause, and nobody is asked"):
     alpha.succeed("systemctl kill -s KILL hotspare-replicate@data")
-    beta.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep 'goes on after'")
+    beta.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep 'writes resumed after'")
     wait_equal(beta, alpha)
     wait_writes(beta)
     beta.require_unit_state("writer.service")
-    beta.fail("journalctl -o cat -u hotspare-replicate@data | grep 'does not count any more'")
+    beta.fail("journalctl -o cat -u hotspare-replicate@data | grep 'is out of sync'")
 
 with subtest("both daemons are replaced under load, as an upgrade does it: nothing has to be copied"):
     for node in (alpha, beta):
         node.succeed("systemctl restart hotspare-replicate@data")
         wait_equal(beta, alpha)
         wait_writes(beta)
-    said = beta.succeed("journalctl -o cat -u hotspare-replicate@data | grep 'copies .* to alpha' | tail -n 2").splitlines()
-    t.assertEqual(said, ["volume data: copies 0 blocks (0 bytes at most) to alpha"] * 2)
+    said = beta.succeed("journalctl -o cat -u hotspare-replicate@data | grep 'resyncing .* to alpha' | tail -n 2").splitlines()
+    t.assertEqual(said, ["volume data: resyncing 0 blocks (up to 0 bytes) to alpha"] * 2)
     beta.require_unit_state("writer.service")
 
 with subtest("the bus says how the copies are, by the interface that is committed"):
@@ -90,7 +90,7 @@ with subtest("it comes back, gets what differs and not everything, and counts ag
 
 with subtest("the standby is gone: the primary goes on alone, and then nobody else can lead"):
     beta.crash()
-    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep 'the copy on beta does not count any more'")
+    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep 'the replica on beta is out of sync'")
     wait_writes(alpha)
     alpha.crash()
     beta.start()
@@ -106,17 +106,17 @@ with subtest("the standby is gone: the primary goes on alone, and then nobody el
 
 with subtest("a copy whose daemon stands still is hung up on, and made equal when it goes on"):
     beta.succeed("systemctl kill -s STOP hotspare-replicate@data")
-    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep 'the copy on beta does not answer'")
+    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep 'the replica on beta is not responding'")
     wait_writes(alpha)
     beta.succeed("systemctl kill -s CONT hotspare-replicate@data")
     wait_equal(alpha, beta)
 
 with subtest("all copies are compared under load: what was changed past hotspare is found, named, and copied again"):
     log.info(alpha.succeed("hotspare-replicate verify data").strip())
-    assert "is not the one that is written to" in beta.fail("hotspare-replicate verify data 2>&1")
+    assert "is not the primary" in beta.fail("hotspare-replicate verify data 2>&1")
     beta.succeed("dd if=/dev/urandom of=/var/lib/data.img bs=64K seek=700 count=1 conv=notrunc status=none")
     assert "1 of 1024 blocks" in alpha.fail("hotspare-replicate verify data 2>&1")
-    alpha.succeed(f"journalctl -o cat -u hotspare-replicate@data | grep '65536 bytes at {700 * 65536} are not the same on beta'")
+    alpha.succeed(f"journalctl -o cat -u hotspare-replicate@data | grep '65536 bytes at offset {700 * 65536} differ on beta'")
     wait_equal(alpha, beta)
     alpha.succeed("hotspare-replicate verify data")
     wait_writes(alpha)
@@ -135,11 +135,11 @@ with subtest("a copy that was made anew where another one counted is not taken f
     alpha.succeed("systemctl stop hotspare-replicate@data")
     beta.crash()
     alpha.succeed("hotspare-replicate create data --first --again; systemctl start hotspare-replicate@data")
-    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep 'is not promoted'", timeout=60)
+    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep 'cannot promote'", timeout=60)
     beta.start()
     beta.wait_for_unit("cluster-up.service", timeout=60)
     nothing_is_lost(beta, acknowledged(beta, ".before"))
-    beta.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep 'the copy on alpha takes nothing from here'")
+    beta.wait_until_succeeds("journalctl -o cat -u hotspare-replicate@data | grep 'the replica on alpha refused replication'")
     alpha.succeed("systemctl stop hotspare-replicate@data; hotspare-replicate create data --again; systemctl start hotspare-replicate@data")
     wait_equal(beta, alpha, ready=False)  # it gave up, and abstains for a while,
     alpha.wait_until_succeeds("hotspare switchover")  # unless somebody asks
@@ -167,7 +167,7 @@ with subtest("its daemon hangs and nothing can end it, as when a thread of it wa
     alpha.succeed("systemctl kill -s STOP hotspare-replicate@data")
     beta.wait_for_unit("cluster-up.service")
     nothing_is_lost(beta, acknowledged(alpha))
-    alpha.succeed("journalctl -o cat -u hotspare-volume@data | grep 'says nothing any more'")
+    alpha.succeed("journalctl -o cat -u hotspare-volume@data | grep 'is not responding'")
     alpha.succeed(f"rm -r {drop_in}; systemctl daemon-reload; systemctl kill -s CONT hotspare-replicate@data; systemctl restart hotspare-replicate@data")
     wait_equal(beta, alpha, ready=False)
     knows = '.groups[] | select(.name == "default") | .role == "standby" and (.copies | index("alpha")) != null'
