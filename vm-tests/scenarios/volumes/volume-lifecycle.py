@@ -3,7 +3,7 @@
 from volumes import WRITER, acknowledged, nothing_is_lost, wait_equal, wait_writes
 
 DAEMON = "hotspare-replicate@data"
-CREATE = "truncate -s 16M /var/lib/data.img; hotspare-replicate create data --if-blank"
+CREATE = "truncate -s 64M /var/lib/data.img; hotspare-replicate create data --if-blank"
 
 for node in (alpha, beta):
     (node.root / "etc/systemd/system/writer.service").write_text(WRITER)
