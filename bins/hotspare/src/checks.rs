@@ -1,4 +1,4 @@
-//! `hotspare doctor`: what of this host or its units stands in the way, before it does. It looks and says; it changes nothing.
+//! Read-only checks of the host and its units, shared by `doctor`, `health`, `check` and `setup`.
 
 mod cluster;
 pub mod components;
@@ -18,22 +18,22 @@ use hotspare_daemon::{Exit, Failure, identity};
 use properties::Shown;
 use std::path::Path;
 
-/// How bad a finding is.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Grade {
     Fine,
-    /// It works, and there is a risk.
+    /// Works, but carries a risk.
     Warn,
-    /// It does not work, or not when it has to.
+    /// Does not work, or would not work during a failover.
     Bad,
 }
 
-/// One thing that was looked at.
+/// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     pub grade: Grade,
     pub what: String,
-    /// What was found; and what to do, unless it is fine.
+    /// The observation, followed by the fix if there is a problem.
     pub text: String,
 }
 
@@ -56,7 +56,7 @@ impl Report {
     }
 }
 
-/// What of this machine's units would run without the role, or not with it: for whoever changes the file, on the first try.
+/// Returns the problems of this node's configured units, to be shown when the configuration changes.
 pub fn notes(config: &Config) -> Vec<String> {
     let Ok(me) = identity::this_node(config, None) else { return Vec::new() };
     let mut report = Report::default();
@@ -68,8 +68,8 @@ pub fn notes(config: &Config) -> Vec<String> {
     report.0.into_iter().filter(|finding| finding.grade == Grade::Bad).map(|finding| finding.text).collect()
 }
 
-/// Refuses units whose work no gate would end, and says where that can't be seen from here. What is in force `before` doesn't keep other changes
-/// from being made.
+/// Rejects units whose processes would escape the gate, and warns where that cannot be determined. Groups whose units
+/// are the same as `before` are skipped, so that an existing problem does not block unrelated changes.
 pub fn held_by_the_gate(config: &Config, before: Option<&Config>) -> Result<(), Failure> {
     let me = identity::this_node(config, None).ok();
     let is_new =
@@ -77,7 +77,7 @@ pub fn held_by_the_gate(config: &Config, before: Option<&Config>) -> Result<(), 
     let groups =
         || config.groups.iter().filter(is_new).filter(|group| me.is_none_or(|me| group.candidates.contains(&me.name)));
     let mut report = Report::default();
-    // Elsewhere it is the real one.
+    // Other distributions run the server in postgresql.service itself.
     let dummy =
         Path::new("/etc/debian_version").exists() && !Path::new("/etc/systemd/system/postgresql.service").is_file();
     if dummy && groups().any(|group| group.units.iter().any(|unit| unit == "postgresql.service")) {
@@ -100,6 +100,7 @@ pub fn held_by_the_gate(config: &Config, before: Option<&Config>) -> Result<(), 
     if refused.is_empty() { Ok(()) } else { Err(Failure::new(Exit::Config, refused.join("\nhotspare: "))) }
 }
 
+/// Runs all checks except the start check.
 pub fn look_at(config: &Config, me: &Node, report: &mut Report) {
     host::systemd(config, report);
     host::key(config, me, report);

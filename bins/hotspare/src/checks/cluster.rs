@@ -1,4 +1,4 @@
-//! The cluster, as the daemons of this node see it.
+//! Checks the local daemons and their view of the cluster.
 
 use super::Report;
 use crate::local::active::drift;
@@ -15,15 +15,12 @@ pub fn daemons(config: &Config, me: &Node, report: &mut Report) {
     if loaded("hotspare-heartbeat.service") {
         wanted.push("hotspare-heartbeat.service");
     } else {
-        report.fine(
-            "daemon",
-            "without hotspare-heartbeat (component monitor) nobody notices that nodes have different files",
-        );
+        report.fine("daemon", "hotspare-heartbeat (component monitor) is not installed, so links are not monitored");
     }
     wanted.extend(config.voters.contains(&me.name).then_some("hotspare-arbiter.service"));
     wanted.extend(config.groups_of(&me.name).next().map(|_| "hotspare-leased.service"));
     if nix::unistd::User::from_name("hotspare").is_ok_and(|user| user.is_none()) {
-        report.bad("daemon", "there is no user hotspare, so none of them can start: systemd-sysusers makes it");
+        report.bad("daemon", "the daemons cannot start because the user hotspare does not exist: systemd-sysusers");
     }
     crate::checks::components::missing(config).iter().for_each(|line| report.bad("component", line.as_str()));
     let pulled = output("systemctl", &["is-enabled", "hotspare.target"]).is_some();
@@ -33,16 +30,19 @@ pub fn daemons(config: &Config, me: &Node, report: &mut Report) {
         let words: Vec<&str> = state.split_whitespace().collect();
         let enabled = pulled || words.iter().any(|word| word.starts_with("enabled"));
         if words.first() != Some(&"active") {
-            report.bad("daemon", format!("{unit} does not run: systemctl enable --now hotspare.target"));
+            report.bad("daemon", format!("{unit} is not running: systemctl enable --now hotspare.target"));
         } else if enabled {
-            report.fine("daemon", format!("{unit} runs"));
+            report.fine("daemon", format!("{unit} is running"));
         } else {
-            report.warn("daemon", format!("{unit} runs, and is not enabled: after a reboot it does not"));
+            report.warn(
+                "daemon",
+                format!("{unit} is running but will not start at boot: systemctl enable hotspare.target"),
+            );
         }
     }
 }
 
-/// A voter that has no register does not vote: at the founding of a cluster it waits for all the others.
+/// Reports a voter that is not voting yet, for example because a new cluster is still waiting for its other voters.
 pub fn joining(report: &mut Report) {
     let clusters: serde_json::Value =
         control::arbiter_status().ok().and_then(|line| serde_json::from_str(&line).ok()).unwrap_or_default();
@@ -60,24 +60,24 @@ pub fn joining(report: &mut Report) {
         if waits.is_empty() {
             report.warn(
                 "voter",
-                format!("this one does not vote on {name} yet: it learns from the others, which takes 66 s"),
+                format!("not voting on {name} yet: recovering state from the other voters, which takes 66 s"),
             );
         } else {
             let (waits, why) = (
                 waits.join(", "),
                 match group["joining"].as_str() {
                     Some("returning") => {
-                        "it was off, and the other one may have gone on without it; if that one is gone for good: hotspare force"
+                        "the peer may have continued alone while this node was off. If the peer is permanently lost, see `hotspare force --help`"
                     }
-                    _ => "a new cluster needs all its voters once",
+                    _ => "all voters must be online to form a new cluster",
                 },
             );
-            report.bad("voter", format!("this one does not vote on {name} yet: it waits for {waits}; {why}"));
+            report.bad("voter", format!("not voting on {name} yet: waiting for {waits}; {why}"));
         }
     }
 }
 
-/// Who answers: better evidence than any rule of a firewall.
+/// Checks that voters and fence devices respond, which is stronger evidence than firewall rules.
 pub fn reachable(report: &mut Report) {
     let Ok(ControlReply::Status(status)) = control::call(&ControlRequest::Status) else { return };
     if crate::local::active::has_voter_mismatch(&status) {
@@ -93,38 +93,40 @@ pub fn reachable(report: &mut Report) {
     for name in &silent {
         report.warn(
             "voter",
-            format!("{name} does not answer: is it up, does its arbiter run, does a firewall drop UDP?"),
+            format!("{name} is unreachable; check that it is up, that its arbiter is running, and that no firewall drops UDP"),
         );
     }
     if silent.is_empty() && !crate::local::active::has_voter_mismatch(&status) {
-        report.fine("voter", "all of them answer");
+        report.fine("voter", "all voters are reachable");
     }
     for line in &status.fences {
         match (line.tried_s, line.wrong.is_empty()) {
             (None, _) => report.warn(
                 "fence",
-                format!("the devices of {} have not been tried since the boot: hotspare-fence test", line.node),
+                format!("the fence devices of {} have not been tested since boot: hotspare-fence test", line.node),
             ),
-            (Some(_), true) => report.fine("fence", format!("{} can be switched off, as tried last", line.node)),
+            (Some(_), true) => {
+                report.fine("fence", format!("the fence devices of {} passed their last test", line.node))
+            }
             (Some(_), false) => report.bad("fence", format!("{}: {}", line.node, line.wrong.join("; "))),
         }
     }
     for group in status.groups.iter().filter(|group| !group.quorum) {
-        report.bad("quorum", format!("the group {} has none: {}", group.name, group.state));
+        report.bad("quorum", format!("group {} has no quorum", group.name));
     }
 }
 
-/// Whether all nodes have the same file.
+/// Checks that all nodes run the same configuration.
 pub fn same_file(config: &Config, report: &mut Report) {
     let Some((heard, other)) = drift(&format!("{:016x}", config.digest)) else { return };
     match (heard, other.is_empty()) {
-        (0, _) => report.warn("configuration", "no other node was heard: whether they have the same file is not known"),
-        (_, true) => report.fine("configuration", "the nodes that were heard have the same file"),
+        (0, _) => report.warn("configuration", "cannot compare configurations, because no other node is reachable"),
+        (_, true) => report.fine("configuration", "identical on all reachable nodes"),
         (_, false) => {
             let names = other.join(", ");
             report.warn(
                 "configuration",
-                format!("{names} runs with another file than this one: copy it, then hotspare apply on each node"),
+                format!("differs on {names}; run `hotspare push` on the node that has the correct one"),
             );
         }
     }

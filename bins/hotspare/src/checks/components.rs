@@ -1,4 +1,4 @@
-//! What of hotspare is not installed here, and this machine's configuration needs.
+//! Finds optional components that the configuration needs but that are not installed.
 
 use hotspare_config::Config;
 use hotspare_daemon::identity;
@@ -10,7 +10,7 @@ fn is_there(program: &str) -> bool {
     own.is_some_and(|own| own.exists()) || std::env::split_paths(&path).any(|folder| folder.join(program).exists())
 }
 
-/// Each missing component, with the line that needs it.
+/// Returns a message for each missing component.
 pub fn missing(config: &Config) -> Vec<String> {
     missing_among(config, &|program| is_there(program) || Path::new("/usr/bin").join(program).exists())
 }
@@ -34,9 +34,7 @@ fn missing_among(config: &Config, is_there: &dyn Fn(&str) -> bool) -> Vec<String
     let lacks = needs.into_iter().filter(|(program, .., needed)| *needed && !is_there(program));
     lacks
         .map(|(program, component, lines, _)| {
-            format!(
-                "{lines} need {program}, which is not here: install the component {component} (hotspare-{component})"
-            )
+            format!("{program} is required for {lines}; install the component {component} (hotspare-{component})")
         })
         .collect()
 }
@@ -46,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_line_needs_is_named() {
+    fn names_the_missing_component() {
         let host = identity::host_name().unwrap();
         let short = host.split('.').next().unwrap();
         let text = include_str!("../../../../kdl-examples/volume.kdl").replace("\"alpha\"", &format!("\"{short}\""));

@@ -1,5 +1,5 @@
-//! `hotspare health`: what is wrong on this machine, or soon will be, before the service notices. hotspare-health.service looks, again and again; it
-//! leaves what it finds in a file, and whoever asks reads that.
+//! The health monitor. hotspare-health.service samples the host periodically and writes its findings to a file, which
+//! `hotspare health` and the lease client read.
 
 mod checks;
 mod damp;
@@ -20,7 +20,7 @@ use std::os::linux::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Whoever has not looked for so long hangs.
+/// Findings older than this indicate that the monitor is hung.
 const SILENT: Duration = Duration::from_secs(60);
 
 fn finding(grade: Grade, what: &str, text: String, next: &str) -> Finding {
@@ -35,11 +35,12 @@ fn bad(what: &str, text: String, next: &str) -> Finding {
     finding(Grade::Bad, what, text, next)
 }
 
-/// What the service has found, the worst first.
+/// Returns the monitor's latest findings, most severe first.
 pub fn known() -> Result<Vec<Finding>, Failure> {
     let failed = |error: std::io::Error| match error.kind() {
         ErrorKind::NotFound => {
-            let why = "nobody looks at this machine's health yet: systemctl start hotspare-health, and ask again in half a minute";
+            let why =
+                "the health monitor has no results yet\nRun `systemctl start hotspare-health` and retry in 30 seconds.";
             Failure::new(Exit::Unavailable, why)
         }
         _ => Failure::new(Exit::Unavailable, format!("cannot read {FOUND}: {error}")),
@@ -47,26 +48,26 @@ pub fn known() -> Result<Vec<Finding>, Failure> {
     let mut found = read(Path::new(FOUND)).map_err(failed)?;
     let age = std::fs::metadata(FOUND).and_then(|file| file.modified()).ok().and_then(|at| at.elapsed().ok());
     if let Some(age) = age.filter(|age| *age > SILENT) {
-        let text = format!("it has not looked for {} s; what follows is as old", age.as_secs());
-        let next = "a disk that hangs would do that: journalctl -k; systemctl restart hotspare-health";
+        let text = format!("no update for {} s, so the other findings are stale", age.as_secs());
+        let next = "check `journalctl -k` for a hung disk, then run `systemctl restart hotspare-health`";
         found.insert(0, bad("hotspare-health.service", text, next));
     }
     Ok(found)
 }
 
-/// A line for each, and what to type.
+/// Formats each finding with its suggested action.
 pub fn render(found: &[Finding], colour: bool) -> String {
     let paint = Paint(colour);
     if found.is_empty() {
-        return "this machine is well\n".into();
+        return "no health problems found\n".into();
     }
     let line = |finding: &Finding| {
         let grade = match finding.grade {
-            Grade::Bad => paint.bad("bad "),
-            _ => paint.warn("warn"),
+            Grade::Bad => paint.bad("critical"),
+            _ => paint.warn("warning "),
         };
         let of = finding.group.as_ref().map(|group| format!(" ({group})")).unwrap_or_default();
-        format!("{grade}  {}{of}: {}\n  next  {}\n", finding.what, finding.text, finding.next)
+        format!("{grade}  {}{of}: {}\n  action  {}\n", finding.what, finding.text, finding.next)
     };
     found.iter().map(line).collect()
 }
@@ -81,11 +82,11 @@ pub fn look_on(every: Duration) -> Result<Exit, Failure> {
         let found = sampler.look();
         tell(&told, &found);
         let text = serde_json::to_vec(&found).map_err(Exit::Software.why("cannot encode"))?;
-        // A full /run is one of the things to tell the journal of. What was found earlier is not left to be believed.
+        // Keep running if /run is full, since that must be logged too. Remove the stale file so that it is not trusted.
         if let Err(error) = whole::write(&file, &text, 0o644)
             && std::fs::remove_file(&file).is_ok()
         {
-            eprintln!("cannot write {}: {error}; what is found is in the journal alone meanwhile", file.display());
+            eprintln!("cannot write {}: {error}; findings go only to the journal for now", file.display());
         }
         told = found;
         std::thread::sleep(every);
@@ -96,7 +97,7 @@ fn same(one: &Finding, other: &Finding) -> bool {
     (&one.what, &one.group) == (&other.what, &other.group)
 }
 
-/// What has become worse, and what is over, once each.
+/// Logs each finding once when it appears or worsens, and once when it clears.
 fn tell(before: &[Finding], now: &[Finding]) {
     let record = |id, priority, finding: &Finding, text: String| {
         let node = identity::host_name().unwrap_or_default();
@@ -107,17 +108,17 @@ fn tell(before: &[Finding], now: &[Finding]) {
     for finding in now.iter().filter(|now| !before.iter().any(|before| same(before, now) && before.grade >= now.grade))
     {
         let (priority, word) = match finding.grade {
-            Grade::Bad => (Priority::Error, "bad"),
+            Grade::Bad => (Priority::Error, "critical"),
             _ => (Priority::Warning, "warning"),
         };
         record(message_id::UNWELL, priority, finding, format!("{word}: {} ({})", finding.sentence(), finding.next));
     }
     for finding in before.iter().filter(|before| !now.iter().any(|now| same(before, now))) {
-        record(message_id::WELL_AGAIN, Priority::Notice, finding, format!("{}: well again", finding.what));
+        record(message_id::WELL_AGAIN, Priority::Notice, finding, format!("{}: recovered", finding.what));
     }
 }
 
-/// What is compared with the look before.
+/// The state carried from one sample to the next.
 struct Sampler {
     damper: Damper,
     clock: machine::Clock,
@@ -156,7 +157,7 @@ impl Sampler {
     }
 }
 
-/// Where the file systems of each group go.
+/// Maps each mount point to its group.
 fn places(groups: &[&Group]) -> BTreeMap<String, String> {
     let of = |group: &&Group| {
         let volumes = group.volumes.iter().filter_map(|volume| volume.mount.as_ref());
@@ -167,13 +168,13 @@ fn places(groups: &[&Group]) -> BTreeMap<String, String> {
     groups.iter().flat_map(of).collect()
 }
 
-/// What is mounted, and what the copies of volumes are on.
+/// Returns the device numbers of the mounted file systems and of the replicas' backing storage.
 fn devices(mounts: &[space::Mount], here: Option<(&Config, &Node)>) -> BTreeSet<(u32, u32)> {
     let numbers = |device: u64| {
         let (major, minor) = (nix::sys::stat::major(device), nix::sys::stat::minor(device));
         Some((u32::try_from(major).ok()?, u32::try_from(minor).ok()?))
     };
-    // btrfs has numbers of its own, which are no device's.
+    // btrfs reports anonymous device numbers.
     let mounted = mounts.iter().filter_map(|mount| match mount.device {
         (0, _) if mount.source.starts_with("/dev/") => numbers(std::fs::metadata(&mount.source).ok()?.st_rdev()),
         device => Some(device),
@@ -192,15 +193,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_finding_has_its_line_and_what_to_type() {
+    fn renders_findings_with_actions() {
         let full = Finding { group: Some("shop".into()), ..bad("/srv", "99 % full".into(), "du -xh /srv") };
         let expected = "\
-bad   /srv (shop): 99 % full
-  next  du -xh /srv
-warn  clock: nobody keeps it right
-  next  timedatectl
+critical  /srv (shop): 99 % full
+  action  du -xh /srv
+warning   clock: not synchronised
+  action  timedatectl
 ";
-        assert_eq!(render(&[full, warn("clock", "nobody keeps it right", "timedatectl")], false), expected);
-        assert_eq!(render(&[], false), "this machine is well\n");
+        assert_eq!(render(&[full, warn("clock", "not synchronised", "timedatectl")], false), expected);
+        assert_eq!(render(&[], false), "no health problems found\n");
     }
 }

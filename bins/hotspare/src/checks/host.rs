@@ -1,4 +1,4 @@
-//! The machine: versions, clocks, disk, network, watchdog.
+//! Checks the host: systemd, clocks, disk, network and watchdog.
 
 use super::Report;
 use crate::local::process::output;
@@ -9,17 +9,17 @@ use std::io::Write;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// That of Debian 12 and RHEL 9.
+/// The oldest supported systemd, as shipped by Debian 12 and RHEL 9.
 pub const SYSTEMD_MIN: u32 = 252;
-/// The first that opens a disk for the heartbeats (OpenFile=).
+/// The first systemd with `OpenFile=`, which disk heartbeats need.
 const SYSTEMD_DISK: u32 = 253;
 /// The largest datagram and its headers.
 const MTU_MIN: u32 = 1280;
-/// What /run should have left, in bytes: a page for each of a few files, many times over.
+/// The minimum free space in /run, in bytes. It allows a wide margin for a few one-page files.
 const RUN_MIN: u64 = 1 << 20;
-/// Writes that are timed.
+/// The number of writes in the latency test.
 const WRITES: usize = 20;
-/// How long pauses are looked for.
+/// How long to sample scheduling stalls.
 const WATCH: Duration = Duration::from_millis(800);
 /// Clocks that do not stop, jump or depend on a device that may hang.
 const GOOD_CLOCKS: [&str; 6] =
@@ -34,24 +34,22 @@ pub fn systemd(config: &Config, report: &mut Report) {
     let version = text.split_whitespace().nth(1).and_then(|word| word.parse::<u32>().ok());
     match version {
         Some(version) if version < SYSTEMD_DISK && config.disk.is_some() => {
-            report.bad("systemd", format!("version {version}; heartbeats over a disk need {SYSTEMD_DISK}"));
+            report.bad("systemd", format!("version {version}; disk heartbeats require {SYSTEMD_DISK} or later"));
         }
         Some(version) if version >= SYSTEMD_MIN => report.fine("systemd", format!("version {version}")),
-        Some(version) => {
-            report.bad("systemd", format!("version {version}; {SYSTEMD_MIN} is the oldest that is served"))
-        }
-        None => report.bad("systemd", "systemctl does not say its version: is systemd process 1 here?"),
+        Some(version) => report.bad("systemd", format!("version {version}; hotspare requires {SYSTEMD_MIN} or later")),
+        None => report.bad("systemd", "`systemctl --version` failed; hotspare requires systemd"),
     }
 }
 
 pub fn key(config: &Config, me: &Node, report: &mut Report) {
     match identity::key_of(config, me) {
-        Ok(_) => report.fine("key", format!("it is the one of \"{}\"", me.name)),
+        Ok(_) => report.fine("key", format!("matches node \"{}\"", me.name)),
         Err(failure) => report.bad("key", failure.message),
     }
 }
 
-/// Who may read and change what the daemons begin with.
+/// Checks the permissions of the configuration, keys and hooks.
 pub fn files(report: &mut Report) {
     let mut texts = modes::of_other_clusters();
     texts.push(hotspare_config::PATH.into());
@@ -64,14 +62,14 @@ pub fn files(report: &mut Report) {
     let found = found.chain(obeyed.filter(|file| file.exists()).map(|file| modes::writable(&file)));
     let mut found: Vec<String> = found.flatten().collect();
     found.sort();
-    found.dedup(); // one folder may be in the way of several files
+    found.dedup(); // one directory can cause the same problem for several files
     found.iter().for_each(|why| report.bad("files", why.as_str()));
     if found.is_empty() {
         report.fine("files", "the daemons can read the configuration, and only root can change it or the key");
     }
 }
 
-/// Not by /sys, which in a container may show the cards of another network namespace.
+/// Returns the MTU of an interface. It avoids /sys, which in a container may show another network namespace.
 pub fn mtu(interface: &str) -> Option<u32> {
     let shown = output("ip", &["-o", "link", "show", "dev", interface])?;
     shown.split(" mtu ").nth(1)?.split(' ').next()?.parse().ok()
@@ -98,7 +96,7 @@ pub fn links(config: &Config, me: &Node, report: &mut Report) {
         let Some((interface, _)) = here.iter().find(|(_, ip)| ip == link) else {
             report.bad(
                 "link",
-                format!("{link} is on no interface of this machine: set it up, or mend the configuration"),
+                format!("{link} is not assigned to any interface; assign it or correct the configuration"),
             );
             continue;
         };
@@ -111,14 +109,16 @@ pub fn links(config: &Config, me: &Node, report: &mut Report) {
         }
     }
     if me.links.len() == 1 && config.nodes.len() > 1 {
-        report.warn("link", "there is one only: a cable that is pulled costs a failover; add a second network");
+        report.warn(
+            "link",
+            "only one link is configured, so a single cable fault causes a failover; add a second network",
+        );
     }
     for address in config.groups_of(&me.name).flat_map(|group| &group.addresses) {
         let interface = address.interface_on(&me.name);
         if output("ip", &["link", "show", "dev", interface]).is_none() {
-            let help =
-                format!("`ip link` lists them; if it has another name here: interface=\"...\" node=\"{}\"", me.name);
-            report.bad("address", format!("{}: there is no interface {interface} here ({help})", address.net));
+            let help = format!("if it has a different name on this node, set interface=\"...\" node=\"{}\"", me.name);
+            report.bad("address", format!("{}: interface {interface} does not exist; {help}", address.net));
         }
     }
 }
@@ -130,7 +130,7 @@ pub fn clocks(report: &mut Report) {
     } else {
         report.warn(
             "clock",
-            format!("source \"{source}\": leases allow for 5 % of drift, and this one is not known to keep it"),
+            format!("source \"{source}\" is not known to stay within the 5 % drift that leases tolerate"),
         );
     }
     let before = hotspare_daemon::clock::now();
@@ -139,16 +139,13 @@ pub fn clocks(report: &mut Report) {
     let (boot, raw) = (after.boot - before.boot, after.raw - before.raw);
     let millionths = (i128::from(boot) - i128::from(raw)) * 1_000_000 / i128::from(raw.max(1));
     if millionths.abs() > 5_000 {
-        report.warn(
-            "clock",
-            format!("it is being slewed by {millionths} ppm against the raw clock: let NTP step it once"),
-        );
+        report.warn("clock", format!("slewing by {millionths} ppm against the raw clock; let NTP step the clock once"));
     } else {
         report.fine("clock", format!("{millionths} ppm off the raw clock"));
     }
 }
 
-/// Pauses of the machine: what a lease has to live with.
+/// Measures scheduling stalls and compares them with the shortest lease.
 pub fn pauses(config: &Config, report: &mut Report) {
     let kind = output("systemd-detect-virt", &[]).unwrap_or_else(|| "none".into());
     let began = Instant::now();
@@ -166,21 +163,19 @@ pub fn pauses(config: &Config, report: &mut Report) {
         WATCH.as_millis()
     );
     if longest > step {
-        report.bad(
-            "pauses",
-            format!("{text}, longer than a step of the shortest lease ({step_ms} ms): raise outage-budget"),
-        );
+        report
+            .bad("pauses", format!("{text}, more than 1/12 of the shortest lease ({step_ms} ms); raise outage-budget"));
     } else if longest > step / 4 {
-        report.warn("pauses", format!("{text}; a step of the shortest lease is {step_ms} ms"));
+        report.warn("pauses", format!("{text}; the limit is {step_ms} ms, 1/12 of the shortest lease"));
     } else {
         report.fine("pauses", text);
     }
     if kind.trim() != "none" {
-        report.warn("pauses", "a virtual machine may be paused or migrated for longer than the lease: then the role moves, and this node ends it when it wakes up");
+        report.warn("pauses", "pausing or migrating a virtual machine for longer than the lease causes a failover; the node stops its services when it resumes");
     }
 }
 
-/// A promise is one write and one sync: that is what a failover waits for, twice.
+/// Measures the arbiter's fsync latency. A failover waits for two synced writes.
 pub fn disk(config: &Config, me: &Node, report: &mut Report) {
     if !config.voters.contains(&me.name) {
         return;
@@ -211,7 +206,7 @@ pub fn disk(config: &Config, me: &Node, report: &mut Report) {
                 report.warn(
                     "disk",
                     format!(
-                        "{text}: more than a step of the shortest lease ({} ms); a failover takes longer by that",
+                        "{text}, more than 1/12 of the shortest lease ({} ms); this delays failovers",
                         step.as_millis()
                     ),
                 );
@@ -220,28 +215,25 @@ pub fn disk(config: &Config, me: &Node, report: &mut Report) {
             }
         }
         Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
-            report.warn("disk", "run as root, to time the writes of the arbiter");
+            report.warn("disk", "run as root to measure the arbiter's write latency");
         }
         Err(error) => report.bad("disk", format!("the arbiter cannot write to {}: {error}", folder.display())),
     }
 }
 
-/// Where gates, lease clients and voters keep what has to survive their own restart.
+/// Checks the free space in /run, where the daemons keep state across their restarts.
 pub fn run_folder(report: &mut Report) {
     let Ok(found) = nix::sys::statvfs::statvfs("/run") else { return };
     let left = found.blocks_available() * found.fragment_size();
     if left < RUN_MIN {
-        let text = format!(
-            "{} KiB are left: where there are none no gate can open, and no role is taken; make room",
-            left >> 10
-        );
+        let text = format!("only {} KiB free; this node cannot become primary if /run fills up", left >> 10);
         report.bad("/run", text);
     } else {
-        report.fine("/run", format!("{} MiB are left", left >> 20));
+        report.fine("/run", format!("{} MiB free", left >> 20));
     }
 }
 
-/// Process 1 owns the watchdog device: without it nothing ends a kernel that hangs while it holds a lease.
+/// Checks that systemd feeds a watchdog, which is the only thing that resets a primary with a hung kernel.
 pub fn watchdog(report: &mut Report) {
     match watchdog::summary(&Watchdog::all(Path::new(watchdog::FOLDER))) {
         (true, text) => report.fine("watchdog", text),
@@ -249,11 +241,11 @@ pub fn watchdog(report: &mut Report) {
     }
 }
 
-/// A base chain that drops by default, and does not name our ports.
+/// Detects an input chain that drops by default while no rule mentions hotspare's ports.
 pub fn firewall(config: &Config, report: &mut Report) {
     let ports = (config.port, config.port + 2);
     let Some(rules) = output("nft", &["list", "ruleset"]) else {
-        return report.fine("firewall", "nftables is not here, or not to be asked");
+        return report.fine("firewall", "not checked: nft is not installed or requires root");
     };
     let drops = rules.split("chain ").any(|chain| chain.contains("hook input") && chain.contains("policy drop"));
     let range = format!("{}-{}", ports.0, ports.1);
@@ -265,8 +257,8 @@ pub fn firewall(config: &Config, report: &mut Report) {
     let closed = volumes.filter(|volume| !rules.contains(&volume.port.to_string()));
     missing.extend(closed.map(|volume| format!("tcp dport {} accept", volume.port)));
     if drops && !missing.is_empty() {
-        report.bad("firewall", format!("input is dropped, and not all ports are named: {}", missing.join("; ")));
+        report.bad("firewall", format!("the input policy is drop and these rules are missing: {}", missing.join("; ")));
     } else {
-        report.fine("firewall", format!("nothing that drops UDP {range}, or a volume's TCP port"));
+        report.fine("firewall", format!("found no policy that drops UDP {range} or a volume's TCP port"));
     }
 }

@@ -1,5 +1,5 @@
-//! Could this machine start the role? Everything that a start needs is looked at, and nothing is started: each night by hotspare-doctor.timer, and
-//! whenever root runs `hotspare doctor`. What stands in the way is bad for `hotspare health` until it is found to be mended.
+//! Checks that a standby could start its groups, without starting them. This runs nightly and on `hotspare doctor`.
+//! `hotspare health` reports a problem as critical until a later run finds it fixed.
 
 mod own;
 mod unit;
@@ -17,23 +17,23 @@ fn file(group: &Group, what: &str) -> PathBuf {
     Path::new(GATES).join(format!("{}.{what}", group.name))
 }
 
-/// Where the role is, its start has been proven.
+/// Returns whether the group runs here, in which case it needs no start check.
 fn is_here(group: &Group) -> bool {
     file(group, "open").exists()
 }
 
-/// What was in the way at the last look.
+/// Returns the problems found by the last run.
 pub fn known(group: &Group) -> Vec<Finding> {
     if is_here(group) { Vec::new() } else { read(&file(group, "unfit")).unwrap_or_default() }
 }
 
-/// Looks, says, and keeps what it finds for `hotspare health`, if it may: root alone sees everything.
+/// Runs the start check and saves its findings for `hotspare health`. It needs root.
 pub fn prove(config: &Config, me: &Node, report: &mut Report) {
     let root = nix::unistd::geteuid().is_root();
     for group in config.groups_of(&me.name).filter(|group| !group.is_lock()) {
         let name = &group.name;
         if !root {
-            report.warn("start", format!("whether {name} could start here is for root to see: sudo hotspare doctor"));
+            report.warn("start", format!("checking whether {name} can start requires root: sudo hotspare doctor"));
             continue;
         }
         let (seen, found) = if is_here(group) { Default::default() } else { in_the_way(group, &me.name) };
@@ -44,7 +44,7 @@ pub fn prove(config: &Config, me: &Node, report: &mut Report) {
             report.fine("start", format!("{name} {}", if is_here(group) { "runs here" } else { "could start here" }));
         }
         if let Err(error) = keep(&file(group, "unfit"), &found) {
-            report.warn("start", format!("hotspare health will not know of it: {error}"));
+            report.warn("start", format!("cannot save the result for `hotspare health`: {error}"));
         }
     }
 }
@@ -57,20 +57,20 @@ fn keep(file: &Path, found: &[Finding]) -> std::io::Result<()> {
     whole::write(file, &serde_json::to_vec(found)?, 0o644)
 }
 
-/// First what the lease client sees as well, and tells for as long as it lasts; then what nobody else looks for.
+/// Returns the problems that the lease client also tracks, and then those that only this check detects.
 fn in_the_way(group: &Group, me: &str) -> (Vec<Finding>, Vec<Finding>) {
-    let bad = |what: &str, (text, next): unit::Lack| {
-        let text = format!("could not start here: {text}");
-        Finding { grade: Grade::Bad, what: what.into(), text, next, group: Some(group.name.clone()) }
+    let bad = |what: &str, problem: unit::Problem| {
+        let text = format!("cannot start on this node: {}", problem.cause);
+        Finding { grade: Grade::Bad, what: what.into(), text, next: problem.fix, group: Some(group.name.clone()) }
     };
     let volumes = group.volumes.iter().filter_map(|volume| volume.mount.as_ref());
     let mounts: Vec<&Mount> = volumes.chain(group.shared.iter().filter_map(|disk| disk.mount.as_ref())).collect();
-    // What is on a file system of the group is here with the role.
+    // Files on the group's own file systems exist only on the primary.
     let is_away = |path: &Path| mounts.iter().any(|mount| path.starts_with(&mount.place));
     let (mut seen, mut found) = (Vec::new(), Vec::new());
     for unit in &group.units {
         let shown = output("systemctl", &["show", "-p", unit::PROPERTIES, unit]).unwrap_or_default();
-        let facts = unit::Facts::of(&shown, &output("systemctl", &["cat", unit]).unwrap_or_default());
+        let facts = unit::Facts::parse(&shown, &output("systemctl", &["cat", unit]).unwrap_or_default());
         if let Some(lack) = facts.unloadable(unit) {
             seen.push(bad(unit, lack));
         } else {
@@ -83,15 +83,21 @@ fn in_the_way(group: &Group, me: &str) -> (Vec<Finding>, Vec<Finding>) {
         let text = match Link::of(interface) {
             Ok(link) if link.carrier => continue,
             Ok(_) => format!("{interface} is down or has no carrier"),
-            Err(_) => format!("there is no interface {interface}"),
+            Err(_) => format!("interface {interface} does not exist"),
         };
-        seen.push(bad(&address.net.to_string(), (text, format!("ip link; ip link set {interface} up"))));
+        seen.push(bad(
+            &address.net.to_string(),
+            unit::Problem::new(text, format!("ip link; ip link set {interface} up")),
+        ));
     }
     let kernel = std::fs::read_to_string("/proc/filesystems").unwrap_or_default();
     for mount in mounts.iter().filter(|mount| !kernel.split_whitespace().any(|kind| kind == mount.kind)) {
         if output("modinfo", &[&mount.kind]).is_none() {
-            let next = format!("modprobe {}; another kernel may have it", mount.kind);
-            found.push(bad(&mount.place, (format!("this kernel has no {}", mount.kind), next)));
+            let fix = format!("install a kernel with the {} module", mount.kind);
+            found.push(bad(
+                &mount.place,
+                unit::Problem::new(format!("the kernel does not support {}", mount.kind), fix),
+            ));
         }
     }
     (seen, found)

@@ -1,11 +1,11 @@
-//! What ran here without its role, as hotspare-strays.service left word of it.
+//! Reports the last action of hotspare-strays.service.
 
 use super::Report;
 use hotspare_config::Group;
 use std::path::Path;
 use std::time::Duration;
 
-/// What is older than this has been mended, or has been seen.
+/// Older actions are no longer reported.
 const LATELY: Duration = Duration::from_secs(24 * 3600);
 
 pub fn of_group(group: &Group, report: &mut Report) {
@@ -16,6 +16,6 @@ pub fn of_group(group: &Group, report: &mut Report) {
     {
         let text = text.trim();
         let minutes = age.as_secs() / 60;
-        report.warn("strays", format!("{}: {text}, {minutes} min ago; hotspare events -x explains it", group.name));
+        report.warn("strays", format!("{}: {text} ({minutes} min ago); see `hotspare events -x`", group.name));
     }
 }

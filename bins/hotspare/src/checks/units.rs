@@ -1,4 +1,4 @@
-//! The user's units: what of the table in docs/configuration.md applies here.
+//! Checks that the listed units are suitable for a group (see docs/configuration.md).
 
 use super::properties::{Properties, Shown};
 use super::{Report, containers};
@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
-/// A stop that may take longer than this is named.
+/// A longer stop timeout causes a warning.
 const STOP_MAX: Duration = Duration::from_secs(90);
 
 pub fn judge_all(shown: &Shown, group: &Group, report: &mut Report) {
@@ -22,7 +22,7 @@ pub fn of_group(shown: &Shown, group: &Group, report: &mut Report) {
     let starts_them = output("systemctl", &["is-active", "hotspare-leased.service"]).is_some();
     for path in group.path_units() {
         if let Some(why) = why_down(&path, &shown.of(&path), starts_them) {
-            report.bad("unit", format!("{path} is not active, and the role cannot be started or stopped here: {why}"));
+            report.bad("unit", format!("{path} is not active, so this node cannot change its role: {why}"));
         }
     }
     for address in &group.addresses {
@@ -30,18 +30,18 @@ pub fn of_group(shown: &Shown, group: &Group, report: &mut Report) {
     }
 }
 
-/// Why a path unit is not active, if it is not, by what systemctl shows of it.
+/// Explains why a path unit is not active, or returns `None` if it is.
 fn why_down(path: &str, shown: &Properties, starts_them: bool) -> Option<String> {
     let get = |key| shown.get(key);
     match (get("LoadState"), get("Result")) {
         _ if get("ActiveState") == "active" => None,
-        ("not-found", _) => Some("process 1 has not made it yet (systemctl daemon-reload)".into()),
-        ("loaded", _) if !starts_them => Some("it comes with hotspare-leased.service, which does not run".into()),
+        ("not-found", _) => Some("it has not been generated yet (systemctl daemon-reload)".into()),
+        ("loaded", _) if !starts_them => Some("it is started by hotspare-leased.service, which is not running".into()),
         (_, "resources") => Some(format!(
-            "have all {} inotify instances of root been used up? Each group takes two: raise fs.inotify.max_user_instances in /etc/sysctl.d (systemctl status {path})",
+            "root may have exhausted its {} inotify instances. Each group needs two; raise fs.inotify.max_user_instances in /etc/sysctl.d (systemctl status {path})",
             instances()
         )),
-        _ => Some(format!("systemctl status {path} says why")),
+        _ => Some(format!("see `systemctl status {path}`")),
     }
 }
 
@@ -49,18 +49,18 @@ fn instances() -> String {
     std::fs::read_to_string("/proc/sys/fs/inotify/max_user_instances").unwrap_or_default().trim().to_owned()
 }
 
-/// The rules, on what systemd says of a unit.
+/// Checks the properties of one unit.
 fn judge(unit: &str, properties: &Properties, group: &Group, report: &mut Report) {
     let get = |key: &str| properties.get(key);
     match get("LoadState") {
         "loaded" => {}
         "masked" => return report.bad("unit", format!("{unit} is masked: systemctl unmask {unit}")),
-        "not-found" => return report.bad("unit", format!("{unit} is not installed here, and the role cannot start")),
+        "not-found" => return report.bad("unit", format!("{unit} is not installed here, so the group cannot start")),
         other => return report.bad("unit", format!("{unit} cannot be loaded ({other}): systemctl status {unit}")),
     }
     let before = report.0.len();
     if get("Type") == "oneshot" && get("RemainAfterExit") == "no" {
-        report.bad("unit", format!("{unit} is a oneshot that is over when it is done: give it RemainAfterExit=yes"));
+        report.bad("unit", format!("{unit} is a oneshot service that does not stay active: set RemainAfterExit=yes"));
     }
     if get("ExecStart").contains("path=/bin/true") || get("ExecStart").contains("path=/usr/bin/true") {
         report.bad(
@@ -81,8 +81,8 @@ fn judge(unit: &str, properties: &Properties, group: &Group, report: &mut Report
             report.bad(
                 "unit",
                 format!(
-                    "{unit} sets a route by {ip}, which comes after the services: take it out of the group, write BindsTo={address} and \
-                     After={address} into its [Unit], WantedBy={address} into its [Install], and enable it",
+                    "{unit} adds a route with source {ip}, which is assigned only after the services start: remove the unit from the group, \
+                     set BindsTo={address}, After={address} and WantedBy={address} in it, and enable it",
                     address = group.unit_name(&format!("cluster-address-{}", n + 1), "service")
                 ),
             );
@@ -92,14 +92,14 @@ fn judge(unit: &str, properties: &Properties, group: &Group, report: &mut Report
         containers::judge(unit, properties, group, report);
     }
     if get("Type") == "dbus" {
-        report.warn("unit", format!("{unit} is started by the bus as well; elsewhere such a start is skipped"));
+        report.warn("unit", format!("{unit} can be activated by D-Bus; such a start is skipped on a standby"));
     }
     for activator in get("TriggeredBy").split_whitespace() {
         if !group.units.iter().any(|listed| listed == activator) {
             report.warn(
                 "unit",
                 format!(
-                    "{unit} is started by {activator}, which waits on every node: add unit \"{activator}\" before it"
+                    "{unit} is triggered by {activator}, which is active on every node: add unit \"{activator}\" before it"
                 ),
             );
         }
@@ -108,30 +108,30 @@ fn judge(unit: &str, properties: &Properties, group: &Group, report: &mut Report
     if !wanted.is_empty() {
         report.fine(
             "unit",
-            format!("{unit} is enabled in {}: at boot its start is skipped, and moves nothing", wanted.join(", ")),
+            format!("{unit} is enabled in {}: its start at boot is skipped, which is harmless", wanted.join(", ")),
         );
     }
     if get("TimeoutStopUSec") == "infinity" || span(get("TimeoutStopUSec")).is_some_and(|stop| stop > STOP_MAX) {
         report.warn(
             "unit",
             format!(
-                "{unit} may take {} to stop, and a planned move with it: set TimeoutStopSec=",
+                "{unit} has a stop timeout of {}, which can delay a switchover: set TimeoutStopSec=",
                 get("TimeoutStopUSec")
             ),
         );
     }
     if report.0.len() == before {
-        report.fine("unit", format!("{unit} is fit for a role"));
+        report.fine("unit", format!("{unit} is suitable for a group"));
     }
 }
 
-/// A span as systemctl prints it: "1min 30s".
+/// Parses a systemctl time span such as "1min 30s".
 fn span(text: &str) -> Option<Duration> {
     text.split_whitespace().map(hotspare_config::parse_span).sum()
 }
 
-/// Whoever has a socket on an address of the group and is not in its slice is not stopped with the role: a container, a virtual
-/// machine, a process that somebody started by hand.
+/// Reports processes that listen on a group's address from outside its slice, such as containers or manually started
+/// daemons. The gate would not stop them.
 fn outside_the_slice(group: &Group, address: IpAddr, report: &mut Report) {
     let Some(sockets) = output("ss", &["-Hnltup", "src", &address.to_string()]) else { return };
     let slice = format!("cluster-{}.slice", group.name);
@@ -150,7 +150,7 @@ fn outside_the_slice(group: &Group, address: IpAddr, report: &mut Report) {
     for stranger in strangers {
         report.bad(
             "slice",
-            format!("{stranger} listens on {address} outside {slice}: it does not stop with the role; run it as a unit of the group"),
+            format!("{stranger} listens on {address} outside {slice} and will not stop with the group; run it as one of the group's units"),
         );
     }
 }
@@ -172,13 +172,13 @@ mod tests {
     }
 
     #[test]
-    fn inotify_is_blamed_for_what_it_did() {
+    fn explains_inactive_path_units() {
         let why = |load: &str, result: &str, starts_them| {
             let shown = format!("LoadState={load}\nActiveState=inactive\nResult={result}\n");
             why_down("cluster-take.path", &Properties::of(&shown), starts_them).unwrap()
         };
         assert!(why("not-found", "success", false).contains("daemon-reload"));
-        assert!(why("loaded", "success", false).contains("comes with hotspare-leased.service"));
+        assert!(why("loaded", "success", false).contains("started by hotspare-leased.service"));
         assert!(why("loaded", "resources", true).contains("inotify"));
         assert!(!why("masked", "success", true).contains("inotify"));
         let active = Properties::of("LoadState=loaded\nActiveState=active\n");
@@ -186,14 +186,14 @@ mod tests {
     }
 
     #[test]
-    fn each_row_of_the_table_is_named() {
+    fn grades_each_kind_of_unit() {
         type Case<'a> = (&'a [(&'a str, &'a str)], Grade, &'a str);
         let route = "{ path=/sbin/ip ; argv[]=/sbin/ip route replace default via 192.0.2.254 src 192.0.2.10 ; }";
         let docker = "{ path=/usr/bin/docker ; argv[]=/usr/bin/docker run -d shop ; }";
         let run = "{ path=systemd-run ; argv[]=systemd-run --unit=apart sleep 9 ; }";
         let cases: [Case<'_>; 23] = [
-            (&[("ExecStartPost", "argv[]=docker exec app npm run migrate")], Grade::Fine, "fit for a role"),
-            (&[("ExecStartPre", "argv[]=systemctl start docker")], Grade::Fine, "fit for a role"),
+            (&[("ExecStartPost", "argv[]=docker exec app npm run migrate")], Grade::Fine, "suitable for a group"),
+            (&[("ExecStartPre", "argv[]=systemctl start docker")], Grade::Fine, "suitable for a group"),
             (&[("ExecStart", "argv[]=docker run --cgroup-parent=${SLICE} x")], Grade::Warn, "if the variable says"),
             (&[("ExecStartPost", route)], Grade::Bad, "WantedBy=cluster-address-1.service"),
             (&[("ExecStart", docker), ("ExecStart", "argv[]=sleep 1")], Grade::Bad, "--cgroup-parent"),
@@ -202,28 +202,28 @@ mod tests {
                 Grade::Bad,
                 "--cgroups=split",
             ),
-            (&[("ExecStart", "argv[]=podman run --cgroups split x")], Grade::Fine, "fit for a role"),
-            (&[("ExecStartPre", "argv[]=docker network create x")], Grade::Fine, "fit for a role"),
+            (&[("ExecStart", "argv[]=podman run --cgroups split x")], Grade::Fine, "suitable for a group"),
+            (&[("ExecStartPre", "argv[]=docker network create x")], Grade::Fine, "suitable for a group"),
             (
                 &[
                     ("ExecStartPre", "argv[]=docker create --cgroup-parent=cluster-default.slice x"),
                     ("ExecStart", "argv[]=docker start x"),
                 ],
                 Grade::Fine,
-                "fit for a role",
+                "suitable for a group",
             ),
             (&[("ExecStart", "argv[]=virsh start x")], Grade::Warn, "<partition>/cluster/default"),
             (&[("ExecStart", run)], Grade::Bad, "--slice-inherit"),
             (&[("ExecStart", docker)], Grade::Bad, "--cgroup-parent=cluster-default.slice"),
             (&[("ExecStart", route)], Grade::Bad, "WantedBy=cluster-address-1.service"),
-            (&[], Grade::Fine, "fit for a role"),
+            (&[], Grade::Fine, "suitable for a group"),
             (&[("WantedBy", "multi-user.target cluster-primary.target")], Grade::Fine, "enabled in multi-user.target:"),
             (&[("TriggeredBy", "web.socket")], Grade::Warn, "add unit \"web.socket\""),
-            (&[("TriggeredBy", "nginx.service")], Grade::Fine, "fit for a role"),
+            (&[("TriggeredBy", "nginx.service")], Grade::Fine, "suitable for a group"),
             (&[("Type", "oneshot")], Grade::Bad, "RemainAfterExit=yes"),
-            (&[("Type", "oneshot"), ("RemainAfterExit", "yes")], Grade::Fine, "fit for a role"),
+            (&[("Type", "oneshot"), ("RemainAfterExit", "yes")], Grade::Fine, "suitable for a group"),
             (&[("ExecStart", "{ path=/bin/true ; argv[]=/bin/true }")], Grade::Bad, "list the unit that does the work"),
-            (&[("Type", "dbus")], Grade::Warn, "started by the bus"),
+            (&[("Type", "dbus")], Grade::Warn, "activated by D-Bus"),
             (&[("TimeoutStopUSec", "infinity")], Grade::Warn, "TimeoutStopSec="),
             (&[("LoadState", "not-found")], Grade::Bad, "not installed here"),
         ];

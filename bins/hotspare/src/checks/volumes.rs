@@ -1,4 +1,4 @@
-//! Volumes: is the copy on this node served, can it hear the others, and does the machine have what a block device takes? And is a shared disk there?
+//! Checks shared disks, the local replicas, their connections, and kernel support for volume devices.
 
 use super::Report;
 use crate::local::process::output;
@@ -11,20 +11,20 @@ use std::path::Path;
 pub fn of_group(config: &Config, me: &Node, group: &Group, report: &mut Report) {
     for (n, disk) in group.shared.iter().enumerate() {
         let device = disk.device.display();
-        // What the claim leaves while the role is here.
+        // This directory exists while the primary has the disk reserved.
         let claimed = Path::new(hotspare_local::DISKS).join(format!("{}-{}", group.name, n + 1)).exists();
-        // Not those who have the device itself open (multipathd): a file system is in the way. It is not asked for by opening the disk for
-        // oneself: the role could be on its way here.
+        // Only mounts matter, not processes that have the device open (multipathd). An exclusive open would be a more direct
+        // test, but could disturb a takeover.
         let users = block::used_by(&disk.device).into_iter().filter_map(|(user, path)| path.map(|_| user));
         let users: Vec<String> = users.collect();
         match std::fs::metadata(&disk.device) {
             Ok(_) if !claimed && !users.is_empty() => {
-                let help = "an older mount must end before this node can lead: end what uses it, then umount";
-                report.bad("disk", format!("{device} is in use here without the role: {}; {help}", users.join(", ")));
+                let help = "stop these processes and unmount it before this node can become primary";
+                report.bad("disk", format!("{device} is still in use on this standby: {}; {help}", users.join(", ")));
             }
-            Ok(found) if found.file_type().is_block_device() => report.fine("disk", format!("{device} is there")),
-            Ok(_) => report.bad("disk", format!("{device} is no block device")),
-            Err(error) => report.bad("disk", format!("{device}: {error}; the role could not start here")),
+            Ok(found) if found.file_type().is_block_device() => report.fine("disk", format!("{device} is present")),
+            Ok(_) => report.bad("disk", format!("{device} is not a block device")),
+            Err(error) => report.bad("disk", format!("{device}: {error}; the group cannot start on this node")),
         }
     }
     group.volumes.iter().for_each(|volume| of_volume(config, me, volume, report));
@@ -40,7 +40,7 @@ fn of_volume(config: &Config, me: &Node, volume: &Volume, report: &mut Report) {
             [Some(&place.path), place.metadata.as_ref()].into_iter().flatten().find(|path| !path.exists())
     {
         let missing = missing.display();
-        report.bad("volume", format!("{name}: {missing} is not there, and this node's copy should be on it"));
+        report.bad("volume", format!("{name}: the backing storage {missing} does not exist"));
     }
     let modules: &[&str] = match volume.frontend {
         Frontend::Device => &["ublk_drv", "nbd"],
@@ -50,21 +50,25 @@ fn of_volume(config: &Config, me: &Node, volume: &Volume, report: &mut Report) {
     };
     if !modules.is_empty() && !modules.iter().any(|module| has(module)) {
         let modules = modules.join(" or ");
-        let help = format!("modprobe does not find {modules}; or: frontend \"socket\"");
-        report.bad("volume", format!("{name}: the kernel gives no block device: {help}"));
+        report.bad(
+            "volume",
+            format!("{name}: the kernel has no {modules} module; install it or use frontend \"socket\""),
+        );
     }
     let asked = std::process::Command::new("hotspare-replicate").args(["status", name, "--json"]).output().ok();
     if asked.as_ref().and_then(|asked| asked.status.code()) == Some(Exit::NoPerm as i32) {
-        return report.warn("volume", format!("{name}: only root can see its copies: sudo hotspare doctor"));
+        return report.warn("volume", format!("{name}: checking replicas requires root: sudo hotspare doctor"));
     }
     match asked.and_then(|asked| serde_json::from_slice::<Value>(&asked.stdout).ok()) {
-        None => report
-            .bad("volume", format!("{name}: its copy is not served here: systemctl status hotspare-replicate@{name}")),
+        None => report.bad(
+            "volume",
+            format!("{name}: the replication daemon is not responding: systemctl status hotspare-replicate@{name}"),
+        ),
         Some(status) => copies(config, volume, &status, report),
     }
 }
 
-/// Built in, loaded, or there to be loaded.
+/// Returns whether a kernel module is built in, loaded or installed.
 fn has(module: &str) -> bool {
     Path::new("/sys/module").join(module).exists() || output("modinfo", &[module]).is_some()
 }
@@ -72,33 +76,39 @@ fn has(module: &str) -> bool {
 fn copies(config: &Config, volume: &Volume, status: &Value, report: &mut Report) {
     let (name, port) = (&volume.name, volume.port);
     if status["whole"] == false && status["generation"] == "0" {
-        let help =
-            format!("on the node where the data is or shall begin: hotspare-replicate create {name} --first --again");
-        report.warn("volume", format!("{name}: the copy here is empty, and nothing has been copied to it yet. If no node has the data, {help}, with hotspare-replicate@{name} stopped meanwhile"));
+        let help = format!(
+            "stop hotspare-replicate@{name} on the node that should provide it and run `hotspare-replicate create {name} --first --again` there"
+        );
+        report.warn(
+            "volume",
+            format!("{name}: the local replica is empty and has never been synced. If no replica has data, {help}"),
+        );
     } else if status["restored"] == true {
         report.bad(
             "volume",
-            format!("{name}: the copy here is older than it was, and doesn't lead before it is compared with one that has everything; if none has: hotspare-replicate status {name}"),
+            format!("{name}: the local replica was rolled back and cannot become primary until it resyncs. If no replica is up to date, see `hotspare-replicate status {name}`"),
         );
     } else if status["whole"] == false {
         report.warn(
             "volume",
-            format!("{name}: the copy here is a mixture of old and new, and cannot lead until it is equal"),
+            format!("{name}: the local replica is inconsistent and cannot become primary until the resync completes"),
         );
     }
     let copies = status["copies"].as_array().map(Vec::as_slice).unwrap_or_default();
     let others = copies.iter().filter_map(|copy| Some((copy["node"].as_str()?, copy)));
     for (node, copy) in others.filter(|(node, _)| !config.is_lost(node)) {
         if copy["connected"] != true {
-            let help = format!("is it up, does its copy run, does a firewall drop TCP {port}?");
-            report.bad("volume", format!("{name}: no way to the copy on {node}: {help}"));
+            let help = format!(
+                "check that the node is up, that its replica is running, and that no firewall drops TCP {port}"
+            );
+            report.bad("volume", format!("{name}: the replica on {node} is disconnected; {help}"));
         } else if copy["joined"] != true {
             report.warn(
                 "volume",
-                format!("{name}: the copy on {node} is not equal yet ({} bytes may differ)", copy["differs"]),
+                format!("{name}: the replica on {node} is resyncing ({} bytes remaining)", copy["differs"]),
             );
         } else {
-            report.fine("volume", format!("{name}: the copy on {node} is equal"));
+            report.fine("volume", format!("{name}: the replica on {node} is up to date"));
         }
     }
 }
@@ -109,7 +119,7 @@ mod tests {
     use crate::checks::Grade;
 
     #[test]
-    fn what_is_wrong_with_a_copy_is_said_with_what_to_look_at() {
+    fn reports_replica_problems() {
         let config = Config::parse("volume.kdl", include_str!("../../../../kdl-examples/volume.kdl")).unwrap();
         let volume = config.volume("data").unwrap().1;
         let look = |connected: bool, joined: bool, whole: bool| {
@@ -121,7 +131,7 @@ mod tests {
         let away = look(false, false, true);
         assert!(away[0].0 == Grade::Bad && away[0].1.contains("TCP 7403"), "{away:?}");
         let behind = look(true, false, false);
-        assert!(behind[0].0 == Grade::Warn && behind[0].1.contains("cannot lead"), "{behind:?}");
+        assert!(behind[0].0 == Grade::Warn && behind[0].1.contains("inconsistent"), "{behind:?}");
         assert!(behind[1].0 == Grade::Warn && behind[1].1.contains("4096 bytes"), "{behind:?}");
         assert_eq!(look(true, true, true)[0].0, Grade::Fine);
     }

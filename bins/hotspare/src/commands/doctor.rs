@@ -4,10 +4,10 @@ use crate::checks::{Finding, Grade, Report, look_at, start};
 use hotspare_daemon::{Exit, Failure, identity, in_force, modes, print};
 use std::path::Path;
 
-/// All findings about this host; with `only_start`, whether its groups could start here.
+/// Checks this host and prints the findings. With `only_start`, checks only that its groups could start.
 ///
 /// # Errors
-/// If there is no configuration to go by, or this machine is not in it.
+/// Fails if there is no usable configuration or this machine is not part of it.
 pub fn look(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
     let found = in_force::find(file, hotspare_config::load)?;
     let config = found.config;

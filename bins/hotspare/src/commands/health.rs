@@ -6,7 +6,7 @@ use hotspare_local::health::Grade;
 use std::io::IsTerminal;
 use std::time::Duration;
 
-/// `every`: look so often, until this is ended.
+/// Prints the current findings or, with `every`, runs the monitor at that interval.
 pub fn health(json: bool, every: Option<Duration>) -> Result<Exit, Failure> {
     if let Some(every) = every {
         return look_on(every);

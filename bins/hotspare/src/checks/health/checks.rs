@@ -1,4 +1,4 @@
-//! What the user has checked: programs of his own, with the exit status of Nagios' plugins.
+//! Runs user-defined health checks, which follow the conventions of Nagios plugins.
 
 use super::{bad, warn};
 use hotspare_daemon::child::wait_within;
@@ -15,10 +15,10 @@ use std::time::{Duration, Instant};
 
 pub const FOLDER: &str = "/etc/hotspare/health.d";
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Letters of what one says that are shown.
+/// The maximum length of the reported output, in characters.
 const TEXT: usize = 150;
 
-/// Runs all, as this user. `trusted`: why others could change one; `patience`: for all of them together, since they run at the same time.
+/// Runs all checks concurrently within one timeout. `trusted` returns a reason if a file is writable by other users.
 fn look(folder: &Path, trusted: &dyn Fn(&Path) -> Option<String>, patience: Duration) -> Vec<Finding> {
     let all = std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
     let mut all: Vec<PathBuf> = all.filter(|path| !name(path).starts_with('.') && !name(path).ends_with('~')).collect();
@@ -27,12 +27,12 @@ fn look(folder: &Path, trusted: &dyn Fn(&Path) -> Option<String>, patience: Dura
     for path in all {
         match begin(&path, trusted) {
             Ok(child) => running.push((path, child)),
-            Err((why, next)) => found.push(warn(&name(&path), format!("it is left out: {why}"), &next)),
+            Err((why, next)) => found.push(warn(&name(&path), format!("skipped: {why}"), &next)),
         }
     }
     let began = Instant::now();
-    for (path, child) in running {
-        found.extend(end(&path, child, patience.saturating_sub(began.elapsed())));
+    for (path, (child, said)) in running {
+        found.extend(end(&path, child, said, patience.saturating_sub(began.elapsed())));
     }
     found
 }
@@ -41,20 +41,21 @@ fn name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// Or why it is left out, and what to do about it.
+/// Starts a check, or returns why it is skipped and how to fix that.
 fn begin(path: &Path, trusted: &dyn Fn(&Path) -> Option<String>) -> Result<(Child, PipeReader), (String, String)> {
     let shown = shell_word(path.display());
     if trusted(path).is_some() {
-        let next = format!("chown root:root {shown}; chmod go-w {shown}; the same for its folders");
-        return Err(("others than root could change it".into(), next));
+        let next =
+            format!("run `chown root:root {shown}; chmod go-w {shown}`, and likewise for its parent directories");
+        return Err(("writable by users other than root".into(), next));
     }
     if !path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o001 != 0) {
-        return Err(("the user hotspare cannot run it".into(), format!("chmod a+rx {shown}, or move it elsewhere")));
+        return Err(("the user hotspare cannot run it".into(), format!("chmod a+rx {shown}")));
     }
-    start(path).map_err(|error| (error.to_string(), format!("the first line of {shown} names what runs it: #!/bin/sh")))
+    start(path).map_err(|error| (error.to_string(), format!("check that {shown} begins with a valid #! line")))
 }
 
-fn end(path: &Path, (mut child, said): (Child, PipeReader), patience: Duration) -> Option<Finding> {
+fn end(path: &Path, mut child: Child, said: PipeReader, patience: Duration) -> Option<Finding> {
     let ended = wait_within(&mut child, patience);
     let (what, text) = (name(path), first_line(said));
     let next = format!("runuser -u hotspare -- {}", shell_word(path.display()));
@@ -64,15 +65,15 @@ fn end(path: &Path, (mut child, said): (Child, PipeReader), patience: Duration) 
             Some(0) => None,
             Some(1) => odd(text),
             Some(2) => Some(bad(&what, text, &next)),
-            Some(code) => odd(format!("it ended with {code}, which is none of 0, 1 and 2: {text}")),
-            None => odd(format!("it ended with {status}")),
+            Some(code) => odd(format!("unknown result (exit status {code}): {text}")),
+            None => odd(format!("terminated by {status}")),
         },
-        Ok(None) => odd(format!("no end within {} s", PATIENCE.as_secs())),
-        Err(error) => odd(format!("it could not be waited for: {error}")),
+        Ok(None) => odd(format!("timed out after {} s", PATIENCE.as_secs())),
+        Err(error) => odd(format!("cannot wait for the check: {error}")),
     }
 }
 
-/// As the service does it.
+/// Runs the installed checks.
 pub fn look_at_all() -> Vec<Finding> {
     look(Path::new(FOLDER), &modes::writable, PATIENCE)
 }
@@ -84,7 +85,7 @@ fn start(path: &Path) -> std::io::Result<(Child, PipeReader)> {
     Ok((command.spawn()?, said))
 }
 
-/// What is there by now: something that it left running may keep the pipe open.
+/// Reads the first line without blocking, because a background process of the check may hold the pipe open.
 fn first_line(mut said: PipeReader) -> String {
     let mut bytes = [0; 1024];
     let ready = fcntl(&said, FcntlArg::F_SETFL(OFlag::O_NONBLOCK)).is_ok();
@@ -92,7 +93,7 @@ fn first_line(mut said: PipeReader) -> String {
     let text = String::from_utf8_lossy(&bytes[..length]).into_owned();
     let line: String =
         text.lines().find(|line| !line.trim().is_empty()).unwrap_or_default().trim().chars().take(TEXT).collect();
-    if line.is_empty() { "it says nothing".into() } else { line }
+    if line.is_empty() { "no output".into() } else { line }
 }
 
 #[cfg(test)]
@@ -101,7 +102,7 @@ mod tests {
     use hotspare_local::health::Grade;
 
     #[test]
-    fn each_way_to_end_has_its_grade() {
+    fn maps_exit_statuses_to_grades() {
         let folder = tempfile::tempdir().unwrap();
         let put = |name: &str, mode, script: &str| {
             let path = folder.path().join(name);
@@ -127,12 +128,12 @@ mod tests {
         let expected = [
             ("b-warn", Grade::Warn, "nearly full"),
             ("c-bad", Grade::Bad, "gone"),
-            ("d-mute", Grade::Bad, "it says nothing"),
-            ("e-odd", Grade::Warn, "it ended with 3"),
+            ("d-mute", Grade::Bad, "no output"),
+            ("e-odd", Grade::Warn, "exit status 3"),
             ("f-killed", Grade::Warn, "signal: 9"),
             ("g-text", Grade::Warn, "cannot run it"),
-            ("h-open", Grade::Warn, "others than root could change it"),
-            ("i-nonsense", Grade::Warn, "left out"),
+            ("h-open", Grade::Warn, "writable by users other than root"),
+            ("i-nonsense", Grade::Warn, "skipped"),
         ];
         assert_eq!(found.len(), expected.len(), "{found:?}");
         for (found, (name, grade, text)) in found.iter().zip(expected) {

@@ -1,14 +1,14 @@
-//! A grade holds only after several looks, and goes away only after several good ones: nobody is told of a moment.
+//! Hysteresis for findings: a grade is raised or cleared only after several consecutive samples.
 
 use hotspare_local::health::{Finding, Grade};
 use std::collections::{BTreeMap, VecDeque};
 
-/// So many looks in a row must be as bad.
+/// Consecutive samples needed to raise a grade.
 const RISE: usize = 3;
-/// So many in a row must be better.
+/// Consecutive samples needed to lower it.
 const FALL: usize = 6;
 
-/// What a finding is about, and for which group.
+/// The subject and group of a finding.
 type Key = (String, Option<String>);
 
 #[derive(Default)]
@@ -22,14 +22,14 @@ struct Kept {
 }
 
 impl Damper {
-    /// Goes on where a former life of the service ended.
+    /// Restores the findings that were active before the monitor restarted.
     pub fn resume(held: &[Finding]) -> Damper {
         let kept =
             |finding: &Finding| Kept { last: [finding.grade].into(), held: finding.grade, finding: finding.clone() };
         Damper(held.iter().map(|finding| ((finding.what.clone(), finding.group.clone()), kept(finding))).collect())
     }
 
-    /// Takes one look in; returns what holds by now.
+    /// Records one sample and returns the active findings.
     pub fn look(&mut self, found: Vec<Finding>) -> Vec<Finding> {
         let mut now: BTreeMap<Key, Finding> = BTreeMap::new();
         for finding in found {
@@ -63,7 +63,7 @@ impl Kept {
 mod tests {
     use super::*;
 
-    /// One letter a look: good, warn, bad; and what held after each.
+    /// Feeds one sample per character (`.` good, `w` warning, `b` critical) and returns the active grade after each.
     fn held(looks: &str) -> String {
         let mut damper = Damper::default();
         let letter = |look| {
@@ -84,21 +84,21 @@ mod tests {
     }
 
     #[test]
-    fn a_grade_comes_after_three_looks_and_goes_after_six() {
+    fn raises_after_three_samples_and_clears_after_six() {
         assert_eq!(held("www......."), "..wwwwww..");
         assert_eq!(held("bbb......."), "..bbbbbb..");
     }
 
     #[test]
-    fn what_comes_and_goes_flaps_nowhere() {
+    fn intermittent_findings_do_not_flap() {
         assert_eq!(held("b.b.b.bb.b"), "..........");
-        assert_eq!(held("bbb..b....b...."), "..bbbbbbbbbbbbb", "one bad look in six keeps it");
-        assert_eq!(held("bwwbww"), "..wwww", "bad twice is a warning that lasts");
+        assert_eq!(held("bbb..b....b...."), "..bbbbbbbbbbbbb", "one critical sample in six keeps the grade");
+        assert_eq!(held("bwwbww"), "..wwww", "isolated critical samples count as warnings");
         assert_eq!(held("bbbwwwwww"), "..bbbbbbw", "it gets better one step at a time");
     }
 
     #[test]
-    fn a_restart_forgets_nothing() {
+    fn findings_survive_a_restart() {
         let full = Finding { grade: Grade::Bad, what: "/".into(), ..Finding::default() };
         let mut damper = Damper::resume(std::slice::from_ref(&full));
         let looks = (0..7).map(|_| damper.look(Vec::new()).len()).collect::<Vec<_>>();
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worst_of_one_thing_counts_and_each_thing_for_itself() {
+    fn tracks_the_worst_grade_per_subject() {
         let of = |grade, what: &str| Finding { grade, what: what.into(), ..Finding::default() };
         let mut damper = Damper::default();
         let mut look = || damper.look(vec![of(Grade::Bad, "/"), of(Grade::Warn, "/"), of(Grade::Warn, "sda")]);

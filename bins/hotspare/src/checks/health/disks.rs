@@ -1,33 +1,33 @@
-//! The disks below what matters: whether they answer, how fast, and whether one of several is gone.
+//! Detects slow, hung or offline disks and degraded arrays.
 
 use super::{bad, warn};
 use hotspare_local::health::Finding;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-/// Milliseconds that a request takes on average.
+/// The warning and critical thresholds for mean latency, in milliseconds.
 const SLOW: (u64, u64) = (100, 1000);
-/// So few say nothing about a disk.
+/// The minimum number of requests for a meaningful mean.
 const REQUESTS: u64 = 10;
 
-/// What is known from the look before.
+/// Compares each disk's counters with the previous sample.
 pub struct Disks {
     /// /sys
     sys: PathBuf,
     before: BTreeMap<PathBuf, Counts>,
 }
 
-/// Since the boot.
+/// I/O counters since boot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Counts {
     done: u64,
     ms: u64,
-    /// Asked, and not answered yet.
+    /// Requests in flight.
     open: u64,
     errors: u64,
 }
 
-/// The disks of one device, and what it is put together of.
+/// The physical disks and intermediate devices below a block device.
 #[derive(Default)]
 struct Below {
     disks: BTreeSet<PathBuf>,
@@ -39,7 +39,7 @@ impl Disks {
         Disks { sys: sys.into(), before: BTreeMap::new() }
     }
 
-    /// `devices`: by their numbers.
+    /// Checks the disks below `devices`, given as major and minor numbers.
     pub fn look(&mut self, devices: &BTreeSet<(u32, u32)>) -> Vec<Finding> {
         let mut all = Below::default();
         let mut alone = BTreeSet::new();
@@ -58,8 +58,8 @@ impl Disks {
                 let grade = if alone.contains(&disk) { bad } else { warn };
                 found.push(grade(
                     &name(&disk),
-                    format!("the kernel calls it {state}"),
-                    "journalctl -k says why: replace it, or its cable",
+                    format!("the device state is {state}"),
+                    "check `journalctl -k`, then replace the disk or its cable",
                 ));
             }
             if let Some(now) = Counts::of(&read(&disk.join("stat")), &read(&disk.join("device/ioerr_cnt"))) {
@@ -73,7 +73,7 @@ impl Disks {
 }
 
 impl Below {
-    /// A partition is part of a disk; a logical volume, an encrypted or mirrored device is made of others.
+    /// Adds a device, resolving partitions, LVM, encryption and RAID down to the disks.
     fn add(&mut self, device: &Path) {
         let Ok(mut device) = std::fs::canonicalize(device) else { return };
         if device.join("partition").exists() {
@@ -104,12 +104,12 @@ fn name(disk: &Path) -> String {
 fn degraded(array: &Path) -> Option<Finding> {
     let missing = read(&array.join("md/degraded")).parse::<u32>().ok().filter(|missing| *missing > 0)?;
     let name = name(array);
-    let next = format!("mdadm --detail /dev/{name} shows which: replace it, then mdadm /dev/{name} --add DISK");
-    Some(warn(&name, format!("{missing} of its disks is missing"), &next))
+    let next = format!("find the failed disk with `mdadm --detail /dev/{name}` and replace it");
+    Some(warn(&name, format!("the array is degraded (missing disks: {missing})"), &next))
 }
 
 impl Counts {
-    /// The kernel's documentation has the fields (admin-guide/iostats): reads and writes with their times, then what is open.
+    /// Parses the `stat` file (see the kernel's admin-guide/iostats) and the SCSI error counter.
     fn of(stat: &str, errors: &str) -> Option<Counts> {
         let numbers: Vec<u64> = stat.split_whitespace().map_while(|word| word.parse().ok()).collect();
         let [reads, _, _, read_ms, writes, _, _, write_ms, open, ..] = numbers.as_slice() else { return None };
@@ -119,20 +119,20 @@ impl Counts {
     }
 }
 
-/// Where a counter has begun anew, nothing is known.
+/// Grades the interval between two samples. Returns `None` if a counter was reset.
 fn judge(disk: &str, before: Counts, now: Counts) -> Option<Finding> {
     let (done, ms) = (now.done.checked_sub(before.done)?, now.ms.checked_sub(before.ms)?);
-    let next = "journalctl -k, and smartctl -a (package smartmontools): a disk that fails is often slow first";
+    let next = "the disk may be failing; check `journalctl -k` and its SMART data";
     if done == 0 && before.open > 0 && now.open > 0 {
-        return Some(bad(disk, "it answers nothing".into(), next));
+        return Some(bad(disk, "I/O requests are not completing".into(), next));
     }
     let mean = ms.checked_div(done).filter(|_| done >= REQUESTS).unwrap_or_default();
-    let text = || format!("a request takes {mean} ms");
+    let text = || format!("the mean I/O latency is {mean} ms");
     match () {
         () if mean >= SLOW.1 => Some(bad(disk, text(), next)),
         () if mean >= SLOW.0 => Some(warn(disk, text(), next)),
-        // One now and then is a question that the disk doesn't know (smartd).
-        () if now.errors > before.errors => Some(warn(disk, "it reports errors again and again", next)),
+        // Hysteresis filters out the occasional error from an unsupported command (smartd).
+        () if now.errors > before.errors => Some(warn(disk, "repeated I/O errors", next)),
         () => None,
     }
 }
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_disk_and_one_that_hangs_are_graded() {
+    fn grades_slow_and_hung_disks() {
         let look = |before: (u64, u64, u64), now: (u64, u64, u64)| {
             let of = |(reads, ms, open)| Counts::of(&stat(reads, ms, open), "").unwrap();
             judge("sda", of(before), of(now)).map(|finding| finding.grade)
@@ -166,17 +166,17 @@ mod tests {
     }
 
     #[test]
-    fn awkward_figures_are_none() {
+    fn ignores_malformed_counters() {
         for awkward in ["", "1 2 3", "x 0 0 0 0 0 0 0 0", "-1 0 0 0 0 0 0 0 0", "18446744073709551615 0 0 0 1 0 0 0 0"]
         {
             assert_eq!(Counts::of(awkward, ""), None, "{awkward:?}");
         }
-        // That of Linux before 4.18.
+        // The format before Linux 4.18.
         assert!(Counts::of("1 0 8 1 0 0 0 0 0 1 1", "0x").is_some());
     }
 
     #[test]
-    fn the_disks_below_a_mirror_are_found_and_one_that_is_missing_told() {
+    fn reports_degraded_mirrors_and_their_disks() {
         let folder = tempfile::tempdir().unwrap();
         let sys = folder.path();
         let put = |path: &str, text: &str| {

@@ -1,4 +1,4 @@
-//! The interfaces that the configuration names: whether they have a carrier, and how much gets through.
+//! Checks the carrier and error rate of the configured interfaces.
 
 use super::warn;
 use hotspare_address::Link;
@@ -7,12 +7,12 @@ use hotspare_local::health::Finding;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-/// One packet in so many.
+/// Warn at one error in this many packets.
 const LOST: u64 = 100;
-/// So few say nothing about a cable.
+/// The minimum number of packets for a meaningful rate.
 const PACKETS: u64 = 100;
 
-/// Packets and errors at the look before.
+/// The packet and error counters of each interface at the previous sample.
 #[derive(Default)]
 pub struct Network(BTreeMap<String, (u64, u64)>);
 
@@ -26,10 +26,10 @@ impl Network {
             links.chain(addresses.map(|address| address.interface_on(&me.name).to_owned())).collect();
         let mut counts = BTreeMap::new();
         for name in named {
-            // What follows for a group with an address there is the lease client's to say, and comes at once.
+            // This is only a warning. The lease client reacts immediately for groups with an address on the interface.
             if Link::of(&name).is_ok_and(|link| !link.carrier) {
-                let next = format!("look at its cable and its switch; ip link set {name} up, if somebody took it down");
-                found.push(warn(&name, "it is down or has no carrier", &next));
+                let next = format!("check the cable and the switch port, or run `ip link set {name} up`");
+                found.push(warn(&name, "the interface is down or has no carrier", &next));
             }
             if let Some(now) = traffic(Path::new("/sys/class/net"), &name) {
                 found.extend(self.0.get(&name).and_then(|before| judge(&name, *before, now)));
@@ -53,8 +53,8 @@ fn traffic(folder: &Path, name: &str) -> Option<(u64, u64)> {
 fn judge(name: &str, before: (u64, u64), now: (u64, u64)) -> Option<Finding> {
     let (packets, errors) = (now.0.checked_sub(before.0)?, now.1.checked_sub(before.1)?);
     let many = packets.saturating_add(errors) >= PACKETS && errors.saturating_mul(LOST) >= packets;
-    let next = format!("ethtool -S {name} says which: try another cable, and the same speed and duplex at both ends");
-    many.then(|| warn(name, format!("{errors} of {packets} packets were damaged"), &next))
+    let next = format!("see `ethtool -S {name}`; check the cable, and that speed and duplex match at both ends");
+    many.then(|| warn(name, format!("{errors} errors in {packets} packets"), &next))
 }
 
 #[cfg(test)]
@@ -62,16 +62,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_damaged_packet_in_a_hundred_is_told() {
+    fn warns_at_one_percent_errors() {
         let is_told = |before, now| judge("eth0", before, now).is_some();
         assert!(is_told((0, 0), (1000, 10)) && !is_told((0, 0), (1000, 9)));
         assert!(!is_told((0, 0), (50, 5)), "too few");
         assert!(is_told((0, 0), (0, 100)), "none gets through");
-        assert!(!is_told((9, 9), (8, 200)), "the counters have begun anew");
+        assert!(!is_told((9, 9), (8, 200)), "the counters were reset");
     }
 
     #[test]
-    fn counters_that_are_not_there_are_none() {
+    fn ignores_missing_counters() {
         let folder = tempfile::tempdir().unwrap();
         let of = folder.path().join("eth0/statistics");
         std::fs::create_dir_all(&of).unwrap();

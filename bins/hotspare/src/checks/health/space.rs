@@ -6,42 +6,42 @@ use hotspare_local::health::{Finding, Grade};
 use nix::sys::statvfs::statvfs;
 use std::collections::BTreeMap;
 
-/// Percent that are left, of space and of files, and bytes: 4 % of a large disk last for long.
+/// The warning and critical thresholds for free space and inodes. Space must be below both, as 4 % of a large disk is plenty.
 const PERCENT: (u64, u64) = (5, 3);
 const BYTES: (u64, u64) = (20 << 30, 2 << 30);
-/// Where programs write to.
+/// The directories that services write to.
 const WRITTEN: [&str; 4] = ["/run", "/srv", "/tmp", "/var"];
-/// What people fill or plug in there is their own affair.
+/// Per-user and removable file systems, which are ignored.
 const OF_USERS: [&str; 2] = ["/run/media", "/run/user"];
-/// Any user can fill these, and no user may move a role: they are never worse than a warning.
+/// These are never critical, because any user could fill them and so cause a failover.
 const OF_ALL: [&str; 3] = ["/run/lock", "/tmp", "/var/tmp"];
-/// File systems that answer at once whatever the network does.
+/// Local file systems, on which statvfs(3) cannot block on the network.
 const LOCAL: [&str; 10] = ["bcachefs", "btrfs", "ext2", "ext3", "ext4", "f2fs", "overlay", "tmpfs", "xfs", "zfs"];
 
 /// A line of /proc/self/mountinfo.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mount {
     pub place: String,
-    /// Of the device, as the kernel counts.
+    /// The major and minor device number.
     pub device: (u32, u32),
     pub source: String,
     kind: String,
-    /// It was mounted to be written to.
+    /// The mount is read-write.
     writable: bool,
-    /// And the file system takes nothing any more.
+    /// The file system itself is read-only or shut down.
     refuses: bool,
-    /// The only group that needs it.
+    /// The group that owns the mount, if any.
     pub group: Option<String>,
 }
 
-/// What is mounted where programs write to. `groups`: where the file systems of each group go, when they are here.
+/// Returns the mounts to monitor. `groups` maps mount points to their groups.
 pub fn mounts(groups: &BTreeMap<String, String>) -> Vec<Mount> {
     let text = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
     of(&String::from_utf8_lossy(&text), groups)
 }
 
 fn of(text: &str, groups: &BTreeMap<String, String>) -> Vec<Mount> {
-    // What was mounted last is what is seen.
+    // A later mount hides an earlier one at the same path.
     let mut seen: BTreeMap<String, Mount> = BTreeMap::new();
     for mut mount in text.lines().filter_map(line) {
         mount.group = groups.get(&mount.place).cloned();
@@ -78,7 +78,7 @@ fn line(line: &str) -> Option<Mount> {
     })
 }
 
-/// The kernel writes blanks and the like as `\040`.
+/// Decodes the octal escapes of mountinfo, such as `\040` for a space.
 fn unescaped(text: &str) -> String {
     let mut parts = text.split('\\');
     let mut out = parts.next().unwrap_or_default().as_bytes().to_vec();
@@ -96,10 +96,10 @@ pub fn look(mounts: &[Mount]) -> Vec<Finding> {
         let place = &mount.place;
         if mount.refuses && mount.kind != "overlay" {
             let next = format!(
-                "journalctl -k -g 'error|remount' says why; then fsck {}, unmounted",
+                "check `journalctl -k -g 'error|remount'`, then unmount it and run `fsck {}`",
                 shell_word(&mount.source)
             );
-            let text = "the kernel has made it read-only".into();
+            let text = "remounted read-only by the kernel".into();
             return Some(Finding { group: mount.group.clone(), ..bad(place, text, &next) });
         }
         let found = statvfs(place.as_str()).ok()?;
@@ -112,7 +112,7 @@ pub fn look(mounts: &[Mount]) -> Vec<Finding> {
     mounts.iter().filter_map(judge).collect()
 }
 
-/// `space` and `files`: how much is left, and how much is used.
+/// Grades usage. `space` and `files` are the free and used bytes and inodes.
 fn fullness(place: &str, space: (u64, u64), files: (u64, u64)) -> Option<Finding> {
     // Rounded up, as df does.
     let full = |(left, used): (u64, u64)| {
@@ -125,14 +125,14 @@ fn fullness(place: &str, space: (u64, u64), files: (u64, u64)) -> Option<Finding
         _ => None,
     };
     let word = shell_word(place);
-    let next = format!("du -xh {word} | sort -h | tail shows what is large: remove some of it, or make it larger");
+    let next = format!("free some space or grow the file system; see `du -xh {word} | sort -h | tail`");
     let of_space = full(space).and_then(|full| {
-        let text = format!("{full} % full, {} MiB are left", space.0 >> 20);
+        let text = format!("{full} % full, {} MiB free", space.0 >> 20);
         Some(finding(grade(full, space.0)?, place, text, &next))
     });
-    let next = format!("du -x --inodes {word} | sort -n | tail shows where the files are: remove some");
+    let next = format!("remove some files; see `du -x --inodes {word} | sort -n | tail`");
     let of_files = full(files).and_then(|full| {
-        let text = format!("{full} % of the files that it can have are there");
+        let text = format!("{full} % of inodes in use");
         Some(finding(grade(full, 0)?, place, text, &next))
     });
     of_space.into_iter().chain(of_files).max_by_key(|finding| finding.grade)
@@ -157,7 +157,7 @@ mod tests {
 ";
 
     #[test]
-    fn where_programs_write_to_is_looked_at() {
+    fn selects_writable_local_mounts() {
         let groups = BTreeMap::from([("/data/shop".to_owned(), "shop".to_owned())]);
         let all = of(TEXT, &groups);
         let seen: Vec<_> = all.iter().map(|mount| (mount.place.as_str(), mount.refuses)).collect();
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn awkward_lines_are_left_out() {
+    fn skips_malformed_lines() {
         for awkward in [
             "",
             " - ",
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn full_is_a_matter_of_share_and_of_size() {
+    fn grades_by_percentage_and_size() {
         let grade = |left: u64, used: u64| fullness("/", (left << 20, used << 20), (0, 0)).map(|finding| finding.grade);
         assert_eq!(
             [grade(5, 95), grade(4, 96), grade(3, 97), grade(2, 98), grade(0, 100)],
@@ -194,7 +194,7 @@ mod tests {
         assert_eq!(fullness("/tmp", (0, 100), (0, 100)).unwrap().grade, Grade::Warn);
         assert_eq!(grade(0, 0), None, "one without a size");
         let files = fullness("/", (1 << 40, 0), (1, 99)).unwrap();
-        assert!(files.grade == Grade::Bad && files.text.contains("files"), "{files:?}");
+        assert!(files.grade == Grade::Bad && files.text.contains("inodes"), "{files:?}");
         assert_eq!(fullness("/", (u64::MAX, u64::MAX), (u64::MAX, 0)), None);
     }
 }

@@ -1,32 +1,35 @@
-//! Services that can test their own configuration without acting on it.
+//! Runs the configuration test of well-known services, such as `nginx -t`.
 
 use super::unit::{Facts, Lack};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Output};
 
-/// Seconds that a test may take.
+/// The time limit of a test, in seconds.
 const PATIENCE: &str = "30";
-/// Letters of what it says that are shown.
+/// The maximum length of the reported output, in characters.
 const TEXT: usize = 150;
-/// An address of the group is not here without the role, and nginx tries it last of all.
+/// A standby does not have the group's addresses. nginx binds last, so this error means that the rest is valid.
 const NO_ADDRESS: &str = "Cannot assign requested address";
 
-/// What a service finds wrong with its own configuration.
+/// Returns the error that a service reports about its configuration, if any.
 pub fn test(facts: &Facts) -> Option<Lack> {
     let command = facts.commands.iter().rev().find_map(|command| of(command, facts))?;
-    // Never with more rights than the service has: its user may own the program, its files or its environment.
+    // Never use more privileges than the service has: its user may control the program, its files or its environment.
     let (uid, gid) = facts.runs_as()?;
     let mut test = Command::new("timeout");
     test.arg(PATIENCE).args(&command).envs(&facts.environment).env("LC_ALL", "C").uid(uid).gid(gid).current_dir("/");
-    // Process 1 may give such a user more: a capability, a folder, further groups.
+    // systemd may grant an unprivileged service capabilities, directories or supplementary groups.
     let why = complaint(&test.output().ok()?).filter(|why| uid == 0 || !why.contains("Permission denied"))?;
-    Some((why, format!("{} shows it; once it is mended: hotspare doctor", command.join(" "))))
+    Some(Problem::new(
+        why,
+        format!("reproduce with `{}`, fix the error, then run `hotspare doctor`", command.join(" ")),
+    ))
 }
 
-/// The command that tests what `command` would go by.
+/// Returns the command that tests the configuration which `command` uses.
 fn of(command: &[String], facts: &Facts) -> Option<Vec<String>> {
     let (program, words) = command.split_first()?;
-    // As process 1 does it: `$WORD` alone is split, and nothing if it is empty.
+    // As in systemd, a lone `$WORD` expands to zero or more arguments.
     let words = words.iter().flat_map(|word| match word.strip_prefix('$') {
         Some(name) => {
             let value = facts.environment.get(name.trim_matches(['{', '}'])).map_or("", String::as_str);
@@ -55,21 +58,21 @@ fn of(command: &[String], facts: &Facts) -> Option<Vec<String>> {
     }
 }
 
-/// The line that matters; nothing, if it is content, or could not be run.
+/// Returns the most relevant error line, or `None` if the test passed or could not run.
 fn complaint(ended: &Output) -> Option<String> {
     let said = [&ended.stderr[..], b"\n", &ended.stdout].concat();
     let said = String::from_utf8_lossy(&said).into_owned();
     match ended.status.code() {
         Some(0 | 126 | 127) => return None,
-        Some(124) => return Some(format!("the test of its configuration did not end within {PATIENCE} s")),
+        Some(124) => return Some(format!("the configuration test timed out after {PATIENCE} s")),
         _ if said.contains(NO_ADDRESS) => return None,
         _ => {}
     }
     let matters =
         |line: &&str| ["emerg", "alert", "error", "fatal"].iter().any(|word| line.to_lowercase().contains(word));
     let line = said.lines().find(matters).or_else(|| said.lines().find(|line| !line.trim().is_empty()));
-    let line = line.unwrap_or("it refuses its configuration").trim();
-    // As for a log: `2026/12/22 21:13:20 [emerg] 131#131: unknown directive`.
+    let line = line.unwrap_or("the configuration test failed").trim();
+    // Strip a log prefix, as in `2026/12/22 21:13:20 [emerg] 131#131: unknown directive`.
     let dated = line.starts_with(|c: char| c.is_ascii_digit());
     let line = line.split_once(": ").filter(|_| dated).map_or(line, |(_, text)| text);
     Some(line.chars().take(TEXT).collect())
@@ -82,8 +85,8 @@ mod tests {
     use std::process::ExitStatus;
 
     #[test]
-    fn each_is_asked_in_its_own_way_about_the_file_that_it_goes_by() {
-        let facts = Facts::of("Environment=CONFIG=/etc/haproxy/a.cfg EMPTY=\n", "");
+    fn derives_the_test_command_from_the_start_command() {
+        let facts = Facts::parse("Environment=CONFIG=/etc/haproxy/a.cfg EMPTY=\n", "");
         let ask = |command: &str| {
             let words: Vec<String> = command.split(' ').map(str::to_owned).collect();
             of(&words, &facts).map(|words| words.join(" ")).unwrap_or_default()
@@ -104,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn the_line_that_matters_is_told() {
+    fn reports_the_relevant_error_line() {
         let said = |code: i32, stderr: &str| {
             let status = ExitStatus::from_raw(code << 8);
             complaint(&Output { status, stdout: Vec::new(), stderr: stderr.into() }).unwrap_or_default()
@@ -117,14 +120,14 @@ mod tests {
         );
         assert_eq!(
             (said(0, "odd"), said(127, "no such file"), said(3, "")),
-            (String::new(), String::new(), "it refuses its configuration".into())
+            (String::new(), String::new(), "the configuration test failed".into())
         );
         assert_eq!(said(1, "2026/12/22 21:13:20 [emerg] 1#1: unexpected end in x:2\n"), "unexpected end in x:2");
         assert_eq!(said(3, "\n\u{fffd}odd\n"), "\u{fffd}odd");
     }
 
     #[test]
-    fn a_service_is_asked_as_its_own_user() {
+    fn runs_as_the_service_user() {
         use std::os::unix::fs::PermissionsExt;
         let folder = tempfile::tempdir().unwrap();
         let program = folder.path().join("nginx");
@@ -133,9 +136,9 @@ mod tests {
             std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
         }
         let said = |shown: &str| {
-            let mut facts = Facts::of(shown, "");
+            let mut facts = Facts::parse(shown, "");
             facts.commands = vec![vec![program.display().to_string()]];
-            test(&facts).map(|(why, _)| why)
+            test(&facts).map(|problem| problem.cause)
         };
         assert_eq!(said("User=nobody\n"), nix::unistd::geteuid().is_root().then(|| "65534".into()));
         assert_eq!(said("DynamicUser=yes\n"), None);

@@ -1,4 +1,4 @@
-//! What process 1 needs to start a unit, and finds missing only then.
+//! Checks the prerequisites of a unit that systemd verifies only when starting it.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
@@ -6,31 +6,40 @@ use std::path::Path;
 
 pub const PROPERTIES: &str = "LoadState,LoadError,ExecStart,ExecStartPre,User,Group,DynamicUser,Environment,EnvironmentFiles,WorkingDirectory,RootDirectory,RootImage";
 
-/// What is wrong, and what to do about it.
-pub type Lack = (String, String);
+/// A reason why a unit cannot start.
+pub struct Problem {
+    pub cause: String,
+    pub fix: String,
+}
 
-/// What systemctl says of a unit.
+impl Problem {
+    pub fn new(cause: String, fix: String) -> Problem {
+        Problem { cause, fix }
+    }
+}
+
+/// The settings that determine whether a unit can start.
 #[derive(Debug, Default)]
 pub struct Facts {
     state: String,
     error: String,
-    /// The commands that must not fail, as they are written.
+    /// The start commands whose failure is fatal, with variables unexpanded.
     pub commands: Vec<Vec<String>>,
     owners: [String; 2],
-    /// Its user is there only while it runs.
+    /// `DynamicUser=`: the user exists only while the unit runs.
     dynamic: bool,
-    /// What the commands may be written with.
+    /// The variables available to the commands.
     pub environment: BTreeMap<String, String>,
     files: Vec<String>,
     credentials: Vec<String>,
     folder: String,
-    /// It sees another tree of files.
+    /// It has `RootDirectory=` or `RootImage=`.
     elsewhere: bool,
 }
 
 impl Facts {
-    /// `shown`: its properties; `text`: its files, with what was added to them.
-    pub fn of(shown: &str, text: &str) -> Facts {
+    /// Parses the output of `systemctl show` and `systemctl cat`.
+    pub fn parse(shown: &str, text: &str) -> Facts {
         let all = |key: &str| {
             shown
                 .lines()
@@ -71,7 +80,7 @@ impl Facts {
         }
     }
 
-    /// The user and the group that its programs have; `None`: only process 1 can run them as they are run.
+    /// Returns the unit's uid and gid, or `None` if only systemd can set up its environment.
     pub fn runs_as(&self) -> Option<(u32, u32)> {
         use nix::unistd::{Group, User};
         let [user, group] = Some(&self.owners).filter(|_| !self.dynamic && !self.elsewhere)?;
@@ -82,36 +91,40 @@ impl Facts {
         Some((user.uid.as_raw(), group.unwrap_or(user.gid.as_raw())))
     }
 
-    /// Why process 1 doesn't even know what to start.
+    /// Returns why systemd cannot load the unit, if it cannot.
     pub fn unloadable(&self, unit: &str) -> Option<Lack> {
         match self.state.as_str() {
             "loaded" => None,
-            "not-found" => {
-                Some(("it is not installed".into(), format!("install what has {unit}, as on the other machine")))
-            }
-            "masked" => Some(("it is masked".into(), format!("systemctl unmask {unit}"))),
+            "not-found" => Some(Problem::new(
+                "the unit is not installed".into(),
+                format!("install the package that provides {unit}"),
+            )),
+            "masked" => Some(Problem::new("the unit is masked".into(), format!("systemctl unmask {unit}"))),
             state => {
                 let why = self.error.split_once(' ').map_or(state, |(_, why)| why.trim_matches('"'));
-                Some((format!("it cannot be loaded: {why}"), format!("systemctl status {unit}; systemctl cat {unit}")))
+                Some(Problem::new(
+                    format!("the unit cannot be loaded: {why}"),
+                    format!("systemctl status {unit}; systemctl cat {unit}"),
+                ))
             }
         }
     }
 
-    /// The first thing that would make a start fail. `is_away`: what is not here without the role.
+    /// Returns the first missing prerequisite. `is_away` identifies paths that exist only on the primary.
     pub fn lacks(&self, unit: &str, is_away: &dyn Fn(&Path) -> bool) -> Option<Lack> {
-        let edit = || format!("systemctl cat {unit} shows where it says so");
+        let edit = || format!("see `systemctl cat {}`", hotspare_daemon::shell_word(unit));
         let [user, group] = &self.owners;
         if !user.is_empty()
             && user.parse::<u32>().is_err()
             && nix::unistd::User::from_name(user).is_ok_and(|found| found.is_none())
         {
-            return Some((format!("there is no user {user}"), edit()));
+            return Some(Problem::new(format!("unknown user {user}"), edit()));
         }
         if !group.is_empty()
             && group.parse::<u32>().is_err()
             && nix::unistd::Group::from_name(group).is_ok_and(|found| found.is_none())
         {
-            return Some((format!("there is no group {group}"), edit()));
+            return Some(Problem::new(format!("unknown group {group}"), edit()));
         }
         if self.elsewhere {
             return None;
@@ -123,9 +136,9 @@ impl Facts {
         let programs = self.commands.iter().filter_map(|command| command.first());
         for program in programs.filter(|program| program.starts_with('/') && !is_away(Path::new(program))) {
             match std::fs::metadata(program) {
-                Err(error) => return Some((format!("{program}: {error}"), edit())),
+                Err(error) => return Some(Problem::new(format!("{program}: {error}"), edit())),
                 Ok(found) if !found.is_file() || found.permissions().mode() & 0o111 == 0 => {
-                    return Some((format!("{program} cannot be run"), format!("chmod a+x {program}")));
+                    return Some(Problem::new(format!("{program} is not executable"), format!("chmod a+x {program}")));
                 }
                 Ok(_) => {}
             }
@@ -135,11 +148,11 @@ impl Facts {
         let mut missing = needs.filter(missing);
         missing
             .next()
-            .map(|path| (format!("{path} is not there"), format!("copy it from the other machine; {}", edit())))
+            .map(|path| Problem::new(format!("{path} does not exist"), format!("copy it from the primary; {}", edit())))
     }
 }
 
-/// `{ path=/usr/sbin/nginx ; argv[]=/usr/sbin/nginx -g daemon on; ; ignore_errors=no ; ...`: nothing, if it may fail.
+/// Parses `{ path=/usr/sbin/nginx ; argv[]=... ; ignore_errors=no ; ...`. Returns `None` if the command may fail.
 fn command(line: &str) -> Option<Vec<String>> {
     let (_, rest) = line.split_once("path=")?;
     let (path, rest) = rest.split_once(" ; argv[]=")?;
@@ -148,7 +161,7 @@ fn command(line: &str) -> Option<Vec<String>> {
     (!rest.starts_with("yes")).then(|| std::iter::once(path.to_owned()).chain(words).collect())
 }
 
-/// Files that a unit is given, where nothing else is for one that is missing.
+/// Returns the credential files that have no `SetCredential=` fallback.
 fn credentials(text: &str) -> Vec<String> {
     let of = |key: &str| {
         text.lines().filter_map(move |line| line.trim().strip_prefix(key)?.split_once(':')).collect::<Vec<_>>()
@@ -166,47 +179,47 @@ mod tests {
     const NGINX: &str = "LoadState=loaded\nExecStartPre={ path=/bin/sh ; argv[]=/bin/sh -t -q -g daemon on; master_process on; ; ignore_errors=no ; start_time=[n/a] ; pid=0 }\nExecStart={ path=/bin/sh ; argv[]=/bin/sh -c /etc/x.conf -g daemon on; ; ignore_errors=no ; pid=0 }\n";
 
     fn lack(more: &str, text: &str) -> String {
-        let facts = Facts::of(&format!("{NGINX}{more}"), text);
+        let facts = Facts::parse(&format!("{NGINX}{more}"), text);
         let lacks = || facts.lacks("nginx.service", &|path| path.starts_with("/srv/data"));
-        facts.unloadable("nginx.service").or_else(lacks).map(|(what, _)| what).unwrap_or_default()
+        facts.unloadable("nginx.service").or_else(lacks).map(|problem| problem.cause).unwrap_or_default()
     }
 
     #[test]
-    fn what_a_start_would_fail_of_is_found() {
+    fn finds_missing_prerequisites() {
         let program = |path: &str, may_fail| {
             format!("ExecStart={{ path={path} ; argv[]=x ; ignore_errors={may_fail} ; pid=0 }}\n")
         };
         for (more, text, expected) in [
             ("", "", ""),
-            ("LoadState=not-found\n", "", "it is not installed"),
+            ("LoadState=not-found\n", "", "the unit is not installed"),
             (
                 "LoadState=bad-setting\nLoadError=org.freedesktop.systemd1.BadUnitSetting \"Unit has a bad setting.\"\n",
                 "",
-                "it cannot be loaded: Unit has a bad setting.",
+                "the unit cannot be loaded: Unit has a bad setting.",
             ),
             (&program("/nowhere/x", "no"), "", "/nowhere/x: No such file or directory (os error 2)"),
             (&program("/nowhere/x", "yes"), "", ""),
             (&program("/srv/data/x", "no"), "", ""),
-            (&program("/etc/passwd", "no"), "", "/etc/passwd cannot be run"),
-            ("User=nobody-here\n", "", "there is no user nobody-here"),
+            (&program("/etc/passwd", "no"), "", "/etc/passwd is not executable"),
+            ("User=nobody-here\n", "", "unknown user nobody-here"),
             ("User=nobody-here\nDynamicUser=yes\n", "", ""),
-            ("User=4711\nGroup=nobody-here\n", "", "there is no group nobody-here"),
+            ("User=4711\nGroup=nobody-here\n", "", "unknown group nobody-here"),
             ("EnvironmentFiles=/nowhere/env (ignore_errors=yes)\n", "", ""),
-            ("EnvironmentFiles=/nowhere/env (ignore_errors=no)\n", "", "/nowhere/env is not there"),
-            ("WorkingDirectory=/nowhere\n", "", "/nowhere is not there"),
+            ("EnvironmentFiles=/nowhere/env (ignore_errors=no)\n", "", "/nowhere/env does not exist"),
+            ("WorkingDirectory=/nowhere\n", "", "/nowhere does not exist"),
             ("WorkingDirectory=!/nowhere\n", "", ""),
             ("WorkingDirectory=/nowhere\nRootDirectory=/srv/tree\n", "", ""),
-            ("", "LoadCredential=key:/nowhere/key\n", "/nowhere/key is not there"),
+            ("", "LoadCredential=key:/nowhere/key\n", "/nowhere/key does not exist"),
             ("", "LoadCredential=key:/nowhere/key\nSetCredential=key:none\n", ""),
         ] {
             assert_eq!(lack(more, text), expected, "{more}{text}");
         }
-        assert_eq!(Facts::of("", "").unloadable("x").unwrap().0, "it cannot be loaded: ", "systemctl says nothing");
+        assert_eq!(Facts::parse("", "").unloadable("x").unwrap().cause, "the unit cannot be loaded: ", "empty output");
     }
 
     #[test]
-    fn commands_are_read_as_they_are_shown() {
-        let facts = Facts::of(NGINX, "");
+    fn parses_commands() {
+        let facts = Facts::parse(NGINX, "");
         assert_eq!(facts.commands[1], ["/bin/sh", "-c", "/etc/x.conf", "-g", "daemon", "on;"]);
         for awkward in ["", "{ path=/x }", "{ path=/x ; argv[]=", "ignore_errors=no ; path=/x ; argv[]=/x"] {
             assert_eq!(command(awkward), None, "{awkward:?}");
