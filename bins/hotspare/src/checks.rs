@@ -15,7 +15,7 @@ mod volumes;
 
 use hotspare_config::{Config, Group, Node};
 use hotspare_daemon::{Exit, Failure, identity};
-use properties::Shown;
+use properties::LoadedUnits;
 use std::path::Path;
 
 /// The severity of a finding.
@@ -60,10 +60,10 @@ impl Report {
 pub fn notes(config: &Config) -> Vec<String> {
     let Ok(me) = identity::this_node(config, None) else { return Vec::new() };
     let mut report = Report::default();
-    let shown = Shown::with(config.groups_of(&me.name));
+    let shown = LoadedUnits::with(config.groups_of(&me.name));
     for group in config.groups_of(&me.name) {
-        units::judge_all(&shown, group, &mut report);
-        dependencies::of_group(&shown, group, &mut report);
+        units::check_listed(&shown, group, &mut report);
+        dependencies::check_group(&shown, group, &mut report);
     }
     report.0.into_iter().filter(|finding| finding.grade == Grade::Bad).map(|finding| finding.text).collect()
 }
@@ -87,10 +87,10 @@ pub fn held_by_the_gate(config: &Config, before: Option<&Config>) -> Result<(), 
         );
     }
     if me.is_some() {
-        let shown = Shown::with(groups());
+        let shown = LoadedUnits::with(groups());
         for group in groups() {
             let units = [group.units.clone(), hotspare_generator::along::brought(group)].concat();
-            units.iter().for_each(|unit| containers::judge(unit, &shown.of(unit), group, &mut report));
+            units.iter().for_each(|unit| containers::check_unit(unit, &shown.of(unit), group, &mut report));
         }
     }
     let texts =
@@ -101,7 +101,7 @@ pub fn held_by_the_gate(config: &Config, before: Option<&Config>) -> Result<(), 
 }
 
 /// Runs all checks except the start check.
-pub fn look_at(config: &Config, me: &Node, report: &mut Report) {
+pub fn check_all(config: &Config, me: &Node, report: &mut Report) {
     host::systemd(config, report);
     host::key(config, me, report);
     host::files(report);
@@ -109,18 +109,18 @@ pub fn look_at(config: &Config, me: &Node, report: &mut Report) {
     host::clocks(report);
     host::pauses(config, report);
     host::disk(config, me, report);
-    host::run_folder(report);
+    host::run_directory(report);
     host::watchdog(report);
     host::firewall(config, report);
     cluster::daemons(config, me, report);
     cluster::joining(report);
     cluster::reachable(report);
-    cluster::same_file(config, report);
-    let shown = Shown::with(config.groups_of(&me.name));
+    cluster::same_config(config, report);
+    let shown = LoadedUnits::with(config.groups_of(&me.name));
     for group in config.groups_of(&me.name) {
-        units::of_group(&shown, group, report);
-        strays::of_group(group, report);
-        dependencies::of_group(&shown, group, report);
-        volumes::of_group(config, me, group, report);
+        units::check_group(&shown, group, report);
+        strays::check_group(group, report);
+        dependencies::check_group(&shown, group, report);
+        volumes::check_group(config, me, group, report);
     }
 }

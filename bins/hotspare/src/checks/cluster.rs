@@ -83,20 +83,20 @@ pub fn reachable(report: &mut Report) {
     if crate::local::active::has_voter_mismatch(&status) {
         report.bad("voter", hotspare_local::OTHER_VOTERS);
     }
-    let mut silent: Vec<&str> = Vec::new();
+    let mut unreachable: Vec<&str> = Vec::new();
     let voters = status.groups.iter().flat_map(|group| &group.voters);
     for voter in voters.filter(|voter| !voter.answering && !voter.refuses) {
-        if !silent.contains(&voter.name.as_str()) {
-            silent.push(&voter.name);
+        if !unreachable.contains(&voter.name.as_str()) {
+            unreachable.push(&voter.name);
         }
     }
-    for name in &silent {
+    for name in &unreachable {
         report.warn(
             "voter",
             format!("{name} is unreachable; check that it is up, that its arbiter is running, and that no firewall drops UDP"),
         );
     }
-    if silent.is_empty() && !crate::local::active::has_voter_mismatch(&status) {
+    if unreachable.is_empty() && !crate::local::active::has_voter_mismatch(&status) {
         report.fine("voter", "all voters are reachable");
     }
     for line in &status.fences {
@@ -117,7 +117,7 @@ pub fn reachable(report: &mut Report) {
 }
 
 /// Checks that all nodes run the same configuration.
-pub fn same_file(config: &Config, report: &mut Report) {
+pub fn same_config(config: &Config, report: &mut Report) {
     let Some((heard, other)) = drift(&format!("{:016x}", config.digest)) else { return };
     match (heard, other.is_empty()) {
         (0, _) => report.warn("configuration", "cannot compare configurations, because no other node is reachable"),

@@ -4,18 +4,19 @@ use hotspare_config::Config;
 use hotspare_daemon::identity;
 use std::path::Path;
 
-fn is_there(program: &str) -> bool {
+fn is_installed(program: &str) -> bool {
     let own = std::env::current_exe().ok().and_then(|exe| Some(exe.parent()?.join(program)));
     let path = std::env::var_os("PATH").unwrap_or_default();
-    own.is_some_and(|own| own.exists()) || std::env::split_paths(&path).any(|folder| folder.join(program).exists())
+    own.is_some_and(|own| own.exists())
+        || std::env::split_paths(&path).any(|directory| directory.join(program).exists())
 }
 
 /// Returns a message for each missing component.
 pub fn missing(config: &Config) -> Vec<String> {
-    missing_among(config, &|program| is_there(program) || Path::new("/usr/bin").join(program).exists())
+    missing_among(config, &|program| is_installed(program) || Path::new("/usr/bin").join(program).exists())
 }
 
-fn missing_among(config: &Config, is_there: &dyn Fn(&str) -> bool) -> Vec<String> {
+fn missing_among(config: &Config, is_installed: &dyn Fn(&str) -> bool) -> Vec<String> {
     let Ok(me) = identity::this_node(config, None) else { return Vec::new() };
     let groups: Vec<_> = config.groups_of(&me.name).collect();
     let any = |has: &dyn Fn(&hotspare_config::Group) -> bool| groups.iter().any(|group| has(group));
@@ -31,8 +32,8 @@ fn missing_among(config: &Config, is_there: &dyn Fn(&str) -> bool) -> Vec<String
         ("hotspare-fence", "fence", "`fence` and `shared`", fences || any(&|group| !group.shared.is_empty())),
         ("hotspare-replicate", "volumes", "`volume`", any(&|group| !group.volumes.is_empty())),
     ];
-    let lacks = needs.into_iter().filter(|(program, .., needed)| *needed && !is_there(program));
-    lacks
+    let missing_prerequisite = needs.into_iter().filter(|(program, .., needed)| *needed && !is_installed(program));
+    missing_prerequisite
         .map(|(program, component, lines, _)| {
             format!("{program} is required for {lines}; install the component {component} (hotspare-{component})")
         })
@@ -49,8 +50,11 @@ mod tests {
         let short = host.split('.').next().unwrap();
         let text = include_str!("../../../../kdl-examples/volume.kdl").replace("\"alpha\"", &format!("\"{short}\""));
         let config = Config::parse("volume.kdl", &text).unwrap();
-        let said = missing_among(&config, &|program| program == "hotspare-probe");
-        assert!(said.len() == 1 && said[0].contains("install the component volumes (hotspare-volumes)"), "{said:?}");
+        let message = missing_among(&config, &|program| program == "hotspare-probe");
+        assert!(
+            message.len() == 1 && message[0].contains("install the component volumes (hotspare-volumes)"),
+            "{message:?}"
+        );
         assert_eq!(missing_among(&config, &|_| true), Vec::<String>::new());
     }
 }

@@ -37,7 +37,7 @@ impl Words<'_> {
 }
 
 /// Bad: it will outlive the role. A warning: that stands in a file of another program.
-pub fn judge(unit: &str, properties: &Properties, group: &Group, report: &mut Report) {
+pub fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &mut Report) {
     let (name, slice) = (&group.name, format!("cluster-{}.slice", group.name));
     let commands: Vec<Words> = properties.commands().map(Words::of).collect();
     let made_within = commands.iter().any(|words| words.has(&["create"]) && words.stays_in(&slice));

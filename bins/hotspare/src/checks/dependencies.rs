@@ -1,6 +1,6 @@
 //! What a role's unit starts besides itself, and would run on when the role has gone.
 
-use super::properties::Shown;
+use super::properties::LoadedUnits;
 use super::{Report, containers};
 use hotspare_config::Group;
 
@@ -9,9 +9,9 @@ const BRINGS: [&str; 5] = ["Requires", "Wants", "BindsTo", "Upholds", "Triggers"
 const BROUGHT_BY: [&str; 5] = ["RequiredBy", "WantedBy", "BoundBy", "UpheldBy", "TriggeredBy"];
 
 /// A unit that only the role's own units bring along belongs to the role; one that others need as well is the machine's.
-pub fn of_group(shown: &Shown, group: &Group, report: &mut Report) {
+pub fn check_group(shown: &LoadedUnits, group: &Group, report: &mut Report) {
     let held = hotspare_generator::along::brought(group);
-    held.iter().for_each(|unit| containers::judge(unit, &shown.of(unit), group, report));
+    held.iter().for_each(|unit| containers::check_unit(unit, &shown.of(unit), group, report));
     let mut own = group.units.clone();
     let mut next = 0;
     while let Some(unit) = own.get(next).cloned() {

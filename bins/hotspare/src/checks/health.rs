@@ -1,19 +1,19 @@
 //! The health monitor. hotspare-health.service samples the host periodically and writes its findings to a file, which
 //! `hotspare health` and the lease client read.
 
-mod checks;
-mod damp;
 mod disks;
+mod hysteresis;
 mod machine;
 mod network;
+mod plugins;
 mod space;
 
 use crate::local::node;
 use crate::ui::color::Paint;
-use damp::Damper;
 use hotspare_config::{Config, Group, Node};
 use hotspare_daemon::{Exit, Failure, Priority, identity, journal, message_id, whole};
 use hotspare_local::health::{FOUND, Finding, Grade, read};
+use hysteresis::Hysteresis;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::os::linux::fs::MetadataExt;
@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Findings older than this indicate that the monitor is hung.
-const SILENT: Duration = Duration::from_secs(60);
+const STALE_AFTER: Duration = Duration::from_secs(60);
 
 fn finding(grade: Grade, what: &str, text: String, next: &str) -> Finding {
     Finding { grade, what: what.into(), text, next: next.into(), group: None }
@@ -36,7 +36,7 @@ fn bad(what: &str, text: String, next: &str) -> Finding {
 }
 
 /// Returns the monitor's latest findings, most severe first.
-pub fn known() -> Result<Vec<Finding>, Failure> {
+pub fn read_findings() -> Result<Vec<Finding>, Failure> {
     let failed = |error: std::io::Error| match error.kind() {
         ErrorKind::NotFound => {
             let why =
@@ -47,7 +47,7 @@ pub fn known() -> Result<Vec<Finding>, Failure> {
     };
     let mut found = read(Path::new(FOUND)).map_err(failed)?;
     let age = std::fs::metadata(FOUND).and_then(|file| file.modified()).ok().and_then(|at| at.elapsed().ok());
-    if let Some(age) = age.filter(|age| *age > SILENT) {
+    if let Some(age) = age.filter(|age| *age > STALE_AFTER) {
         let text = format!("no update for {} s, so the other findings are stale", age.as_secs());
         let next = "check `journalctl -k` for a hung disk, then run `systemctl restart hotspare-health`";
         found.insert(0, bad("hotspare-health.service", text, next));
@@ -72,15 +72,15 @@ pub fn render(found: &[Finding], colour: bool) -> String {
     found.iter().map(line).collect()
 }
 
-pub fn look_on(every: Duration) -> Result<Exit, Failure> {
-    let folder = std::env::var_os("RUNTIME_DIRECTORY").map(PathBuf::from);
-    let file = folder.map_or_else(|| PathBuf::from(FOUND), |folder| folder.join("found"));
+pub fn run_monitor(every: Duration) -> Result<Exit, Failure> {
+    let directory = std::env::var_os("RUNTIME_DIRECTORY").map(PathBuf::from);
+    let file = directory.map_or_else(|| PathBuf::from(FOUND), |directory| directory.join("found"));
     journal::init();
-    let mut told = read(&file).unwrap_or_default();
-    let mut sampler = Sampler::new(&told);
+    let mut previous = read(&file).unwrap_or_default();
+    let mut sampler = Sampler::new(&previous);
     loop {
-        let found = sampler.look();
-        tell(&told, &found);
+        let found = sampler.sample();
+        log_changes(&previous, &found);
         let text = serde_json::to_vec(&found).map_err(Exit::Software.why("cannot encode"))?;
         // Keep running if /run is full, since that must be logged too. Remove the stale file so that it is not trusted.
         if let Err(error) = whole::write(&file, &text, 0o644)
@@ -88,7 +88,7 @@ pub fn look_on(every: Duration) -> Result<Exit, Failure> {
         {
             eprintln!("cannot write {}: {error}; findings go only to the journal for now", file.display());
         }
-        told = found;
+        previous = found;
         std::thread::sleep(every);
     }
 }
@@ -98,7 +98,7 @@ fn same(one: &Finding, other: &Finding) -> bool {
 }
 
 /// Logs each finding once when it appears or worsens, and once when it clears.
-fn tell(before: &[Finding], now: &[Finding]) {
+fn log_changes(before: &[Finding], now: &[Finding]) {
     let record = |id, priority, finding: &Finding, text: String| {
         let node = identity::host_name().unwrap_or_default();
         let mut fields = vec![("NODE", node), ("REASON", finding.sentence())];
@@ -120,36 +120,36 @@ fn tell(before: &[Finding], now: &[Finding]) {
 
 /// The state carried from one sample to the next.
 struct Sampler {
-    damper: Damper,
-    clock: machine::Clock,
-    disks: disks::Disks,
-    network: network::Network,
+    hysteresis: Hysteresis,
+    clock: machine::ClockMonitor,
+    disks: disks::DiskMonitor,
+    network: network::NetworkMonitor,
 }
 
 impl Sampler {
     fn new(held: &[Finding]) -> Sampler {
-        let disks = disks::Disks::new(Path::new("/sys"));
+        let disks = disks::DiskMonitor::new(Path::new("/sys"));
         Sampler {
-            damper: Damper::resume(held),
-            clock: machine::Clock::default(),
+            hysteresis: Hysteresis::resume(held),
+            clock: machine::ClockMonitor::default(),
             disks,
-            network: network::Network::default(),
+            network: network::NetworkMonitor::default(),
         }
     }
 
-    fn look(&mut self) -> Vec<Finding> {
+    fn sample(&mut self) -> Vec<Finding> {
         let config = node::config();
         let here = config.as_ref().and_then(|config| Some((config, identity::this_node(config, None).ok()?)));
         let groups: Vec<&Group> = here.iter().flat_map(|(config, me)| config.groups_of(&me.name)).collect();
-        let mut found = machine::look();
-        found.extend(self.clock.look());
-        let mounts = space::mounts(&places(&groups));
-        found.extend(space::look(&mounts));
-        found.extend(self.disks.look(&devices(&mounts, here)));
-        found.extend(here.iter().flat_map(|(config, me)| self.network.look(config, me)));
-        found.extend(checks::look_at_all());
-        let mut held = self.damper.look(found);
-        let known: Vec<Finding> = groups.iter().flat_map(|group| crate::checks::start::known(group)).collect();
+        let mut found = machine::sample();
+        found.extend(self.clock.sample());
+        let mounts = space::mounts(&mount_points(&groups));
+        found.extend(space::sample(&mounts));
+        found.extend(self.disks.sample(&devices(&mounts, here)));
+        found.extend(here.iter().flat_map(|(config, me)| self.network.sample(config, me)));
+        found.extend(plugins::run_all());
+        let mut held = self.hysteresis.sample(found);
+        let known: Vec<Finding> = groups.iter().flat_map(|group| crate::checks::start::saved_findings(group)).collect();
         held.retain(|finding| !known.iter().any(|known| same(known, finding)));
         held.extend(known);
         held.sort_by_key(|finding| std::cmp::Reverse(finding.grade));
@@ -158,7 +158,7 @@ impl Sampler {
 }
 
 /// Maps each mount point to its group.
-fn places(groups: &[&Group]) -> BTreeMap<String, String> {
+fn mount_points(groups: &[&Group]) -> BTreeMap<String, String> {
     let of = |group: &&Group| {
         let volumes = group.volumes.iter().filter_map(|volume| volume.mount.as_ref());
         let mounts = volumes.chain(group.shared.iter().filter_map(|disk| disk.mount.as_ref()));

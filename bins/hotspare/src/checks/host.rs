@@ -57,9 +57,9 @@ pub fn files(report: &mut Report) {
     let of_texts = texts.iter().flat_map(|file| [modes::unreadable(file), modes::writable(file)]);
     let of_secrets = secrets.into_iter().filter(|file| file.exists());
     let found = of_texts.chain(of_secrets.flat_map(|file| [modes::writable(file), modes::disclosed(file)]));
-    let obeyed =
+    let trusted_files =
         texts.iter().flat_map(|file| hotspare_daemon::in_force::kept(file)).chain([crate::local::hook::PROGRAM.into()]);
-    let found = found.chain(obeyed.filter(|file| file.exists()).map(|file| modes::writable(&file)));
+    let found = found.chain(trusted_files.filter(|file| file.exists()).map(|file| modes::writable(&file)));
     let mut found: Vec<String> = found.flatten().collect();
     found.sort();
     found.dedup(); // one directory can cause the same problem for several files
@@ -180,8 +180,8 @@ pub fn disk(config: &Config, me: &Node, report: &mut Report) {
     if !config.voters.contains(&me.name) {
         return;
     }
-    let folder = Path::new("/var/lib/hotspare-arbiter");
-    let path = folder.join(".doctor");
+    let directory = Path::new("/var/lib/hotspare-arbiter");
+    let path = directory.join(".doctor");
     let timed = || -> std::io::Result<Vec<Duration>> {
         let mut file = std::fs::File::create(&path)?;
         let mut times = Vec::new();
@@ -217,12 +217,12 @@ pub fn disk(config: &Config, me: &Node, report: &mut Report) {
         Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
             report.warn("disk", "run as root to measure the arbiter's write latency");
         }
-        Err(error) => report.bad("disk", format!("the arbiter cannot write to {}: {error}", folder.display())),
+        Err(error) => report.bad("disk", format!("the arbiter cannot write to {}: {error}", directory.display())),
     }
 }
 
 /// Checks the free space in /run, where the daemons keep state across their restarts.
-pub fn run_folder(report: &mut Report) {
+pub fn run_directory(report: &mut Report) {
     let Ok(found) = nix::sys::statvfs::statvfs("/run") else { return };
     let left = found.blocks_available() * found.fragment_size();
     if left < RUN_MIN {

@@ -43,13 +43,13 @@ impl Properties {
 
 /// What has been asked for.
 #[derive(Default)]
-pub struct Shown(RefCell<BTreeMap<String, Rc<Properties>>>);
+pub struct LoadedUnits(RefCell<BTreeMap<String, Rc<Properties>>>);
 
-impl Shown {
+impl LoadedUnits {
     /// With what is listed for `groups`.
-    pub fn with<'a>(groups: impl Iterator<Item = &'a Group>) -> Shown {
+    pub fn with<'a>(groups: impl Iterator<Item = &'a Group>) -> LoadedUnits {
         let listed = |group: &Group| [group.units.clone(), group.standby_units.clone(), group.path_units()].concat();
-        let (units, shown) = (groups.flat_map(listed).collect::<Vec<_>>(), Shown::default());
+        let (units, shown) = (groups.flat_map(listed).collect::<Vec<_>>(), LoadedUnits::default());
         for some in units.chunks(AT_ONCE) {
             let arguments: Vec<&str> =
                 ["show", "-p", PROPERTIES, "--"].into_iter().chain(some.iter().map(String::as_str)).collect();

@@ -1,7 +1,7 @@
 //! Checks that a standby could start its groups, without starting them. This runs nightly and on `hotspare doctor`.
 //! `hotspare health` reports a problem as critical until a later run finds it fixed.
 
-mod own;
+mod config_test;
 mod unit;
 
 use super::Report;
@@ -18,17 +18,17 @@ fn file(group: &Group, what: &str) -> PathBuf {
 }
 
 /// Returns whether the group runs here, in which case it needs no start check.
-fn is_here(group: &Group) -> bool {
+fn is_primary(group: &Group) -> bool {
     file(group, "open").exists()
 }
 
 /// Returns the problems found by the last run.
-pub fn known(group: &Group) -> Vec<Finding> {
-    if is_here(group) { Vec::new() } else { read(&file(group, "unfit")).unwrap_or_default() }
+pub fn saved_findings(group: &Group) -> Vec<Finding> {
+    if is_primary(group) { Vec::new() } else { read(&file(group, "unfit")).unwrap_or_default() }
 }
 
 /// Runs the start check and saves its findings for `hotspare health`. It needs root.
-pub fn prove(config: &Config, me: &Node, report: &mut Report) {
+pub fn check(config: &Config, me: &Node, report: &mut Report) {
     let root = nix::unistd::geteuid().is_root();
     for group in config.groups_of(&me.name).filter(|group| !group.is_lock()) {
         let name = &group.name;
@@ -36,20 +36,21 @@ pub fn prove(config: &Config, me: &Node, report: &mut Report) {
             report.warn("start", format!("checking whether {name} can start requires root: sudo hotspare doctor"));
             continue;
         }
-        let (seen, found) = if is_here(group) { Default::default() } else { in_the_way(group, &me.name) };
+        let (seen, found) = if is_primary(group) { Default::default() } else { find_problems(group, &me.name) };
         for finding in seen.iter().chain(&found) {
             report.bad("start", format!("{}; {}", finding.sentence(), finding.next));
         }
         if seen.is_empty() && found.is_empty() {
-            report.fine("start", format!("{name} {}", if is_here(group) { "runs here" } else { "could start here" }));
+            report
+                .fine("start", format!("{name} {}", if is_primary(group) { "runs here" } else { "could start here" }));
         }
-        if let Err(error) = keep(&file(group, "unfit"), &found) {
+        if let Err(error) = save(&file(group, "unfit"), &found) {
             report.warn("start", format!("cannot save the result for `hotspare health`: {error}"));
         }
     }
 }
 
-fn keep(file: &Path, found: &[Finding]) -> std::io::Result<()> {
+fn save(file: &Path, found: &[Finding]) -> std::io::Result<()> {
     if found.is_empty() {
         return if file.exists() { std::fs::remove_file(file) } else { Ok(()) };
     }
@@ -58,7 +59,7 @@ fn keep(file: &Path, found: &[Finding]) -> std::io::Result<()> {
 }
 
 /// Returns the problems that the lease client also tracks, and then those that only this check detects.
-fn in_the_way(group: &Group, me: &str) -> (Vec<Finding>, Vec<Finding>) {
+fn find_problems(group: &Group, me: &str) -> (Vec<Finding>, Vec<Finding>) {
     let bad = |what: &str, problem: unit::Problem| {
         let text = format!("cannot start on this node: {}", problem.cause);
         Finding { grade: Grade::Bad, what: what.into(), text, next: problem.fix, group: Some(group.name.clone()) }
@@ -66,16 +67,17 @@ fn in_the_way(group: &Group, me: &str) -> (Vec<Finding>, Vec<Finding>) {
     let volumes = group.volumes.iter().filter_map(|volume| volume.mount.as_ref());
     let mounts: Vec<&Mount> = volumes.chain(group.shared.iter().filter_map(|disk| disk.mount.as_ref())).collect();
     // Files on the group's own file systems exist only on the primary.
-    let is_away = |path: &Path| mounts.iter().any(|mount| path.starts_with(&mount.place));
+    let is_primary_only = |path: &Path| mounts.iter().any(|mount| path.starts_with(&mount.place));
     let (mut seen, mut found) = (Vec::new(), Vec::new());
     for unit in &group.units {
         let shown = output("systemctl", &["show", "-p", unit::PROPERTIES, unit]).unwrap_or_default();
-        let facts = unit::Facts::parse(&shown, &output("systemctl", &["cat", unit]).unwrap_or_default());
-        if let Some(lack) = facts.unloadable(unit) {
-            seen.push(bad(unit, lack));
+        let settings = unit::StartSettings::parse(&shown, &output("systemctl", &["cat", unit]).unwrap_or_default());
+        if let Some(problem) = settings.unloadable(unit) {
+            seen.push(bad(unit, problem));
         } else {
-            let lack = facts.lacks(unit, &is_away).or_else(|| own::test(&facts));
-            found.extend(lack.map(|lack| bad(unit, lack)));
+            let problem =
+                settings.missing_prerequisite(unit, &is_primary_only).or_else(|| config_test::test(&settings));
+            found.extend(problem.map(|problem| bad(unit, problem)));
         }
     }
     for address in &group.addresses {

@@ -1,6 +1,6 @@
 //! Checks that the listed units are suitable for a group (see docs/configuration.md).
 
-use super::properties::{Properties, Shown};
+use super::properties::{LoadedUnits, Properties};
 use super::{Report, containers};
 use crate::local::process::output;
 use hotspare_config::Group;
@@ -11,32 +11,34 @@ use std::time::Duration;
 /// A longer stop timeout causes a warning.
 const STOP_MAX: Duration = Duration::from_secs(90);
 
-pub fn judge_all(shown: &Shown, group: &Group, report: &mut Report) {
+pub fn check_listed(shown: &LoadedUnits, group: &Group, report: &mut Report) {
     for unit in group.units.iter().chain(&group.standby_units) {
-        judge(unit, &shown.of(unit), group, report);
+        check_unit(unit, &shown.of(unit), group, report);
     }
 }
 
-pub fn of_group(shown: &Shown, group: &Group, report: &mut Report) {
-    judge_all(shown, group, report);
-    let starts_them = output("systemctl", &["is-active", "hotspare-leased.service"]).is_some();
+pub fn check_group(shown: &LoadedUnits, group: &Group, report: &mut Report) {
+    check_listed(shown, group, report);
+    let lease_client_active = output("systemctl", &["is-active", "hotspare-leased.service"]).is_some();
     for path in group.path_units() {
-        if let Some(why) = why_down(&path, &shown.of(&path), starts_them) {
+        if let Some(why) = explain_inactive(&path, &shown.of(&path), lease_client_active) {
             report.bad("unit", format!("{path} is not active, so this node cannot change its role: {why}"));
         }
     }
     for address in &group.addresses {
-        outside_the_slice(group, address.net.ip(), report);
+        check_listeners(group, address.net.ip(), report);
     }
 }
 
 /// Explains why a path unit is not active, or returns `None` if it is.
-fn why_down(path: &str, shown: &Properties, starts_them: bool) -> Option<String> {
+fn explain_inactive(path: &str, shown: &Properties, lease_client_active: bool) -> Option<String> {
     let get = |key| shown.get(key);
     match (get("LoadState"), get("Result")) {
         _ if get("ActiveState") == "active" => None,
         ("not-found", _) => Some("it has not been generated yet (systemctl daemon-reload)".into()),
-        ("loaded", _) if !starts_them => Some("it is started by hotspare-leased.service, which is not running".into()),
+        ("loaded", _) if !lease_client_active => {
+            Some("it is started by hotspare-leased.service, which is not running".into())
+        }
         (_, "resources") => Some(format!(
             "root may have exhausted its {} inotify instances. Each group needs two; raise fs.inotify.max_user_instances in /etc/sysctl.d (systemctl status {path})",
             instances()
@@ -50,7 +52,7 @@ fn instances() -> String {
 }
 
 /// Checks the properties of one unit.
-fn judge(unit: &str, properties: &Properties, group: &Group, report: &mut Report) {
+fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &mut Report) {
     let get = |key: &str| properties.get(key);
     match get("LoadState") {
         "loaded" => {}
@@ -89,7 +91,7 @@ fn judge(unit: &str, properties: &Properties, group: &Group, report: &mut Report
         }
     }
     if !group.standby_units.iter().any(|listed| listed == unit) {
-        containers::judge(unit, properties, group, report);
+        containers::check_unit(unit, properties, group, report);
     }
     if get("Type") == "dbus" {
         report.warn("unit", format!("{unit} can be activated by D-Bus; such a start is skipped on a standby"));
@@ -132,10 +134,10 @@ fn span(text: &str) -> Option<Duration> {
 
 /// Reports processes that listen on a group's address from outside its slice, such as containers or manually started
 /// daemons. The gate would not stop them.
-fn outside_the_slice(group: &Group, address: IpAddr, report: &mut Report) {
+fn check_listeners(group: &Group, address: IpAddr, report: &mut Report) {
     let Some(sockets) = output("ss", &["-Hnltup", "src", &address.to_string()]) else { return };
     let slice = format!("cluster-{}.slice", group.name);
-    let mut strangers: Vec<String> = Vec::new();
+    let mut listeners: Vec<String> = Vec::new();
     for pid in sockets.split("pid=").skip(1).filter_map(|rest| rest.split(',').next()) {
         let cgroup = std::fs::read_to_string(Path::new("/proc").join(pid).join("cgroup")).unwrap_or_default();
         if cgroup.is_empty() || cgroup.contains(&slice) {
@@ -143,14 +145,14 @@ fn outside_the_slice(group: &Group, address: IpAddr, report: &mut Report) {
         }
         let name = std::fs::read_to_string(Path::new("/proc").join(pid).join("comm")).unwrap_or_default();
         let text = format!("pid {pid} ({})", name.trim());
-        if !strangers.contains(&text) {
-            strangers.push(text);
+        if !listeners.contains(&text) {
+            listeners.push(text);
         }
     }
-    for stranger in strangers {
+    for listener in listeners {
         report.bad(
             "slice",
-            format!("{stranger} listens on {address} outside {slice} and will not stop with the group; run it as one of the group's units"),
+            format!("{listener} listens on {address} outside {slice} and will not stop with the group; run it as one of the group's units"),
         );
     }
 }
@@ -160,29 +162,29 @@ mod tests {
     use super::*;
     use crate::checks::Grade;
 
-    fn judged(pairs: &[(&str, &str)]) -> Vec<(Grade, String)> {
+    fn findings(pairs: &[(&str, &str)]) -> Vec<(Grade, String)> {
         let text = include_str!("../../../../kdl-examples/three-node.kdl");
         let config = hotspare_config::Config::parse("three-node.kdl", text).unwrap();
         let usual = "LoadState=loaded\nType=simple\nTimeoutStopUSec=1min 30s\nRemainAfterExit=no\n".to_owned();
         let own = pairs.iter().map(|(key, value)| format!("{key}={value}\n"));
         let properties = Properties::of(&[usual].into_iter().chain(own).collect::<String>());
         let mut report = Report::default();
-        judge("web.service", &properties, &config.groups[0], &mut report);
+        check_unit("web.service", &properties, &config.groups[0], &mut report);
         report.0.into_iter().map(|finding| (finding.grade, finding.text)).collect()
     }
 
     #[test]
     fn explains_inactive_path_units() {
-        let why = |load: &str, result: &str, starts_them| {
+        let why = |load: &str, result: &str, lease_client_active| {
             let shown = format!("LoadState={load}\nActiveState=inactive\nResult={result}\n");
-            why_down("cluster-take.path", &Properties::of(&shown), starts_them).unwrap()
+            explain_inactive("cluster-take.path", &Properties::of(&shown), lease_client_active).unwrap()
         };
         assert!(why("not-found", "success", false).contains("daemon-reload"));
         assert!(why("loaded", "success", false).contains("started by hotspare-leased.service"));
         assert!(why("loaded", "resources", true).contains("inotify"));
         assert!(!why("masked", "success", true).contains("inotify"));
         let active = Properties::of("LoadState=loaded\nActiveState=active\n");
-        assert_eq!(why_down("cluster-take.path", &active, false), None);
+        assert_eq!(explain_inactive("cluster-take.path", &active, false), None);
     }
 
     #[test]
@@ -228,7 +230,7 @@ mod tests {
             (&[("LoadState", "not-found")], Grade::Bad, "not installed here"),
         ];
         for (pairs, grade, text) in cases {
-            let found = judged(pairs);
+            let found = findings(pairs);
             assert!(found.iter().any(|(g, t)| *g == grade && t.contains(text)), "{pairs:?}: {found:?}");
             assert_eq!(found.iter().map(|(grade, _)| *grade).max(), Some(grade), "{pairs:?}: {found:?}");
         }

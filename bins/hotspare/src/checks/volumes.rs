@@ -8,7 +8,7 @@ use serde_json::Value;
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 
-pub fn of_group(config: &Config, me: &Node, group: &Group, report: &mut Report) {
+pub fn check_group(config: &Config, me: &Node, group: &Group, report: &mut Report) {
     for (n, disk) in group.shared.iter().enumerate() {
         let device = disk.device.display();
         // This directory exists while the primary has the disk reserved.
@@ -27,13 +27,13 @@ pub fn of_group(config: &Config, me: &Node, group: &Group, report: &mut Report) 
             Err(error) => report.bad("disk", format!("{device}: {error}; the group cannot start on this node")),
         }
     }
-    group.volumes.iter().for_each(|volume| of_volume(config, me, volume, report));
+    group.volumes.iter().for_each(|volume| check_volume(config, me, volume, report));
     if !group.volumes.is_empty() {
-        super::mtu::arrive(config, me, group, report);
+        super::mtu::check_paths(config, me, group, report);
     }
 }
 
-fn of_volume(config: &Config, me: &Node, volume: &Volume, report: &mut Report) {
+fn check_volume(config: &Config, me: &Node, volume: &Volume, report: &mut Report) {
     let name = &volume.name;
     if let Some(place) = volume.backings.get(&me.name)
         && let Some(missing) =
@@ -48,32 +48,32 @@ fn of_volume(config: &Config, me: &Node, volume: &Volume, report: &mut Report) {
         Frontend::Nbd => &["nbd"],
         Frontend::Socket => &[],
     };
-    if !modules.is_empty() && !modules.iter().any(|module| has(module)) {
+    if !modules.is_empty() && !modules.iter().any(|module| has_module(module)) {
         let modules = modules.join(" or ");
         report.bad(
             "volume",
             format!("{name}: the kernel has no {modules} module; install it or use frontend \"socket\""),
         );
     }
-    let asked = std::process::Command::new("hotspare-replicate").args(["status", name, "--json"]).output().ok();
-    if asked.as_ref().and_then(|asked| asked.status.code()) == Some(Exit::NoPerm as i32) {
+    let reply = std::process::Command::new("hotspare-replicate").args(["status", name, "--json"]).output().ok();
+    if reply.as_ref().and_then(|reply| reply.status.code()) == Some(Exit::NoPerm as i32) {
         return report.warn("volume", format!("{name}: checking replicas requires root: sudo hotspare doctor"));
     }
-    match asked.and_then(|asked| serde_json::from_slice::<Value>(&asked.stdout).ok()) {
+    match reply.and_then(|reply| serde_json::from_slice::<Value>(&reply.stdout).ok()) {
         None => report.bad(
             "volume",
             format!("{name}: the replication daemon is not responding: systemctl status hotspare-replicate@{name}"),
         ),
-        Some(status) => copies(config, volume, &status, report),
+        Some(status) => check_replicas(config, volume, &status, report),
     }
 }
 
 /// Returns whether a kernel module is built in, loaded or installed.
-fn has(module: &str) -> bool {
+fn has_module(module: &str) -> bool {
     Path::new("/sys/module").join(module).exists() || output("modinfo", &[module]).is_some()
 }
 
-fn copies(config: &Config, volume: &Volume, status: &Value, report: &mut Report) {
+fn check_replicas(config: &Config, volume: &Volume, status: &Value, report: &mut Report) {
     let (name, port) = (&volume.name, volume.port);
     if status["whole"] == false && status["generation"] == "0" {
         let help = format!(
@@ -122,17 +122,17 @@ mod tests {
     fn reports_replica_problems() {
         let config = Config::parse("volume.kdl", include_str!("../../../../kdl-examples/volume.kdl")).unwrap();
         let volume = config.volume("data").unwrap().1;
-        let look = |connected: bool, joined: bool, whole: bool| {
+        let check = |connected: bool, joined: bool, whole: bool| {
             let copy = serde_json::json!({"node": "beta", "connected": connected, "joined": joined, "differs": 4096});
             let mut report = Report::default();
-            copies(&config, volume, &serde_json::json!({"whole": whole, "copies": [copy]}), &mut report);
+            check_replicas(&config, volume, &serde_json::json!({"whole": whole, "copies": [copy]}), &mut report);
             report.0.into_iter().map(|finding| (finding.grade, finding.text)).collect::<Vec<_>>()
         };
-        let away = look(false, false, true);
+        let away = check(false, false, true);
         assert!(away[0].0 == Grade::Bad && away[0].1.contains("TCP 7403"), "{away:?}");
-        let behind = look(true, false, false);
+        let behind = check(true, false, false);
         assert!(behind[0].0 == Grade::Warn && behind[0].1.contains("inconsistent"), "{behind:?}");
         assert!(behind[1].0 == Grade::Warn && behind[1].1.contains("4096 bytes"), "{behind:?}");
-        assert_eq!(look(true, true, true)[0].0, Grade::Fine);
+        assert_eq!(check(true, true, true)[0].0, Grade::Fine);
     }
 }

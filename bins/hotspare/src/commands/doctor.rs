@@ -1,6 +1,6 @@
 //! `hotspare doctor`: run the host and unit checks and print the findings.
 
-use crate::checks::{Finding, Grade, Report, look_at, start};
+use crate::checks::{Finding, Grade, Report, check_all, start};
 use hotspare_daemon::{Exit, Failure, identity, in_force, modes, print};
 use std::path::Path;
 
@@ -17,10 +17,10 @@ pub fn look(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> 
         report.bad("configuration", in_force::not_in_force(file, &found.file, why));
     }
     if !only_start {
-        look_at(&config, &me, &mut report);
+        check_all(&config, &me, &mut report);
     }
     if modes::is_in_force(file) {
-        start::prove(&config, &me, &mut report);
+        start::check(&config, &me, &mut report);
     }
     let worst = report.0.iter().map(|finding| finding.grade).max().unwrap_or(Grade::Fine);
     if json {

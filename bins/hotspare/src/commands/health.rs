@@ -1,6 +1,6 @@
 //! `hotspare health`: print the findings of the health monitor, or run the monitor.
 
-use crate::checks::health::{known, look_on, render};
+use crate::checks::health::{read_findings, render, run_monitor};
 use hotspare_daemon::{Exit, Failure, print};
 use hotspare_local::health::Grade;
 use std::io::IsTerminal;
@@ -9,9 +9,9 @@ use std::time::Duration;
 /// Prints the current findings or, with `every`, runs the monitor at that interval.
 pub fn health(json: bool, every: Option<Duration>) -> Result<Exit, Failure> {
     if let Some(every) = every {
-        return look_on(every);
+        return run_monitor(every);
     }
-    let found = known()?;
+    let found = read_findings()?;
     if json {
         print(format!("{}\n", serde_json::to_string(&found).map_err(Exit::Software.why("cannot encode"))?));
     } else {

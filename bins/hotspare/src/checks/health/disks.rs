@@ -11,40 +11,40 @@ const SLOW: (u64, u64) = (100, 1000);
 const REQUESTS: u64 = 10;
 
 /// Compares each disk's counters with the previous sample.
-pub struct Disks {
+pub struct DiskMonitor {
     /// /sys
     sys: PathBuf,
-    before: BTreeMap<PathBuf, Counts>,
+    before: BTreeMap<PathBuf, IoCounters>,
 }
 
 /// I/O counters since boot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Counts {
+struct IoCounters {
     done: u64,
     ms: u64,
     /// Requests in flight.
-    open: u64,
+    in_flight: u64,
     errors: u64,
 }
 
 /// The physical disks and intermediate devices below a block device.
 #[derive(Default)]
-struct Below {
+struct DeviceStack {
     disks: BTreeSet<PathBuf>,
     arrays: BTreeSet<PathBuf>,
 }
 
-impl Disks {
-    pub fn new(sys: &Path) -> Disks {
-        Disks { sys: sys.into(), before: BTreeMap::new() }
+impl DiskMonitor {
+    pub fn new(sys: &Path) -> DiskMonitor {
+        DiskMonitor { sys: sys.into(), before: BTreeMap::new() }
     }
 
     /// Checks the disks below `devices`, given as major and minor numbers.
-    pub fn look(&mut self, devices: &BTreeSet<(u32, u32)>) -> Vec<Finding> {
-        let mut all = Below::default();
+    pub fn sample(&mut self, devices: &BTreeSet<(u32, u32)>) -> Vec<Finding> {
+        let mut all = DeviceStack::default();
         let mut alone = BTreeSet::new();
         for (major, minor) in devices {
-            let mut below = Below::default();
+            let mut below = DeviceStack::default();
             below.add(&self.sys.join(format!("dev/block/{major}:{minor}")));
             alone.extend(below.disks.first().filter(|_| below.disks.len() == 1).cloned());
             all.disks.extend(below.disks);
@@ -62,8 +62,8 @@ impl Disks {
                     "check `journalctl -k`, then replace the disk or its cable",
                 ));
             }
-            if let Some(now) = Counts::of(&read(&disk.join("stat")), &read(&disk.join("device/ioerr_cnt"))) {
-                found.extend(self.before.get(&disk).and_then(|before| judge(&name(&disk), *before, now)));
+            if let Some(now) = IoCounters::parse(&read(&disk.join("stat")), &read(&disk.join("device/ioerr_cnt"))) {
+                found.extend(self.before.get(&disk).and_then(|before| evaluate(&name(&disk), *before, now)));
                 counts.insert(disk, now);
             }
         }
@@ -72,7 +72,7 @@ impl Disks {
     }
 }
 
-impl Below {
+impl DeviceStack {
     /// Adds a device, resolving partitions, LVM, encryption and RAID down to the disks.
     fn add(&mut self, device: &Path) {
         let Ok(mut device) = std::fs::canonicalize(device) else { return };
@@ -108,22 +108,22 @@ fn degraded(array: &Path) -> Option<Finding> {
     Some(warn(&name, format!("the array is degraded (missing disks: {missing})"), &next))
 }
 
-impl Counts {
+impl IoCounters {
     /// Parses the `stat` file (see the kernel's admin-guide/iostats) and the SCSI error counter.
-    fn of(stat: &str, errors: &str) -> Option<Counts> {
+    fn parse(stat: &str, errors: &str) -> Option<IoCounters> {
         let numbers: Vec<u64> = stat.split_whitespace().map_while(|word| word.parse().ok()).collect();
-        let [reads, _, _, read_ms, writes, _, _, write_ms, open, ..] = numbers.as_slice() else { return None };
+        let [reads, _, _, read_ms, writes, _, _, write_ms, in_flight, ..] = numbers.as_slice() else { return None };
         let errors = errors.strip_prefix("0x").and_then(|hex| u64::from_str_radix(hex, 16).ok());
         let (done, ms) = (reads.checked_add(*writes)?, read_ms.checked_add(*write_ms)?);
-        Some(Counts { done, ms, open: *open, errors: errors.unwrap_or_default() })
+        Some(IoCounters { done, ms, in_flight: *in_flight, errors: errors.unwrap_or_default() })
     }
 }
 
 /// Grades the interval between two samples. Returns `None` if a counter was reset.
-fn judge(disk: &str, before: Counts, now: Counts) -> Option<Finding> {
+fn evaluate(disk: &str, before: IoCounters, now: IoCounters) -> Option<Finding> {
     let (done, ms) = (now.done.checked_sub(before.done)?, now.ms.checked_sub(before.ms)?);
     let next = "the disk may be failing; check `journalctl -k` and its SMART data";
-    if done == 0 && before.open > 0 && now.open > 0 {
+    if done == 0 && before.in_flight > 0 && now.in_flight > 0 {
         return Some(bad(disk, "I/O requests are not completing".into(), next));
     }
     let mean = ms.checked_div(done).filter(|_| done >= REQUESTS).unwrap_or_default();
@@ -143,42 +143,43 @@ mod tests {
     use hotspare_local::health::Grade;
     use std::os::unix::fs::symlink;
 
-    fn stat(reads: u64, ms: u64, open: u64) -> String {
-        format!("{reads:8} 0 0 {ms:8} 0 0 0 0 {open:8} 5 5 0 0 0 0\n")
+    fn stat(reads: u64, ms: u64, in_flight: u64) -> String {
+        format!("{reads:8} 0 0 {ms:8} 0 0 0 0 {in_flight:8} 5 5 0 0 0 0\n")
     }
 
     #[test]
     fn grades_slow_and_hung_disks() {
-        let look = |before: (u64, u64, u64), now: (u64, u64, u64)| {
-            let of = |(reads, ms, open)| Counts::of(&stat(reads, ms, open), "").unwrap();
-            judge("sda", of(before), of(now)).map(|finding| finding.grade)
+        let sample = |before: (u64, u64, u64), now: (u64, u64, u64)| {
+            let of = |(reads, ms, in_flight)| IoCounters::parse(&stat(reads, ms, in_flight), "").unwrap();
+            evaluate("sda", of(before), of(now)).map(|finding| finding.grade)
         };
-        assert_eq!(look((0, 0, 0), (100, 9999, 9)), None);
-        assert_eq!(look((0, 0, 0), (100, 10_000, 0)), Some(Grade::Warn));
-        assert_eq!(look((100, 10_000, 0), (110, 20_000, 0)), Some(Grade::Bad));
-        assert_eq!(look((0, 0, 0), (9, 90_000, 0)), None, "too few");
-        assert_eq!(look((5, 5, 1), (5, 5, 1)), Some(Grade::Bad), "it hangs");
-        assert_eq!(look((5, 5, 0), (5, 5, 1)), None, "just asked");
-        assert_eq!(look((5, 5, 0), (4, 5, 0)), None, "another disk of that name");
-        let errors = |count| Counts::of(&stat(1, 1, 0), count).unwrap();
-        assert_eq!(judge("sda", errors("0x9"), errors("0xa")).unwrap().grade, Grade::Warn);
-        assert_eq!(judge("sda", errors("0xa"), errors("nothing")), None);
+        assert_eq!(sample((0, 0, 0), (100, 9999, 9)), None);
+        assert_eq!(sample((0, 0, 0), (100, 10_000, 0)), Some(Grade::Warn));
+        assert_eq!(sample((100, 10_000, 0), (110, 20_000, 0)), Some(Grade::Bad));
+        assert_eq!(sample((0, 0, 0), (9, 90_000, 0)), None, "too few");
+        assert_eq!(sample((5, 5, 1), (5, 5, 1)), Some(Grade::Bad), "it hangs");
+        assert_eq!(sample((5, 5, 0), (5, 5, 1)), None, "just asked");
+        assert_eq!(sample((5, 5, 0), (4, 5, 0)), None, "another disk of that name");
+        let errors = |count| IoCounters::parse(&stat(1, 1, 0), count).unwrap();
+        assert_eq!(evaluate("sda", errors("0x9"), errors("0xa")).unwrap().grade, Grade::Warn);
+        assert_eq!(evaluate("sda", errors("0xa"), errors("nothing")), None);
     }
 
     #[test]
     fn ignores_malformed_counters() {
-        for awkward in ["", "1 2 3", "x 0 0 0 0 0 0 0 0", "-1 0 0 0 0 0 0 0 0", "18446744073709551615 0 0 0 1 0 0 0 0"]
+        for malformed in
+            ["", "1 2 3", "x 0 0 0 0 0 0 0 0", "-1 0 0 0 0 0 0 0 0", "18446744073709551615 0 0 0 1 0 0 0 0"]
         {
-            assert_eq!(Counts::of(awkward, ""), None, "{awkward:?}");
+            assert_eq!(IoCounters::parse(malformed, ""), None, "{malformed:?}");
         }
         // The format before Linux 4.18.
-        assert!(Counts::of("1 0 8 1 0 0 0 0 0 1 1", "0x").is_some());
+        assert!(IoCounters::parse("1 0 8 1 0 0 0 0 0 1 1", "0x").is_some());
     }
 
     #[test]
     fn reports_degraded_mirrors_and_their_disks() {
-        let folder = tempfile::tempdir().unwrap();
-        let sys = folder.path();
+        let directory = tempfile::tempdir().unwrap();
+        let sys = directory.path();
         let put = |path: &str, text: &str| {
             std::fs::create_dir_all(sys.join(path).parent().unwrap()).unwrap();
             std::fs::write(sys.join(path), text).unwrap();
@@ -198,18 +199,18 @@ mod tests {
         });
         symlink(sys.join("block/md0"), sys.join("dev/block/9:0")).unwrap();
         symlink(sys.join("block/sda/sda1"), sys.join("dev/block/8:1")).unwrap();
-        let mut disks = Disks::new(sys);
-        let mut look = |device| {
-            let found = disks.look(&BTreeSet::from([device, (0, 40)]));
+        let mut disks = DiskMonitor::new(sys);
+        let mut sample = |device| {
+            let found = disks.sample(&BTreeSet::from([device, (0, 40)]));
             found.into_iter().map(|finding| (finding.what, finding.grade)).collect::<Vec<_>>()
         };
-        assert_eq!(look((9, 0)), [("md0".to_owned(), Grade::Warn)]);
+        assert_eq!(sample((9, 0)), [("md0".to_owned(), Grade::Warn)]);
         put("block/sda/device/state", "offline\n");
-        assert_eq!(look((9, 0)), [("md0".to_owned(), Grade::Warn), ("sda".to_owned(), Grade::Warn)]);
-        assert_eq!(look((8, 1)), [("sda".to_owned(), Grade::Bad)], "there is no other");
+        assert_eq!(sample((9, 0)), [("md0".to_owned(), Grade::Warn), ("sda".to_owned(), Grade::Warn)]);
+        assert_eq!(sample((8, 1)), [("sda".to_owned(), Grade::Bad)], "there is no other");
         put("block/sda/device/state", "running\n");
         put("block/sda/stat", &stat(10, 10_000, 0));
-        assert_eq!(look((8, 1)), [("sda".to_owned(), Grade::Bad)], "slow");
-        assert_eq!(look((8, 1)), []);
+        assert_eq!(sample((8, 1)), [("sda".to_owned(), Grade::Bad)], "slow");
+        assert_eq!(sample((8, 1)), []);
     }
 }

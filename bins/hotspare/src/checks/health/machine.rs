@@ -14,18 +14,18 @@ const MEMORY: (f64, f64) = (10.0, 40.0);
 /// never critical.
 const DISKS: f64 = 80.0;
 /// The warning and critical thresholds for available memory, in percent.
-const LEFT: (u64, u64) = (5, 2);
+const AVAILABLE: (u64, u64) = (5, 2);
 /// How long after boot the clock should be synchronised.
-const SET_BY: Duration = Duration::from_secs(600);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(600);
 /// The smallest clock step that is reported, and for how long.
-const LEAP: Duration = Duration::from_secs(1);
-const LATELY: Duration = Duration::from_secs(600);
+const STEP_MIN: Duration = Duration::from_secs(1);
+const REPORT_FOR: Duration = Duration::from_secs(600);
 
 /// Checks pressure and memory. Statistics that the kernel does not provide are skipped.
-pub fn look() -> Vec<Finding> {
+pub fn sample() -> Vec<Finding> {
     let read = |file: &str| std::fs::read_to_string(file).unwrap_or_default();
     let [cpu, memory, io] = ["cpu", "memory", "io"].map(|what| read(&format!("/proc/pressure/{what}")));
-    pressure(&cpu, &memory, &io).into_iter().chain(left(&read("/proc/meminfo"))).collect()
+    pressure(&cpu, &memory, &io).into_iter().chain(available_memory(&read("/proc/meminfo"))).collect()
 }
 
 /// The average of one line of /proc/pressure, in percent.
@@ -56,7 +56,7 @@ fn pressure(cpu: &str, memory: &str, io: &str) -> Vec<Finding> {
 }
 
 /// Grades the available memory. Huge pages are excluded, because they are reserved, usually for a database.
-fn left(meminfo: &str) -> Option<Finding> {
+fn available_memory(meminfo: &str) -> Option<Finding> {
     let kib = |key: &str| {
         let line = meminfo.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(':'))?;
         line.split_whitespace().next()?.parse::<u64>().ok()
@@ -67,39 +67,39 @@ fn left(meminfo: &str) -> Option<Finding> {
     let text = || format!("{} of {} MiB available", left >> 10, all >> 10);
     let next = "find the largest processes with `top -o %MEM`, or add memory";
     match () {
-        () if under(LEFT.1) => Some(bad("memory", text(), next)),
-        () if under(LEFT.0) => Some(warn("memory", text(), next)),
+        () if under(AVAILABLE.1) => Some(bad("memory", text(), next)),
+        () if under(AVAILABLE.0) => Some(warn("memory", text(), next)),
         () => None,
     }
 }
 
 /// Monitors the wall clock. Leases do not use it, but certificates, logs and databases do.
 #[derive(Default)]
-pub struct Clock {
+pub struct ClockMonitor {
     /// The wall-clock time of boot at the previous sample, and whether the clock was synchronised then.
     before: Option<(Duration, bool)>,
-    leapt: Option<(Stamp, String)>,
+    last_step: Option<(Stamp, String)>,
 }
 
-impl Clock {
-    pub fn look(&mut self) -> Option<Finding> {
+impl ClockMonitor {
+    pub fn sample(&mut self) -> Option<Finding> {
         let (now, set) = (clock::now(), clock::is_set());
-        self.judge(now, clock::epoch(), set)
+        self.evaluate(now, clock::epoch(), set)
     }
 
     /// `set` is whether the clock is synchronised, if known. The step that first synchronises it is not reported.
-    fn judge(&mut self, now: Stamp, epoch: Duration, set: Option<bool>) -> Option<Finding> {
+    fn evaluate(&mut self, now: Stamp, epoch: Duration, set: Option<bool>) -> Option<Finding> {
         if let Some((before, true)) = self.before.replace((epoch, set != Some(false)))
-            && epoch.abs_diff(before) > LEAP
+            && epoch.abs_diff(before) > STEP_MIN
         {
-            let way = if epoch > before { "forward" } else { "back" };
-            self.leapt = Some((now, format!("stepped {way} by {} s", epoch.abs_diff(before).as_secs())));
+            let direction = if epoch > before { "forward" } else { "back" };
+            self.last_step = Some((now, format!("stepped {direction} by {} s", epoch.abs_diff(before).as_secs())));
         }
-        self.leapt.take_if(|(at, _)| now.longest_since(*at) > LATELY);
-        if let Some((_, text)) = &self.leapt {
+        self.last_step.take_if(|(at, _)| now.longest_since(*at) > REPORT_FOR);
+        if let Some((_, text)) = &self.last_step {
             return Some(warn("clock", text.clone(), "check with `timedatectl` that only one program sets the clock"));
         }
-        let unset = set == Some(false) && Duration::from_nanos(now.boot) > SET_BY;
+        let unset = set == Some(false) && Duration::from_nanos(now.boot) > SYNC_TIMEOUT;
         unset.then(|| warn("clock", "not synchronised", "run `timedatectl set-ntp true` or install chrony"))
     }
 }
@@ -122,7 +122,7 @@ mod tests {
         assert_eq!(found, ["processors", "memory", "disks"].map(|what| (what.to_owned(), Grade::Warn)));
         assert_eq!(grades(pressure("", &both(99.0, 40.0), "")), [("memory".into(), Grade::Bad)]);
         // Kernels before 5.13 have no "full" line for CPUs, and others may omit or add lines.
-        for awkward in [
+        for malformed in [
             "",
             "full\n",
             "full avg60=\n",
@@ -131,7 +131,7 @@ mod tests {
             "some avg60=99\n",
             "\0\u{fffd}",
         ] {
-            assert_eq!(grades(pressure(awkward, awkward, awkward)), [], "{awkward:?}");
+            assert_eq!(grades(pressure(malformed, malformed, malformed)), [], "{malformed:?}");
         }
     }
 
@@ -141,12 +141,13 @@ mod tests {
             left_of(&format!("MemTotal:  1000000 kB\nMemFree: 1 kB\nMemAvailable: {left} kB\n{huge}"))
         };
         fn left_of(text: &str) -> Option<Grade> {
-            left(text).map(|finding| finding.grade)
+            available_memory(text).map(|finding| finding.grade)
         }
         assert_eq!([of(50_000, ""), of(49_999, ""), of(19_999, "")], [None, Some(Grade::Warn), Some(Grade::Bad)]);
         assert_eq!(of(19_999, "Hugetlb:  900000 kB\n"), None, "a fifth of the unreserved memory");
-        for awkward in ["", "MemTotal:\nMemAvailable:\n", "MemTotal: 5 kB\n", "MemTotal: -5 kB\nMemAvailable: 0 kB\n"] {
-            assert_eq!(left_of(awkward), None, "{awkward:?}");
+        for malformed in ["", "MemTotal:\nMemAvailable:\n", "MemTotal: 5 kB\n", "MemTotal: -5 kB\nMemAvailable: 0 kB\n"]
+        {
+            assert_eq!(left_of(malformed), None, "{malformed:?}");
         }
     }
 
@@ -154,15 +155,15 @@ mod tests {
     fn reports_clock_steps_except_the_initial_one() {
         let at = |seconds: u64| Stamp::default().plus(Duration::from_secs(seconds));
         let epoch = Duration::from_secs;
-        let mut clock = Clock::default();
-        assert_eq!(clock.judge(at(10), epoch(5), Some(false)), None);
-        assert_eq!(clock.judge(at(20), epoch(1_000_000), Some(true)), None, "that was its setting");
-        assert_eq!(clock.judge(at(30), epoch(1_000_000) + LEAP, Some(true)), None);
-        let text = clock.judge(at(40), epoch(999_000), Some(true)).unwrap().text;
+        let mut clock = ClockMonitor::default();
+        assert_eq!(clock.evaluate(at(10), epoch(5), Some(false)), None);
+        assert_eq!(clock.evaluate(at(20), epoch(1_000_000), Some(true)), None, "that was its setting");
+        assert_eq!(clock.evaluate(at(30), epoch(1_000_000) + STEP_MIN, Some(true)), None);
+        let text = clock.evaluate(at(40), epoch(999_000), Some(true)).unwrap().text;
         assert_eq!(text, "stepped back by 1001 s");
-        assert!(clock.judge(at(640), epoch(999_000), Some(true)).is_some());
-        assert_eq!(clock.judge(at(641), epoch(999_000), Some(true)), None);
-        assert!(clock.judge(at(700), epoch(999_000), Some(false)).is_some(), "nobody sets it");
-        assert_eq!(clock.judge(at(710), epoch(999_000), None), None, "it is not known");
+        assert!(clock.evaluate(at(640), epoch(999_000), Some(true)).is_some());
+        assert_eq!(clock.evaluate(at(641), epoch(999_000), Some(true)), None);
+        assert!(clock.evaluate(at(700), epoch(999_000), Some(false)).is_some(), "nobody sets it");
+        assert_eq!(clock.evaluate(at(710), epoch(999_000), None), None, "it is not known");
     }
 }

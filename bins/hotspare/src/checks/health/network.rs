@@ -14,10 +14,10 @@ const PACKETS: u64 = 100;
 
 /// The packet and error counters of each interface at the previous sample.
 #[derive(Default)]
-pub struct Network(BTreeMap<String, (u64, u64)>);
+pub struct NetworkMonitor(BTreeMap<String, (u64, u64)>);
 
-impl Network {
-    pub fn look(&mut self, config: &Config, me: &Node) -> Vec<Finding> {
+impl NetworkMonitor {
+    pub fn sample(&mut self, config: &Config, me: &Node) -> Vec<Finding> {
         let here = crate::checks::host::interfaces();
         let mut found = Vec::new();
         let links = here.into_iter().filter(|(_, ip)| me.links.contains(ip)).map(|(name, _)| name);
@@ -32,7 +32,7 @@ impl Network {
                 found.push(warn(&name, "the interface is down or has no carrier", &next));
             }
             if let Some(now) = traffic(Path::new("/sys/class/net"), &name) {
-                found.extend(self.0.get(&name).and_then(|before| judge(&name, *before, now)));
+                found.extend(self.0.get(&name).and_then(|before| evaluate(&name, *before, now)));
                 counts.insert(name, now);
             }
         }
@@ -41,16 +41,16 @@ impl Network {
     }
 }
 
-fn traffic(folder: &Path, name: &str) -> Option<(u64, u64)> {
+fn traffic(directory: &Path, name: &str) -> Option<(u64, u64)> {
     let of = |what: &str| {
-        let text = std::fs::read_to_string(folder.join(name).join("statistics").join(what)).ok()?;
+        let text = std::fs::read_to_string(directory.join(name).join("statistics").join(what)).ok()?;
         text.trim().parse::<u64>().ok()
     };
     let both = |what: &str| of(&format!("rx_{what}"))?.checked_add(of(&format!("tx_{what}"))?);
     Some((both("packets")?, both("errors")?))
 }
 
-fn judge(name: &str, before: (u64, u64), now: (u64, u64)) -> Option<Finding> {
+fn evaluate(name: &str, before: (u64, u64), now: (u64, u64)) -> Option<Finding> {
     let (packets, errors) = (now.0.checked_sub(before.0)?, now.1.checked_sub(before.1)?);
     let many = packets.saturating_add(errors) >= PACKETS && errors.saturating_mul(LOST) >= packets;
     let next = format!("see `ethtool -S {name}`; check the cable, and that speed and duplex match at both ends");
@@ -63,24 +63,24 @@ mod tests {
 
     #[test]
     fn warns_at_one_percent_errors() {
-        let is_told = |before, now| judge("eth0", before, now).is_some();
-        assert!(is_told((0, 0), (1000, 10)) && !is_told((0, 0), (1000, 9)));
-        assert!(!is_told((0, 0), (50, 5)), "too few");
-        assert!(is_told((0, 0), (0, 100)), "none gets through");
-        assert!(!is_told((9, 9), (8, 200)), "the counters were reset");
+        let warns = |before, now| evaluate("eth0", before, now).is_some();
+        assert!(warns((0, 0), (1000, 10)) && !warns((0, 0), (1000, 9)));
+        assert!(!warns((0, 0), (50, 5)), "too few");
+        assert!(warns((0, 0), (0, 100)), "none gets through");
+        assert!(!warns((9, 9), (8, 200)), "the counters were reset");
     }
 
     #[test]
     fn ignores_missing_counters() {
-        let folder = tempfile::tempdir().unwrap();
-        let of = folder.path().join("eth0/statistics");
+        let directory = tempfile::tempdir().unwrap();
+        let of = directory.path().join("eth0/statistics");
         std::fs::create_dir_all(&of).unwrap();
         let put = |name: &str, text: &str| std::fs::write(of.join(name), text).unwrap();
         [("rx_packets", "5\n"), ("tx_packets", "6\n"), ("rx_errors", "1\n"), ("tx_errors", "x\n")]
             .iter()
             .for_each(|(name, text)| put(name, text));
-        assert_eq!((traffic(folder.path(), "eth0"), traffic(folder.path(), "eth1")), (None, None));
+        assert_eq!((traffic(directory.path(), "eth0"), traffic(directory.path(), "eth1")), (None, None));
         put("tx_errors", "2\n");
-        assert_eq!(traffic(folder.path(), "eth0"), Some((11, 3)));
+        assert_eq!(traffic(directory.path(), "eth0"), Some((11, 3)));
     }
 }

@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 const PERCENT: (u64, u64) = (5, 3);
 const BYTES: (u64, u64) = (20 << 30, 2 << 30);
 /// The directories that services write to.
-const WRITTEN: [&str; 4] = ["/run", "/srv", "/tmp", "/var"];
+const MONITORED: [&str; 4] = ["/run", "/srv", "/tmp", "/var"];
 /// Per-user and removable file systems, which are ignored.
-const OF_USERS: [&str; 2] = ["/run/media", "/run/user"];
+const IGNORED: [&str; 2] = ["/run/media", "/run/user"];
 /// These are never critical, because any user could fill them and so cause a failover.
-const OF_ALL: [&str; 3] = ["/run/lock", "/tmp", "/var/tmp"];
+const WORLD_WRITABLE: [&str; 3] = ["/run/lock", "/tmp", "/var/tmp"];
 /// Local file systems, on which statvfs(3) cannot block on the network.
 const LOCAL: [&str; 10] = ["bcachefs", "btrfs", "ext2", "ext3", "ext4", "f2fs", "overlay", "tmpfs", "xfs", "zfs"];
 
@@ -29,7 +29,7 @@ pub struct Mount {
     /// The mount is read-write.
     writable: bool,
     /// The file system itself is read-only or shut down.
-    refuses: bool,
+    read_only: bool,
     /// The group that owns the mount, if any.
     pub group: Option<String>,
 }
@@ -37,23 +37,23 @@ pub struct Mount {
 /// Returns the mounts to monitor. `groups` maps mount points to their groups.
 pub fn mounts(groups: &BTreeMap<String, String>) -> Vec<Mount> {
     let text = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
-    of(&String::from_utf8_lossy(&text), groups)
+    parse_mountinfo(&String::from_utf8_lossy(&text), groups)
 }
 
-fn of(text: &str, groups: &BTreeMap<String, String>) -> Vec<Mount> {
+fn parse_mountinfo(text: &str, groups: &BTreeMap<String, String>) -> Vec<Mount> {
     // A later mount hides an earlier one at the same path.
     let mut seen: BTreeMap<String, Mount> = BTreeMap::new();
     for mut mount in text.lines().filter_map(line) {
         mount.group = groups.get(&mount.place).cloned();
         seen.insert(mount.place.clone(), mount);
     }
-    let below = |place: &str, folder: &str| {
-        place.strip_prefix(folder).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    let below = |place: &str, directory: &str| {
+        place.strip_prefix(directory).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };
     let matters = |mount: &Mount| {
-        let written = WRITTEN.iter().any(|folder| below(&mount.place, folder)) && mount.kind != "overlay";
+        let written = MONITORED.iter().any(|directory| below(&mount.place, directory)) && mount.kind != "overlay";
         mount.writable
-            && !OF_USERS.iter().any(|folder| below(&mount.place, folder))
+            && !IGNORED.iter().any(|directory| below(&mount.place, directory))
             && LOCAL.contains(&mount.kind.as_str())
             && (mount.place == "/" || written || mount.group.is_some())
     };
@@ -73,7 +73,7 @@ fn line(line: &str) -> Option<Mount> {
         source: unescaped(system.get(1)?),
         kind: (*system.first()?).to_owned(),
         writable: options(mount.get(5)?, "rw"),
-        refuses: options(state, "ro") || options(state, "emergency_ro") || options(state, "shutdown"),
+        read_only: options(state, "ro") || options(state, "emergency_ro") || options(state, "shutdown"),
         group: None,
     })
 }
@@ -91,10 +91,10 @@ fn unescaped(text: &str) -> String {
     String::from_utf8_lossy(&out).into_owned()
 }
 
-pub fn look(mounts: &[Mount]) -> Vec<Finding> {
-    let judge = |mount: &Mount| {
+pub fn sample(mounts: &[Mount]) -> Vec<Finding> {
+    let evaluate = |mount: &Mount| {
         let place = &mount.place;
-        if mount.refuses && mount.kind != "overlay" {
+        if mount.read_only && mount.kind != "overlay" {
             let next = format!(
                 "check `journalctl -k -g 'error|remount'`, then unmount it and run `fsck {}`",
                 shell_word(&mount.source)
@@ -109,7 +109,7 @@ pub fn look(mounts: &[Mount]) -> Vec<Finding> {
         let files = (found.files_available(), found.files().saturating_sub(found.files_free()));
         Some(Finding { group: mount.group.clone(), ..fullness(place, space, files)? })
     };
-    mounts.iter().filter_map(judge).collect()
+    mounts.iter().filter_map(evaluate).collect()
 }
 
 /// Grades usage. `space` and `files` are the free and used bytes and inodes.
@@ -120,7 +120,7 @@ fn fullness(place: &str, space: (u64, u64), files: (u64, u64)) -> Option<Finding
         (all > 0).then(|| u64::try_from((u128::from(used) * 100).div_ceil(all)).unwrap_or(100))
     };
     let grade = |full: u64, left: u64| match 100 - full {
-        percent if percent < PERCENT.1 && left < BYTES.1 && !OF_ALL.contains(&place) => Some(Grade::Bad),
+        percent if percent < PERCENT.1 && left < BYTES.1 && !WORLD_WRITABLE.contains(&place) => Some(Grade::Bad),
         percent if percent < PERCENT.0 && left < BYTES.0 => Some(Grade::Warn),
         _ => None,
     };
@@ -142,7 +142,7 @@ fn fullness(place: &str, space: (u64, u64), files: (u64, u64)) -> Option<Finding
 mod tests {
     use super::*;
 
-    const TEXT: &str = r"22 1 254:1 / / rw,relatime shared:1 - ext4 /dev/vda1 rw,errors=remount-ro
+    const MOUNTINFO: &str = r"22 1 254:1 / / rw,relatime shared:1 - ext4 /dev/vda1 rw,errors=remount-ro
 23 22 0:21 / /proc rw,nosuid - proc proc rw
 24 22 254:2 / /var/lib/my\040shop rw shared:7 master:1 - xfs /dev/mapper/a\134b ro,attr2
 25 22 254:3 / /backup rw - ext4 /dev/vdb1 rw
@@ -159,17 +159,17 @@ mod tests {
     #[test]
     fn selects_writable_local_mounts() {
         let groups = BTreeMap::from([("/data/shop".to_owned(), "shop".to_owned())]);
-        let all = of(TEXT, &groups);
-        let seen: Vec<_> = all.iter().map(|mount| (mount.place.as_str(), mount.refuses)).collect();
+        let all = parse_mountinfo(MOUNTINFO, &groups);
+        let seen: Vec<_> = all.iter().map(|mount| (mount.place.as_str(), mount.read_only)).collect();
         assert_eq!(seen, [("/", false), ("/data/shop", true), ("/tmp", false), ("/var/lib/my shop", true)]);
         assert_eq!((all[1].group.as_deref(), all[0].device), (Some("shop"), (254, 1)));
         assert_eq!((all[2].source.as_str(), all[3].source.as_str()), ("again", r"/dev/mapper/a\b"));
-        assert_eq!(look(&all[3..])[0].grade, Grade::Bad);
+        assert_eq!(sample(&all[3..])[0].grade, Grade::Bad);
     }
 
     #[test]
     fn skips_malformed_lines() {
-        for awkward in [
+        for malformed in [
             "",
             " - ",
             "1 2 3 - ext4",
@@ -177,7 +177,7 @@ mod tests {
             "22 1 254:1 / /\n - ext4 a b",
             "22 1 254:1 / / rw",
         ] {
-            assert_eq!(of(awkward, &BTreeMap::new()), [], "{awkward:?}");
+            assert_eq!(parse_mountinfo(malformed, &BTreeMap::new()), [], "{malformed:?}");
         }
         assert_eq!(unescaped(r"a\0\04\777\x\040é\"), r"a\0\04\777\x é\");
     }

@@ -20,7 +20,7 @@ impl Problem {
 
 /// The settings that determine whether a unit can start.
 #[derive(Debug, Default)]
-pub struct Facts {
+pub struct StartSettings {
     state: String,
     error: String,
     /// The start commands whose failure is fatal, with variables unexpanded.
@@ -32,14 +32,14 @@ pub struct Facts {
     pub environment: BTreeMap<String, String>,
     files: Vec<String>,
     credentials: Vec<String>,
-    folder: String,
+    directory: String,
     /// It has `RootDirectory=` or `RootImage=`.
-    elsewhere: bool,
+    chrooted: bool,
 }
 
-impl Facts {
+impl StartSettings {
     /// Parses the output of `systemctl show` and `systemctl cat`.
-    pub fn parse(shown: &str, text: &str) -> Facts {
+    pub fn parse(shown: &str, text: &str) -> StartSettings {
         let all = |key: &str| {
             shown
                 .lines()
@@ -66,7 +66,7 @@ impl Facts {
         let dynamic = one("DynamicUser") == "yes";
         let owners = [one("User"), one("Group")].map(|name| if dynamic { String::new() } else { name });
         let [root, image] = [one("RootDirectory"), one("RootImage")];
-        Facts {
+        StartSettings {
             state: one("LoadState"),
             error: one("LoadError"),
             commands,
@@ -75,15 +75,15 @@ impl Facts {
             environment,
             files,
             credentials: credentials(text),
-            folder: one("WorkingDirectory"),
-            elsewhere: !image.is_empty() || !["", "/"].contains(&root.as_str()),
+            directory: one("WorkingDirectory"),
+            chrooted: !image.is_empty() || !["", "/"].contains(&root.as_str()),
         }
     }
 
     /// Returns the unit's uid and gid, or `None` if only systemd can set up its environment.
     pub fn runs_as(&self) -> Option<(u32, u32)> {
         use nix::unistd::{Group, User};
-        let [user, group] = Some(&self.owners).filter(|_| !self.dynamic && !self.elsewhere)?;
+        let [user, group] = Some(&self.owners).filter(|_| !self.dynamic && !self.chrooted)?;
         let user = if user.is_empty() { "0" } else { user };
         let user =
             user.parse::<u32>().map_or_else(|_| User::from_name(user), |uid| User::from_uid(uid.into())).ok()??;
@@ -92,7 +92,7 @@ impl Facts {
     }
 
     /// Returns why systemd cannot load the unit, if it cannot.
-    pub fn unloadable(&self, unit: &str) -> Option<Lack> {
+    pub fn unloadable(&self, unit: &str) -> Option<Problem> {
         match self.state.as_str() {
             "loaded" => None,
             "not-found" => Some(Problem::new(
@@ -110,8 +110,8 @@ impl Facts {
         }
     }
 
-    /// Returns the first missing prerequisite. `is_away` identifies paths that exist only on the primary.
-    pub fn lacks(&self, unit: &str, is_away: &dyn Fn(&Path) -> bool) -> Option<Lack> {
+    /// Returns the first missing prerequisite. `is_primary_only` identifies paths that exist only on the primary.
+    pub fn missing_prerequisite(&self, unit: &str, is_primary_only: &dyn Fn(&Path) -> bool) -> Option<Problem> {
         let edit = || format!("see `systemctl cat {}`", hotspare_daemon::shell_word(unit));
         let [user, group] = &self.owners;
         if !user.is_empty()
@@ -126,15 +126,18 @@ impl Facts {
         {
             return Some(Problem::new(format!("unknown group {group}"), edit()));
         }
-        if self.elsewhere {
+        if self.chrooted {
             return None;
         }
         let missing = |path: &&String| {
             let path = Path::new(path.as_str());
-            path.is_absolute() && !path.exists() && !is_away(path) && !path.to_string_lossy().contains(['*', '?', '['])
+            path.is_absolute()
+                && !path.exists()
+                && !is_primary_only(path)
+                && !path.to_string_lossy().contains(['*', '?', '['])
         };
         let programs = self.commands.iter().filter_map(|command| command.first());
-        for program in programs.filter(|program| program.starts_with('/') && !is_away(Path::new(program))) {
+        for program in programs.filter(|program| program.starts_with('/') && !is_primary_only(Path::new(program))) {
             match std::fs::metadata(program) {
                 Err(error) => return Some(Problem::new(format!("{program}: {error}"), edit())),
                 Ok(found) if !found.is_file() || found.permissions().mode() & 0o111 == 0 => {
@@ -143,8 +146,8 @@ impl Facts {
                 Ok(_) => {}
             }
         }
-        let folder = Some(&self.folder).filter(|folder| !folder.is_empty());
-        let needs = self.files.iter().chain(&self.credentials).chain(folder);
+        let directory = Some(&self.directory).filter(|directory| !directory.is_empty());
+        let needs = self.files.iter().chain(&self.credentials).chain(directory);
         let mut missing = needs.filter(missing);
         missing
             .next()
@@ -178,10 +181,15 @@ mod tests {
 
     const NGINX: &str = "LoadState=loaded\nExecStartPre={ path=/bin/sh ; argv[]=/bin/sh -t -q -g daemon on; master_process on; ; ignore_errors=no ; start_time=[n/a] ; pid=0 }\nExecStart={ path=/bin/sh ; argv[]=/bin/sh -c /etc/x.conf -g daemon on; ; ignore_errors=no ; pid=0 }\n";
 
-    fn lack(more: &str, text: &str) -> String {
-        let facts = Facts::parse(&format!("{NGINX}{more}"), text);
-        let lacks = || facts.lacks("nginx.service", &|path| path.starts_with("/srv/data"));
-        facts.unloadable("nginx.service").or_else(lacks).map(|problem| problem.cause).unwrap_or_default()
+    fn problem(more: &str, text: &str) -> String {
+        let settings = StartSettings::parse(&format!("{NGINX}{more}"), text);
+        let missing_prerequisite =
+            || settings.missing_prerequisite("nginx.service", &|path| path.starts_with("/srv/data"));
+        settings
+            .unloadable("nginx.service")
+            .or_else(missing_prerequisite)
+            .map(|problem| problem.cause)
+            .unwrap_or_default()
     }
 
     #[test]
@@ -212,17 +220,21 @@ mod tests {
             ("", "LoadCredential=key:/nowhere/key\n", "/nowhere/key does not exist"),
             ("", "LoadCredential=key:/nowhere/key\nSetCredential=key:none\n", ""),
         ] {
-            assert_eq!(lack(more, text), expected, "{more}{text}");
+            assert_eq!(problem(more, text), expected, "{more}{text}");
         }
-        assert_eq!(Facts::parse("", "").unloadable("x").unwrap().cause, "the unit cannot be loaded: ", "empty output");
+        assert_eq!(
+            StartSettings::parse("", "").unloadable("x").unwrap().cause,
+            "the unit cannot be loaded: ",
+            "empty output"
+        );
     }
 
     #[test]
     fn parses_commands() {
-        let facts = Facts::parse(NGINX, "");
-        assert_eq!(facts.commands[1], ["/bin/sh", "-c", "/etc/x.conf", "-g", "daemon", "on;"]);
-        for awkward in ["", "{ path=/x }", "{ path=/x ; argv[]=", "ignore_errors=no ; path=/x ; argv[]=/x"] {
-            assert_eq!(command(awkward), None, "{awkward:?}");
+        let settings = StartSettings::parse(NGINX, "");
+        assert_eq!(settings.commands[1], ["/bin/sh", "-c", "/etc/x.conf", "-g", "daemon", "on;"]);
+        for malformed in ["", "{ path=/x }", "{ path=/x ; argv[]=", "ignore_errors=no ; path=/x ; argv[]=/x"] {
+            assert_eq!(command(malformed), None, "{malformed:?}");
         }
     }
 }

@@ -13,26 +13,26 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-pub const FOLDER: &str = "/etc/hotspare/health.d";
-const PATIENCE: Duration = Duration::from_secs(5);
+pub const DIRECTORY: &str = "/etc/hotspare/health.d";
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum length of the reported output, in characters.
-const TEXT: usize = 150;
+const OUTPUT_MAX: usize = 150;
 
-/// Runs all checks concurrently within one timeout. `trusted` returns a reason if a file is writable by other users.
-fn look(folder: &Path, trusted: &dyn Fn(&Path) -> Option<String>, patience: Duration) -> Vec<Finding> {
-    let all = std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+/// Runs all checks concurrently within one timeout. `insecure` returns a reason if a file is writable by other users.
+fn run_directory(directory: &Path, insecure: &dyn Fn(&Path) -> Option<String>, timeout: Duration) -> Vec<Finding> {
+    let all = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
     let mut all: Vec<PathBuf> = all.filter(|path| !name(path).starts_with('.') && !name(path).ends_with('~')).collect();
     all.sort();
     let (mut found, mut running) = (Vec::new(), Vec::new());
     for path in all {
-        match begin(&path, trusted) {
+        match start_if_safe(&path, insecure) {
             Ok(child) => running.push((path, child)),
             Err((why, next)) => found.push(warn(&name(&path), format!("skipped: {why}"), &next)),
         }
     }
     let began = Instant::now();
-    for (path, (child, said)) in running {
-        found.extend(end(&path, child, said, patience.saturating_sub(began.elapsed())));
+    for (path, (child, message)) in running {
+        found.extend(collect(&path, child, message, timeout.saturating_sub(began.elapsed())));
     }
     found
 }
@@ -42,9 +42,12 @@ fn name(path: &Path) -> String {
 }
 
 /// Starts a check, or returns why it is skipped and how to fix that.
-fn begin(path: &Path, trusted: &dyn Fn(&Path) -> Option<String>) -> Result<(Child, PipeReader), (String, String)> {
+fn start_if_safe(
+    path: &Path,
+    insecure: &dyn Fn(&Path) -> Option<String>,
+) -> Result<(Child, PipeReader), (String, String)> {
     let shown = shell_word(path.display());
-    if trusted(path).is_some() {
+    if insecure(path).is_some() {
         let next =
             format!("run `chown root:root {shown}; chmod go-w {shown}`, and likewise for its parent directories");
         return Err(("writable by users other than root".into(), next));
@@ -55,44 +58,44 @@ fn begin(path: &Path, trusted: &dyn Fn(&Path) -> Option<String>) -> Result<(Chil
     start(path).map_err(|error| (error.to_string(), format!("check that {shown} begins with a valid #! line")))
 }
 
-fn end(path: &Path, mut child: Child, said: PipeReader, patience: Duration) -> Option<Finding> {
-    let ended = wait_within(&mut child, patience);
-    let (what, text) = (name(path), first_line(said));
+fn collect(path: &Path, mut child: Child, message: PipeReader, timeout: Duration) -> Option<Finding> {
+    let ended = wait_within(&mut child, timeout);
+    let (what, text) = (name(path), first_line(message));
     let next = format!("runuser -u hotspare -- {}", shell_word(path.display()));
-    let odd = |text: String| Some(warn(&what, text, &next));
+    let warning = |text: String| Some(warn(&what, text, &next));
     match ended {
         Ok(Some(status)) => match status.code() {
             Some(0) => None,
-            Some(1) => odd(text),
+            Some(1) => warning(text),
             Some(2) => Some(bad(&what, text, &next)),
-            Some(code) => odd(format!("unknown result (exit status {code}): {text}")),
-            None => odd(format!("terminated by {status}")),
+            Some(code) => warning(format!("unknown result (exit status {code}): {text}")),
+            None => warning(format!("terminated by {status}")),
         },
-        Ok(None) => odd(format!("timed out after {} s", PATIENCE.as_secs())),
-        Err(error) => odd(format!("cannot wait for the check: {error}")),
+        Ok(None) => warning(format!("timed out after {} s", TIMEOUT.as_secs())),
+        Err(error) => warning(format!("cannot wait for the check: {error}")),
     }
 }
 
 /// Runs the installed checks.
-pub fn look_at_all() -> Vec<Finding> {
-    look(Path::new(FOLDER), &modes::writable, PATIENCE)
+pub fn run_all() -> Vec<Finding> {
+    run_directory(Path::new(DIRECTORY), &modes::writable, TIMEOUT)
 }
 
 fn start(path: &Path) -> std::io::Result<(Child, PipeReader)> {
-    let (said, pipe) = std::io::pipe()?;
+    let (message, pipe) = std::io::pipe()?;
     let mut command = Command::new(path);
     command.stdin(Stdio::null()).stderr(pipe.try_clone()?).stdout(pipe).process_group(0);
-    Ok((command.spawn()?, said))
+    Ok((command.spawn()?, message))
 }
 
 /// Reads the first line without blocking, because a background process of the check may hold the pipe open.
-fn first_line(mut said: PipeReader) -> String {
+fn first_line(mut message: PipeReader) -> String {
     let mut bytes = [0; 1024];
-    let ready = fcntl(&said, FcntlArg::F_SETFL(OFlag::O_NONBLOCK)).is_ok();
-    let length = if ready { said.read(&mut bytes).unwrap_or_default() } else { 0 };
+    let ready = fcntl(&message, FcntlArg::F_SETFL(OFlag::O_NONBLOCK)).is_ok();
+    let length = if ready { message.read(&mut bytes).unwrap_or_default() } else { 0 };
     let text = String::from_utf8_lossy(&bytes[..length]).into_owned();
     let line: String =
-        text.lines().find(|line| !line.trim().is_empty()).unwrap_or_default().trim().chars().take(TEXT).collect();
+        text.lines().find(|line| !line.trim().is_empty()).unwrap_or_default().trim().chars().take(OUTPUT_MAX).collect();
     if line.is_empty() { "no output".into() } else { line }
 }
 
@@ -103,9 +106,9 @@ mod tests {
 
     #[test]
     fn maps_exit_statuses_to_grades() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let put = |name: &str, mode, script: &str| {
-            let path = folder.path().join(name);
+            let path = directory.path().join(name);
             std::fs::write(&path, script).unwrap();
             std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();
         };
@@ -121,7 +124,7 @@ mod tests {
         put("README~", 0o644, "");
         put(".hidden", 0o755, "#!/bin/sh\nexit 2\n");
         let open = |path: &Path| (path.metadata().unwrap().permissions().mode() & 0o002 != 0).then(String::new);
-        let mut found = look(folder.path(), &open, Duration::from_secs(60));
+        let mut found = run_directory(directory.path(), &open, Duration::from_secs(60));
         found.sort_by(|one, other| one.what.cmp(&other.what));
         let found: Vec<_> =
             found.iter().map(|finding| (finding.what.as_str(), finding.grade, finding.text.as_str())).collect();
@@ -139,6 +142,6 @@ mod tests {
         for (found, (name, grade, text)) in found.iter().zip(expected) {
             assert!(found.0 == name && found.1 == grade && found.2.contains(text), "{found:?}");
         }
-        assert_eq!(look(Path::new("/nowhere"), &open, PATIENCE), []);
+        assert_eq!(run_directory(Path::new("/nowhere"), &open, TIMEOUT), []);
     }
 }

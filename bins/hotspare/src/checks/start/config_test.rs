@@ -1,25 +1,25 @@
 //! Runs the configuration test of well-known services, such as `nginx -t`.
 
-use super::unit::{Facts, Lack};
+use super::unit::{Problem, StartSettings};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Output};
 
 /// The time limit of a test, in seconds.
-const PATIENCE: &str = "30";
+const TIMEOUT: &str = "30";
 /// The maximum length of the reported output, in characters.
-const TEXT: usize = 150;
+const OUTPUT_MAX: usize = 150;
 /// A standby does not have the group's addresses. nginx binds last, so this error means that the rest is valid.
 const NO_ADDRESS: &str = "Cannot assign requested address";
 
 /// Returns the error that a service reports about its configuration, if any.
-pub fn test(facts: &Facts) -> Option<Lack> {
-    let command = facts.commands.iter().rev().find_map(|command| of(command, facts))?;
+pub fn test(settings: &StartSettings) -> Option<Problem> {
+    let command = settings.commands.iter().rev().find_map(|command| test_command(command, settings))?;
     // Never use more privileges than the service has: its user may control the program, its files or its environment.
-    let (uid, gid) = facts.runs_as()?;
+    let (uid, gid) = settings.runs_as()?;
     let mut test = Command::new("timeout");
-    test.arg(PATIENCE).args(&command).envs(&facts.environment).env("LC_ALL", "C").uid(uid).gid(gid).current_dir("/");
+    test.arg(TIMEOUT).args(&command).envs(&settings.environment).env("LC_ALL", "C").uid(uid).gid(gid).current_dir("/");
     // systemd may grant an unprivileged service capabilities, directories or supplementary groups.
-    let why = complaint(&test.output().ok()?).filter(|why| uid == 0 || !why.contains("Permission denied"))?;
+    let why = error_line(&test.output().ok()?).filter(|why| uid == 0 || !why.contains("Permission denied"))?;
     Some(Problem::new(
         why,
         format!("reproduce with `{}`, fix the error, then run `hotspare doctor`", command.join(" ")),
@@ -27,12 +27,12 @@ pub fn test(facts: &Facts) -> Option<Lack> {
 }
 
 /// Returns the command that tests the configuration which `command` uses.
-fn of(command: &[String], facts: &Facts) -> Option<Vec<String>> {
+fn test_command(command: &[String], settings: &StartSettings) -> Option<Vec<String>> {
     let (program, words) = command.split_first()?;
     // As in systemd, a lone `$WORD` expands to zero or more arguments.
     let words = words.iter().flat_map(|word| match word.strip_prefix('$') {
         Some(name) => {
-            let value = facts.environment.get(name.trim_matches(['{', '}'])).map_or("", String::as_str);
+            let value = settings.environment.get(name.trim_matches(['{', '}'])).map_or("", String::as_str);
             value.split_whitespace().map(str::to_owned).collect()
         }
         None => vec![word.clone()],
@@ -59,23 +59,23 @@ fn of(command: &[String], facts: &Facts) -> Option<Vec<String>> {
 }
 
 /// Returns the most relevant error line, or `None` if the test passed or could not run.
-fn complaint(ended: &Output) -> Option<String> {
-    let said = [&ended.stderr[..], b"\n", &ended.stdout].concat();
-    let said = String::from_utf8_lossy(&said).into_owned();
+fn error_line(ended: &Output) -> Option<String> {
+    let message = [&ended.stderr[..], b"\n", &ended.stdout].concat();
+    let message = String::from_utf8_lossy(&message).into_owned();
     match ended.status.code() {
         Some(0 | 126 | 127) => return None,
-        Some(124) => return Some(format!("the configuration test timed out after {PATIENCE} s")),
-        _ if said.contains(NO_ADDRESS) => return None,
+        Some(124) => return Some(format!("the configuration test timed out after {TIMEOUT} s")),
+        _ if message.contains(NO_ADDRESS) => return None,
         _ => {}
     }
     let matters =
         |line: &&str| ["emerg", "alert", "error", "fatal"].iter().any(|word| line.to_lowercase().contains(word));
-    let line = said.lines().find(matters).or_else(|| said.lines().find(|line| !line.trim().is_empty()));
+    let line = message.lines().find(matters).or_else(|| message.lines().find(|line| !line.trim().is_empty()));
     let line = line.unwrap_or("the configuration test failed").trim();
     // Strip a log prefix, as in `2026/12/22 21:13:20 [emerg] 131#131: unknown directive`.
     let dated = line.starts_with(|c: char| c.is_ascii_digit());
     let line = line.split_once(": ").filter(|_| dated).map_or(line, |(_, text)| text);
-    Some(line.chars().take(TEXT).collect())
+    Some(line.chars().take(OUTPUT_MAX).collect())
 }
 
 #[cfg(test)]
@@ -86,10 +86,10 @@ mod tests {
 
     #[test]
     fn derives_the_test_command_from_the_start_command() {
-        let facts = Facts::parse("Environment=CONFIG=/etc/haproxy/a.cfg EMPTY=\n", "");
+        let settings = StartSettings::parse("Environment=CONFIG=/etc/haproxy/a.cfg EMPTY=\n", "");
         let ask = |command: &str| {
             let words: Vec<String> = command.split(' ').map(str::to_owned).collect();
-            of(&words, &facts).map(|words| words.join(" ")).unwrap_or_default()
+            test_command(&words, &settings).map(|words| words.join(" ")).unwrap_or_default()
         };
         for (command, test) in [
             ("/usr/sbin/nginx -g daemon on; master_process on;", "/usr/sbin/nginx -t -q"),
@@ -108,39 +108,39 @@ mod tests {
 
     #[test]
     fn reports_the_relevant_error_line() {
-        let said = |code: i32, stderr: &str| {
+        let message = |code: i32, stderr: &str| {
             let status = ExitStatus::from_raw(code << 8);
-            complaint(&Output { status, stdout: Vec::new(), stderr: stderr.into() }).unwrap_or_default()
+            error_line(&Output { status, stdout: Vec::new(), stderr: stderr.into() }).unwrap_or_default()
         };
         let nginx = "nginx: [warn] old\nnginx: [emerg] unknown directive \"x\" in /etc/nginx/x:1\nnginx: test failed\n";
-        assert_eq!(said(1, nginx), "nginx: [emerg] unknown directive \"x\" in /etc/nginx/x:1");
+        assert_eq!(message(1, nginx), "nginx: [emerg] unknown directive \"x\" in /etc/nginx/x:1");
         assert_eq!(
-            said(1, "nginx: [emerg] bind() to 192.0.2.10:80 failed (99: Cannot assign requested address)\n"),
+            message(1, "nginx: [emerg] bind() to 192.0.2.10:80 failed (99: Cannot assign requested address)\n"),
             ""
         );
         assert_eq!(
-            (said(0, "odd"), said(127, "no such file"), said(3, "")),
+            (message(0, "odd"), message(127, "no such file"), message(3, "")),
             (String::new(), String::new(), "the configuration test failed".into())
         );
-        assert_eq!(said(1, "2026/12/22 21:13:20 [emerg] 1#1: unexpected end in x:2\n"), "unexpected end in x:2");
-        assert_eq!(said(3, "\n\u{fffd}odd\n"), "\u{fffd}odd");
+        assert_eq!(message(1, "2026/12/22 21:13:20 [emerg] 1#1: unexpected end in x:2\n"), "unexpected end in x:2");
+        assert_eq!(message(3, "\n\u{fffd}odd\n"), "\u{fffd}odd");
     }
 
     #[test]
     fn runs_as_the_service_user() {
         use std::os::unix::fs::PermissionsExt;
-        let folder = tempfile::tempdir().unwrap();
-        let program = folder.path().join("nginx");
+        let directory = tempfile::tempdir().unwrap();
+        let program = directory.path().join("nginx");
         std::fs::write(&program, "#!/bin/sh\nid -u; exit 1\n").unwrap();
-        for path in [folder.path(), &program] {
+        for path in [directory.path(), &program] {
             std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
         }
-        let said = |shown: &str| {
-            let mut facts = Facts::parse(shown, "");
-            facts.commands = vec![vec![program.display().to_string()]];
-            test(&facts).map(|problem| problem.cause)
+        let message = |shown: &str| {
+            let mut settings = StartSettings::parse(shown, "");
+            settings.commands = vec![vec![program.display().to_string()]];
+            test(&settings).map(|problem| problem.cause)
         };
-        assert_eq!(said("User=nobody\n"), nix::unistd::geteuid().is_root().then(|| "65534".into()));
-        assert_eq!(said("DynamicUser=yes\n"), None);
+        assert_eq!(message("User=nobody\n"), nix::unistd::geteuid().is_root().then(|| "65534".into()));
+        assert_eq!(message("DynamicUser=yes\n"), None);
     }
 }

@@ -12,25 +12,27 @@ const FALL: usize = 6;
 type Key = (String, Option<String>);
 
 #[derive(Default)]
-pub struct Damper(BTreeMap<Key, Kept>);
+pub struct Hysteresis(BTreeMap<Key, History>);
 
 #[derive(Default)]
-struct Kept {
+struct History {
     last: VecDeque<Grade>,
     held: Grade,
     finding: Finding,
 }
 
-impl Damper {
+impl Hysteresis {
     /// Restores the findings that were active before the monitor restarted.
-    pub fn resume(held: &[Finding]) -> Damper {
-        let kept =
-            |finding: &Finding| Kept { last: [finding.grade].into(), held: finding.grade, finding: finding.clone() };
-        Damper(held.iter().map(|finding| ((finding.what.clone(), finding.group.clone()), kept(finding))).collect())
+    pub fn resume(held: &[Finding]) -> Hysteresis {
+        let history =
+            |finding: &Finding| History { last: [finding.grade].into(), held: finding.grade, finding: finding.clone() };
+        Hysteresis(
+            held.iter().map(|finding| ((finding.what.clone(), finding.group.clone()), history(finding))).collect(),
+        )
     }
 
     /// Records one sample and returns the active findings.
-    pub fn look(&mut self, found: Vec<Finding>) -> Vec<Finding> {
+    pub fn sample(&mut self, found: Vec<Finding>) -> Vec<Finding> {
         let mut now: BTreeMap<Key, Finding> = BTreeMap::new();
         for finding in found {
             let key = (finding.what.clone(), finding.group.clone());
@@ -39,16 +41,16 @@ impl Damper {
                 now.insert(key, finding);
             }
         }
-        self.0.retain(|key, kept| {
-            kept.note(now.remove(key));
-            kept.last.iter().any(|grade| *grade > Grade::Good)
+        self.0.retain(|key, history| {
+            history.note(now.remove(key));
+            history.last.iter().any(|grade| *grade > Grade::Good)
         });
-        let held = self.0.values().filter(|kept| kept.held > Grade::Good);
-        held.map(|kept| Finding { grade: kept.held, ..kept.finding.clone() }).collect()
+        let held = self.0.values().filter(|history| history.held > Grade::Good);
+        held.map(|history| Finding { grade: history.held, ..history.finding.clone() }).collect()
     }
 }
 
-impl Kept {
+impl History {
     fn note(&mut self, now: Option<Finding>) {
         self.last.push_front(now.as_ref().map_or(Grade::Good, |finding| finding.grade));
         self.last.truncate(FALL);
@@ -64,23 +66,23 @@ mod tests {
     use super::*;
 
     /// Feeds one sample per character (`.` good, `w` warning, `b` critical) and returns the active grade after each.
-    fn held(looks: &str) -> String {
-        let mut damper = Damper::default();
-        let letter = |look| {
-            let grade = match look {
+    fn held(samples: &str) -> String {
+        let mut hysteresis = Hysteresis::default();
+        let letter = |sample| {
+            let grade = match sample {
                 'w' => Grade::Warn,
                 'b' => Grade::Bad,
                 _ => Grade::Good,
             };
             let found = Finding { grade, what: "/var".into(), ..Finding::default() };
             let found = if grade == Grade::Good { Vec::new() } else { vec![found] };
-            match damper.look(found).first().map(|finding| finding.grade) {
+            match hysteresis.sample(found).first().map(|finding| finding.grade) {
                 Some(Grade::Warn) => 'w',
                 Some(Grade::Bad) => 'b',
                 _ => '.',
             }
         };
-        looks.chars().map(letter).collect()
+        samples.chars().map(letter).collect()
     }
 
     #[test]
@@ -100,19 +102,19 @@ mod tests {
     #[test]
     fn findings_survive_a_restart() {
         let full = Finding { grade: Grade::Bad, what: "/".into(), ..Finding::default() };
-        let mut damper = Damper::resume(std::slice::from_ref(&full));
-        let looks = (0..7).map(|_| damper.look(Vec::new()).len()).collect::<Vec<_>>();
-        assert_eq!(looks, [1, 1, 1, 1, 1, 0, 0]);
+        let mut hysteresis = Hysteresis::resume(std::slice::from_ref(&full));
+        let samples = (0..7).map(|_| hysteresis.sample(Vec::new()).len()).collect::<Vec<_>>();
+        assert_eq!(samples, [1, 1, 1, 1, 1, 0, 0]);
     }
 
     #[test]
     fn tracks_the_worst_grade_per_subject() {
         let of = |grade, what: &str| Finding { grade, what: what.into(), ..Finding::default() };
-        let mut damper = Damper::default();
-        let mut look = || damper.look(vec![of(Grade::Bad, "/"), of(Grade::Warn, "/"), of(Grade::Warn, "sda")]);
-        look();
-        look();
-        let held: Vec<_> = look().into_iter().map(|finding| (finding.what, finding.grade)).collect();
+        let mut hysteresis = Hysteresis::default();
+        let mut sample = || hysteresis.sample(vec![of(Grade::Bad, "/"), of(Grade::Warn, "/"), of(Grade::Warn, "sda")]);
+        sample();
+        sample();
+        let held: Vec<_> = sample().into_iter().map(|finding| (finding.what, finding.grade)).collect();
         assert_eq!(held, [("/".to_owned(), Grade::Bad), ("sda".to_owned(), Grade::Warn)]);
     }
 }
