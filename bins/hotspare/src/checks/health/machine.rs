@@ -25,7 +25,10 @@ const REPORT_FOR: Duration = Duration::from_secs(600);
 pub fn sample() -> Vec<Finding> {
     let read = |file: &str| std::fs::read_to_string(file).unwrap_or_default();
     let [cpu, memory, io] = ["cpu", "memory", "io"].map(|what| read(&format!("/proc/pressure/{what}")));
-    pressure(&cpu, &memory, &io).into_iter().chain(available_memory(&read("/proc/meminfo"))).collect()
+    pressure(&cpu, &memory, &io)
+        .into_iter()
+        .chain(available_memory(&read("/proc/meminfo"), &read("/proc/spl/kstat/zfs/arcstats")))
+        .collect()
 }
 
 /// The average of one line of /proc/pressure, in percent.
@@ -56,13 +59,13 @@ fn pressure(cpu: &str, memory: &str, io: &str) -> Vec<Finding> {
 }
 
 /// Grades the available memory. Huge pages are excluded, because they are reserved, usually for a database.
-fn available_memory(meminfo: &str) -> Option<Finding> {
+fn available_memory(meminfo: &str, arcstats: &str) -> Option<Finding> {
     let kib = |key: &str| {
         let line = meminfo.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(':'))?;
         line.split_whitespace().next()?.parse::<u64>().ok()
     };
     let all = kib("MemTotal")?.saturating_sub(kib("Hugetlb").unwrap_or_default());
-    let left = kib("MemAvailable")?;
+    let left = kib("MemAvailable")?.saturating_add(reclaimable_arc(arcstats).unwrap_or_default() >> 10);
     let under = |percent| left.saturating_mul(100) < all.saturating_mul(percent);
     let text = || format!("{} of {} MiB available", left >> 10, all >> 10);
     let next = "find the largest processes with `top -o %MEM`, or add memory";
@@ -71,6 +74,15 @@ fn available_memory(meminfo: &str) -> Option<Finding> {
         () if under(AVAILABLE.0) => Some(warn("memory", text(), next)),
         () => None,
     }
+}
+
+/// Returns the bytes by which the ZFS cache can shrink. `MemAvailable` does not include them.
+fn reclaimable_arc(arcstats: &str) -> Option<u64> {
+    let bytes = |key: &str| {
+        let line = arcstats.lines().find(|line| line.split(' ').next() == Some(key))?;
+        line.split_whitespace().last()?.parse::<u64>().ok()
+    };
+    bytes("size")?.checked_sub(bytes("c_min")?)
 }
 
 /// Monitors the wall clock. Leases do not use it, but certificates, logs and databases do.
@@ -136,12 +148,19 @@ mod tests {
     }
 
     #[test]
+    fn the_zfs_cache_above_its_minimum_is_available() {
+        let meminfo = "MemTotal: 1000000 kB\nMemAvailable: 1000 kB\n";
+        assert!(available_memory(meminfo, "c_min  4  100000000\nsize  4  500000000\n").is_none());
+        assert!(available_memory(meminfo, "c_min  4  500000000\nsize  4  500000000\n").is_some());
+    }
+
+    #[test]
     fn grades_available_memory() {
         let of = |left: u64, huge: &str| {
             left_of(&format!("MemTotal:  1000000 kB\nMemFree: 1 kB\nMemAvailable: {left} kB\n{huge}"))
         };
         fn left_of(text: &str) -> Option<Grade> {
-            available_memory(text).map(|finding| finding.grade)
+            available_memory(text, "").map(|finding| finding.grade)
         }
         assert_eq!([of(50_000, ""), of(49_999, ""), of(19_999, "")], [None, Some(Grade::Warn), Some(Grade::Bad)]);
         assert_eq!(of(19_999, "Hugetlb:  900000 kB\n"), None, "a fifth of the unreserved memory");

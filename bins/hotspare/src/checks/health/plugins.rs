@@ -14,14 +14,17 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 pub const DIRECTORY: &str = "/etc/hotspare/health.d";
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// Longer than the 10 s after which most Nagios plugins report a timeout themselves.
+const TIMEOUT: Duration = Duration::from_secs(15);
+/// Backups that editors and package managers leave behind.
+const BACKUP_SUFFIXES: [&str; 6] = ["~", ".bak", ".orig", ".rpmnew", ".rpmorig", ".rpmsave"];
 /// The maximum length of the reported output, in characters.
 const OUTPUT_MAX: usize = 150;
 
 /// Runs all checks concurrently within one timeout. `insecure` returns a reason if a file is writable by other users.
 fn run_directory(directory: &Path, insecure: &dyn Fn(&Path) -> Option<String>, timeout: Duration) -> Vec<Finding> {
     let all = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
-    let mut all: Vec<PathBuf> = all.filter(|path| !name(path).starts_with('.') && !name(path).ends_with('~')).collect();
+    let mut all: Vec<PathBuf> = all.filter(|path| !is_ignored(&name(path))).collect();
     all.sort();
     let (mut found, mut running) = (Vec::new(), Vec::new());
     for path in all {
@@ -35,6 +38,12 @@ fn run_directory(directory: &Path, insecure: &dyn Fn(&Path) -> Option<String>, t
         found.extend(collect(&path, child, message, timeout.saturating_sub(began.elapsed())));
     }
     found
+}
+
+fn is_ignored(name: &str) -> bool {
+    name.starts_with('.')
+        || [".dpkg-", ".ucf-"].iter().any(|infix| name.contains(infix))
+        || BACKUP_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
 }
 
 fn name(path: &Path) -> String {
@@ -71,7 +80,7 @@ fn collect(path: &Path, mut child: Child, message: PipeReader, timeout: Duration
             Some(code) => warning(format!("unknown result (exit status {code}): {text}")),
             None => warning(format!("terminated by {status}")),
         },
-        Ok(None) => warning(format!("timed out after {} s", TIMEOUT.as_secs())),
+        Ok(None) => Some(bad(&what, format!("timed out after {} s", TIMEOUT.as_secs()), &next)),
         Err(error) => warning(format!("cannot wait for the check: {error}")),
     }
 }
@@ -94,6 +103,8 @@ fn first_line(mut message: PipeReader) -> String {
     let ready = fcntl(&message, FcntlArg::F_SETFL(OFlag::O_NONBLOCK)).is_ok();
     let length = if ready { message.read(&mut bytes).unwrap_or_default() } else { 0 };
     let text = String::from_utf8_lossy(&bytes[..length]).into_owned();
+    // Performance data follows a vertical bar.
+    let text = text.split('|').next().unwrap_or_default();
     let line: String =
         text.lines().find(|line| !line.trim().is_empty()).unwrap_or_default().trim().chars().take(OUTPUT_MAX).collect();
     if line.is_empty() { "no output".into() } else { line }
@@ -103,6 +114,19 @@ fn first_line(mut message: PipeReader) -> String {
 mod tests {
     use super::*;
     use hotspare_local::health::Grade;
+
+    #[test]
+    fn a_timeout_is_critical_and_performance_data_is_dropped() {
+        let directory = tempfile::tempdir().unwrap();
+        let run = |script: &str, timeout| {
+            let path = directory.path().join("check");
+            std::fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
+            std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
+            run_directory(directory.path(), &|_| None, timeout).remove(0)
+        };
+        assert_eq!(run("echo 'LOAD WARNING | load1=9;8'; exit 1", TIMEOUT).text, "LOAD WARNING");
+        assert_eq!(run("exec sleep 60", Duration::ZERO).grade, Grade::Bad);
+    }
 
     #[test]
     fn maps_exit_statuses_to_grades() {
@@ -121,6 +145,7 @@ mod tests {
         put("g-text", 0o644, "#!/bin/sh\nexit 2\n");
         put("h-open", 0o777, "#!/bin/sh\nexit 2\n");
         put("i-nonsense", 0o755, "\0\0\0\0");
+        put("c-bad.dpkg-old", 0o755, "#!/bin/sh\nexit 2\n");
         put("README~", 0o644, "");
         put(".hidden", 0o755, "#!/bin/sh\nexit 2\n");
         let open = |path: &Path| (path.metadata().unwrap().permissions().mode() & 0o002 != 0).then(String::new);
