@@ -22,6 +22,15 @@ pub struct Args {
     /// The configuration that the units were generated from; a copy is saved while the lease is held.
     #[arg(long, value_name = "FILE", default_value = "/etc/hotspare/cluster.kdl")]
     pub config: PathBuf,
+    /// For `premount`: the mount point to write-protect.
+    #[arg(long, value_name = "DIR")]
+    pub protect: Option<PathBuf>,
+    /// For `premount`: the device to check.
+    #[arg(long, value_name = "DEVICE", requires = "fs_type")]
+    pub device: Option<PathBuf>,
+    /// For `premount`: the type of its file system.
+    #[arg(long, value_name = "TYPE", requires = "device")]
+    pub fs_type: Option<String>,
     /// The action to perform.
     #[arg(long, value_enum, default_value_t = Action::Guard)]
     pub act: Action,
@@ -42,6 +51,10 @@ pub enum Action {
     Up,
     /// Report that a unit of the group has failed permanently.
     GiveUp,
+    /// Prevent new cgroups in the slice while the gate is closed (hotspare-seal@.service).
+    Seal,
+    /// Write-protect a mount point and check its file system (hotspare-fsck@.service).
+    Premount,
 }
 
 impl Args {

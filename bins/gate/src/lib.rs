@@ -10,8 +10,11 @@ extern crate hotspare_daemon;
 mod addresses;
 mod args;
 mod guard;
-mod paths;
+pub mod mount_point;
+pub mod paths;
+mod premount;
 mod prove;
+mod seal;
 mod slice;
 mod strays;
 mod warmup;
@@ -32,6 +35,7 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 use slice::Slice;
 use std::process::ExitCode;
 use std::time::Duration;
+pub use strays::split_list;
 
 /// How long the gate waits for the lease client to start.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -42,6 +46,8 @@ pub fn main() -> ExitCode {
     run(|args: Args| match args.act {
         Action::Guard => guard(&args),
         Action::Prove => prove::after_exit(&args),
+        Action::Seal => seal::create_sealed(&args.slice()),
+        Action::Premount => premount::run(&args),
         Action::Refresh => prove::refresh(),
         Action::Strays => strays::handle_reported(),
         Action::Up => call_lease_client(&ControlRequest::Up { group: args.group }),
@@ -109,6 +115,7 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
     let timer = Timer::new().map_err(Exit::OsErr.why("cannot create a CLOCK_BOOTTIME timer"))?;
     let mut slice = Slice::new(&args.slice());
     let mut addresses = Addresses::new(&args.address).map_err(Exit::OsErr.why("cannot open a netlink socket"))?;
+    seal::seal(&args.slice());
     // Remove anything that is left from the previous lease term.
     if slice.populated() {
         slice.kill();
@@ -142,6 +149,7 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
     if let Err(error) = hotspare_address::early::let_programs_bind(&args.address) {
         eprintln!("cannot let services bind to the group's addresses in advance: {error}, proceeding");
     }
+    seal::unseal(&args.slice())?;
     let mut observer = JournalObserver { group: args.group.clone() };
     let epoch = tenure.value.epoch;
     observer.record(message_id::GATE_OPEN, Priority::Info, &format!("open, epoch {epoch}"), &tenure);

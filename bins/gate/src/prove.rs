@@ -6,6 +6,7 @@
 use crate::addresses::Addresses;
 use crate::args::Args;
 use crate::paths::{self, file, open_file};
+use crate::seal;
 use crate::slice::Slice;
 use hotspare_core::Timetable;
 use hotspare_core::lease::Tenure;
@@ -118,6 +119,10 @@ pub fn refresh() -> Result<Exit, Failure> {
 fn prove(args: &Args, how: How, refused: bool) -> Result<Exit, Failure> {
     let (group, slice, addresses) = (args.group.as_str(), &args.slice(), &args.address);
     let claim = std::fs::read(file(group, "claim")).ok();
+    if how != How::Stopped {
+        seal::reserve_service_cgroups(slice);
+    }
+    seal::seal(slice);
     let (mut slice, mut addresses) = (
         Slice::new(slice).with_external_cgroups(paths::external_cgroups(group)),
         Addresses::new(addresses).map_err(Exit::OsErr.why("cannot open a netlink socket"))?,

@@ -74,6 +74,14 @@ impl Unit {
     }
 }
 
+/// Splits a list from `systemctl show`, which quotes items that contain a backslash, such as escaped unit names.
+pub fn split_list(list: &str) -> impl Iterator<Item = String> {
+    list.split_whitespace().map(|item| match item.strip_prefix('"').and_then(|item| item.strip_suffix('"')) {
+        Some(quoted) => quoted.replace("\\\\", "\\"),
+        None => item.to_owned(),
+    })
+}
+
 fn systemctl(arguments: &[&str]) -> Result<String, Failure> {
     let done = Command::new("systemctl").args(arguments).output().map_err(Exit::OsErr.why("cannot run systemctl"))?;
     if done.status.success() {
@@ -87,9 +95,13 @@ fn systemctl_on(verb: &[&str], units: &[&str]) -> Result<String, Failure> {
     systemctl(&[verb, &["--"], units].concat())
 }
 
-/// Lists the units that the group's primary target wants or that are part of it.
+/// Lists the units that the group's primary target wants or that are part of it, and any other unit in its slice.
 fn members(group: &str) -> Result<Vec<String>, Failure> {
-    target_dependencies(group, "Wants,ConsistsOf")
+    let mut members = target_dependencies(group, "Wants,ConsistsOf")?;
+    members.extend(strays::units_in(&cgroup::of_slice(&format!("cluster-{group}.slice"))));
+    members.sort_unstable();
+    members.dedup();
+    Ok(members)
 }
 
 fn unit_name(group: &str, stem: &str, kind: &str) -> String {
@@ -102,7 +114,7 @@ fn unit_name(group: &str, stem: &str, kind: &str) -> String {
 fn target_dependencies(group: &str, properties: &str) -> Result<Vec<String>, Failure> {
     let properties = systemctl(&["show", "-p", properties, &unit_name(group, "cluster-primary", "target")])?;
     let names = [value(&properties, "Wants"), value(&properties, "ConsistsOf")];
-    let mut names: Vec<String> = names.iter().flat_map(|names| names.split_whitespace()).map(str::to_owned).collect();
+    let mut names: Vec<String> = names.iter().flat_map(|names| split_list(names)).collect();
     names.retain(|name| *name != unit_name(group, "cluster-lease", "service"));
     names.sort_unstable();
     names.dedup();

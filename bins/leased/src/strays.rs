@@ -124,6 +124,9 @@ async fn scan(manager: &ManagerProxy<'static>, item: &WatchedGroup) -> zbus::Res
         running,
         ..Strays::default()
     };
+    found
+        .running
+        .extend(hotspare_local::strays::units_in(&within).filter(|unit| cgroup::populated(&within.join(unit))));
     found.stopped.extend(failed_members(manager, &dependencies).await?);
     for name in all.iter().filter(|unit| unit.ends_with(".service")) {
         let path = manager.load_unit(name).await?;

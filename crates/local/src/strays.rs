@@ -3,9 +3,29 @@
 
 use crate::Order;
 use std::io::{self, Read};
+use std::path::Path;
 
 fn order() -> Order {
     Order::new("all", "strays")
+}
+
+/// Returns the trigger of hotspare-reconcile.service, which clears it when it starts.
+#[must_use]
+pub fn reconcile_request() -> Order {
+    Order::new("all", "reconcile")
+}
+
+/// Returns whether the lease client has ever seen a primary of `group`.
+#[must_use]
+pub fn has_had_primary(group: &str) -> bool {
+    Path::new(crate::OUT_FILE).with_file_name(format!("{group}.led")).exists()
+}
+
+/// Returns the units that have a cgroup in the directory of a slice, including the scopes of containers.
+pub fn units_in(slice: &Path) -> impl Iterator<Item = String> + use<> {
+    let entries = std::fs::read_dir(slice).into_iter().flatten().flatten();
+    let cgroups = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+    cgroups.filter_map(|entry| entry.file_name().into_string().ok())
 }
 
 /// Creates the directory that systemd watches.
