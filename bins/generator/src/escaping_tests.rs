@@ -34,7 +34,11 @@ fn generate(mut word: impl FnMut() -> String) -> (Files, Vec<String>) {
     group.shared.iter_mut().for_each(|disk| disk.device = word().into());
     group.addresses.iter_mut().for_each(|address| address.interface = word());
     let file = word();
-    let mut files = units::render_group(&group, ConfigSource { file: Path::new(&file), fallback: true });
+    let mut files = units::render_group(
+        &group,
+        &crate::membership::Members::new(),
+        ConfigSource { file: Path::new(&file), fallback: true },
+    );
     files.extend(node::disk_heartbeat_drop_ins(&config, "alpha"));
     (files, arguments)
 }

@@ -27,3 +27,17 @@ pub fn header(summary: &str) -> String {
 pub fn assert_gate_open(names: &UnitNames) -> String {
     format!("AssertPathExists=/run/hotspare-gate/{}.open\n", names.name())
 }
+
+/// Gates a unit that others may start. The condition skips a start on a standby instead of failing it, which would abort package
+/// upgrades. The assertion still applies if another drop-in resets the unit's conditions.
+pub fn skip_unless_gate_open(names: &UnitNames) -> String {
+    format!("ConditionPathExists=/run/hotspare-gate/{}.open\n{}", names.name(), assert_gate_open(names))
+}
+
+/// Skips a unit while `hotspare maintenance` has the group's devices to itself.
+pub fn skip_in_maintenance(names: &UnitNames) -> String {
+    if names.0.storage_units().is_empty() {
+        return String::new();
+    }
+    format!("ConditionPathExists=!/run/hotspare-gate/{}.maintenance\n", names.name())
+}

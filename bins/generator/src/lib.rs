@@ -5,17 +5,19 @@
 #[macro_use]
 extern crate hotspare_daemon;
 
-pub mod along;
 mod args;
 #[cfg(test)]
 mod escaping_tests;
 mod fragments;
+pub mod membership;
+pub mod mounts;
 mod names;
 mod node;
 mod probes;
 mod source;
 mod storage;
 pub mod text;
+pub mod unit_files;
 mod units;
 
 use args::Args;
@@ -45,38 +47,47 @@ pub fn main() -> ExitCode {
 fn generate(args: &Args) -> Result<Exit, Failure> {
     let mut loader = ConfigLoader::default();
     let held = primary_groups(&args.active, &mut loader);
-    let from_file = ConfigSource { file: &args.config, fallback: false };
-    let mut written = Ok(()); // one write error must not prevent the remaining units
+    let found = active_config(args, &mut loader, &held);
+    let me = found.as_ref().and_then(|found| {
+        let me = identity::this_node(&found.config, args.node.as_deref());
+        me.inspect_err(|failure| {
+            log_error(&format!("no group's services will start on this machine: {}", failure.message))
+        })
+        .ok()
+    });
+    let others = found.iter().flat_map(|found| match me {
+        Some(me) => found.config.groups_of(&me.name).collect::<Vec<_>>(),
+        None => found.config.groups.iter().collect(),
+    });
+    let others: Vec<&Group> =
+        others.filter(|group| !group.is_lock() && held.iter().all(|(held, _)| held.name != group.name)).collect();
+    let members =
+        membership::gated(&held.iter().map(|(group, _)| group).chain(others.iter().copied()).collect::<Vec<_>>());
+
+    let mut files = Files::new();
     for (group, config) in &held {
         let me = identity::this_node(config, args.node.as_deref());
         let group = me.map_or_else(|_| group.clone(), |me| group.on(&me.name));
-        written = written.and(write(&args.normal, &units::render_group(&group, from_file)));
+        files.extend(units::render_group(
+            &group,
+            &members[&group.name],
+            ConfigSource { file: &args.config, fallback: false },
+        ));
     }
     let votes_elsewhere = !hotspare_daemon::modes::of_other_clusters().is_empty();
-    let Some(found) = active_config(args, &mut loader, &held) else {
-        return written.and(write(&args.normal, &node::daemon_drop_ins(None, votes_elsewhere))).map(|()| Exit::Done);
-    };
-    let origin = ConfigSource { file: &found.file, fallback: found.file != args.config };
-    let config = &found.config;
-    let others = |group: &&Group| !group.is_lock() && held.iter().all(|(held, _)| held.name != group.name);
-    let mut files = Files::new();
-    match identity::this_node(config, args.node.as_deref()) {
-        Ok(me) => {
-            config
-                .groups_of(&me.name)
-                .filter(others)
-                .for_each(|group| files.extend(units::render_group(&group.on(&me.name), origin)));
-            files.extend(node::fence_drop_ins(config, &me.name));
-            files.extend(node::disk_heartbeat_drop_ins(config, &me.name));
-            files.extend(node::daemon_drop_ins(Some((config, &me.name)), votes_elsewhere));
+    if let (Some(found), Some(me)) = (&found, me) {
+        let origin = ConfigSource { file: &found.file, fallback: found.file != args.config };
+        for group in others {
+            files.extend(units::render_group(&group.on(&me.name), &members[&group.name], origin));
         }
-        Err(failure) => {
-            log_error(&format!("no group's services will start on this machine: {}", failure.message));
-            config.groups.iter().filter(others).for_each(|group| files.extend(units::render_blocked(group)));
-            files.extend(node::daemon_drop_ins(None, votes_elsewhere));
-        }
+        files.extend(node::fence_drop_ins(&found.config, &me.name));
+        files.extend(node::disk_heartbeat_drop_ins(&found.config, &me.name));
+        files.extend(node::daemon_drop_ins(Some((&found.config, &me.name)), votes_elsewhere));
+    } else {
+        others.iter().for_each(|group| files.extend(units::render_blocked(group, &members[&group.name])));
+        files.extend(node::daemon_drop_ins(None, votes_elsewhere));
     }
-    written.and(write(&args.normal, &files)).map(|()| Exit::Done)
+    write(&args.normal, &files).map(|()| Exit::Done)
 }
 
 /// Returns the configuration for the groups that are not primary here, or `None` if there has never been a valid one.
@@ -119,6 +130,7 @@ fn primary_groups(directory: &Path, loader: &mut ConfigLoader) -> Vec<(Group, Rc
     found
 }
 
+/// Writes as many files as possible and returns the first error.
 fn write(directory: &Path, files: &Files) -> Result<(), Failure> {
     files.iter().map(|(name, content)| write_one(directory, name, content)).fold(Ok(()), Result::and)
 }

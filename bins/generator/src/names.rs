@@ -1,6 +1,6 @@
 //! The names of generated units.
 
-use hotspare_config::Group;
+use hotspare_config::{Group, Mount, unit_of_path};
 
 /// The maximum length of a unit name in bytes (systemd.unit(5)).
 const UNIT_NAME_MAX: usize = 255;
@@ -26,6 +26,18 @@ impl UnitNames<'_> {
     }
     pub fn prove(&self) -> String {
         self.unit("cluster-prove", "service")
+    }
+    pub fn seal(&self) -> String {
+        format!("hotspare-seal@{}.service", self.name())
+    }
+    pub fn tmpfiles(&self) -> String {
+        format!("hotspare-tmpfiles@{}.service", self.name())
+    }
+    /// Returns the service that prepares `mount`. A path that is too long for a unit name is replaced by its hash.
+    pub fn premount(&self, mount: &Mount) -> String {
+        let named = format!("hotspare-fsck@{}", unit_of_path(&mount.place, "service"));
+        let hash = hotspare_daemon::in_force::digest_of(mount.place.as_bytes());
+        if named.len() <= UNIT_NAME_MAX { named } else { format!("hotspare-fsck@{hash}.service") }
     }
     pub fn up(&self) -> String {
         self.unit("cluster-up", "service")

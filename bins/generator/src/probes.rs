@@ -1,6 +1,6 @@
 //! Units for service probes and uplink checks.
 
-use crate::fragments::{BINDIR, SANDBOX, assert_gate_open, header};
+use crate::fragments::{BINDIR, SANDBOX, assert_gate_open, header, skip_in_maintenance};
 use crate::names::UnitNames;
 use crate::text::{value, word};
 use hotspare_config::{Probe, ProbeKind};
@@ -30,7 +30,7 @@ pub fn probe_unit(names: &UnitNames, unit: &str, probe: &Probe, addresses: &[Str
         probe.rise,
         probe.fall,
         command,
-        assert = assert_gate_open(names),
+        assert = skip_in_maintenance(names) + &assert_gate_open(names),
     )
 }
 

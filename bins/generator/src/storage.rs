@@ -102,27 +102,3 @@ pub fn disk_free_unit(names: &UnitNames, disk: &SharedDisk) -> String {
         shown = value(&device),
     )
 }
-
-/// Renders the mount unit for `device`, which `unit` provides. It has no default dependencies, because it is not part of boot.
-pub fn mount_unit(names: &UnitNames, device: &str, unit: &str, ready: &str, mount: &Mount) -> String {
-    let gate = names.gate();
-    let options = mount.options.as_ref().map(|options| format!("Options={}\n", value(options))).unwrap_or_default();
-    // A busy mount must not block a switchover. The volume service flushes it and then rejects further writes.
-    let (of, what, page, lazy) = match device.strip_prefix("/dev/hotspare/") {
-        Some(volume) => (format!("volume {volume}"), "volume", "hotspare-replicate", "LazyUnmount=yes\n"),
-        None => (value(device), "disk", "hotspare-fence", ""),
-    };
-    format!(
-        "{}[Unit]\nDescription=File system on {of}\nDocumentation=man:{page}(8)\n{assert}\
-         {ready}DefaultDependencies=no\nConflicts=umount.target\nBefore=umount.target\n\
-         After={gate} {unit}\nStopPropagatedFrom={gate}\nPartOf={}\nOnFailure={}\nIgnoreOnIsolate=yes\n\n\
-         [Mount]\nWhat={}\nWhere={}\nType={}\n{options}{lazy}TimeoutSec=60\n",
-        header(&format!("Mounted after the {what} is available and before the services start")),
-        names.primary(),
-        names.give_up(&mount.unit()),
-        value(device),
-        value(&mount.place),
-        value(&mount.kind),
-        assert = assert_gate_open(names),
-    )
-}

@@ -3,12 +3,13 @@
 //! The gate and `vip-claim` start while clients wait. Setting up a mount namespace takes longer than either program
 //! needs, so they are confined by capabilities instead.
 
-use crate::along;
-use crate::fragments::{BINDIR, Files, SANDBOX, assert_gate_open, header};
+use crate::fragments::{BINDIR, Files, SANDBOX, assert_gate_open, header, skip_in_maintenance, skip_unless_gate_open};
+use crate::membership::{MemberKind, Members};
+use crate::mounts::{self, MountSource};
 use crate::names::UnitNames;
 use crate::probes::{probe_unit, uplink_unit};
 use crate::storage::{
-    assert_disk_reserved, assert_storage_ready, assert_volume_open, disk_free_unit, disk_unit, mount_unit, volume_unit,
+    assert_disk_reserved, assert_storage_ready, assert_volume_open, disk_free_unit, disk_unit, volume_unit,
 };
 use crate::text::{value, word};
 use hotspare_config::Group;
@@ -26,7 +27,7 @@ pub struct ConfigSource<'a> {
 }
 
 /// Renders all units and drop-ins of `group`.
-pub fn render_group(group: &Group, origin: ConfigSource) -> Files {
+pub fn render_group(group: &Group, members: &Members, origin: ConfigSource) -> Files {
     let (names, mut files) = (UnitNames(group), Files::new());
     let mut addresses: Vec<String> =
         (0..group.addresses.len().min(ADDRESS_UNITS_MAX)).map(|n| names.address(n)).collect();
@@ -36,9 +37,8 @@ pub fn render_group(group: &Group, origin: ConfigSource) -> Files {
     }
     files.insert(names.primary(), primary(&names, &addresses));
     files.insert(names.standby(), standby(&names));
-    files.insert(names.gate(), gate(&names, origin));
-    files.insert(names.prove(), prove(&names));
-    files.insert(names.up(), up(&names, &addresses));
+    files.insert(names.up(), up(&names, &addresses, members));
+    files.insert(names.seal(), seal(&names));
     files.insert(names.slice(), slice(&names));
     files.insert(names.enter(), enter(&names));
     files.insert(names.yield_target(), yield_target(&names));
@@ -52,12 +52,10 @@ pub fn render_group(group: &Group, origin: ConfigSource) -> Files {
         let before = n.checked_sub(1).map_or(storage.as_slice(), |n| &group.units[n..=n]);
         files.insert(format!("{unit}.d/50-hotspare.conf"), member_drop_in(&names, unit, before));
     }
-    let vital = along::vital(group);
-    for unit in along::brought(group) {
-        let text = if vital.contains(&unit) {
-            member_drop_in(&names, &unit, &storage)
-        } else {
-            implicit_member_drop_in(&names, &unit)
+    for (unit, kind) in members {
+        let text = match kind {
+            MemberKind::Essential => member_drop_in(&names, unit, &storage),
+            MemberKind::Auxiliary | MemberKind::EnabledDependent => implicit_member_drop_in(&names, unit),
         };
         files.insert(format!("{unit}.d/50-hotspare.conf"), text);
     }
@@ -65,8 +63,8 @@ pub fn render_group(group: &Group, origin: ConfigSource) -> Files {
         files.insert(volume.unit(), volume_unit(&names, volume));
         if let Some(mount) = &volume.mount {
             let device = format!("/dev/hotspare/{}", volume.name);
-            let text = mount_unit(&names, &device, &volume.unit(), &assert_volume_open(volume), mount);
-            files.insert(mount.unit(), text);
+            let (unit, ready) = (&volume.unit(), &assert_volume_open(volume));
+            files.extend(mounts::render(&names, &MountSource { path: &device, unit, ready, replicated: true }, mount));
         }
     }
     for (n, disk) in group.shared.iter().enumerate() {
@@ -74,10 +72,8 @@ pub fn render_group(group: &Group, origin: ConfigSource) -> Files {
         files.insert(group.disk_free_unit(n), disk_free_unit(&names, disk));
         if let Some(mount) = &disk.mount {
             let device = disk.device.to_string_lossy();
-            files.insert(
-                mount.unit(),
-                mount_unit(&names, &device, &group.disk_unit(n), &assert_disk_reserved(group, n), mount),
-            );
+            let (unit, ready) = (&group.disk_unit(n), &assert_disk_reserved(group, n));
+            files.extend(mounts::render(&names, &MountSource { path: &device, unit, ready, replicated: false }, mount));
         }
     }
     for unit in &group.standby_units {
@@ -94,6 +90,9 @@ pub fn render_group(group: &Group, origin: ConfigSource) -> Files {
     for (n, uplink) in group.uplinks.iter().enumerate() {
         files.insert(group.uplink_unit(n), uplink_unit(&names, uplink));
     }
+    let services = services_variable(&names, &files);
+    files.insert(names.gate(), gate(&names, origin) + &services);
+    files.insert(names.prove(), prove(&names) + &services);
     // The lease client pulls these in, so nothing else has to be enabled. Upholds= retries a path unit that fails
     // because root has run out of inotify instances (128 by default).
     let uplinks = (0..group.uplinks.len()).map(|n| group.uplink_unit(n));
@@ -116,10 +115,10 @@ pub fn render_group(group: &Group, origin: ConfigSource) -> Files {
 }
 
 /// Renders drop-ins that keep the services of `group` stopped on a machine that matches no configured node.
-pub fn render_blocked(group: &Group) -> Files {
+pub fn render_blocked(group: &Group, members: &Members) -> Files {
     let header = header("This machine matches no node in the configuration, so this unit must not start");
     let text = format!("{header}[Unit]\n{}", skip_unless_gate_open(&UnitNames(group)));
-    let units = group.units.iter().cloned().chain(along::brought(group));
+    let units = group.units.iter().chain(members.keys());
     units.map(|unit| (format!("{unit}.d/50-hotspare.conf"), text.clone())).collect()
 }
 
@@ -217,10 +216,13 @@ fn prove(names: &UnitNames) -> String {
     )
 }
 
-fn up(names: &UnitNames, addresses: &[String]) -> String {
+/// Renders the service that reports the group as up. It also pulls in the enabled dependents, without waiting for them.
+fn up(names: &UnitNames, addresses: &[String], members: &Members) -> String {
+    let dependents = members.iter().filter(|(_, kind)| **kind == MemberKind::EnabledDependent);
+    let wants: String = dependents.map(|(unit, _)| format!("Wants={unit}\n")).collect();
     let gate = names.gate();
     format!(
-        "{}[Unit]\nDescription=Report that group {} is up\n{assert}After={gate} {}\n\
+        "{}[Unit]\nDescription=Report that group {} is up\n{assert}{wants}After={gate} {}\n\
          StopPropagatedFrom={gate}\nPartOf={}\nIgnoreOnIsolate=yes\n\n[Service]\nType=oneshot\nRemainAfterExit=yes\n\
          Slice=hotspare.slice\nExecStart=-{BINDIR}/hotspare-gate {} --act up\n",
         header("Notifies the lease client once all units and addresses are up"),
@@ -232,18 +234,35 @@ fn up(names: &UnitNames, addresses: &[String]) -> String {
     )
 }
 
-/// Gates a user's unit. The condition skips a start on a standby instead of failing it, which would abort package
-/// upgrades. The assertion still applies if another drop-in resets the unit's conditions.
-fn skip_unless_gate_open(names: &UnitNames) -> String {
-    format!("ConditionPathExists=/run/hotspare-gate/{}.open\n{}", names.name(), assert_gate_open(names))
-}
-
 fn slice(names: &UnitNames) -> String {
     format!(
-        "{}[Unit]\nDescription=Services of group {}\nDocumentation=man:hotspare(7)\n",
+        "{}[Unit]\nDescription=Services of group {}\nDocumentation=man:hotspare(7)\nWants={seal}\nAfter={seal}\nStopWhenUnneeded=yes\n",
         header("Every process in this slice is killed when the lease expires"),
-        names.name()
+        names.name(),
+        seal = names.seal(),
     )
+}
+
+/// Renders the service that seals the slice when something other than the gate starts it, such as Docker at boot.
+/// A takeover skips it to save time; the gate then seals the slice itself until it has the lease.
+fn seal(names: &UnitNames) -> String {
+    format!(
+        "{}[Unit]\nDescription=Keep the slice of group {name} empty\nDocumentation=man:hotspare-gate(8)\nDefaultDependencies=no\n\
+         ConditionPathExists=!/run/hotspare-gate/{name}.open\nConditionPathExists=!/run/hotspare/orders/{name}.take/given\n\
+         StartLimitIntervalSec=0\nIgnoreOnIsolate=yes\n\n\
+         [Service]\nType=oneshot\nSlice=hotspare.slice\nExecStart={BINDIR}/hotspare-gate {name} --act seal\n",
+        header("While the gate is closed, no container or scope can start in the group's slice"),
+        name = names.name(),
+    )
+}
+
+/// Tells the gate which of `files` are services in the slice, so that they can still run `ExecStop=` once it is sealed.
+fn services_variable(names: &UnitNames, files: &Files) -> String {
+    let in_slice = format!("\nSlice={}\n", names.slice());
+    let files = files.iter().filter(|(_, text)| text.contains(&in_slice));
+    let services: Vec<&str> =
+        files.map(|(file, _)| file.split_once(".d/").map_or(file.as_str(), |(unit, _)| unit)).collect();
+    format!("Environment={}\n", word(&format!("HOTSPARE_SERVICES={}", services.join(" "))))
 }
 
 /// Renders a target that stops the gate, enters standby and becomes inactive again, so that it can be triggered repeatedly.
@@ -284,6 +303,10 @@ fn enter(names: &UnitNames) -> String {
     )
 }
 
+fn storage_dependencies(names: &UnitNames) -> String {
+    [skip_in_maintenance(names), assert_storage_ready(names.0), mounts::member_dependencies(names)].concat()
+}
+
 /// Renders the drop-in for a listed unit, which runs only while the gate is open.
 ///
 /// The primary target only *wants* the unit, because with `Requires=` restarting it would restart the whole group.
@@ -291,7 +314,7 @@ fn enter(names: &UnitNames) -> String {
 fn member_drop_in(names: &UnitNames, unit: &str, after: &[String]) -> String {
     let gate = names.gate();
     // With `Requires=`, an enabled unit would fail at every boot of a standby instead of being skipped.
-    let needs = assert_storage_ready(names.0);
+    let needs = storage_dependencies(names);
     let after: String = after.iter().map(|unit| format!(" {unit}")).collect();
     let mut text = format!(
         "{}[Unit]\n{assert}{needs}After={gate}{after}\nStopPropagatedFrom={gate}\nPartOf={}\nOnFailure={}\nIgnoreOnIsolate=yes\n",
@@ -315,7 +338,7 @@ fn implicit_member_drop_in(names: &UnitNames, unit: &str) -> String {
         "{}[Unit]\n{}{}After={gate}{storage}\nStopPropagatedFrom={gate}\nPartOf={}\nIgnoreOnIsolate=yes\n",
         header("This unit is tied to a unit of the group, so it runs only on the primary"),
         skip_unless_gate_open(names),
-        assert_storage_ready(names.0),
+        storage_dependencies(names),
         names.primary(),
     );
     if unit.ends_with(".service") {
@@ -348,7 +371,7 @@ fn served(names: &UnitNames) -> String {
         names.primary(),
         marker_path(names),
         name = names.name(),
-        assert = assert_gate_open(names),
+        assert = skip_in_maintenance(names) + &assert_gate_open(names),
     )
 }
 
@@ -382,6 +405,6 @@ fn address_unit(names: &UnitNames, first: usize) -> String {
         marker_path(names),
         others.concat(),
         others.len() + 2,
-        assert = assert_gate_open(names),
+        assert = skip_in_maintenance(names) + &assert_gate_open(names),
     )
 }

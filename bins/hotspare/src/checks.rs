@@ -2,12 +2,12 @@
 
 mod cluster;
 pub mod components;
-mod containers;
+pub mod containers;
 mod dependencies;
 pub mod health;
 pub mod host;
 mod mtu;
-mod properties;
+pub mod properties;
 pub mod start;
 mod strays;
 mod units;
@@ -15,6 +15,9 @@ mod volumes;
 
 use hotspare_config::{Config, Group, Node};
 use hotspare_daemon::{Exit, Failure, identity};
+use hotspare_generator::membership::{self, MembersByGroup};
+use hotspare_generator::mounts;
+use hotspare_generator::unit_files::UnitFiles;
 use properties::LoadedUnits;
 use std::path::Path;
 
@@ -45,6 +48,9 @@ impl Report {
     fn add(&mut self, grade: Grade, what: &str, text: impl Into<String>) {
         self.0.push(Finding { grade, what: what.into(), text: text.into() });
     }
+    pub fn texts(&self, grade: Grade) -> Vec<String> {
+        self.0.iter().filter(|finding| finding.grade == grade).map(|finding| finding.text.clone()).collect()
+    }
     pub fn fine(&mut self, what: &str, text: impl Into<String>) {
         self.add(Grade::Fine, what, text);
     }
@@ -60,20 +66,40 @@ impl Report {
 pub fn notes(config: &Config) -> Vec<String> {
     let Ok(me) = identity::this_node(config, None) else { return Vec::new() };
     let mut report = Report::default();
-    let shown = LoadedUnits::with(config.groups_of(&me.name));
-    for group in config.groups_of(&me.name) {
-        units::check_listed(&shown, group, &mut report);
-        dependencies::check_group(&shown, group, &mut report);
+    check_units(&config.groups_of(&me.name).collect::<Vec<_>>(), &mut report);
+    report.texts(Grade::Bad)
+}
+
+/// Checks the listed units and the implicit members of `groups`.
+fn check_units(groups: &[&Group], report: &mut Report) -> LoadedUnits {
+    let loaded = LoadedUnits::prefetch(groups);
+    let members = all_members(&loaded, groups);
+    for group in groups {
+        units::check_listed(&loaded, group, report);
+        members[&group.name].keys().for_each(|unit| units::check_placement(unit, &loaded.get(unit), group, report));
+        dependencies::check_group(&loaded, group, &members[&group.name], report);
     }
-    report.0.into_iter().filter(|finding| finding.grade == Grade::Bad).map(|finding| finding.text).collect()
+    loaded
+}
+
+/// Returns the implicit members that either the unit files or the loaded units reveal.
+fn all_members(loaded: &LoadedUnits, groups: &[&Group]) -> MembersByGroup {
+    let mut all = membership::resolve(&UnitFiles::system(), groups);
+    for (group, members) in membership::resolve(loaded, groups) {
+        all.entry(group).or_default().extend(members);
+    }
+    all
 }
 
 /// Rejects units whose processes would escape the gate, and warns where that cannot be determined. Groups whose units
-/// are the same as `before` are skipped, so that an existing problem does not block unrelated changes.
+/// and mounts are the same as `before` are skipped, so that an existing problem does not block unrelated changes.
 pub fn held_by_the_gate(config: &Config, before: Option<&Config>) -> Result<(), Failure> {
     let me = identity::this_node(config, None).ok();
-    let is_new =
-        |group: &&Group| before.and_then(|before| before.group(&group.name)).is_none_or(|old| old.units != group.units);
+    let is_new = |group: &&Group| {
+        before
+            .and_then(|before| before.group(&group.name))
+            .is_none_or(|old| old.units != group.units || !mounts::all(old).eq(mounts::all(group)))
+    };
     let groups =
         || config.groups.iter().filter(is_new).filter(|group| me.is_none_or(|me| group.candidates.contains(&me.name)));
     let mut report = Report::default();
@@ -86,23 +112,25 @@ pub fn held_by_the_gate(config: &Config, before: Option<&Config>) -> Result<(), 
             "\"postgresql.service\" is a dummy on Debian: list the cluster's unit, e.g. \"postgresql@17-main.service\"",
         );
     }
-    if me.is_some() {
-        let shown = LoadedUnits::with(groups());
-        for group in groups() {
-            let units = [group.units.clone(), hotspare_generator::along::brought(group)].concat();
-            units.iter().for_each(|unit| containers::check_unit(unit, &shown.of(unit), group, &mut report));
+    if let Some(me) = me.filter(|_| groups().next().is_some()) {
+        let local: Vec<&Group> = config.groups_of(&me.name).collect();
+        let loaded = LoadedUnits::prefetch(&local);
+        let members = all_members(&loaded, &local);
+        for group in local.into_iter().filter(is_new) {
+            for unit in group.units.iter().chain(members[&group.name].keys()) {
+                units::check_placement(unit, &loaded.get(unit), group, &mut report);
+            }
         }
     }
-    let texts =
-        |grade| report.0.iter().filter(move |finding| finding.grade == grade).map(|finding| finding.text.as_str());
-    texts(Grade::Warn).for_each(|text| say!("note: {text}"));
-    let refused: Vec<_> = texts(Grade::Bad).collect();
+    report.texts(Grade::Warn).iter().for_each(|text| say!("note: {text}"));
+    let refused = report.texts(Grade::Bad);
     if refused.is_empty() { Ok(()) } else { Err(Failure::new(Exit::Config, refused.join("\nhotspare: "))) }
 }
 
 /// Runs all checks except the start check.
 pub fn check_all(config: &Config, me: &Node, report: &mut Report) {
     host::systemd(config, report);
+    host::tools(report);
     host::key(config, me, report);
     host::files(report);
     host::links(config, me, report);
@@ -116,11 +144,11 @@ pub fn check_all(config: &Config, me: &Node, report: &mut Report) {
     cluster::joining(report);
     cluster::reachable(report);
     cluster::same_config(config, report);
-    let shown = LoadedUnits::with(config.groups_of(&me.name));
-    for group in config.groups_of(&me.name) {
-        units::check_group(&shown, group, report);
+    let groups: Vec<&Group> = config.groups_of(&me.name).collect();
+    let loaded = check_units(&groups, report);
+    for group in groups {
+        units::check_group(&loaded, group, report);
         strays::check_group(group, report);
-        dependencies::check_group(&shown, group, report);
         volumes::check_group(config, me, group, report);
     }
 }

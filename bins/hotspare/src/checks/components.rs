@@ -2,13 +2,17 @@
 
 use hotspare_config::Config;
 use hotspare_daemon::identity;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+/// Searches PATH for a program.
+pub fn find_program(program: &str) -> Option<PathBuf> {
+    std::env::split_paths(&std::env::var_os("PATH")?)
+        .map(|directory| directory.join(program))
+        .find(|path| path.exists())
+}
 
 fn is_installed(program: &str) -> bool {
-    let own = std::env::current_exe().ok().and_then(|exe| Some(exe.parent()?.join(program)));
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    own.is_some_and(|own| own.exists())
-        || std::env::split_paths(&path).any(|directory| directory.join(program).exists())
+    std::env::current_exe().is_ok_and(|exe| exe.with_file_name(program).exists()) || find_program(program).is_some()
 }
 
 /// Returns a message for each missing component.

@@ -1,77 +1,192 @@
-//! Containers and virtual machines run under a daemon of their own, where no gate ends them, unless they are told where to run.
+//! Detects containers and virtual machines that would run outside the group's slice, where the gate cannot stop them.
 
 use super::Report;
 use super::properties::Properties;
 use hotspare_config::Group;
+use serde_json::Value;
+use std::io::Read;
+use std::process::Command;
 
-/// Programs that have others run what they are told to start, and how to tell them where.
-const OTHERS: [(&str, &str); 4] = [
-    ("docker", "--cgroup-parent=cluster-GROUP.slice"),
+/// Programs that start their workload in another cgroup, with the option that keeps it in the group's slice.
+const LAUNCHERS: [(&str, &str); 4] = [
+    ("docker", "--cgroup-parent=SLICE"),
     ("podman", "--cgroups=split"),
-    ("nerdctl", "--cgroup-parent=cluster-GROUP.slice"),
+    ("nerdctl", "--cgroup-parent=SLICE"),
     ("systemd-run", "--slice-inherit"),
 ];
+/// How many bytes of a start script are read.
+const SCRIPT_MAX: u64 = 1 << 16;
+/// How many levels of scripts calling scripts are followed.
+const SCRIPT_DEPTH: usize = 2;
 
-/// The words of a command as systemctl shows it, without folders and quotes.
-struct Words<'a>(Vec<&'a str>);
+/// The words of a command, without directories and quotes.
+struct CommandLine<'a>(Vec<&'a str>);
 
-impl Words<'_> {
-    fn of(command: &str) -> Words<'_> {
-        Words(command.split([' ', ';', '=', '"', '\'']).filter_map(|word| word.rsplit('/').next()).collect())
+impl CommandLine<'_> {
+    fn parse(command: &str) -> CommandLine<'_> {
+        CommandLine(split(command).filter_map(|word| word.rsplit('/').next()).collect())
     }
 
     fn has(&self, any: &[&str]) -> bool {
         self.0.iter().any(|word| any.contains(word))
     }
 
-    /// What `program` is told to do: the first such word behind it. Later ones are for what runs in the container.
+    /// Returns the subcommand of `program`. Later matches belong to the command inside the container.
     fn verb(&self, program: &str) -> Option<&str> {
-        let mut behind = self.0.iter().copied().skip_while(|word| *word != program);
-        behind.find(|word| ["run", "start", "restart", "create", "exec", "cp", "systemd-run"].contains(word))
+        let mut rest = self.0.iter().copied().skip_while(|word| *word != program);
+        rest.find(|word| ["run", "start", "restart", "create", "exec", "cp", "systemd-run"].contains(word))
+    }
+
+    /// Returns the value of an option. The last occurrence wins.
+    fn option(&self, names: &[&str]) -> Option<&str> {
+        self.0.windows(2).rfind(|pair| names.contains(&pair[0])).map(|pair| pair[1])
+    }
+
+    fn parent(&self) -> Option<&str> {
+        self.option(&["--cgroup-parent", "--slice", "Slice"])
     }
 
     fn stays_in(&self, slice: &str) -> bool {
-        let in_its_unit = self.0.windows(2).any(|two| matches!(two, ["--cgroups", "split" | "disabled"]));
-        in_its_unit || self.has(&[slice, slice.trim_end_matches(".slice"), "--slice-inherit"])
+        matches!(self.option(&["--cgroups"]), Some("split" | "disabled"))
+            || self.has(&["--slice-inherit"])
+            || self.parent().is_some_and(|parent| parent == slice || parent == slice.trim_end_matches(".slice"))
     }
 }
 
-/// Bad: it will outlive the role. A warning: that stands in a file of another program.
+fn split(command: &str) -> impl Iterator<Item = &str> {
+    command.split([' ', '\t', ';', '=', '"', '\'', '(', ')']).filter(|word| !word.is_empty())
+}
+
+/// Reports a workload that escapes the slice as bad, and one whose placement cannot be determined as a warning.
 pub fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &mut Report) {
-    let (name, slice) = (&group.name, format!("cluster-{}.slice", group.name));
-    let commands: Vec<Words> = properties.commands().map(Words::of).collect();
-    let made_within = commands.iter().any(|words| words.has(&["create"]) && words.stays_in(&slice));
-    for words in &commands {
-        let starts = |program| match words.verb(program) {
+    let slice = format!("cluster-{}.slice", group.name);
+    let commands: Vec<String> = properties.commands().flat_map(|command| with_scripts(command, SCRIPT_DEPTH)).collect();
+    let parsed: Vec<CommandLine> = commands.iter().map(|command| CommandLine::parse(command)).collect();
+    let created_in_slice = parsed.iter().any(|line| line.has(&["create"]) && line.stays_in(&slice));
+    for (command, line) in commands.iter().zip(&parsed) {
+        let launches = |program| match line.verb(program) {
             Some("run" | "systemd-run") => true,
-            Some("start" | "restart") => !made_within,
+            Some("start" | "restart") => !created_in_slice,
             _ => false,
         };
-        if words.has(&["compose", "docker-compose", "podman-compose"]) && words.has(&["up", "run", "start"]) {
-            let form = format!("cgroup_parent: {slice}");
+        if line.has(&["compose", "docker-compose", "podman-compose"]) && line.has(&["up", "run", "start"]) {
+            let fix = format!("`cgroup_parent: {slice}` in the Compose file");
+            match compose_config(command, properties).and_then(|config| services_outside(&config, &slice)) {
+                Some(services) if services.is_empty() => {}
+                Some(services) => report.bad(
+                    "unit",
+                    format!("{unit} starts containers outside the gate: give {} {fix}", services.join(", ")),
+                ),
+                None => report
+                    .warn("unit", format!("{unit} starts containers; they stop with the group only if each has {fix}")),
+            }
+        } else if line.has(&["virsh"]) && line.has(&["start", "create"]) {
+            let fix = format!("<resource><partition>/cluster/{}</partition></resource>", group.name);
             report.warn(
                 "unit",
-                format!("{unit} starts containers: they end with the role if each service in their file has {form}"),
+                format!("{unit} starts a virtual machine; it stops with the group only if its XML has {fix}"),
             );
-        } else if words.has(&["virsh"]) && words.has(&["start", "create"]) {
-            let form =
-                format!("<resource><partition>/cluster/{name}</partition></resource> in the machine's description");
-            report.warn("unit", format!("{unit} starts a virtual machine: it ends with the role if there is {form}"));
-        } else if let Some((program, form)) = OTHERS.iter().find(|(program, _)| starts(program))
-            && !words.stays_in(&slice)
+        } else if let Some((program, option)) = LAUNCHERS.iter().find(|(program, _)| launches(program))
+            && !line.stays_in(&slice)
         {
-            let form = form.replace("GROUP", name);
-            if words.0.windows(2).any(|two| matches!(two, ["--cgroup-parent" | "--slice", to] if to.starts_with('$'))) {
-                report.warn(
-                    "unit",
-                    format!("{unit} has {program} start something: it ends with the role if the variable says {slice}"),
-                );
-                continue;
+            let option = option.replace("SLICE", &slice);
+            let mut definitions = commands.iter().map(String::as_str).chain([properties.get("Environment")]);
+            let in_variable =
+                command.contains('$') && definitions.any(|text| text != command && text.contains(&option));
+            if in_variable || line.parent().is_some_and(|parent| parent.starts_with('$')) {
+                report.warn("unit", format!("{unit} runs {program}; the workload stops with the group only if the variables expand to {option}"));
+            } else {
+                report.bad("unit", format!("{unit} uses {program} to start a workload outside the gate: add {option}"));
             }
-            report.bad(
-                "unit",
-                format!("{unit} has {program} start something that runs on when the role has gone: write {form}"),
-            );
         }
+    }
+}
+
+/// Returns `command` followed by the commands of the shell scripts that it names.
+fn with_scripts(command: &str, depth: usize) -> Vec<String> {
+    let mut commands = vec![command.to_owned()];
+    // A path among the arguments of a launcher refers to the container.
+    let is_launcher = |word: &str| LAUNCHERS.iter().any(|(program, _)| word.rsplit('/').next() == Some(program));
+    let paths = split(command).take_while(|word| depth > 0 && !is_launcher(word)).filter(|word| word.starts_with('/'));
+    for script in paths.filter_map(read_shell_script) {
+        let script = script.replace("\\\n", " ");
+        let lines = script.lines().map(str::trim).filter(|line| !line.starts_with('#'));
+        let parts = lines.flat_map(|line| line.split("&&")).flat_map(|part| part.split('|'));
+        let inert =
+            |part: &&str| split(part).take(3).any(|word| ["echo", "printf", "command", "which"].contains(&word));
+        commands.extend(parts.filter(|part| !inert(part)).flat_map(|part| with_scripts(part, depth - 1)));
+    }
+    commands
+}
+
+fn read_shell_script(path: &str) -> Option<String> {
+    // Files in /proc have no length, and reading some of them blocks.
+    std::fs::metadata(path).ok().filter(|metadata| metadata.is_file() && metadata.len() > 0)?;
+    let mut bytes = Vec::new();
+    std::fs::File::open(path).ok()?.take(SCRIPT_MAX).read_to_end(&mut bytes).ok()?;
+    let text = String::from_utf8_lossy(&bytes);
+    let interpreter = text.lines().next()?.strip_prefix("#!").unwrap_or_default();
+    (path.ends_with(".sh") || split(interpreter).any(|word| word.ends_with("sh"))).then(|| text.to_string())
+}
+
+/// Asks Docker Compose for the merged configuration, if it can be run here just as the unit runs it.
+fn compose_config(command: &str, properties: &Properties) -> Option<Value> {
+    let mut words = command.split(' ').take_while(|word| !["up", "run", "start"].contains(word));
+    let program = words.next()?;
+    let reproducible = properties.commands().any(|direct| direct == command)
+        && matches!(program.rsplit('/').next(), Some("docker" | "docker-compose"))
+        && matches!(properties.get("User"), "" | "root")
+        && properties.get("EnvironmentFiles").is_empty()
+        && !properties.get("Environment").contains("COMPOSE_");
+    if !reproducible {
+        return None;
+    }
+    let directory = format!("/{}", properties.get("WorkingDirectory").trim_start_matches(['!', '/']));
+    let mut config = Command::new(program);
+    config.args(words).args(["config", "--no-interpolate", "--format", "json"]).current_dir(directory);
+    serde_json::from_slice(&config.output().ok()?.stdout).ok()
+}
+
+/// Returns the Compose services that are not placed in `slice`, or `None` if that depends on a variable.
+fn services_outside(config: &Value, slice: &str) -> Option<Vec<String>> {
+    let services = config["services"].as_object()?.iter();
+    let parents = services.map(|(name, service)| (name, service["cgroup_parent"].as_str().unwrap_or_default()));
+    parents
+        .filter(|(_, parent)| !parent.ends_with(slice))
+        .map(|(name, parent)| (!parent.contains('$')).then(|| name.clone()))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::checks::Grade;
+
+    #[test]
+    fn checks_start_scripts() {
+        let config =
+            hotspare_config::Config::parse("", include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
+        let script = tempfile::NamedTempFile::new().unwrap();
+        let properties = Properties::parse(&format!("ExecStart=argv[]={}", script.path().display()));
+        for (body, expected) in [
+            ("exec podman \\\n  run \\\n  --cgroups=enabled \\\n  web", Some(Grade::Bad)),
+            ("exec podman \\\n  run \\\n  --cgroups=enabled \\\n  '--cgroups=split' web", None),
+            ("podman run --cgroups=split --cgroups=enabled web", Some(Grade::Bad)),
+            ("docker run '--cgroup-parent=cluster-default.slice' web", None),
+            ("OPTIONS=--cgroups=split\npodman run $OPTIONS web", Some(Grade::Warn)),
+            ("# docker run web\necho 'try docker run web'\ndocker pull web && app start", None),
+        ] {
+            std::fs::write(script.path(), format!("#!/bin/bash -e\n{body}\n")).unwrap();
+            let mut report = Report::default();
+            check_unit("web.service", &properties, &config.groups[0], &mut report);
+            assert_eq!(report.0.first().map(|finding| finding.grade), expected, "{body}");
+        }
+    }
+
+    #[test]
+    fn finds_compose_services_outside_the_slice() {
+        let config = |parent| serde_json::json!({"services": {"db": {}, "web": {"cgroup_parent": parent}}});
+        assert_eq!(services_outside(&config("a.slice"), "a.slice").unwrap(), ["db"]);
+        assert_eq!(services_outside(&config("${SLICE}"), "a.slice"), None);
     }
 }

@@ -1,54 +1,40 @@
-//! What a role's unit starts besides itself, and would run on when the role has gone.
+//! Finds units that a group starts but that are not its members, and so keep running after a failover.
 
+use super::Report;
 use super::properties::LoadedUnits;
-use super::{Report, containers};
 use hotspare_config::Group;
+use hotspare_generator::membership::{Members, UnitGraph, is_system_target};
 
-/// What a unit brings along, and who else does.
-const BRINGS: [&str; 5] = ["Requires", "Wants", "BindsTo", "Upholds", "Triggers"];
-const BROUGHT_BY: [&str; 5] = ["RequiredBy", "WantedBy", "BoundBy", "UpheldBy", "TriggeredBy"];
+const STARTS: [&str; 5] = ["Requires", "Wants", "BindsTo", "Upholds", "Triggers"];
+const STARTED_BY: [&str; 5] = ["RequiredBy", "WantedBy", "BoundBy", "UpheldBy", "TriggeredBy"];
 
-/// A unit that only the role's own units bring along belongs to the role; one that others need as well is the machine's.
-pub fn check_group(shown: &LoadedUnits, group: &Group, report: &mut Report) {
-    let held = hotspare_generator::along::brought(group);
-    held.iter().for_each(|unit| containers::check_unit(unit, &shown.of(unit), group, report));
-    let mut own = group.units.clone();
+/// Reports each unit that only the group starts and that is not among its implicit `members`.
+pub fn check_group(loaded: &LoadedUnits, group: &Group, members: &Members, report: &mut Report) {
+    let mut own: Vec<String> = group.units.iter().map(|unit| loaded.id(unit)).chain(members.keys().cloned()).collect();
     let mut next = 0;
     while let Some(unit) = own.get(next).cloned() {
         next += 1;
-        for other in shown.of(&unit).words(&BRINGS) {
-            let kind = other.rsplit_once('.').map_or("", |(_, kind)| kind);
-            let fits = ["service", "socket", "timer", "path", "target"].contains(&kind);
-            if !fits || own.contains(&other) || group.standby_units.contains(&other) {
+        for other in loaded.related(&unit, &STARTS) {
+            if own.contains(&other)
+                || group.standby_units.contains(&other)
+                || is_system_target(loaded, &other)
+                || loaded.get(&other).get("LoadState") != "loaded"
+            {
                 continue;
             }
-            // network-online.target and its like are the machine's, also where nothing else wants them.
-            if shown.of(&other).get("Documentation").contains("systemd.special") {
-                continue;
-            }
-            let ours = |by: &String| own.contains(by) || by.starts_with("cluster-");
-            let by = shown.of(&other).words(&BROUGHT_BY);
-            if !by.iter().all(ours) {
-                // Packages enable what they install: on every node, whether the role is there or not.
-                let at_boot = |by: &String| ours(by) || by == "multi-user.target";
-                if by.iter().all(at_boot)
-                    && kind == "service"
-                    && !shown.of(&other).get("FragmentPath").contains("/systemd-")
-                {
-                    report.warn(
-                        "unit",
-                        format!("{unit} starts {other}, which runs on every node from the boot on: if only the role needs it, add unit \"{other}\" before it"),
-                    );
+            let mut users = loaded.get(&other).list(&STARTED_BY);
+            users.retain(|user| !own.contains(user) && !user.starts_with("cluster-"));
+            let fix = format!("add unit {other:?} before it");
+            if users.is_empty() {
+                if !other.ends_with(".target") {
+                    report.bad("unit", format!("{other} is started by {unit} but does not stop with the group: {fix}"));
                 }
-                continue;
+                own.push(other);
+            } else if users == ["multi-user.target"] && other.ends_with(".service") {
+                // Packages enable their services on every node.
+                let text = format!("{unit} depends on {other}, which is enabled on every node");
+                report.warn("unit", format!("{text}: if only the group needs it, {fix}"));
             }
-            if kind != "target" && !held.contains(&other) {
-                report.bad(
-                    "unit",
-                    format!("{other} is started with {unit}, and runs on when the role has gone: add unit \"{other}\" before it"),
-                );
-            }
-            own.push(other);
         }
     }
 }

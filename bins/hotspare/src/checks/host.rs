@@ -42,6 +42,13 @@ pub fn systemd(config: &Config, report: &mut Report) {
     }
 }
 
+/// Reports missing programs, without which some checks are skipped.
+pub fn tools(report: &mut Report) {
+    for program in ["ip", "ss"].into_iter().filter(|program| super::components::find_program(program).is_none()) {
+        report.warn("tools", format!("{program} is not in PATH, so some network checks are skipped: install iproute2"));
+    }
+}
+
 pub fn key(config: &Config, me: &Node, report: &mut Report) {
     match identity::key_of(config, me) {
         Ok(_) => report.fine("key", format!("matches node \"{}\"", me.name)),
@@ -116,7 +123,7 @@ pub fn links(config: &Config, me: &Node, report: &mut Report) {
     }
     for address in config.groups_of(&me.name).flat_map(|group| &group.addresses) {
         let interface = address.interface_on(&me.name);
-        if output("ip", &["link", "show", "dev", interface]).is_none() {
+        if hotspare_address::interface_index(interface).is_err() {
             let help = format!("if it has a different name on this node, set interface=\"...\" node=\"{}\"", me.name);
             report.bad("address", format!("{}: interface {interface} does not exist; {help}", address.net));
         }

@@ -1,37 +1,28 @@
-//! What `systemctl show` says of units. Each question costs process 1 milliseconds, so many units are asked for at once, and none twice.
+//! Unit properties from `systemctl show`. Each query costs systemd milliseconds, so they are batched and cached.
 
 use crate::local::process::output;
 use hotspare_config::Group;
-use std::cell::RefCell;
+use hotspare_gate::split_list;
+use hotspare_generator::membership::{PULLED_IN_BY, UnitGraph, has_other_users};
+use hotspare_generator::unit_files::UnitFiles;
+use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-const PROPERTIES: &str = "LoadState,ActiveState,Result,Type,RemainAfterExit,TimeoutStopUSec,ExecStartPre,ExecStart,ExecStartPost,Documentation,FragmentPath,Requires,Wants,BindsTo,Upholds,\
-                          Triggers,RequiredBy,WantedBy,BoundBy,UpheldBy,TriggeredBy";
-/// So many at a time: a command line has its limits.
-const AT_ONCE: usize = 256;
+const PROPERTIES: &str = "Id,LoadState,ActiveState,Result,Type,RemainAfterExit,TimeoutStopUSec,ExecStartPre,ExecStart,\
+    ExecStartPost,Documentation,FragmentPath,Requires,Wants,BindsTo,Upholds,PartOf,Triggers,RequiredBy,RequisiteOf,WantedBy,\
+    BoundBy,UpheldBy,TriggeredBy,BusName,Transient,DefaultDependencies,User,DynamicUser,StateDirectory,CacheDirectory,\
+    LogsDirectory,WorkingDirectory,Environment,EnvironmentFiles";
+/// Units per query, which keeps the command line within its limit.
+const BATCH: usize = 256;
 
-/// The properties of a unit, by their names.
+/// The properties of one unit.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Properties(BTreeMap<String, String>);
 
 impl Properties {
-    pub fn get(&self, key: &str) -> &str {
-        self.0.get(key).map_or("", String::as_str)
-    }
-
-    /// The words of several properties that are lists.
-    pub fn words(&self, keys: &[&str]) -> Vec<String> {
-        keys.iter().flat_map(|key| self.get(key).split_whitespace()).map(str::to_owned).collect()
-    }
-
-    /// All that a start runs.
-    pub fn commands(&self) -> impl Iterator<Item = &str> {
-        ["ExecStartPre", "ExecStart", "ExecStartPost"].into_iter().flat_map(|key| self.get(key).lines())
-    }
-
-    /// Each command has a line of its own.
-    pub fn of(text: &str) -> Properties {
+    /// Parses `systemctl show` output. Repeated `Exec*` properties are joined with newlines.
+    pub fn parse(text: &str) -> Properties {
         let mut all: BTreeMap<String, String> = BTreeMap::new();
         for (key, value) in text.lines().filter_map(|line| line.split_once('=')) {
             let before = all.remove(key).filter(|_| key.starts_with("Exec"));
@@ -39,37 +30,77 @@ impl Properties {
         }
         Properties(all)
     }
+
+    pub fn get(&self, key: &str) -> &str {
+        self.0.get(key).map_or("", String::as_str)
+    }
+
+    /// Returns the items of several list properties.
+    pub fn list(&self, keys: &[&str]) -> Vec<String> {
+        keys.iter().flat_map(|key| split_list(self.get(key))).collect()
+    }
+
+    /// Returns the command lines that a start runs.
+    pub fn commands(&self) -> impl Iterator<Item = &str> {
+        let lines = ["ExecStartPre", "ExecStart", "ExecStartPost"].into_iter().flat_map(|key| self.get(key).lines());
+        lines.filter_map(|line| line.split_once("argv[]=")?.1.split(" ; ignore_errors=").next())
+    }
 }
 
-/// What has been asked for.
+/// A cache of the units that systemd has loaded.
 #[derive(Default)]
-pub struct LoadedUnits(RefCell<BTreeMap<String, Rc<Properties>>>);
+pub struct LoadedUnits {
+    cache: RefCell<BTreeMap<String, Rc<Properties>>>,
+    files: OnceCell<UnitFiles>,
+}
 
 impl LoadedUnits {
-    /// With what is listed for `groups`.
-    pub fn with<'a>(groups: impl Iterator<Item = &'a Group>) -> LoadedUnits {
-        let listed = |group: &Group| [group.units.clone(), group.standby_units.clone(), group.path_units()].concat();
-        let (units, shown) = (groups.flat_map(listed).collect::<Vec<_>>(), LoadedUnits::default());
-        for some in units.chunks(AT_ONCE) {
-            let arguments: Vec<&str> =
-                ["show", "-p", PROPERTIES, "--"].into_iter().chain(some.iter().map(String::as_str)).collect();
-            let text = output("systemctl", &arguments).unwrap_or_default();
-            let told: Vec<&str> = text.split("\n\n").collect();
-            // One that cannot be shown ends the list: each of them is asked for by itself then.
-            if told.len() == some.len() {
-                let told = told.into_iter().map(|text| Rc::new(Properties::of(text)));
-                shown.0.borrow_mut().extend(some.iter().cloned().zip(told));
+    /// Queries the listed units of `groups` in advance.
+    pub fn prefetch(groups: &[&Group]) -> LoadedUnits {
+        let listed = |group: &&Group| [group.units.clone(), group.standby_units.clone(), group.path_units()].concat();
+        let (units, loaded) = (groups.iter().flat_map(listed).collect::<Vec<_>>(), LoadedUnits::default());
+        for batch in units.chunks(BATCH) {
+            let text = show(batch.iter().map(String::as_str));
+            let sections: Vec<&str> = text.split("\n\n").collect();
+            // systemctl stops at a unit that it cannot show. The units are then queried one by one.
+            if sections.len() == batch.len() {
+                let properties = sections.into_iter().map(|text| Rc::new(Properties::parse(text)));
+                loaded.cache.borrow_mut().extend(batch.iter().cloned().zip(properties));
             }
         }
-        shown
+        loaded
     }
 
-    pub fn of(&self, unit: &str) -> Rc<Properties> {
-        let ask = || {
-            Rc::new(Properties::of(&output("systemctl", &["show", "-p", PROPERTIES, "--", unit]).unwrap_or_default()))
-        };
-        self.0.borrow_mut().entry(unit.to_owned()).or_insert_with(ask).clone()
+    pub fn get(&self, unit: &str) -> Rc<Properties> {
+        let query = || Rc::new(Properties::parse(&show([unit])));
+        self.cache.borrow_mut().entry(unit.to_owned()).or_insert_with(query).clone()
     }
+}
+
+impl UnitGraph for LoadedUnits {
+    fn values(&self, unit: &str, property: &str) -> Vec<String> {
+        self.get(unit).list(&[property])
+    }
+
+    fn id(&self, unit: &str) -> String {
+        // Only listed units can be aliases, and those are prefetched. systemd reports dependencies by their real names.
+        let cache = self.cache.borrow();
+        cache.get(unit).map(|properties| properties.get("Id")).filter(|id| !id.is_empty()).unwrap_or(unit).to_owned()
+    }
+
+    fn is_private(&self, unit: &str, members: &[String]) -> bool {
+        let properties = self.get(unit);
+        let users = [properties.list(&PULLED_IN_BY), properties.list(&["TriggeredBy"])].concat();
+        // systemd does not know the dependencies of units that it has not loaded, so the files are consulted too.
+        properties.get("LoadState") == "loaded"
+            && users.iter().all(|user| members.contains(user))
+            && !has_other_users(self.files.get_or_init(UnitFiles::system), unit, members)
+    }
+}
+
+fn show<'a>(units: impl IntoIterator<Item = &'a str>) -> String {
+    let arguments: Vec<&str> = ["show", "-p", PROPERTIES, "--"].into_iter().chain(units).collect();
+    output("systemctl", &arguments).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -77,12 +108,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_are_read_together_and_what_is_not_told_is_empty() {
-        let shown = Properties::of(
-            "Requires=a.socket b.service\nWants=\nTriggers=c.service\nExecStart={ path=/bin/x ; argv[]=x y=z }\n",
+    fn parses_lists_and_commands() {
+        let properties = Properties::parse(
+            "Requires=a.socket \"b@c\\\\x2dd.service\"\nWants=\nExecStart={ path=/bin/x ; argv[]=x y=z ; ignore_errors=no }\n",
         );
-        assert_eq!(shown.words(&["Requires", "Wants", "BindsTo", "Triggers"]), ["a.socket", "b.service", "c.service"]);
-        assert_eq!(shown.get("ExecStart"), "{ path=/bin/x ; argv[]=x y=z }");
-        assert_eq!(shown.get("Result"), "");
+        assert_eq!(properties.list(&["Requires", "Wants", "BindsTo"]), ["a.socket", r"b@c\x2dd.service"]);
+        assert_eq!(properties.commands().collect::<Vec<_>>(), ["x y=z"]);
+        assert_eq!(properties.get("Result"), "");
     }
 }

@@ -5,10 +5,12 @@ mod config_test;
 mod unit;
 
 use super::Report;
+use super::components::find_program;
 use crate::local::process::output;
 use hotspare_address::Link;
 use hotspare_config::{Config, Group, Mount, Node};
 use hotspare_daemon::whole;
+use hotspare_generator::membership::{self, MemberKind, Members};
 use hotspare_local::GATES;
 use hotspare_local::health::{Finding, Grade, read};
 use std::path::{Path, PathBuf};
@@ -30,13 +32,15 @@ pub fn saved_findings(group: &Group) -> Vec<Finding> {
 /// Runs the start check and saves its findings for `hotspare health`. It needs root.
 pub fn check(config: &Config, me: &Node, report: &mut Report) {
     let root = nix::unistd::geteuid().is_root();
+    let members = membership::gated(&config.groups_of(&me.name).collect::<Vec<_>>());
     for group in config.groups_of(&me.name).filter(|group| !group.is_lock()) {
         let name = &group.name;
         if !root {
             report.warn("start", format!("checking whether {name} can start requires root: sudo hotspare doctor"));
             continue;
         }
-        let (seen, found) = if is_primary(group) { Default::default() } else { find_problems(group, &me.name) };
+        let (seen, found) =
+            if is_primary(group) { Default::default() } else { find_problems(group, &members[name], &me.name, report) };
         for finding in seen.iter().chain(&found) {
             report.bad("start", format!("{}; {}", finding.sentence(), finding.next));
         }
@@ -59,24 +63,30 @@ fn save(file: &Path, found: &[Finding]) -> std::io::Result<()> {
 }
 
 /// Returns the problems that the lease client also tracks, and then those that only this check detects.
-fn find_problems(group: &Group, me: &str) -> (Vec<Finding>, Vec<Finding>) {
+fn find_problems(group: &Group, members: &Members, me: &str, report: &mut Report) -> (Vec<Finding>, Vec<Finding>) {
     let bad = |what: &str, problem: unit::Problem| {
         let text = format!("cannot start on this node: {}", problem.cause);
         Finding { grade: Grade::Bad, what: what.into(), text, next: problem.fix, group: Some(group.name.clone()) }
     };
-    let volumes = group.volumes.iter().filter_map(|volume| volume.mount.as_ref());
-    let mounts: Vec<&Mount> = volumes.chain(group.shared.iter().filter_map(|disk| disk.mount.as_ref())).collect();
-    // Files on the group's own file systems exist only on the primary.
-    let is_primary_only = |path: &Path| mounts.iter().any(|mount| path.starts_with(&mount.place));
+    let mounts: Vec<&Mount> = hotspare_generator::mounts::all(group).collect();
     let (mut seen, mut found) = (Vec::new(), Vec::new());
-    for unit in &group.units {
+    let essential = members.iter().filter(|(_, kind)| **kind == MemberKind::Essential).map(|(unit, _)| unit);
+    for unit in group.units.iter().chain(essential) {
         let shown = output("systemctl", &["show", "-p", unit::PROPERTIES, unit]).unwrap_or_default();
         let settings = unit::StartSettings::parse(&shown, &output("systemctl", &["cat", unit]).unwrap_or_default());
         if let Some(problem) = settings.unloadable(unit) {
-            seen.push(bad(unit, problem));
+            // A target may want a unit that is not installed.
+            seen.extend(group.units.contains(unit).then(|| bad(unit, problem)));
         } else {
-            let problem =
-                settings.missing_prerequisite(unit, &is_primary_only).or_else(|| config_test::test(&settings));
+            let places = mounts.iter().map(|mount| mount.place.clone());
+            let primary_only: Vec<String> = places.chain(settings.managed_directories.clone()).collect();
+            let is_primary_only = |path: &Path| primary_only.iter().any(|directory| path.starts_with(directory));
+            let problem = settings.missing_prerequisite(unit, &is_primary_only).or_else(|| {
+                let result = config_test::test(&settings, &primary_only);
+                result
+                    .map_err(|why| report.warn("start", format!("cannot test the configuration of {unit}: {why}")))
+                    .ok()?
+            });
             found.extend(problem.map(|problem| bad(unit, problem)));
         }
     }
@@ -94,7 +104,9 @@ fn find_problems(group: &Group, me: &str) -> (Vec<Finding>, Vec<Finding>) {
     }
     let kernel = std::fs::read_to_string("/proc/filesystems").unwrap_or_default();
     for mount in mounts.iter().filter(|mount| !kernel.split_whitespace().any(|kind| kind == mount.kind)) {
-        if output("modinfo", &[&mount.kind]).is_none() {
+        if find_program("modinfo").is_none() {
+            report.warn("start", format!("cannot check kernel support for {}: modinfo is not in PATH", mount.kind));
+        } else if output("modinfo", &[&mount.kind]).is_none() {
             let fix = format!("install a kernel with the {} module", mount.kind);
             found.push(bad(
                 &mount.place,

@@ -13,15 +13,14 @@ const STOP_MAX: Duration = Duration::from_secs(90);
 
 pub fn check_listed(shown: &LoadedUnits, group: &Group, report: &mut Report) {
     for unit in group.units.iter().chain(&group.standby_units) {
-        check_unit(unit, &shown.of(unit), group, report);
+        check_unit(unit, &shown.get(unit), group, report);
     }
 }
 
 pub fn check_group(shown: &LoadedUnits, group: &Group, report: &mut Report) {
-    check_listed(shown, group, report);
     let lease_client_active = output("systemctl", &["is-active", "hotspare-leased.service"]).is_some();
     for path in group.path_units() {
-        if let Some(why) = explain_inactive(&path, &shown.of(&path), lease_client_active) {
+        if let Some(why) = explain_inactive(&path, &shown.get(&path), lease_client_active) {
             report.bad("unit", format!("{path} is not active, so this node cannot change its role: {why}"));
         }
     }
@@ -91,12 +90,12 @@ fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &mut R
         }
     }
     if !group.standby_units.iter().any(|listed| listed == unit) {
-        containers::check_unit(unit, properties, group, report);
+        check_placement(unit, properties, group, report);
     }
     if get("Type") == "dbus" {
         report.warn("unit", format!("{unit} can be activated by D-Bus; such a start is skipped on a standby"));
     }
-    for activator in get("TriggeredBy").split_whitespace() {
+    for activator in &properties.list(&["TriggeredBy"]) {
         if !group.units.iter().any(|listed| listed == activator) {
             report.warn(
                 "unit",
@@ -124,6 +123,33 @@ fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &mut R
     }
     if report.0.len() == before {
         report.fine("unit", format!("{unit} is suitable for a group"));
+    }
+}
+
+/// Checks that a member's processes stay in the group's slice, and that it can use the group's mounts.
+pub fn check_placement(unit: &str, properties: &Properties, group: &Group, report: &mut Report) {
+    containers::check_unit(unit, properties, group, report);
+    if properties.get("DynamicUser") != "yes" {
+        return;
+    }
+    // systemd turns these directories into symbolic links, which fails if one is or contains a mount point.
+    for (key, base) in [("StateDirectory", "/var/lib"), ("CacheDirectory", "/var/cache"), ("LogsDirectory", "/var/log")]
+    {
+        for mount in hotspare_generator::mounts::all(group) {
+            if properties
+                .list(&[key])
+                .iter()
+                .any(|name| Path::new(&mount.place).starts_with(Path::new(base).join(name)))
+            {
+                let (place, private) = (&mount.place, mount.place.replacen(base, &format!("{base}/private"), 1));
+                report.bad(
+                    "unit",
+                    format!(
+                        "{unit} has DynamicUser=yes and cannot start with a mount on {place}: mount {private} instead"
+                    ),
+                );
+            }
+        }
     }
 }
 
@@ -167,23 +193,36 @@ mod tests {
         let config = hotspare_config::Config::parse("three-node.kdl", text).unwrap();
         let usual = "LoadState=loaded\nType=simple\nTimeoutStopUSec=1min 30s\nRemainAfterExit=no\n".to_owned();
         let own = pairs.iter().map(|(key, value)| format!("{key}={value}\n"));
-        let properties = Properties::of(&[usual].into_iter().chain(own).collect::<String>());
+        let properties = Properties::parse(&[usual].into_iter().chain(own).collect::<String>());
         let mut report = Report::default();
         check_unit("web.service", &properties, &config.groups[0], &mut report);
         report.0.into_iter().map(|finding| (finding.grade, finding.text)).collect()
     }
 
     #[test]
+    fn rejects_a_mount_on_the_state_directory_of_a_dynamic_user() {
+        let properties = Properties::parse("DynamicUser=yes\nStateDirectory=shop\n");
+        let check = |place| {
+            let text = include_str!("../../../../tests/golden/05-volume/cluster.kdl").replace("/srv/shop-data", place);
+            let (config, mut report) = (hotspare_config::Config::parse("", &text).unwrap(), Report::default());
+            check_placement("shop.service", &properties, &config.groups[0], &mut report);
+            report.texts(Grade::Bad).concat()
+        };
+        assert!(check("/var/lib/shop").contains("mount /var/lib/private/shop instead"));
+        assert_eq!(check("/var/lib/private/shop"), "");
+    }
+
+    #[test]
     fn explains_inactive_path_units() {
         let why = |load: &str, result: &str, lease_client_active| {
             let shown = format!("LoadState={load}\nActiveState=inactive\nResult={result}\n");
-            explain_inactive("cluster-take.path", &Properties::of(&shown), lease_client_active).unwrap()
+            explain_inactive("cluster-take.path", &Properties::parse(&shown), lease_client_active).unwrap()
         };
         assert!(why("not-found", "success", false).contains("daemon-reload"));
         assert!(why("loaded", "success", false).contains("started by hotspare-leased.service"));
         assert!(why("loaded", "resources", true).contains("inotify"));
         assert!(!why("masked", "success", true).contains("inotify"));
-        let active = Properties::of("LoadState=loaded\nActiveState=active\n");
+        let active = Properties::parse("LoadState=loaded\nActiveState=active\n");
         assert_eq!(explain_inactive("cluster-take.path", &active, false), None);
     }
 
@@ -196,7 +235,7 @@ mod tests {
         let cases: [Case<'_>; 23] = [
             (&[("ExecStartPost", "argv[]=docker exec app npm run migrate")], Grade::Fine, "suitable for a group"),
             (&[("ExecStartPre", "argv[]=systemctl start docker")], Grade::Fine, "suitable for a group"),
-            (&[("ExecStart", "argv[]=docker run --cgroup-parent=${SLICE} x")], Grade::Warn, "if the variable says"),
+            (&[("ExecStart", "argv[]=docker run --cgroup-parent=${SLICE} x")], Grade::Warn, "if the variables expand"),
             (&[("ExecStartPost", route)], Grade::Bad, "WantedBy=cluster-address-1.service"),
             (&[("ExecStart", docker), ("ExecStart", "argv[]=sleep 1")], Grade::Bad, "--cgroup-parent"),
             (

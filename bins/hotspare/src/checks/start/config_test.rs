@@ -1,6 +1,7 @@
 //! Runs the configuration test of well-known services, such as `nginx -t`.
 
 use super::unit::{Problem, StartSettings};
+use crate::checks::components::find_program;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Output};
 
@@ -11,19 +12,31 @@ const OUTPUT_MAX: usize = 150;
 /// A standby does not have the group's addresses. nginx binds last, so this error means that the rest is valid.
 const NO_ADDRESS: &str = "Cannot assign requested address";
 
-/// Returns the error that a service reports about its configuration, if any.
-pub fn test(settings: &StartSettings) -> Option<Problem> {
-    let command = settings.commands.iter().rev().find_map(|command| test_command(command, settings))?;
+/// Returns the error that a service reports about its configuration, if any. Errors about opening a path below
+/// `primary_only` are expected on a standby and ignored.
+///
+/// # Errors
+/// Fails if the test cannot be run.
+pub fn test(settings: &StartSettings, primary_only: &[String]) -> Result<Option<Problem>, String> {
+    let command = settings.commands.iter().rev().find_map(|command| test_command(command, settings));
     // Never use more privileges than the service has: its user may control the program, its files or its environment.
-    let (uid, gid) = settings.runs_as()?;
-    let mut test = Command::new("timeout");
+    let (Some(command), Some((uid, gid))) = (command, settings.runs_as()) else { return Ok(None) };
+    // The service's own PATH need not contain it.
+    let mut test = Command::new(find_program("timeout").ok_or("timeout is not in PATH")?);
     test.arg(TIMEOUT).args(&command).envs(&settings.environment).env("LC_ALL", "C").uid(uid).gid(gid).current_dir("/");
-    // systemd may grant an unprivileged service capabilities, directories or supplementary groups.
-    let why = error_line(&test.output().ok()?).filter(|why| uid == 0 || !why.contains("Permission denied"))?;
-    Some(Problem::new(
-        why,
-        format!("reproduce with `{}`, fix the error, then run `hotspare doctor`", command.join(" ")),
-    ))
+    let output = test.output().map_err(|error| error.to_string())?;
+    if matches!(output.status.code(), Some(126 | 127)) {
+        return Err(format!("cannot run {}", command[0]));
+    }
+    let expected = |line: &String| {
+        let absent = ["No such file", "not permitted", "does not exist", "not a directory", "annot access", "Missing"];
+        // systemd may grant an unprivileged service capabilities, directories or supplementary groups.
+        (uid != 0 && line.contains("Permission denied"))
+            || (absent.iter().any(|text| line.contains(text)) && primary_only.iter().any(|path| line.contains(path)))
+    };
+    let fix = format!("reproduce with `{}`, fix the error, then run `hotspare doctor`", command.join(" "));
+    let line = error_line(&output).filter(|line| !expected(line));
+    Ok(line.map(|line| Problem::new(line.chars().take(OUTPUT_MAX).collect(), fix)))
 }
 
 /// Returns the command that tests the configuration which `command` uses.
@@ -75,7 +88,7 @@ fn error_line(ended: &Output) -> Option<String> {
     // Strip a log prefix, as in `2026/12/22 21:13:20 [emerg] 131#131: unknown directive`.
     let dated = line.starts_with(|c: char| c.is_ascii_digit());
     let line = line.split_once(": ").filter(|_| dated).map_or(line, |(_, text)| text);
-    Some(line.chars().take(OUTPUT_MAX).collect())
+    Some(line.to_owned())
 }
 
 #[cfg(test)]
@@ -138,9 +151,29 @@ mod tests {
         let message = |shown: &str| {
             let mut settings = StartSettings::parse(shown, "");
             settings.commands = vec![vec![program.display().to_string()]];
-            test(&settings).map(|problem| problem.cause)
+            test(&settings, &[]).unwrap_or_default().map(|problem| problem.cause)
         };
         assert_eq!(message("User=nobody\n"), nix::unistd::geteuid().is_root().then(|| "65534".into()));
         assert_eq!(message("DynamicUser=yes\n"), None);
+    }
+
+    #[test]
+    fn ignores_directories_that_systemd_creates() {
+        let directory = tempfile::tempdir().unwrap();
+        let program = directory.path().join("nginx");
+        let run = |properties: &str| {
+            let mut settings = StartSettings::parse(&format!("User={}\n{properties}", nix::unistd::geteuid()), "");
+            settings.commands = vec![vec![program.display().to_string()]];
+            test(&settings, &settings.managed_directories).map(|problem| problem.is_some())
+        };
+        assert!(run("").is_err(), "a missing program is reported");
+        std::fs::write(
+            &program,
+            "#!/bin/sh\necho 'open() /run/nginx/pid failed (2: No such file or directory)'; exit 1\n",
+        )
+        .unwrap();
+        std::fs::set_permissions(&program, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+        assert_eq!(run("Environment=PATH=/nowhere"), Ok(true));
+        assert_eq!(run("RuntimeDirectory=nginx"), Ok(false));
     }
 }

@@ -4,7 +4,15 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-pub const PROPERTIES: &str = "LoadState,LoadError,ExecStart,ExecStartPre,User,Group,DynamicUser,Environment,EnvironmentFiles,WorkingDirectory,RootDirectory,RootImage";
+pub const PROPERTIES: &str = "LoadState,LoadError,ExecStart,ExecStartPre,User,Group,DynamicUser,Environment,EnvironmentFiles,WorkingDirectory,RootDirectory,RootImage,\
+    RuntimeDirectory,StateDirectory,CacheDirectory,LogsDirectory";
+/// The directories that systemd creates when it starts a unit, with their base paths.
+const MANAGED: [(&str, &str); 4] = [
+    ("RuntimeDirectory", "/run"),
+    ("StateDirectory", "/var/lib"),
+    ("CacheDirectory", "/var/cache"),
+    ("LogsDirectory", "/var/log"),
+];
 
 /// A reason why a unit cannot start.
 pub struct Problem {
@@ -30,6 +38,8 @@ pub struct StartSettings {
     dynamic: bool,
     /// The variables available to the commands.
     pub environment: BTreeMap<String, String>,
+    /// Directories that need not exist until the unit starts.
+    pub managed_directories: Vec<String>,
     files: Vec<String>,
     credentials: Vec<String>,
     directory: String,
@@ -65,6 +75,10 @@ impl StartSettings {
         }
         let dynamic = one("DynamicUser") == "yes";
         let owners = [one("User"), one("Group")].map(|name| if dynamic { String::new() } else { name });
+        let mut managed_directories = vec!["/run/credentials".to_owned()];
+        for (key, base) in MANAGED {
+            managed_directories.extend(one(key).split_whitespace().map(|name| format!("{base}/{name}")));
+        }
         let [root, image] = [one("RootDirectory"), one("RootImage")];
         StartSettings {
             state: one("LoadState"),
@@ -73,6 +87,7 @@ impl StartSettings {
             owners,
             dynamic,
             environment,
+            managed_directories,
             files,
             credentials: credentials(text),
             directory: one("WorkingDirectory"),
