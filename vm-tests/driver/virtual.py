@@ -26,7 +26,7 @@ MEMORY_MB = 1024
 DATA_MB = 128
 MAC = "52:54:00:00:{vlan:02x}:{number:02x}"
 # What a fresh system starts and a test does not need; an emulated processor is slow.
-IDLE = """NetworkManager.service postgresql.service e2scrub_reap.service e2scrub_all.timer apt-daily.timer apt-daily-upgrade.timer dpkg-db-backup.timer fstrim.timer
+IDLE = """NetworkManager.service e2scrub_reap.service e2scrub_all.timer apt-daily.timer apt-daily-upgrade.timer dpkg-db-backup.timer fstrim.timer
 getty.target systemd-rfkill.socket modprobe@drm.service modprobe@efi_pstore.service modprobe@fuse.service sys-fs-fuse-connections.mount systemd-binfmt.service
 proc-sys-fs-binfmt_misc.automount dev-hugepages.mount dev-mqueue.mount sys-kernel-tracing.mount systemd-user-sessions.service systemd-pcrmachine.service
 multipathd.service multipathd.socket multipathd-queueing.service systemd-pcrphase-sysinit.service systemd-pcrphase.service systemd-tpm2-setup-early.service systemd-tpm2-setup.service systemd-pstore.service""".split()
@@ -92,6 +92,8 @@ class Virtual(Nspawn):
             (wants / f"{target}.wants").mkdir(parents=True, exist_ok=True)
             (wants / f"{target}.wants" / Path(unit).name).symlink_to(unit)
         self._write("etc/systemd/system/systemd-udev-trigger.service.d/lab.conf", TRIGGER)
+        if self.MASKED:  # most of these scenarios do not use the package's database cluster
+            self._write("etc/postgresql/17/main/start.conf", "manual\n")
         for unit in self.MASKED:
             (wants / unit).unlink(missing_ok=True)
             (wants / unit).symlink_to("/dev/null")

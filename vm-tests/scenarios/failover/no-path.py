@@ -17,7 +17,7 @@ with subtest("where it cannot stand the node is not ready, and says why; nothing
     assert "no failover" in alpha.succeed("hotspare status -v || true")
     assert "no other candidate is eligible" in alpha.fail("hotspare switchover 2>&1")
     alpha.require_unit_state("cluster-primary.target", "active")
-    assert "cluster-take.path is not active, and the role cannot be started or stopped here" in beta.fail("hotspare doctor")
+    assert "cluster-take.path is not active, so this node cannot change its role" in beta.fail("hotspare doctor")
 
 with subtest("when it can, it does by itself, and the role moves"):
     beta.succeed("systemctl unmask --runtime cluster-take.path")

@@ -35,7 +35,7 @@ with subtest("a healthy node: nothing is bad"):
     for node in (alpha, beta):
         status, found = doctor(node)
         t.assertEqual(status, 0, sorted(found))
-        for words in ("fine systemd: version", "fine key:", "on eth1, MTU 1500", "fine clock:", "fine disk: a synced write takes", "fine voter: all of them answer", "the nodes that were heard have the same file", "fine daemon: hotspare-leased.service runs", "fine unit: lazy.service is fit for a role", "nginx.service is enabled in multi-user.target"):
+        for words in ("fine systemd: version", "fine key:", "on eth1, MTU 1500", "fine clock:", "fine disk: a synced write takes", "fine voter: all voters are reachable", "identical on all reachable nodes", "fine daemon: hotspare-leased.service is running", "fine unit: lazy.service is suitable for a group", "nginx.service is enabled in multi-user.target"):
             assert any(words in line for line in found), (words, sorted(found))
     assert "ok    key" in alpha.succeed("hotspare doctor")
 
@@ -53,7 +53,7 @@ with subtest("what a unit brings along: members of a target end with the role, a
     for need in ("Wants", "Requires"):
         beta.succeed(f"mkdir -p /etc/systemd/system/lazy.service.d; printf '[Unit]\\n{need}=helper.service\\n' > /etc/systemd/system/lazy.service.d/more.conf; systemctl daemon-reload; systemctl start helper.service")
         if need == "Wants":
-            doctor(beta, 'bad unit: helper.service is started with lazy.service, and runs on when the role has gone: add unit "helper.service" before it')
+            doctor(beta, 'bad unit: helper.service is started by lazy.service but does not stop with the group: add unit "helper.service" before it')
     # What the service cannot do without ends with the role; what ran before it was known to belong there is found.
     t.assertEqual(doctor(beta)[0], 0)
     beta.wait_until_fails("systemctl is-active helper.service", timeout=15)
@@ -64,15 +64,15 @@ with subtest("what a unit brings along: members of a target end with the role, a
 with subtest("a socket in front of a unit that is not listed"):
     unit(alpha, "lazy.socket", "[Socket]\\nListenStream=/run/lazy.sock\\n[Install]\\nWantedBy=sockets.target\\n")
     alpha.succeed("systemctl daemon-reload; systemctl enable lazy.socket")
-    doctor(alpha, 'warn unit: lazy.service is started by lazy.socket, which waits on every node: add unit "lazy.socket" before it')
+    doctor(alpha, 'warn unit: lazy.service is triggered by lazy.socket, which is active on every node: add unit "lazy.socket" before it')
     alpha.succeed("systemctl disable lazy.socket; rm /etc/systemd/system/lazy.socket; systemctl daemon-reload")
 
 with subtest("a oneshot that is over when it is done, a masked unit, an endless stop"):
     beta.succeed("sed -i /RemainAfterExit/d /etc/systemd/system/once.service; echo TimeoutStopSec=infinity >> /etc/systemd/system/inst@.service; sed -i 's/^TimeoutStopSec.*//; s/^\\[Service\\]/[Service]\\nTimeoutStopSec=infinity/' /etc/systemd/system/inst@.service; mv /etc/systemd/system/lazy.service /root; ln -s /dev/null /etc/systemd/system/lazy.service; systemctl daemon-reload")
-    status, found = doctor(beta, "bad unit: once.service is a oneshot that is over when it is done")
+    status, found = doctor(beta, "bad unit: once.service is a oneshot service that does not stay active")
     t.assertEqual(status, 1)
     doctor(beta, "bad unit: lazy.service is masked")
-    doctor(beta, "warn unit: inst@one.service may take infinity to stop")
+    doctor(beta, "warn unit: inst@one.service has a stop timeout of infinity")
     beta.succeed("rm /etc/systemd/system/lazy.service; mv /root/lazy.service /etc/systemd/system; systemctl daemon-reload")
 
 with subtest("a process outside the slice that has the address"):
@@ -83,14 +83,14 @@ with subtest("a process outside the slice that has the address"):
 
 with subtest("a firewall, a small MTU, another file, a daemon that is off, a voter that is silent"):
     beta.succeed("nft add table inet f; nft add chain inet f in '{ type filter hook input priority 0; policy drop; }'; nft add rule inet f in ct state established accept; nft add rule inet f in udp dport 7402 accept")
-    doctor(beta, "bad firewall: input is dropped, and not all ports are named: udp dport 7400-7402 accept")
+    doctor(beta, "bad firewall: the input policy is drop and these rules are missing: udp dport 7400-7402 accept")
     beta.succeed("nft delete table inet f; ip link set eth2 mtu 1200")
     doctor(beta, "eth2 (198.51.100.2) has an MTU of 1200")
     beta.succeed("ip link set eth2 mtu 1500; echo '// mine' >> /etc/hotspare/cluster.kdl; systemctl restart hotspare-heartbeat")
-    alpha.wait_until_succeeds("hotspare doctor | grep 'warn  configuration: beta runs with another file'")
+    alpha.wait_until_succeeds("hotspare doctor | grep 'warn  configuration: differs on beta'")
     beta.succeed("systemctl stop hotspare-arbiter")
-    doctor(beta, "bad daemon: hotspare-arbiter.service does not run: systemctl enable --now hotspare.target")
-    alpha.wait_until_succeeds("hotspare doctor | grep 'warn  voter: beta does not answer'")
+    doctor(beta, "bad daemon: hotspare-arbiter.service is not running: systemctl enable --now hotspare.target")
+    alpha.wait_until_succeeds("hotspare doctor | grep 'warn  voter: beta is unreachable'")
 
 with subtest("where it cannot look it says so"):
     status, text = client.execute("hotspare doctor")

@@ -33,7 +33,7 @@ with subtest("a container that would outlive the role is refused; written as the
     for node in (alpha, beta):
         node.succeed("mkdir /srv/box; cp /usr/bin/busybox /srv/box; printf '[containers]\\nkeyring=false\\npids_limit=0\\n' > /etc/containers/containers.conf")
         node.copy_text("/etc/systemd/system/box.service", BOX.format(""))
-    assert "write --cgroups=split" in alpha.fail(f"{SETUP} 2>&1", timeout=180)
+    assert "add --cgroups=split" in alpha.fail(f"{SETUP} 2>&1", timeout=180)
     for node in (alpha, beta):
         node.copy_text("/etc/systemd/system/box.service", BOX.format("--cgroups=split"))
     alpha.succeed(SETUP, timeout=180)

@@ -7,7 +7,7 @@ client.start()
 with subtest("two of three have never seen the third: nobody leads, and it is said why"):
     for node in (alpha, beta):
         node.wait_for_unit("cluster-standby.target")
-        node.wait_until_succeeds("(hotspare doctor || true) | grep 'BAD   voter: this one does not vote on default yet: it waits for witness; a new cluster needs all its voters once'")
+        node.wait_until_succeeds("(hotspare doctor || true) | grep 'BAD   voter: not voting on default yet: waiting for witness; all voters must be online'")
         node.fail("systemctl is-active cluster-lease.service")
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'no quorum: 0 of 3 voters answer'")
 
