@@ -13,7 +13,7 @@ with subtest("full: nothing moves, and each voter goes on writing down what it o
         node.wait_until_succeeds(f"grep . {owed} | grep -vxF '{written}'")
     alpha.fail("journalctl -o cat --no-pager -u hotspare-arbiter | grep 'cannot write'")
     assert "primary     alpha (epoch 1" in beta.succeed("hotspare status -v || true")
-    assert " KiB are left: where there are none no gate can open" in alpha.fail("hotspare doctor")
+    assert " KiB free; this node cannot become primary" in alpha.fail("hotspare doctor")
 
 with subtest("given back: handed over as ever, since what the gate kept makes room for its proof"):
     alpha.succeed("systemctl --no-block start cluster-standby.target")

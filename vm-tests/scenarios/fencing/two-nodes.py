@@ -87,7 +87,7 @@ with Power(alpha, beta) as power:
         beta.crash()
         power.dead.update(("alpha", "beta"))
         alpha.start()
-        alpha.wait_until_succeeds("(hotspare doctor || true) | grep 'waits for beta'", timeout=60)
+        alpha.wait_until_succeeds("(hotspare doctor || true) | grep 'waiting for beta'", timeout=60)
         t.assertFalse(leads(alpha))
         beta.start()
         for node, other in ((alpha, beta), (beta, alpha)):

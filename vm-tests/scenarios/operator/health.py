@@ -22,7 +22,7 @@ for node in (alpha, beta):
 
 with subtest("a configuration that the standby's service refuses: found without starting anything, and told on the leader"):
     beta.succeed("echo nonsense > /etc/nginx/conf.d/broken.conf; systemctl start hotspare-doctor.service")
-    status(alpha, "no standby: default runs on alpha", "nginx.service: could not start here: unexpected end of file", "on beta, run `hotspare health`")
+    status(alpha, "no standby: default runs on alpha", "nginx.service: cannot start on this node: unexpected end of file", "on beta, run `hotspare health`")
     beta.fail("systemctl is-active nginx")
     assert "/usr/sbin/nginx -t -q" in beta.fail("hotspare health")
     beta.succeed("rm /etc/nginx/conf.d/broken.conf; hotspare doctor --start")

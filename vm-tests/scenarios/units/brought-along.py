@@ -32,7 +32,7 @@ with subtest("members and helpers start behind the volume; a job among them may 
 with subtest("a member that has another daemon run something is refused, with the way to write it"):
     beta.succeed(f"""cp {FILE} /root/good.kdl; sed -i 's/unit "app.service"/&; unit "more.target"/' {FILE}""")
     for command in ("check", "apply --dry-run", "apply"):
-        assert "write --slice-inherit" in beta.fail(f"hotspare {command} 2>&1")
+        assert "add --slice-inherit" in beta.fail(f"hotspare {command} 2>&1")
     beta.succeed(f"cp /root/good.kdl {FILE}")
 
 with subtest("a start that never ends: status says what to type, and that brings the role back"):
