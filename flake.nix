@@ -1,5 +1,5 @@
 {
-  description = "hotspare: two or three machines and one service that must not die";
+  description = "A minimal high-availability toolkit for NixOS and other systemd distributions";
 
   inputs.nixpkgs.url = "github:NixOS/nixpkgs/nixos-unstable";
 
@@ -7,12 +7,13 @@
     { self, nixpkgs }:
     let
       inherit (nixpkgs) lib;
+      commit = self.shortRev or self.dirtyShortRev or "";
       systems = [
         "x86_64-linux"
         "aarch64-linux"
       ];
-      each = make: lib.genAttrs systems (system: make nixpkgs.legacyPackages.${system});
-      ours = pkgs: self.packages.${pkgs.stdenv.hostPlatform.system};
+      forAllSystems = make: lib.genAttrs systems (system: make nixpkgs.legacyPackages.${system});
+      packagesFor = pkgs: self.packages.${pkgs.stdenv.hostPlatform.system};
       tests =
         pkgs:
         import ./vm-tests {
@@ -21,39 +22,41 @@
         };
     in
     {
-      packages = each (pkgs: rec {
-        hotspare = pkgs.callPackage ./packaging/nix/package.nix { };
+      packages = forAllSystems (pkgs: rec {
+        hotspare = pkgs.callPackage ./packaging/nix/package.nix { inherit commit; };
         default = hotspare;
       });
 
-      overlays.default = final: _: { hotspare = final.callPackage ./packaging/nix/package.nix { }; };
+      overlays.default = final: _: {
+        hotspare = final.callPackage ./packaging/nix/package.nix { inherit commit; };
+      };
 
       nixosModules = rec {
         hotspare =
           { lib, pkgs, ... }:
           {
             imports = [ ./nixos-module ];
-            services.hotspare.package = lib.mkDefault (ours pkgs).hotspare;
+            services.hotspare.package = lib.mkDefault (packagesFor pkgs).hotspare;
           };
         default = hotspare;
       };
 
-      # The package, and the scenarios that are NixOS tests as well: `nix build .#checks.x86_64-linux.power-cut`.
-      checks = each (pkgs: { package = (ours pkgs).hotspare; } // tests pkgs);
+      # The package and the VM tests. Run one with `nix build .#checks.x86_64-linux.power-cut`.
+      checks = forAllSystems (pkgs: { package = (packagesFor pkgs).hotspare; } // tests pkgs);
 
-      # `nix run .#demo`: three machines and a client; `start_all()`, then look around in alpha, beta, witness and client.
-      apps = each (pkgs: rec {
+      # `nix run .#demo` opens the test driver. `start_all()` boots alpha, beta, witness and client.
+      apps = forAllSystems (pkgs: rec {
         demo = {
           type = "app";
           program = "${(tests pkgs).cold-start.driverInteractive}/bin/nixos-test-driver";
-          meta.description = "A cluster of virtual machines to play with";
+          meta.description = "Interactive demo cluster of virtual machines";
         };
         default = demo;
       });
 
-      devShells = each (pkgs: {
+      devShells = forAllSystems (pkgs: {
         default = pkgs.mkShell {
-          inputsFrom = [ (ours pkgs).hotspare ];
+          inputsFrom = [ (packagesFor pkgs).hotspare ];
           packages = [
             pkgs.clippy
             pkgs.rustfmt
@@ -61,6 +64,6 @@
         };
       });
 
-      formatter = each (pkgs: pkgs.nixfmt-tree);
+      formatter = forAllSystems (pkgs: pkgs.nixfmt-tree);
     };
 }

@@ -1,151 +1,146 @@
-# What the types cannot say. Everything else is said by `hotspare check`, when the configuration is built.
-{
-  config,
-  lib,
-  ...
-}:
+# Constraints that option types cannot express. `hotspare check` validates the rest at build time.
+{ config, lib, ... }:
 let
   cfg = config.services.hotspare;
-  at = "services.hotspare";
-  host = config.networking.hostName;
-  secret = path: what: {
-    assertion = path == null || !(lib.hasPrefix builtins.storeDir path);
-    message = "${at}.${what} is in the Nix store, where everybody can read it: give the path of a file that is on the machine, as a string.";
-  };
-  typed = cfg.enable && cfg.configFile == null;
-  voters = if cfg.voters == null then lib.attrNames cfg.nodes else cfg.voters;
-  # Two that can switch each other off need nobody else.
-  pair =
-    lib.length voters == 2
-    && lib.all (name: lib.any (it: !it.pill) (cfg.nodes.${name} or { fence = [ ]; }).fence) voters;
-  overGroups = f: lib.concatLists (lib.mapAttrsToList f cfg.groups);
+  topology = import ./topology.nix { inherit config lib; };
+  inherit (topology) host listedUnits voters;
+  prefix = "services.hotspare";
+  checkOptions = cfg.enable && topology.usesOptions;
 
-  ofGroup =
+  require = assertion: problem: fix: {
+    inherit assertion;
+    message = "${problem}\n${fix}";
+  };
+  commas = lib.concatStringsSep ", ";
+  duplicates =
+    values: lib.filter (value: lib.count (other: other == value) values > 1) (lib.unique values);
+  concatAttrs = f: set: lib.concatLists (lib.mapAttrsToList f set);
+
+  outsideStore =
+    option: path:
+    require (path == null || !lib.hasPrefix builtins.storeDir path)
+      "${prefix}.${option} is in the Nix store, which is world-readable."
+      "Set it to a string with the path of a file on the target machine.";
+
+  exactlyOne =
+    option: kinds: entries:
+    require
+      (lib.all (
+        entry:
+        lib.count (
+          kind:
+          !lib.elem entry.${kind} [
+            null
+            false
+          ]
+        ) kinds == 1
+      ) entries)
+      "Each entry of ${prefix}.${option} must set exactly one of ${commas kinds}."
+      "Use a separate entry for each of them.";
+
+  # Two voters need no witness if each can cut the other's power.
+  isFencedPair =
+    lib.length voters == 2
+    && lib.all (name: lib.any (method: !method.pill) (cfg.nodes.${name}.fence or [ ])) voters;
+
+  nodeAssertions = name: node: [
+    (exactlyOne "nodes.${name}.fence" [ "agent" "run" "pill" ] node.fence)
+  ];
+
+  groupAssertions =
     name: group:
     let
-      here = "${at}.groups.${name}";
-      strangers = lib.subtractLists (lib.attrNames cfg.nodes) group.candidates;
-      mounted = lib.filter (disk: disk.mount != null) (lib.attrValues group.volumes ++ group.shared);
-      places = map (disk: disk.mount.path) mounted;
-      taken = lib.filter (place: config.fileSystems ? ${place}) places;
-      unclear = lib.filter (
-        probe:
-        lib.count (kind: (probe.${kind} or null) != null) [
-          "ping"
-          "http"
-          "tcp"
-          "exec"
-        ] != 1
-      );
+      option = "${prefix}.groups.${name}";
+      unknownNodes = lib.subtractLists (lib.attrNames cfg.nodes) group.candidates;
+      bootMounts = lib.mapAttrsToList (_: fileSystem: fileSystem.mountPoint) config.fileSystems;
+      conflicts = lib.filter (path: lib.elem path bootMounts) (topology.mountPointsOf group);
     in
     [
-      {
-        assertion = strangers == [ ];
-        message = "${here}.candidates names ${lib.concatStringsSep ", " strangers}, but ${at}.nodes does not: correct the name or add the node.";
-      }
-      {
-        assertion = taken == [ ];
-        message = "${here} mounts ${lib.concatStringsSep ", " taken}, and so does fileSystems, on every node and at boot: remove it there.";
-      }
-      {
-        assertion = unclear group.probes == [ ];
-        message = "${here}.probes has an entry that says not exactly one of http, tcp and exec: make one entry for each question.";
-      }
-      {
-        assertion = unclear group.uplinks == [ ];
-        message = "${here}.uplinks has an entry that says not exactly one of ping, http, tcp and exec: make one entry for each question.";
-      }
+      (require (unknownNodes == [ ])
+        "${option}.candidates contains unknown nodes: ${commas unknownNodes}."
+        "Correct the names or add the nodes to ${prefix}.nodes."
+      )
+      (require (conflicts == [ ]) "${option} and fileSystems both mount ${commas conflicts}."
+        "Remove the entry from fileSystems, because only the primary may mount it."
+      )
+      (require (lib.all (address: address.interface != null || address.interfaces != { }) group.addresses)
+        "${option}.addresses has an entry without an interface."
+        "Set its interface, for example to \"enp1s0\"."
+      )
+      (exactlyOne "groups.${name}.probes" [ "http" "tcp" "exec" ] group.probes)
+      (exactlyOne "groups.${name}.uplinks" [ "ping" "http" "tcp" "exec" ] group.uplinks)
+      (exactlyOne "groups.${name}.checks" [ "ping" "http" "tcp" "exec" ] group.checks)
     ];
 
-  unclear = lib.filter (
+  volumeOption = volume: "${prefix}.groups.${volume.group}.volumes.${volume.name}";
+  hasBacking =
+    volume:
+    require (
+      volume.backings.${host} or volume.backing != null
+    ) "${volumeOption volume} has no backing device on ${host}." "Set its backing or backings.${host}.";
+
+  allUnits = concatAttrs (_: group: group.services ++ group.standbyServices) cfg.groups;
+  sharedPorts = duplicates topology.volumePorts;
+
+  serviceWarnings =
     name:
-    lib.any (
-      it:
-      lib.count (said: said) [
-        (it.agent != null)
-        (it.run != null)
-        it.pill
-      ] != 1
-    ) cfg.nodes.${name}.fence
-  ) (lib.attrNames cfg.nodes);
-
-  units = overGroups (_: group: group.services ++ group.standbyServices);
-  twice = lib.filter (unit: lib.count (other: other == unit) units > 1) (lib.unique units);
-
-  # A unit that is nowhere defined would be made here, empty.
-  isDefined =
-    unit:
-    let
-      service = config.systemd.services.${lib.removeSuffix ".service" unit} or { };
-    in
-    !(lib.hasSuffix ".service" unit)
-    || service ? serviceConfig.ExecStart
-    || service.script or "" != ""
-    || lib.hasInfix "@" unit;
-  # On a node that never leads the group, its units need not be there.
-  hereOnly = lib.concatLists (
-    lib.mapAttrsToList (
-      _: group: lib.optionals (lib.elem host group.candidates) (group.services ++ group.standbyServices)
-    ) cfg.groups
-  );
-  unknown = lib.filter (unit: !(isDefined unit)) hereOnly;
-
-  socketOf = unit: lib.removeSuffix ".service" unit;
-  activated = lib.filter (
-    unit:
-    lib.hasSuffix ".service" unit
-    && config.systemd.sockets ? ${socketOf unit}
-    && !(lib.elem "${socketOf unit}.socket" units)
-  ) hereOnly;
+    lib.optional (!lib.hasInfix "@" name && !config.systemd.services.${name}.serviceConfig ? ExecStart)
+      ''
+        ${prefix}.groups lists ${name}.service, but no module defines its ExecStart.
+        Enable the service, unless a package in systemd.packages provides the unit.''
+    ++ lib.optional (config.systemd.sockets ? ${name} && !lib.elem "${name}.socket" allUnits) ''
+      ${prefix}.groups lists ${name}.service but not ${name}.socket, which would also listen on a standby.
+      Add "${name}.socket" to the group.'';
 in
 {
-  config.assertions = lib.optionals (cfg.enable || cfg.arbiter.enable) (
-    [
-      (secret cfg.keyFile "keyFile")
-      (secret cfg.secretFile "secretFile")
-      {
-        assertion = !(cfg.enable && cfg.arbiter.enable);
-        message = "${at}.arbiter.enable is for a machine that only votes; with ${at}.enable the arbiter runs already where this node votes. Remove one of the two (further clusters to vote in: ${at}.arbiter.clusters).";
-      }
+  assertions =
+    lib.optionals (cfg.enable || cfg.arbiter.enable) [
+      (outsideStore "keyFile" cfg.keyFile)
+      (outsideStore "secretFile" cfg.secretFile)
+      (require (!(cfg.enable && cfg.arbiter.enable))
+        "${prefix}.enable and ${prefix}.arbiter.enable are mutually exclusive."
+        "Remove arbiter.enable. A cluster node also votes in the clusters in ${prefix}.arbiter.clusters."
+      )
     ]
-    ++ lib.optionals typed (
+    ++ lib.optionals checkOptions (
       [
-        {
-          assertion = cfg.nodes ? ${host};
-          message = "networking.hostName is \"${host}\", and ${at}.nodes has no such node: the machines are named like their nodes.";
-        }
-        {
-          assertion = cfg.groups != { };
-          message = "${at}.groups is empty: say what is to be kept running, as in ${at}.groups.default.services = [ \"nginx.service\" ].";
-        }
-        {
-          assertion = lib.mod (lib.length voters) 2 == 1 || pair;
-          message = "${at}.voters: ${toString (lib.length voters)} nodes vote, and half of them is no majority: add a node that only votes, name an odd number of them, or give two of them a fence each.";
-        }
-        {
-          assertion = unclear == [ ];
-          message = "${at}.nodes: ${lib.concatStringsSep ", " unclear} has an entry in fence that says not exactly one of agent, run and pill: make one entry for each device.";
-        }
-        {
-          assertion = twice == [ ];
-          message = "${at}.groups: ${lib.concatStringsSep ", " twice} is there twice: a unit belongs to one group and one role.";
-        }
+        (require (cfg.nodes ? ${host})
+          "networking.hostName is \"${host}\", but ${prefix}.nodes has no such node."
+          "Use each machine's host name as its node name."
+        )
+        (require (cfg.groups != { }) "${prefix}.groups is empty."
+          "Define a group, for example ${prefix}.groups.default with candidates and services."
+        )
+        (require (lib.mod (lib.length voters) 2 == 1 || isFencedPair)
+          "${prefix}.voters: ${toString (lib.length voters)} voters can split into halves without a majority."
+          "Add a witness, list an odd number of voters, or configure power fencing for a pair of voters."
+        )
+        (require (duplicates allUnits == [ ])
+          "${prefix}.groups lists ${commas (duplicates allUnits)} more than once."
+          "List each unit in one group and one role only."
+        )
+        (require (sharedPorts == [ ])
+          "${prefix}.groups: several volumes use TCP port ${toString sharedPorts}."
+          "Set the port of the new volume to an unused one."
+        )
       ]
-      ++ overGroups ofGroup
-    )
-  );
+      ++ concatAttrs nodeAssertions cfg.nodes
+      ++ concatAttrs groupAssertions cfg.groups
+      ++ map hasBacking topology.localVolumes
+      ++ map (
+        volume:
+        outsideStore "groups.${volume.group}.volumes.${volume.name}.luks.keyFile" volume.luks.keyFile
+      ) topology.volumes
+    );
 
-  config.warnings = lib.optionals typed (
-    map (
-      unit:
-      "${at}.groups names ${unit}, which no module of this configuration defines: it starts only if a package in systemd.packages brings it."
-    ) unknown
-    ++ map (
-      unit:
-      "${at}.groups names ${unit}, but not ${socketOf unit}.socket, which would start it on a standby: name the socket too."
-    ) activated
-    ++
-      lib.optional (!cfg.openFirewall && config.networking.firewall.enable)
-        "${at}.openFirewall is off and the firewall is on: open UDP ${toString cfg.port} to ${toString (cfg.port + 2)} between the nodes (and a TCP port for each volume after them), or no node hears another."
+  warnings = lib.optionals checkOptions (
+    lib.concatMap serviceWarnings (
+      map (lib.removeSuffix ".service") (lib.filter (lib.hasSuffix ".service") listedUnits)
+    )
+    ++ lib.optional (lib.length topology.unpinnedVolumes > 1) ''
+      The replication ports of the hotspare volumes ${
+        commas (map (volume: volume.name) topology.unpinnedVolumes)
+      } depend on their alphabetical order.
+      Set ${prefix}.groups.<name>.volumes.<name>.port for each volume. Existing volumes must keep their current port.''
   );
 }

@@ -1,7 +1,7 @@
-# From the options to the nodes of the KDL file, one line each; what they mean is in docs/configuration.md. Builtins only.
-cfg:
+# Translates the options into KDL nodes for kdl.nix. docs/configuration.md describes the keywords.
+{ cfg, lib }:
 let
-  inherit (builtins) attrNames concatMap;
+  inherit (lib) concatMap mapAttrsToList optional;
 
   node = name: arguments: properties: children: {
     inherit
@@ -11,154 +11,148 @@ let
       children
       ;
   };
-  line = name: value: if value == null then [ ] else [ (node name [ value ] { } [ ]) ];
-  list = name: values: if values == null then [ ] else [ (node name values { } [ ]) ];
-  each = name: map (value: node name [ value ] { } [ ]);
-  named = make: set: map (name: make name set.${name}) (attrNames set);
+  leaf =
+    name: argument: properties:
+    node name (lib.toList argument) properties [ ];
+  # These return a list of nodes, which is empty if the value is null.
+  ifSet = value: render: optional (value != null) (render value);
+  setting = name: value: ifSet value (_: leaf name value { });
+  repeated = name: concatMap (setting name);
 
   fence =
-    it:
+    method:
     let
-      words =
-        if it.pill then
+      arguments =
+        if method.pill then
           [ "pill" ]
-        else if it.agent != null then
+        else if method.agent != null then
           [
             "agent"
-            it.agent
+            method.agent
           ]
         else
-          [ "run" ] ++ it.run;
-      pairs = kind: named (key: value: node kind [ key value ] { } [ ]);
+          [ "run" ] ++ method.run;
+      pairs = name: mapAttrsToList (key: value: leaf name [ key value ] { });
     in
-    node "fence" words { inherit (it) level timeout; } (
-      pairs "option" it.options ++ pairs "secret" it.secrets
+    node "fence" arguments { inherit (method) level timeout; } (
+      pairs "option" method.options ++ pairs "secret" method.secrets
     );
 
-  machine =
-    name: it:
-    node "node" [ name ] { inherit (it) key room; } (each "link" it.links ++ map fence it.fence);
+  clusterNode =
+    name: options:
+    node "node" [ name ] { inherit (options) key room; } (
+      repeated "link" options.links ++ map fence options.fence
+    );
 
-  probe =
-    what: it:
+  check =
+    name: options:
     let
-      words =
-        concatMap (kind: if (it.${kind} or null) == null then [ ] else [ kind ] ++ wordsOf it.${kind})
-          [
-            "ping"
-            "http"
-            "tcp"
-            "exec"
-          ];
-      wordsOf = what: if builtins.isList what then what else [ what ];
+      argumentsFor =
+        kind: lib.optionals (options.${kind} or null != null) ([ kind ] ++ lib.toList options.${kind});
     in
-    node what words {
-      inherit (it)
-        interval
-        timeout
-        rise
-        fall
-        ;
-      user = it.user or null;
-    } [ ];
+    leaf name
+      (concatMap argumentsFor [
+        "ping"
+        "http"
+        "tcp"
+        "exec"
+      ])
+      {
+        inherit (options)
+          interval
+          timeout
+          rise
+          fall
+          user
+          ;
+      };
 
   mount =
-    it:
-    if it == null then
-      [ ]
-    else
-      [
-        (node "mount" [ it.path ] {
-          type = it.fsType;
-          options = if it.options == [ ] then null else builtins.concatStringsSep "," it.options;
-        } [ ])
-      ];
+    options:
+    leaf "mount" (toString options.path) {
+      type = options.fsType;
+      options = if options.options == [ ] then null else lib.concatStringsSep "," options.options;
+      lv = options.logicalVolume or null;
+      size = options.size or null;
+    };
 
-  shared = it: node "shared" [ it.device ] { } (mount it.mount);
+  sharedDisk = disk: node "shared" [ disk.device ] { } (ifSet disk.mount mount);
 
   volume =
-    name: it:
-    node "volume" [ name ] { } (
-      (
-        if it.backing == null then
-          [ ]
-        else
-          [ (node "backing" [ it.backing ] { inherit (it) metadata; } [ ]) ]
+    name: options:
+    let
+      backing =
+        node: path:
+        leaf "backing" path {
+          inherit node;
+          inherit (options) metadata;
+        };
+    in
+    node "volume" [ name ] { inherit (options) port; } (
+      ifSet options.backing (backing null)
+      ++ mapAttrsToList backing options.backings
+      ++ setting "frontend" options.frontend
+      ++ optional (options.asynchronous.nodes != [ ]) (
+        leaf "asynchronous" options.asynchronous.nodes {
+          inherit (options.asynchronous) lag;
+          lag-bytes = options.asynchronous.lagBytes;
+        }
       )
-      ++ named (
-        on: path:
-        node "backing" [ path ] {
-          node = on;
-          inherit (it) metadata;
-        } [ ]
-      ) it.backings
-      ++ line "frontend" it.frontend
-      ++ (
-        if it.asynchronous.nodes == [ ] then
-          [ ]
-        else
-          [
-            (node "asynchronous" it.asynchronous.nodes {
-              inherit (it.asynchronous) lag;
-              lag-bytes = it.asynchronous.lagBytes;
-            } [ ])
-          ]
+      ++ ifSet options.abandon (
+        abandon: leaf "abandon" abandon.generation { inherit (abandon) for reason; }
       )
-      ++ mount it.mount
+      ++ ifSet options.luks.keyFile (key-file: leaf "luks" [ ] { inherit key-file; })
+      ++ ifSet options.lvm (lvm: node "lvm" [ lvm.volumeGroup ] { } (map mount lvm.mounts))
+      ++ ifSet options.mount mount
+      ++ mapAttrsToList (mountPoint: source: leaf "bind" [ source mountPoint ] { }) options.binds
     );
 
   address =
-    it:
-    (
-      if it.interface == null then
-        [ ]
-      else
-        [ (node "address" [ it.address ] { inherit (it) interface; } [ ]) ]
-    )
-    ++ named (
-      on: interface:
-      node "address" [ it.address ] {
-        inherit interface;
-        node = on;
-      } [ ]
-    ) it.interfaces;
+    options:
+    let
+      onNode = node: interface: leaf "address" options.address { inherit node interface; };
+    in
+    ifSet options.interface (onNode null) ++ mapAttrsToList onNode options.interfaces;
 
   group =
-    name: it:
+    name: options:
     node "group" [ name ] { } (
-      list "candidates" it.candidates
-      ++ line "outage-budget" it.outageBudget
-      ++ line "failback" it.failback
-      ++ line "health" it.health
-      ++ line "boot-grace" it.bootGrace
-      ++ line "hold-down" it.holdDown
-      ++ line "moves-per-hour" it.movesPerHour
-      ++ list "proof" it.proof
-      ++ line "follows" it.follows
-      ++ list "apart" it.apart
-      ++ line "priority" it.priority
-      ++ named volume it.volumes
-      ++ map shared it.shared
-      ++ each "unit" it.services
-      ++ map (probe "probe") it.probes
-      ++ map (probe "uplink") it.uplinks
-      ++ each "standby-unit" it.standbyServices
-      ++ concatMap address it.addresses
+      setting "candidates" options.candidates
+      ++ setting "outage-budget" options.outageBudget
+      ++ setting "failback" options.failback
+      ++ setting "health" options.health
+      ++ setting "boot-grace" options.bootGrace
+      ++ setting "hold-down" options.holdDown
+      ++ setting "moves-per-hour" options.movesPerHour
+      ++ setting "proof" options.proof
+      ++ setting "follows" options.follows
+      ++ setting "apart" options.apart
+      ++ setting "priority" options.priority
+      ++ mapAttrsToList volume options.volumes
+      ++ map sharedDisk options.shared
+      ++ repeated "unit" options.services
+      ++ map (check "probe") options.probes
+      ++ map (check "uplink") options.uplinks
+      ++ map (check "check") options.checks
+      ++ repeated "standby-unit" options.standbyServices
+      ++ concatMap address options.addresses
     );
 
-  beat = {
+  heartbeat = node "heartbeat" [ ] {
     inherit (cfg.heartbeat) interval late dead;
     boot-grace = cfg.heartbeat.bootGrace;
-  };
+  } (setting "disk" cfg.heartbeat.disk);
+
+  forced =
+    options:
+    node "forced" [ ] { inherit (options) count reason; } (
+      setting "lost" options.lost ++ setting "back" options.back ++ setting "votes" options.votes
+    );
 in
-[ (node "cluster" [ cfg.cluster ] { inherit (cfg) port; } [ ]) ]
-++ named machine cfg.nodes
-++ list "voters" cfg.voters
-++ (
-  if cfg.heartbeat.disk == null && builtins.all (key: beat.${key} == null) (attrNames beat) then
-    [ ]
-  else
-    [ (node "heartbeat" [ ] beat (line "disk" cfg.heartbeat.disk)) ]
-)
-++ named group cfg.groups
+[ (leaf "cluster" cfg.cluster { inherit (cfg) port; }) ]
+++ mapAttrsToList clusterNode cfg.nodes
+++ setting "voters" cfg.voters
+++ optional (lib.any (value: value != null) (lib.attrValues cfg.heartbeat)) heartbeat
+++ mapAttrsToList group cfg.groups
+++ ifSet cfg.forced forced
 ++ cfg.settings

@@ -1,6 +1,5 @@
-# Renders KDL 2. Builtins only, so that it can be tested without nixpkgs (tests/nixos/kdl.nix).
-#
-# A document is a list of nodes { name, arguments ? [ ], properties ? { }, children ? [ ] }. A property that is null is left out.
+# Renders a KDL 2 document from a list of nodes { name, arguments, properties, children }.
+# Properties whose value is null are omitted.
 let
   inherit (builtins)
     attrNames
@@ -38,8 +37,8 @@ let
         text
     }\"";
 
-  # A name that needs no quotes; KDL allows more, and nobody has to know what.
-  word = text: if match "[a-zA-Z_][a-zA-Z0-9_-]*" text != null then text else string text;
+  # Quotes a name unless it is in a conservative subset of KDL's bare identifiers.
+  identifier = text: if match "[a-zA-Z_][a-zA-Z0-9_-]*" text != null then text else string text;
 
   value =
     v:
@@ -54,7 +53,7 @@ let
     else if isAttrs v && v ? outPath then
       string (toString v)
     else
-      throw "a ${typeOf v} is no KDL value: a string, a number, a boolean or null is";
+      throw "cannot render a ${typeOf v} as KDL: expected a string, number, boolean or null";
 
   node =
     indent:
@@ -66,8 +65,8 @@ let
     }:
     let
       property =
-        key: if properties.${key} == null then [ ] else [ "${word key}=${value properties.${key}}" ];
-      head = [ (word name) ] ++ map value arguments ++ concatMap property (attrNames properties);
+        key: if properties.${key} == null then [ ] else [ "${identifier key}=${value properties.${key}}" ];
+      head = [ (identifier name) ] ++ map value arguments ++ concatMap property (attrNames properties);
       body = if children == [ ] then "" else " {\n${nodes "${indent}    " children}${indent}}";
     in
     "${indent}${concatStringsSep " " head}${body}\n";

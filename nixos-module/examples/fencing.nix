@@ -1,5 +1,5 @@
-# Two machines and an arbiter, each of the two switched off by the others: by its management controller, by both outlets of its power supplies, or by a
-# program. `hotspare-fence test` tries everything but the trigger.
+# Two nodes and a witness, with fencing by IPMI, by a switched PDU and by a custom command.
+# `hotspare-fence test` checks the devices without cutting power.
 {
   services.hotspare = {
     enable = true;
@@ -18,7 +18,7 @@
               username = "hotspare";
               lanplus = "1";
             };
-            secrets.password = "ipmi-alpha"; # /etc/credstore/ipmi-alpha, readable by root alone
+            secrets.password = "ipmi-alpha"; # /etc/credstore/ipmi-alpha, readable only by root
           }
           {
             agent = "fence_apc_snmp";
@@ -70,4 +70,6 @@
       ];
     };
   };
+
+  services.nginx.enable = true;
 }

@@ -1,4 +1,5 @@
-# Two of three were gone; beta has been made anew and learns: what `hotspare force` wrote into the file, kept (docs/operations.md).
+# A cluster after `hotspare force`: two of three voters were lost, and beta has been reinstalled.
+# See docs/troubleshooting.md.
 {
   services.hotspare = {
     enable = true;
@@ -63,27 +64,16 @@
         }
       ];
     };
-    settings = [
-      {
-        name = "forced";
-        properties = {
-          count = 1;
-          reason = "room 2 has burned down, seen by myself";
-        };
-        children = [
-          {
-            name = "lost";
-            arguments = [
-              "beta"
-              "witness"
-            ];
-          }
-          {
-            name = "back";
-            arguments = [ "beta" ];
-          }
-        ];
-      }
-    ];
+    forced = {
+      count = 1;
+      reason = "room 2 has burned down, seen by myself";
+      lost = [
+        "beta"
+        "witness"
+      ];
+      back = [ "beta" ];
+    };
   };
+
+  services.nginx.enable = true;
 }

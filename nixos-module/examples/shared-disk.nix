@@ -1,12 +1,11 @@
-# Two machines that see the same disk (iSCSI, Fibre Channel, NVMe over fabrics), and a third that only votes. Whoever takes the role takes the right to
-# write from the other one first, by a persistent reservation: the disk itself refuses what a machine that has lost the role still writes. A second,
-# small disk is one more link for heartbeats, and takes an order to a machine that nobody hears any more: to reset itself.
+# Two nodes with a shared disk (iSCSI, Fibre Channel or NVMe-oF) and a witness. A persistent reservation
+# blocks writes from the former primary. A second, small disk carries heartbeats and poison pills.
 {
   services.hotspare = {
     enable = true;
     openFirewall = true;
     cluster = "shop";
-    heartbeat.disk = "/dev/disk/by-id/wwn-0x60014051a2b3c4d6"; # once: hotspare-heartbeat format
+    heartbeat.disk = "/dev/disk/by-id/wwn-0x60014051a2b3c4d6"; # initialise it with hotspare-heartbeat format
     nodes = {
       alpha = {
         key = "k8TKgT8DfNqaWXhcV8yt8bOBJUFpHCKVIN5rVDVVGHU=";
@@ -37,7 +36,7 @@
           };
         }
       ];
-      services = [ "smbd.service" ]; # started when the disk is mounted
+      services = [ "smbd.service" ]; # starts after mounting
       addresses = [
         {
           address = "192.0.2.10/24";
@@ -47,7 +46,7 @@
     };
   };
 
-  # Any service of NixOS would do; here is one of your own. What it wants is in the group, not here.
+  # An ordinary service. It needs no cluster-specific settings.
   systemd.services.smbd = {
     wantedBy = [ "multi-user.target" ];
     script = "exec sleep infinity";

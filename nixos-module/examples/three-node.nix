@@ -1,4 +1,4 @@
-# Two data nodes and an arbiter on two networks; nginx behind an IPv4 and an IPv6 address. The same on all three machines.
+# Two nodes and a witness on two networks, serving nginx on an IPv4 and an IPv6 address.
 {
   services.hotspare = {
     enable = true;
@@ -64,4 +64,6 @@
       ];
     };
   };
+
+  services.nginx.enable = true;
 }

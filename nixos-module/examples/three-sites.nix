@@ -1,4 +1,4 @@
-# Two machines with a copy of the data each, a third one far away whose copy is behind: nobody waits for it, and it never leads by itself.
+# Two synchronous replicas, and an asynchronous one at a remote site that is never promoted automatically.
 {
   services.hotspare = {
     enable = true;
@@ -29,7 +29,7 @@
         mount.path = "/srv/data";
         asynchronous = {
           nodes = [ "gamma" ];
-          lag = "1min"; # further behind it is left behind, and made equal later
+          lag = "1min"; # beyond this, the replica is disconnected and resynced later
           lagBytes = "256MiB";
         };
       };
@@ -42,4 +42,6 @@
       ];
     };
   };
+
+  systemd.services.shop.script = "exec sleep infinity";
 }

@@ -1,4 +1,4 @@
-# Each node leads one group and stands by for the other; a lock for scripts besides.
+# Each node is primary for one group and standby for the other. A third group is a lock for scripts.
 {
   services.hotspare = {
     enable = true;
@@ -31,7 +31,7 @@
             interface = "eth0";
           }
         ];
-        uplinks = [ { ping = "192.0.2.254"; } ]; # the router: a node that does not reach it hands over to one that does
+        uplinks = [ { ping = "192.0.2.254"; } ]; # the group prefers a node that can reach the router
       };
       db = {
         candidates = [
@@ -47,7 +47,7 @@
           }
         ];
       };
-      # Runs nothing by itself: `hotspare-lease hold nightly -- backup` on either node, never on both.
+      # `hotspare-lease hold nightly -- backup` runs on at most one node at a time.
       nightly = {
         candidates = [
           "alpha"
@@ -57,4 +57,6 @@
       };
     };
   };
+
+  services.nginx.enable = true;
 }

@@ -1,5 +1,5 @@
-# Two machines and nobody else: each can switch the other one off, and whoever is proven to be off counts as granted. A third machine that only votes
-# costs less; `hotspare check` says what this one costs. The outage budget gives the devices time: a sixth of the lease.
+# Two nodes without a witness. Each can fence the other, and a confirmed power-off replaces the missing vote.
+# `hotspare check` explains the trade-offs. The fence devices must respond within a sixth of the lease.
 let
   ipmi = ip: [
     {
@@ -10,7 +10,7 @@ let
         username = "hotspare";
         lanplus = "1";
       };
-      secrets.password = "ipmi"; # /etc/credstore/ipmi, readable by root alone
+      secrets.password = "ipmi"; # /etc/credstore/ipmi, readable only by root
     }
   ];
 in
@@ -46,4 +46,6 @@ in
       ];
     };
   };
+
+  services.nginx.enable = true;
 }

@@ -1,4 +1,4 @@
-# A database, and its log on a disk of its own: a node leads with both copies or with none.
+# A database with its log on a separate volume. A node is eligible only if both replicas are in sync.
 {
   services.hotspare = {
     enable = true;
@@ -25,17 +25,17 @@
       ];
       volumes.data = {
         backing = "/dev/vg0/data";
-        mount.path = "/srv/database"; # hotspare-replicate create data --first --format ext4
+        mount.path = "/srv/database"; # create it with hotspare-replicate create data --first --format ext4
       };
       volumes.log = {
         backing = "/dev/nvme0n1p3";
-        # On top of the other one, and after it.
+        # Nested mounts are ordered automatically.
         mount = {
           path = "/srv/database/log";
           fsType = "xfs";
         };
       };
-      services = [ "database.service" ]; # started when both are mounted
+      services = [ "database.service" ]; # starts after mounting
       addresses = [
         {
           address = "192.0.2.10/24";
@@ -45,7 +45,7 @@
     };
   };
 
-  # Any service of NixOS would do; here is one of your own. What it wants is in the group, not here.
+  # An ordinary service. It needs no cluster-specific settings.
   systemd.services.database = {
     wantedBy = [ "multi-user.target" ];
     script = "exec sleep infinity";

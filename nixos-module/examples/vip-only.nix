@@ -1,4 +1,4 @@
-# Two machines, a third that only votes, one address. Nothing else is needed.
+# The smallest cluster: two nodes, a witness and a floating address.
 {
   services.hotspare = {
     enable = true;

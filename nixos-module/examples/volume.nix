@@ -1,4 +1,4 @@
-# Two machines with a copy of the data each, and a third that only votes.
+# Two nodes with a replicated volume, and a witness.
 {
   services.hotspare = {
     enable = true;
@@ -24,11 +24,12 @@
         "beta"
       ];
       volumes.data = {
-        backing = "/dev/vg0/data"; # on every candidate,
-        backings.beta = "/srv/data.img"; # unless it has a line of its own
-        mount.path = "/srv/data"; # made with: hotspare-replicate create data --first --format ext4
+        backing = "/dev/vg0/data"; # the default for all candidates
+        backings.beta = "/srv/data.img"; # a per-node override
+        mount.path = "/srv/data";
+        create = true; # only if the device is blank
       };
-      services = [ "shop.service" ]; # started when the volume is there
+      services = [ "shop.service" ]; # starts after mounting
       addresses = [
         {
           address = "192.0.2.10/24";
@@ -38,7 +39,7 @@
     };
   };
 
-  # Any service of NixOS would do; here is one of your own. What it wants is in the group, not here.
+  # An ordinary service. It needs no cluster-specific settings.
   systemd.services.shop = {
     wantedBy = [ "multi-user.target" ];
     script = "exec sleep infinity";

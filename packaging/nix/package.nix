@@ -1,9 +1,11 @@
-# The toolkit, as nixpkgs would take it. The output `arbiter` is all that a machine needs that only votes.
+# The hotspare package. The `arbiter` output contains only what a witness needs.
 {
   lib,
   rustPlatform,
-  # The programs that scenarios in vm-tests/ use, too.
+  # Whether to include the test tools for the scenarios in vm-tests/.
   withLab ? false,
+  # The commit that `--version` reports.
+  commit ? "",
 }:
 rustPlatform.buildRustPackage {
   pname = "hotspare";
@@ -44,10 +46,11 @@ rustPlatform.buildRustPackage {
     "man"
     "doc"
   ];
-  # Where the units that the generator makes find their programs.
+  env.HOTSPARE_COMMIT = commit;
+  # Generated units refer to programs in this directory.
   env.HOTSPARE_BINDIR = "${placeholder "out"}/bin";
 
-  # What needs no bus, no root and no network; the rest runs in virtual machines (checks of the flake).
+  # These crates' tests need no D-Bus, root or network. The flake's VM tests cover the rest.
   cargoTestFlags =
     lib.concatMap
       (name: [

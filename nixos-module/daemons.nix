@@ -1,0 +1,110 @@
+# Installs the package and the configuration, and starts the daemons.
+{
+  config,
+  lib,
+  pkgs,
+  options,
+  ...
+}:
+let
+  cfg = config.services.hotspare;
+  inherit (lib) mkIf;
+  topology = import ./topology.nix { inherit config lib; };
+
+  arbiterPackage = cfg.package.arbiter or cfg.package;
+
+  # An invalid configuration fails the build. A cross build cannot run the check.
+  validated =
+    name: source:
+    pkgs.runCommand "${name}.kdl" { inherit source; } ''
+      ${lib.optionalString (pkgs.stdenv.buildPlatform.canExecute pkgs.stdenv.hostPlatform) ''${lib.getExe' arbiterPackage "hotspare"} check "$source"''}
+      cp "$source" $out
+    '';
+  configFile = validated "cluster" (
+    if topology.usesOptions then pkgs.writeText "cluster.kdl" cfg.configText else cfg.configFile
+  );
+  witnessedClusters = lib.mapAttrs validated cfg.arbiter.clusters;
+
+  # With configFile, the node's roles are unknown here. All daemons start, and unneeded ones stay idle.
+  isVoter = !topology.usesOptions || lib.elem topology.host topology.voters;
+  isCandidate = !topology.usesOptions || topology.localGroups != { };
+
+  daemon = startAtBoot: {
+    wantedBy = lib.optional startAtBoot "multi-user.target";
+    overrideStrategy = "asDropin";
+    restartTriggers = lib.optional cfg.enable configFile;
+    # Restart after activation. Staying down during the whole activation could outlast the lease.
+    stopIfChanged = false;
+    serviceConfig.LoadCredential = [
+      ""
+      "node.key:${cfg.keyFile}"
+    ]
+    ++ lib.optional (cfg.secretFile != null) "cluster.secret:${cfg.secretFile}";
+  };
+
+  # An instance's overrides.conf hides the template's, so both need the complete settings.
+  replicationUnits = [
+    "hotspare-replicate@"
+  ]
+  ++ map (volume: "hotspare-replicate@${volume.name}") topology.localVolumes;
+in
+{
+  config = lib.mkMerge [
+    { services.hotspare.configText = import ./kdl.nix (import ./cluster.nix { inherit cfg lib; }); }
+
+    (mkIf (cfg.enable || cfg.arbiter.enable) {
+      users.users.hotspare = {
+        isSystemUser = true;
+        group = "hotspare";
+        description = "hotspare cluster daemons";
+      };
+      users.groups.hotspare = { };
+
+      environment.etc = lib.mapAttrs' (
+        name: source: lib.nameValuePair "hotspare/clusters.d/${name}.kdl" { inherit source; }
+      ) witnessedClusters;
+      systemd.services.hotspare-arbiter = lib.mkMerge [
+        (daemon (isVoter || cfg.arbiter.enable || witnessedClusters != { }))
+        { restartTriggers = lib.attrValues witnessedClusters; }
+      ];
+    })
+
+    (mkIf cfg.arbiter.enable {
+      environment.systemPackages = [ arbiterPackage ];
+      systemd.packages = [ arbiterPackage ];
+      # A witness may be deployed before its first cluster exists.
+      systemd.services.hotspare-arbiter.unitConfig.ConditionPathExistsGlob = [
+        "|/etc/hotspare/cluster.kdl"
+        "|/etc/hotspare/clusters.d/*.kdl"
+      ];
+    })
+
+    (mkIf cfg.enable {
+      environment.etc."hotspare/cluster.kdl".source = configFile;
+      environment.systemPackages = [ cfg.package ];
+      services.dbus.packages = [ cfg.package ];
+      services.udev.packages = [ cfg.package ];
+      # This links the generator as well as the units.
+      systemd.packages = [ cfg.package ];
+
+      systemd.services = lib.genAttrs replicationUnits (_: daemon false) // {
+        hotspare-heartbeat = daemon true;
+        hotspare-leased = daemon isCandidate;
+      };
+    })
+
+    # Refuse a switch that would cause a failover or lose quorum. The option exists since NixOS 24.11.
+    (lib.optionalAttrs (options.system ? preSwitchChecks) {
+      system.preSwitchChecks = mkIf cfg.enable {
+        hotspare = ''
+          PATH=${
+            lib.makeBinPath [
+              cfg.package
+              config.systemd.package
+            ]
+          }:$PATH hotspare apply --dry-run --file ${configFile}
+        '';
+      };
+    })
+  ];
+}

@@ -1,0 +1,40 @@
+# An NFSv4 server whose clients keep their locks. See docs/guides/nfs.md.
+{ config, ... }:
+let
+  isCandidate = config.networking.hostName != "witness";
+in
+{
+  imports = [ ./common.nix ];
+
+  services.hotspare.cluster = "nfs";
+  services.hotspare.groups.default = {
+    services = [
+      "nfsdcld.service"
+      "nfs-server.service"
+    ];
+    volumes.data = {
+      backing = "/dev/vdb";
+      create = true;
+      mount.path = "/srv/nfs";
+    };
+    addresses = [
+      {
+        address = "192.0.2.100/24";
+        interface = "eth1";
+      }
+    ];
+  };
+
+  networking.firewall.allowedTCPPorts = [ 2049 ];
+  services.nfs = {
+    server.enable = isCandidate;
+    server.exports = "/srv/nfs/export 192.0.2.0/24(rw,sync,no_subtree_check,fsid=0)";
+    settings.nfsd = {
+      scope = "192.0.2.100";
+      vers3 = "n";
+      "vers4.0" = "n";
+    };
+    settings.nfsdcld.storagedir = "/srv/nfs/clients";
+  };
+  systemd.tmpfiles.rules = [ "d /srv/nfs/export 0755 nobody" ];
+}

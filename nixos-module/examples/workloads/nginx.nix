@@ -1,0 +1,23 @@
+# A web server with nginx. See docs/guides/nginx.md.
+{ config, ... }:
+let
+  isCandidate = config.networking.hostName != "witness";
+in
+{
+  imports = [ ./common.nix ];
+
+  services.hotspare.cluster = "nginx";
+  services.hotspare.groups.default = {
+    services = [ "nginx.service" ];
+    probes = [ { http = "http://127.0.0.1/"; } ];
+    addresses = [
+      {
+        address = "192.0.2.100/24";
+        interface = "eth1";
+      }
+    ];
+  };
+
+  networking.firewall.allowedTCPPorts = [ 80 ];
+  services.nginx.enable = isCandidate;
+}

@@ -1,0 +1,77 @@
+# Implements notifications, metrics, health checks and scheduled drills.
+{
+  config,
+  lib,
+  pkgs,
+  ...
+}:
+let
+  cfg = config.services.hotspare;
+  inherit (cfg) drill metrics notify;
+  inherit (lib) mkIf;
+
+  environment.ON = lib.concatStringsSep "," notify.events;
+  notifiedServices = map (lib.removeSuffix ".service") notify.services;
+
+  listenHost =
+    if metrics.listenAddress == null then
+      ""
+    else if lib.hasInfix ":" metrics.listenAddress then
+      "[${metrics.listenAddress}]:"
+    else
+      "${metrics.listenAddress}:";
+in
+{
+  config = lib.mkMerge [
+    (mkIf (cfg.enable || cfg.arbiter.enable) {
+      environment.etc = lib.mapAttrs' (
+        name: script:
+        lib.nameValuePair "hotspare/health.d/${name}" {
+          source = pkgs.writeShellScript "hotspare-health-check" script;
+        }
+      ) cfg.healthChecks;
+    })
+
+    (mkIf (cfg.enable && notify.script != null) {
+      environment.etc."hotspare/notify".source = pkgs.writeShellScript "hotspare-notify" notify.script;
+      systemd.services.hotspare-notify = {
+        inherit environment;
+        wantedBy = [ "multi-user.target" ];
+      };
+    })
+
+    (mkIf (cfg.enable && notifiedServices != [ ]) {
+      systemd.targets.multi-user.wants = map (name: "hotspare-notify@${name}.service") notifiedServices;
+      systemd.services =
+        lib.genAttrs notifiedServices (name: {
+          serviceConfig.EnvironmentFile = [ "-/run/hotspare-notify-${name}/event.env" ];
+        })
+        // {
+          "hotspare-notify@" = { inherit environment; };
+        };
+    })
+
+    (mkIf (cfg.enable && metrics.enable) {
+      systemd.sockets.hotspare-metrics = {
+        wantedBy = [ "sockets.target" ];
+        listenStreams = [
+          ""
+          "${listenHost}${toString metrics.port}"
+        ];
+        # Sockets are bound before the network is configured.
+        socketConfig.FreeBind = true;
+      };
+      networking.firewall.allowedTCPPorts = lib.optional metrics.openFirewall metrics.port;
+    })
+
+    (mkIf (cfg.enable && drill.enable) {
+      systemd.timers.hotspare-drill = {
+        wantedBy = [ "timers.target" ];
+        timerConfig.OnCalendar = mkIf (drill.startAt != null) [
+          ""
+          drill.startAt
+        ];
+      };
+    })
+  ];
+}

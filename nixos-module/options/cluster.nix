@@ -1,0 +1,53 @@
+# Options that describe the cluster. They must be identical on all nodes.
+{ lib, ... }:
+let
+  inherit (lib) mkOption types;
+  inherit (import ./types.nix lib)
+    attrsOf
+    duration
+    example
+    hostName
+    listOf
+    optional
+    required
+    ;
+
+  forced.options = {
+    count = required types.ints.positive "Sequence number of this override, as written by {command}`hotspare force`.";
+    reason = required types.str "The reason that the operator gave.";
+    lost = optional (types.listOf hostName) "Voters that were declared permanently lost.";
+    back = optional (types.listOf hostName) "Lost voters that were reinstalled and are catching up.";
+    votes = optional (types.listOf hostName) "Reinstalled voters that vote again.";
+  };
+in
+{
+  options.services.hotspare = {
+    cluster = example "shop" (required hostName "Name of the cluster.");
+    port = mkOption {
+      type = types.ints.between 1 65533;
+      default = 7400;
+      description = "First of the three UDP ports that the daemons use. By default, volumes use the TCP ports that follow.";
+    };
+    nodes = attrsOf (types.submodule (import ./node.nix lib)) "All nodes of the cluster, by host name.";
+    voters = optional (types.listOf hostName) "Nodes that vote: an odd number, or two that can fence each other. By default, all nodes vote.";
+    heartbeat = {
+      interval = optional duration "Interval between heartbeats.";
+      late = optional duration "Time without a heartbeat after which a node is suspect.";
+      dead = optional duration "Time without a heartbeat after which a node is considered dead.";
+      bootGrace = optional duration "Time to wait for the first heartbeat of a node.";
+      disk = optional (types.strMatching "/[^[:space:]]+") "Shared disk of at least 1 MiB that serves as an additional heartbeat link. Initialise it once with {command}`hotspare-heartbeat format`.";
+    };
+    groups = attrsOf (types.submodule (import ./group.nix lib)) ''
+      Groups of services, addresses and volumes that fail over together. The group `default` uses
+      {file}`cluster-primary.target`; other groups use {file}`cluster-primary@NAME.target`.
+      A group that has only candidates is a cluster-wide lock for scripts.'';
+    forced = optional (types.submodule forced) "The quorum override that {command}`hotspare force` wrote. Copy it here to make it permanent.";
+    settings = listOf (types.attrsOf types.anything) "Additional top-level KDL nodes, each with `name` and optionally `arguments`, `properties` and `children`.";
+    configFile = optional types.path "Complete KDL configuration to use instead of the one generated from these options.";
+    configText = mkOption {
+      type = types.str;
+      readOnly = true;
+      description = "The generated KDL configuration.";
+    };
+  };
+}

@@ -1,0 +1,36 @@
+# Options that apply to this machine only.
+{ lib, pkgs, ... }:
+let
+  inherit (lib) mkOption types;
+  inherit (import ./types.nix lib)
+    attrsOf
+    example
+    flag
+    listOf
+    optional
+    ;
+in
+{
+  options.services.hotspare = {
+    enable = lib.mkEnableOption "the hotspare high-availability cluster. This machine joins as the node named by {option}`networking.hostName`";
+    package = lib.mkPackageOption pkgs "hotspare" { };
+    extraPackages = example (lib.literalExpression "[ pkgs.fence-agents pkgs.jq ]") (
+      listOf types.package "Packages to add to the `PATH` of probes, health checks, notification scripts and fence agents. {option}`environment.systemPackages` is always included."
+    );
+    keyFile = mkOption {
+      type = types.str;
+      default = "/etc/hotspare/node.key";
+      description = "Path of this node's private key, created by {command}`hotspare keygen`. It must be outside the Nix store.";
+    };
+    secretFile = optional types.str "Path of a pre-shared secret that all nodes mix into their handshakes. It must be outside the Nix store.";
+    openFirewall = flag "Whether to open the ports for cluster traffic. This does not open the ports of the services in a group.";
+    firewallInterfaces = listOf types.str "Interfaces on which to open the ports for cluster traffic. An empty list means all interfaces.";
+    firewallVolumePorts = example [ 7403 ] (
+      optional (types.listOf types.port) "TCP ports to open for volume replication. They are derived from {option}`services.hotspare.groups`, so this is only needed with {option}`services.hotspare.configFile`."
+    );
+    arbiter = {
+      enable = lib.mkEnableOption "a standalone hotspare witness, which votes in one or more clusters and runs none of their services";
+      clusters = attrsOf types.path "Configuration files of the clusters to vote in. They are installed in {file}`/etc/hotspare/clusters.d`.";
+    };
+  };
+}

@@ -1,0 +1,95 @@
+# services.hotspare.groups.<name>.volumes and services.hotspare.groups.<name>.shared
+lib:
+let
+  inherit (lib) mkOption types;
+  inherit (import ./types.nix lib)
+    attrsOf
+    duration
+    example
+    flag
+    hostName
+    listOf
+    optional
+    required
+    ;
+
+  mount.options = {
+    path = example "/var/lib/postgresql" (
+      required types.path "Mount point. Do not list it in {option}`fileSystems`, which would mount it on every node."
+    );
+    fsType = mkOption {
+      type = types.enum [
+        "ext4"
+        "xfs"
+        "btrfs"
+      ];
+      default = "ext4";
+      description = "File system type.";
+    };
+    options = example [ "noatime" ] (listOf types.str "Mount options.");
+  };
+  mountOption = optional (types.submodule mount) "File system to mount on the primary before the group's services start.";
+
+  logicalVolume.options = mount.options // {
+    logicalVolume = required types.str "Name of the logical volume.";
+    size = example "1GiB" (
+      optional types.str "Initial size. Logical volumes without a size share the remaining space."
+    );
+  };
+  lvm.options = {
+    volumeGroup = required types.str "Name of the volume group.";
+    mounts = listOf (types.submodule logicalVolume) "Logical volumes to mount on the primary.";
+  };
+
+  abandon.options = {
+    generation = required types.str "Data generation to abandon, as written by hotspare.";
+    for = required hostName "Node whose outdated replica becomes authoritative.";
+    reason = required types.str "The reason that the operator gave.";
+  };
+in
+{
+  volume.options = {
+    backing = optional types.str "Block device or file that holds the replica on each candidate. Its last few MiB hold the metadata.";
+    backings = example { beta = "/dev/disk/by-id/virtio-data"; } (
+      attrsOf types.str "Per-node overrides of {option}`backing`."
+    );
+    create = flag ''
+      Whether to create the replica automatically if the backing device is blank. In a new cluster, the first
+      candidate also creates the file system of {option}`mount`. A device that holds data is never overwritten.'';
+    port = optional types.port ''
+      TCP port for replication. Volumes without this option are numbered from {option}`services.hotspare.port` + 3
+      in alphabetical order, so set it on every volume that you add to a running cluster.'';
+    metadata = optional types.str "File that holds the metadata instead of the end of the backing device. The device must then have a serial number or a UUID.";
+    frontend =
+      optional
+        (types.enum [
+          "ublk"
+          "nbd"
+          "socket"
+        ])
+        "Kernel driver that provides {file}`/dev/hotspare/NAME`. The default is `ublk` on Linux 6.16 and later, and `nbd` otherwise. `socket` provides only an NBD export on a UNIX socket.";
+    asynchronous = {
+      nodes = example [ "gamma" ] (
+        listOf types.str "Candidates that replicate asynchronously and are never promoted automatically. The first candidate cannot be one of them."
+      );
+      lag = optional duration "Maximum replication lag. A replica that exceeds it is disconnected and resynced later. The default is 30 s.";
+      lagBytes = example "64MiB" (
+        optional types.str "Maximum amount of data to buffer in memory for an asynchronous replica."
+      );
+    };
+    abandon = optional (types.submodule abandon) "An operator's decision to continue from an outdated replica and discard newer writes. Copy the `abandon` line here to make it permanent.";
+    mount = mountOption;
+    luks.keyFile = optional types.str "Key file that encrypts the volume with LUKS. It needs at least 32 random bytes, must be identical on all candidates, and must be outside the Nix store.";
+    lvm = optional (types.submodule lvm) "LVM volume group on the volume, as an alternative to {option}`mount`.";
+    binds = example { "/var/lib/app" = "/srv/data/app"; } (
+      attrsOf types.str "Bind mounts, by mount point. Each source is a directory in one of the volume's file systems."
+    );
+  };
+
+  sharedDisk.options = {
+    device = example "/dev/disk/by-id/wwn-0x60014051a2b3c4d5" (
+      required (types.strMatching "/dev/[^[:space:]]+") "Persistent name of a whole disk that is attached to all candidates."
+    );
+    mount = mountOption;
+  };
+}

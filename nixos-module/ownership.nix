@@ -1,0 +1,132 @@
+# Asserts that files on a volume or shared disk have the same owner on every node. NixOS allocates
+# unspecified user and group IDs separately on each machine.
+{ config, lib, ... }:
+let
+  cfg = config.services.hotspare;
+  inherit (import ./topology.nix { inherit config lib; })
+    concatLocalGroups
+    gatedServicesOf
+    mountPointsOf
+    ;
+
+  words =
+    value:
+    lib.filter (word: lib.isString word && word != "") (
+      builtins.split "[[:space:]'\"]+" (toString value)
+    );
+  isWithin =
+    directory: path: lib.hasPrefix "${lib.removeSuffix "/" (toString directory)}/" "${path}/";
+  accountsNamed = names: lib.filterAttrs (_: account: lib.elem account.name names);
+
+  tmpfilesEntries =
+    lib.concatMap (
+      rule:
+      let
+        fields = words rule ++ [
+          "-"
+          "-"
+        ];
+      in
+      lib.optional (lib.length fields >= 5) {
+        path = lib.elemAt fields 1;
+        user = lib.elemAt fields 3;
+        group = lib.elemAt fields 4;
+      }
+    ) config.systemd.tmpfiles.rules
+    ++ lib.concatMap (
+      paths:
+      lib.concatLists (
+        lib.mapAttrsToList (path: lib.mapAttrsToList (_: entry: entry // { inherit path; })) paths
+      )
+    ) (lib.attrValues config.systemd.tmpfiles.settings);
+
+  managedDirectories = {
+    StateDirectory = "/var/lib";
+    CacheDirectory = "/var/cache";
+    LogsDirectory = "/var/log";
+  };
+
+  groupErrors =
+    name: group:
+    let
+      option = "services.hotspare.groups.${name}";
+      mountPoints = mountPointsOf group;
+      isOnMount = path: lib.any (mountPoint: isWithin mountPoint path) mountPoints;
+      services = lib.mapAttrs (_: service: service.serviceConfig) (gatedServicesOf group);
+      setting = key: lib.concatMap (service: words (service.${key} or "")) (lib.attrValues services);
+      tmpfilesOwners =
+        key:
+        map (entry: lib.removePrefix ":" entry.${key}) (
+          lib.filter (entry: isOnMount entry.path) tmpfilesEntries
+        );
+
+      users = accountsNamed (setting "User" ++ tmpfilesOwners "user") config.users.users;
+      groups = accountsNamed (
+        setting "Group" ++ tmpfilesOwners "group" ++ lib.mapAttrsToList (_: user: user.group) users
+      ) config.users.groups;
+      dynamicIdErrors =
+        kind: id: accounts:
+        lib.mapAttrsToList
+          (account: _: ''
+            ${option}: the ${kind} "${account}" has no fixed ${id}, so it may lose access to ${lib.concatStringsSep ", " mountPoints} after a failover.
+            Set users.${kind}s.${account}.${id} to the same unused number on all candidates.'')
+          (lib.filterAttrs (_: account: account.${id} == null) accounts);
+
+      # With DynamicUser=, /var/lib/NAME must be a symbolic link to /var/lib/private/NAME.
+      privateDirectoryErrors =
+        unit: service: key: base:
+        lib.concatMap (
+          mountPoint:
+          lib.optional
+            (
+              mountPoint != base
+              && isWithin base mountPoint
+              && lib.any (
+                directory: isWithin mountPoint "${base}/${directory}" || isWithin "${base}/${directory}" mountPoint
+              ) (words (service.${key} or ""))
+            )
+            ''
+              ${option}: ${unit} uses DynamicUser=, so systemd keeps its ${key}= in ${base}/private and cannot use a mount at ${mountPoint}.
+              Set mount.path = "${base}/private${lib.removePrefix base mountPoint}".''
+        ) mountPoints;
+
+      dynamicUserErrors =
+        unit: service:
+        lib.optionals
+          (lib.elem (service.DynamicUser or false) [
+            true
+            1
+            "1"
+            "true"
+            "yes"
+            "on"
+          ])
+          (
+            lib.concatLists (lib.mapAttrsToList (privateDirectoryErrors unit service) managedDirectories)
+            ++
+              lib.optional
+                (
+                  accountsNamed [ (service.User or (lib.removeSuffix ".service" unit)) ] config.users.users == { }
+                  && lib.any (path: isOnMount (lib.removePrefix "-" path) && !lib.hasInfix "/private/" path) (
+                    words (service.ReadWritePaths or "")
+                  )
+                )
+                ''
+                  ${option}: ${unit} writes to the group's storage with DynamicUser=, whose uid can differ between nodes.
+                  Set its serviceConfig.User to a user with a fixed uid.''
+          );
+    in
+    lib.optionals (mountPoints != [ ]) (
+      dynamicIdErrors "user" "uid" users
+      ++ dynamicIdErrors "group" "gid" groups
+      ++ lib.concatLists (lib.mapAttrsToList dynamicUserErrors services)
+    );
+in
+{
+  assertions = lib.optionals cfg.enable (
+    map (message: {
+      assertion = false;
+      inherit message;
+    }) (concatLocalGroups groupErrors)
+  );
+}

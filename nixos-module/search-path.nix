@@ -1,0 +1,75 @@
+# Sets PATH for hotspare's services. On NixOS, systemd's default PATH holds only systemd's own programs.
+{
+  config,
+  lib,
+  pkgs,
+  ...
+}:
+let
+  cfg = config.services.hotspare;
+
+  dropIn = {
+    overrideStrategy = "asDropin";
+    path = [
+      "/run/wrappers"
+    ]
+    ++ cfg.extraPackages
+    ++ lib.optionals cfg.enable [
+      cfg.package
+      pkgs.bash
+      pkgs.iproute2
+      pkgs.kmod
+      pkgs.lvm2
+      pkgs.nftables
+      pkgs.util-linux
+    ]
+    ++ [ "/run/current-system/sw" ];
+  };
+
+  # systemd applies a drop-in for "name-" to all services with that prefix, including generated and
+  # transient ones. The prefix "cluster-" alone would also match services of other software.
+  generated = [
+    "hotspare-"
+    "cluster-address-"
+    "cluster-check-"
+    "cluster-disk-"
+    "cluster-probe-"
+    "cluster-uplink-"
+  ]
+  ++
+    lib.concatMap
+      (name: [
+        name
+        "${name}@"
+      ])
+      [
+        "cluster-lease"
+        "cluster-prove"
+        "cluster-up"
+      ];
+
+  # A service's own overrides.conf hides the one for its prefix, so these services need their own PATH.
+  daemons = [
+    "hotspare-notify"
+    "hotspare-notify@"
+    "hotspare-replicate@"
+  ]
+  ++
+    map (volume: "hotspare-replicate@${volume.name}")
+      (import ./topology.nix { inherit config lib; }).localVolumes;
+  # A switch must not interrupt or repeat these.
+  jobs = [
+    "hotspare-doctor"
+    "hotspare-drill"
+    "hotspare-fence-test"
+    "hotspare-fence@"
+    "hotspare-verify@"
+  ];
+in
+{
+  systemd.services = lib.mkMerge [
+    (lib.mkIf (cfg.enable || cfg.arbiter.enable) { hotspare-health = dropIn; })
+    (lib.mkIf cfg.enable (lib.genAttrs (generated ++ daemons) (_: dropIn)))
+    (lib.mkIf cfg.enable (lib.genAttrs jobs (_: dropIn // { restartIfChanged = false; })))
+  ];
+}

@@ -1,0 +1,72 @@
+# Facts that the other files derive from the options: this node's roles, units and storage.
+{ config, lib }:
+let
+  cfg = config.services.hotspare;
+  inherit (config) systemd;
+in
+rec {
+  host = config.networking.hostName;
+  usesOptions = cfg.configFile == null;
+  voters = if cfg.voters == null then lib.attrNames cfg.nodes else cfg.voters;
+
+  # The groups for which this node is a candidate.
+  localGroups = lib.filterAttrs (_: group: lib.elem host group.candidates) cfg.groups;
+  concatLocalGroups = f: lib.concatLists (lib.mapAttrsToList f localGroups);
+  listedUnits = concatLocalGroups (_: group: group.services ++ group.standbyServices);
+
+  disksOf = group: lib.attrValues group.volumes ++ group.shared;
+  fileSystemsOn = disk: lib.optional (disk.mount != null) disk.mount ++ disk.lvm.mounts or [ ];
+  mountPointsOf =
+    group:
+    lib.concatMap (
+      disk: map (mount: toString mount.path) (fileSystemsOn disk) ++ lib.attrNames (disk.binds or { })
+    ) (disksOf group);
+
+  volumes = lib.concatLists (
+    lib.mapAttrsToList (
+      group:
+      { volumes, ... }:
+      lib.mapAttrsToList (name: volume: volume // { inherit group name; }) volumes
+    ) cfg.groups
+  );
+  localVolumes = lib.filter (volume: localGroups ? ${volume.group}) volumes;
+
+  # As in hotspare itself, volumes without a port take the lowest ports that no volume names explicitly.
+  unpinnedVolumes = lib.filter (volume: volume.port == null) volumes;
+  volumePorts =
+    let
+      pinned = lib.filter (port: port != null) (map (volume: volume.port) volumes);
+      free = lib.subtractLists pinned (lib.imap0 (index: _: cfg.port + 3 + index) volumes);
+    in
+    pinned ++ lib.imap0 (index: _: lib.elemAt free index) unpinnedVolumes;
+
+  # The services that run behind the gate of `group`: the listed ones and those that depend on or belong to them.
+  gatedServicesOf =
+    group:
+    let
+      withSuffix = suffix: lib.mapAttrs' (name: lib.nameValuePair "${name}.${suffix}");
+      services = withSuffix "service" systemd.services;
+      targets = withSuffix "target" systemd.targets;
+      servicesWhere = test: lib.attrNames (lib.filterAttrs (_: test) services);
+      requirements = unit: unit.requires ++ unit.bindsTo;
+      related =
+        name:
+        if targets ? ${name} then
+          lib.filter (member: services ? ${member}) (requirements targets.${name} ++ targets.${name}.wants)
+          ++ servicesWhere (service: lib.elem name (service.wantedBy ++ service.requiredBy))
+        else if services ? ${name} then
+          servicesWhere (service: lib.elem name (requirements service))
+        else
+          map (stem: "${stem}.service") (
+            lib.filter lib.isString (lib.toList (builtins.match "(.*)[.][a-z]+" name))
+          );
+      toKeys = map (key: {
+        inherit key;
+      });
+      closure = builtins.genericClosure {
+        startSet = toKeys group.services;
+        operator = { key }: toKeys (related key);
+      };
+    in
+    lib.filterAttrs (key: _: lib.elem { inherit key; } closure) services;
+}
