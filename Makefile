@@ -15,8 +15,8 @@ test: SIM_BUILD = dev
 test: check unit nix sim lab  ## Run everything that CI runs
 unit: tools  ## Run unit, golden-file and command-line tests
 	cargo nextest run --workspace
-nix: nixtools ## the .nix files: syntax, format, dead code; module, tests and flake evaluated (NIXPKGS_LIB=FOLDER: by nixpkgs' lib); BUILD=1: and the package built
-	@tests/nixos/check $(if $(BUILD),--build)
+nix: nixtools ## Check the NixOS module and build the Nix package (NIXPKGS_LIB=DIR uses the lib of a nixpkgs checkout)
+	@tests/nixos/check
 sim:     ## Run the simulators for TIME=180 seconds, or trace one run with SEED=7 PROFILE=heavy-loss
 	cargo run -q --profile $(SIM_BUILD) --example hotspare-sim -- $(if $(SEED),--seed $(SEED),--seconds $(or $(TIME),180)) $(if $(PROFILE),--profile $(PROFILE))
 	$(if $(SEED)$(PROFILE),,@$(MAKE) --no-print-directory simvolume SIM_BUILD=$(SIM_BUILD) TIME=$$(( $(or $(TIME),180) / 4 )))

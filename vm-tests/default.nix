@@ -1,51 +1,47 @@
-# The scenarios as NixOS tests: NAME.py is the very text that the lab runs. `# lab-nixos: yes` in its header makes it a test of NixOS as well, and so
-# does NAME.nix beside it, which changes the machines. The others need the lab's own devices, or are about what NixOS does in its own way (packages,
-# masked units). What only NixOS can show is in nixos/.
+# Turns scenarios into NixOS VM tests. A scenario qualifies if its header has `# lab-nixos: yes`, or if
+# a NAME.nix next to it adjusts the cluster of nixos/cluster.nix. The other scenarios need Debian
+# packages or devices that only the local driver provides.
 { pkgs, module }:
 let
   inherit (pkgs) lib;
-  changes = script: lib.removeSuffix ".py" script + ".nix";
-  isTest =
-    script:
-    builtins.pathExists (changes script)
-    || lib.hasInfix "\n# lab-nixos: yes\n" (builtins.readFile script);
-  scriptsIn =
-    folder:
-    lib.filter isTest (
-      map (name: "${toString folder}/${name}") (
-        lib.filter (lib.hasSuffix ".py") (lib.attrNames (builtins.readDir folder))
-      )
-    );
-  topics = map (topic: ./scenarios + "/${topic}") (lib.attrNames (builtins.readDir ./scenarios));
-  # What scenarios import.
-  modules = builtins.path {
-    name = "scenario-modules";
+  entries = directory: lib.attrNames (builtins.readDir directory);
+
+  helpers = builtins.path {
+    name = "scenario-helpers";
     path = ./driver;
     filter = path: _: baseNameOf path == "volumes.py";
   };
-  driver = ''
+  prelude = ''
     import sys
 
-    sys.path.insert(0, "${modules}")
-  ''
-  + builtins.readFile ./nixos/driver.py;
-  test =
-    script:
+    sys.path.insert(0, "${helpers}")
+    ${builtins.readFile ./nixos/driver.py}
+  '';
+
+  testsFor =
+    directory: name:
     let
-      name = lib.removeSuffix ".py" (baseNameOf script);
+      script = builtins.readFile (directory + "/${name}.py");
+      adjustments = lib.filter builtins.pathExists [ (directory + "/${name}.nix") ];
     in
-    lib.nameValuePair name (
-      pkgs.testers.runNixOSTest {
-        imports = [
-          ./nixos/cluster.nix
-        ]
-        ++ lib.optional (builtins.pathExists (changes script)) (changes script);
+    lib.optional (adjustments != [ ] || lib.elem "# lab-nixos: yes" (builtins.split "\n" script)) {
+      name = lib.removePrefix "nixos-" name;
+      value = pkgs.testers.runNixOSTest {
+        imports = [ ./nixos/cluster.nix ] ++ adjustments;
         name = "hotspare-${name}";
         globalTimeout = 900;
         defaults.imports = [ module ];
-        skipTypeCheck = true; # machines are given more methods than the driver's stubs know
-        testScript = driver + builtins.readFile script;
-      }
+        # The prelude adds methods to the machines, and scenarios repeat its imports.
+        skipTypeCheck = true;
+        skipLint = true;
+        testScript = prelude + script;
+      };
+    };
+
+  testsIn =
+    directory:
+    lib.concatMap (file: testsFor directory (lib.removeSuffix ".py" file)) (
+      lib.filter (lib.hasSuffix ".py") (entries directory)
     );
 in
-lib.listToAttrs (map test (lib.concatMap scriptsIn (topics ++ [ ./nixos ])))
+lib.listToAttrs (lib.concatMap (topic: testsIn (./scenarios + "/${topic}")) (entries ./scenarios))

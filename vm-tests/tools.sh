@@ -17,7 +17,7 @@ want mkfs.ext4 e2fsprogs
 want mkfs.xfs xfsprogs
 want mkfs.btrfs btrfs-progs
 [ "${1:-}" != vm ] || { want qemu-system-x86_64 qemu-system-x86; want fio fio; want flex flex; want bison bison; want bc bc; want depmod kmod; }
-[ "${1:-}" != nix ] || want nix-instantiate nix-bin
+want nix-instantiate nix-bin
 if [ ${#need[@]} -gt 0 ]; then
     [ "$(id -u)" = 0 ] || { echo "missing: ${need[*]}; run this as root once, or install them" >&2; exit 77; }
     echo "installing ${need[*]} ..."

@@ -1,7 +1,7 @@
-# What the renderer makes of everything that a KDL value can be: evaluates to true, or says what it made instead.
+# Renders every kind of KDL value.
 let
   render = import ../../nixos-module/kdl.nix;
-  made = render [
+  actual = render [
     {
       name = "plain";
       arguments = [
@@ -35,4 +35,6 @@ let
     }
   '';
 in
-if made == expected then true else throw "the renderer made:\n${made}"
+{
+  inherit actual expected;
+}

@@ -10,7 +10,6 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-import as_nixos
 import qemu
 import uml
 import virtual
@@ -164,10 +163,10 @@ class Cluster:
     """Fresh machines for one scenario."""
 
     def __init__(
-        self, tree: Path, installed: Path, log: Log, more: str = "", peer: dict[str, str] | None = None, machines: tuple[str, ...] = (), kernel: str = "", nixos: str = "", suite: str = ""
+        self, tree: Path, installed: Path, log: Log, more: str = "", peer: dict[str, str] | None = None, machines: tuple[str, ...] = (), kernel: str = "", suite: str = ""
     ) -> None:
         """`peer`: not hotspare but another program, its files by node and path; nginx runs everywhere then. `machines` are virtual
-        machines, with this `kernel` ([`machines_of`]), the others containers. `nixos`: configured as the NixOS test of that name says. `suite`: the nodes are stock machines of that Debian."""
+        machines, with this `kernel` ([`machines_of`]), the others containers. `suite`: the nodes are stock machines of that Debian."""
         self.log, self.peer = log, peer
         plain = str(stock(log, suite)) if suite else ""
         self.work = Path(tempfile.mkdtemp(prefix="run-", dir=LAB))
@@ -195,10 +194,6 @@ class Cluster:
                 self._site(self.machines[name])
             return
         self._configure(more)
-        if nixos:
-            files = as_nixos.evaluated(nixos, self.work / "nixos")
-            for name in sorted(path.name for path in files.iterdir()):
-                as_nixos.lay_out(self.machines[name], files / name)
 
     def _configure(self, more: str) -> None:
         keys = {}

@@ -16,7 +16,6 @@ import shutil
 import signal
 import subprocess
 import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import BinaryIO
 
@@ -56,8 +55,6 @@ class Nspawn(Machine):
         self.token = secrets.token_hex(4)
         self.lives, self.cgroup = 0, CGROUPS / f"hotspare-lab-{self.token}-{name}-0"
         self.binds: list[str] = []  # "SOURCE:PLACE" of what this machine shares with others
-        self.read_only: list[str] = []  # folders of its own
-        self.activate: Callable[[], None] = lambda: None  # what is done to its files before each boot
         self.process: subprocess.Popen | None = None
         self.leader: int | None = None
         upper, scratch = work / name / "upper", work / name / "work"
@@ -96,12 +93,10 @@ class Nspawn(Machine):
     def start(self, allow_reboot: bool = False) -> None:
         if self.process:
             return
-        self.activate()
         self._wire()
         command = ["systemd-nspawn", "--quiet", "--register=no", "--keep-unit", "-D", str(self.root), "--boot"]
         command += [f"--network-namespace-path=/run/netns/{self.name}", "--console=pipe", "--kill-signal=SIGRTMIN+3"]
         command += ["--capability=CAP_NET_ADMIN,CAP_IPC_LOCK", *(f"--bind={bind}" for bind in self.binds)]
-        command += [f"--bind-ro={self.root}{place}:{place}" for place in self.read_only]
         with self.console.open("ab") as console:
             self._launch(command, console)
         self.leader = self._leader()

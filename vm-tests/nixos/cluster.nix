@@ -1,7 +1,7 @@
-# The cluster that every scenario finds, as vm-tests/driver/cluster.py makes it of containers: two data nodes, an arbiter, a client.
+# The default test cluster: two candidates, a witness and a client. It mirrors vm-tests/driver/cluster.py.
 { lib, ... }:
 let
-  # Made for these tests; everybody can read them.
+  # These keys are public test data.
   keys = {
     alpha = {
       public = "2+ge4YzciAiuo+Vh/Nze2ANzfTRAxoJ3wq++PAaHsBw=";
@@ -16,19 +16,19 @@ let
       private = "znqv+i99SAeLIrZceJY76pHB3LPTAYd6Dag1JnwEIdc=";
     };
   };
-  # In alphabetical order, as the driver numbers them.
+  # The driver numbers machines alphabetically.
   numbers = {
     alpha = 1;
     beta = 2;
     client = 3;
     witness = 4;
   };
-  on = network: name: "${network}.${toString numbers.${name}}";
+  addressIn = network: name: "${network}.${toString numbers.${name}}";
 
   common =
     { config, pkgs, ... }:
     let
-      me = config.networking.hostName;
+      host = config.networking.hostName;
     in
     {
       virtualisation.vlans = [
@@ -37,36 +37,43 @@ let
       ];
       networking = {
         firewall.enable = false;
+        # The driver writes these to /etc/hosts.
+        primaryIPAddress = lib.mkForce (addressIn "192.0.2" host);
+        primaryIPv6Address = lib.mkForce "2001:db8:1::${toString numbers.${host}}";
         interfaces = {
           eth1.ipv4.addresses = lib.mkForce [
             {
-              address = on "192.0.2" me;
+              address = addressIn "192.0.2" host;
               prefixLength = 24;
             }
           ];
           eth1.ipv6.addresses = lib.mkForce [
             {
-              address = "2001:db8:1::${toString numbers.${me}}";
+              address = "2001:db8:1::${toString numbers.${host}}";
               prefixLength = 64;
             }
           ];
           eth2.ipv4.addresses = lib.mkForce [
             {
-              address = on "198.51.100" me;
+              address = addressIn "198.51.100" host;
               prefixLength = 24;
             }
           ];
         };
-        hosts = lib.mapAttrs' (name: _: lib.nameValuePair (on "192.0.2" name) [ name ]) numbers // {
+        hosts = lib.mapAttrs' (name: _: lib.nameValuePair (addressIn "192.0.2" name) [ name ]) numbers // {
           "192.0.2.100" = [ "vip" ];
           "2001:db8:1::100" = [ "vip6" ];
         };
       };
       environment.systemPackages = [
-        (config.services.hotspare.package.override { withLab = true; })
+        (pkgs.runCommand "hotspare-test-tools" { } ''
+          mkdir -p $out/bin
+          ln -s ${config.services.hotspare.package.override { withLab = true; }}/bin/${
+            if host == "client" then "*" else "lab-*"
+          } $out/bin
+        '')
         pkgs.curl
         pkgs.jq
-        pkgs.netcat
         pkgs.nftables
         pkgs.strace
         pkgs.tcpdump
@@ -76,13 +83,13 @@ let
   node =
     { config, ... }:
     let
-      me = config.networking.hostName;
+      host = config.networking.hostName;
     in
     {
       imports = [ common ];
       # In a real configuration the key is a path outside the store.
       environment.etc."hotspare/node.key" = {
-        text = "${keys.${me}.private}\n";
+        text = "${keys.${host}.private}\n";
         mode = "0600";
       };
       services.hotspare = {
@@ -91,8 +98,8 @@ let
         nodes = lib.mapAttrs (name: key: {
           key = key.public;
           links = [
-            (on "192.0.2" name)
-            (on "198.51.100" name)
+            (addressIn "192.0.2" name)
+            (addressIn "198.51.100" name)
           ];
         }) keys;
         groups.default = {
@@ -119,8 +126,16 @@ let
       };
     };
 
-  data = {
+  candidate = {
     imports = [ node ];
+    # Scenarios attach privileged hooks to nginx, restart it often, and expect a crash to be final.
+    systemd.services.nginx = {
+      path = [ "/run/current-system/sw" ];
+      preStart = lib.mkForce "";
+      unitConfig.StartLimitIntervalSec = lib.mkForce 10;
+      serviceConfig.PermissionsStartOnly = true;
+      serviceConfig.Restart = lib.mkForce "no";
+    };
     services.nginx = {
       enable = true;
       virtualHosts.default = {
@@ -132,8 +147,8 @@ let
 in
 {
   nodes = {
-    alpha = data;
-    beta = data;
+    alpha = candidate;
+    beta = candidate;
     witness = node;
     client = common;
   };

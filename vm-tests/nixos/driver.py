@@ -1,34 +1,69 @@
-# What the machines of the lab can beyond those of the NixOS driver, so that a scenario reads the same on both.
+# Runs before each scenario in a NixOS test, and makes the NixOS driver's machines behave like those of vm-tests/driver.
 import base64
 import shlex
+import time
+
+machines = driver.machines
+_Machine = type(machines[0])
+_driver_execute = _Machine.execute
+_TIMEOUT = 120
 
 
-def _both_links(state):
-    def act(self):
-        for network in (1, 2):
-            self.send_monitor_command(f"set_link virtio-net-pci.{network} {state}")
+def _execute(self, command, *args, **kwargs):
+    """Includes standard error in the output, and flushes the journal before a command reads it."""
+    if "journalctl" in command or "hotspare events" in command:
+        command = f"timeout 5 journalctl --sync || true\n{command}"
+    return _driver_execute(self, f"exec 2>&1; {command}", *args, **kwargs)
 
-    return act
+
+def _poll(self, command, success, timeout):
+    """Polls faster than the NixOS driver's one second, which is about as long as a lease."""
+    deadline = time.monotonic() + timeout
+    while True:
+        status, output = self.execute(command, timeout=timeout)
+        if (status == 0) == success:
+            return output
+        assert time.monotonic() < deadline, f"{self.name}: `{command}` still exits with status {status} after {timeout} s\n{output}"
+        time.sleep(0.1)
 
 
-def _one_link(state):
-    return lambda self, network: self.send_monitor_command(f"set_link virtio-net-pci.{network} {state}") and None
+def _wait_for_unit(self, unit, timeout=_TIMEOUT):
+    """Keeps waiting when no job is pending, because a group's units start only once the node has the lease."""
+    _poll(self, f"systemctl show -P ActiveState {shlex.quote(unit)} | grep -Ex 'active|failed'", True, timeout)
+    self.fail(f"systemctl is-failed {shlex.quote(unit)}")
+
+
+def _set_links(self, networks, state):
+    for network in networks:
+        self.send_monitor_command(f"set_link virtio-net-pci.{network} {state}")
+
+
+def _set_frozen(self, frozen):
+    """Freezes systemd, the daemons and the groups. Pausing QEMU would also stop the clock that expires the lease."""
+    self.succeed(f"echo {frozen:d} | tee /sys/fs/cgroup/{{init.scope,hotspare.slice,cluster.slice}}/cgroup.freeze")
 
 
 def _reboot(self):
     self.shutdown()
     self.start()
+    self.execute("systemctl is-system-running --wait")
 
 
 def _copy_text(self, path, text):
     encoded = base64.b64encode(text.encode()).decode()
-    self.succeed(f"echo {encoded} | base64 -d > {shlex.quote(path)}")
+    self.succeed(f"echo {encoded} | base64 -d > {shlex.quote(path)}; sync {shlex.quote(path)}")
 
 
-_machine = type(machines[0])
-_machine.block, _machine.unblock = _both_links("off"), _both_links("on")
-_machine.block_network, _machine.unblock_network = _one_link("off"), _one_link("on")
-_machine.freeze = lambda self: self.send_monitor_command("stop") and None
-_machine.thaw = lambda self: self.send_monitor_command("cont") and None
-_machine.reboot, _machine.copy_text = _reboot, _copy_text
-
+_Machine.execute = _execute
+_Machine.wait_for_unit = _wait_for_unit
+_Machine.wait_until_succeeds = lambda self, command, timeout=_TIMEOUT: _poll(self, command, True, timeout)
+_Machine.wait_until_fails = lambda self, command, timeout=_TIMEOUT: _poll(self, command, False, timeout)
+_Machine.wait_for_file = lambda self, path, timeout=_TIMEOUT: _poll(self, f"test -e {shlex.quote(path)}", True, timeout)
+_Machine.block = lambda self: _set_links(self, (1, 2), "off")
+_Machine.unblock = lambda self: _set_links(self, (1, 2), "on")
+_Machine.block_network = lambda self, network: _set_links(self, (network,), "off")
+_Machine.unblock_network = lambda self, network: _set_links(self, (network,), "on")
+_Machine.freeze = lambda self: _set_frozen(self, True)
+_Machine.thaw = lambda self: _set_frozen(self, False)
+_Machine.reboot = _reboot
+_Machine.copy_text = _copy_text

@@ -1,4 +1,4 @@
-# The configuration file can be changed where it is, until the next boot.
+# Makes the configuration writable. Each boot restores it.
 { config, lib, ... }:
 {
   environment.etc = lib.mkIf config.services.hotspare.enable {

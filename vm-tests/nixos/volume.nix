@@ -1,4 +1,4 @@
-# What scenarios import from volumes.py, as NixOS has it: a volume in a file, and who uses it.
+# Adds the file-backed volume and the writer service that driver/volumes.py expects.
 { config, ... }:
 let
   lab = config.services.hotspare.package.override { withLab = true; };

@@ -1,4 +1,4 @@
-# The cluster with a long lease.
+# Uses a long lease.
 {
   defaults.services.hotspare.groups.default.outageBudget = "60s";
 }

@@ -1,4 +1,4 @@
-# The cluster with one thing more.
+# Shortens the hold-down time.
 {
   defaults.services.hotspare.groups.default = {
     holdDown = "1s";

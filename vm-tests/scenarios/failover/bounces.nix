@@ -1,4 +1,4 @@
-# The cluster with one thing more.
+# Limits the number of automatic failovers.
 {
   defaults.services.hotspare.groups.default = {
     movesPerHour = 2;

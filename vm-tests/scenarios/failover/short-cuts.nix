@@ -1,4 +1,4 @@
-# The cluster with one thing more.
+# Uses a lease that outlasts short network outages.
 {
   defaults.services.hotspare.groups.default = {
     outageBudget = "13s";

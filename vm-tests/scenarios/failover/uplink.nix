@@ -1,4 +1,4 @@
-# The cluster with one thing more.
+# Adds two uplink checks.
 {
   defaults.services.hotspare.groups.default = {
     holdDown = "1s";

@@ -1,4 +1,4 @@
-# The cluster with a volume.
+# Adds a volume.
 {
   defaults.services.hotspare.groups.default.volumes.data = {
     backing = "/var/lib/data.img";

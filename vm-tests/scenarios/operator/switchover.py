@@ -7,7 +7,7 @@ import re
 
 for node in (alpha, beta):
     node.start()
-    node.succeed("mkdir -p /run/systemd/system; printf '[Service]\\nExecStart=sleep infinity\\n' > /run/systemd/system/keeper.service")
+    node.succeed("mkdir -p /run/systemd/system; printf '[Service]\\nExecStart=/usr/bin/env sleep infinity\\n' > /run/systemd/system/keeper.service")
     node.succeed("systemctl daemon-reload")
 start_all()
 alpha.wait_for_unit("cluster-primary.target")
@@ -89,7 +89,7 @@ def drop_in(node, text):
 
 
 with subtest("it ends when the service is up on the other node, and tells what it waits for"):
-    drop_in(alpha, "ExecStartPre=sleep 8")
+    drop_in(alpha, "ExecStartPre=/usr/bin/env sleep 8")
     said = beta.succeed("hotspare switchover 2>&1")
     alpha.succeed("systemctl is-active nginx.service cluster-up.service")
     assert "waiting for nginx.service on alpha" in said and said.endswith("alpha is now primary\n"), said
@@ -105,10 +105,10 @@ def fails(asked, moved):
 
 
 with subtest("where the service does not start it fails, and names the unit and the node, whichever node is asked"):
-    drop_in(beta, "ExecStartPre=false")
+    drop_in(beta, "ExecStartPre=/usr/bin/env false")
     fails(alpha, "beta is now primary")
     fails(beta, "this node is primary in epoch [0-9]+")
 
 with subtest("also where process 1 takes it for started, as it does with a program that ends at once"):
-    drop_in(beta, "Type=simple\\nPIDFile=\\nExecStartPre=\\nExecStart=\\nExecStart=false")
+    drop_in(beta, "Type=simple\\nPIDFile=\\nExecStartPre=\\nExecStart=\\nExecStart=/usr/bin/env false")
     fails(beta, "this node is primary in epoch [0-9]+")

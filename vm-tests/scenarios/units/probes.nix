@@ -1,4 +1,4 @@
-# The cluster with one thing more.
+# Adds an HTTP probe and a command probe.
 {
   defaults.services.hotspare.groups.default = {
     probes = [

@@ -1,4 +1,4 @@
-# The cluster, where somebody else wants the service at boot, and a file that the scenario changes.
+# Starts nginx from multi-user.target and makes the configuration writable.
 {
   defaults.imports = [ ../../nixos/editable.nix ];
   defaults.systemd.targets.multi-user.wants = [ "nginx.service" ];

@@ -1,4 +1,4 @@
-# The cluster with a unit that runs where the role is not.
+# Adds a standby service.
 {
   defaults =
     { pkgs, ... }:

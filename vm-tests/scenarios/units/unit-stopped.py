@@ -27,12 +27,12 @@ with subtest("a standby is taken out: until the next boot, or for as long as it 
     alpha.succeed("systemctl stop cluster-primary.target cluster-standby.target")
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'off: neither role is active here, until the next boot or `systemctl start cluster-standby.target`'")
     beta.wait_until_succeeds("(hotspare status -v || true) | sed -n '/^default /,/^$/p' | grep 'alpha (not ready)'")
-    alpha.succeed("systemctl mask --now hotspare-leased")
+    alpha.succeed("mkdir -p /etc/systemd/system.control; ln -s /dev/null /etc/systemd/system.control/hotspare-leased.service")  # writable on NixOS too
     alpha.reboot()
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'votes       alpha, beta, witness (quorum)'")
     alpha.fail("systemctl is-active hotspare-leased.service")
     beta.succeed("(hotspare status -v || true) | sed -n '/^default /,/^$/p' | grep 'alpha (not ready)'")
-    alpha.succeed("systemctl unmask hotspare-leased; systemctl start hotspare-leased cluster-standby.target")
+    alpha.succeed("rm /etc/systemd/system.control/hotspare-leased.service; systemctl daemon-reload; systemctl start hotspare-leased cluster-standby.target")
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'alpha (ready)'")
 
 with subtest("the primary target is restarted: given back and taken again"):
@@ -52,11 +52,12 @@ with subtest("a unit of the role is restarted, as a package does: it alone, and 
 
 with subtest("a program ends with 143 when it is told to, as Java's do, or has to be killed: stopped and restarted by hand it moves nothing"):
     leader.succeed("mkdir -p /run/systemd/system/nginx.service.d")
+    nginx = leader.succeed("systemctl cat nginx.service | sed -n 's/^ExecStart=//p'").strip().replace("daemon on", "daemon off").replace("'", '"')
     trapped = "grep -x $(systemctl show -P MainPID nginx.service) /run/trapped"  # before that it ends cleanly
     for number, told in enumerate(("kill $!; wait; exit 143", "")):
-        script = f'nginx -g "daemon off;" &\\ntrap "{told}" TERM\\necho $$ > /run/trapped\\nwhile :; do wait; done\\n'
+        script = f'{nginx} &\\ntrap "{told}" TERM\\necho $$ > /run/trapped\\nwhile :; do wait; done\\n'
         leader.succeed(f"printf '{script}' > /run/java")
-        leader.succeed("printf '[Unit]\\nStartLimitIntervalSec=0\\n[Service]\\nType=exec\\nPIDFile=\\nExecStartPre=\\nExecStart=\\nExecStart=bash /run/java\\nExecStop=\\nKillMode=mixed\\nTimeoutStopSec=1\\n' > /run/systemd/system/nginx.service.d/java.conf")
+        leader.succeed("printf '[Unit]\\nStartLimitIntervalSec=0\\n[Service]\\nType=exec\\nPIDFile=\\nExecStartPre=\\nExecStart=\\nExecStart=+/usr/bin/env bash /run/java\\nExecStop=\\nKillMode=mixed\\nTimeoutStopSec=1\\n' > /run/systemd/system/nginx.service.d/java.conf")
         leader.succeed("systemctl daemon-reload; systemctl restart nginx.service")
         leader.wait_until_succeeds(trapped)
         leader.succeed("systemctl restart nginx.service")

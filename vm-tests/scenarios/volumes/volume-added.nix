@@ -1,4 +1,4 @@
-# The cluster with a volume, and a file that the scenario changes.
+# Adds a volume and makes the configuration writable.
 {
   defaults.imports = [
     ../../nixos/volume.nix

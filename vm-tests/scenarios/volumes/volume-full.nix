@@ -1,4 +1,4 @@
-# The cluster with a volume whose metadata is in a file of its own, and a file that the scenario changes.
+# Adds a volume with external metadata and makes the configuration writable.
 {
   defaults.imports = [
     ../../nixos/volume.nix

@@ -1,4 +1,4 @@
-# The cluster with a volume that a server of numbers uses.
+# Adds a volume and a register server for the linearizability check.
 {
   defaults =
     { config, lib, ... }:

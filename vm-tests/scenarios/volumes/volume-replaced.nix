@@ -1,4 +1,4 @@
-# The cluster with a volume that the third node gets a copy of, and a file that the scenario changes.
+# Adds a volume, prepares the witness to become a candidate and makes the configuration writable.
 {
   defaults.imports = [
     ../../nixos/volume.nix

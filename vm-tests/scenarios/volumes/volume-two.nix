@@ -1,4 +1,4 @@
-# The cluster with two volumes in one group, and a file that the scenario changes.
+# Adds two volumes to one group and makes the configuration writable.
 {
   defaults =
     { config, ... }:

@@ -1,4 +1,4 @@
-# The cluster with a volume.
+# Adds a volume.
 {
   defaults.imports = [ ../../nixos/volume.nix ];
 }

@@ -1,4 +1,4 @@
-# The cluster, with a file that the scenario changes.
+# Makes the configuration writable.
 {
   defaults.imports = [ ../../nixos/editable.nix ];
 }

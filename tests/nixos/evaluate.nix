@@ -1,0 +1,47 @@
+# The expressions that ./check evaluates.
+nixpkgs:
+let
+  inherit (import nixpkgs) lib;
+  evaluate =
+    host: modules:
+    lib.nixosSystem {
+      modules = modules ++ [
+        ../../nixos-module
+        ({ pkgs, ... }: {
+          networking.hostName = host;
+          nixpkgs.hostPlatform = builtins.currentSystem;
+          services.hotspare.package = pkgs.callPackage ../../packaging/nix/package.nix { };
+        })
+      ];
+    };
+  withVolumeExample =
+    module:
+    (evaluate "alpha" [
+      ../../nixos-module/examples/volume.nix
+      module
+    ]).config;
+in
+{
+  example =
+    file:
+    lib.mapAttrs (
+      host: _:
+      let
+        inherit (evaluate host [ file ]) config;
+      in
+      {
+        inherit (config) warnings;
+        inherit (config.services.hotspare) configText;
+        inherit (config.system.build.toplevel) drvPath;
+      }
+    ) (evaluate "alpha" [ file ]).config.services.hotspare.nodes;
+
+  system = module: (withVolumeExample module).system.build.toplevel.drvPath;
+  unitTests = import ./module.nix {
+    inherit lib;
+    configWith = withVolumeExample;
+  };
+  options = lib.filter (option: !(option.internal or false)) (
+    lib.optionAttrSetToDocList (evaluate "alpha" [ ]).options.services.hotspare
+  );
+}

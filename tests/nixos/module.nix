@@ -1,0 +1,186 @@
+# Unit tests of the module. `configWith` adds a module to examples/volume.nix on the node alpha.
+{ lib, configWith }:
+let
+  expect = expected: actual: { inherit expected actual; };
+  contains = part: text: expect part (if lib.hasInfix part text then part else text);
+  withOptions = hotspare: configWith { services = { inherit hotspare; }; };
+  withGroup = default: withOptions { groups = { inherit default; }; };
+  kdl = config: config.services.hotspare.configText;
+  unit = name: config: config.system.build.units.${name}.text;
+
+  addedVolume =
+    port:
+    withGroup {
+      volumes.cache = {
+        inherit port;
+        backing = "/dev/vdc";
+      };
+    };
+  ownFile =
+    ports:
+    withOptions {
+      configFile = ../../kdl-examples/volume.kdl;
+      groups = lib.mkForce { };
+      keyFile = "/run/secrets/key";
+      firewallVolumePorts = ports;
+    };
+  containerOptions =
+    backend:
+    lib.mapAttrs (_: container: toString container.extraOptions)
+      (configWith {
+        services.hotspare.groups.default.services = [
+          "${backend}-listed.service"
+          "stack.target"
+        ];
+        systemd.targets.stack.wants = [ "renamed.service" ];
+        virtualisation.oci-containers = {
+          inherit backend;
+          containers = lib.mapAttrs (image: options: options // { inherit image; }) {
+            listed.dependsOn = [ "dependency" ];
+            dependency.autoStart = false;
+            dependent.dependsOn = [ "listed" ];
+            member.serviceName = "renamed";
+            unrelated = { };
+          };
+        };
+      }).virtualisation.oci-containers.containers;
+  gatedWith =
+    option:
+    lib.genAttrs [ "listed" "dependency" "dependent" "member" ] (_: option) // { unrelated = ""; };
+  postgresqlWantedBy =
+    name:
+    (configWith {
+      services.postgresql.enable = true;
+      services.hotspare.groups.default.services = [ name ];
+    }).systemd.targets.postgresql.wantedBy;
+  createCommand =
+    candidates:
+    unit "hotspare-create-data.service" (withGroup {
+      candidates = lib.mkForce candidates;
+      volumes.data.create = true;
+    });
+in
+{
+  "Podman containers stay in their service" = expect (gatedWith "--cgroups=split") (
+    containerOptions "podman"
+  );
+  "Docker containers run in the group's slice" =
+    expect (gatedWith "--cgroup-parent=cluster-default.slice") (containerOptions "docker");
+  "PostgreSQL starts at boot only outside a group" =
+    expect
+      [
+        [ ]
+        [ ]
+        [ "multi-user.target" ]
+      ]
+      (
+        map postgresqlWantedBy [
+          "postgresql.service"
+          "postgresql.target"
+          "other.service"
+        ]
+      );
+  "explicit ports are rendered" = contains "volume \"cache\" port=7410" (kdl (addedVolume 7410));
+  "the firewall opens each volume's port" =
+    expect
+      [
+        [
+          7410
+          7403
+        ]
+        [
+          7403
+          7404
+        ]
+      ]
+      (
+        map (port: (addedVolume port).networking.firewall.allowedTCPPorts) [
+          7410
+          7403
+        ]
+      );
+  "order-dependent ports cause a warning" = contains "alphabetical order" (
+    toString (addedVolume null).warnings
+  );
+  "configFile warns about closed ports" = contains "firewallVolumePorts" (
+    toString (ownFile null).warnings
+  );
+  "configFile opens the listed ports" = expect [
+    7403
+  ] (ownFile [ 7403 ]).networking.firewall.allowedTCPPorts;
+  "configFile passes the key to replication" = contains "node.key:/run/secrets/key" (
+    unit "hotspare-replicate@.service" (ownFile null)
+  );
+  "the first candidate formats a new volume" =
+    contains "--if-blank --first --format=ext4\n"
+      (createCommand [
+        "alpha"
+        "beta"
+      ]);
+  "other candidates create an empty replica" = contains "--if-blank\n" (createCommand [
+    "beta"
+    "alpha"
+  ]);
+  "durations can have fractions" = contains "outage-budget \"1.5s\"" (
+    kdl (withGroup {
+      outageBudget = "1.5s";
+    })
+  );
+  "abandon is rendered" = contains ''abandon "7" for="alpha" reason="fire"'' (
+    kdl (withGroup {
+      volumes.data.abandon = {
+        generation = "7";
+        for = "alpha";
+        reason = "fire";
+      };
+    })
+  );
+  "storage stacks are rendered" =
+    contains
+      "luks key-file=\"/run/key\"\n        lvm \"vg\" {\n            mount \"/srv/a\" lv=\"a\" type=\"ext4\"\n        }\n        bind \"/srv/a/b\" \"/var/lib/b\""
+      (
+        kdl (withGroup {
+          volumes.data = {
+            mount = lib.mkForce null;
+            luks.keyFile = "/run/key";
+            lvm = {
+              volumeGroup = "vg";
+              mounts = [
+                {
+                  path = "/srv/a";
+                  logicalVolume = "a";
+                }
+              ];
+            };
+            binds."/var/lib/b" = "/srv/a/b";
+          };
+        })
+      );
+  "settings are appended" = contains ''voters "alpha"'' (
+    kdl (withOptions {
+      settings = [
+        {
+          name = "voters";
+          arguments = [ "alpha" ];
+        }
+      ];
+    })
+  );
+  "metrics can listen on IPv6" = contains "ListenStream=\nListenStream=[::1]:7390" (
+    unit "hotspare-metrics.socket" (withOptions {
+      metrics = {
+        enable = true;
+        listenAddress = "::1";
+      };
+    })
+  );
+  "the drill schedule replaces the default" = contains "OnCalendar=\nOnCalendar=weekly" (
+    unit "hotspare-drill.timer" (withOptions {
+      drill = {
+        enable = true;
+        startAt = "weekly";
+      };
+    })
+  );
+  "the KDL renderer escapes names and values" = import ./kdl.nix;
+}

@@ -1,0 +1,56 @@
+# Assembles a system in $out by the rules of NixOS. In particular, a duplicate link fails the build.
+
+mkdir -p "$out"/{sw/bin,unit-files,etc/{systemd/system-generators,dbus-1/system.d,udev/rules.d}}
+cd "$out"
+units=etc/systemd/system
+
+link() {
+    [ -d "${2%/*}" ] || mkdir -p "${2%/*}"
+    ln -sT "$1" "$2"
+}
+
+# link_all DIRECTORY [FILE...]
+link_all() {
+    [ $# = 1 ] || ln -s -t "$@"
+}
+
+add_etc() {
+    link "$2" "etc/$1"
+    echo "$3 $1" >> etc-entries
+}
+
+add_unit() {
+    local name=$1 strategy=$2 wanted_by=$3 required_by=$4 text=$5 other
+    printf %s "$text" > "unit-files/$name"
+    if [ "$strategy" = asDropin ] || [ -e "$units/$name" ]; then
+        link "$out/unit-files/$name" "$units/$name.d/overrides.conf"
+    else
+        link "$out/unit-files/$name" "$units/$name"
+    fi
+    for other in $wanted_by; do mkdir -p "$units/$other.wants" && ln -sf "../$name" "$units/$other.wants/"; done
+    for other in $required_by; do mkdir -p "$units/$other.requires" && ln -sf "../$name" "$units/$other.requires/"; done
+}
+
+ln -s "$systemd" systemd
+printf %s "$createUsers" > create-users
+printf %s "$preSwitchChecks" > pre-switch-checks
+
+# systemd's own units are in /etc too. Their aliases stay relative links.
+cp -rsP --no-preserve=mode "$systemd/example/systemd/system" $units
+(cd "$systemd/example/systemd/system" && find . -type l -exec cp -P --parents --remove-destination -t "$out/$units" {} +)
+ln -sf multi-user.target $units/default.target
+
+for package in $(printf '%s\n' $systemdPackages | sort -u); do link_all $units "$package"/lib/systemd/system/*; done
+for package in $systemdPackages; do link_all etc/systemd/system-generators "$package"/lib/systemd/system-generators/*; done
+for package in $dbusPackages; do link_all etc/dbus-1/system.d "$package"/share/dbus-1/system.d/*; done
+for package in $udevPackages; do link_all etc/udev/rules.d "$package"/lib/udev/rules.d/*; done
+for package in $systemPackages; do find "$package/bin/" -mindepth 1 -exec ln -sf -t sw/bin {} +; done
+(cd etc && printf 'symlink %s\n' systemd/system systemd/system-generators dbus-1/system.d/* udev/rules.d/*) > etc-entries
+
+# services/hardware/udev.nix rejects rules that refer to /usr or to missing programs.
+for rules in etc/udev/rules.d/*; do
+    if grep -HE '\B(/usr)?/s?bin/' "$rules" | grep -v /bin/sh; then exit 1; fi
+    for program in $(sed -nE 's/.*(IMPORT\{program\}=|RUN\+=)"([^ "]+).*/\2/p' "$rules"); do
+        [ -x "$program" ] || { echo "$rules runs $program, which does not exist" >&2; exit 1; }
+    done
+done

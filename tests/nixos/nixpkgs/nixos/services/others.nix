@@ -1,0 +1,70 @@
+# The options, unit names and accounts of the remaining services in the workload examples. These units never run.
+{
+  config,
+  lib,
+  option,
+  ...
+}:
+let
+  inherit (lib) mkIf types;
+  inherit (config) services;
+  enable = option types.bool false;
+  settings = option (types.attrsOf types.anything) { };
+
+  service = name: user: id: {
+    systemd.services.${name} = {
+      wantedBy = [ "multi-user.target" ];
+      serviceConfig = {
+        ExecStart = name;
+        User = user;
+      };
+    };
+    users.users.${user} = {
+      isSystemUser = true;
+      group = user;
+      uid = lib.mkDefault id;
+    };
+    users.groups.${user}.gid = lib.mkDefault id;
+  };
+in
+{
+  options = {
+    networking.resolvconf.useLocalResolver = enable;
+    services.bind = { inherit enable; };
+    services.haproxy = {
+      inherit enable;
+      config = option types.lines "";
+    };
+    services.mysql = {
+      inherit enable;
+      package = lib.mkOption { type = types.package; };
+    };
+    services.nats = {
+      inherit enable settings;
+      jetstream = enable;
+    };
+    services.nfs = {
+      inherit settings;
+      server = {
+        inherit enable;
+        exports = option types.lines "";
+      };
+    };
+    services.samba = { inherit enable settings; };
+    virtualisation.docker = { inherit enable; };
+  };
+
+  config = lib.mkMerge [
+    (mkIf services.bind.enable (service "bind" "named" null))
+    (mkIf services.haproxy.enable (service "haproxy" "haproxy" null))
+    (mkIf services.mysql.enable (service "mysql" "mysql" 84))
+    (mkIf services.nats.enable (service "nats" "nats" null))
+    (mkIf services.samba.enable {
+      systemd.targets.samba = {
+        wantedBy = [ "multi-user.target" ];
+        wants = [ "network-online.target" ];
+      };
+      systemd.services.samba-smbd.wantedBy = [ "samba.target" ];
+    })
+  ];
+}

@@ -1,0 +1,50 @@
+# Models config/users-groups.nix. Unspecified IDs are allocated on each machine during activation.
+{
+  config,
+  lib,
+  option,
+  ...
+}:
+let
+  inherit (lib) types;
+  id = option (types.nullOr types.int) null;
+  accounts =
+    options:
+    option (types.attrsOf (
+      types.submodule (
+        { name, ... }: {
+          options = options // {
+            name = option types.str name;
+          };
+        }
+      )
+    )) { };
+  idFlag = flag: value: lib.optionalString (value != null) "--non-unique ${flag} ${toString value}";
+in
+{
+  options.users = {
+    groups = accounts { gid = id; };
+    users = accounts {
+      uid = id;
+      group = option types.str "";
+      description = option types.str "";
+      isSystemUser = option types.bool false;
+    };
+  };
+
+  config.assertions = lib.mapAttrsToList (name: user: {
+    assertion = user.group != "" && (user.isSystemUser || user.uid != null && user.uid < 1000);
+    message = "users.users.${name} needs a group and must be a system user.";
+  }) config.users.users;
+
+  config.system.build.createUsers = lib.concatStrings (
+    lib.mapAttrsToList (
+      _: group:
+      "grep -q ^${group.name}: /etc/group || groupadd --system ${idFlag "--gid" group.gid} ${group.name}\n"
+    ) config.users.groups
+    ++ lib.mapAttrsToList (
+      _: user:
+      "grep -q ^${user.name}: /etc/passwd || useradd --system ${idFlag "--uid" user.uid} --gid ${user.group} ${user.name}\n"
+    ) config.users.users
+  );
+}

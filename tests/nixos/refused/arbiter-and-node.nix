@@ -1,2 +1,0 @@
-# services.hotspare.arbiter.enable is for a machine that only votes
-{ services.hotspare.arbiter.enable = true; }

@@ -1,2 +1,0 @@
-# services.hotspare.nodes.alpha.key
-{ lib, ... }: { services.hotspare.nodes.alpha.key = lib.mkForce "short"; }

@@ -1,2 +1,0 @@
-# services.hotspare.groups.default.outageBudget
-{ lib, ... }: { services.hotspare.groups.default.outageBudget = lib.mkForce "two seconds"; }

@@ -1,2 +1,0 @@
-# services.hotspare.groups is empty
-{ lib, ... }: { services.hotspare.groups = lib.mkForce { }; }

@@ -1,2 +1,0 @@
-# services.hotspare.groups.default.candidates names gamma
-{ services.hotspare.groups.default.candidates = [ "gamma" ]; }

@@ -1,0 +1,2 @@
+# Expected error: are mutually exclusive
+{ services.hotspare.arbiter.enable = true; }

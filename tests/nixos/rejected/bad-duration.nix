@@ -1,0 +1,2 @@
+# Expected error: services.hotspare.groups.default.outageBudget
+{ lib, ... }: { services.hotspare.groups.default.outageBudget = lib.mkForce "two seconds"; }

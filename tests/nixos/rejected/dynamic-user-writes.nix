@@ -1,0 +1,7 @@
+# Expected error: a user with a fixed uid
+{
+  systemd.services.shop.serviceConfig = {
+    DynamicUser = true;
+    ReadWritePaths = [ "/srv/data" ];
+  };
+}

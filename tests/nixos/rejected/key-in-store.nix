@@ -1,0 +1,2 @@
+# Expected error: keyFile is in the Nix store
+{ services.hotspare.keyFile = "${./key-in-store.nix}"; }

@@ -1,0 +1,2 @@
+# Expected error: groups is empty
+{ lib, ... }: { services.hotspare.groups = lib.mkForce { }; }

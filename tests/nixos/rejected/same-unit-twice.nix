@@ -1,0 +1,7 @@
+# Expected error: shop.service more than once
+{
+  services.hotspare.groups.web = {
+    candidates = [ "beta" ];
+    services = [ "shop.service" ];
+  };
+}

@@ -1,0 +1,2 @@
+# Expected error: unknown nodes: gamma
+{ services.hotspare.groups.default.candidates = [ "gamma" ]; }

@@ -1,0 +1,2 @@
+# Expected error: has no such node
+{ lib, ... }: { networking.hostName = lib.mkForce "gamma"; }

@@ -1,0 +1,2 @@
+# Expected error: both mount /srv/data
+{ fileSystems."/srv/data".device = "/dev/sda1"; }

@@ -1,0 +1,92 @@
+"""A private Nix store in which hotspare's flake is built against the model of nixpkgs in tests/nixos."""
+
+from __future__ import annotations
+
+import json
+import os
+import platform
+import re
+import shutil
+import subprocess
+from pathlib import Path
+from typing import Any
+
+from machine import MachineError
+
+REPO = Path(__file__).resolve().parents[2]
+SYSTEM = f"{platform.machine()}-linux"
+
+
+def documented(name: str) -> str:
+    """Returns the code block of docs/nixos.md whose first line names this file."""
+    found = re.search(rf"```nix\n# {re.escape(name)}\n(.*?)```", (REPO / "docs/nixos.md").read_text(), re.DOTALL)
+    if not found:
+        raise MachineError(f"docs/nixos.md has no code block for {name}")
+    return found[1]
+
+
+class Store:
+    def __init__(self, work: Path, programs: list[Path], debian: Path) -> None:
+        """`programs` replace the package's compilation, and the root file system `debian` provides all other packages."""
+        self.work, self.source, self.nixpkgs = work, work / "hotspare", work / "nixpkgs"
+        shutil.copytree(REPO, self.source, symlinks=True, ignore=shutil.ignore_patterns(".*", "target", "corpus", "__pycache__"))
+        shutil.copytree(REPO / "tests/nixos/nixpkgs", self.nixpkgs)
+        if real := os.environ.get("NIXPKGS_LIB"):
+            shutil.rmtree(self.nixpkgs / "lib")
+            shutil.copytree(Path(real, "lib"), self.nixpkgs / "lib", ignore=shutil.ignore_patterns("tests"))
+        mounts = ["/usr", "/bin=/usr/bin", "/lib=/usr/lib", "/lib64=/usr/lib64?"]
+        mounts += [f"/debian/{path}={debian / path}" for path in ("var/lib/dpkg", "usr/lib/systemd")]
+        mounts += [f"/programs/{program.name}={program.resolve()}" for program in programs]
+        settings = {
+            "store": work,
+            "experimental-features": "nix-command flakes",
+            "sandbox-paths": " ".join(mounts),
+            "build-users-group": "",
+            "substituters": "",
+            "use-registries": "false",
+            "eval-cache": "false",
+            "fsync-metadata": "false",
+            "max-jobs": "auto",
+        }
+        self.environment = {"PATH": os.environ["PATH"], "HOME": str(work), "NIX_CONFIG": "".join(f"{key} = {value}\n" for key, value in settings.items())}
+
+    def nix(self, *arguments: str) -> str:
+        done = subprocess.run(["nix", "--offline", *arguments], env=self.environment, capture_output=True, text=True, check=False)
+        if done.returncode != 0:
+            raise MachineError(f"nix {arguments[0]} failed:\n{done.stderr[-3000:]}")
+        return done.stdout
+
+    def flake_command(self, *arguments: str) -> str:
+        return self.nix(*arguments, "--no-write-lock-file", "--override-input", "nixpkgs", f"path:{self.nixpkgs}")
+
+    def evaluate(self, expression: str) -> Any:
+        return json.loads(self.nix("eval", "--impure", "--json", "--expr", expression))
+
+    def host_path(self, store_path: str) -> Path:
+        return self.work / store_path.lstrip("/")
+
+    def build(self, attribute: str, flake: Path | None = None) -> str:
+        """Builds an output of `flake`, by default hotspare's, and returns its store path."""
+        [result] = json.loads(self.flake_command("build", "--json", "--no-link", f"path:{flake or self.source}#{attribute}"))
+        return str(next(iter(result["outputs"].values())))
+
+    def update_package(self) -> None:
+        """Changes the source, so that later builds get a new package path, as after `nix flake update`."""
+        with (self.source / "Cargo.lock").open("a") as lock:
+            lock.write("\n")
+
+    def build_test(self, name: str) -> dict[str, str]:
+        """Builds the nodes of one of the flake's VM tests, and returns their systems by host name."""
+        return {link.name: os.readlink(link) for link in self.host_path(self.build(f"checks.{SYSTEM}.{name}")).iterdir()}
+
+    def build_documented_flake(self, keys: dict[str, str], modules: list[str]) -> dict[str, str]:
+        """Builds the flake of docs/nixos.md with these public keys and additional modules, and returns its systems by host name."""
+        flake = self.work / "flake"
+        (flake / "hosts").mkdir(parents=True, exist_ok=True)
+        text = documented("flake.nix").replace("git+file:///srv/git/hotspare", f"path:{self.source}")
+        imports = " ".join(f"({module})" for module in modules)
+        for host, key in keys.items():
+            text = text.replace(f"{host.upper()}_PUBLIC_KEY", key)
+            (flake / f"hosts/{host}.nix").write_text(f'{{ nixpkgs.hostPlatform = "{SYSTEM}"; imports = [ {imports} ]; }}\n')
+        (flake / "flake.nix").write_text(text)
+        return {host: self.build(f"nixosConfigurations.{host}.config.system.build.toplevel", flake) for host in keys}

@@ -1,0 +1,32 @@
+# Adds two groups, so that each node is preferred by one group.
+{
+  defaults =
+    { lib, pkgs, ... }:
+    {
+      systemd.services = lib.genAttrs [ "db" "mail" ] (_: {
+        serviceConfig.ExecStart = "${pkgs.coreutils}/bin/sleep infinity";
+      });
+      services.hotspare.groups = {
+        db = {
+          candidates = [
+            "beta"
+            "alpha"
+          ];
+          services = [ "db.service" ];
+          addresses = [
+            {
+              address = "192.0.2.101/24";
+              interface = "eth1";
+            }
+          ];
+        };
+        mail = {
+          candidates = [
+            "witness"
+            "beta"
+          ];
+          services = [ "mail.service" ];
+        };
+      };
+    };
+}
