@@ -1,14 +1,13 @@
-//! What two copies of a volume say to each other, as bytes: a length, a head, sums of the data, the data.
+//! Encoding and decoding of the messages between replicas.
 //!
 //! ```text
 //!  message   [length 4][kind 1][fields][crc32c of each 4096 bytes of data][data]
 //! ```
-//! The data's sums are made where the data came in and looked at before it goes to another disk (R9): the seal around all of it says
-//! that nobody changed it on the way, they say that nothing did so before or after.
+//! Checksums are computed where data enters the system and verified before it is written to a peer's disk (R9).
+//! Encryption protects the data in transit, and the checksums cover the path before and after.
 //!
-//! What copies say of their past ([`crate::past`]) came later: a message with something of it has a kind of its own, one without has
-//! the bytes that it always had. To a program that knows nothing of the past none is said (`stream::Speaks`). It is the same with
-//! a volume's [`Sectors`].
+//! Messages that carry history ([`crate::past`]) or [`Sectors`] have their own kinds. Without these fields, the
+//! encoding is that of the first release. They are only sent to peers that announce support in the handshake.
 
 use crate::geometry::{BLOCK, PIECE_BLOCKS};
 use crate::layout::PEERS_MAX;
@@ -17,21 +16,21 @@ use crate::{Durable, Range, Refusal, Sectors, Terms, ToPrimary, ToReplica, What}
 use hotspare_core::bytes::{Malformed, Reader, Writer};
 use hotspare_core::{Epoch, NodeId, Noted};
 
-/// Bytes of data in one message at most.
+/// The maximum data size of a message.
 pub const DATA_MAX: usize = (BLOCK * PIECE_BLOCKS) as usize;
-/// Bytes of a message at most: the data, its sums, a head; or the bits of a very large volume.
+/// The maximum size of a message, which must also fit the bitmap of a very large volume.
 pub const MESSAGE_MAX: usize = DATA_MAX + (64 << 20);
-/// Bytes that share a sum.
+/// The number of bytes per checksum.
 const SUMMED: usize = 4096;
 
-/// A message of either side, and its data.
+/// A decoded message in either direction, with its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message<'a> {
     ToReplica(ToReplica, &'a [u8]),
     ToPrimary(ToPrimary),
 }
 
-/// The bytes of a message up to its data, which follows as it is.
+/// Encodes the header and checksums of a message. The caller sends `data` unchanged after them.
 #[must_use]
 pub fn encode_to_replica(message: &ToReplica, data: &[u8]) -> Vec<u8> {
     let mut w = Writer(vec![0; 4]);
@@ -132,7 +131,7 @@ fn finish(w: Writer, data: usize) -> Vec<u8> {
     bytes
 }
 
-/// The bytes of a message.
+/// Encodes a message to the primary.
 #[must_use]
 pub fn encode_to_primary(message: &ToPrimary) -> Vec<u8> {
     let mut w = Writer(vec![0; 4]);
@@ -197,10 +196,10 @@ pub fn encode_to_primary(message: &ToPrimary) -> Vec<u8> {
     finish(w, 0)
 }
 
-/// Reads one message, without its length. `extents`: how many the volume has; more bits than that are refused.
+/// Decodes a message without its length prefix. A bitmap with more than `extents` words is rejected.
 ///
 /// # Errors
-/// If it makes no sense, or its data is not what was sent.
+/// Fails if the message is malformed or a data checksum does not match.
 pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
     let mut r = Reader(bytes);
     let kind = r.u8()?;
@@ -211,7 +210,7 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
                 0 => Terms::Newcomer,
                 1 => Terms::Member,
                 2 => Terms::Asynchronous,
-                value => return Err(Malformed::Unknown { what: "terms of a session", value }),
+                value => return Err(Malformed::Unknown { what: "session mode", value }),
             };
             let (mut known, mut starts) = (Mark::default(), Starts::default());
             if kind != 1 {
@@ -259,7 +258,7 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
 
 fn read_sectors(r: &mut Reader<'_>) -> Result<Sectors, Malformed> {
     let shifts = r.take()?;
-    Sectors::of_shifts(shifts).ok_or(Malformed::Unknown { what: "size of sectors", value: shifts[0] })
+    Sectors::of_shifts(shifts).ok_or(Malformed::Unknown { what: "sector size", value: shifts[0] })
 }
 
 fn read_mark(r: &mut Reader<'_>) -> Result<Mark, Malformed> {
@@ -273,7 +272,7 @@ fn read_stand(r: &mut Reader<'_>) -> Result<Stand, Malformed> {
 fn read_durable(r: &mut Reader<'_>, past: bool) -> Result<Durable, Malformed> {
     let (size, count) = (r.u64()?, r.u8()?);
     if usize::from(count) > PEERS_MAX + 1 {
-        return Err(Malformed::Unknown { what: "number of copies", value: count });
+        return Err(Malformed::Unknown { what: "replica count", value: count });
     }
     let node = |_| Ok((NodeId(r.u64()?), r.u64()?, Mark::default()));
     let mut nodes = (0..count).map(node).collect::<Result<Vec<_>, Malformed>>()?;
@@ -343,7 +342,7 @@ fn decode_to_primary(kind: u8, mut r: Reader<'_>, extents: usize) -> Result<ToPr
         24 => ToPrimary::Leaves,
         22 => ToPrimary::Checked { check: r.u64()?, same: r.bool()? },
         23 => ToPrimary::Grown { size: r.u64()? },
-        value => return Err(Malformed::Unknown { what: "message of a volume", value }),
+        value => return Err(Malformed::Unknown { what: "replication message", value }),
     };
     if r.0.is_empty() { Ok(message) } else { Err(Malformed::Trailing(r.0.len())) }
 }
@@ -364,7 +363,7 @@ mod tests {
         (any::<u64>(), 0..40_000_u64).prop_map(|(at, len)| Range { at, len })
     }
 
-    /// Also nothing: what a program says that knows of no past.
+    /// Includes the empty mark of releases without history.
     fn mark() -> impl Strategy<Value = Mark> {
         let some = any::<[u64; 3]>().prop_map(|[epoch, number, start]| Mark { epoch: Epoch(epoch), number, start });
         prop_oneof![Just(Mark::default()), some]
@@ -445,7 +444,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_goes_in_comes_out(message in to_replica(), seed: u8) {
+        fn messages_to_a_replica_round_trip(message in to_replica(), seed: u8) {
             let data = match &message {
                 ToReplica::Write { what: What::Data, range, .. } | ToReplica::Copy { range, .. } => (0..range.len).map(|at| seed ^ at.to_le_bytes()[0]).collect(),
                 _ => Vec::new(),
@@ -455,20 +454,20 @@ mod tests {
         }
 
         #[test]
-        fn and_the_other_way(message in to_primary()) {
+        fn messages_to_the_primary_round_trip(message in to_primary()) {
             let bytes = encode_to_primary(&message);
             prop_assert_eq!(decode(&bytes[4..], 100), Ok(Message::ToPrimary(message)));
         }
 
         #[test]
-        fn anything_else_is_refused(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+        fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
             let _ = decode(&bytes, 100);
         }
     }
 
-    /// A copy of the release before reads these.
+    /// The first release must be able to read these.
     #[test]
-    fn without_a_past_the_bytes_are_what_they_always_were() {
+    fn the_encoding_without_history_is_unchanged() {
         let nodes = vec![(NodeId(3), 4, Mark::default())];
         let durable = Durable { nodes, noted: Noted::default(), size: 2 };
         let [size, node, number] = [2_u64, 3, 4].map(u64::to_be_bytes);
@@ -484,7 +483,7 @@ mod tests {
     }
 
     #[test]
-    fn data_that_changed_is_not_taken_and_nothing_is_allocated_on_a_strangers_word() {
+    fn corrupt_data_and_oversized_lengths_are_rejected() {
         let message =
             ToReplica::Write { number: 1, what: What::Data, range: Range { at: 0, len: 8192 }, durable: false };
         let mut bytes = encode_to_replica(&message, &[7; 8192]);

@@ -1,20 +1,20 @@
-//! Where a byte range lies: which blocks, which extents, which page of the metadata.
+//! Maps byte ranges to blocks, extents and bitmap pages.
 //!
 //! ```text
 //!  volume   |  extent 0            |  extent 1            | ...        an extent is 64 blocks: one word of a bitmap
 //!           | b0 b1 b2 ... b63     | b0 ...               |            a block is what a resync copies at once (64 KiB)
 //! ```
 
-/// Blocks of an extent: the bits of a word.
+/// The number of blocks per extent, which is the number of bits in a word.
 pub const EXTENT_BLOCKS: u64 = 64;
 /// The smallest unit of a request, in bytes.
 pub const SECTOR: u64 = 512;
-/// The longest write, discard or zeroing that the core takes in one piece, in blocks; frontends cut longer ones.
+/// The maximum length of a write, discard or zeroing request in blocks. Frontends split longer ones.
 pub const PIECE_BLOCKS: u64 = EXTENT_BLOCKS;
-/// The block of a new volume, in bytes.
+/// The block size of a new volume in bytes.
 pub const BLOCK: u64 = 64 * 1024;
 
-/// Bytes of a volume, from `at` on.
+/// A byte range of a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Range {
     pub at: u64,
@@ -22,7 +22,7 @@ pub struct Range {
 }
 
 impl Range {
-    /// The byte after the last one.
+    /// Returns the exclusive end offset.
     #[must_use]
     pub fn end(&self) -> u64 {
         self.at + self.len
@@ -34,38 +34,38 @@ impl Range {
     }
 }
 
-/// The shape of a volume.
+/// The size and bitmap granularity of a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Geometry {
-    /// Bytes that its user sees.
+    /// The size in bytes.
     pub size: u64,
-    /// Bytes of a block: a power of two, at least a sector.
+    /// The block size in bytes: a power of two, and at least one sector.
     pub block: u64,
-    /// Extents whose bits share a page of the metadata.
+    /// The number of extents per bitmap page.
     pub page_extents: usize,
 }
 
 impl Geometry {
-    /// How many extents there are.
+    /// Returns the number of extents.
     #[must_use]
     pub fn extents(&self) -> usize {
-        usize::try_from(self.size.div_ceil(self.block * EXTENT_BLOCKS)).expect("bounded by the memory for its bits")
+        usize::try_from(self.size.div_ceil(self.block * EXTENT_BLOCKS)).expect("the bitmap fits in memory")
     }
 
-    /// How many pages the bits for one other copy take.
+    /// Returns the number of bitmap pages per peer.
     #[must_use]
     pub fn pages(&self) -> usize {
         self.extents().div_ceil(self.page_extents)
     }
 
-    /// Whether a request for `range` makes sense here.
+    /// Whether `range` is non-empty, sector-aligned and within the volume.
     #[must_use]
     pub fn holds(&self, range: Range) -> bool {
         let whole = range.at.is_multiple_of(SECTOR) && range.len.is_multiple_of(SECTOR) && range.len > 0;
         whole && range.at.checked_add(range.len).is_some_and(|end| end <= self.size)
     }
 
-    /// The extents that `range` touches, and which blocks of each.
+    /// Returns each extent that `range` touches, with a mask of the touched blocks.
     pub fn touched(&self, range: Range) -> impl Iterator<Item = (usize, u64)> + use<> {
         let (first, last) = (range.at / self.block, (range.end() - 1) / self.block);
         (first / EXTENT_BLOCKS..=last / EXTENT_BLOCKS).map(move |extent| {
@@ -76,27 +76,27 @@ impl Geometry {
         })
     }
 
-    /// How many blocks there are.
+    /// Returns the number of blocks.
     #[must_use]
     pub fn blocks(&self) -> u64 {
         self.size.div_ceil(self.block)
     }
 
-    /// The bytes of the block with this number.
+    /// Returns the byte range of block `number`.
     #[must_use]
     pub fn block_at(&self, number: u64) -> Range {
         let at = number * self.block;
         Range { at, len: self.block.min(self.size - at) }
     }
 
-    /// The bytes of one block; the last one may be shorter.
+    /// Returns the byte range of a block in an extent. The volume's last block may be short.
     #[must_use]
     pub fn block_range(&self, extent: usize, block: u32) -> Range {
         let at = (extent as u64 * EXTENT_BLOCKS + u64::from(block)) * self.block;
         Range { at, len: self.block.min(self.size - at) }
     }
 
-    /// Which blocks of an extent exist.
+    /// Returns a mask of the extent's blocks that lie within the volume.
     #[must_use]
     pub fn existing(&self, extent: usize) -> u64 {
         let blocks = self.size.div_ceil(self.block).saturating_sub(extent as u64 * EXTENT_BLOCKS);

@@ -1,13 +1,13 @@
-//! A volume becomes larger while it is used (docs/volumes.md).
+//! Online resize of a volume.
 //!
-//! Every backing was made larger before, so each copy has *room* for more than its user sees. What is new must be the same on all of
-//! them before anybody sees it, and whoever leads next must not show less:
+//! The operator first enlarges every backing device. The new space must be identical on all replicas before it is
+//! exposed, and no later primary may expose a smaller size:
 //!
 //! ```text
-//!  zeros to all copies, as any other write --> a flush --> Grow to all --> each has it on disk --> so has this one --> shown
+//!  replicated zeroing --> flush --> Grow to all peers --> peers store the size --> primary stores it --> exposed
 //! ```
-//! It takes all copies to be there and equal, and stops if one goes away: nothing has been shown then, and the next try begins anew.
-//! Whoever is said hello to takes the size of the one that is written to, and has it on disk before it is equal.
+//! All replicas must be up to date. If one disconnects, the resize is aborted before anything is exposed, and the next
+//! attempt starts over. A replica that connects later stores the primary's size before it joins.
 
 use crate::event::{Event, NoGrowth};
 use crate::fault::{VolumeFault, taken_out};
@@ -18,23 +18,23 @@ use crate::volume::{Role, Volume};
 use hotspare_core::NodeId;
 use std::collections::BTreeSet;
 
-/// A bit in the tags of requests that nobody outside has asked for.
+/// The tag bit of requests that the resize issues itself.
 pub(crate) const INTERNAL: u64 = 1 << 63;
 
-/// How far it is.
+/// The progress of a resize.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// All before this is zeros, everywhere; a piece is under way, or not.
+    /// Zeroing has been issued up to `at`, and one request may still be in flight.
     Zeroing { at: u64, under_way: bool },
-    /// What was written is made durable.
+    /// The zeroed space is being flushed.
     Flushing,
-    /// These have not said that they have the new size on disk.
+    /// Waiting for these peers to store the new size.
     Telling(BTreeSet<NodeId>),
-    /// This copy has it when the superblock with this number is on disk.
+    /// Waiting for the local superblock with this sequence number.
     Saving(u64),
 }
 
-/// On the way from one size to another.
+/// A resize in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Growth {
     pub to: u64,
@@ -42,17 +42,17 @@ pub(crate) struct Growth {
 }
 
 impl Volume {
-    /// What a user sees of it, as a shape.
+    /// Returns the geometry that is exposed to applications.
     pub(crate) fn shown(&self) -> Geometry {
         Geometry { size: self.shown, ..self.shape }
     }
 
-    /// What the copies have in common: as much as is shown, or more, just before that is shown.
+    /// Returns the geometry that is replicated. During a resize, it is briefly larger than the exposed one.
     pub(crate) fn common(&self) -> Geometry {
         Geometry { size: self.block.size, ..self.shape }
     }
 
-    /// Bytes of a copy's own part that its user may see.
+    /// Returns the usable capacity of the local backing device in bytes.
     #[must_use]
     pub fn room(&self) -> u64 {
         self.shape.size
@@ -70,7 +70,7 @@ impl Volume {
         }
     }
 
-    /// How large it can be.
+    /// Returns the largest size that all replicas can hold.
     fn may_grow(&self) -> Result<u64, NoGrowth> {
         let Role::Primary(primary) = &self.role else { return Err(NoGrowth::NotHere) };
         if !primary.serving || primary.sealed {
@@ -83,11 +83,12 @@ impl Volume {
             return Err(NoGrowth::Missing(node));
         }
         let peers = self.config.others.iter().filter_map(|node| Some((primary.peers.get(node)?.room, *node)));
-        let (to, node) = peers.chain([(self.shape.size, self.block.node)]).min().expect("one at least");
+        let (to, node) =
+            peers.chain([(self.shape.size, self.block.node)]).min().expect("the local replica is included");
         if to <= self.block.size { Err(NoGrowth::NoRoom(node)) } else { Ok(to) }
     }
 
-    /// The next step, if one is due.
+    /// Advances the resize if its current stage is complete.
     pub(crate) fn go_on_growing(&mut self) {
         let Role::Primary(primary) = &self.role else { return };
         let Some(growth) = primary.growth.clone() else { return };
@@ -126,7 +127,7 @@ impl Volume {
         }
     }
 
-    /// A request of its own has ended.
+    /// Handles the completion of an internal request.
     pub(crate) fn grew(&mut self, ok: bool) {
         let me = self.block.node;
         let Role::Primary(primary) = &mut self.role else { return };
@@ -150,7 +151,7 @@ impl Volume {
         }
     }
 
-    /// Another copy has this size on its disk.
+    /// Records that a peer has stored the new size.
     pub(crate) fn on_grown(&mut self, node: NodeId, size: u64) {
         let Role::Primary(primary) = &mut self.role else { return };
         if let Some(Growth { to, stage: Stage::Telling(waits) }) = &mut primary.growth
@@ -167,7 +168,7 @@ impl Volume {
         self.journal(Event::Grown { size });
     }
 
-    /// A copy that there should be and that is not equal, if there is one.
+    /// Returns a configured peer that is not up to date.
     fn missing(&self) -> Option<NodeId> {
         let Role::Primary(primary) = &self.role else { return None };
         self.config.others.iter().copied().find(|node| !primary.is_joined(*node))

@@ -1,9 +1,9 @@
-//! Which ranges are being worked on: requests that overlap go one after the other, in the order in which they came (R8).
+//! Range locks, which serialise overlapping requests in arrival order (R8).
 
 use crate::geometry::Range;
 use std::collections::VecDeque;
 
-/// Ranges that are held, and requests that wait for some of them.
+/// The locked ranges and the requests that wait for them.
 #[derive(Clone, Debug)]
 pub struct Locks<K> {
     held: Vec<(K, Range)>,
@@ -17,7 +17,7 @@ impl<K> Default for Locks<K> {
 }
 
 impl<K: Copy + PartialEq> Locks<K> {
-    /// Asks for `range`; true: it is held from now on. Otherwise a later [`Locks::release`] returns `key`.
+    /// Requests a lock and returns whether it was granted. If not, a later [`Locks::release`] returns `key`.
     pub fn take(&mut self, key: K, range: Range) -> bool {
         let taken = |(_, other): &(K, Range)| other.overlaps(&range);
         let free = !self.held.iter().any(taken) && !self.waiting.iter().any(taken);
@@ -29,12 +29,12 @@ impl<K: Copy + PartialEq> Locks<K> {
         free
     }
 
-    /// Lets go of what `key` holds or waits for; returns whose turn it is now.
+    /// Releases or cancels the lock of `key`, and returns the keys that are granted as a result.
     pub fn release(&mut self, key: K) -> Vec<K> {
         self.release_all(|other| *other == key)
     }
 
-    /// The same for all keys that are `meant`.
+    /// Like [`Locks::release`], for all keys that match.
     pub fn release_all(&mut self, meant: impl Fn(&K) -> bool) -> Vec<K> {
         self.held.retain(|(key, _)| !meant(key));
         self.waiting.retain(|(key, _)| !meant(key));
@@ -58,17 +58,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn overlapping_ranges_take_turns_in_the_order_they_came() {
+    fn overlapping_locks_are_granted_in_arrival_order() {
         let mut locks = Locks::default();
         let range = |at, len| Range { at, len };
         assert!(locks.take(1, range(0, 10)));
         assert!(!locks.take(2, range(5, 10)));
-        assert!(!locks.take(3, range(12, 10)), "behind the second, though the first does not touch it");
+        assert!(!locks.take(3, range(12, 10)), "it queues behind the second request");
         assert!(locks.take(4, range(30, 1)));
         assert_eq!(locks.release(1), [2]);
         assert_eq!(locks.release(2), [3]);
         assert!(!locks.take(5, range(12, 1)) && !locks.take(6, range(12, 1)));
-        assert_eq!(locks.release(6), [0; 0], "who stops waiting frees nobody");
+        assert_eq!(locks.release(6), [0; 0], "cancelling a request grants nothing");
         assert_eq!(locks.release(3), [5]);
     }
 }

@@ -1,9 +1,10 @@
-//! What the voters remember of the copies, for a day on which there is no other copy to ask.
+//! Checkpoints, which let the voters detect a rolled-back replica when no peer is reachable (R12).
 //!
 //! ```text
-//!  Durable(noted) to all that are equal --> each has it on disk, and says so --> Want(noted) --> the voters
+//!  sent to all up-to-date peers --> each stores and confirms it --> sent to the voters with the in-sync set
 //! ```
-//! Now and then, with each change of the set and before a clean end. Whoever is to lead has at least that, or its disk is older than it was.
+//! A checkpoint is taken periodically, on each change of the in-sync set, and before a clean shutdown. A replica that
+//! is behind the voters' checkpoint cannot be promoted.
 
 use crate::fault::{VolumeFault, taken_out};
 use crate::message::ToPrimary;
@@ -12,11 +13,12 @@ use crate::replica::Replica;
 use crate::volume::{Role, Volume};
 use hotspare_core::{Epoch, Noted};
 
-/// Steps from one note to the next: a note counts them from the beginning of a tenure, so that those of several volumes are about the same.
+/// Steps per checkpoint interval. Checkpoints count steps since the start of the lease term, which keeps a group's
+/// volumes comparable.
 const STEPS: u32 = 16;
 
 impl Volume {
-    /// All copies are to have a newer note on disk.
+    /// Starts a new checkpoint.
     pub(crate) fn note(&mut self) {
         let (now, step) = (self.now, self.config.note_every / STEPS);
         let Role::Primary(primary) = &mut self.role else { return };
@@ -31,7 +33,7 @@ impl Volume {
         self.save();
     }
 
-    /// A newer note is on disk: whoever writes here hears it at once.
+    /// Tells the primary that a newer checkpoint is durable.
     pub(crate) fn say_noted(&mut self) {
         let Role::Replica(Replica { link: Some(link), .. }) = &self.role else { return };
         if link.is_joined() {
@@ -40,7 +42,7 @@ impl Volume {
         }
     }
 
-    /// The time for it has come.
+    /// Starts a checkpoint if the interval has elapsed.
     pub(crate) fn note_in_time(&mut self) {
         let Role::Primary(primary) = &self.role else { return };
         if self.now.saturating_sub(primary.noted_at) >= self.config.note_every {
@@ -48,7 +50,7 @@ impl Volume {
         }
     }
 
-    /// What all that count have on disk; `None`: one of them is not there, or cannot say.
+    /// Returns the checkpoint that is durable on all in-sync replicas, or `None` if one is missing or lacks support.
     pub(crate) fn agreed(&self) -> Option<Noted> {
         let Role::Primary(primary) = &self.role else { return None };
         let early = taken_out(VolumeFault::NotesTooEarly).then_some(self.block.past.noted);
@@ -57,26 +59,27 @@ impl Volume {
         early.or_else(|| others.chain([Some(self.noted)]).collect::<Option<Vec<_>>>()?.into_iter().min())
     }
 
-    /// Whether a copy that counts has yet to say that it has the newest note.
+    /// Whether an in-sync replica has yet to confirm the latest checkpoint.
     pub(crate) fn is_noting(&self) -> bool {
         self.agreed().is_some_and(|agreed| agreed < self.block.past.noted)
     }
 
-    /// Whether nothing keeps the role from going: the copies have noted how far they are, or cannot.
+    /// Whether a switchover can proceed, because the checkpoint is complete or cannot be completed.
     #[must_use]
     pub fn is_noted(&self) -> bool {
         !self.is_noting()
     }
 
-    /// Whether this copy has what the voters noted. One that was last written to by a program without notes has the tenures before the one that
-    /// it heard of. Of that one it proves nothing: it may be an image from before an upgrade, which moves no role.
+    /// Whether this replica has reached the voters' checkpoint. A replica last written by a release without checkpoints
+    /// only covers the terms before its epoch. Within that epoch it could be an image from before the upgrade, which
+    /// does not start a new term.
     pub(crate) fn has_noted(&self, noted: Noted) -> bool {
         let (own, before) = (self.block.past.noted, Epoch(self.block.min_epoch.0.saturating_sub(1)));
         let own = if own == Noted::default() { Noted::last_of(before) } else { own };
         own >= noted
     }
 
-    /// What a tenure begins with.
+    /// Sets the first checkpoint of a lease term.
     pub(crate) fn begin_notes(&mut self, epoch: Epoch) {
         self.block.past.noted = self.block.past.noted.max(Noted::at(epoch, 0));
     }

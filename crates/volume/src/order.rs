@@ -1,10 +1,10 @@
-//! In which order a copy that nobody waits for takes in what it hears (docs/protocol.md).
+//! Write ordering on asynchronous replicas (docs/protocol.md).
 //!
-//! A user that writes, flushes and writes again relies on the first being on the disk whenever the second is. Elsewhere that needs no
-//! thought: the second write does not begin before every copy that counts has answered for the flush. Nobody waits for an
-//! asynchronous copy, so both may reach it at the same moment. Hence here a flush is a mark: everything that was heard before it is on
-//! disk before anything that was heard after it begins. A durable write (FUA) holds up what comes after it in the same way.
-//! Between two marks writes may land in any order, as on any disk.
+//! An application that writes, flushes and writes again relies on the first write being durable whenever the second is.
+//! Synchronous replicas guarantee this, because the flush completes before the second write is issued. An asynchronous
+//! replica can receive both at once, so it treats a flush as a barrier: everything before it is durable before anything
+//! after it starts. A FUA write delays later writes in the same way. Between barriers, writes can complete in any
+//! order.
 
 use crate::fault::{VolumeFault, taken_out};
 use crate::message::Task;
@@ -12,29 +12,29 @@ use crate::replica::Work;
 use crate::volume::{Doing, Role, Volume};
 use std::collections::VecDeque;
 
-/// What is heard.
+/// An operation received from the primary.
 #[derive(Clone, Debug)]
 pub(crate) enum Item {
     Work(Box<Work>),
     Flush(u64),
-    /// So many bytes are shown from now on.
+    /// Sets a new volume size.
     Grow(u64),
 }
 
-/// What must be over before the next thing begins.
+/// The operation that must complete before the next one starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mark {
     Work(u64),
-    /// Its session and number.
+    /// The session and ID of a flush.
     Flush(u64, u64),
 }
 
-/// What was heard and has not begun. The other side bounds how much that is (`VolumeConfig::lag`).
+/// Received operations that have not started. The primary bounds their size (`VolumeConfig::lag`).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Order {
     waiting: VecDeque<Item>,
     mark: Option<Mark>,
-    /// A size that was taken, and the superblock that has it.
+    /// A new size, and the sequence number of the superblock that stores it.
     pub grows: Option<(u64, u64)>,
 }
 
@@ -43,13 +43,13 @@ impl Order {
         self.mark = self.mark.filter(|mark| *mark != Mark::Work(work));
     }
 
-    pub(crate) fn flushed(&mut self, (session, flush): (u64, u64)) {
+    pub(crate) fn flushed(&mut self, session: u64, flush: u64) {
         self.mark = self.mark.filter(|mark| *mark != Mark::Flush(session, flush));
     }
 }
 
 impl Volume {
-    /// Takes in what the copy that is written to says: at once, or in its turn.
+    /// Starts an operation from the primary, or queues it on an asynchronous replica.
     pub(crate) fn hear(&mut self, item: Item) {
         let Role::Replica(replica) = &mut self.role else { return };
         let Some(link) = &replica.link else { return };
@@ -66,7 +66,7 @@ impl Volume {
         }
     }
 
-    /// Begins whatever may begin.
+    /// Starts queued operations up to the next barrier.
     pub(crate) fn go_on_in_order(&mut self) {
         loop {
             let Role::Replica(replica) = &mut self.role else { return };

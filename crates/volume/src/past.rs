@@ -1,11 +1,11 @@
-//! Whether a copy went back in time: its disk was restored from an older state, or written back from an image of it.
+//! Detects a replica that was rolled back, for example restored from a snapshot or an image (R11).
 //!
-//! The number of a superblock counts what was made durable here. Each start of the program gets a name by lot, and the superblock has
-//! the last starts that others heard of, with the number at which each of them ended. Another copy remembers the newest [`Mark`] that it
-//! heard, and has it on disk before it forgets there what may differ. A mark that is not part of this copy's history is from a
-//! future that was taken back.
+//! The superblock sequence number measures a replica's progress. Each daemon incarnation has a random ID, and the
+//! superblock lists the recent incarnations with the sequence number at which each ended. Peers store the latest
+//! [`Mark`] of a replica before they clear its dirty bits on disk. If a peer knows a mark that is not in the replica's
+//! own history, the replica was rolled back.
 //!
-//! Where no other copy can be asked, the voters are: they remember a [`Noted`], which all copies that count have on disk.
+//! When no peer is reachable, the voters' checkpoint ([`Noted`]) serves the same purpose.
 
 use crate::event::Event;
 use crate::fault::{VolumeFault, taken_out};
@@ -14,55 +14,55 @@ use crate::message::Refusal;
 use crate::volume::Volume;
 use hotspare_core::{Epoch, NodeId, Noted};
 
-/// Starts that are remembered: a copy that others did not hear of for more is compared as a whole.
+/// The number of incarnations in the history. If a peer's mark is older than these, a full comparison is needed.
 pub const STARTS: usize = 8;
 
-/// Where a copy was in its history: in which tenure it said so, in which start, and how far its superblocks were.
+/// A point in a replica's history: its epoch, superblock sequence number and incarnation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Mark {
     pub epoch: Epoch,
     pub number: u64,
-    /// 0: nothing is known.
+    /// The incarnation ID, or zero if nothing is known.
     pub start: u64,
 }
 
-/// What a copy says of itself with each flush: where it is, and what it has on disk for the voters.
+/// The history mark and durable checkpoint that a standby reports with each flush.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stand {
     pub mark: Mark,
     pub noted: Noted,
 }
 
-/// A copy's own history.
+/// The recent daemon incarnations of a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Starts {
-    /// Each start, the newest first, and the last number of it that is part of this history.
+    /// Incarnation IDs with their last sequence numbers, newest first.
     pub all: [(u64, u64); STARTS],
-    /// In this tenure all of it was compared last: what was said earlier counts for nothing.
+    /// The epoch of the latest full comparison. Marks from earlier epochs are irrelevant.
     pub compared: Epoch,
 }
 
-/// What the superblock says of the past. A program that knows nothing of it leaves it out; then this is the default.
+/// The history section of the superblock. It is the default value if an older release wrote the superblock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Past {
     pub starts: Starts,
-    /// The newest that was heard of each other copy.
+    /// The latest known mark of each peer.
     pub known: [Mark; PEERS_MAX],
-    /// The newest note for the voters.
+    /// The latest checkpoint.
     pub noted: Noted,
-    /// This copy is not whole because it is older than it was, and nothing has been written to it since.
+    /// The replica is inconsistent because it was rolled back, and its resync has not started.
     pub restored: bool,
 }
 
 impl Past {
-    /// Another node gets the place of the copy that was known as this one.
+    /// Forgets the mark in a peer slot that is reassigned to another node.
     pub fn forget(&mut self, place: usize) {
         self.known[place] = Mark::default();
     }
 }
 
 impl Superblock {
-    /// This copy is older than it was: it does not lead from now on. Whether that is news.
+    /// Marks the replica as rolled back, which prevents its promotion. Returns whether it was consistent before.
     pub fn go_back(&mut self) -> bool {
         let news = std::mem::replace(&mut self.whole, false);
         self.past.restored |= news;
@@ -71,12 +71,12 @@ impl Superblock {
 }
 
 impl Starts {
-    /// A program starts, and finds the superblock with this number.
+    /// Ends the previous incarnation at the sequence number found on disk.
     pub fn close(&mut self, number: u64) {
         self.all[0].1 = self.all[0].1.min(number);
     }
 
-    /// Others are about to hear of this start.
+    /// Adds the current incarnation before peers learn of it. Returns whether it was new.
     pub fn enter(&mut self, start: u64) -> bool {
         let new = self.all[0].0 != start;
         if new {
@@ -86,7 +86,7 @@ impl Starts {
         new
     }
 
-    /// All that may differ since `mark` is marked: it is part of this history from now on.
+    /// Adds `mark` to the history, once everything that may have changed since is marked dirty.
     pub fn take(&mut self, mark: Mark) {
         if mark.start != 0 && !self.have(mark) {
             self.all[1..].rotate_right(1);
@@ -99,7 +99,7 @@ impl Starts {
         self.all[0].0
     }
 
-    /// Whether `mark` is from this copy's past.
+    /// Whether `mark` is part of this history.
     #[must_use]
     pub fn have(&self, mark: Mark) -> bool {
         let known = |(start, last): &(u64, u64)| *start == mark.start && mark.number <= *last;
@@ -108,21 +108,22 @@ impl Starts {
 }
 
 impl Volume {
-    /// This copy is older than it was. It does not lead from now on, whatever becomes of the rest.
+    /// Durably marks this replica as rolled back, regardless of how the session continues.
     pub(crate) fn went_back(&mut self) {
         if self.block.go_back() {
             self.save();
         }
     }
 
-    /// `peer` is written to, and says what it knows of this copy, and where it has been itself. Whether one of the two has an older disk than
-    /// it had, and what is to be done about it.
+    /// Compares histories with the primary `peer`: `mine` is its mark of this replica, and `theirs` is its own history.
+    /// If either side was rolled back, prepares a full comparison or returns a refusal.
     pub(crate) fn look_back(
         &mut self,
         peer: NodeId,
         epoch: Epoch,
         member: bool,
-        (mine, theirs): (Mark, Starts),
+        mine: Mark,
+        theirs: Starts,
     ) -> Option<Refusal> {
         let slot = self.slot(peer)?;
         if self.plain.contains(&peer) {
@@ -131,16 +132,17 @@ impl Volume {
         }
         let (heard, starts) = (self.block.past.known[slot], &self.block.past.starts);
         if self.block.generation == 0 {
-            return None; // it was never anybody's copy: all of it is marked
+            return None; // A new replica is fully dirty anyway.
         }
         let now = taken_out(VolumeFault::CountsFromNow);
-        // Of a copy that is not known all is compared: what others know of it counts for nothing afterwards, so it must not matter.
-        let again = starts.compared == epoch && !self.block.whole; // it is under way
+        // A replica that the primary has no mark for is fully compared, because this invalidates the marks that others
+        // hold.
+        let again = starts.compared == epoch && !self.block.whole; // The comparison has already started.
         let unknown = mine.start == 0 && !member && !again;
         let i_did = if now { mine.number > self.newest() } else { unknown || !starts.have(mine) };
         let they_did = !now && !theirs.have(heard);
-        // Both may be said, if one was restored and made equal before, and the other one forgot that: the later word counts, or the word
-        // of whoever was compared last.
+        // Both can appear rolled back if one was restored and resynced earlier, and the other has lost that knowledge.
+        // The later mark wins, or else the side that was compared more recently.
         let theirs_later = (mine.epoch, theirs.compared) > (heard.epoch, starts.compared);
         let (i_did, they_did) = (i_did && (!they_did || theirs_later), they_did && !(i_did && theirs_later));
         if they_did && member {
@@ -154,7 +156,7 @@ impl Volume {
         if i_did && !unknown && !told {
             self.journal(Event::WentBack { by: peer });
         }
-        // What is marked on either side is not all that differs.
+        // The bitmaps of both sides no longer cover all differences.
         match &self.doubts {
             _ if taken_out(VolumeFault::MarksOutliveReturn) => {}
             None => self.doubts = Some(self.bits.doubt_all()),
@@ -183,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mark_from_a_future_that_was_taken_back_is_not_in_the_history() {
+    fn a_rolled_back_history_lacks_later_marks() {
         let mut starts = Starts::default();
         let mark = |start, number| Mark { epoch: Epoch(3), number, start };
         assert!(starts.enter(7) && !starts.enter(7));
@@ -192,15 +194,15 @@ mod tests {
         starts.close(100);
         starts.enter(8);
         assert!(starts.have(mark(7, 100)) && !starts.have(mark(7, 101)) && starts.have(mark(8, 200)));
-        // Its disk is what it was at 50; alone it soon counts past 100 again.
+        // Restore the disk to sequence 50. Its sequence number alone would soon pass 100 again.
         let mut restored = earlier;
         restored.close(50);
         restored.enter(9);
         assert!(restored.have(mark(7, 50)) && !restored.have(mark(7, 100)) && !restored.have(mark(8, 101)));
         restored.compared = Epoch(4);
-        assert!(restored.have(mark(8, 101)), "all of it was compared since");
+        assert!(restored.have(mark(8, 101)), "a full comparison supersedes older marks");
         (10..18).for_each(|start| _ = restored.enter(start));
         restored.compared = Epoch(0);
-        assert!(!restored.have(mark(7, 50)), "too many starts ago");
+        assert!(!restored.have(mark(7, 50)), "the incarnation has left the history");
     }
 }

@@ -1,11 +1,11 @@
-//! A program that is about to be replaced comes to rest first: no write begins, those under way end, and all of them are on every disk, by
-//! the word of each copy. Then nothing differs, and there is nothing to copy when the next program is here.
+//! Quiescing before a daemon restart. New writes are held, and pending ones are completed and flushed on every replica,
+//! so that the restart needs no resync.
 //!
 //! ```text
-//!  the one that is written to   Rest -> writes wait -> flushed everywhere, and told -> bits on disk -> at rest
-//!  another copy                 Rest -> Leaves -> the same over there -> hung up on -> bits on disk -> at rest
+//!  primary  hold writes -> flush everywhere -> announce progress -> write exact bitmaps
+//!  standby  ask the primary to do the same -> get disconnected -> write exact bitmaps
 //! ```
-//! Nothing relies on it: whoever is not at rest in time goes as if it had been killed.
+//! This is only an optimisation. A daemon that does not quiesce in time recovers as if it had been killed.
 
 use crate::message::{Command, ToPrimary};
 use crate::primary::{Peer, Primary, Step};
@@ -14,15 +14,15 @@ use crate::volume::{Role, Volume};
 use hotspare_core::NodeId;
 use std::time::Duration;
 
-/// A copy that leaves is hung up on after this, whatever is under way: a disk that takes longer would hold up everybody.
+/// How long writes are held for a restarting peer before it is disconnected anyway.
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// How far this copy's own program is.
+/// The local daemon's progress in quiescing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rest {
     No,
     Wanted,
-    /// What differs is about to be on disk, as it is.
+    /// The exact bitmaps are being written.
     Cooled,
 }
 
@@ -40,13 +40,13 @@ impl Volume {
         }
     }
 
-    /// Whether the program can end now and leave nothing to be copied.
+    /// Whether the daemon can exit without causing a resync.
     #[must_use]
     pub fn is_at_rest(&self) -> bool {
         self.rest == Rest::Cooled && self.bits.settled() && !self.bits.samples.is_taking()
     }
 
-    /// Whom nobody waits for, or who is not equal, has nothing to gain.
+    /// Handles a peer's restart announcement. An asynchronous or resyncing peer is disconnected immediately.
     pub(crate) fn on_leaves(&mut self, node: NodeId) {
         let Role::Primary(primary) = &mut self.role else { return };
         let Some(peer) = primary.peers.get_mut(&node) else { return };
@@ -55,10 +55,10 @@ impl Volume {
             let session = peer.session;
             return self.close(node, session);
         }
-        self.note(); // an image of its disk that was made until now is older than what the others know
+        self.note(); // This makes any earlier image of the peer's disk detectable.
     }
 
-    /// At the one that is written to: lets go whoever leaves, and comes to rest itself, when nothing is under way.
+    /// Once all writes are flushed, disconnects restarting peers and completes the primary's own quiescing.
     pub(crate) fn let_go(&mut self) {
         let (now, noting) = (self.now, self.is_noting());
         let Role::Primary(primary) = &self.role else { return };
@@ -79,7 +79,7 @@ impl Volume {
         }
     }
 
-    /// At another copy: it was hung up on, and all that it was given has landed.
+    /// Completes quiescing on a standby once it is disconnected and its writes have completed.
     pub(crate) fn rest_alone(&mut self) {
         let Role::Replica(replica) = &self.role else { return };
         if self.rest != Rest::No && replica.link.is_none() && !self.writes_are_under_way() {
@@ -97,7 +97,7 @@ impl Volume {
         }
     }
 
-    /// A superblock is on disk: more is known to be the same there.
+    /// Writes the bitmap clears that a newly durable superblock allows.
     pub(crate) fn cool_again(&mut self) {
         if self.rest == Rest::Cooled {
             self.bits.cool_all();
@@ -106,17 +106,17 @@ impl Volume {
 }
 
 impl Primary {
-    /// A program is about to be replaced, here or at a copy that is waited for: no write begins.
+    /// Whether writes are held for a restart of this daemon or of a synchronous peer.
     pub(crate) fn comes_to_rest(&self) -> bool {
         self.rests || self.peers.values().any(|peer| peer.leaves.is_some())
     }
 
-    /// No write is under way.
+    /// Whether no write is in flight.
     pub(crate) fn is_quiet(&self) -> bool {
         self.waiting.is_empty() && self.writes.is_empty()
     }
 
-    /// A copy that is equal has not all of it on disk, or is not known to.
+    /// Whether an up-to-date replica may have unflushed writes.
     pub(crate) fn is_behind(&self) -> bool {
         let joined = self.peers.values().filter(|peer| peer.step == Step::Joined);
         joined.map(|peer| peer.durable).chain([self.durable]).any(|at| at < Some(self.number))

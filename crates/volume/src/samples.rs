@@ -1,11 +1,13 @@
-//! What the disk held last, for a copy whose metadata has a file of its own: where the disk alone is restored, nothing in that file shows it.
+//! Checksums of recently written data. With external metadata, they reveal a backing device that was restored on its
+//! own.
 //!
 //! ```text
-//!  a write lands -> a flush covers it -> nobody writes there for a while -> it is read, and its sum goes to the page of that region
-//!  a write to that place -> the page is on disk without the sum -> the write begins
+//!  create      write completes -> flush covers it -> range stays idle -> checksum is stored in the bitmap page
+//!  invalidate  write arrives -> page without the checksum is durable -> write is issued
 //! ```
-//! So the sum on disk is never one of bytes that may have changed since, and a disk with other bytes is not the one that the metadata is about
-//! (R11). It is in the same page as the intent (R4), where earlier programs write zeros; and they write that page before anything in its regions, too.
+//! A stored checksum therefore never covers data that may have changed, and a mismatch proves that the disk does not
+//! belong to the metadata (R11). Samples share the page with the write intent (R4). Older releases zero them when they
+//! write that page, which they do before writing to its extents.
 
 use crate::fault::{VolumeFault, taken_out};
 use crate::geometry::{EXTENT_BLOCKS, Geometry, Range, SECTOR};
@@ -15,14 +17,14 @@ use crate::{layout, message::Task, rest::Rest};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-/// Bytes of a sample at most.
+/// The maximum length of a sample in bytes.
 const LENGTH: u64 = 8 * SECTOR;
-/// Samples at a time: all of them are read when a program starts, and others wait for it.
+/// The maximum number of samples. All are read at start-up, while peers wait.
 const SAMPLES_MAX: usize = 16;
-/// Places that are remembered as written to again and again.
+/// The number of frequently written ranges that are remembered.
 const BUSY_MAX: usize = 64;
 
-/// Some bytes of the disk, and what they come to.
+/// A range of the disk and its checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sample {
     pub range: Range,
@@ -30,22 +32,22 @@ pub struct Sample {
 }
 
 fn sum(digest: &Digest) -> u32 {
-    u32::from_be_bytes(digest[..4].try_into().expect("four"))
+    u32::from_be_bytes(digest[..4].try_into().expect("4 bytes"))
 }
 
-/// The first byte that the page with this number is about.
+/// Returns the first byte offset that a page covers.
 fn beginning(shape: &Geometry, page: usize) -> u64 {
     (page * shape.page_extents) as u64 * EXTENT_BLOCKS * shape.block
 }
 
 impl Sample {
-    /// Whether the disk has what it had, by what it comes to now.
+    /// Whether the current `digest` of the range matches the sample.
     #[must_use]
     pub fn fits(&self, digest: &Digest) -> bool {
         sum(digest) == self.sum || taken_out(VolumeFault::SamplesUnread)
     }
 
-    /// As it is in its page: where, how long, and the sum. 0: there is none.
+    /// Packs the offset, length and checksum into a word. Zero means no sample.
     #[must_use]
     pub fn word(&self, shape: &Geometry, page: usize) -> u64 {
         let sectors = (self.range.at - beginning(shape, page)) / SECTOR;
@@ -61,12 +63,12 @@ impl Sample {
     }
 }
 
-/// What is about to become a sample.
+/// A range that is about to be sampled.
 #[derive(Clone, Copy, Debug)]
 struct Fresh {
     range: Range,
     landed: Duration,
-    /// It is better than none, and gives way to any other.
+    /// The range is written frequently, so any other range replaces it.
     busy: bool,
     step: Step,
 }
@@ -74,35 +76,36 @@ struct Fresh {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     Landed,
-    /// This flush covers it.
+    /// The flush with this ID covers it.
     Flushing(u64),
     Flushed,
-    /// By this disk task.
+    /// The disk task with this ID is hashing it.
     Reading(u64),
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct Samples {
-    /// There are to be some.
+    /// Sampling is enabled.
     on: bool,
     fresh: Option<Fresh>,
-    /// Where one came to nothing, the newest first. The write that spoils one lands next, and would be the next one for ever.
+    /// Ranges that were overwritten before they could be sampled, newest first. Without this list, they would be picked
+    /// forever.
     busy: VecDeque<Range>,
-    /// What the pages say when they are written next, the oldest first.
+    /// The current samples with their pages, oldest first.
     all: Vec<(usize, Sample)>,
-    /// What each page may say on disk, by its writes, the newest last.
+    /// The samples that each page may contain on disk, with one entry per unconfirmed write, newest last.
     told: BTreeMap<usize, Vec<Vec<Sample>>>,
 }
 
 impl Samples {
-    /// Those that were found on disk, by page; more are taken from now on.
+    /// Enables sampling, starting with the samples found on disk.
     pub fn begin(&mut self, found: Vec<(usize, Sample)>) {
         (self.on, self.all) = (true, found);
         let pages: BTreeSet<usize> = self.all.iter().map(|(page, _)| *page).collect();
         self.told = pages.into_iter().map(|page| (page, vec![self.of(page)])).collect();
     }
 
-    /// A write to `range` is about to begin.
+    /// Drops the pending sample if a write to `range` overlaps it.
     pub fn disturb(&mut self, range: Range) {
         if let Some(spoilt) = self.fresh.take_if(|fresh| fresh.range.overlaps(&range)).filter(|spoilt| !spoilt.busy) {
             self.busy.push_front(spoilt.range);
@@ -110,7 +113,8 @@ impl Samples {
         }
     }
 
-    /// The same, of one page that it touches: whether the page has to be written anew, and whether it may say something of that place until then.
+    /// Removes a page's samples that overlap `range`. Returns whether the page changed, and whether its version on disk
+    /// may still have such a sample.
     pub fn forget(&mut self, page: usize, range: Range) -> (bool, bool) {
         if taken_out(VolumeFault::SamplesStay) {
             return (false, false);
@@ -121,10 +125,10 @@ impl Samples {
         (self.all.len() < before, told)
     }
 
-    /// A write has reached the disk, and nobody else writes there now.
+    /// Considers a completed write for the next sample.
     pub fn landed(&mut self, range: Range, now: Duration, shape: &Geometry) {
         if self.on && self.fresh.is_none_or(|fresh| fresh.busy) {
-            let block = shape.block - range.at % shape.block; // one region, and one page
+            let block = shape.block - range.at % shape.block; // Stay within one extent and page.
             let range = Range { at: range.at, len: range.len.min(LENGTH).min(block) };
             let step = if taken_out(VolumeFault::SampledUnflushed) { Step::Flushed } else { Step::Landed };
             let busy = self.busy.iter().any(|busy| busy.overlaps(&range));
@@ -138,7 +142,7 @@ impl Samples {
         }
     }
 
-    /// A disk task has ended.
+    /// Handles the completion of a disk task.
     pub fn ended(&mut self, id: u64, ok: bool) {
         match &mut self.fresh {
             Some(fresh) if fresh.step == Step::Flushing(id) && ok => fresh.step = Step::Flushed,
@@ -147,7 +151,8 @@ impl Samples {
         }
     }
 
-    /// What is to be done about what was left alone since `before`. Where nobody flushes any more, as after a tenure, that comes first.
+    /// Returns the next task for a pending sample that has been idle since `before`. It flushes first if nothing else
+    /// has.
     fn due(&self, before: Duration) -> Option<Task> {
         let fresh = self.fresh.filter(|fresh| fresh.landed <= before)?;
         match fresh.step {
@@ -157,20 +162,20 @@ impl Samples {
         }
     }
 
-    /// The disk task `id` reads it.
+    /// Records that disk task `id` hashes the pending sample.
     pub fn read(&mut self, id: u64) {
         self.fresh.iter_mut().for_each(|fresh| fresh.step = Step::Reading(id));
     }
 
-    /// It was read: the pages that have to be written anew.
+    /// Stores the pending sample and returns the pages that changed.
     pub fn take(&mut self, id: u64, digest: &Digest, shape: &Geometry) -> Vec<usize> {
         let Some(fresh) = self.fresh.take_if(|fresh| fresh.step == Step::Reading(id)) else { return Vec::new() };
-        let (extent, _) = shape.touched(fresh.range).next().expect("it is not empty");
+        let (extent, _) = shape.touched(fresh.range).next().expect("the range is not empty");
         let page = extent / shape.page_extents;
         self.all.push((page, Sample { range: fresh.range, sum: sum(digest) }));
         let mut changed = vec![page];
         if self.of(page).len() > layout::spare_words(shape, page) {
-            let oldest = self.all.iter().position(|(of, _)| *of == page).expect("there are some");
+            let oldest = self.all.iter().position(|(of, _)| *of == page).expect("the page has samples");
             self.all.remove(oldest);
         }
         if self.all.len() > SAMPLES_MAX {
@@ -179,7 +184,7 @@ impl Samples {
         changed
     }
 
-    /// A page is about to be written.
+    /// Records that a page write is starting.
     pub fn writing(&mut self, page: usize) {
         if self.on {
             let says = self.of(page);
@@ -187,20 +192,20 @@ impl Samples {
         }
     }
 
-    /// It is on disk as it was written last.
+    /// Records that the latest page write is durable.
     pub fn written(&mut self, page: usize) {
         if let Some(told) = self.told.get_mut(&page) {
             told.drain(..told.len().saturating_sub(1));
         }
     }
 
-    /// What a page says of the disk.
+    /// Returns the samples of a page.
     #[must_use]
     pub fn of(&self, page: usize) -> Vec<Sample> {
         self.all.iter().filter(|(of, _)| *of == page).map(|(_, sample)| *sample).collect()
     }
 
-    /// One is about to be taken.
+    /// Whether a sample is pending.
     #[must_use]
     pub fn is_taking(&self) -> bool {
         self.fresh.is_some()
@@ -208,7 +213,7 @@ impl Samples {
 }
 
 impl Volume {
-    /// Goes on with the next sample, if it is time; before a clean end it is.
+    /// Advances the pending sample when it is due, or immediately when quiescing.
     pub(crate) fn take_sample(&mut self) {
         let quiet = if self.rest == Rest::Cooled { Duration::ZERO } else { self.config.cool_after };
         let Some(before) = self.now.checked_sub(quiet) else { return };

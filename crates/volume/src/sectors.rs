@@ -1,20 +1,20 @@
-//! The sectors that a volume's users see. A partition table counts in them and a file system may depend on them, so they belong to the
-//! data: they are those of the disk on which it began, and every other copy learns them with the first word of a session.
+//! The sector sizes of a volume. Partition tables and file systems depend on them, so they belong to the data. They
+//! come from the disk on which the volume was created, and other replicas learn them in the hello.
 
 use crate::geometry::{BLOCK, SECTOR};
 use std::fmt;
 
-/// The largest logical sector that every kernel's block devices take, in bytes.
+/// The largest logical sector size that all kernels support, in bytes.
 pub const LOGICAL_MAX: u32 = 4096;
 
-/// The smallest request (logical), and the smallest that the disk writes without reading first (physical).
+/// The logical and physical sector sizes of a block device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sectors {
     logical: u32,
     physical: u32,
 }
 
-/// Those of a volume that began in a file, or under the first release.
+/// The sizes of a volume that was created in a file or by the first release.
 impl Default for Sectors {
     fn default() -> Sectors {
         Sectors { logical: 512, physical: 4096 }
@@ -28,7 +28,7 @@ impl fmt::Display for Sectors {
 }
 
 impl Sectors {
-    /// From bytes; `None` if no volume can have them.
+    /// Creates sector sizes from byte counts. Returns `None` if they are unsupported.
     #[must_use]
     pub fn new(logical: u32, physical: u32) -> Option<Sectors> {
         let sane = |bytes: u32| bytes.is_power_of_two() && (SECTOR..BLOCK).contains(&u64::from(bytes));
@@ -36,19 +36,19 @@ impl Sectors {
         (sane(logical) && sane(physical) && ordered).then_some(Sectors { logical, physical })
     }
 
-    /// In bytes.
+    /// Returns the logical sector size in bytes.
     #[must_use]
     pub fn logical(self) -> u32 {
         self.logical
     }
 
-    /// In bytes.
+    /// Returns the physical sector size in bytes.
     #[must_use]
     pub fn physical(self) -> u32 {
         self.physical
     }
 
-    /// Both as powers of two: so they are stored and sent.
+    /// Returns the base-2 logarithms of both sizes, as they are stored and sent.
     #[must_use]
     pub fn shifts(self) -> [u8; 2] {
         [self.logical, self.physical].map(|bytes| u8::try_from(bytes.ilog2()).expect("below 32"))
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_two_bytes_are_sectors_that_a_kernel_takes_or_none() {
+    fn only_supported_sector_sizes_are_decoded() {
         for shifts @ [logical, physical] in (0..=u16::MAX).map(u16::to_be_bytes) {
             let possible = (9..=12).contains(&logical) && (logical..16).contains(&physical);
             assert_eq!(Sectors::of_shifts(shifts).map(Sectors::shifts), possible.then_some(shifts));

@@ -1,9 +1,9 @@
-//! Looking whether copies are what they should be, while they are written to (docs/volumes.md).
+//! Online verification of replicas.
 //!
-//! A block at a time: nobody writes to it while this copy makes its digest, and the question goes out before the next write to it does.
-//! The other copy takes it in its turn among the writes. So both look at the same moment in the block's history, and a difference is
-//! one. This copy is the one that users read: it is the agreed side. What differs is marked, and the session begun anew: the
-//! block is copied as after any other absence.
+//! The primary locks each block while hashing it, and sends the digest before any later write to it. The peer processes
+//! the comparison in order with the writes, so both hash the same version and there are no false mismatches. The
+//! primary is authoritative, because applications read from it. Differing blocks are marked dirty, and the session is
+//! restarted to resync them.
 
 use crate::event::Event;
 use crate::fault::{VolumeFault, taken_out};
@@ -14,30 +14,30 @@ use crate::volume::{Doing, Role, Volume};
 use hotspare_core::{NodeId, NodeSet};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Blocks that are looked at at a time: users come first.
+/// The number of blocks in flight, kept low to favour application I/O.
 const AT_A_TIME: usize = 2;
-/// So many differences are enough to know.
+/// Verification stops after this many mismatches.
 const DIFFERENCES_MAX: usize = 1024;
 
-/// What a block's bytes come to.
+/// The hash of a block.
 pub type Digest = [u8; 32];
 
-/// A look at all blocks.
+/// A verification in progress.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Verify {
     /// The next block.
     next: u64,
-    /// Blocks under way, and whose answers are awaited once they were asked.
+    /// Blocks in flight, with the peers whose replies are outstanding once the digest is sent.
     checks: BTreeMap<u64, (Range, Option<BTreeSet<NodeId>>)>,
-    /// Blocks that some other copy has answered for.
+    /// The number of blocks that were compared with a peer.
     compared: u64,
     differ: Vec<(NodeId, Range)>,
-    /// Copies that there should be, and that were not asked about some block or did not answer.
+    /// Configured peers that were skipped for at least one block.
     missed: BTreeSet<NodeId>,
 }
 
 impl Volume {
-    /// Looks at all blocks of all copies that are equal, unless that is under way already.
+    /// Starts verifying all up-to-date replicas, unless a verification is running.
     pub(crate) fn on_verify(&mut self) {
         let Role::Primary(primary) = &mut self.role else { return };
         if primary.serving && !primary.sealed && primary.verify.is_none() {
@@ -46,7 +46,7 @@ impl Volume {
         }
     }
 
-    /// How many blocks were looked at, of how many.
+    /// Returns the number of blocks started and the total number.
     #[must_use]
     pub fn verifying(&self) -> Option<(u64, u64)> {
         let Role::Primary(primary) = &self.role else { return None };
@@ -80,7 +80,7 @@ impl Volume {
         }
     }
 
-    /// Nobody writes to the block now.
+    /// Hashes a local block once its lock is held.
     pub(crate) fn digest_own(&mut self, check: u64) {
         let Role::Primary(primary) = &self.role else { return };
         let Some((range, _)) = primary.verify.as_ref().and_then(|verify| verify.checks.get(&check)) else { return };
@@ -88,7 +88,7 @@ impl Volume {
         self.start(Doing::DigestOwn(check), Task::Digest { range });
     }
 
-    /// `digest`: none if the block cannot be read.
+    /// Sends the digest to the peers. It is `None` if the block is unreadable.
     pub(crate) fn on_own_digest(&mut self, check: u64, digest: Option<Digest>) {
         let Role::Primary(primary) = &mut self.role else { return };
         let Some(verify) = primary.verify.as_mut() else { return };
@@ -99,12 +99,15 @@ impl Volume {
         verify.missed.extend(self.config.others.iter().filter(|other| !asks(other)));
         *asked = Some(joined.iter().map(|(node, _)| *node).collect());
         for (peer, session) in &joined {
-            let message =
-                ToReplica::Check { check, range: *range, digest: digest.expect("whoever is asked is asked that") };
+            let message = ToReplica::Check {
+                check,
+                range: *range,
+                digest: digest.expect("peers are only asked if there is a digest"),
+            };
             self.out.push(Command::ToReplica { peer: *peer, session: *session, message, bytes: None });
         }
         if joined.is_empty() {
-            verify.checks.remove(&check); // nobody to compare with
+            verify.checks.remove(&check); // There is no peer to compare with.
         }
         let granted = primary.locks.release(Key::Check(check));
         self.granted(granted);
@@ -131,7 +134,7 @@ impl Volume {
         }
     }
 
-    /// `node` answers nothing more in this session.
+    /// Stops waiting for a peer whose session has ended.
     pub(crate) fn verify_without(&mut self, node: NodeId) {
         let Role::Primary(primary) = &mut self.role else { return };
         let Some(verify) = primary.verify.as_mut() else { return };
@@ -146,7 +149,7 @@ impl Volume {
         verify.missed.extend(missed.then_some(node));
     }
 
-    /// All were looked at: what differs is copied again.
+    /// Finishes the verification and resyncs the differing blocks.
     fn verified(&mut self) {
         let Role::Primary(primary) = &mut self.role else { return };
         let Some(verify) = primary.verify.take() else { return };
@@ -155,7 +158,7 @@ impl Volume {
         let mut again: BTreeMap<NodeId, u64> = BTreeMap::new();
         let mut marks = Vec::new();
         for (node, range) in &verify.differ {
-            // Whoever was away meanwhile may have got it already; marking it once more does no harm.
+            // A peer that reconnected in the meantime may already have the block. Marking it again is harmless.
             again.extend(joined(node).map(|peer| (*node, peer.session)));
             marks.push((*node, *range));
         }
@@ -164,7 +167,7 @@ impl Volume {
                 self.bits.mark_one(slot, range, number);
             }
         }
-        let missed = NodeSet::of(verify.missed).expect("as many as the superblock names");
+        let missed = NodeSet::of(verify.missed).expect("the configuration limits the number of replicas");
         self.journal(Event::Verified { compared: verify.compared, differ: verify.differ.len() as u64, missed });
         for (peer, session) in again {
             self.close(peer, session);

@@ -1,77 +1,77 @@
-//! What the volumes of a group want of its set of whole copies, as its lease client puts it together (D0): a node counts when it
-//! has all that every volume has acknowledged.
+//! Combines the in-sync set requests of a group's volumes in the lease client. A node is in sync only if it has the
+//! acknowledged writes of every volume (D0).
 //!
-//! Each volume asks with a number, and goes on waiting for every copy that it has asked for until it hears that a later wish was
-//! taken in ([`crate::Input::AckSet`]). So the set that follows from the last wishes never has a copy in it for which one
-//! of the volumes does not wait, however long the way between the two programs is (D0).
+//! Requests are numbered. A volume keeps waiting for each peer that it requested until it learns that a later request
+//! was processed ([`crate::Input::AckSet`]). The combined set thus never contains a node that some volume does not wait
+//! for, regardless of delays between the daemons.
 
 use crate::fault::{VolumeFault, taken_out};
 use hotspare_core::lease::CopyState;
 use hotspare_core::{Epoch, NodeSet, Noted};
 use std::collections::BTreeMap;
 
-/// One volume, by what was heard from its program.
+/// The latest reports from one volume's daemon.
 #[derive(Clone, Debug)]
 struct One {
     data: CopyState,
-    /// In this tenure it wants these copies; how many wishes there were before.
+    /// The epoch, number and set of the latest request.
     wish: Option<(Epoch, u64, NodeSet)>,
-    /// And in this one all that count had this on disk.
+    /// The latest checkpoint and its epoch.
     noted: Option<(Epoch, Noted)>,
 }
 
-/// Nobody can promote a copy without its program.
+/// A volume without a running daemon, which cannot be promoted.
 const GONE: One = One { data: CopyState { born_here: false, fit: false }, wish: None, noted: None };
 
-/// The volumes of a group, by name.
+/// The requests of a group's volumes, by volume name.
 #[derive(Clone, Debug)]
 pub struct InSyncRequests(BTreeMap<String, One>);
 
 impl InSyncRequests {
-    /// Nothing was heard of `volumes` yet.
+    /// Starts with no daemon attached to any of `volumes`.
     #[must_use]
     pub fn of<'a>(volumes: impl IntoIterator<Item = &'a str>) -> InSyncRequests {
         InSyncRequests(volumes.into_iter().map(|name| (name.to_owned(), GONE)).collect())
     }
 
-    /// There is a new program that has `volume`, and it says what the copy here is worth. It knows of no wish: until it asks, what
-    /// counts stays as it is for this volume. False: there is no such volume.
+    /// Attaches a new daemon for `volume`. Until its first request, the volume keeps the current set. Returns false for
+    /// an unknown volume.
     pub fn attach(&mut self, volume: &str, data: CopyState) -> bool {
         self.0.get_mut(volume).map(|one| *one = One { data, ..GONE }).is_some()
     }
 
-    /// The same program says what the copy is worth now. False: there is no such volume.
+    /// Updates the replica state of an attached volume. Returns false for an unknown volume.
     pub fn worth(&mut self, volume: &str, data: CopyState) -> bool {
         self.0.get_mut(volume).map(|one| one.data = data).is_some()
     }
 
-    /// It is gone.
+    /// Detaches the daemon of `volume`.
     pub fn gone(&mut self, volume: &str) {
         self.attach(volume, GONE.data);
     }
 
-    /// It wants these copies; `number` is higher with each wish.
+    /// Records a request. `number` increases with each one.
     pub fn wish(&mut self, volume: &str, epoch: Epoch, number: u64, set: NodeSet) {
         if let Some(one) = self.0.get_mut(volume) {
             one.wish = Some((epoch, number, set));
         }
     }
 
-    /// It says that all of its copies that count have noted how far they are.
+    /// Records the checkpoint that all in-sync replicas of `volume` have reached.
     pub fn note(&mut self, volume: &str, epoch: Epoch, noted: Noted) {
         if let Some(one) = self.0.get_mut(volume) {
             one.noted = Some((epoch, noted));
         }
     }
 
-    /// What all copies of all volumes have noted in `epoch`, for the voters; nothing, where one of the volumes has not said.
+    /// Returns the checkpoint that all volumes have reached in `epoch`, or the default if one has not reported.
     #[must_use]
     pub fn noted(&self, epoch: Epoch) -> Noted {
         let noted = |one: &One| one.noted.filter(|noted| noted.0 == epoch).map_or(Noted::default(), |(_, noted)| noted);
         self.0.values().map(noted).min().unwrap_or_default()
     }
 
-    /// What this node's copies are worth together: a node leads with all of them or with none.
+    /// Returns the combined state of the local replicas. A node is promoted with all of them or with none.
     #[must_use]
     pub fn data(&self) -> CopyState {
         CopyState {
@@ -80,13 +80,14 @@ impl InSyncRequests {
         }
     }
 
-    /// The first volume, by name, whose copy here cannot be promoted.
+    /// Returns the first volume, by name, whose local replica cannot be promoted.
     #[must_use]
     pub fn unfit(&self) -> Option<&str> {
         self.0.iter().find(|(_, one)| !one.data.fit).map(|(name, _)| name.as_str())
     }
 
-    /// The set to ask the voters for in `epoch`, where they have chosen `chosen` last; `None`: nobody has asked yet.
+    /// Returns the set to request in `epoch`, given the voters' `chosen` set, or `None` if no volume has made a
+    /// request.
     #[must_use]
     pub fn wanted(&self, epoch: Epoch, chosen: NodeSet) -> Option<NodeSet> {
         let wishes = || self.0.values().map(|one| one.wish.filter(|wish| wish.0 == epoch).map(|(_, _, set)| set));
@@ -95,12 +96,12 @@ impl InSyncRequests {
         }
         wishes().any(|wish| wish.is_some()).then(|| {
             let all = |node: &_| wishes().all(|wish| wish.unwrap_or(chosen).contains(*node));
-            NodeSet::of(wishes().flatten().next().iter().flat_map(NodeSet::iter).filter(all)).expect("a part of a set")
+            NodeSet::of(wishes().flatten().next().iter().flat_map(NodeSet::iter).filter(all)).expect("a subset fits")
         })
     }
 
-    /// What `volume` is to be told where a write must be on `acks` (D1): the last of its wishes that was taken in, and who must have
-    /// its writes. Whom it has asked for is among them: the others may ask for the same at any moment.
+    /// Returns the number of the latest processed request of `volume`, and its acknowledgement set (D1). The set
+    /// includes the peers that it requested, because the other volumes may request them at any time.
     #[must_use]
     pub fn answer(&self, volume: &str, epoch: Epoch, acks: NodeSet) -> (u64, NodeSet) {
         match self.0.get(volume).and_then(|one| one.wish).filter(|wish| wish.0 == epoch) {
@@ -123,20 +124,20 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_counts_when_all_volumes_want_it() {
+    fn a_node_is_in_sync_when_all_volumes_request_it() {
         let mut wishes = InSyncRequests::of(["data", "wal"]);
         assert_eq!(wishes.wanted(NOW, set(&[1, 2])), None);
         wishes.wish("data", NOW, 1, set(&[1, 2, 3]));
-        assert_eq!(wishes.wanted(NOW, set(&[1, 2])), Some(set(&[1, 2])), "the other has not asked: as it is");
+        assert_eq!(wishes.wanted(NOW, set(&[1, 2])), Some(set(&[1, 2])), "a volume without a request keeps the set");
         wishes.wish("wal", NOW, 1, set(&[1, 3]));
         assert_eq!(wishes.wanted(NOW, set(&[1, 2])), Some(set(&[1, 3])));
-        assert_eq!(wishes.wanted(NOW.next(), set(&[1, 2])), None, "that was in another tenure");
+        assert_eq!(wishes.wanted(NOW.next(), set(&[1, 2])), None, "requests of another term are ignored");
         wishes.gone("wal");
-        assert_eq!(wishes.wanted(NOW, set(&[1])), Some(set(&[1])), "nobody comes in without its word");
+        assert_eq!(wishes.wanted(NOW, set(&[1])), Some(set(&[1])), "a detached volume blocks additions");
     }
 
     #[test]
-    fn a_volume_waits_for_whom_it_asked_for_until_it_asks_for_less() {
+    fn a_volume_waits_for_requested_peers_until_it_withdraws_them() {
         let mut wishes = InSyncRequests::of(["data", "wal"]);
         assert_eq!(wishes.answer("data", NOW, set(&[1])), (0, set(&[1])));
         wishes.wish("data", NOW, 4, set(&[1, 2]));
@@ -148,11 +149,11 @@ mod tests {
     }
 
     #[test]
-    fn the_voters_are_told_what_the_copies_of_all_volumes_have_noted() {
+    fn the_checkpoint_is_the_minimum_of_all_volumes() {
         let mut wishes = InSyncRequests::of(["data", "wal"]);
         let noted = |steps| Noted::at(NOW, steps);
         wishes.note("data", NOW, noted(5));
-        assert_eq!(wishes.noted(NOW), Noted::default(), "the other has not said");
+        assert_eq!(wishes.noted(NOW), Noted::default(), "one volume has not reported");
         wishes.note("wal", NOW, noted(4));
         assert_eq!((wishes.noted(NOW), wishes.noted(NOW.next())), (noted(4), Noted::default()));
         wishes.gone("wal");
@@ -160,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_fit_with_all_of_its_copies() {
+    fn a_node_is_promotable_only_with_all_of_its_replicas() {
         let [none, both] = [false, true].map(|yes| CopyState { born_here: yes, fit: yes });
         let mut wishes = InSyncRequests::of(["data", "wal"]);
         assert!(wishes.attach("data", both) && !wishes.attach("dat", both));
@@ -169,7 +170,7 @@ mod tests {
         assert_eq!((wishes.data(), wishes.unfit()), (both, None));
         wishes.wish("wal", NOW, 1, set(&[1]));
         wishes.worth("wal", both);
-        assert_eq!(wishes.answer("wal", NOW, set(&[2])).0, 1, "the same program: its wish stays");
+        assert_eq!(wishes.answer("wal", NOW, set(&[2])).0, 1, "a state update keeps the request");
         wishes.gone("data");
         assert_eq!(wishes.data(), none);
     }

@@ -1,4 +1,4 @@
-//! The bytes of a volume's metadata, written out: at the end of its disk or in a file of its own, they outlive every release.
+//! Pins the metadata format, which every later release must be able to read.
 
 use hotspare_core::{Epoch, NodeId, Noted};
 use hotspare_volume::layout::{
@@ -17,7 +17,7 @@ fn numbers(numbers: &[u64]) -> String {
 }
 
 #[test]
-fn a_superblock() {
+fn superblock_format() {
     let mut peers = [NodeId::default(); PEERS_MAX];
     (peers[0], peers[1]) = (NodeId(3), NodeId(4));
     let (volume, node, min_epoch) = (1, NodeId(2), Epoch(8));
@@ -30,10 +30,10 @@ fn a_superblock() {
     assert_eq!((at, hex(&sheet[..end])), (0, wanted.clone()));
     assert!(sheet.len() == SHEET && sheet[end..2048].iter().all(|byte| *byte == 0) && sheet[..2048] == sheet[2048..]);
     let (at, next) = superblock(7, &content);
-    assert_eq!(at, SHEET as u64, "the two are written in turn");
+    assert_eq!(at, SHEET as u64, "the superblocks alternate");
     assert_eq!(read_superblocks(&[sheet, next].concat()), Ok((7, content)));
 
-    // What came later stands behind all of that, where programs that don't know it have zeros.
+    // The history follows, where older releases write zeros.
     let mut known = [Mark::default(); PEERS_MAX];
     known[0] = Mark { epoch: Epoch(9), number: 10, start: 11 };
     let mut starts = Starts { compared: Epoch(12), ..Starts::default() };
@@ -49,7 +49,7 @@ fn a_superblock() {
     assert_eq!(hex(&sheet[end..end + 317]), format!("{}012845e400", numbers(&words)));
     assert!(sheet[end + 317..2048].iter().all(|byte| *byte == 0) && sheet[..2048] == sheet[2048..]);
 
-    // And behind that, its sectors. One rotten byte of them spoils a copy of the superblock, and the other is read.
+    // The sector sizes come last. A corrupt byte there invalidates one copy, and the other is used.
     let content = Superblock { past, sectors: Sectors::new(512, 4096), ..content };
     let (mut longer, end) = (superblock(6, &content).1, end + 317);
     assert_eq!((&longer[..end], hex(&longer[end..end + 6]).as_str()), (&sheet[..end], "090cbde35b7d"));
@@ -58,7 +58,7 @@ fn a_superblock() {
 }
 
 #[test]
-fn a_page_of_what_may_differ() {
+fn bitmap_page_format() {
     let sheet = page(1, 2, 3, [4, 5].into_iter());
     let wanted = format!("6873626dbd56229b{}0000000200000003{}", numbers(&[1]), numbers(&[0, 4, 5]));
     let end = wanted.len() / 2;
@@ -67,9 +67,9 @@ fn a_page_of_what_may_differ() {
     assert_eq!(read_page(1, 2, 3, &sheet).map(|words| words[..3].to_vec()), Some(vec![4, 5, 0]));
 }
 
-/// What the disk held last stands where programs that don't know it have zeros: before the bits, and behind them.
+/// Samples occupy the words before and after the bitmap, where older releases write zeros.
 #[test]
-fn a_page_with_samples() {
+fn sample_format() {
     let shape = Geometry { size: 2 * 64 * 65536, block: 65536, page_extents: 508 };
     let sample = |at, len, sum| Sample { range: Range { at, len }, sum };
     let samples = [sample(0, 512, 0xaabb_ccdd), sample(65536, 4096, 6), sample(66048, 1024, 7)];

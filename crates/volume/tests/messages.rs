@@ -1,4 +1,4 @@
-//! The bytes of every message between two copies of a volume, written out (see `crates/wire/tests/messages.rs` for why).
+//! Pins the encoding of every replication message, because different releases communicate during an upgrade.
 
 #[path = "../../wire/tests/common/mod.rs"]
 mod common;
@@ -11,14 +11,14 @@ use hotspare_volume::{Durable, Range, Refusal, Sectors, Terms, ToPrimary, ToRepl
 
 const MARK: Mark = Mark { epoch: Epoch(5), number: 6, start: 7 };
 
-/// In front comes the length of it all, and of the data.
+/// Prepends the length of the message, including its data.
 fn with_length(text: &str, data: usize) -> Vec<u8> {
     let body = bytes(text);
     [u32::try_from(body.len() + data).unwrap().to_be_bytes().as_slice(), &body].concat()
 }
 
 #[test]
-fn from_the_copy_that_is_written_to() {
+fn messages_from_the_primary() {
     let hello_with = |terms, known, starts, sectors| {
         let (volume, size, epoch, generation) = (1, 2, Epoch(3), 4);
         ToReplica::Hello { volume, size, epoch, generation, terms, known, starts, sectors }
@@ -48,7 +48,7 @@ fn from_the_copy_that_is_written_to() {
             "",
         ),
         ("x08 1", ToReplica::Grow { size: 1 }, ""),
-        // Only to a program that says that it knows them.
+        // Only sent to peers that announce support.
         (
             "x09 1 2 3 4 x01 5 6 7 8 9 10 0 0 0 0 0 0 0 0 0 0 0 0 11 12",
             hello_with(Terms::Member, known, starts, None),
@@ -71,7 +71,7 @@ fn from_the_copy_that_is_written_to() {
 }
 
 #[test]
-fn from_another_copy() {
+fn messages_from_a_standby() {
     let refused = |why| ToPrimary::Refused { why };
     let stand = Stand { mark: MARK, noted: Noted::of_word(13) };
     let messages = [
@@ -89,7 +89,7 @@ fn from_another_copy() {
         ("x16 1 x01", ToPrimary::Checked { check: 1, same: true }),
         ("x17 1", ToPrimary::Grown { size: 1 }),
         ("x18", ToPrimary::Leaves),
-        // Only to a program that says that it knows them.
+        // Only sent to peers that announce support.
         ("x11 x06 0", refused(Refusal::WentBack)),
         ("x11 x07 0", refused(Refusal::YouWentBack)),
         ("x19 1 5 6 7 13", ToPrimary::Flushed { flush: 1, stand }),

@@ -1,4 +1,4 @@
-//! A volume whose group has one candidate: there is no other copy, and maybe one day there is.
+//! A volume with a single replica.
 
 use super::*;
 use crate::geometry::BLOCK;
@@ -21,7 +21,7 @@ fn only_copy() -> Volume {
 }
 
 #[test]
-fn one_copy_serves_and_says_that_there_is_nothing_to_compare() {
+fn a_single_replica_serves_verifies_and_quiesces() {
     let mut desk = Desk::new(only_copy(), copy(B, A, |_| {}));
     assert_eq!(desk.copies[&A].status().after_a_crash, 0);
     desk.input(A, Input::Promote { epoch: Epoch(1), generation: GENERATION, alone: true, noted: Noted::default() });
@@ -34,14 +34,14 @@ fn one_copy_serves_and_says_that_there_is_nothing_to_compare() {
     desk.input(A, Input::Verify);
     let missed = NodeSet::default();
     assert!(desk.happened(|event| *event == Event::Verified { compared: 0, differ: 0, missed }));
-    desk.run(6000); // what was written to cools
+    desk.run(6000); // Let the extents cool.
     desk.input(A, Input::Rest);
     desk.run(200);
     assert!(desk.copies[&A].is_at_rest());
 }
 
 #[test]
-fn a_new_copy_answers_for_what_the_voters_noted_before_it_was_made_and_for_nothing_later() {
+fn a_new_replica_only_covers_checkpoints_from_before_its_creation() {
     let leads = |made: Noted, alone| {
         let mut new = only_copy();
         new.block.past.noted = made;
@@ -49,8 +49,8 @@ fn a_new_copy_answers_for_what_the_voters_noted_before_it_was_made_and_for_nothi
         desk.input(A, Input::Promote { epoch: Epoch(6), generation: GENERATION, alone, noted: Noted::at(Epoch(5), 3) });
         desk.copies[&A].status().primary == Some(Epoch(6))
     };
-    assert!(leads(Noted::last_of(Epoch(5)), true), "a volume that its group gets later");
+    assert!(leads(Noted::last_of(Epoch(5)), true), "a volume that is added to an existing group");
     assert!(!leads(Noted::last_of(Epoch(5)), false), "the others have data");
-    assert!(!leads(Noted::last_of(Epoch(4)), true), "an image from before it first led");
-    assert!(!leads(Noted::default(), true), "the same, from before there was a cluster");
+    assert!(!leads(Noted::last_of(Epoch(4)), true), "an image from before the first promotion");
+    assert!(!leads(Noted::default(), true), "an image from before the cluster existed");
 }

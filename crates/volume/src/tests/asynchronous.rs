@@ -1,4 +1,4 @@
-//! A copy that nobody waits for.
+//! Asynchronous replicas.
 
 use super::*;
 
@@ -22,7 +22,7 @@ fn begun(desk: &Desk) -> Vec<Task> {
 }
 
 #[test]
-fn nobody_waits_for_it_and_it_is_never_asked_for() {
+fn an_asynchronous_replica_never_delays_writes_or_joins_the_set() {
     let mut desk = far();
     desk.held.insert(B);
     desk.ask(write(1));
@@ -38,14 +38,14 @@ fn nobody_waits_for_it_and_it_is_never_asked_for() {
 }
 
 #[test]
-fn what_came_after_a_flush_begins_when_that_is_done() {
+fn a_flush_is_a_barrier() {
     let mut desk = far();
     desk.held.insert(B);
     desk.tasks.clear();
     desk.ask(write(1));
     desk.ask(flush(2));
     desk.ask(Request { range: range(1 << 20, 4096), ..write(3) });
-    assert_eq!(desk.completed.len(), 3, "here all is done");
+    assert_eq!(desk.completed.len(), 3, "the primary does not wait");
     assert!(matches!(begun(&desk)[..], [Task::Write { range: Range { at: 4096, .. }, .. }]), "{:?}", begun(&desk));
     let step = |desk: &mut Desk| {
         desk.release(B);
@@ -63,7 +63,7 @@ fn what_came_after_a_flush_begins_when_that_is_done() {
 }
 
 #[test]
-fn what_came_after_a_durable_write_begins_when_that_is_done() {
+fn a_fua_write_is_a_barrier() {
     let mut desk = far();
     desk.held.insert(B);
     desk.ask(durable(1));
@@ -74,19 +74,19 @@ fn what_came_after_a_durable_write_begins_when_that_is_done() {
 }
 
 #[test]
-fn what_is_too_far_behind_is_left_behind_and_made_equal_later() {
+fn a_lagging_replica_is_disconnected_and_resynced_later() {
     let mut desk = far();
     desk.held.insert(B);
     for tag in 1..300 {
         desk.ask(write(tag)); // 4 KiB each, and 1 MiB is allowed
     }
-    assert_eq!(desk.completed.len(), 299, "nobody was held up");
+    assert_eq!(desk.completed.len(), 299, "no request was delayed");
     let bytes = |event: &Event| matches!(event, Event::LeftBehind { peer: B, lag } if lag.bytes > 1 << 20);
     assert!(desk.happened(bytes) && !desk.connected);
     desk.events.clear();
     desk.release(B);
     desk.connect();
-    assert!(!desk.copies[&A].is_joined(B), "it is left alone for a while");
+    assert!(!desk.copies[&A].is_joined(B), "reconnection backs off");
     desk.run(5000);
     assert!(desk.copies[&A].is_joined(B) && desk.copies[&B].status().whole);
     desk.held.insert(B);
@@ -98,19 +98,19 @@ fn what_is_too_far_behind_is_left_behind_and_made_equal_later() {
 }
 
 #[test]
-fn flushes_that_are_not_answered_take_memory_too() {
+fn unacknowledged_flushes_count_towards_the_lag() {
     let mut desk = far();
     desk.held.insert(B);
     desk.ask(write(1));
     for tag in 2..300 {
         desk.ask(flush(tag));
     }
-    assert_eq!(desk.completed.len(), 299, "nobody was held up");
+    assert_eq!(desk.completed.len(), 299, "no request was delayed");
     assert!(desk.happened(|event| matches!(event, Event::LeftBehind { peer: B, .. })));
 }
 
 #[test]
-fn one_that_counted_until_now_is_let_go_of_and_told_so() {
+fn a_former_member_gets_a_new_asynchronous_session() {
     let mut a = copy(A, B, |_| {});
     a.config.asynchronous = vec![B];
     let mut desk = Desk::new(a, copy(B, A, |_| {}));
@@ -120,7 +120,7 @@ fn one_that_counted_until_now_is_let_go_of_and_told_so() {
     desk.ask(write(1));
     assert_eq!(desk.wants, [NodeSet::only(A)]);
     desk.sets(1, &[A], &[A]);
-    assert!(!desk.connected, "a new session begins, in which it is told what it is");
+    assert!(!desk.connected, "the session restarts in the new mode");
     desk.connect();
     assert!(matches!(
         desk.sent.iter().rev().find(|sent| matches!(sent, ToReplica::Hello { .. })),

@@ -1,10 +1,10 @@
-//! A volume becomes larger while it is used.
+//! Online resize.
 
 use super::*;
 
 const ROOM: u64 = SIZE * 3;
 
-/// A and B have room for more, B for less of it; A is written to.
+/// Both replicas have spare capacity, B less than the primary A.
 fn roomy() -> Desk {
     let mut desk = Desk::new(copy_with_room(A, B, ROOM, |_| {}), copy_with_room(B, A, SIZE * 2, |_| {}));
     desk.connect();
@@ -18,7 +18,7 @@ fn beyond(tag: u64) -> Request {
 }
 
 #[test]
-fn it_grows_as_far_as_all_have_room_over_zeros_and_all_know_before_it_is_shown() {
+fn the_volume_grows_to_the_smallest_capacity_over_zeroed_space() {
     let mut desk = roomy();
     desk.ask(beyond(1));
     assert_eq!(desk.completed, [(1, false)], "not yet");
@@ -43,13 +43,13 @@ fn it_grows_as_far_as_all_have_room_over_zeros_and_all_know_before_it_is_shown()
     desk.held.clear();
     desk.ask(beyond(2));
     assert_eq!(desk.completed.last(), Some(&(2, true)));
-    assert!(desk.completed.iter().all(|(tag, _)| *tag <= 2), "nobody hears of what it asked for itself");
+    assert!(desk.completed.iter().all(|(tag, _)| *tag <= 2), "internal requests are not reported");
     desk.input(A, Input::Grow);
     assert_eq!(desk.last_event(A), Some(Event::NotGrown { why: NoGrowth::NoRoom(B) }));
 }
 
 #[test]
-fn nothing_is_shown_before_all_copies_have_it_on_disk_and_it_stops_when_one_goes_away() {
+fn a_disconnect_aborts_the_resize_before_the_size_changes() {
     let mut desk = roomy();
     desk.held.insert(B);
     desk.input(A, Input::Grow);
@@ -63,12 +63,9 @@ fn nothing_is_shown_before_all_copies_have_it_on_disk_and_it_stops_when_one_goes
     desk.release(B);
     desk.connect();
     desk.run(200);
-    assert!(desk.copies[&A].is_joined(B), "what was made zeros beyond the end is nobody's affair");
-    assert!(
-        desk.copies[&A].marked(B, 1) != 0,
-        "but whoever shows it next has to know of it (simulator, growing 1001805)"
-    );
-    assert_eq!(desk.copies[&A].status().peers, [(B, true, 0)], "of what is shown all is equal");
+    assert!(desk.copies[&A].is_joined(B), "zeroed space beyond the end does not block the join");
+    assert!(desk.copies[&A].marked(B, 1) != 0, "the space stays dirty for the next resize");
+    assert_eq!(desk.copies[&A].status().peers, [(B, true, 0)], "the exposed range is clean");
     desk.input(A, Input::Grow);
     assert_eq!(desk.last_event(A), Some(Event::Grown { size: SIZE * 2 }));
     desk.run(100);
@@ -76,7 +73,7 @@ fn nothing_is_shown_before_all_copies_have_it_on_disk_and_it_stops_when_one_goes
 }
 
 #[test]
-fn the_block_in_which_the_volume_ends_is_made_equal_as_a_whole() {
+fn the_last_partial_block_is_resynced_whole() {
     let uneven = |me, other, room| copy_with_room(me, other, room, |block| block.size = SIZE + 512);
     let mut desk = Desk::new(uneven(A, B, ROOM), uneven(B, A, SIZE * 2));
     desk.connect();
@@ -100,7 +97,7 @@ fn the_block_in_which_the_volume_ends_is_made_equal_as_a_whole() {
 }
 
 #[test]
-fn a_node_that_is_no_candidate_any_more_is_not_waited_for() {
+fn a_former_candidate_does_not_block_the_resize() {
     let mut desk = roomy();
     desk.disconnect();
     desk.copies.get_mut(&A).unwrap().config.others.clear();
@@ -111,7 +108,7 @@ fn a_node_that_is_no_candidate_any_more_is_not_waited_for() {
 }
 
 #[test]
-fn whoever_is_said_hello_to_takes_the_size_of_the_one_that_is_written_to() {
+fn a_standby_adopts_the_size_of_the_primary() {
     for (mine, room) in [(SIZE * 2, ROOM), (SIZE / 2, SIZE)] {
         let mut desk = Desk::new(copy(A, B, |_| {}), copy_with_room(B, A, room, |block| block.size = mine));
         desk.connect();
@@ -128,7 +125,7 @@ fn whoever_is_said_hello_to_takes_the_size_of_the_one_that_is_written_to() {
 }
 
 #[test]
-fn a_copy_that_is_not_written_to_does_not_grow() {
+fn only_an_active_primary_can_resize() {
     let mut desk = roomy();
     desk.input(B, Input::Grow);
     assert_eq!(desk.last_event(B), Some(Event::NotGrown { why: NoGrowth::NotHere }));

@@ -1,4 +1,4 @@
-//! The volume rule by rule: two copies, A and B, on a perfect network, disks that answer at once unless a test holds them up.
+//! Unit tests with two replicas, A and B, on a lossless network. Disks complete immediately unless a test stalls them.
 
 mod alone;
 mod asynchronous;
@@ -40,7 +40,7 @@ fn read(tag: u64) -> Request {
     Request { tag, op: Op::Read, range: range(0, 512) }
 }
 
-/// A copy that is equal to a clean other one, or one that has nothing (`generation` 0, not whole).
+/// Creates a clean replica, or a fully dirty one if `change` sets the generation to zero.
 fn copy(me: NodeId, other: NodeId, change: impl Fn(&mut Superblock)) -> Volume {
     copy_with_room(me, other, SIZE, change)
 }
@@ -61,7 +61,7 @@ fn copy_with_room(me: NodeId, other: NodeId, room: u64, change: impl Fn(&mut Sup
         past: Past::default(),
         sectors: None,
     };
-    // They were equal once, and know each other from then.
+    // The replicas were in sync before and know each other's marks.
     block.past.starts.enter(100 + me.0);
     block.past.known[0] = Mark { epoch: min_epoch, number: 1, start: 100 + other.0 };
     change(&mut block);
@@ -91,22 +91,22 @@ struct Desk {
     copies: BTreeMap<NodeId, Volume>,
     session: u64,
     connected: bool,
-    /// Their programs know of the past.
+    /// Both daemons support history.
     counts: bool,
-    /// Disk tasks of these are kept until [`Desk::release`]; metadata is not held up,
+    /// Nodes whose disk tasks are stalled until [`Desk::release`]. Metadata is not affected.
     held: BTreeSet<NodeId>,
-    /// but for that of this one, which is kept here.
+    /// A node whose metadata writes are stalled, with their IDs.
     metadata: Option<(NodeId, Vec<u64>)>,
     kept: VecDeque<(NodeId, u64, Task)>,
-    /// Disk tasks and metadata of these fail.
+    /// Nodes whose disk tasks and metadata writes fail.
     failing: BTreeSet<NodeId>,
-    /// Blocks that begin there are not what they should be.
+    /// The offsets of blocks whose contents differ.
     odd: BTreeSet<(NodeId, u64)>,
     completed: Vec<(u64, bool)>,
     wants: Vec<NodeSet>,
-    /// Their numbers.
+    /// The numbers of the in-sync set requests.
     wishes: Vec<u64>,
-    /// What the voters were told last that all have noted, and what they said last.
+    /// The voters' latest checkpoint.
     noted: Noted,
     said: Option<(NodeSet, NodeSet)>,
     events: Vec<(NodeId, Event)>,
@@ -140,7 +140,7 @@ impl Desk {
         }
     }
 
-    /// Both whole and equal, connected, A written to in epoch 1, B counts.
+    /// Returns two connected, in-sync replicas, with A as primary in epoch 1.
     fn both() -> Desk {
         let mut desk = Desk::new(copy(A, B, |_| {}), copy(B, A, |_| {}));
         desk.connect();
@@ -194,11 +194,11 @@ impl Desk {
             Command::Want { epoch, wish, set, noted } => {
                 let news = std::mem::replace(&mut self.noted, noted) != noted;
                 match self.said {
-                    // A note alone: the voters take it, and nothing else is new.
+                    // Only the checkpoint has changed, which the voters accept immediately.
                     Some((acks, chosen)) if news && set == chosen => {
                         self.feed(node, Input::AckSet { epoch, wish: u64::MAX, acks, chosen });
                     }
-                    _ if news && self.wants.last() == Some(&set) => {} // asked for again with it
+                    _ if news && self.wants.last() == Some(&set) => {} // A repeated request with a new checkpoint.
                     _ => {
                         self.wants.push(set);
                         self.wishes.push(wish);
@@ -209,7 +209,7 @@ impl Desk {
         }
     }
 
-    /// What became of a task.
+    /// Returns the completion of a disk task.
     fn done(&self, node: NodeId, id: u64, task: Task) -> Input {
         let ok = !self.failing.contains(&node);
         match task {
@@ -224,7 +224,7 @@ impl Desk {
         self.session += 1;
         self.connected = true;
         let session = self.session;
-        self.feed(A, Input::Connected { peer: B, session, counts: self.counts }); // both know before either is heard
+        self.feed(A, Input::Connected { peer: B, session, counts: self.counts }); // Notify both before delivering messages.
         self.input(B, Input::Connected { peer: A, session, counts: self.counts });
     }
 
@@ -251,12 +251,12 @@ impl Desk {
         self.input(node, Input::AckSet { epoch: Epoch(epoch), wish: u64::MAX, acks, chosen });
     }
 
-    /// What a program would find on the disk of `node`, if all of it were equal there.
+    /// Returns a snapshot of the superblock of `node`.
     fn image(&self, node: NodeId) -> (u64, Superblock) {
         (self.copies[&node].newest(), self.copies[&node].block)
     }
 
-    /// The next program of `node` begins with that.
+    /// Restarts the daemon of `node` from `image`, with clean bitmaps.
     fn restart(&mut self, node: NodeId, image: (u64, Superblock)) {
         let old = &self.copies[&node];
         let bits = Bits::new(old.shape, 1, |_, _| Some(vec![0; layout::PAGE_WORDS]));
@@ -268,7 +268,7 @@ impl Desk {
         self.input(A, Input::Request(request));
     }
 
-    /// Lets time pass, in ticks of 100 ms.
+    /// Advances time in ticks of 100 ms.
     fn run(&mut self, ms: u64) {
         for _ in 0..ms / 100 {
             self.now += Duration::from_millis(100);
@@ -277,7 +277,7 @@ impl Desk {
         }
     }
 
-    /// What was held up of `node`'s disk is done now.
+    /// Completes the stalled disk tasks of `node`.
     fn release(&mut self, node: NodeId) {
         self.held.remove(&node);
         let (due, rest) = self.kept.drain(..).partition(|(of, ..)| *of == node);

@@ -1,4 +1,4 @@
-//! Disks that went back in time: restored from a snapshot, written back from an image.
+//! Replicas that were restored from a snapshot or an image.
 
 use super::*;
 use crate::past::{Stand, Starts};
@@ -7,7 +7,7 @@ fn set(nodes: &[NodeId]) -> NodeSet {
     NodeSet::of(nodes.iter().copied()).unwrap()
 }
 
-/// Something is written, and all of it is known to be on both disks.
+/// Writes data and waits until both replicas know that it is durable.
 fn work(desk: &mut Desk) {
     desk.ask(write(desk.completed.len() as u64 + 1));
     desk.ask(flush(desk.completed.len() as u64 + 1));
@@ -15,7 +15,7 @@ fn work(desk: &mut Desk) {
 }
 
 #[test]
-fn a_restored_standby_is_compared_as_a_whole_and_leads_nothing_before() {
+fn a_restored_standby_is_fully_compared_before_it_is_promotable() {
     let mut desk = Desk::both();
     work(&mut desk);
     let image = desk.image(B);
@@ -23,27 +23,27 @@ fn a_restored_standby_is_compared_as_a_whole_and_leads_nothing_before() {
     desk.disconnect();
     desk.restart(B, desk.image(B));
     desk.connect();
-    assert!(desk.copies[&A].is_joined(B), "its disk is as it was");
+    assert!(desk.copies[&A].is_joined(B), "a plain restart is not a rollback");
     desk.disconnect();
     desk.restart(B, image);
-    desk.odd.insert((B, 7 * 65536)); // it lacks something in a block that nobody has marked
+    desk.odd.insert((B, 7 * 65536)); // A block differs without being dirty.
     desk.sent.clear();
     desk.connect();
     assert!(desk.happened(|event| *event == Event::WentBack { by: A }));
     assert_eq!(desk.copies[&B].worth(), (false, false));
     desk.run(100);
-    assert_eq!(desk.wants, [set(&[A])], "nobody waits for it");
+    assert_eq!(desk.wants, [set(&[A])], "B gets no grace period");
     desk.sets(1, &[A], &[A]);
     desk.run(1000);
     let looked_at = desk.sent.iter().filter(|message| matches!(message, ToReplica::Check { .. })).count();
-    assert_eq!(looked_at as u64, SIZE / 65536, "all of it");
+    assert_eq!(looked_at as u64, SIZE / 65536, "every block is compared");
     let copied = |message: &&ToReplica| matches!(message, ToReplica::Copy { range, .. } if range.at == 7 * 65536);
     assert_eq!(desk.sent.iter().filter(copied).count(), 1);
     assert!(desk.copies[&A].is_joined(B) && desk.copies[&B].worth().1);
 }
 
 #[test]
-fn a_restored_leader_hears_it_from_the_other_copy_and_steps_down() {
+fn a_restored_primary_is_detected_by_its_peer_and_steps_down() {
     let mut desk = Desk::both();
     work(&mut desk);
     let image = desk.image(A);
@@ -56,18 +56,18 @@ fn a_restored_leader_hears_it_from_the_other_copy_and_steps_down() {
     assert!(desk.happened(|event| *event == Event::WentBack { by: B }));
     let a = desk.copies[&A].status();
     assert!(a.sealed && !a.serving && !a.whole);
-    assert!(desk.copies[&B].worth().1, "the other one can lead");
+    assert!(desk.copies[&B].worth().1, "the peer is still promotable");
 }
 
 #[test]
-fn alone_a_restored_copy_is_known_by_what_the_voters_noted() {
+fn a_lone_restored_replica_is_detected_by_the_checkpoint() {
     let mut desk = Desk::both();
     let image = desk.image(A);
     let first = desk.noted;
     assert!(first > Noted::default() && first.steps_in(Epoch(2)) == 0);
     desk.run(70_000);
     let noted = desk.noted;
-    assert!(noted > first, "now and then, also where nothing is written");
+    assert!(noted > first, "checkpoints advance without writes");
     desk.disconnect();
     let good = desk.image(A);
     desk.restart(A, image);
@@ -76,16 +76,20 @@ fn alone_a_restored_copy_is_known_by_what_the_voters_noted() {
     desk.input(A, promote(noted));
     assert_eq!(desk.last_event(A), Some(Event::PromotionRefused { epoch, why: Unfit::WentBack }));
     let (_, block) = desk.image(A);
-    assert!(!block.whole && block.past.restored, "it says so on its disk");
+    assert!(!block.whole && block.past.restored, "the rollback is recorded");
     desk.input(A, promote(Noted::default()));
-    assert_eq!(desk.last_event(A), Some(Event::PromotionRefused { epoch, why: Unfit::WentBack }), "and remembers it");
+    assert_eq!(
+        desk.last_event(A),
+        Some(Event::PromotionRefused { epoch, why: Unfit::WentBack }),
+        "the refusal persists"
+    );
     desk.restart(A, good);
     desk.input(A, promote(noted));
     assert_eq!(desk.copies[&A].status().primary, Some(epoch));
 }
 
 #[test]
-fn the_voters_hear_of_what_every_copy_has_on_disk() {
+fn a_checkpoint_waits_for_every_replica() {
     let mut desk = Desk::both();
     let first = desk.noted;
     desk.metadata = Some((B, Vec::new()));
@@ -98,9 +102,9 @@ fn the_voters_hear_of_what_every_copy_has_on_disk() {
     assert!(desk.noted > first && desk.copies[&A].is_noted());
 }
 
-/// A program of the release before is told nothing of the past, and asked for nothing.
+/// A peer of the first release neither receives nor sends history.
 #[test]
-fn with_an_earlier_program_all_is_as_it_was() {
+fn a_peer_without_history_support_still_replicates() {
     let mut desk = Desk::both();
     work(&mut desk);
     desk.disconnect();
@@ -128,8 +132,8 @@ fn with_an_earlier_program_all_is_as_it_was() {
     }
     let noted = desk.noted;
     desk.run(70_000);
-    assert_eq!(desk.noted, noted, "it could not say that it has it");
-    // It is replaced: nothing that the other one knew of it counts.
+    assert_eq!(desk.noted, noted, "the peer cannot confirm checkpoints");
+    // After its upgrade, the old marks must not cause a false rollback.
     desk.disconnect();
     desk.counts = true;
     let mut image = desk.image(B);
@@ -141,7 +145,7 @@ fn with_an_earlier_program_all_is_as_it_was() {
 }
 
 #[test]
-fn a_write_waits_until_it_is_counted_that_its_region_is_marked() {
+fn a_write_waits_for_the_superblock_that_follows_its_intent() {
     let mut desk = Desk::both();
     desk.tasks.clear();
     desk.metadata = Some((A, Vec::new()));
@@ -149,7 +153,7 @@ fn a_write_waits_until_it_is_counted_that_its_region_is_marked() {
     let wrote = |desk: &Desk| desk.tasks.iter().any(|(node, task)| *node == A && matches!(task, Task::Write { .. }));
     let mut orders = 0;
     while let Some(id) = desk.metadata.as_mut().and_then(|(_, kept)| (!kept.is_empty()).then(|| kept.remove(0))) {
-        assert!(!wrote(&desk), "an older disk with this mark would be taken for this one");
+        assert!(!wrote(&desk), "a rollback to this state would be undetectable");
         orders += 1;
         desk.input(A, Input::Done { id, ok: true });
     }
@@ -157,7 +161,7 @@ fn a_write_waits_until_it_is_counted_that_its_region_is_marked() {
 }
 
 #[test]
-fn an_image_from_before_an_upgrade_does_not_pass_for_the_rest_of_its_tenure() {
+fn an_image_from_before_an_upgrade_does_not_cover_its_own_term() {
     for (heard_of, leads) in [(1, false), (2, true)] {
         let mut desk = Desk::both();
         let mut image = desk.image(A);

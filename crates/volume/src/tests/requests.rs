@@ -1,21 +1,21 @@
-//! R1, R8, R9, R10: when a request ends, and how.
+//! R1, R8, R9, R10: completion of requests.
 
 use super::*;
 
 #[test]
-fn a_write_ends_when_both_copies_have_it() {
+fn a_write_completes_when_both_replicas_have_it() {
     for slow in [A, B] {
         let mut desk = Desk::both();
         desk.held.insert(slow);
         desk.ask(write(1));
-        assert_eq!(desk.completed, [], "{slow:?} has not");
+        assert_eq!(desk.completed, [], "{slow:?} is stalled");
         desk.release(slow);
         assert_eq!(desk.completed, [(1, true)]);
     }
 }
 
 #[test]
-fn a_flush_ends_when_both_disks_are_flushed_and_every_flush_reaches_both() {
+fn a_flush_completes_when_both_disks_have_flushed() {
     for slow in [A, B] {
         let mut desk = Desk::both();
         desk.ask(write(1));
@@ -32,7 +32,7 @@ fn a_flush_ends_when_both_disks_are_flushed_and_every_flush_reaches_both() {
 }
 
 #[test]
-fn what_a_write_is_stays_as_it_is_on_the_way() {
+fn write_type_and_fua_are_replicated() {
     let mut desk = Desk::both();
     for (tag, what, durable) in [(1, What::Data, true), (2, What::Discard, false), (3, What::Zeroes, true)] {
         desk.tasks.clear();
@@ -44,7 +44,7 @@ fn what_a_write_is_stays_as_it_is_on_the_way() {
 }
 
 #[test]
-fn writes_that_overlap_go_one_after_the_other_and_others_do_not_wait() {
+fn only_overlapping_writes_are_serialised() {
     let mut desk = Desk::both();
     desk.held.insert(A);
     desk.ask(write(1));
@@ -59,12 +59,12 @@ fn writes_that_overlap_go_one_after_the_other_and_others_do_not_wait() {
 }
 
 #[test]
-fn the_intent_is_on_disk_before_the_write_is_anywhere() {
+fn the_intent_is_durable_before_the_write_is_issued() {
     let mut desk = Desk::both();
     desk.failing.insert(A);
     desk.copies.get_mut(&A).unwrap().handle(desk.now, Input::Tick);
     let commands = desk.copies.get_mut(&A).unwrap().handle(desk.now, Input::Request(write(1)));
-    let [Command::Meta { id, .. }] = commands[..] else { panic!("the intent alone, not {commands:?}") };
+    let [Command::Meta { id, .. }] = commands[..] else { panic!("expected only the intent, got {commands:?}") };
     let commands = desk.copies.get_mut(&A).unwrap().handle(desk.now, Input::Done { id, ok: false });
     let again = commands.iter().find_map(|command| match command {
         Command::Meta { id, .. } => Some(*id),
@@ -73,14 +73,14 @@ fn the_intent_is_on_disk_before_the_write_is_anywhere() {
     assert!(commands.contains(&Command::Journal(Event::MetaFailed)) && commands.len() == 2, "{commands:?}");
     let commands = desk.copies.get_mut(&A).unwrap().handle(desk.now, Input::Done { id: again.unwrap(), ok: true });
     let [Command::Meta { id, at: 0 | 4096, .. }] = commands[..] else {
-        panic!("then it is counted: {}", commands.len())
+        panic!("expected a superblock write, got {} commands", commands.len())
     };
     let commands = desk.copies.get_mut(&A).unwrap().handle(desk.now, Input::Done { id, ok: true });
     assert!(matches!(commands[..], [Command::ToReplica { .. }, Command::Disk { .. }, ..]), "{commands:?}");
 }
 
 #[test]
-fn nonsense_is_refused() {
+fn invalid_requests_fail() {
     let mut desk = Desk::both();
     for (tag, wrong) in [
         (1, range(1, 512)),
@@ -94,11 +94,11 @@ fn nonsense_is_refused() {
     assert_eq!(desk.completed, [1, 2, 3, 4, 5].map(|tag| (tag, false)));
     desk.completed.clear();
     desk.input(B, Input::Request(read(9)));
-    assert_eq!(desk.completed, [(9, false)], "B is not written to, and not read from");
+    assert_eq!(desk.completed, [(9, false)], "a standby serves no requests");
 }
 
 #[test]
-fn a_lease_that_runs_out_holds_answers_back_and_renewed_lets_them_go() {
+fn completions_are_held_until_the_lease_is_renewed() {
     let mut desk = Desk::both();
     desk.input(A, Input::SuspendCompletions(true));
     desk.ask(write(1));
@@ -111,11 +111,11 @@ fn a_lease_that_runs_out_holds_answers_back_and_renewed_lets_them_go() {
 }
 
 #[test]
-fn a_seal_fails_everything_at_once_and_for_good() {
+fn revocation_fails_all_requests_permanently() {
     let mut desk = Desk::both();
     desk.held.extend([A, B]);
-    desk.ask(write(1)); // on its way
-    desk.ask(write(2)); // waits for the first
+    desk.ask(write(1)); // In flight.
+    desk.ask(write(2)); // Blocked by the first write.
     desk.ask(flush(3));
     desk.ask(read(4));
     desk.input(A, Input::SuspendCompletions(true));
@@ -127,7 +127,7 @@ fn a_seal_fails_everything_at_once_and_for_good() {
     desk.release(B);
     desk.input(A, Input::SuspendCompletions(false));
     desk.ask(read(5));
-    assert_eq!(desk.completed, [(5, false)], "what lands now is not told of");
+    assert_eq!(desk.completed, [(5, false)], "late completions are not reported");
     assert!(desk.happened(|event| *event == Event::Sealed { requests: 4 }));
     desk.input(A, Input::Demote);
     assert_eq!(desk.last_event(A), Some(Event::Demoted { epoch: Epoch(1) }));
@@ -135,9 +135,9 @@ fn a_seal_fails_everything_at_once_and_for_good() {
 }
 
 #[test]
-fn a_disk_that_fails_ends_the_tenure_if_there_is_a_better_copy() {
+fn a_disk_error_ends_the_term_unless_it_is_the_last_replica() {
     let mut desk = Desk::both();
-    desk.ask(write(1)); // its extent is hot now: no metadata is in the way
+    desk.ask(write(1)); // Make the extent hot, so that no metadata write follows.
     desk.failing.insert(A);
     desk.ask(write(2));
     assert_eq!(desk.completed, [(1, true), (2, false)]);
@@ -151,25 +151,25 @@ fn a_disk_that_fails_ends_the_tenure_if_there_is_a_better_copy() {
     alone.ask(read(2));
     alone.failing.clear();
     alone.ask(read(3));
-    assert_eq!(alone.completed, [(1, true), (2, false), (3, true)], "the last copy goes on as a bad disk does");
+    assert_eq!(alone.completed, [(1, true), (2, false), (3, true)], "the last replica only fails the affected request");
 }
 
 #[test]
-fn nothing_is_read_that_could_be_gone_if_another_copy_led_next() {
+fn reads_never_return_data_that_a_failover_could_lose() {
     let read = |tag| Request { range: range(6144, 512), ..read(tag) };
     let mut desk = Desk::both();
     desk.held.insert(B);
-    desk.ask(write(1)); // here it is on the disk
+    desk.ask(write(1)); // Only the local disk has it.
     desk.ask(read(2));
     desk.ask(self::read(3));
-    assert_eq!(desk.completed, [(3, true)], "nobody writes there");
+    assert_eq!(desk.completed, [(3, true)], "a read that overlaps no write completes");
     let reads =
         |desk: &Desk| desk.tasks.iter().filter(|(_, task)| matches!(task, Task::Read { tag: Some(2), .. })).count();
-    assert_eq!(reads(&desk), 0, "what came before it comes first");
+    assert_eq!(reads(&desk), 0, "the read waits for the earlier write");
     desk.release(B);
     assert_eq!((desk.completed.as_slice(), reads(&desk)), ([(3, true), (1, true), (2, true)].as_slice(), 1));
 
-    // A write that came while the disk was at it may be what it has found.
+    // A read may have seen a write that arrived while it was in flight.
     let mut desk = Desk::both();
     desk.held.insert(A);
     desk.ask(read(1));

@@ -1,8 +1,8 @@
-//! A program that is replaced leaves nothing to be copied.
+//! A quiesced daemon restarts without a resync.
 
 use super::*;
 
-/// Blocks that were to be copied when a session began last.
+/// Returns the number of blocks in the latest resync.
 fn to_copy(desk: &Desk) -> Option<u64> {
     desk.events.iter().rev().find_map(|(_, event)| match event {
         Event::ResyncBegins { blocks, .. } => Some(*blocks),
@@ -15,7 +15,7 @@ fn other(tag: u64) -> Request {
 }
 
 #[test]
-fn a_copy_that_leaves_has_everything_and_writes_wait_for_it() {
+fn a_standby_restarts_without_a_resync() {
     let mut desk = Desk::both();
     desk.held.insert(B);
     desk.ask(write(1));
@@ -23,19 +23,19 @@ fn a_copy_that_leaves_has_everything_and_writes_wait_for_it() {
     desk.ask(other(2));
     assert_eq!((desk.completed.len(), desk.connected, desk.copies[&B].is_at_rest()), (0, true, false));
     desk.release(B);
-    assert_eq!(desk.completed, [(1, true)], "what was under way ends, what came later has not begun");
+    assert_eq!(desk.completed, [(1, true)], "pending writes complete and new ones are held");
     assert!(desk.copies[&B].is_at_rest() && !desk.connected);
     desk.connect();
-    assert!(!desk.copies[&A].is_joined(B), "who is at rest takes nothing more");
+    assert!(!desk.copies[&A].is_joined(B), "a quiesced daemon accepts no session");
     desk.disconnect();
-    desk.restart(B, desk.image(B)); // the next program
+    desk.restart(B, desk.image(B));
     desk.connect();
     assert_eq!((to_copy(&desk), &desk.completed[..]), (Some(0), &[(1, true), (2, true)][..]));
-    assert_eq!(desk.wants, [], "nobody was asked");
+    assert_eq!(desk.wants, [], "the in-sync set is unchanged");
 }
 
 #[test]
-fn the_one_that_is_written_to_ends_with_nothing_that_differs() {
+fn a_primary_quiesces_with_clean_bitmaps() {
     let mut desk = Desk::both();
     desk.ask(write(1));
     assert_ne!(desk.copies[&A].marked(B, 0), 0);
@@ -47,13 +47,13 @@ fn the_one_that_is_written_to_ends_with_nothing_that_differs() {
     while desk.held.contains(&A) || !desk.kept.is_empty() {
         desk.release(A);
     }
-    assert_eq!(desk.completed, [(1, true), (2, true)], "what has not begun is for the next program");
+    assert_eq!(desk.completed, [(1, true), (2, true)], "held requests are left to the next daemon");
     assert!(desk.copies[&A].is_at_rest());
     assert_eq!([desk.copies[&A].marked(B, 0), desk.copies[&B].marked(A, 0)], [0, 0]);
 }
 
 #[test]
-fn nobody_waits_long_for_who_cannot_come_to_rest_or_at_all_for_who_is_not_waited_for() {
+fn quiescing_a_stalled_standby_times_out() {
     let mut desk = Desk::both();
     desk.held.insert(B);
     desk.ask(write(1));
@@ -67,5 +67,5 @@ fn nobody_waits_long_for_who_cannot_come_to_rest_or_at_all_for_who_is_not_waited
     desk.restart(B, desk.image(B));
     desk.odd.insert((B, 0));
     desk.connect();
-    assert_eq!((to_copy(&desk), &desk.completed[..]), (Some(1), &[(1, true)][..]), "what it may lack is copied");
+    assert_eq!((to_copy(&desk), &desk.completed[..]), (Some(1), &[(1, true)][..]), "the unconfirmed block is resynced");
 }

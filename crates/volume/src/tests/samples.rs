@@ -1,11 +1,11 @@
-//! What the disk held last, where the metadata is not on it.
+//! Data checksums with external metadata.
 
 use super::*;
 use crate::samples::Sample;
 
 const SHAPE: Geometry = Geometry { size: SIZE, block: 65536, page_extents: layout::PAGE_WORDS };
 
-/// Both are equal, and the metadata of A has a file of its own.
+/// Returns two in-sync replicas, of which A has external metadata.
 fn apart() -> Desk {
     let mut desk = Desk::both();
     desk.copies.get_mut(&A).unwrap().bits.samples.begin(Vec::new());
@@ -27,7 +27,7 @@ fn writes(desk: &Desk) -> usize {
 }
 
 #[test]
-fn what_was_written_last_becomes_a_sample_when_it_is_on_disk_and_left_alone() {
+fn flushed_idle_data_is_sampled() {
     let mut desk = apart();
     desk.ask(write_to(1, 512));
     desk.ask(write_to(2, 1 << 20));
@@ -39,13 +39,13 @@ fn what_was_written_last_becomes_a_sample_when_it_is_on_disk_and_left_alone() {
     desk.run(4000);
     desk.ask(write_to(4, 65536 - 512));
     desk.run(4000);
-    assert_eq!(samples(&desk).len(), 1, "somebody wrote to that place again");
+    assert_eq!(samples(&desk).len(), 1, "the range was overwritten");
     desk.run(4000);
-    assert_eq!(samples(&desk)[1], Range { at: 65536 - 512, len: 512 }, "as far as its block goes");
+    assert_eq!(samples(&desk)[1], Range { at: 65536 - 512, len: 512 }, "a sample ends with its block");
 }
 
 #[test]
-fn a_write_to_a_sampled_place_waits_until_the_page_says_nothing_of_it() {
+fn a_write_waits_until_its_sample_is_durably_removed() {
     let mut desk = apart();
     desk.ask(write_to(1, 0));
     desk.run(7000);
@@ -54,12 +54,12 @@ fn a_write_to_a_sampled_place_waits_until_the_page_says_nothing_of_it() {
     desk.tasks.clear();
     desk.metadata = Some((A, Vec::new()));
     desk.ask(write_to(3, 1 << 20));
-    assert_eq!(writes(&desk), 1, "its region has been written to all the while");
+    assert_eq!(writes(&desk), 1, "the extent is already hot");
     desk.ask(write_to(4, 3584));
     desk.ask(write_to(5, 2048));
     let mut orders = 0;
     while let Some(id) = desk.metadata.as_mut().and_then(|(_, kept)| (!kept.is_empty()).then(|| kept.remove(0))) {
-        assert_eq!(writes(&desk), 1, "after a power cut the sample would be of what was there before");
+        assert_eq!(writes(&desk), 1, "a power failure would leave a stale sample");
         assert_eq!(samples(&desk), []);
         orders += 1;
         desk.input(A, Input::Done { id, ok: true });
@@ -68,7 +68,7 @@ fn a_write_to_a_sampled_place_waits_until_the_page_says_nothing_of_it() {
 }
 
 #[test]
-fn a_clean_end_takes_a_sample_at_once_also_where_nobody_flushes_any_more() {
+fn quiescing_takes_a_sample_immediately_even_after_demotion() {
     for demoted in [false, true] {
         let mut desk = apart();
         desk.ask(write_to(1, 0));
@@ -83,7 +83,7 @@ fn a_clean_end_takes_a_sample_at_once_also_where_nobody_flushes_any_more() {
     }
 }
 
-/// Samples `range` as it is now, with its page on disk or not.
+/// Samples `range`, and optionally writes its page.
 fn sample(bits: &mut Bits, range: Range, on_disk: bool) {
     bits.samples.landed(range, Duration::ZERO, &bits.shape());
     bits.samples.flush_begins(1);
@@ -96,7 +96,7 @@ fn sample(bits: &mut Bits, range: Range, on_disk: bool) {
 }
 
 #[test]
-fn a_sample_that_gave_way_counts_until_its_page_is_written() {
+fn an_evicted_sample_applies_until_its_page_is_written() {
     let shape = Geometry { size: 64 * 65536 * layout::PAGE_WORDS as u64, ..SHAPE };
     assert_eq!(layout::spare_words(&shape, 0), 1, "all bits of the page are in use");
     let clean = Bits::new(shape, 1, |_, _| Some(vec![0; layout::PAGE_WORDS]));
@@ -106,7 +106,7 @@ fn a_sample_that_gave_way_counts_until_its_page_is_written() {
     sample(&mut bits, second, false);
     let found = layout::read_samples(7, &shape, 0, &bits.page(7, 0, 0));
     assert_eq!(found, [Sample { range: second, sum: 0x0707_0707 }]);
-    bits.enter(Range { at: 8192, len: 512 }, Duration::ZERO); // its region has its intent on disk
+    bits.enter(Range { at: 8192, len: 512 }, Duration::ZERO); // Make the extent hot.
     let due = bits.due();
     assert!(!bits.met(&bits.clone().enter(first, Duration::ZERO)), "the page on disk still has the first");
     due.into_iter().for_each(|(page, version)| bits.written(page, version));
@@ -115,7 +115,7 @@ fn a_sample_that_gave_way_counts_until_its_page_is_written() {
 }
 
 #[test]
-fn an_earlier_program_leaves_no_sample_and_reads_a_page_with_some_as_it_did() {
+fn samples_are_a_compatible_extension_of_the_page() {
     let (at, words) = (|at| Range { at, len: 512 }, vec![5; SHAPE.extents()]);
     let plain = layout::page(7, 0, 0, words.iter().copied());
     let samples = [at(512), Range { at: 65536, len: 4096 }, at(SIZE - 512)].map(|range| Sample { range, sum: 0 });
@@ -129,7 +129,7 @@ fn an_earlier_program_leaves_no_sample_and_reads_a_page_with_some_as_it_did() {
 }
 
 #[test]
-fn a_place_that_is_written_to_again_and_again_keeps_no_other_from_being_sampled() {
+fn a_frequently_written_range_does_not_starve_sampling() {
     let mut desk = apart();
     for second in 1..=12 {
         desk.ask(write_to(2 * second, 0));

@@ -1,4 +1,4 @@
-//! R3, R6, D6, D7: who is promoted, who is listened to.
+//! R3, R6, D6, D7: acceptance of promotions and sessions.
 
 use super::*;
 use crate::Sectors;
@@ -17,10 +17,10 @@ fn hello(epoch: u64) -> ToReplica {
     }
 }
 
-/// What B answers to `message` in a fresh session with A.
+/// Returns B's replies to `message` in a new session with A.
 fn answer(b: Volume, message: ToReplica) -> Vec<ToPrimary> {
     let mut desk = Desk::new(copy(A, B, |_| {}), b);
-    desk.input(B, Input::Connected { peer: A, session: 9, counts: false }); // of the past: another test
+    desk.input(B, Input::Connected { peer: A, session: 9, counts: false }); // History is tested separately.
     let mut said = Vec::new();
     let mut inputs = VecDeque::from([Input::FromPrimary { peer: A, session: 9, message, bytes: 0 }]);
     while let Some(input) = inputs.pop_front() {
@@ -40,7 +40,7 @@ fn refused(why: Refusal) -> Vec<ToPrimary> {
 }
 
 #[test]
-fn who_is_not_listened_to() {
+fn invalid_sessions_are_refused() {
     let b = |change: fn(&mut Superblock)| copy(B, A, change);
     assert!(matches!(answer(b(|_| {}), hello(1))[..], [ToPrimary::Welcome { .. }]));
     assert_eq!(answer(b(|block| block.min_epoch = Epoch(2)), hello(1)), refused(Refusal::LaterEpoch(Epoch(2))));
@@ -53,7 +53,7 @@ fn who_is_not_listened_to() {
     assert_eq!(
         answer(b(|block| block.generation = 0), hello(1)),
         refused(Refusal::OtherGeneration(0)),
-        "it counts and has lost its data"
+        "an in-sync replica has lost its data"
     );
     let stranger = ToReplica::Hello {
         volume: 7,
@@ -68,13 +68,13 @@ fn who_is_not_listened_to() {
     let mut blank = answer(b(|block| (block.generation, block.whole) = (0, false)), stranger);
     assert!(
         matches!(blank.pop(), Some(ToPrimary::Welcome { differs, .. }) if differs[0] == u64::MAX),
-        "all of it differs"
+        "a new replica is fully dirty"
     );
     assert!(answer(b(|_| {}), ToReplica::Flush { flush: 1 }).is_empty(), "before hello");
 }
 
 #[test]
-fn who_is_not_promoted() {
+fn invalid_promotions_are_refused() {
     let refusal = |change: fn(&mut Superblock)| {
         let mut desk = Desk::new(copy(A, B, change), copy(B, A, |_| {}));
         desk.promote(A, 3);
@@ -87,12 +87,16 @@ fn who_is_not_promoted() {
     assert_eq!(refusal(|block| block.whole = false), Some(Unfit::NotWhole));
     assert_eq!(refusal(|block| block.min_epoch = Epoch(4)), Some(Unfit::LaterEpoch(Epoch(4))));
     assert_eq!(refusal(|block| block.generation = 5), Some(Unfit::OtherGeneration(5)));
-    assert_eq!(refusal(|block| block.generation = 0), Some(Unfit::OtherGeneration(0)), "it took the place of a copy");
+    assert_eq!(
+        refusal(|block| block.generation = 0),
+        Some(Unfit::OtherGeneration(0)),
+        "a new replica has replaced one with data"
+    );
     assert_eq!(refusal(|block| (block.generation, block.whole) = (0, false)), Some(Unfit::OtherGeneration(0)));
 }
 
 #[test]
-fn data_that_was_created_here_is_led_where_no_other_copy_counts_and_is_nobodys_copy() {
+fn newly_created_data_is_promoted_alone_and_never_overwritten() {
     let mut desk = Desk::new(copy(A, B, |block| block.generation = 0), copy(B, A, |block| block.generation = 0));
     assert_eq!(desk.copies[&A].worth(), (true, true));
     desk.connect();
@@ -102,12 +106,12 @@ fn data_that_was_created_here_is_led_where_no_other_copy_counts_and_is_nobodys_c
     desk.run(100);
     assert!(desk.copies[&A].status().serving);
     let refused = Event::Refused { peer: B, why: Refusal::OtherGeneration(0) };
-    assert!(desk.happened(|event| *event == refused), "somebody said that the data is there as well");
-    assert_eq!(desk.copies[&B].worth(), (true, true), "and it is left as it is");
+    assert!(desk.happened(|event| *event == refused), "B was also created with its own data");
+    assert_eq!(desk.copies[&B].worth(), (true, true), "B's data is untouched");
 }
 
 #[test]
-fn a_primary_that_hears_of_a_later_one_stops() {
+fn a_primary_stops_on_seeing_a_later_epoch() {
     let mut desk = Desk::both();
     desk.disconnect();
     desk.promote(B, 2);
@@ -117,14 +121,14 @@ fn a_primary_that_hears_of_a_later_one_stops() {
     assert!(desk.happened(|event| *event == Event::Deposed { by: Epoch(2) }));
     assert_eq!(desk.completed, [(1, false)]);
     desk.run(600);
-    assert!(!desk.copies[&B].is_joined(A), "A is not done with its own role");
+    assert!(!desk.copies[&B].is_joined(A), "A has not been demoted yet");
     desk.input(A, Input::Demote);
     desk.run(600);
-    assert!(desk.copies[&B].is_joined(A), "asked again, and equal");
+    assert!(desk.copies[&B].is_joined(A), "the retry succeeds");
 }
 
 #[test]
-fn a_session_begins_when_the_last_write_of_the_old_one_has_landed() {
+fn a_session_waits_for_the_writes_of_the_previous_one() {
     let mut desk = Desk::both();
     desk.held.insert(B);
     desk.ask(write(1));
@@ -137,7 +141,7 @@ fn a_session_begins_when_the_last_write_of_the_old_one_has_landed() {
 }
 
 #[test]
-fn strangers_and_old_sessions_are_not_heard() {
+fn unknown_nodes_and_old_sessions_are_ignored() {
     let mut desk = Desk::both();
     desk.held.insert(B);
     desk.ask(write(1));
@@ -154,7 +158,7 @@ fn strangers_and_old_sessions_are_not_heard() {
 }
 
 #[test]
-fn a_promotion_that_is_called_off_before_it_is_on_disk_does_not_begin_afterwards() {
+fn a_cancelled_promotion_does_not_complete_later() {
     for end in [Input::Demote, Input::Revoke] {
         let mut volume = copy(A, B, |_| {});
         let now = Duration::from_secs(1);
@@ -177,7 +181,7 @@ fn a_promotion_that_is_called_off_before_it_is_on_disk_does_not_begin_afterwards
 }
 
 #[test]
-fn a_copy_learns_the_sectors_of_the_data_and_silence_takes_none_away() {
+fn sector_sizes_are_learned_and_never_erased() {
     let (large, small) = (Sectors::new(4096, 4096), Sectors::new(512, 512));
     for (told, had, has) in [(large, None, large), (small, large, small), (None, large, large), (None, None, None)] {
         let mut desk = Desk::new(copy(A, B, |block| block.sectors = told), copy(B, A, |block| block.sectors = had));

@@ -1,4 +1,4 @@
-//! Looking whether copies are the same.
+//! Online verification.
 
 use super::*;
 
@@ -11,14 +11,14 @@ fn digested(desk: &Desk, node: NodeId, at: u64) -> bool {
 }
 
 #[test]
-fn what_differs_is_found_named_and_copied_again() {
+fn a_mismatch_is_reported_and_resynced() {
     let mut desk = Desk::both();
     desk.odd.insert((B, 3 * 65536));
     desk.input(A, Input::Verify);
     assert!(desk.happened(|event| *event == Event::VerifyBegins));
     assert!(desk.happened(|event| *event == Event::Differs { peer: B, at: 3 * 65536, len: 65536 }));
     assert!(desk.happened(|event| *event == Event::Verified { compared: 64, differ: 1, missed: set(&[]) }));
-    assert_eq!(desk.copies[&A].status().peers[0].2, 65536, "that block alone");
+    assert_eq!(desk.copies[&A].status().peers[0].2, 65536, "only that block is dirty");
     assert!(!desk.connected, "a new session copies it");
     desk.sent.clear();
     desk.connect();
@@ -31,7 +31,7 @@ fn what_differs_is_found_named_and_copied_again() {
 }
 
 #[test]
-fn a_block_is_not_looked_at_while_it_is_written_to() {
+fn a_block_is_not_hashed_during_a_write() {
     let mut desk = Desk::both();
     desk.held.insert(A);
     desk.ask(write(1));
@@ -45,7 +45,7 @@ fn a_block_is_not_looked_at_while_it_is_written_to() {
 }
 
 #[test]
-fn who_is_away_is_not_compared_and_nobody_waits_for_it() {
+fn a_disconnected_peer_is_reported_as_missed() {
     let mut desk = Desk::both();
     desk.held.insert(B);
     desk.input(A, Input::Verify);
@@ -54,20 +54,20 @@ fn who_is_away_is_not_compared_and_nobody_waits_for_it() {
     desk.run(100);
     assert!(desk.happened(|event| *event == Event::Verified { compared: 0, differ: 0, missed: set(&[B]) }));
     desk.input(B, Input::Verify);
-    assert_eq!(desk.copies[&B].verifying(), None, "only the copy that is written to asks");
+    assert_eq!(desk.copies[&B].verifying(), None, "only the primary verifies");
 }
 
 #[test]
-fn a_block_that_the_other_disk_cannot_read_is_a_difference() {
+fn an_unreadable_block_on_the_peer_is_a_mismatch() {
     let mut desk = Desk::both();
     desk.failing.insert(B);
     desk.input(A, Input::Verify);
     assert!(desk.happened(|event| *event == Event::Verified { compared: 64, differ: 64, missed: set(&[]) }));
 }
 
-/// The simulator, bad-disks 2113: the write that the disk did not take gave its block free, and the block was looked at next.
+/// A failed local write releases its lock, which must not let the verification of that block proceed.
 #[test]
-fn what_a_sealed_copy_has_is_compared_with_nothing() {
+fn verification_stops_after_a_local_disk_error() {
     let mut desk = Desk::both();
     desk.held.insert(A);
     desk.ask(write(1));
@@ -80,9 +80,9 @@ fn what_a_sealed_copy_has_is_compared_with_nothing() {
     assert_eq!(desk.copies[&A].verifying(), None);
 }
 
-/// The simulator, storm 52: the failure was noted for all pages together, and another one took it.
+/// Write failures must be tracked per page, so that another page cannot consume one.
 #[test]
-fn a_page_of_which_one_part_was_not_written_is_not_taken_for_written() {
+fn a_partly_written_page_is_not_durable() {
     let c = NodeId(3);
     let shape = Geometry { size: 8 << 20, block: 65536, page_extents: 1 };
     let of = copy(A, B, |block| (block.size, block.peers[1]) = (shape.size, c));
@@ -123,11 +123,11 @@ fn a_page_of_which_one_part_was_not_written_is_not_taken_for_written() {
         drive(&mut volume, Input::Done { id: id(&before, at, part), ok }, &mut pages);
     }
     let begun = drive(&mut volume, Input::Done { id: id(&before, second, 1), ok: true }, &mut pages);
-    assert_eq!(begun, [4 << 20], "its intent is on disk, and that of the other is not");
+    assert_eq!(begun, [4 << 20], "only the second write's intent is durable");
     let begun = drive(&mut volume, Input::Done { id: id(&before, first, 1), ok: true }, &mut pages);
-    assert_eq!(begun, [4 << 20], "half of it is not enough");
+    assert_eq!(begun, [4 << 20], "one of two parts is not enough");
     for part in [0, 1] {
         drive(&mut volume, Input::Done { id: id(&pages.clone(), first, part), ok: true }, &mut pages);
     }
-    assert_eq!(drive(&mut volume, Input::Tick, &mut pages), [4 << 20, 0], "written again");
+    assert_eq!(drive(&mut volume, Input::Tick, &mut pages), [4 << 20, 0], "the retry succeeds");
 }
