@@ -21,7 +21,7 @@ pub const DATA_MAX: usize = (BLOCK * PIECE_BLOCKS) as usize;
 /// The maximum size of a message, which must also fit the bitmap of a very large volume.
 pub const MESSAGE_MAX: usize = DATA_MAX + (64 << 20);
 /// The number of bytes per checksum.
-const SUMMED: usize = 4096;
+const CHECKSUM_CHUNK: usize = 4096;
 
 /// A decoded message in either direction, with its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,12 +76,12 @@ pub fn encode_to_replica(message: &ToReplica, data: &[u8]) -> Vec<u8> {
             w.u64(*flush);
         }
         ToReplica::Join { at, durable } => {
-            w.u8(if has_past(durable) { 10 } else { 5 });
+            w.u8(if has_history(durable) { 10 } else { 5 });
             w.u64(*at);
             put_durable(&mut w, durable);
         }
         ToReplica::Durable(durable) => {
-            w.u8(if has_past(durable) { 11 } else { 6 });
+            w.u8(if has_history(durable) { 11 } else { 6 });
             put_durable(&mut w, durable);
         }
         ToReplica::Grow { size } => {
@@ -94,7 +94,7 @@ pub fn encode_to_replica(message: &ToReplica, data: &[u8]) -> Vec<u8> {
             w.0.extend(digest);
         }
     }
-    data.chunks(SUMMED).for_each(|chunk| w.0.extend(crc32c::crc32c(chunk).to_be_bytes()));
+    data.chunks(CHECKSUM_CHUNK).for_each(|chunk| w.0.extend(crc32c::crc32c(chunk).to_be_bytes()));
     finish(w, data.len())
 }
 
@@ -102,23 +102,23 @@ fn put_mark(w: &mut Writer, mark: Mark) {
     [mark.epoch.0, mark.number, mark.start].into_iter().for_each(|word| w.u64(word));
 }
 
-fn put_stand(w: &mut Writer, stand: Stand) {
+fn put_progress(w: &mut Writer, stand: Stand) {
     put_mark(w, stand.mark);
     w.u64(stand.noted.word());
 }
 
-fn has_past(durable: &Durable) -> bool {
+fn has_history(durable: &Durable) -> bool {
     durable.noted != Noted::default() || durable.nodes.iter().any(|(.., mark)| *mark != Mark::default())
 }
 
 fn put_durable(w: &mut Writer, durable: &Durable) {
     w.u64(durable.size);
-    w.u8(u8::try_from(durable.nodes.len()).expect("few copies"));
+    w.u8(u8::try_from(durable.nodes.len()).expect("the replica count fits in a byte"));
     for (node, number, _) in &durable.nodes {
         w.u64(node.0);
         w.u64(*number);
     }
-    if has_past(durable) {
+    if has_history(durable) {
         durable.nodes.iter().for_each(|(.., mark)| put_mark(w, *mark));
         w.u64(durable.noted.word());
     }
@@ -175,12 +175,12 @@ pub fn encode_to_primary(message: &ToPrimary) -> Vec<u8> {
         ToPrimary::Flushed { flush, stand } => {
             w.u8(25);
             w.u64(*flush);
-            put_stand(&mut w, *stand);
+            put_progress(&mut w, *stand);
         }
         ToPrimary::Joined { stand } if *stand == Stand::default() => w.u8(21),
         ToPrimary::Joined { stand } => {
             w.u8(26);
-            put_stand(&mut w, *stand);
+            put_progress(&mut w, *stand);
         }
         ToPrimary::Leaves => w.u8(24),
         ToPrimary::Grown { size } => {
@@ -265,7 +265,7 @@ fn read_mark(r: &mut Reader<'_>) -> Result<Mark, Malformed> {
     Ok(Mark { epoch: Epoch(r.u64()?), number: r.u64()?, start: r.u64()? })
 }
 
-fn read_stand(r: &mut Reader<'_>) -> Result<Stand, Malformed> {
+fn read_progress(r: &mut Reader<'_>) -> Result<Stand, Malformed> {
     Ok(Stand { mark: read_mark(r)?, noted: Noted::of_word(r.u64()?) })
 }
 
@@ -287,7 +287,7 @@ fn read_durable(r: &mut Reader<'_>, past: bool) -> Result<Durable, Malformed> {
 
 fn read_data<'a>(r: &mut Reader<'a>, length: u64) -> Result<&'a [u8], Malformed> {
     let length = usize::try_from(length).ok().filter(|length| *length <= DATA_MAX).ok_or(Malformed::TooLong(length))?;
-    let sums = length.div_ceil(SUMMED) * 4;
+    let sums = length.div_ceil(CHECKSUM_CHUNK) * 4;
     let missing = (sums + length).saturating_sub(r.0.len());
     if missing > 0 {
         return Err(Malformed::Short(missing));
@@ -295,7 +295,7 @@ fn read_data<'a>(r: &mut Reader<'a>, length: u64) -> Result<&'a [u8], Malformed>
     let (sums, rest) = r.0.split_at(sums);
     let (data, rest) = rest.split_at(length);
     let same = |(sum, chunk): (&[u8], &[u8])| sum == crc32c::crc32c(chunk).to_be_bytes();
-    if !sums.chunks(4).zip(data.chunks(SUMMED)).all(same) {
+    if !sums.chunks(4).zip(data.chunks(CHECKSUM_CHUNK)).all(same) {
         return Err(Malformed::Sum);
     }
     r.0 = rest;
@@ -336,9 +336,9 @@ fn decode_to_primary(kind: u8, mut r: Reader<'_>, extents: usize) -> Result<ToPr
         18 => ToPrimary::Wrote { number: r.u64()? },
         19 => ToPrimary::Copied { copy: r.u64()? },
         20 => ToPrimary::Flushed { flush: r.u64()?, stand: Stand::default() },
-        25 => ToPrimary::Flushed { flush: r.u64()?, stand: read_stand(&mut r)? },
+        25 => ToPrimary::Flushed { flush: r.u64()?, stand: read_progress(&mut r)? },
         21 => ToPrimary::Joined { stand: Stand::default() },
-        26 => ToPrimary::Joined { stand: read_stand(&mut r)? },
+        26 => ToPrimary::Joined { stand: read_progress(&mut r)? },
         24 => ToPrimary::Leaves,
         22 => ToPrimary::Checked { check: r.u64()?, same: r.bool()? },
         23 => ToPrimary::Grown { size: r.u64()? },

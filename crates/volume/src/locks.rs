@@ -5,19 +5,19 @@ use std::collections::VecDeque;
 
 /// The locked ranges and the requests that wait for them.
 #[derive(Clone, Debug)]
-pub struct Locks<K> {
+pub struct RangeLocks<K> {
     held: Vec<(K, Range)>,
     waiting: VecDeque<(K, Range)>,
 }
 
-impl<K> Default for Locks<K> {
-    fn default() -> Locks<K> {
-        Locks { held: Vec::new(), waiting: VecDeque::new() }
+impl<K> Default for RangeLocks<K> {
+    fn default() -> RangeLocks<K> {
+        RangeLocks { held: Vec::new(), waiting: VecDeque::new() }
     }
 }
 
-impl<K: Copy + PartialEq> Locks<K> {
-    /// Requests a lock and returns whether it was granted. If not, a later [`Locks::release`] returns `key`.
+impl<K: Copy + PartialEq> RangeLocks<K> {
+    /// Requests a lock and returns whether it was granted. If not, a later [`RangeLocks::release`] returns `key`.
     pub fn take(&mut self, key: K, range: Range) -> bool {
         let taken = |(_, other): &(K, Range)| other.overlaps(&range);
         let free = !self.held.iter().any(taken) && !self.waiting.iter().any(taken);
@@ -34,7 +34,7 @@ impl<K: Copy + PartialEq> Locks<K> {
         self.release_all(|other| *other == key)
     }
 
-    /// Like [`Locks::release`], for all keys that match.
+    /// Like [`RangeLocks::release`], for all keys that match.
     pub fn release_all(&mut self, meant: impl Fn(&K) -> bool) -> Vec<K> {
         self.held.retain(|(key, _)| !meant(key));
         self.waiting.retain(|(key, _)| !meant(key));
@@ -59,7 +59,7 @@ mod tests {
 
     #[test]
     fn overlapping_locks_are_granted_in_arrival_order() {
-        let mut locks = Locks::default();
+        let mut locks = RangeLocks::default();
         let range = |at, len| Range { at, len };
         assert!(locks.take(1, range(0, 10)));
         assert!(!locks.take(2, range(5, 10)));

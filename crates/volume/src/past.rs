@@ -109,15 +109,15 @@ impl Starts {
 
 impl Volume {
     /// Durably marks this replica as rolled back, regardless of how the session continues.
-    pub(crate) fn went_back(&mut self) {
-        if self.block.go_back() {
+    pub(crate) fn on_rollback(&mut self) {
+        if self.superblock.go_back() {
             self.save();
         }
     }
 
     /// Compares histories with the primary `peer`: `mine` is its mark of this replica, and `theirs` is its own history.
     /// If either side was rolled back, prepares a full comparison or returns a refusal.
-    pub(crate) fn look_back(
+    pub(crate) fn check_history(
         &mut self,
         peer: NodeId,
         epoch: Epoch,
@@ -126,53 +126,56 @@ impl Volume {
         theirs: Starts,
     ) -> Option<Refusal> {
         let slot = self.slot(peer)?;
-        if self.plain.contains(&peer) {
-            self.block.past.known[slot] = Mark::default();
+        if self.legacy_peers.contains(&peer) {
+            self.superblock.past.known[slot] = Mark::default();
             return None;
         }
-        let (heard, starts) = (self.block.past.known[slot], &self.block.past.starts);
-        if self.block.generation == 0 {
+        let (heard, starts) = (self.superblock.past.known[slot], &self.superblock.past.starts);
+        if self.superblock.generation == 0 {
             return None; // A new replica is fully dirty anyway.
         }
         let now = taken_out(VolumeFault::CountsFromNow);
         // A replica that the primary has no mark for is fully compared, because this invalidates the marks that others
         // hold.
-        let again = starts.compared == epoch && !self.block.whole; // The comparison has already started.
+        let again = starts.compared == epoch && !self.superblock.whole; // The comparison has already started.
         let unknown = mine.start == 0 && !member && !again;
-        let i_did = if now { mine.number > self.newest() } else { unknown || !starts.have(mine) };
-        let they_did = !now && !theirs.have(heard);
+        let local_rolled_back = if now { mine.number > self.newest() } else { unknown || !starts.have(mine) };
+        let peer_rolled_back = !now && !theirs.have(heard);
         // Both can appear rolled back if one was restored and resynced earlier, and the other has lost that knowledge.
         // The later mark wins, or else the side that was compared more recently.
         let theirs_later = (mine.epoch, theirs.compared) > (heard.epoch, starts.compared);
-        let (i_did, they_did) = (i_did && (!they_did || theirs_later), they_did && !(i_did && theirs_later));
-        if they_did && member {
+        let (local_rolled_back, peer_rolled_back) = (
+            local_rolled_back && (!peer_rolled_back || theirs_later),
+            peer_rolled_back && !(local_rolled_back && theirs_later),
+        );
+        if peer_rolled_back && member {
             return Some(Refusal::YouWentBack);
         }
-        if !i_did && !they_did {
+        if !local_rolled_back && !peer_rolled_back {
             return None;
         }
-        let told = self.block.past.restored;
-        self.went_back();
-        if i_did && !unknown && !told {
+        let told = self.superblock.past.restored;
+        self.on_rollback();
+        if local_rolled_back && !unknown && !told {
             self.journal(Event::WentBack { by: peer });
         }
         // The bitmaps of both sides no longer cover all differences.
-        match &self.doubts {
+        match &self.full_resync_pages {
             _ if taken_out(VolumeFault::MarksOutliveReturn) => {}
-            None => self.doubts = Some(self.bits.doubt_all()),
+            None => self.full_resync_pages = Some(self.bits.mark_all_dirty()),
             Some(_) => {}
         }
         if member {
             return Some(Refusal::WentBack);
         }
-        if self.doubts.as_ref().is_some_and(|needs| !self.bits.met(needs)) {
+        if self.full_resync_pages.as_ref().is_some_and(|needs| !self.bits.are_durable(needs)) {
             return Some(Refusal::Busy);
         }
-        self.doubts = None;
-        self.block.past.known[slot] = Mark::default();
-        if i_did {
-            self.block.past.starts.compared = epoch;
-            self.block.past.starts.take(mine);
+        self.full_resync_pages = None;
+        self.superblock.past.known[slot] = Mark::default();
+        if local_rolled_back {
+            self.superblock.past.starts.compared = epoch;
+            self.superblock.past.starts.take(mine);
             self.skip_to(mine.number);
         }
         self.save();

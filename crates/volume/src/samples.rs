@@ -12,8 +12,8 @@
 use crate::fault::{VolumeFault, taken_out};
 use crate::geometry::{EXTENT_BLOCKS, Geometry, Range, SECTOR};
 use crate::verify::Digest;
-use crate::volume::{Doing, Volume};
-use crate::{layout, message::Task, rest::Rest};
+use crate::volume::{PendingIo, Volume};
+use crate::{layout, message::Task, quiesce::QuiesceState};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -65,16 +65,16 @@ impl Sample {
 
 /// A range that is about to be sampled.
 #[derive(Clone, Copy, Debug)]
-struct Fresh {
+struct PendingSample {
     range: Range,
     landed: Duration,
     /// The range is written frequently, so any other range replaces it.
     busy: bool,
-    step: Step,
+    step: SampleStage,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+enum SampleStage {
     Landed,
     /// The flush with this ID covers it.
     Flushing(u64),
@@ -87,14 +87,14 @@ enum Step {
 pub struct Samples {
     /// Sampling is enabled.
     on: bool,
-    fresh: Option<Fresh>,
+    pending: Option<PendingSample>,
     /// Ranges that were overwritten before they could be sampled, newest first. Without this list, they would be picked
     /// forever.
     busy: VecDeque<Range>,
     /// The current samples with their pages, oldest first.
     all: Vec<(usize, Sample)>,
     /// The samples that each page may contain on disk, with one entry per unconfirmed write, newest last.
-    told: BTreeMap<usize, Vec<Vec<Sample>>>,
+    on_disk: BTreeMap<usize, Vec<Vec<Sample>>>,
 }
 
 impl Samples {
@@ -102,12 +102,14 @@ impl Samples {
     pub fn begin(&mut self, found: Vec<(usize, Sample)>) {
         (self.on, self.all) = (true, found);
         let pages: BTreeSet<usize> = self.all.iter().map(|(page, _)| *page).collect();
-        self.told = pages.into_iter().map(|page| (page, vec![self.of(page)])).collect();
+        self.on_disk = pages.into_iter().map(|page| (page, vec![self.of(page)])).collect();
     }
 
     /// Drops the pending sample if a write to `range` overlaps it.
-    pub fn disturb(&mut self, range: Range) {
-        if let Some(spoilt) = self.fresh.take_if(|fresh| fresh.range.overlaps(&range)).filter(|spoilt| !spoilt.busy) {
+    pub fn cancel_pending(&mut self, range: Range) {
+        if let Some(spoilt) =
+            self.pending.take_if(|pending| pending.range.overlaps(&range)).filter(|spoilt| !spoilt.busy)
+        {
             self.busy.push_front(spoilt.range);
             self.busy.truncate(BUSY_MAX);
         }
@@ -121,32 +123,36 @@ impl Samples {
         }
         let before = self.all.len();
         self.all.retain(|(of, sample)| *of != page || !sample.range.overlaps(&range));
-        let told = self.told.get(&page).into_iter().flatten().flatten().any(|sample| sample.range.overlaps(&range));
-        (self.all.len() < before, told)
+        let on_disk =
+            self.on_disk.get(&page).into_iter().flatten().flatten().any(|sample| sample.range.overlaps(&range));
+        (self.all.len() < before, on_disk)
     }
 
     /// Considers a completed write for the next sample.
     pub fn landed(&mut self, range: Range, now: Duration, shape: &Geometry) {
-        if self.on && self.fresh.is_none_or(|fresh| fresh.busy) {
+        if self.on && self.pending.is_none_or(|pending| pending.busy) {
             let block = shape.block - range.at % shape.block; // Stay within one extent and page.
             let range = Range { at: range.at, len: range.len.min(LENGTH).min(block) };
-            let step = if taken_out(VolumeFault::SampledUnflushed) { Step::Flushed } else { Step::Landed };
+            let step =
+                if taken_out(VolumeFault::SampledUnflushed) { SampleStage::Flushed } else { SampleStage::Landed };
             let busy = self.busy.iter().any(|busy| busy.overlaps(&range));
-            self.fresh = self.fresh.filter(|_| busy).or(Some(Fresh { range, landed: now, busy, step }));
+            self.pending = self.pending.filter(|_| busy).or(Some(PendingSample { range, landed: now, busy, step }));
         }
     }
 
     pub fn flush_begins(&mut self, id: u64) {
-        if let Some(fresh) = self.fresh.as_mut().filter(|fresh| fresh.step == Step::Landed) {
-            fresh.step = Step::Flushing(id);
+        if let Some(pending) = self.pending.as_mut().filter(|pending| pending.step == SampleStage::Landed) {
+            pending.step = SampleStage::Flushing(id);
         }
     }
 
     /// Handles the completion of a disk task.
     pub fn ended(&mut self, id: u64, ok: bool) {
-        match &mut self.fresh {
-            Some(fresh) if fresh.step == Step::Flushing(id) && ok => fresh.step = Step::Flushed,
-            Some(fresh) if [Step::Flushing(id), Step::Reading(id)].contains(&fresh.step) => self.fresh = None,
+        match &mut self.pending {
+            Some(pending) if pending.step == SampleStage::Flushing(id) && ok => pending.step = SampleStage::Flushed,
+            Some(pending) if [SampleStage::Flushing(id), SampleStage::Reading(id)].contains(&pending.step) => {
+                self.pending = None
+            }
             _ => {}
         }
     }
@@ -154,25 +160,27 @@ impl Samples {
     /// Returns the next task for a pending sample that has been idle since `before`. It flushes first if nothing else
     /// has.
     fn due(&self, before: Duration) -> Option<Task> {
-        let fresh = self.fresh.filter(|fresh| fresh.landed <= before)?;
-        match fresh.step {
-            Step::Landed => Some(Task::Flush),
-            Step::Flushed => Some(Task::Digest { range: fresh.range }),
-            Step::Flushing(_) | Step::Reading(_) => None,
+        let pending = self.pending.filter(|pending| pending.landed <= before)?;
+        match pending.step {
+            SampleStage::Landed => Some(Task::Flush),
+            SampleStage::Flushed => Some(Task::Digest { range: pending.range }),
+            SampleStage::Flushing(_) | SampleStage::Reading(_) => None,
         }
     }
 
     /// Records that disk task `id` hashes the pending sample.
     pub fn read(&mut self, id: u64) {
-        self.fresh.iter_mut().for_each(|fresh| fresh.step = Step::Reading(id));
+        self.pending.iter_mut().for_each(|pending| pending.step = SampleStage::Reading(id));
     }
 
     /// Stores the pending sample and returns the pages that changed.
     pub fn take(&mut self, id: u64, digest: &Digest, shape: &Geometry) -> Vec<usize> {
-        let Some(fresh) = self.fresh.take_if(|fresh| fresh.step == Step::Reading(id)) else { return Vec::new() };
-        let (extent, _) = shape.touched(fresh.range).next().expect("the range is not empty");
+        let Some(pending) = self.pending.take_if(|pending| pending.step == SampleStage::Reading(id)) else {
+            return Vec::new();
+        };
+        let (extent, _) = shape.touched(pending.range).next().expect("the range is not empty");
         let page = extent / shape.page_extents;
-        self.all.push((page, Sample { range: fresh.range, sum: sum(digest) }));
+        self.all.push((page, Sample { range: pending.range, sum: sum(digest) }));
         let mut changed = vec![page];
         if self.of(page).len() > layout::spare_words(shape, page) {
             let oldest = self.all.iter().position(|(of, _)| *of == page).expect("the page has samples");
@@ -188,14 +196,14 @@ impl Samples {
     pub fn writing(&mut self, page: usize) {
         if self.on {
             let says = self.of(page);
-            self.told.entry(page).or_default().push(says);
+            self.on_disk.entry(page).or_default().push(says);
         }
     }
 
     /// Records that the latest page write is durable.
     pub fn written(&mut self, page: usize) {
-        if let Some(told) = self.told.get_mut(&page) {
-            told.drain(..told.len().saturating_sub(1));
+        if let Some(on_disk) = self.on_disk.get_mut(&page) {
+            on_disk.drain(..on_disk.len().saturating_sub(1));
         }
     }
 
@@ -208,17 +216,17 @@ impl Samples {
     /// Whether a sample is pending.
     #[must_use]
     pub fn is_taking(&self) -> bool {
-        self.fresh.is_some()
+        self.pending.is_some()
     }
 }
 
 impl Volume {
     /// Advances the pending sample when it is due, or immediately when quiescing.
     pub(crate) fn take_sample(&mut self) {
-        let quiet = if self.rest == Rest::Cooled { Duration::ZERO } else { self.config.cool_after };
+        let quiet = if self.quiesce == QuiesceState::Cooled { Duration::ZERO } else { self.config.cool_after };
         let Some(before) = self.now.checked_sub(quiet) else { return };
         if let Some(task) = self.bits.samples.due(before) {
-            self.start(Doing::Sample, task);
+            self.start(PendingIo::Sample, task);
         }
     }
 }

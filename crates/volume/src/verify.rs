@@ -9,13 +9,13 @@ use crate::event::Event;
 use crate::fault::{VolumeFault, taken_out};
 use crate::geometry::Range;
 use crate::message::{Command, Task, ToReplica};
-use crate::primary::{Key, Step};
-use crate::volume::{Doing, Role, Volume};
+use crate::primary::{LockOwner, PeerState};
+use crate::volume::{PendingIo, Role, Volume};
 use hotspare_core::{NodeId, NodeSet};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of blocks in flight, kept low to favour application I/O.
-const AT_A_TIME: usize = 2;
+const IN_FLIGHT_MAX: usize = 2;
 /// Verification stops after this many mismatches.
 const DIFFERENCES_MAX: usize = 1024;
 
@@ -24,7 +24,7 @@ pub type Digest = [u8; 32];
 
 /// A verification in progress.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Verify {
+pub(crate) struct Verification {
     /// The next block.
     next: u64,
     /// Blocks in flight, with the peers whose replies are outstanding once the digest is sent.
@@ -41,7 +41,7 @@ impl Volume {
     pub(crate) fn on_verify(&mut self) {
         let Role::Primary(primary) = &mut self.role else { return };
         if primary.serving && !primary.sealed && primary.verify.is_none() {
-            primary.verify = Some(Verify::default());
+            primary.verify = Some(Verification::default());
             self.journal(Event::VerifyBegins);
         }
     }
@@ -50,13 +50,13 @@ impl Volume {
     #[must_use]
     pub fn verifying(&self) -> Option<(u64, u64)> {
         let Role::Primary(primary) = &self.role else { return None };
-        primary.verify.as_ref().map(|verify| (verify.next, self.shown().blocks()))
+        primary.verify.as_ref().map(|verify| (verify.next, self.exposed().blocks()))
     }
 
     pub(crate) fn verify_blocks(&mut self) {
         loop {
-            let shown = self.shown();
-            let blocks = shown.blocks();
+            let exposed = self.exposed();
+            let blocks = exposed.blocks();
             let Role::Primary(primary) = &mut self.role else { return };
             let Some(verify) = primary.verify.as_mut().filter(|_| !primary.sealed) else { return };
             let enough = verify.differ.len() >= DIFFERENCES_MAX;
@@ -66,15 +66,15 @@ impl Volume {
                 }
                 return;
             }
-            if verify.checks.len() >= AT_A_TIME {
+            if verify.checks.len() >= IN_FLIGHT_MAX {
                 return;
             }
-            let range = shown.block_at(verify.next);
+            let range = exposed.block_at(verify.next);
             verify.next += 1;
             primary.next += 1;
             let check = primary.next;
             verify.checks.insert(check, (range, None));
-            if primary.locks.take(Key::Check(check), range) || taken_out(VolumeFault::VerifyWithoutLock) {
+            if primary.locks.take(LockOwner::Check(check), range) || taken_out(VolumeFault::VerifyWithoutLock) {
                 self.digest_own(check);
             }
         }
@@ -85,7 +85,7 @@ impl Volume {
         let Role::Primary(primary) = &self.role else { return };
         let Some((range, _)) = primary.verify.as_ref().and_then(|verify| verify.checks.get(&check)) else { return };
         let range = *range;
-        self.start(Doing::DigestOwn(check), Task::Digest { range });
+        self.start(PendingIo::DigestOwn(check), Task::Digest { range });
     }
 
     /// Sends the digest to the peers. It is `None` if the block is unreadable.
@@ -93,7 +93,7 @@ impl Volume {
         let Role::Primary(primary) = &mut self.role else { return };
         let Some(verify) = primary.verify.as_mut() else { return };
         let Some((range, asked)) = verify.checks.get_mut(&check) else { return };
-        let joined = primary.peers.iter().filter(|(_, peer)| peer.step == Step::Joined && digest.is_some());
+        let joined = primary.peers.iter().filter(|(_, peer)| peer.step == PeerState::Joined && digest.is_some());
         let joined: Vec<(NodeId, u64)> = joined.map(|(node, peer)| (*node, peer.session)).collect();
         let asks = |other: &&NodeId| joined.iter().any(|(node, _)| node == *other);
         verify.missed.extend(self.config.others.iter().filter(|other| !asks(other)));
@@ -109,7 +109,7 @@ impl Volume {
         if joined.is_empty() {
             verify.checks.remove(&check); // There is no peer to compare with.
         }
-        let granted = primary.locks.release(Key::Check(check));
+        let granted = primary.locks.release(LockOwner::Check(check));
         self.granted(granted);
         if digest.is_none() {
             self.journal(Event::DiskFailed);
@@ -154,7 +154,7 @@ impl Volume {
         let Role::Primary(primary) = &mut self.role else { return };
         let Some(verify) = primary.verify.take() else { return };
         let number = primary.number;
-        let joined = |node: &NodeId| primary.peers.get(node).filter(|peer| peer.step == Step::Joined);
+        let joined = |node: &NodeId| primary.peers.get(node).filter(|peer| peer.step == PeerState::Joined);
         let mut again: BTreeMap<NodeId, u64> = BTreeMap::new();
         let mut marks = Vec::new();
         for (node, range) in &verify.differ {

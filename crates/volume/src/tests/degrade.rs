@@ -8,144 +8,145 @@ fn set(nodes: &[NodeId]) -> NodeSet {
 
 #[test]
 fn writes_are_suspended_until_the_voters_remove_a_lost_replica() {
-    let mut desk = Desk::both();
-    desk.ask(write(1));
-    desk.disconnect();
-    desk.ask(write(2));
-    desk.ask(read(3));
-    assert_eq!(desk.completed, [(1, true), (3, true)], "reads continue");
-    assert_eq!(desk.last_event(A), Some(Event::Frozen { peer: B }));
-    desk.run(1900);
-    assert_eq!(desk.wants, [], "B is within its grace period");
-    desk.run(200);
-    assert_eq!(desk.wants, [set(&[A])]);
-    desk.sets(1, &[A, B], &[A, B]);
-    assert_eq!(desk.completed.len(), 2, "the request is not confirmed yet");
-    desk.run(1100);
-    assert_eq!(desk.wants, [set(&[A]), set(&[A])], "the request is retried");
-    desk.sets(1, &[A], &[A]);
-    assert_eq!(desk.completed, [(1, true), (3, true), (2, true)]);
-    assert!(desk.happened(|event| *event == Event::Dropped { peer: B }));
-    assert!(desk.happened(|event| matches!(event, Event::Thawed { .. })));
+    let mut harness = Harness::both();
+    harness.submit(write(1));
+    harness.disconnect();
+    harness.submit(write(2));
+    harness.submit(read(3));
+    assert_eq!(harness.completed, [(1, true), (3, true)], "reads continue");
+    assert_eq!(harness.last_event(A), Some(Event::Frozen { peer: B }));
+    harness.run(1900);
+    assert_eq!(harness.requested_sets, [], "B is within its grace period");
+    harness.run(200);
+    assert_eq!(harness.requested_sets, [set(&[A])]);
+    harness.sets(1, &[A, B], &[A, B]);
+    assert_eq!(harness.completed.len(), 2, "the request is not confirmed yet");
+    harness.run(1100);
+    assert_eq!(harness.requested_sets, [set(&[A]), set(&[A])], "the request is retried");
+    harness.sets(1, &[A], &[A]);
+    assert_eq!(harness.completed, [(1, true), (3, true), (2, true)]);
+    assert!(harness.happened(|event| *event == Event::Dropped { peer: B }));
+    assert!(harness.happened(|event| matches!(event, Event::Thawed { .. })));
 }
 
 #[test]
 fn a_replica_that_returns_in_time_stays_in_the_set() {
-    let mut desk = Desk::both();
-    desk.held.insert(B);
-    desk.ask(write(1));
-    desk.disconnect();
-    desk.kept.clear(); // The write never reached B's disk.
-    desk.held.clear();
-    desk.ask(flush(2));
-    desk.run(1000);
-    desk.restart(B, desk.image(B));
-    desk.odd.insert((B, 0));
-    desk.connect();
-    assert_eq!(desk.completed, [(1, true), (2, true)]);
-    assert_eq!(desk.wants, []);
-    let copied = desk.sent.iter().filter(|message| matches!(message, ToReplica::Copy { .. })).count();
+    let mut harness = Harness::both();
+    harness.stalled.insert(B);
+    harness.submit(write(1));
+    harness.disconnect();
+    harness.stalled_tasks.clear(); // The write never reached B's disk.
+    harness.stalled.clear();
+    harness.submit(flush(2));
+    harness.run(1000);
+    harness.restart(B, harness.image(B));
+    harness.differing.insert((B, 0));
+    harness.connect();
+    assert_eq!(harness.completed, [(1, true), (2, true)]);
+    assert_eq!(harness.requested_sets, []);
+    let copied = harness.sent.iter().filter(|message| matches!(message, ToReplica::Copy { .. })).count();
     assert_eq!(copied, 1, "only the missed block is copied");
 }
 
 #[test]
 fn matching_blocks_are_skipped_and_mismatches_reduce_comparisons() {
-    let mut desk = Desk::new(copy(A, B, |_| {}), copy(B, A, |block| (block.generation, block.whole) = (0, false)));
+    let mut harness =
+        Harness::new(replica(A, B, |_| {}), replica(B, A, |block| (block.generation, block.whole) = (0, false)));
     let blocks = SIZE / 65536;
-    desk.odd.extend((20..40).map(|block| (B, block * 65536)));
-    desk.promote(A, 1);
-    desk.sets(1, &[A], &[A]);
-    desk.connect();
-    desk.run(200);
-    assert!(desk.copies[&A].is_joined(B) && desk.copies[&B].status().whole);
-    let count = |like: fn(&ToReplica) -> bool| desk.sent.iter().filter(|message| like(message)).count() as u64;
+    harness.differing.extend((20..40).map(|block| (B, block * 65536)));
+    harness.promote(A, 1);
+    harness.sets(1, &[A], &[A]);
+    harness.connect();
+    harness.run(200);
+    assert!(harness.copies[&A].is_joined(B) && harness.copies[&B].status().whole);
+    let count = |like: fn(&ToReplica) -> bool| harness.sent.iter().filter(|message| like(message)).count() as u64;
     let (sent, asked) = (
         count(|message| matches!(message, ToReplica::Copy { .. })),
         count(|message| matches!(message, ToReplica::Check { .. })),
     );
     assert!(sent >= 20 && sent < blocks - 20, "{sent} of {blocks} blocks were sent, and 20 differ");
     assert!(asked < blocks - 10, "{asked} blocks were compared");
-    let odd =
-        |at: u64| desk.sent.iter().any(|message| matches!(message, ToReplica::Copy { range, .. } if range.at == at));
-    assert!((20..40).all(|block| odd(block * 65536)));
+    let differing =
+        |at: u64| harness.sent.iter().any(|message| matches!(message, ToReplica::Copy { range, .. } if range.at == at));
+    assert!((20..40).all(|block| differing(block * 65536)));
 }
 
 #[test]
 fn a_removed_replica_rejoins_after_resync_and_flush() {
-    let mut desk = Desk::both();
-    desk.disconnect();
-    desk.run(2200);
-    desk.sets(1, &[A], &[A]);
-    desk.ask(write(1));
-    desk.ask(Request { range: range(1 << 20, 65536 * 3), ..write(2) });
-    assert_eq!(desk.completed.len(), 2);
-    desk.wants.clear();
-    desk.held.insert(B);
-    desk.connect();
-    assert!(!desk.copies[&B].status().whole, "the resync target is inconsistent");
-    assert_eq!(desk.wants, []);
-    desk.ask(write(3));
-    assert_eq!(desk.completed.last(), Some(&(3, true)), "B is not in sync yet");
-    desk.release(B);
-    assert!(desk.copies[&B].status().whole && desk.copies[&A].is_joined(B));
-    assert_eq!(desk.wants, [set(&[A, B])]);
-    desk.held.insert(B);
-    desk.ask(write(4));
-    assert_eq!(desk.completed.last(), Some(&(3, true)), "writes wait for B as soon as it is requested (D4)");
-    desk.release(B);
-    assert_eq!(desk.completed.last(), Some(&(4, true)));
-    assert_eq!(desk.copies[&A].status().peers[0].2, 65536, "only the write that is not flushed yet is marked");
-    desk.run(1200);
-    assert_eq!(desk.copies[&A].status().peers[0].2, 0, "the periodic flush clears the bit");
-    assert_eq!(desk.copies[&B].status().peers[0].2, 0, "B clears its bit too");
+    let mut harness = Harness::both();
+    harness.disconnect();
+    harness.run(2200);
+    harness.sets(1, &[A], &[A]);
+    harness.submit(write(1));
+    harness.submit(Request { range: range(1 << 20, 65536 * 3), ..write(2) });
+    assert_eq!(harness.completed.len(), 2);
+    harness.requested_sets.clear();
+    harness.stalled.insert(B);
+    harness.connect();
+    assert!(!harness.copies[&B].status().whole, "the resync target is inconsistent");
+    assert_eq!(harness.requested_sets, []);
+    harness.submit(write(3));
+    assert_eq!(harness.completed.last(), Some(&(3, true)), "B is not in sync yet");
+    harness.release(B);
+    assert!(harness.copies[&B].status().whole && harness.copies[&A].is_joined(B));
+    assert_eq!(harness.requested_sets, [set(&[A, B])]);
+    harness.stalled.insert(B);
+    harness.submit(write(4));
+    assert_eq!(harness.completed.last(), Some(&(3, true)), "writes wait for B as soon as it is requested (D4)");
+    harness.release(B);
+    assert_eq!(harness.completed.last(), Some(&(4, true)));
+    assert_eq!(harness.copies[&A].status().peers[0].2, 65536, "only the write that is not flushed yet is marked");
+    harness.run(1200);
+    assert_eq!(harness.copies[&A].status().peers[0].2, 0, "the periodic flush clears the bit");
+    assert_eq!(harness.copies[&B].status().peers[0].2, 0, "B clears its bit too");
 }
 
 #[test]
 fn an_unresponsive_replica_is_disconnected() {
-    let mut desk = Desk::both();
-    desk.held.insert(B);
-    desk.ask(write(1));
-    desk.run(1000);
-    assert_eq!(desk.copies[&A].status().waits_for, Some((B, Duration::from_secs(1))));
-    desk.run(1100);
-    assert!(desk.happened(|event| *event == Event::TooSlow { peer: B }));
-    assert_eq!(desk.wants, [set(&[A])], "a silent link failure costs only one grace period");
-    assert!(!desk.connected);
-    desk.run(2100);
-    assert_eq!(desk.wants.first(), Some(&set(&[A])));
+    let mut harness = Harness::both();
+    harness.stalled.insert(B);
+    harness.submit(write(1));
+    harness.run(1000);
+    assert_eq!(harness.copies[&A].status().waits_for, Some((B, Duration::from_secs(1))));
+    harness.run(1100);
+    assert!(harness.happened(|event| *event == Event::TooSlow { peer: B }));
+    assert_eq!(harness.requested_sets, [set(&[A])], "a silent link failure costs only one grace period");
+    assert!(!harness.connected);
+    harness.run(2100);
+    assert_eq!(harness.requested_sets.first(), Some(&set(&[A])));
 }
 
 #[test]
 fn a_takeover_does_not_wait_long_for_the_former_primary() {
-    let mut desk = Desk::new(copy(A, B, |_| {}), copy(B, A, |_| {}));
-    desk.promote(B, 2);
-    desk.sets(2, &[A, B], &[A, B]);
-    assert!(!desk.copies[&B].status().serving);
-    desk.run(300);
-    assert_eq!(desk.wants, [set(&[B])]);
-    desk.sets(2, &[B], &[B]);
-    assert!(desk.copies[&B].status().serving);
+    let mut harness = Harness::new(replica(A, B, |_| {}), replica(B, A, |_| {}));
+    harness.promote(B, 2);
+    harness.sets(2, &[A, B], &[A, B]);
+    assert!(!harness.copies[&B].status().serving);
+    harness.run(300);
+    assert_eq!(harness.requested_sets, [set(&[B])]);
+    harness.sets(2, &[B], &[B]);
+    assert!(harness.copies[&B].status().serving);
 }
 
 #[test]
 fn a_hung_disk_ends_the_term_unless_it_is_the_last_replica() {
-    let mut desk = Desk::both();
-    desk.held.insert(A);
-    desk.ask(write(1));
-    desk.run(4900);
-    assert!(!desk.copies[&A].status().sealed && desk.copies[&A].worth().1);
-    desk.run(200);
-    assert!(desk.happened(|event| matches!(event, Event::DiskHangs { sealed: true, .. })));
-    assert_eq!(desk.completed, [(1, false)]);
-    assert!(!desk.copies[&A].worth().1, "a hung replica is not promotable");
-    desk.release(A);
-    assert!(desk.copies[&A].worth().1);
+    let mut harness = Harness::both();
+    harness.stalled.insert(A);
+    harness.submit(write(1));
+    harness.run(4900);
+    assert!(!harness.copies[&A].status().sealed && harness.copies[&A].worth().1);
+    harness.run(200);
+    assert!(harness.happened(|event| matches!(event, Event::DiskHangs { sealed: true, .. })));
+    assert_eq!(harness.completed, [(1, false)]);
+    assert!(!harness.copies[&A].worth().1, "a hung replica is not promotable");
+    harness.release(A);
+    assert!(harness.copies[&A].worth().1);
 
-    let mut alone = Desk::both();
+    let mut alone = Harness::both();
     alone.disconnect();
     alone.sets(1, &[A], &[A]);
-    alone.held.insert(A);
-    alone.ask(write(1));
+    alone.stalled.insert(A);
+    alone.submit(write(1));
     alone.run(6000);
     assert!(alone.happened(|event| matches!(event, Event::DiskHangs { sealed: false, .. })));
     alone.release(A);
@@ -156,23 +157,23 @@ fn a_hung_disk_ends_the_term_unless_it_is_the_last_replica() {
 /// D4: a removal can directly follow an addition, and the voters may process both.
 #[test]
 fn a_withdrawn_request_applies_until_it_is_processed() {
-    let mut desk = Desk::both();
-    desk.disconnect();
-    desk.run(2100);
-    desk.sets(1, &[A], &[A]);
-    desk.connect();
-    desk.run(200);
-    assert_eq!(desk.wants, [set(&[A]), set(&[A, B])], "B is up to date again");
-    desk.disconnect();
-    desk.run(2100);
-    assert_eq!(desk.wants.last(), Some(&set(&[A])));
-    desk.ask(write(1));
-    let said = |wish| Input::AckSet { epoch: Epoch(1), wish, acks: set(&[A]), chosen: set(&[A]) };
-    let [.., before, joins, leaves] = desk.wishes[..] else { panic!("expected at least three requests") };
-    assert_eq!(desk.wants[desk.wants.len() - 2], set(&[A, B]));
-    desk.input(A, said(before));
-    assert!(desk.completed.is_empty(), "both requests are still in flight");
-    desk.input(A, said(joins));
+    let mut harness = Harness::both();
+    harness.disconnect();
+    harness.run(2100);
+    harness.sets(1, &[A], &[A]);
+    harness.connect();
+    harness.run(200);
+    assert_eq!(harness.requested_sets, [set(&[A]), set(&[A, B])], "B is up to date again");
+    harness.disconnect();
+    harness.run(2100);
+    assert_eq!(harness.requested_sets.last(), Some(&set(&[A])));
+    harness.submit(write(1));
+    let reported = |wish| Input::AckSet { epoch: Epoch(1), wish, acks: set(&[A]), chosen: set(&[A]) };
+    let [.., before, joins, leaves] = harness.request_numbers[..] else { panic!("expected at least three requests") };
+    assert_eq!(harness.requested_sets[harness.requested_sets.len() - 2], set(&[A, B]));
+    harness.input(A, reported(before));
+    assert!(harness.completed.is_empty(), "both requests are still in flight");
+    harness.input(A, reported(joins));
     assert!(leaves > joins);
-    assert_eq!(desk.completed, [(1, true)]);
+    assert_eq!(harness.completed, [(1, true)]);
 }

@@ -1,14 +1,14 @@
 //! Unit tests with two replicas, A and B, on a lossless network. Disks complete immediately unless a test stalls them.
 
-mod alone;
 mod asynchronous;
 mod degrade;
 mod growth;
 mod past;
+mod quiesce;
 mod requests;
-mod rest;
 mod samples;
 mod sessions;
+mod single_replica;
 mod verify;
 
 use crate::bits::Bits;
@@ -41,11 +41,11 @@ fn read(tag: u64) -> Request {
 }
 
 /// Creates a clean replica, or a fully dirty one if `change` sets the generation to zero.
-fn copy(me: NodeId, other: NodeId, change: impl Fn(&mut Superblock)) -> Volume {
-    copy_with_room(me, other, SIZE, change)
+fn replica(me: NodeId, other: NodeId, change: impl Fn(&mut Superblock)) -> Volume {
+    replica_with_capacity(me, other, SIZE, change)
 }
 
-fn copy_with_room(me: NodeId, other: NodeId, room: u64, change: impl Fn(&mut Superblock)) -> Volume {
+fn replica_with_capacity(me: NodeId, other: NodeId, room: u64, change: impl Fn(&mut Superblock)) -> Volume {
     let mut peers = [NodeId::default(); PEERS_MAX];
     peers[0] = other;
     let min_epoch = Epoch(0);
@@ -86,53 +86,53 @@ fn config(others: Vec<NodeId>) -> VolumeConfig {
     }
 }
 
-struct Desk {
+struct Harness {
     now: Duration,
     copies: BTreeMap<NodeId, Volume>,
     session: u64,
     connected: bool,
     /// Both daemons support history.
     counts: bool,
-    /// Nodes whose disk tasks are stalled until [`Desk::release`]. Metadata is not affected.
-    held: BTreeSet<NodeId>,
+    /// Nodes whose disk tasks are stalled until [`Harness::release`]. Metadata is not affected.
+    stalled: BTreeSet<NodeId>,
     /// A node whose metadata writes are stalled, with their IDs.
     metadata: Option<(NodeId, Vec<u64>)>,
-    kept: VecDeque<(NodeId, u64, Task)>,
+    stalled_tasks: VecDeque<(NodeId, u64, Task)>,
     /// Nodes whose disk tasks and metadata writes fail.
     failing: BTreeSet<NodeId>,
     /// The offsets of blocks whose contents differ.
-    odd: BTreeSet<(NodeId, u64)>,
+    differing: BTreeSet<(NodeId, u64)>,
     completed: Vec<(u64, bool)>,
-    wants: Vec<NodeSet>,
+    requested_sets: Vec<NodeSet>,
     /// The numbers of the in-sync set requests.
-    wishes: Vec<u64>,
+    request_numbers: Vec<u64>,
     /// The voters' latest checkpoint.
     noted: Noted,
-    said: Option<(NodeSet, NodeSet)>,
+    reported: Option<(NodeSet, NodeSet)>,
     events: Vec<(NodeId, Event)>,
     tasks: Vec<(NodeId, Task)>,
     sent: Vec<ToReplica>,
     queue: VecDeque<(NodeId, Command)>,
 }
 
-impl Desk {
-    fn new(a: Volume, b: Volume) -> Desk {
-        Desk {
+impl Harness {
+    fn new(a: Volume, b: Volume) -> Harness {
+        Harness {
             now: Duration::from_secs(1),
             copies: BTreeMap::from([(A, a), (B, b)]),
             session: 0,
             connected: false,
             counts: true,
-            held: BTreeSet::new(),
+            stalled: BTreeSet::new(),
             metadata: None,
-            kept: VecDeque::new(),
+            stalled_tasks: VecDeque::new(),
             failing: BTreeSet::new(),
-            odd: BTreeSet::new(),
+            differing: BTreeSet::new(),
             completed: Vec::new(),
-            wants: Vec::new(),
-            wishes: Vec::new(),
+            requested_sets: Vec::new(),
+            request_numbers: Vec::new(),
             noted: Noted::default(),
-            said: None,
+            reported: None,
             events: Vec::new(),
             tasks: Vec::new(),
             sent: Vec::new(),
@@ -141,20 +141,20 @@ impl Desk {
     }
 
     /// Returns two connected, in-sync replicas, with A as primary in epoch 1.
-    fn both() -> Desk {
-        let mut desk = Desk::new(copy(A, B, |_| {}), copy(B, A, |_| {}));
-        desk.connect();
-        desk.promote(A, 1);
-        desk.sets(1, &[A, B], &[A, B]);
-        assert!(desk.copies[&A].status().serving);
-        desk
+    fn both() -> Harness {
+        let mut harness = Harness::new(replica(A, B, |_| {}), replica(B, A, |_| {}));
+        harness.connect();
+        harness.promote(A, 1);
+        harness.sets(1, &[A, B], &[A, B]);
+        assert!(harness.copies[&A].status().serving);
+        harness
     }
 
     fn input(&mut self, node: NodeId, input: Input) {
         let commands = self.copies.get_mut(&node).expect("a copy").handle(self.now, input);
         self.queue.extend(commands.into_iter().map(|command| (node, command)));
         while let Some((node, command)) = self.queue.pop_front() {
-            self.carry_out(node, command);
+            self.execute(node, command);
         }
     }
 
@@ -163,20 +163,20 @@ impl Desk {
         self.queue.extend(commands.into_iter().map(|command| (node, command)));
     }
 
-    fn carry_out(&mut self, node: NodeId, command: Command) {
+    fn execute(&mut self, node: NodeId, command: Command) {
         let ok = !self.failing.contains(&node);
         match command {
             Command::Disk { id, task } => {
                 self.tasks.push((node, task));
-                if self.held.contains(&node) {
-                    self.kept.push_back((node, id, task));
+                if self.stalled.contains(&node) {
+                    self.stalled_tasks.push_back((node, id, task));
                 } else {
                     let done = self.done(node, id, task);
                     self.feed(node, done);
                 }
             }
             Command::Meta { id, .. } => match &mut self.metadata {
-                Some((of, kept)) if *of == node => kept.push(id),
+                Some((of, stalled_tasks)) if *of == node => stalled_tasks.push(id),
                 _ => self.feed(node, Input::Done { id, ok }),
             },
             Command::ToReplica { peer, session, message, .. } => {
@@ -193,15 +193,15 @@ impl Desk {
             Command::Complete { tag, ok } => self.completed.push((tag, ok)),
             Command::Want { epoch, wish, set, noted } => {
                 let news = std::mem::replace(&mut self.noted, noted) != noted;
-                match self.said {
+                match self.reported {
                     // Only the checkpoint has changed, which the voters accept immediately.
                     Some((acks, chosen)) if news && set == chosen => {
                         self.feed(node, Input::AckSet { epoch, wish: u64::MAX, acks, chosen });
                     }
-                    _ if news && self.wants.last() == Some(&set) => {} // A repeated request with a new checkpoint.
+                    _ if news && self.requested_sets.last() == Some(&set) => {} // A repeated request with a new checkpoint.
                     _ => {
-                        self.wants.push(set);
-                        self.wishes.push(wish);
+                        self.requested_sets.push(set);
+                        self.request_numbers.push(wish);
                     }
                 }
             }
@@ -214,7 +214,7 @@ impl Desk {
         let ok = !self.failing.contains(&node);
         match task {
             Task::Digest { range } if ok => {
-                Input::Digested { id, digest: [u8::from(self.odd.contains(&(node, range.at))); 32] }
+                Input::Digested { id, digest: [u8::from(self.differing.contains(&(node, range.at))); 32] }
             }
             _ => Input::Done { id, ok },
         }
@@ -247,13 +247,13 @@ impl Desk {
         let set = |nodes: &[NodeId]| NodeSet::of(nodes.iter().copied()).expect("few");
         let node = if self.copies[&A].status().primary == Some(Epoch(epoch)) { A } else { B };
         let (acks, chosen) = (set(acks), set(chosen));
-        self.said = Some((acks, chosen));
+        self.reported = Some((acks, chosen));
         self.input(node, Input::AckSet { epoch: Epoch(epoch), wish: u64::MAX, acks, chosen });
     }
 
     /// Returns a snapshot of the superblock of `node`.
     fn image(&self, node: NodeId) -> (u64, Superblock) {
-        (self.copies[&node].newest(), self.copies[&node].block)
+        (self.copies[&node].newest(), self.copies[&node].superblock)
     }
 
     /// Restarts the daemon of `node` from `image`, with clean bitmaps.
@@ -264,7 +264,7 @@ impl Desk {
         self.copies.insert(node, Volume::new(config, Duration::ZERO, image, bits));
     }
 
-    fn ask(&mut self, request: Request) {
+    fn submit(&mut self, request: Request) {
         self.input(A, Input::Request(request));
     }
 
@@ -279,9 +279,9 @@ impl Desk {
 
     /// Completes the stalled disk tasks of `node`.
     fn release(&mut self, node: NodeId) {
-        self.held.remove(&node);
-        let (due, rest) = self.kept.drain(..).partition(|(of, ..)| *of == node);
-        self.kept = rest;
+        self.stalled.remove(&node);
+        let (due, rest) = self.stalled_tasks.drain(..).partition(|(of, ..)| *of == node);
+        self.stalled_tasks = rest;
         for (node, id, task) in Vec::from(due) {
             let done = self.done(node, id, task);
             self.input(node, done);

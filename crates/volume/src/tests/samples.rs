@@ -6,14 +6,14 @@ use crate::samples::Sample;
 const SHAPE: Geometry = Geometry { size: SIZE, block: 65536, page_extents: layout::PAGE_WORDS };
 
 /// Returns two in-sync replicas, of which A has external metadata.
-fn apart() -> Desk {
-    let mut desk = Desk::both();
-    desk.copies.get_mut(&A).unwrap().bits.samples.begin(Vec::new());
-    desk
+fn with_external_metadata() -> Harness {
+    let mut harness = Harness::both();
+    harness.copies.get_mut(&A).unwrap().bits.samples.begin(Vec::new());
+    harness
 }
 
-fn samples(desk: &Desk) -> Vec<Range> {
-    let bits = &desk.copies[&A].bits;
+fn samples(harness: &Harness) -> Vec<Range> {
+    let bits = &harness.copies[&A].bits;
     let sheet = bits.page(7, 0, 0);
     layout::read_samples(7, &bits.shape(), 0, &sheet).into_iter().map(|sample| sample.range).collect()
 }
@@ -22,64 +22,68 @@ fn write_to(tag: u64, at: u64) -> Request {
     Request { range: Range { at, len: 8192 }, ..write(tag) }
 }
 
-fn writes(desk: &Desk) -> usize {
-    desk.tasks.iter().filter(|(node, task)| *node == A && matches!(task, Task::Write { .. })).count()
+fn writes(harness: &Harness) -> usize {
+    harness.tasks.iter().filter(|(node, task)| *node == A && matches!(task, Task::Write { .. })).count()
 }
 
 #[test]
 fn flushed_idle_data_is_sampled() {
-    let mut desk = apart();
-    desk.ask(write_to(1, 512));
-    desk.ask(write_to(2, 1 << 20));
-    desk.run(4000);
-    assert_eq!(samples(&desk), []);
-    desk.run(3000);
-    assert_eq!(samples(&desk), [Range { at: 512, len: 4096 }]);
-    desk.ask(write_to(3, 65536 - 512));
-    desk.run(4000);
-    desk.ask(write_to(4, 65536 - 512));
-    desk.run(4000);
-    assert_eq!(samples(&desk).len(), 1, "the range was overwritten");
-    desk.run(4000);
-    assert_eq!(samples(&desk)[1], Range { at: 65536 - 512, len: 512 }, "a sample ends with its block");
+    let mut harness = with_external_metadata();
+    harness.submit(write_to(1, 512));
+    harness.submit(write_to(2, 1 << 20));
+    harness.run(4000);
+    assert_eq!(samples(&harness), []);
+    harness.run(3000);
+    assert_eq!(samples(&harness), [Range { at: 512, len: 4096 }]);
+    harness.submit(write_to(3, 65536 - 512));
+    harness.run(4000);
+    harness.submit(write_to(4, 65536 - 512));
+    harness.run(4000);
+    assert_eq!(samples(&harness).len(), 1, "the range was overwritten");
+    harness.run(4000);
+    assert_eq!(samples(&harness)[1], Range { at: 65536 - 512, len: 512 }, "a sample ends with its block");
 }
 
 #[test]
 fn a_write_waits_until_its_sample_is_durably_removed() {
-    let mut desk = apart();
-    desk.ask(write_to(1, 0));
-    desk.run(7000);
-    assert_eq!(samples(&desk).len(), 1);
-    desk.ask(write_to(2, 1 << 20));
-    desk.tasks.clear();
-    desk.metadata = Some((A, Vec::new()));
-    desk.ask(write_to(3, 1 << 20));
-    assert_eq!(writes(&desk), 1, "the extent is already hot");
-    desk.ask(write_to(4, 3584));
-    desk.ask(write_to(5, 2048));
+    let mut harness = with_external_metadata();
+    harness.submit(write_to(1, 0));
+    harness.run(7000);
+    assert_eq!(samples(&harness).len(), 1);
+    harness.submit(write_to(2, 1 << 20));
+    harness.tasks.clear();
+    harness.metadata = Some((A, Vec::new()));
+    harness.submit(write_to(3, 1 << 20));
+    assert_eq!(writes(&harness), 1, "the extent is already hot");
+    harness.submit(write_to(4, 3584));
+    harness.submit(write_to(5, 2048));
     let mut orders = 0;
-    while let Some(id) = desk.metadata.as_mut().and_then(|(_, kept)| (!kept.is_empty()).then(|| kept.remove(0))) {
-        assert_eq!(writes(&desk), 1, "a power failure would leave a stale sample");
-        assert_eq!(samples(&desk), []);
+    while let Some(id) = harness
+        .metadata
+        .as_mut()
+        .and_then(|(_, stalled_tasks)| (!stalled_tasks.is_empty()).then(|| stalled_tasks.remove(0)))
+    {
+        assert_eq!(writes(&harness), 1, "a power failure would leave a stale sample");
+        assert_eq!(samples(&harness), []);
         orders += 1;
-        desk.input(A, Input::Done { id, ok: true });
+        harness.input(A, Input::Done { id, ok: true });
     }
-    assert!(writes(&desk) == 3 && orders >= 2, "the page, then the superblock: {orders}");
+    assert!(writes(&harness) == 3 && orders >= 2, "the page, then the superblock: {orders}");
 }
 
 #[test]
 fn quiescing_takes_a_sample_immediately_even_after_demotion() {
     for demoted in [false, true] {
-        let mut desk = apart();
-        desk.ask(write_to(1, 0));
+        let mut harness = with_external_metadata();
+        harness.submit(write_to(1, 0));
         if demoted {
-            desk.input(A, Input::Demote);
-            desk.disconnect();
+            harness.input(A, Input::Demote);
+            harness.disconnect();
         }
-        desk.input(A, Input::Rest);
-        desk.run(200);
-        assert!(desk.copies[&A].is_at_rest());
-        assert_eq!(samples(&desk).len(), 1, "demoted: {demoted}");
+        harness.input(A, Input::Rest);
+        harness.run(200);
+        assert!(harness.copies[&A].is_at_rest());
+        assert_eq!(samples(&harness).len(), 1, "demoted: {demoted}");
     }
 }
 
@@ -108,7 +112,7 @@ fn an_evicted_sample_applies_until_its_page_is_written() {
     assert_eq!(found, [Sample { range: second, sum: 0x0707_0707 }]);
     bits.enter(Range { at: 8192, len: 512 }, Duration::ZERO); // Make the extent hot.
     let due = bits.due();
-    assert!(!bits.met(&bits.clone().enter(first, Duration::ZERO)), "the page on disk still has the first");
+    assert!(!bits.are_durable(&bits.clone().enter(first, Duration::ZERO)), "the page on disk still has the first");
     due.into_iter().for_each(|(page, version)| bits.written(page, version));
     assert!(bits.enter(first, Duration::ZERO).is_empty());
     assert!(!bits.enter(second, Duration::ZERO).is_empty());
@@ -130,11 +134,11 @@ fn samples_are_a_compatible_extension_of_the_page() {
 
 #[test]
 fn a_frequently_written_range_does_not_starve_sampling() {
-    let mut desk = apart();
+    let mut harness = with_external_metadata();
     for second in 1..=12 {
-        desk.ask(write_to(2 * second, 0));
-        desk.ask(write_to(2 * second + 1, second * 65536));
-        desk.run(1000);
+        harness.submit(write_to(2 * second, 0));
+        harness.submit(write_to(2 * second + 1, second * 65536));
+        harness.run(1000);
     }
-    assert!(!samples(&desk).is_empty());
+    assert!(!samples(&harness).is_empty());
 }

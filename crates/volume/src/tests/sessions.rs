@@ -19,20 +19,20 @@ fn hello(epoch: u64) -> ToReplica {
 
 /// Returns B's replies to `message` in a new session with A.
 fn answer(b: Volume, message: ToReplica) -> Vec<ToPrimary> {
-    let mut desk = Desk::new(copy(A, B, |_| {}), b);
-    desk.input(B, Input::Connected { peer: A, session: 9, counts: false }); // History is tested separately.
-    let mut said = Vec::new();
+    let mut harness = Harness::new(replica(A, B, |_| {}), b);
+    harness.input(B, Input::Connected { peer: A, session: 9, counts: false }); // History is tested separately.
+    let mut reported = Vec::new();
     let mut inputs = VecDeque::from([Input::FromPrimary { peer: A, session: 9, message, bytes: 0 }]);
     while let Some(input) = inputs.pop_front() {
-        for command in desk.copies.get_mut(&B).unwrap().handle(desk.now, input) {
+        for command in harness.copies.get_mut(&B).unwrap().handle(harness.now, input) {
             match command {
-                Command::ToPrimary { message, .. } => said.push(message),
+                Command::ToPrimary { message, .. } => reported.push(message),
                 Command::Meta { id, .. } | Command::Disk { id, .. } => inputs.push_back(Input::Done { id, ok: true }),
                 _ => {}
             }
         }
     }
-    said
+    reported
 }
 
 fn refused(why: Refusal) -> Vec<ToPrimary> {
@@ -41,13 +41,13 @@ fn refused(why: Refusal) -> Vec<ToPrimary> {
 
 #[test]
 fn invalid_sessions_are_refused() {
-    let b = |change: fn(&mut Superblock)| copy(B, A, change);
+    let b = |change: fn(&mut Superblock)| replica(B, A, change);
     assert!(matches!(answer(b(|_| {}), hello(1))[..], [ToPrimary::Welcome { .. }]));
     assert_eq!(answer(b(|block| block.min_epoch = Epoch(2)), hello(1)), refused(Refusal::LaterEpoch(Epoch(2))));
     assert!(matches!(answer(b(|block| block.min_epoch = Epoch(1)), hello(1))[..], [ToPrimary::Welcome { .. }]));
     assert_eq!(answer(b(|block| block.generation = 5), hello(1)), refused(Refusal::OtherGeneration(5)));
     assert_eq!(answer(b(|block| block.volume = 8), hello(1)), refused(Refusal::OtherVolume));
-    let small = copy_with_room(B, A, SIZE / 2, |block| block.size = SIZE / 2);
+    let small = replica_with_capacity(B, A, SIZE / 2, |block| block.size = SIZE / 2);
     assert_eq!(answer(small, hello(1)), refused(Refusal::NoRoom(SIZE / 2)));
     assert_eq!(answer(b(|block| block.whole = false), hello(1)), refused(Refusal::NotWhole));
     assert_eq!(
@@ -76,9 +76,9 @@ fn invalid_sessions_are_refused() {
 #[test]
 fn invalid_promotions_are_refused() {
     let refusal = |change: fn(&mut Superblock)| {
-        let mut desk = Desk::new(copy(A, B, change), copy(B, A, |_| {}));
-        desk.promote(A, 3);
-        match desk.last_event(A) {
+        let mut harness = Harness::new(replica(A, B, change), replica(B, A, |_| {}));
+        harness.promote(A, 3);
+        match harness.last_event(A) {
             Some(Event::PromotionRefused { why, .. }) => Some(why),
             _ => None,
         }
@@ -97,70 +97,71 @@ fn invalid_promotions_are_refused() {
 
 #[test]
 fn newly_created_data_is_promoted_alone_and_never_overwritten() {
-    let mut desk = Desk::new(copy(A, B, |block| block.generation = 0), copy(B, A, |block| block.generation = 0));
-    assert_eq!(desk.copies[&A].worth(), (true, true));
-    desk.connect();
-    desk.input(A, Input::Promote { epoch: Epoch(1), generation: GENERATION, alone: true, noted: Noted::default() });
-    assert_eq!(desk.copies[&A].status().generation, GENERATION);
-    desk.sets(1, &[A], &[A]);
-    desk.run(100);
-    assert!(desk.copies[&A].status().serving);
+    let mut harness =
+        Harness::new(replica(A, B, |block| block.generation = 0), replica(B, A, |block| block.generation = 0));
+    assert_eq!(harness.copies[&A].worth(), (true, true));
+    harness.connect();
+    harness.input(A, Input::Promote { epoch: Epoch(1), generation: GENERATION, alone: true, noted: Noted::default() });
+    assert_eq!(harness.copies[&A].status().generation, GENERATION);
+    harness.sets(1, &[A], &[A]);
+    harness.run(100);
+    assert!(harness.copies[&A].status().serving);
     let refused = Event::Refused { peer: B, why: Refusal::OtherGeneration(0) };
-    assert!(desk.happened(|event| *event == refused), "B was also created with its own data");
-    assert_eq!(desk.copies[&B].worth(), (true, true), "B's data is untouched");
+    assert!(harness.happened(|event| *event == refused), "B was also created with its own data");
+    assert_eq!(harness.copies[&B].worth(), (true, true), "B's data is untouched");
 }
 
 #[test]
 fn a_primary_stops_on_seeing_a_later_epoch() {
-    let mut desk = Desk::both();
-    desk.disconnect();
-    desk.promote(B, 2);
-    desk.sets(2, &[A, B], &[A, B]);
-    desk.ask(write(1));
-    desk.connect();
-    assert!(desk.happened(|event| *event == Event::Deposed { by: Epoch(2) }));
-    assert_eq!(desk.completed, [(1, false)]);
-    desk.run(600);
-    assert!(!desk.copies[&B].is_joined(A), "A has not been demoted yet");
-    desk.input(A, Input::Demote);
-    desk.run(600);
-    assert!(desk.copies[&B].is_joined(A), "the retry succeeds");
+    let mut harness = Harness::both();
+    harness.disconnect();
+    harness.promote(B, 2);
+    harness.sets(2, &[A, B], &[A, B]);
+    harness.submit(write(1));
+    harness.connect();
+    assert!(harness.happened(|event| *event == Event::Deposed { by: Epoch(2) }));
+    assert_eq!(harness.completed, [(1, false)]);
+    harness.run(600);
+    assert!(!harness.copies[&B].is_joined(A), "A has not been demoted yet");
+    harness.input(A, Input::Demote);
+    harness.run(600);
+    assert!(harness.copies[&B].is_joined(A), "the retry succeeds");
 }
 
 #[test]
 fn a_session_waits_for_the_writes_of_the_previous_one() {
-    let mut desk = Desk::both();
-    desk.held.insert(B);
-    desk.ask(write(1));
-    desk.disconnect();
-    desk.connect();
-    assert!(!desk.copies[&A].is_joined(B) && desk.completed.is_empty());
-    desk.release(B);
-    assert!(desk.copies[&A].is_joined(B));
-    assert_eq!(desk.completed, [(1, true)]);
+    let mut harness = Harness::both();
+    harness.stalled.insert(B);
+    harness.submit(write(1));
+    harness.disconnect();
+    harness.connect();
+    assert!(!harness.copies[&A].is_joined(B) && harness.completed.is_empty());
+    harness.release(B);
+    assert!(harness.copies[&A].is_joined(B));
+    assert_eq!(harness.completed, [(1, true)]);
 }
 
 #[test]
 fn unknown_nodes_and_old_sessions_are_ignored() {
-    let mut desk = Desk::both();
-    desk.held.insert(B);
-    desk.ask(write(1));
-    let (session, message) = (desk.session - 1, ToPrimary::Wrote { number: 1 });
-    desk.input(A, Input::FromReplica { peer: B, session, message: message.clone() });
-    desk.input(A, Input::FromReplica { peer: NodeId(99), session: desk.session, message });
-    assert_eq!(desk.completed, []);
-    let commands = desk
+    let mut harness = Harness::both();
+    harness.stalled.insert(B);
+    harness.submit(write(1));
+    let (session, message) = (harness.session - 1, ToPrimary::Wrote { number: 1 });
+    harness.input(A, Input::FromReplica { peer: B, session, message: message.clone() });
+    harness.input(A, Input::FromReplica { peer: NodeId(99), session: harness.session, message });
+    assert_eq!(harness.completed, []);
+    let commands = harness
         .copies
         .get_mut(&A)
         .unwrap()
-        .handle(desk.now, Input::Connected { peer: NodeId(99), session: 50, counts: true });
+        .handle(harness.now, Input::Connected { peer: NodeId(99), session: 50, counts: true });
     assert_eq!(commands, [Command::Close { peer: NodeId(99), session: 50 }]);
 }
 
 #[test]
 fn a_cancelled_promotion_does_not_complete_later() {
     for end in [Input::Demote, Input::Revoke] {
-        let mut volume = copy(A, B, |_| {});
+        let mut volume = replica(A, B, |_| {});
         let now = Duration::from_secs(1);
         let asked = volume.handle(
             now,
@@ -184,11 +185,12 @@ fn a_cancelled_promotion_does_not_complete_later() {
 fn sector_sizes_are_learned_and_never_erased() {
     let (large, small) = (Sectors::new(4096, 4096), Sectors::new(512, 512));
     for (told, had, has) in [(large, None, large), (small, large, small), (None, large, large), (None, None, None)] {
-        let mut desk = Desk::new(copy(A, B, |block| block.sectors = told), copy(B, A, |block| block.sectors = had));
-        desk.connect();
-        desk.promote(A, 1);
-        desk.sets(1, &[A, B], &[A, B]);
-        assert!(desk.copies[&A].is_joined(B));
-        assert_eq!(desk.copies[&B].sectors(), has.unwrap_or_default());
+        let mut harness =
+            Harness::new(replica(A, B, |block| block.sectors = told), replica(B, A, |block| block.sectors = had));
+        harness.connect();
+        harness.promote(A, 1);
+        harness.sets(1, &[A, B], &[A, B]);
+        assert!(harness.copies[&A].is_joined(B));
+        assert_eq!(harness.copies[&B].sectors(), has.unwrap_or_default());
     }
 }

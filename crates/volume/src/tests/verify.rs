@@ -6,78 +6,80 @@ fn set(nodes: &[NodeId]) -> NodeSet {
     NodeSet::of(nodes.iter().copied()).unwrap()
 }
 
-fn digested(desk: &Desk, node: NodeId, at: u64) -> bool {
-    desk.tasks.iter().any(|(by, task)| *by == node && matches!(task, Task::Digest { range } if range.at == at))
+fn digested(harness: &Harness, node: NodeId, at: u64) -> bool {
+    harness.tasks.iter().any(|(by, task)| *by == node && matches!(task, Task::Digest { range } if range.at == at))
 }
 
 #[test]
 fn a_mismatch_is_reported_and_resynced() {
-    let mut desk = Desk::both();
-    desk.odd.insert((B, 3 * 65536));
-    desk.input(A, Input::Verify);
-    assert!(desk.happened(|event| *event == Event::VerifyBegins));
-    assert!(desk.happened(|event| *event == Event::Differs { peer: B, at: 3 * 65536, len: 65536 }));
-    assert!(desk.happened(|event| *event == Event::Verified { compared: 64, differ: 1, missed: set(&[]) }));
-    assert_eq!(desk.copies[&A].status().peers[0].2, 65536, "only that block is dirty");
-    assert!(!desk.connected, "a new session copies it");
-    desk.sent.clear();
-    desk.connect();
-    let copies = desk.sent.iter().filter(|message| matches!(message, ToReplica::Copy { .. }));
+    let mut harness = Harness::both();
+    harness.differing.insert((B, 3 * 65536));
+    harness.input(A, Input::Verify);
+    assert!(harness.happened(|event| *event == Event::VerifyBegins));
+    assert!(harness.happened(|event| *event == Event::Differs { peer: B, at: 3 * 65536, len: 65536 }));
+    assert!(harness.happened(|event| *event == Event::Verified { compared: 64, differ: 1, missed: set(&[]) }));
+    assert_eq!(harness.copies[&A].status().peers[0].2, 65536, "only that block is dirty");
+    assert!(!harness.connected, "a new session copies it");
+    harness.sent.clear();
+    harness.connect();
+    let copies = harness.sent.iter().filter(|message| matches!(message, ToReplica::Copy { .. }));
     assert_eq!(copies.count(), 1);
-    assert!(desk.sent.iter().any(|message| matches!(message, ToReplica::Copy { range, .. } if range.at == 3 * 65536)));
-    assert!(desk.copies[&A].is_joined(B));
-    desk.run(1200);
-    assert_eq!(desk.copies[&A].status().peers[0].2, 0);
+    assert!(
+        harness.sent.iter().any(|message| matches!(message, ToReplica::Copy { range, .. } if range.at == 3 * 65536))
+    );
+    assert!(harness.copies[&A].is_joined(B));
+    harness.run(1200);
+    assert_eq!(harness.copies[&A].status().peers[0].2, 0);
 }
 
 #[test]
 fn a_block_is_not_hashed_during_a_write() {
-    let mut desk = Desk::both();
-    desk.held.insert(A);
-    desk.ask(write(1));
-    desk.input(A, Input::Verify);
-    assert!(!digested(&desk, A, 0) && digested(&desk, A, 65536));
-    assert_eq!(desk.copies[&A].verifying(), Some((2, 64)), "two at a time");
-    desk.release(A);
-    assert!(digested(&desk, A, 0));
-    assert!(desk.happened(|event| *event == Event::Verified { compared: 64, differ: 0, missed: set(&[]) }));
-    assert_eq!(desk.copies[&A].verifying(), None);
+    let mut harness = Harness::both();
+    harness.stalled.insert(A);
+    harness.submit(write(1));
+    harness.input(A, Input::Verify);
+    assert!(!digested(&harness, A, 0) && digested(&harness, A, 65536));
+    assert_eq!(harness.copies[&A].verifying(), Some((2, 64)), "two at a time");
+    harness.release(A);
+    assert!(digested(&harness, A, 0));
+    assert!(harness.happened(|event| *event == Event::Verified { compared: 64, differ: 0, missed: set(&[]) }));
+    assert_eq!(harness.copies[&A].verifying(), None);
 }
 
 #[test]
 fn a_disconnected_peer_is_reported_as_missed() {
-    let mut desk = Desk::both();
-    desk.held.insert(B);
-    desk.input(A, Input::Verify);
-    assert!(digested(&desk, B, 0) && !desk.happened(|event| matches!(event, Event::Verified { .. })));
-    desk.disconnect();
-    desk.run(100);
-    assert!(desk.happened(|event| *event == Event::Verified { compared: 0, differ: 0, missed: set(&[B]) }));
-    desk.input(B, Input::Verify);
-    assert_eq!(desk.copies[&B].verifying(), None, "only the primary verifies");
+    let mut harness = Harness::both();
+    harness.stalled.insert(B);
+    harness.input(A, Input::Verify);
+    assert!(digested(&harness, B, 0) && !harness.happened(|event| matches!(event, Event::Verified { .. })));
+    harness.disconnect();
+    harness.run(100);
+    assert!(harness.happened(|event| *event == Event::Verified { compared: 0, differ: 0, missed: set(&[B]) }));
+    harness.input(B, Input::Verify);
+    assert_eq!(harness.copies[&B].verifying(), None, "only the primary verifies");
 }
 
 #[test]
 fn an_unreadable_block_on_the_peer_is_a_mismatch() {
-    let mut desk = Desk::both();
-    desk.failing.insert(B);
-    desk.input(A, Input::Verify);
-    assert!(desk.happened(|event| *event == Event::Verified { compared: 64, differ: 64, missed: set(&[]) }));
+    let mut harness = Harness::both();
+    harness.failing.insert(B);
+    harness.input(A, Input::Verify);
+    assert!(harness.happened(|event| *event == Event::Verified { compared: 64, differ: 64, missed: set(&[]) }));
 }
 
 /// A failed local write releases its lock, which must not let the verification of that block proceed.
 #[test]
 fn verification_stops_after_a_local_disk_error() {
-    let mut desk = Desk::both();
-    desk.held.insert(A);
-    desk.ask(write(1));
-    desk.input(A, Input::Verify);
-    desk.failing.insert(A);
-    desk.release(A);
-    assert!(desk.happened(|event| matches!(event, Event::Sealed { .. })));
-    assert!(!desk.sent.iter().any(|message| matches!(message, ToReplica::Check { range, .. } if range.at == 0)));
-    assert!(!desk.happened(|event| matches!(event, Event::Verified { .. } | Event::Differs { .. })));
-    assert_eq!(desk.copies[&A].verifying(), None);
+    let mut harness = Harness::both();
+    harness.stalled.insert(A);
+    harness.submit(write(1));
+    harness.input(A, Input::Verify);
+    harness.failing.insert(A);
+    harness.release(A);
+    assert!(harness.happened(|event| matches!(event, Event::Sealed { .. })));
+    assert!(!harness.sent.iter().any(|message| matches!(message, ToReplica::Check { range, .. } if range.at == 0)));
+    assert!(!harness.happened(|event| matches!(event, Event::Verified { .. } | Event::Differs { .. })));
+    assert_eq!(harness.copies[&A].verifying(), None);
 }
 
 /// Write failures must be tracked per page, so that another page cannot consume one.
@@ -85,7 +87,7 @@ fn verification_stops_after_a_local_disk_error() {
 fn a_partly_written_page_is_not_durable() {
     let c = NodeId(3);
     let shape = Geometry { size: 8 << 20, block: 65536, page_extents: 1 };
-    let of = copy(A, B, |block| (block.size, block.peers[1]) = (shape.size, c));
+    let of = replica(A, B, |block| (block.size, block.peers[1]) = (shape.size, c));
     let mut volume = of;
     (volume.shape, volume.bits) = (shape, Bits::new(shape, 2, |_, _| Some(vec![0; 1])));
     let now = Duration::from_secs(1);

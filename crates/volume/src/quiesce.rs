@@ -8,18 +8,18 @@
 //! This is only an optimisation. A daemon that does not quiesce in time recovers as if it had been killed.
 
 use crate::message::{Command, ToPrimary};
-use crate::primary::{Peer, Primary, Step};
+use crate::primary::{Peer, PeerState, Primary};
 use crate::replica::Replica;
 use crate::volume::{Role, Volume};
 use hotspare_core::NodeId;
 use std::time::Duration;
 
 /// How long writes are held for a restarting peer before it is disconnected anyway.
-const PATIENCE: Duration = Duration::from_millis(500);
+const QUIESCE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The local daemon's progress in quiescing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Rest {
+pub(crate) enum QuiesceState {
     No,
     Wanted,
     /// The exact bitmaps are being written.
@@ -27,11 +27,11 @@ pub(crate) enum Rest {
 }
 
 impl Volume {
-    pub(crate) fn on_rest(&mut self) {
-        self.rest = Rest::Wanted;
-        self.note();
+    pub(crate) fn on_quiesce(&mut self) {
+        self.quiesce = QuiesceState::Wanted;
+        self.start_checkpoint();
         match &mut self.role {
-            Role::Primary(primary) => primary.rests = true,
+            Role::Primary(primary) => primary.quiescing = true,
             Role::Replica(Replica { link: Some(link), .. }) => {
                 let (peer, session, message) = (link.peer, link.session, ToPrimary::Leaves);
                 self.out.push(Command::ToPrimary { peer, session, message });
@@ -43,55 +43,55 @@ impl Volume {
     /// Whether the daemon can exit without causing a resync.
     #[must_use]
     pub fn is_at_rest(&self) -> bool {
-        self.rest == Rest::Cooled && self.bits.settled() && !self.bits.samples.is_taking()
+        self.quiesce == QuiesceState::Cooled && self.bits.settled() && !self.bits.samples.is_taking()
     }
 
     /// Handles a peer's restart announcement. An asynchronous or resyncing peer is disconnected immediately.
-    pub(crate) fn on_leaves(&mut self, node: NodeId) {
+    pub(crate) fn on_peer_restarting(&mut self, node: NodeId) {
         let Role::Primary(primary) = &mut self.role else { return };
         let Some(peer) = primary.peers.get_mut(&node) else { return };
         peer.leaves = Some(self.now);
-        if peer.asynchronous || peer.step != Step::Joined {
+        if peer.asynchronous || peer.step != PeerState::Joined {
             let session = peer.session;
             return self.close(node, session);
         }
-        self.note(); // This makes any earlier image of the peer's disk detectable.
+        self.start_checkpoint(); // This makes any earlier image of the peer's disk detectable.
     }
 
     /// Once all writes are flushed, disconnects restarting peers and completes the primary's own quiescing.
-    pub(crate) fn let_go(&mut self) {
-        let (now, noting) = (self.now, self.is_noting());
+    pub(crate) fn step_quiesce_primary(&mut self) {
+        let (now, checkpoint_in_flight) = (self.now, self.is_checkpoint_pending());
         let Role::Primary(primary) = &self.role else { return };
-        if !primary.comes_to_rest() {
+        if !primary.is_quiescing() {
             return;
         }
-        let flushed = primary.flushes.is_empty() && !primary.is_behind() && !noting;
-        let (quiet, rests) = (primary.is_quiet() && flushed, primary.rests);
+        let flushed = primary.flushes.is_empty() && !primary.has_unflushed_writes() && !checkpoint_in_flight;
+        let (quiet, quiescing) = (primary.is_quiet() && flushed, primary.quiescing);
         let goes = |(node, peer): (&NodeId, &Peer)| {
-            let late = now.saturating_sub(peer.leaves?) >= PATIENCE;
+            let late = now.saturating_sub(peer.leaves?) >= QUIESCE_TIMEOUT;
             (quiet || late).then_some((*node, peer.session))
         };
         for (peer, session) in primary.peers.iter().filter_map(goes).collect::<Vec<_>>() {
             self.close(peer, session);
         }
-        if quiet && rests {
+        if quiet && quiescing {
             self.cool();
         }
     }
 
     /// Completes quiescing on a standby once it is disconnected and its writes have completed.
-    pub(crate) fn rest_alone(&mut self) {
+    pub(crate) fn step_quiesce_standby(&mut self) {
         let Role::Replica(replica) = &self.role else { return };
-        if self.rest != Rest::No && replica.link.is_none() && !self.writes_are_under_way() {
+        if self.quiesce != QuiesceState::No && replica.link.is_none() && !self.has_writes_in_flight() {
             self.cool();
         }
     }
 
     fn cool(&mut self) {
-        if self.rest == Rest::Wanted {
-            self.rest = Rest::Cooled;
+        if self.quiesce == QuiesceState::Wanted {
+            self.quiesce = QuiesceState::Cooled;
             self.bits.cool_all();
-            if self.bits.owes() {
+            if self.bits.has_deferred_clears() {
                 self.save();
             }
         }
@@ -99,7 +99,7 @@ impl Volume {
 
     /// Writes the bitmap clears that a newly durable superblock allows.
     pub(crate) fn cool_again(&mut self) {
-        if self.rest == Rest::Cooled {
+        if self.quiesce == QuiesceState::Cooled {
             self.bits.cool_all();
         }
     }
@@ -107,8 +107,8 @@ impl Volume {
 
 impl Primary {
     /// Whether writes are held for a restart of this daemon or of a synchronous peer.
-    pub(crate) fn comes_to_rest(&self) -> bool {
-        self.rests || self.peers.values().any(|peer| peer.leaves.is_some())
+    pub(crate) fn is_quiescing(&self) -> bool {
+        self.quiescing || self.peers.values().any(|peer| peer.leaves.is_some())
     }
 
     /// Whether no write is in flight.
@@ -117,8 +117,8 @@ impl Primary {
     }
 
     /// Whether an up-to-date replica may have unflushed writes.
-    pub(crate) fn is_behind(&self) -> bool {
-        let joined = self.peers.values().filter(|peer| peer.step == Step::Joined);
+    pub(crate) fn has_unflushed_writes(&self) -> bool {
+        let joined = self.peers.values().filter(|peer| peer.step == PeerState::Joined);
         joined.map(|peer| peer.durable).chain([self.durable]).any(|at| at < Some(self.number))
     }
 }

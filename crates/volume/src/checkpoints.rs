@@ -8,7 +8,7 @@
 
 use crate::fault::{VolumeFault, taken_out};
 use crate::message::ToPrimary;
-use crate::primary::Step;
+use crate::primary::PeerState;
 use crate::replica::Replica;
 use crate::volume::{Role, Volume};
 use hotspare_core::{Epoch, Noted};
@@ -19,22 +19,22 @@ const STEPS: u32 = 16;
 
 impl Volume {
     /// Starts a new checkpoint.
-    pub(crate) fn note(&mut self) {
+    pub(crate) fn start_checkpoint(&mut self) {
         let (now, step) = (self.now, self.config.note_every / STEPS);
         let Role::Primary(primary) = &mut self.role else { return };
         if primary.sealed || !primary.serving {
             return;
         }
         let began = now.saturating_sub(primary.began).as_nanos() / step.as_nanos().max(1);
-        let last = self.block.past.noted.steps_in(primary.epoch);
+        let last = self.superblock.past.noted.steps_in(primary.epoch);
         let steps = u64::try_from(began).unwrap_or(u64::MAX).max(last + 1);
-        primary.noted_at = now;
-        self.block.past.noted = self.block.past.noted.max(Noted::at(primary.epoch, steps));
+        primary.checkpoint_at = now;
+        self.superblock.past.noted = self.superblock.past.noted.max(Noted::at(primary.epoch, steps));
         self.save();
     }
 
     /// Tells the primary that a newer checkpoint is durable.
-    pub(crate) fn say_noted(&mut self) {
+    pub(crate) fn confirm_checkpoint(&mut self) {
         let Role::Replica(Replica { link: Some(link), .. }) = &self.role else { return };
         if link.is_joined() {
             let (session, stand) = (link.session, self.stand());
@@ -43,44 +43,45 @@ impl Volume {
     }
 
     /// Starts a checkpoint if the interval has elapsed.
-    pub(crate) fn note_in_time(&mut self) {
+    pub(crate) fn checkpoint_if_due(&mut self) {
         let Role::Primary(primary) = &self.role else { return };
-        if self.now.saturating_sub(primary.noted_at) >= self.config.note_every {
-            self.note();
+        if self.now.saturating_sub(primary.checkpoint_at) >= self.config.note_every {
+            self.start_checkpoint();
         }
     }
 
     /// Returns the checkpoint that is durable on all in-sync replicas, or `None` if one is missing or lacks support.
-    pub(crate) fn agreed(&self) -> Option<Noted> {
+    pub(crate) fn common_checkpoint(&self) -> Option<Noted> {
         let Role::Primary(primary) = &self.role else { return None };
-        let early = taken_out(VolumeFault::NotesTooEarly).then_some(self.block.past.noted);
-        let of = |node| primary.peers.get(&node).filter(|peer| peer.step == Step::Joined && peer.tells);
-        let others = primary.counts(self.block.node)?.into_iter().map(|node| of(node).map(|peer| peer.stand.noted));
+        let early = taken_out(VolumeFault::NotesTooEarly).then_some(self.superblock.past.noted);
+        let of = |node| primary.peers.get(&node).filter(|peer| peer.step == PeerState::Joined && peer.has_history);
+        let others =
+            primary.required_peers(self.superblock.node)?.into_iter().map(|node| of(node).map(|peer| peer.stand.noted));
         early.or_else(|| others.chain([Some(self.noted)]).collect::<Option<Vec<_>>>()?.into_iter().min())
     }
 
     /// Whether an in-sync replica has yet to confirm the latest checkpoint.
-    pub(crate) fn is_noting(&self) -> bool {
-        self.agreed().is_some_and(|agreed| agreed < self.block.past.noted)
+    pub(crate) fn is_checkpoint_pending(&self) -> bool {
+        self.common_checkpoint().is_some_and(|agreed| agreed < self.superblock.past.noted)
     }
 
     /// Whether a switchover can proceed, because the checkpoint is complete or cannot be completed.
     #[must_use]
     pub fn is_noted(&self) -> bool {
-        !self.is_noting()
+        !self.is_checkpoint_pending()
     }
 
     /// Whether this replica has reached the voters' checkpoint. A replica last written by a release without checkpoints
     /// only covers the terms before its epoch. Within that epoch it could be an image from before the upgrade, which
     /// does not start a new term.
-    pub(crate) fn has_noted(&self, noted: Noted) -> bool {
-        let (own, before) = (self.block.past.noted, Epoch(self.block.min_epoch.0.saturating_sub(1)));
+    pub(crate) fn has_checkpoint(&self, noted: Noted) -> bool {
+        let (own, before) = (self.superblock.past.noted, Epoch(self.superblock.min_epoch.0.saturating_sub(1)));
         let own = if own == Noted::default() { Noted::last_of(before) } else { own };
         own >= noted
     }
 
     /// Sets the first checkpoint of a lease term.
-    pub(crate) fn begin_notes(&mut self, epoch: Epoch) {
-        self.block.past.noted = self.block.past.noted.max(Noted::at(epoch, 0));
+    pub(crate) fn init_checkpoint(&mut self, epoch: Epoch) {
+        self.superblock.past.noted = self.superblock.past.noted.max(Noted::at(epoch, 0));
     }
 }

@@ -22,32 +22,33 @@ fn only_copy() -> Volume {
 
 #[test]
 fn a_single_replica_serves_verifies_and_quiesces() {
-    let mut desk = Desk::new(only_copy(), copy(B, A, |_| {}));
-    assert_eq!(desk.copies[&A].status().after_a_crash, 0);
-    desk.input(A, Input::Promote { epoch: Epoch(1), generation: GENERATION, alone: true, noted: Noted::default() });
-    desk.sets(1, &[A], &[A]);
-    assert!(desk.copies[&A].status().serving);
-    desk.ask(write(1));
-    desk.ask(flush(2));
-    desk.ask(read(3));
-    assert_eq!(desk.completed, [(1, true), (2, true), (3, true)]);
-    desk.input(A, Input::Verify);
+    let mut harness = Harness::new(only_copy(), replica(B, A, |_| {}));
+    assert_eq!(harness.copies[&A].status().after_a_crash, 0);
+    harness.input(A, Input::Promote { epoch: Epoch(1), generation: GENERATION, alone: true, noted: Noted::default() });
+    harness.sets(1, &[A], &[A]);
+    assert!(harness.copies[&A].status().serving);
+    harness.submit(write(1));
+    harness.submit(flush(2));
+    harness.submit(read(3));
+    assert_eq!(harness.completed, [(1, true), (2, true), (3, true)]);
+    harness.input(A, Input::Verify);
     let missed = NodeSet::default();
-    assert!(desk.happened(|event| *event == Event::Verified { compared: 0, differ: 0, missed }));
-    desk.run(6000); // Let the extents cool.
-    desk.input(A, Input::Rest);
-    desk.run(200);
-    assert!(desk.copies[&A].is_at_rest());
+    assert!(harness.happened(|event| *event == Event::Verified { compared: 0, differ: 0, missed }));
+    harness.run(6000); // Let the extents cool.
+    harness.input(A, Input::Rest);
+    harness.run(200);
+    assert!(harness.copies[&A].is_at_rest());
 }
 
 #[test]
 fn a_new_replica_only_covers_checkpoints_from_before_its_creation() {
     let leads = |made: Noted, alone| {
         let mut new = only_copy();
-        new.block.past.noted = made;
-        let mut desk = Desk::new(new, copy(B, A, |_| {}));
-        desk.input(A, Input::Promote { epoch: Epoch(6), generation: GENERATION, alone, noted: Noted::at(Epoch(5), 3) });
-        desk.copies[&A].status().primary == Some(Epoch(6))
+        new.superblock.past.noted = made;
+        let mut harness = Harness::new(new, replica(B, A, |_| {}));
+        harness
+            .input(A, Input::Promote { epoch: Epoch(6), generation: GENERATION, alone, noted: Noted::at(Epoch(5), 3) });
+        harness.copies[&A].status().primary == Some(Epoch(6))
     };
     assert!(leads(Noted::last_of(Epoch(5)), true), "a volume that is added to an existing group");
     assert!(!leads(Noted::last_of(Epoch(5)), false), "the others have data");

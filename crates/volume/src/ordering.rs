@@ -8,14 +8,14 @@
 
 use crate::fault::{VolumeFault, taken_out};
 use crate::message::Task;
-use crate::replica::Work;
-use crate::volume::{Doing, Role, Volume};
+use crate::replica::ReplicaOp;
+use crate::volume::{PendingIo, Role, Volume};
 use std::collections::VecDeque;
 
 /// An operation received from the primary.
 #[derive(Clone, Debug)]
-pub(crate) enum Item {
-    Work(Box<Work>),
+pub(crate) enum QueuedOp {
+    ReplicaOp(Box<ReplicaOp>),
     Flush(u64),
     /// Sets a new volume size.
     Grow(u64),
@@ -23,78 +23,78 @@ pub(crate) enum Item {
 
 /// The operation that must complete before the next one starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mark {
-    Work(u64),
+enum Barrier {
+    ReplicaOp(u64),
     /// The session and ID of a flush.
     Flush(u64, u64),
 }
 
 /// Received operations that have not started. The primary bounds their size (`VolumeConfig::lag`).
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Order {
-    waiting: VecDeque<Item>,
-    mark: Option<Mark>,
+pub(crate) struct OrderedQueue {
+    waiting: VecDeque<QueuedOp>,
+    barrier: Option<Barrier>,
     /// A new size, and the sequence number of the superblock that stores it.
     pub grows: Option<(u64, u64)>,
 }
 
-impl Order {
+impl OrderedQueue {
     pub(crate) fn landed(&mut self, work: u64) {
-        self.mark = self.mark.filter(|mark| *mark != Mark::Work(work));
+        self.barrier = self.barrier.filter(|barrier| *barrier != Barrier::ReplicaOp(work));
     }
 
     pub(crate) fn flushed(&mut self, session: u64, flush: u64) {
-        self.mark = self.mark.filter(|mark| *mark != Mark::Flush(session, flush));
+        self.barrier = self.barrier.filter(|barrier| *barrier != Barrier::Flush(session, flush));
     }
 }
 
 impl Volume {
     /// Starts an operation from the primary, or queues it on an asynchronous replica.
-    pub(crate) fn hear(&mut self, item: Item) {
+    pub(crate) fn submit(&mut self, item: QueuedOp) {
         let Role::Replica(replica) = &mut self.role else { return };
         let Some(link) = &replica.link else { return };
         if link.ordered {
             return replica.order.waiting.push_back(item);
         }
         match item {
-            Item::Work(work) => drop(self.begin_work(*work)),
-            Item::Flush(flush) => {
+            QueuedOp::ReplicaOp(work) => drop(self.begin_operation(*work)),
+            QueuedOp::Flush(flush) => {
                 let session = link.session;
-                self.start(Doing::ApplyFlush { session, flush }, Task::Flush);
+                self.start(PendingIo::ApplyFlush { session, flush }, Task::Flush);
             }
-            Item::Grow(size) => self.take_size(size),
+            QueuedOp::Grow(size) => self.store_size(size),
         }
     }
 
     /// Starts queued operations up to the next barrier.
-    pub(crate) fn go_on_in_order(&mut self) {
+    pub(crate) fn drain_ordered_queue(&mut self) {
         loop {
             let Role::Replica(replica) = &mut self.role else { return };
             let Some(session) = replica.link.as_ref().map(|link| link.session) else { return };
-            let busy = !replica.works.is_empty() && !taken_out(VolumeFault::FlushIsNoMark);
+            let busy = !replica.operations.is_empty() && !taken_out(VolumeFault::FlushIsNoMark);
             let held_up = match replica.order.waiting.front() {
                 None => true,
-                Some(Item::Work(_) | Item::Grow(_)) => replica.order.mark.is_some(),
-                Some(Item::Flush(_)) => replica.order.mark.is_some() || busy,
+                Some(QueuedOp::ReplicaOp(_) | QueuedOp::Grow(_)) => replica.order.barrier.is_some(),
+                Some(QueuedOp::Flush(_)) => replica.order.barrier.is_some() || busy,
             };
             if held_up {
                 return;
             }
             match replica.order.waiting.pop_front() {
-                Some(Item::Work(work)) => {
+                Some(QueuedOp::ReplicaOp(work)) => {
                     let marks = work.durable && !taken_out(VolumeFault::DurableIsNoMark);
-                    let id = self.begin_work(*work);
+                    let id = self.begin_operation(*work);
                     if let (true, Role::Replica(replica)) = (marks, &mut self.role) {
-                        replica.order.mark = Some(Mark::Work(id));
+                        replica.order.barrier = Some(Barrier::ReplicaOp(id));
                     }
                 }
-                Some(Item::Flush(flush)) => {
+                Some(QueuedOp::Flush(flush)) => {
                     if !taken_out(VolumeFault::FlushIsNoMark) {
-                        replica.order.mark = Some(Mark::Flush(session, flush));
+                        replica.order.barrier = Some(Barrier::Flush(session, flush));
                     }
-                    self.start(Doing::ApplyFlush { session, flush }, Task::Flush);
+                    self.start(PendingIo::ApplyFlush { session, flush }, Task::Flush);
                 }
-                Some(Item::Grow(size)) => self.take_size(size),
+                Some(QueuedOp::Grow(size)) => self.store_size(size),
                 None => return,
             }
         }
