@@ -86,7 +86,7 @@ with subtest("metadata that was at the end of the disk is not there when the fil
     beta.wait_for_unit("cluster-up.service", timeout=60)
     text = alpha.succeed("cat /etc/hotspare/cluster.kdl")
     alpha.succeed(f"systemctl stop hotspare-replicate@data; sed -i 's# metadata=\"{METADATA}\"##' /etc/hotspare/cluster.kdl")
-    assert "there is no volume on it" in alpha.fail("hotspare-replicate run data 2>&1")
+    assert "no volume metadata found" in alpha.fail("hotspare-replicate run data 2>&1")
     alpha.succeed("truncate -s 80M /var/lib/data.img; hotspare-replicate create data --again")
     alpha.copy_text("/etc/hotspare/cluster.kdl", text)
     assert "has internal metadata" in alpha.fail("hotspare-replicate run data 2>&1")
