@@ -1,5 +1,5 @@
 # `make demo` and `make test` need only a Debian machine with root and Rust; each installs what it lacks.
-.PHONY: labtools vmtools nixtools help demo test unit nix sim simvolume faults mutants fuzz model torture torturedisk lab vm bench benchvolume check fix build install uninstall deb tools
+.PHONY: labtools vmtools nixtools help demo test unit nix sim simvolume faults mutants fuzz model torture torturedisk lab matrix matrix-slice vm bench benchvolume check fix build install uninstall deb tools
 SHELL := /bin/bash
 PREFIX ?= /usr
 SIM_BUILD = sim
@@ -35,6 +35,10 @@ fuzz:    ## Fuzz the parsers: TIME=600 TARGET=wire; needs cargo-fuzz and a night
 	-max_total_time=$(or $(TIME),600) -rss_limit_mb=2048 -malloc_limit_mb=64 || exit 1; done
 lab: labtools  ## Run scenarios in containers: NAME=power-cut selects one, RUNS=20 repeats, QUICK=1 skips slow ones
 	vm-tests/run $(if $(QUICK),--quick) $(if $(RUNS),--runs $(RUNS)) $(NAME)
+matrix: vmtools ## Run every workload through every fault and update docs/matrix.md: NAME="nginx dns" FAULTS=freeze,reboot LABS=4
+	vm-tests/run --matrix $(if $(FAULTS),--faults $(FAULTS),--table) $(if $(LABS),--labs $(LABS)) $(NAME)
+matrix-slice: labtools ## Run the part of the matrix that CI runs
+	vm-tests/run --matrix --faults switchover,power-cut,dead-port,extra nginx haproxy controls
 torture: labtools  ## Inject random faults into a container cluster: MINUTES=30 SEED=7
 	vm-tests/run --torture $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED))
 torturedisk: vmtools ## Inject power failures and disk restores under random writes: MINUTES=60 SEED=7

@@ -69,7 +69,7 @@ for component in $components; do
         for page in docs/man/*.[1-7]; do
             install -D -m 644 "$page" "$dest$prefix/share/man/man${page##*.}/$(basename "$page")"
         done
-        for example in kdl-examples/*.kdl; do
+        for example in kdl-examples/*.kdl kdl-examples/workloads/*.kdl; do
             install -D -m 644 "$example" "$dest$prefix/share/doc/hotspare/examples/$(basename "$example")"
         done
         ;;

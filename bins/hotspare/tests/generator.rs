@@ -78,6 +78,9 @@ fn nixos_examples_match_the_kdl_examples() {
     let mut cases = 0;
     for entry in std::fs::read_dir(root.join("kdl-examples")).unwrap() {
         let example = entry.unwrap().path();
+        if example.is_dir() {
+            continue; // The workloads' units have other names on NixOS.
+        }
         let name = example.file_stem().unwrap();
         let nixos = root.join("tests/nixos/golden").join(name).join("etc/hotspare");
         assert_eq!(meaning(&example), meaning(&nixos.join("cluster.kdl")), "{}", example.display());

@@ -39,8 +39,8 @@ fn diagnostics_match_the_golden_files() {
 fn examples_and_documentation_snippets_are_valid() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut texts = Vec::new();
-    for entry in std::fs::read_dir(root.join("kdl-examples")).unwrap() {
-        let path = entry.unwrap().path();
+    let entries = ["kdl-examples", "kdl-examples/workloads"].map(|dir| std::fs::read_dir(root.join(dir)).unwrap());
+    for path in entries.into_iter().flatten().map(|entry| entry.unwrap().path()).filter(|path| path.is_file()) {
         texts.push((path.display().to_string(), std::fs::read_to_string(&path).unwrap()));
     }
     for file in ["README.md", "docs/configuration.md"] {

@@ -1,0 +1,76 @@
+"""Runs inside each test machine and answers the oracle's requests, one JSON object per line.
+
+Each argument is a serial port or a Unix socket path, so the agent stays reachable during network faults.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import re
+import socket
+import subprocess
+import sys
+import threading
+
+
+def read(path: str) -> str:
+    with open(path, "rb", buffering=0) as file:
+        return file.readall().replace(b"\0", b" ").decode(errors="replace").strip()
+
+
+def find_processes(pattern: str) -> list[str]:
+    """Matches command lines. A kernel thread appears as `[name]`; a process that is exiting does not appear."""
+    found = []
+    for pid in filter(str.isdigit, os.listdir("/proc")):
+        with contextlib.suppress(OSError):
+            title = read(f"/proc/{pid}/cmdline")
+            if not title and pattern.startswith(r"\["):
+                title = f"[{read(f'/proc/{pid}/comm')}]"
+            if match := re.match(pattern, title):
+                found.append(f"process {pid} ({match[0]})")
+    return found
+
+
+def run(command: str) -> tuple[bool, str]:
+    done = subprocess.run(command, shell=True, stdin=subprocess.DEVNULL, capture_output=True, check=False)
+    output = done.stdout + done.stderr if done.returncode else done.stdout
+    return done.returncode == 0, output.decode(errors="replace").strip()
+
+
+def find_activity(request: dict[str, str]) -> list[str]:
+    found = find_processes(request["processes"]) if request["processes"] else []
+    if re.search(rf" {re.escape(request['address'])}\s+/32 host LOCAL", read("/proc/net/fib_trie")):
+        found.append("address")
+    if request["test"] and run(request["test"])[0]:
+        found.append("test")
+    return found
+
+
+def open_endpoint(path: str) -> int:
+    if path.startswith("/dev/"):
+        port = os.open(path, os.O_RDWR | os.O_NOCTTY)
+        subprocess.run(["stty", "raw", "-echo"], stdin=port, check=True)
+        return port
+    with contextlib.suppress(FileNotFoundError):
+        os.unlink(path)
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(path)
+        listener.listen()
+        return listener.accept()[0].detach()
+
+
+def serve(path: str) -> None:
+    endpoint = open_endpoint(path)
+    with open(endpoint) as requests, open(os.dup(endpoint), "w") as replies:
+        print("ready", file=replies, flush=True)
+        for line in requests:
+            request = json.loads(line)
+            reply = run(request["run"]) if "run" in request else find_activity(request)
+            print(json.dumps(reply), file=replies, flush=True)
+
+
+if __name__ == "__main__":
+    for argument in sys.argv[1:]:
+        threading.Thread(target=serve, args=(argument,)).start()

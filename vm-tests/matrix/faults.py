@@ -1,0 +1,114 @@
+"""The faults. Each starts and ends with a protected cluster, and makes the node that had the fault take over again."""
+
+from __future__ import annotations
+
+import shlex
+import time
+from collections.abc import Callable
+
+from layers import ARCHIVES
+
+from .oracle import DETECTION_TIME, Sample
+from .testbed import HOTSPARE_DEBS, Node
+from .trial import Trial
+from .workload import CANDIDATES, VOTERS
+
+CLIENT_NETWORK = 1
+
+
+def switchover(trial: Trial) -> None:
+    trial.switch_over()
+    trial.switch_over()
+
+
+def power_cut(trial: Trial) -> None:
+    trial.fail_over(lambda node: node.crash(), lambda node: node.start())
+    trial.isolate_primary()
+
+
+def partition(trial: Trial) -> None:
+    trial.isolate_primary()
+    trial.isolate_primary()
+
+
+def dead_port(trial: Trial) -> None:
+    """The primary's client-side switch port stops forwarding but keeps carrier. Its second link still works."""
+    trial.fail_over(lambda node: node.block_network(CLIENT_NETWORK), lambda node: node.unblock_network(CLIENT_NETWORK))
+    trial.isolate_primary()
+
+
+def dead_switch(trial: Trial) -> None:
+    """Both candidates lose the client network for longer than the detection time. No failover can help, and status must not be OK."""
+    primary = trial.primary()
+    for node in (trial.other(primary), primary):
+        node.block_network(CLIENT_NETWORK)
+    time.sleep(DETECTION_TIME + 5)
+    with trial.collect():  # the client's retry timers are no excuse while the fault lasts
+        trial.history.check_truthful(trial.started, client_delay=0)
+    for node in (primary, trial.other(primary)):
+        node.unblock_network(CLIENT_NETWORK)
+    trial.expect_primary(primary)
+
+
+def freeze(trial: Trial) -> None:
+    def thaw(node: Node) -> None:
+        node.thaw()
+        trial.history.freezes.append(Sample(trial.started, time.monotonic(), node.name))
+
+    trial.fail_over(lambda node: node.freeze(), thaw)
+    trial.isolate_primary()
+
+
+def service_crash(trial: Trial) -> None:
+    """Depending on its unit's `Restart=`, the service either restarts in place or fails over."""
+    node, since = trial.primary(), time.monotonic()
+    node.succeed(trial.workload.crash or f"kill -KILL $(pgrep -f {shlex.quote(f'^({trial.workload.processes})')})")
+    primary = trial.wait_protected()
+    outage = trial.record_outage(since)
+    if primary is node:
+        trial.switch_over()
+    else:
+        trial.check_reported(primary, outage)
+    trial.isolate_primary()
+
+
+def reboot(trial: Trial) -> None:
+    """Reboots the witness, the standby and the primary."""
+    primary = trial.primary()
+    for node in (trial.testbed["witness"], trial.other(primary)):
+        node.reboot()
+        trial.expect_primary(primary)
+    trial.fail_over(lambda node: node.shutdown(), lambda node: node.start())
+    trial.isolate_primary()
+
+
+def cold_start(trial: Trial) -> None:
+    for name in VOTERS:
+        trial.testbed[name].crash()
+    for name in VOTERS:
+        trial.testbed[name].start()
+    trial.wait_protected()
+    trial.record_outage(trial.started)
+    trial.isolate_primary()
+
+
+def upgrade(trial: Trial) -> None:
+    """Reinstalls the service's and hotspare's packages on every node, for which dpkg runs the same scripts as for a newer version."""
+    primary = trial.primary()
+    for node in (trial.testbed["witness"], trial.other(primary), primary):
+        service = trial.testbed.guide.packages[node.name] if node.name in CANDIDATES else []
+        debs = " ".join(f"{ARCHIVES}/{package}_*.deb" for package in service)
+        node.succeed(f"DEBIAN_FRONTEND=noninteractive dpkg -i --force-confold {debs} {HOTSPARE_DEBS}/*.deb && sync -f /", timeout=180)
+        if node is not primary:
+            trial.expect_primary(primary)
+    stayed = trial.wait_protected() is primary  # a probe may fail while the package has its service stopped
+    trial.record_outage(trial.started)
+    if stayed:
+        trial.switch_over()
+    trial.isolate_primary()
+
+
+FAULTS: dict[str, Callable[[Trial], None]] = {
+    fault.__name__.replace("_", "-"): fault
+    for fault in (switchover, power_cut, partition, dead_port, dead_switch, freeze, service_crash, reboot, cold_start, upgrade)
+}

@@ -1,0 +1,101 @@
+"""Continuously records what the client receives, what runs on each candidate, and what each node's status claims."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import threading
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Any, TextIO, TypeVar
+
+from .oracle import History, Reply, Sample, Status
+from .testbed import Node, Testbed
+from .workload import ADDRESS, CANDIDATES, VOTERS
+
+REQUEST_INTERVAL = 0.25
+ACTIVITY_INTERVAL = 0.2
+STATUS_INTERVAL = 1.5
+
+T = TypeVar("T")
+
+
+class Channel:
+    """A connection to a machine's agent that is re-established after each boot."""
+
+    def __init__(self, machine: Node, number: int) -> None:
+        self.machine, self.number = machine, number
+        self.stream: TextIO | None = None
+
+    def call(self, **request: str) -> Any:
+        """Returns the agent's reply, or None if the machine is off."""
+        try:
+            if not self.stream:
+                with self.machine.connect_agent(self.number) as connection:
+                    self.stream = connection.makefile("rw")
+                self.stream.readline()
+            print(json.dumps(request), file=self.stream, flush=True)
+            return json.loads(self.stream.readline())
+        except (OSError, ValueError):
+            self.stream = None
+            return None
+
+
+class Recorder:
+    def __init__(self, testbed: Testbed) -> None:
+        self.workload = testbed.workload
+        self.history = History()
+        self.stopped = threading.Event()
+        self.sequence = itertools.count(1)
+        self._poll(partial(self._request, Channel(testbed["client"], 0)), REQUEST_INTERVAL, self.history.requests)
+        for name in CANDIDATES:
+            self._poll(partial(self._activity, Channel(testbed[name], 0)), ACTIVITY_INTERVAL, self.history.activity.setdefault(name, []))
+        for name in VOTERS:
+            self._poll(partial(self._status, Channel(testbed[name], 1)), STATUS_INTERVAL, self.history.statuses.setdefault(name, []))
+
+    def _poll(self, observe: Callable[[], T], interval: float, samples: list[Sample[T]]) -> None:
+        def record() -> None:
+            start = time.monotonic()
+            value = observe()
+            samples.append(Sample(start, time.monotonic(), value))
+
+        def repeat() -> None:
+            while not self.stopped.wait(interval):
+                record()
+
+        record()
+        threading.Thread(target=repeat, daemon=True).start()
+
+    def _request(self, channel: Channel) -> Reply:
+        number = next(self.sequence)
+        ok, output = channel.call(run=f"N={number}; {self.workload.request}") or (False, "the client is off")
+        return Reply(number, ok, output)
+
+    def _activity(self, channel: Channel) -> frozenset[str]:
+        return frozenset(channel.call(processes=self.workload.processes, address=ADDRESS, test=self.workload.active_test) or ())
+
+    @staticmethod
+    def _status(channel: Channel) -> Status:
+        if channel.machine.name not in CANDIDATES:  # a witness's JSON is its register, which has no grade
+            reply = channel.call(run="exec hotspare status --check")
+            return Status(bool(reply and reply[0]))
+        ok, output = channel.call(run="exec hotspare status --json") or (False, "")
+        report = json.loads(output) if ok else None
+        if not isinstance(report, dict) or not report.get("answers"):
+            return Status(False)
+        group = report["answers"][0]
+        ready = tuple(node["node"] for node in group["nodes"] if node["condition"] == "ready")
+        return Status(group["grade"] == "protected", ready, tuple(group["why"]))
+
+    def save(self, path: Path) -> None:
+        """Writes every change in the history, with wall-clock times that match the journals."""
+        series = {"client": [(it.end, f"{it.value.ok} {it.value.output[:200]!r}") for it in self.history.requests]}
+        series |= {f"{node} runs": [(it.end, str(sorted(it.value))) for it in samples] for node, samples in self.history.activity.items()}
+        series |= {f"{node} reports": [(it.end, str(it.value)) for it in samples] for node, samples in self.history.statuses.items()}
+        offset = time.time() - time.monotonic()
+        changes = sorted(
+            (next(run)[0] + offset, name, text) for name, values in series.items() for text, run in itertools.groupby(values, lambda value: value[1])
+        )
+        path.write_text("".join(f"{time.strftime('%T', time.gmtime(at))}.{int(at % 1 * 1000):03} {name} {text}\n" for at, name, text in changes))

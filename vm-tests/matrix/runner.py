@@ -1,0 +1,153 @@
+"""`vm-tests/run --matrix`: runs workloads side by side, each in its own namespaces."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import shutil
+import subprocess
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import asdict
+from pathlib import Path
+
+import cluster
+import nspawn
+import packages
+from machine import Log, MachineError, RequestedAssertionFailed
+
+from . import workload
+from .controls import CONTROLS
+from .faults import FAULTS
+from .oracle import History, Violation
+from .recorder import Recorder
+from .report import COLUMNS, EXTRA, Result, update_page
+from .testbed import Testbed, images
+from .trial import Trial
+
+OUTPUT = cluster.BUILT.parent / "matrix"
+CONTROLS_JOB = "controls"
+
+
+def workload_of(job: str) -> str:
+    return "nginx" if job == CONTROLS_JOB else job
+
+
+def planned_trials(job: str, faults: list[str]) -> list[str]:
+    if job == CONTROLS_JOB:
+        return [control.__name__ for control in CONTROLS.values()]
+    return [name for name in faults if name != EXTRA or workload.load(job).extra_check]
+
+
+def run_faults(testbed: Testbed, history: History, names: list[str], results: dict[str, Result]) -> None:
+    for name in names:
+        fault = FAULTS.get(name, testbed.workload.extra_check)
+        assert fault
+        trial, began = Trial(testbed, history), time.strftime("%T", time.gmtime())
+        results[name] = Result("command failed")  # stands if the trial raises
+        completed = trial.run(fault)
+        failure = ", ".join(sorted({violation.rule.value for violation in trial.violations}))
+        results[name] = Result(failure, trial.outages[0].at_most if trial.outages else None)
+        outages = ", ".join(f"{outage.at_most:.1f} s" for outage in trial.outages) or "not measured"
+        testbed.log.info(f"{'FAILED' if failure else 'ok'} {name} (from {began}; outages: {outages})")
+        for violation in trial.violations:
+            testbed.log.info(f"    {violation}")
+        if not completed:
+            return
+
+
+def run_controls(testbed: Testbed, history: History, results: dict[str, Result]) -> None:
+    for rule, control in CONTROLS.items():
+        trial = Trial(testbed, history)
+        trial.run(control)
+        noticed = next((violation for violation in trial.violations if violation.rule is rule), None)
+        results[control.__name__] = Result("" if noticed else "not noticed")
+        testbed.log.info(f"ok, the oracle noticed: {noticed}" if noticed else f"FAILED, the oracle missed '{rule.value}': {trial.violations}")
+
+
+def run_job(job: str, args: argparse.Namespace) -> None:
+    """Runs as process 1 of the job's namespaces."""
+    nspawn.enter_namespace()
+    testbed = Testbed(workload_of(job), Log(args.verbose, f"{job:<15}"))
+    results: dict[str, Result] = {}
+    recorder = None
+    try:
+        testbed.set_up(args.worker)
+        recorder = Recorder(testbed)
+        Trial(testbed, recorder.history).wait_protected()
+        testbed.log.info("ok guide")
+        if job == CONTROLS_JOB:
+            run_controls(testbed, recorder.history, results)
+        else:
+            run_faults(testbed, recorder.history, planned_trials(job, args.faults), results)
+    except (MachineError, RequestedAssertionFailed, Violation) as error:
+        testbed.log.info(f"FAILED {error}")
+    finally:
+        (OUTPUT / job / "results.json").write_text(json.dumps({name: asdict(result) for name, result in results.items()}))
+        if recorder:
+            recorder.stopped.set()
+            recorder.save(OUTPUT / job / "history.log")
+        testbed.save_journals(OUTPUT / job)
+        testbed.release()
+
+
+def spawn_job(job: str, command: list[str], faults: list[str]) -> dict[str, Result]:
+    shutil.rmtree(OUTPUT / job, ignore_errors=True)
+    (OUTPUT / job).mkdir(parents=True)
+    subprocess.run([*command, job], check=False)
+    path = OUTPUT / job / "results.json"
+    saved = json.loads(path.read_text()) if path.exists() else {}
+    return {name: Result(**saved[name]) if name in saved else Result("not run") for name in planned_trials(job, faults)}
+
+
+def parse_arguments(arguments: list[str]) -> argparse.Namespace:
+    jobs = [*workload.names(), CONTROLS_JOB]
+    parser = argparse.ArgumentParser(prog="vm-tests/run --matrix")
+    parser.add_argument("jobs", nargs="*", default=jobs, metavar="WORKLOAD", help=f"default: {' '.join(jobs)}")
+    parser.add_argument("--faults", type=lambda text: text.split(","), default=COLUMNS, help=f"default: {','.join(COLUMNS)}")
+    parser.add_argument("--labs", type=int, default=min(2 * (os.cpu_count() or 1), 6), help="how many workloads run at once")
+    parser.add_argument("--table", action="store_true", help="write the results into docs/matrix.md")
+    parser.add_argument("--verbose", action="store_true", help="print every command")
+    parser.add_argument("--worker", type=Path, help=argparse.SUPPRESS)  # the directory with hotspare's packages
+    args = parser.parse_args(arguments)
+    for kind, given, known in (("workload", args.jobs, jobs), ("fault", args.faults, COLUMNS)):
+        if unknown := [name for name in given if name not in known]:
+            parser.error(f"unknown {kind} {', '.join(unknown)}; choose from {', '.join(known)}")
+    if args.table and args.faults != COLUMNS:
+        parser.error("--table needs all faults")
+    if args.labs < 1:
+        parser.error("--labs must be at least 1")
+    if os.geteuid() != 0:
+        parser.error("creating namespaces and mounts requires root")
+    return args
+
+
+def main(arguments: list[str], unshare: list[str]) -> int:
+    args = parse_arguments(arguments)
+    if args.worker and os.getpid() == 1:
+        run_job(args.jobs[0], args)
+        return 0
+    log = Log(args.verbose)
+    jobs = sorted(set(args.jobs), key=lambda job: (-len(workload.load(workload_of(job)).kernels), job))  # the slowest first
+    try:
+        cluster.build(log)
+        debs = packages.build("0.1.0")
+        for job in jobs:
+            images(workload_of(job), log)
+    except MachineError as error:
+        sys.exit(f"vm-tests/run: {error}")
+    command = ["setpriv", "--pdeathsig", "KILL", *unshare, sys.executable, sys.argv[0], "--matrix", f"--worker={debs}"]
+    command += [f"--faults={','.join(args.faults)}", *(["--verbose"] if args.verbose else [])]
+    with ThreadPoolExecutor(args.labs) as pool:
+        results = dict(zip(jobs, pool.map(lambda job: spawn_job(job, command, args.faults), jobs), strict=True))
+    if args.table:
+        update_page(results)
+    failed = 0
+    for job, row in results.items():
+        if failures := [f"{name} ({result.failure})" for name, result in row.items() if result.failure]:
+            print(f"failed: {job}: {', '.join(failures)}; logs are in {OUTPUT / job}")
+            failed += len(failures)
+    print(f"{sum(map(len, results.values())) - failed} passed, {failed} failed")
+    return 1 if failed else 0

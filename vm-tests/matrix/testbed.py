@@ -1,0 +1,163 @@
+"""Boots stock Debian machines and follows a guide on them."""
+
+from __future__ import annotations
+
+import shutil
+import socket
+import tempfile
+from pathlib import Path
+from typing import BinaryIO
+
+import cluster
+import layers
+import packages
+from machine import Log, MachineError
+from nspawn import NETWORKS, Nspawn, sh
+from uml import StockUml
+
+from . import workload
+from .guide import Guide, Step, group_words
+from .workload import CANDIDATES, VOTERS
+
+BASE = "systemd,systemd-sysv,dbus,udev,kmod,iproute2,iputils-ping,procps,curl,apt,nftables,e2fsprogs,rsync,openssh-server,openssh-client,python3-minimal"
+NUMBERS = {"alpha": 1, "beta": 2, "witness": 3, "client": 4, "web1": 11, "web2": 12, "web3": 13}
+CONFIG = "/etc/hotspare/cluster.kdl"
+HOTSPARE_DEBS = "/var/cache/hotspare-debs"
+CLIENTS = "/usr/local/lib/clients"
+AGENT_UNIT = """[Unit]
+Description=Test oracle agent
+DefaultDependencies=no
+IgnoreOnIsolate=yes
+[Service]
+ExecStart=python3 -IS /usr/local/lib/oracle-agent.py {endpoints}
+Environment=HOME=/root
+"""
+
+
+class Container(Nspawn):
+    ENDPOINTS = ("/var/lib/oracle-0", "/var/lib/oracle-1")
+
+    def connect_agent(self, channel: int) -> socket.socket:
+        connection = socket.socket(socket.AF_UNIX)
+        connection.connect(f"{self.root}{self.ENDPOINTS[channel]}")
+        return connection
+
+
+class VirtualMachine(StockUml):
+    ENDPOINTS = ("/dev/ttyS1", "/dev/ttyS2")
+
+    def _launch(self, command: list[str], console: BinaryIO, pass_fds: tuple[int, ...] = ()) -> None:
+        pairs = [socket.socketpair() for _ in self.ENDPOINTS]
+        guest_ends = [guest.fileno() for _, guest in pairs]
+        ports = [f"ssl{number}=fd:{fd}" for number, fd in enumerate(guest_ends, 1)]
+        super()._launch([*command, *ports], console, (*pass_fds, *guest_ends))
+        self.channels = [host for host, _ in pairs]
+        for _, guest in pairs:
+            guest.close()
+
+    def connect_agent(self, channel: int) -> socket.socket:
+        return self.channels[channel].dup()
+
+
+Node = Container | VirtualMachine
+
+
+def images(name: str, log: Log) -> dict[str, str]:
+    """Returns the overlay lower directories of each machine of a workload, and builds those that are missing."""
+    spec = workload.load(name)
+    wanted: dict[str, list[str]] = {machine: [] for machine in (*VOTERS, "client")}
+    wanted |= Guide(name).packages
+    for machine, extra in spec.test_packages.items():
+        wanted[machine] += extra.split()
+    base = cluster.debian(log, BASE, "the workload matrix")
+    trees = {machine: layers.with_packages(log, base, names) for machine, names in wanted.items()}
+    return trees | {machine: f"{cluster.uml_kernel(log)}:{trees[machine]}" for machine in spec.kernels}
+
+
+class Testbed:
+    def __init__(self, name: str, log: Log) -> None:
+        self.workload, self.guide, self.log = workload.load(name), Guide(name), log
+        self.outage_budget = 6 if self.workload.kernels else 3
+        self.work = Path(tempfile.mkdtemp(prefix="run-", dir=cluster.LAB))
+        sh("mount", "-t", "tmpfs", "-o", "size=10g", "tmpfs", str(self.work))
+        self.machines = {machine: self._create(machine, tree) for machine, tree in images(name, log).items()}
+
+    def __getitem__(self, name: str) -> Node:
+        return self.machines[name]
+
+    def _create(self, name: str, tree: str) -> Node:
+        hosts = "".join(f"{NETWORKS[1][0]}.{number} {host}\n" for host, number in NUMBERS.items())
+        kind = VirtualMachine if name in self.workload.kernels else Container
+        machine = kind(name, NUMBERS[name], tree, self.work, self.log, hosts)
+        machine.PAUSE = 0.5
+        if isinstance(machine, VirtualMachine):
+            machine.data_mb = self.workload.disk_mb
+        files = {"/etc/resolv.conf": "", "/etc/systemd/system/oracle-agent.service": AGENT_UNIT.format(endpoints=" ".join(machine.ENDPOINTS))}
+        for path, text in (files | self.workload.test_files if name in CANDIDATES else files).items():
+            target = machine.root / path.lstrip("/")
+            target.parent.mkdir(parents=True, exist_ok=True)
+            target.write_text(text)
+        machine.copy_from_host(str(Path(__file__).with_name("agent.py")), "/usr/local/lib/oracle-agent.py")
+        shutil.copytree(Path(__file__).with_name("clients"), f"{machine.root}{CLIENTS}")
+        sh("systemctl", f"--root={machine.root}", "add-wants", "sysinit.target", "oracle-agent.service")
+        return machine
+
+    def set_up(self, debs: Path) -> None:
+        """Installs hotspare's packages, boots the machines and follows the guide."""
+        components = ["hotspare", "hotspare-monitor"]
+        if "volume" in group_words(self.guide.example.read_text()):
+            components.append("hotspare-volumes")
+        for name in VOTERS:
+            for component in components:
+                self[name].copy_from_host(str(next(debs.glob(f"{component}_*.deb"))), f"{HOTSPARE_DEBS}/{component}.deb")
+            sh("chroot", str(self[name].root), "sh", "-c", f"dpkg -i {HOTSPARE_DEBS}/*.deb")
+        for machine in self.machines.values():
+            machine.start()
+        for machine in self.machines.values():
+            machine.execute("systemctl is-system-running --wait", timeout=180)
+        packages.logins(*(self[name] for name in VOTERS))
+        if self.workload.before_guide:
+            self.workload.before_guide(self)
+        for step in self.guide.steps:
+            for name in step.machines:
+                self._follow(step, self[name])
+        if not any(step.language == "kdl" for step in self.guide.steps):
+            self._write_config(self["alpha"].succeed(f"cat {CONFIG}"))
+            self["alpha"].succeed("hotspare push", timeout=180)
+            self["alpha"].wait_until_succeeds("hotspare status", 120)
+            self["alpha"].succeed("hotspare switchover", timeout=180)  # a running group keeps its configuration until it moves
+        if self.workload.after_guide:
+            self.workload.after_guide(self)
+        for name in self.workload.kernels:
+            self[name].succeed("sync")
+
+    def _follow(self, step: Step, machine: Node) -> None:
+        if step.file:
+            machine.succeed(f"mkdir -p {Path(step.file).parent}")
+            machine.copy_text(step.file, step.text)
+        elif step.language == "kdl":
+            nodes = machine.succeed(f"cat {CONFIG}").partition('group "')[0]
+            self._write_config(nodes + step.text)
+        else:
+            self.log.line(machine.succeed(step.text, timeout=400))
+
+    def _write_config(self, config: str) -> None:
+        """Writes the guide's configuration, with settings that allow many failovers in a row on a busy host."""
+        if sorted(group_words(config)) != sorted(group_words(self.guide.example.read_text())):
+            raise MachineError(f"the guide produced a group that differs from {self.guide.example.name}:\n{config}")
+        settings = f'    outage-budget "{self.outage_budget}s"\n    hold-down "1s"\n    moves-per-hour 0\n'
+        self["alpha"].copy_text(CONFIG, config.replace("    candidates ", settings + "    candidates "))
+
+    def save_journals(self, directory: Path) -> None:
+        for name, machine in self.machines.items():
+            text = machine.console.read_text(errors="replace")[-4000:] if machine.console.exists() else ""
+            if machine.process:
+                machine.thaw()
+                text += machine.run("set +e; journalctl -o short-precise -n 5000; systemctl list-jobs; hotspare status -v", 60)[1]
+            (directory / f"{name}.log").write_text(text)
+
+    def release(self) -> None:
+        for machine in self.machines.values():
+            machine.release()
+        sh("umount", "-l", str(self.work), check=False)
+        shutil.rmtree(self.work, ignore_errors=True)

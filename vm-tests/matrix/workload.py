@@ -1,0 +1,58 @@
+"""What the harness needs to know about a service in addition to its guide."""
+
+from __future__ import annotations
+
+import importlib
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from .testbed import Testbed
+    from .trial import Trial
+
+CANDIDATES = ("alpha", "beta")
+VOTERS = (*CANDIDATES, "witness")
+ADDRESS = "192.0.2.100"
+
+
+@dataclass(frozen=True)
+class Workload:
+    title: str
+    request: str
+    """One client request, as a shell command. `$N` is its sequence number. Exit status 0 acknowledges it."""
+    processes: str = ""
+    """A regular expression for the command lines of the processes that must never run on two nodes."""
+    active_test: str = ""
+    """A command that succeeds where the service is active, for a service that has no permanent process."""
+    crash: str = ""
+    """A command that crashes the service. By default, `processes` receive SIGKILL."""
+    names_node: bool = False
+    """Whether the output of `request` is the name of the node that served it."""
+    stored: str = ""
+    """A client command that prints every sequence number that the service has stored."""
+    client_delay: float = 0
+    """Seconds for which the client's own retry timers may keep it failing after the service is back."""
+    test_packages: dict[str, str] = field(default_factory=dict)
+    """Packages that only the test needs, by machine."""
+    test_files: dict[str, str] = field(default_factory=dict)
+    """Files that only the test needs on the candidates, by path."""
+    kernels: tuple[str, ...] = ()
+    """The machines that need their own kernel. The others are containers."""
+    disk_mb: int = 256
+    before_guide: Callable[[Testbed], None] | None = None
+    """Provides what the guide assumes that the reader already has, such as an image."""
+    after_guide: Callable[[Testbed], None] | None = None
+    """Prepares the client."""
+    extra_check: Callable[[Trial], None] | None = None
+    """Checks a promise that only this guide makes. Runs after the common faults."""
+
+
+def names() -> list[str]:
+    return sorted(path.stem.replace("_", "-") for path in Path(__file__).with_name("workloads").glob("[a-z]*.py"))
+
+
+def load(name: str) -> Workload:
+    workload: Workload = importlib.import_module(f"matrix.workloads.{name.replace('-', '_')}").WORKLOAD
+    return workload

@@ -1,0 +1,1 @@
+"""One module per guide in docs/guides/. Each defines `WORKLOAD`."""
