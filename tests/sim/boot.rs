@@ -92,7 +92,7 @@ impl World {
             }
             self.settle(node, group);
             if !self.nodes[node].uplink {
-                self.lease(node, group, Input::Uplink(false)); // the uplink checks report again after reconnecting
+                self.lease(node, group, crate::faults::impairment(node, false)); // the uplink checks report again after reconnecting
             }
         }
     }

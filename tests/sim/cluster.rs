@@ -338,7 +338,7 @@ impl World {
                     self.lease(to, group, Input::Peer { from: sender, message: message.clone() });
                     crate::invariants::later_epoch_stops::check(self, to, group, &message);
                 }
-                Body::Start(_) | Body::Report(_) | Body::Connections(_) => {} // informational only
+                Body::Start(_) | Body::Report(_) | Body::Candidate(_) | Body::Connections(_) => {} // informational only
             }
         }
     }
@@ -404,7 +404,7 @@ impl World {
         commands.extend(lease.handle(stamp, Input::GateWaiting(part.shell.waiting.is_some())));
         // Uplink results stay queued in the socket while the daemon is stopped or suspended.
         if let Some(there) = uplink {
-            commands.extend(lease.handle(stamp, Input::Uplink(there)));
+            commands.extend(lease.handle(stamp, crate::faults::impairment(node, there)));
         }
         if let Some((incarnation, how)) = part.proof.filter(|_| lease.phase() == PhaseName::Lost) {
             // The proof is a file in /run: the daemon finds it even if it was stopped when the gate left it.

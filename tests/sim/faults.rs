@@ -344,13 +344,19 @@ fn pause(world: &mut World, any: usize, group: usize) {
     }
 }
 
+/// Reports an uplink result. Every second node reports it as a restriction, which must behave the same (H11).
+pub fn impairment(node: usize, good: bool) -> Input {
+    let restriction = (!good).then_some(hotspare_core::eligibility::Effect::LastResort);
+    if node.is_multiple_of(2) { Input::Uplink(good) } else { Input::Restriction(restriction) }
+}
+
 /// Fails or restores a node's uplink.
 fn uplink(world: &mut World, node: usize, group: usize) {
     if awake(world, node) {
         world.nodes[node].uplink = !world.nodes[node].uplink;
         let there = world.nodes[node].uplink;
         world.log(|| format!("node {node}: reaches its clients: {there}"));
-        world.lease(node, group, Input::Uplink(there));
+        world.lease(node, group, impairment(node, there));
     }
 }
 

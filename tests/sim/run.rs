@@ -113,7 +113,8 @@ fn play(world: &mut World) {
         let there = world.rng.one_in(2);
         for node in 0..world.profile.candidates {
             world.nodes[node].uplink = there;
-            (0..world.profile.groups).for_each(|group| world.lease(node, group, Input::Uplink(there)));
+            (0..world.profile.groups)
+                .for_each(|group| world.lease(node, group, crate::faults::impairment(node, there)));
         }
     }
     // Nodes may keep different preference orders, but they agree on placement.

@@ -107,9 +107,9 @@ impl ClusterVoter {
                 continue;
             }
             let Some(group_voter) = self.groups.get_mut(&group) else { continue };
-            if let Body::Report(report) = body {
+            if matches!(body, Body::Report(_) | Body::Candidate(_)) {
                 if from_client && group_voter.group.candidates.iter().any(|name| NodeId::of(name) == from) {
-                    group_voter.reports.record(from, now, *report);
+                    group_voter.reports.record(from, now, body);
                 }
                 continue;
             }

@@ -1,25 +1,38 @@
 //! The latest status report of each candidate. Reports are only used by `hotspare status` and never affect a vote.
 
 use hotspare_config::Config;
+use hotspare_core::eligibility::Reason;
 use hotspare_core::{NodeId, Stamp};
-use hotspare_wire::{Condition, Report};
+use hotspare_wire::{Body, Condition, Report};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+/// Reasons that stop arriving, for example after a downgrade, are dropped after this time.
+const REASONS_LIFETIME: Duration = Duration::from_secs(5);
+
 #[derive(Default)]
 pub struct CandidateReports {
     reports: BTreeMap<NodeId, (Stamp, Report)>,
+    reasons: BTreeMap<NodeId, (Stamp, Vec<Reason>)>,
     /// When a candidate last reported that the group was fully running.
     served: Option<Stamp>,
 }
 
 impl CandidateReports {
-    pub fn record(&mut self, from: NodeId, now: Stamp, report: Report) {
-        if report.condition == Condition::Leads {
-            self.served = Some(now);
+    pub fn record(&mut self, from: NodeId, now: Stamp, message: Body) {
+        match message {
+            Body::Report(report) => {
+                if report.condition == Condition::Leads {
+                    self.served = Some(now);
+                }
+                self.reports.insert(from, (now, *report));
+            }
+            Body::Candidate(report) => {
+                self.reasons.insert(from, (now, report.reasons));
+            }
+            _ => {}
         }
-        self.reports.insert(from, (now, report));
     }
 
     /// Returns the fields to add to the group's status JSON.
@@ -29,6 +42,7 @@ impl CandidateReports {
             let votes = config.voters.iter().enumerate().filter(|(n, _)| report.voters >> n & 1 == 1);
             // Times in a report are relative to when it was sent.
             let age = now.longest_since(*at);
+            let reasons = self.reasons.get(node).filter(|(at, _)| now.longest_since(*at) < REASONS_LIFETIME);
             let failed = report.failed.as_ref().map(|failed| {
                 json!({"what": failed.what, "ms": ms(failed.ago + age), "retry_ms": ms(failed.retry.saturating_sub(age))})
             });
@@ -46,6 +60,7 @@ impl CandidateReports {
                 "paused": report.paused,
                 "voters": votes.map(|(_, name)| name).collect::<Vec<_>>(),
                 "state": report.state,
+                "reasons": reasons.map(|(_, reasons)| reasons),
                 "failed": failed,
                 "moved": moved,
                 "catching_up": catching_up,

@@ -67,3 +67,23 @@ pub fn uplink_unit(names: &UnitNames, uplink: &Probe) -> String {
         command,
     )
 }
+
+/// Renders a `check`, which runs on every candidate in both roles. It is not sandboxed, because typical commands
+/// inspect the processes and sockets of other users.
+pub fn check_unit(names: &UnitNames, number: usize, check: &Probe) -> String {
+    let (target, command) = probe_arguments(check);
+    format!(
+        "{}[Unit]\nDescription=Eligibility check {} of group {group}\nDocumentation=man:hotspare-probe(8)\n\
+         After=hotspare-leased.service network.target\nStartLimitIntervalSec=0\nIgnoreOnIsolate=yes\n\n\
+         [Service]\nType=notify\nRestart=always\nRestartSec=100ms\nTimeoutStopSec=5\nLimitCORE=0\n\
+         ExecStart={BINDIR}/hotspare-probe --check {number} --group {group} \
+         --interval {}ms --timeout {}ms --rise {} --fall {} {command}\n",
+        header("Checks whether this node is eligible and reports to the lease client"),
+        value(&target),
+        check.interval.as_millis(),
+        check.timeout.as_millis(),
+        check.rise,
+        check.fall,
+        group = names.name(),
+    )
+}

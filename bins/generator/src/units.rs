@@ -7,7 +7,7 @@ use crate::fragments::{BINDIR, Files, SANDBOX, assert_gate_open, header, skip_in
 use crate::membership::{MemberKind, Members};
 use crate::mounts::{self, MountSource};
 use crate::names::UnitNames;
-use crate::probes::{probe_unit, uplink_unit};
+use crate::probes::{check_unit, probe_unit, uplink_unit};
 use crate::storage::{
     assert_disk_reserved, assert_storage_ready, assert_volume_open, disk_free_unit, disk_unit, volume_unit,
 };
@@ -90,13 +90,22 @@ pub fn render_group(group: &Group, members: &Members, origin: ConfigSource) -> F
     for (n, uplink) in group.uplinks.iter().enumerate() {
         files.insert(group.uplink_unit(n), uplink_unit(&names, uplink));
     }
+    for (n, check) in group.checks.iter().enumerate() {
+        files.insert(group.check_unit(n), check_unit(&names, n + 1, check));
+    }
     let services = services_variable(&names, &files);
     files.insert(names.gate(), gate(&names, origin) + &services);
     files.insert(names.prove(), prove(&names) + &services);
     // The lease client pulls these in, so nothing else has to be enabled. Upholds= retries a path unit that fails
     // because root has run out of inotify instances (128 by default).
     let uplinks = (0..group.uplinks.len()).map(|n| group.uplink_unit(n));
-    let paths = [names.path("take"), names.path("yield")].into_iter().chain(uplinks).collect::<Vec<_>>().join(" ");
+    let checks = (0..group.checks.len()).map(|n| group.check_unit(n));
+    let paths = [names.path("take"), names.path("yield")]
+        .into_iter()
+        .chain(uplinks)
+        .chain(checks)
+        .collect::<Vec<_>>()
+        .join(" ");
     let header = header("The units that the lease client needs for this group");
     let free: String = (0..group.shared.len()).map(|n| format!(" {}", group.disk_free_unit(n))).collect();
     let replicas: String =

@@ -31,6 +31,7 @@ pub enum GroupEvent {
     Connections(Vec<Stretch>),
     /// The node's worst health problem; empty if it is healthy.
     Unhealthy(String),
+    Accounts(crate::accounts::Accounts),
 }
 
 /// A request from the main loop to the D-Bus task.
@@ -49,6 +50,8 @@ pub struct WatchedGroup {
     /// The target of the primary role.
     pub target: String,
     pub standby: Vec<String>,
+    /// The configured `standby-unit`s.
+    pub standby_units: Vec<String>,
     pub units: Vec<String>,
     pub interfaces: Vec<String>,
 }
@@ -132,7 +135,8 @@ async fn connected(
     let groups = u32::try_from(watched.len()).expect("few");
     for item in watched {
         if !item.standby.is_empty() {
-            let (manager, item, changes) = (pool.reserve(item.standby.len()).await?, item.clone(), changes.clone());
+            let (manager, item, changes) =
+                (pool.reserve(item.standby.len() + item.standby_units.len()).await?, item.clone(), changes.clone());
             followers.spawn(async move { standby::follow(manager, item, changes).await });
         }
         if !item.units.is_empty() {

@@ -1,6 +1,7 @@
 //! Connects one group's lease state machine to its lease page, gate and control clients.
 
 mod addresses;
+mod eligibility;
 mod report;
 mod start;
 mod status;
@@ -12,7 +13,7 @@ use crate::messages::{MessageContext, may_retry};
 use crate::replicas::VolumeClients;
 use crate::standby::MissingPrerequisites;
 use hotspare_config::{Config, Group, Node};
-use hotspare_core::lease::{Command, CopyState, Ended, Input, Lease, LeaseConfig, PhaseName, Request, Status, Tenure};
+use hotspare_core::lease::{Command, CopyState, Ended, Input, Lease, LeaseConfig, PhaseName, Request, Tenure};
 use hotspare_core::message::{Fenced, PeerMessage, ToVoter};
 use hotspare_core::{Incarnation, NodeId, Stamp};
 use hotspare_daemon::{Exit, Failure, cgroup, clock};
@@ -72,6 +73,7 @@ pub struct GroupDriver {
     /// Health was the only reason the last time this node was not ready.
     only_unhealthy: bool,
     pub(crate) replicas: VolumeClients,
+    pub(crate) eligibility: eligibility::Eligibility,
     strays: strays::StrayTracker,
     starts: start::StartTracker,
     addresses: addresses::AddressProblems,
@@ -144,8 +146,12 @@ impl GroupDriver {
             Some(tenure) => {
                 let life = tenure.value.incarnation;
                 let claimed = file(&group.name, "claim").exists();
-                let proven = read_proof(&group.name).is_some_and(|(proven, _)| proven == life);
-                lease.readopt(tenure, proven || !claimed)
+                let proof = read_proof(&group.name).filter(|(proven, _)| *proven == life);
+                let mut lease = lease.readopt(tenure, proof.is_some() || !claimed);
+                if lease.phase() != PhaseName::Held && proof.map_or(claimed, |(_, how)| how != Ended::Stopped) {
+                    lease.note_interrupted(tenure.value.epoch);
+                }
+                lease
             }
             None => lease,
         };
@@ -168,6 +174,7 @@ impl GroupDriver {
             unhealthy: String::new(),
             only_unhealthy: false,
             replicas: VolumeClients::of(group),
+            eligibility: eligibility::Eligibility::default(),
             strays: strays::StrayTracker::of(&group.name),
             starts: start::StartTracker::default(),
             addresses: addresses::AddressProblems::default(),
@@ -251,7 +258,7 @@ impl GroupDriver {
             }
         }
         let mut actions = Vec::new();
-        for input in inputs {
+        for input in self.evaluate_eligibility(config, now).into_iter().chain(inputs) {
             for command in self.lease.handle(now, input) {
                 self.execute(config, me, command, &mut actions);
             }
@@ -288,14 +295,16 @@ impl GroupDriver {
                     self.notify_gate("an operator requested a switchover");
                 }
             }
-            Command::Answer { request, verdict } => self.answer(config, request, verdict),
+            Command::Answer { request, verdict } => self.answer(config, me, request, verdict),
             Command::Keep(pause) => crate::pause::save(&self.config.name, pause),
             Command::Copies(_) => {} // volume daemons are updated after every input
             Command::Journal(event) => {
                 let cut = &self.addresses.uplink_problem();
+                let restrictions = &self.eligibility.observed;
                 let unhealthy = self.only_unhealthy.then_some(self.unhealthy.as_str());
-                self.why = MessageContext { config, group: &self.config, failed: &self.failed, cut, unhealthy }
-                    .log(&me.name, event);
+                self.why =
+                    MessageContext { config, group: &self.config, failed: &self.failed, cut, unhealthy, restrictions }
+                        .log(&me.name, event);
             }
             Command::ToVoter { to, message } => actions.push(GroupAction::ToVoter { to, message }),
             Command::ToPeer { to, message } => actions.push(GroupAction::ToPeer { to, message }),
@@ -325,11 +334,18 @@ impl GroupDriver {
         }
     }
 
-    fn answer(&mut self, config: &Config, request: u64, verdict: hotspare_core::lease::Verdict) {
+    fn answer(&mut self, config: &Config, me: &Node, request: u64, verdict: hotspare_core::lease::Verdict) {
         use hotspare_core::lease::Verdict;
         let Some(waiting) = self.waiting.remove(&request) else { return };
-        let words = MessageContext { config, group: &self.config, failed: &self.failed, cut: "", unhealthy: None };
-        let text = words.verdict(verdict);
+        let words = MessageContext {
+            config,
+            group: &self.config,
+            failed: &self.failed,
+            cut: "",
+            unhealthy: None,
+            restrictions: &[],
+        };
+        let text = self.explain_refusal(config, me, verdict).unwrap_or_else(|| words.verdict(verdict));
         let tell = match (verdict, self.tenure) {
             (Verdict::Held(epoch), Some(tenure)) if waiting.gate => {
                 self.gate = Some((waiting.caller, waiting.answer.clone()));
@@ -437,6 +453,7 @@ impl GroupDriver {
             self.waiting.iter().filter(|(_, waiting)| waiting.caller == caller).map(|(id, _)| *id).collect();
         self.unfollow_start(caller);
         self.addresses.hung_up(caller);
+        self.eligibility.hung_up(caller);
         let mut inputs = Vec::new();
         for id in gone {
             self.lease.withdraw(id);
@@ -519,21 +536,16 @@ impl GroupDriver {
         Some(self.stands_by())
     }
 
-    /// Returns whether capacity is the only obstacle to becoming primary.
-    fn lacks_only_room(&self, status: &Status) -> bool {
-        self.full && self.stands() && self.ready_here(&Status { standby: true, ..status.clone() })
-    }
-
     pub fn is_full(&self) -> bool {
         self.full
     }
 
-    fn stands(&self) -> bool {
-        !self.stale && !self.out && self.missing.as_ref().is_some_and(MissingPrerequisites::is_empty)
+    fn has_prerequisites(&self) -> bool {
+        self.missing.as_ref().is_some_and(MissingPrerequisites::is_empty)
     }
 
     fn stands_by(&self) -> Input {
-        Input::Standby(!self.full && self.stands())
+        Input::Standby(!self.full && !self.stale && !self.out && self.has_prerequisites())
     }
 
     /// Returns the units whose failure fails the primary role.

@@ -6,6 +6,7 @@
 //!       '--------> GroupDriver::handle ---> datagrams out, page, path units, answers, journal
 //! ```
 
+mod accounts;
 mod args;
 mod bus;
 mod connections;
@@ -179,6 +180,7 @@ async fn serve(
     let services = node.groups.iter().filter(|(_, run)| !run.config.is_lock());
     let services = services.map(|(id, run)| (*id, run.config.name.clone())).collect();
     tokio::spawn(health::follow(services, changes.clone()));
+    accounts::watch(&node.config, &node.me.name, changes.clone());
     tokio::spawn(bus::run(node.watched(), changes, requests));
     notify::ready("starting");
     let mut leaving: Option<(u64, Shutdown)> = None;
@@ -223,13 +225,17 @@ async fn serve(
                         node.groups.get_mut(&group).map(|run| run.set_no_carrier(interfaces))
                     }
                     GroupEvent::Unhealthy(what) => node.groups.get_mut(&group).map(|run| run.set_health(what)),
+                    GroupEvent::Accounts(accounts) => node.groups.get_mut(&group).map(|run| {
+                        run.eligibility.accounts = accounts;
+                        Input::Tick
+                    }),
                     GroupEvent::Strays(found) => {
                         node.groups.get_mut(&group).into_iter().for_each(|run| run.note_strays(found.clone()));
                         None
                     }
                     GroupEvent::Connections(observed) => {
                         let frame = |stretch| Frame { group, body: Body::Connections(stretch) };
-                        out.connections.extend(observed.into_iter().map(frame));
+                        out.candidates.extend(observed.into_iter().map(frame));
                         None
                     }
                 };
@@ -271,7 +277,7 @@ struct Outgoing {
     /// Frames for every voter, one datagram each.
     reports: Vec<Frame>,
     /// Frames for the group's other candidates, one datagram each.
-    connections: Vec<Frame>,
+    candidates: Vec<Frame>,
 }
 
 impl Daemon {
@@ -284,6 +290,7 @@ impl Daemon {
                 target: run.config.unit_name("cluster-primary", "target"),
                 standby,
                 units: run.units_that_may_fail(),
+                standby_units: run.config.standby_units.clone(),
                 interfaces: run.interfaces(&self.me.name),
             }
         };
@@ -311,6 +318,11 @@ impl Daemon {
                 Body::Start(word) if !from_voter => {
                     self.on_start_message(group, from, &word, out);
                     continue;
+                }
+                Body::Candidate(report) if !from_voter => {
+                    let Some(run) = self.groups.get_mut(&group) else { continue };
+                    run.eligibility.record_peer(from, *report);
+                    Input::Tick
                 }
                 Body::Connections(stretch) if !from_voter => {
                     if let Some(run) = self.groups.get_mut(&group) {
@@ -371,6 +383,11 @@ impl Daemon {
         self.poll_starts(stamp, out);
         self.update_placement(stamp, out);
         for (group, run) in &mut self.groups {
+            if let Some(report) = run.candidate_report(&self.config, &self.me, stamp) {
+                let frame = Frame { group: *group, body: Body::Candidate(Box::new(report)) };
+                out.reports.push(frame.clone());
+                out.candidates.push(frame);
+            }
             let report = run.report(&self.config, &self.me, stamp, &self.history).map(Box::new);
             out.reports.extend(report.map(|report| Frame { group: *group, body: Body::Report(report) }));
         }
@@ -440,7 +457,7 @@ impl Daemon {
                 }
             }
         }
-        for frame in out.connections {
+        for frame in out.candidates {
             let candidates = self.groups.get(&frame.group).map_or(&[][..], |run| &run.config.candidates);
             for node in candidates.iter().filter(|name| **name != self.me.name).map(|name| NodeId::of(name)) {
                 if let Some(datagram) = self.peers.tell(now, node, &encode(std::slice::from_ref(&frame))) {

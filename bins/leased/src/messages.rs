@@ -1,6 +1,7 @@
 //! Formats lease events for the journal and verdicts for operators.
 
 use hotspare_config::{Config, Group};
+use hotspare_core::eligibility::{Reason, describe};
 use hotspare_core::lease::{Event, Verdict, Why};
 use hotspare_core::{Epoch, NodeId};
 use hotspare_daemon::{Priority, message_id, record};
@@ -40,6 +41,8 @@ pub struct MessageContext<'a> {
     pub failed: &'a str,
     /// Why this node cannot reach its clients.
     pub cut: &'a str,
+    /// The failing eligibility checks.
+    pub restrictions: &'a [Reason],
     /// The health problem, if it is the only reason that this node is not ready.
     pub unhealthy: Option<&'a str>,
 }
@@ -221,6 +224,9 @@ impl MessageContext<'_> {
             }
             Why::UplinkLost { to } => {
                 format!("this node cannot reach its clients, but {} can", self.name(to))
+            }
+            Why::Restricted { to } => {
+                format!("{} is eligible and this node is not: {}", self.name(to), describe(self.restrictions))
             }
             Why::Unwilling => "this node was named as successor but is no longer a standby".into(),
         }

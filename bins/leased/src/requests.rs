@@ -4,6 +4,7 @@ use crate::control::{Call, Caller};
 use crate::group::GroupDriver;
 use crate::{Daemon, Outgoing};
 use hotspare_config::{Node, Proof};
+use hotspare_core::eligibility::Reason;
 use hotspare_core::lease::{CopyState, Input};
 use hotspare_core::{Epoch, GroupId, NodeId, Noted};
 use hotspare_daemon::clock;
@@ -20,6 +21,8 @@ enum GroupRequest {
     Emptied { proof: hotspare_local::Proof },
     GiveUp { what: String },
     Uplink { good: bool },
+    Check { number: usize, failure: Option<String> },
+    Reasons(Vec<Reason>),
     Unclaimed { what: Vec<String>, rivals: Vec<String> },
     Connections,
     Volume { volume: String, state: CopyState },
@@ -86,6 +89,8 @@ impl Daemon {
             ControlRequest::Emptied { group, proof } => (group, GroupRequest::Emptied { proof }),
             ControlRequest::GiveUp { group, what } => (group, GroupRequest::GiveUp { what }),
             ControlRequest::Uplink { group, good } => (group, GroupRequest::Uplink { good }),
+            ControlRequest::Check { group, number, failure } => (group, GroupRequest::Check { number, failure }),
+            ControlRequest::Reasons { group, reasons } => (group, GroupRequest::Reasons(reasons)),
             ControlRequest::Unclaimed { group, what, rivals } => (group, GroupRequest::Unclaimed { what, rivals }),
             ControlRequest::Connections { group } => (group, GroupRequest::Connections),
             ControlRequest::Volume { group, volume, born, fit } => {
@@ -147,6 +152,16 @@ impl GroupDriver {
             GroupRequest::Uplink { good } => {
                 done(answer, "noted");
                 vec![self.note_uplink(caller, good)]
+            }
+            GroupRequest::Check { number, failure } => {
+                done(answer, "noted");
+                self.eligibility.record_check(caller, number, failure);
+                vec![Input::Tick]
+            }
+            GroupRequest::Reasons(reasons) => {
+                done(answer, "noted");
+                self.eligibility.reported.insert(caller, reasons);
+                vec![Input::Tick]
             }
             GroupRequest::Unclaimed { what, rivals } => {
                 done(answer, "noted");

@@ -23,6 +23,8 @@ pub struct MissingPrerequisites {
     pub unloadable: Vec<String>,
     /// Missing interfaces.
     pub interfaces: Vec<String>,
+    /// Failed `standby-unit`s. Their effect depends on the primary, so they do not count for `is_empty`.
+    pub failed_standby_units: Vec<String>,
 }
 
 impl MissingPrerequisites {
@@ -33,7 +35,9 @@ impl MissingPrerequisites {
     /// Returns whether a problem can clear without a signal. systemd does not signal that a unit became loadable, nor
     /// changes of a unit that it loaded later.
     fn needs_polling(&self) -> bool {
-        !self.unloadable.is_empty() || self.inactive.iter().any(|unit| unit.ends_with(".path"))
+        !self.unloadable.is_empty()
+            || !self.failed_standby_units.is_empty()
+            || self.inactive.iter().any(|unit| unit.ends_with(".path"))
     }
 }
 
@@ -48,7 +52,7 @@ pub async fn follow(
 ) -> zbus::Result<()> {
     let mut reloads = manager.receive_reloading().await?;
     let mut streams = Vec::new();
-    for name in &item.standby {
+    for name in item.standby.iter().chain(&item.standby_units) {
         let path = manager.load_unit(name).await?;
         let unit = UnitProxy::builder(manager.inner().connection()).path(path).build().await?;
         streams.push(unit.receive_active_state_changed().await);
@@ -59,6 +63,7 @@ pub async fn follow(
             unloadable: systemd::unloadable(&manager, &item.units).await?,
             inactive: systemd::inactive(&manager, &item.standby).await?,
             interfaces: missing(&item.interfaces),
+            failed_standby_units: systemd::broken(&manager, &item.standby_units).await?,
         };
         let (again, interfaces) = (lacks.needs_polling(), lacks.interfaces.clone());
         if changes.send((item.group, GroupEvent::Prerequisites(lacks))).await.is_err() {
@@ -149,6 +154,7 @@ mod tests {
             target: "cluster-primary.target".into(),
             standby: vec!["cluster-yield.path".into()],
             units: Vec::new(),
+            standby_units: Vec::new(),
             interfaces: Vec::new(),
         };
         tokio::spawn(follow(ManagerProxy::new(&client).await.unwrap(), item, changes));

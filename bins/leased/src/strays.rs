@@ -28,6 +28,8 @@ pub struct Strays {
     pub outside: BTreeSet<String>,
     /// Units that are starting.
     pub starting: BTreeSet<String>,
+    /// Units that are stopping.
+    pub stopping: BTreeSet<String>,
     /// Units that are not running.
     pub stopped: BTreeSet<String>,
 }
@@ -42,6 +44,7 @@ impl Strays {
             running: &self.running & &other.running,
             outside: &self.outside & &other.outside,
             starting: &self.starting & &other.starting,
+            stopping: &self.stopping & &other.stopping,
             stopped: &self.stopped & &other.stopped,
         }
     }
@@ -117,9 +120,10 @@ async fn scan(manager: &ManagerProxy<'static>, item: &WatchedGroup) -> zbus::Res
     let within = cgroup::of_slice(&slice);
     let dependencies = dependencies(manager, item).await?;
     let all = [item.units.as_slice(), &dependencies].concat();
-    let [running, starting] = systemd::active(manager, &all).await?;
+    let [running, starting, stopping] = systemd::active(manager, &all).await?;
     let mut found = Strays {
         starting,
+        stopping,
         stopped: item.units.iter().filter(|unit| !running.contains(*unit)).cloned().collect(),
         running,
         ..Strays::default()

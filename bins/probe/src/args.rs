@@ -29,6 +29,9 @@ pub struct Args {
     /// Run as an uplink check: report the result to hotspare-leased instead of exiting on failure.
     #[arg(long, conflicts_with = "once")]
     pub uplink: bool,
+    /// Run as the group's Nth `check` and report the results to hotspare-leased.
+    #[arg(long, value_name = "N", conflicts_with_all = ["once", "uplink"])]
+    pub check: Option<usize>,
     /// Check once, and exit with status 0 on success or 1 on failure.
     #[arg(long)]
     pub once: bool,

@@ -1,6 +1,7 @@
 //! hotspare-probe: periodic health checks. The rise and fall logic is in `hotspare_core::probe`.
 
 mod args;
+mod check;
 mod ping;
 mod uplink;
 
@@ -34,6 +35,9 @@ pub fn main() -> ExitCode {
             };
         }
         journal::init();
+        if let Some(number) = args.check {
+            return check::watch(&args, number);
+        }
         if args.uplink { uplink::watch(&args) } else { watch(&args) }
     })
 }

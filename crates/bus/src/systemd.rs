@@ -18,16 +18,21 @@ pub async fn failed(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Resul
     Ok(left.map(|unit| unit.0).collect())
 }
 
-/// Returns the units among `names` that are active or in transition, and the subset that is activating. Each call costs
+/// Returns the units among `names` that are active or in transition, then the activating and the deactivating ones.
+/// Each call costs
 /// systemd milliseconds, because it loads inactive units from disk.
 ///
 /// # Errors
 /// Fails if systemd cannot be queried.
-pub async fn active(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Result<[BTreeSet<String>; 2]> {
+pub async fn active(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Result<[BTreeSet<String>; 3]> {
     let units = states(manager, names).await?;
     let of =
         |wanted: fn(&str) -> bool| units.iter().filter(|unit| wanted(&unit.2)).map(|unit| unit.0.clone()).collect();
-    Ok([of(|state| !matches!(state, "inactive" | "failed")), of(|state| state == "activating")])
+    Ok([
+        of(|state| !matches!(state, "inactive" | "failed")),
+        of(|state| state == "activating"),
+        of(|state| state == "deactivating"),
+    ])
 }
 
 /// Returns the load state and active state of each name. systemd replies in request order but resolves aliases, such as
@@ -47,6 +52,27 @@ async fn states(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Result<Ve
 pub async fn unloadable(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Result<Vec<String>> {
     let units = states(manager, names).await?;
     Ok(units.into_iter().filter(|unit| unit.1 != "loaded").map(|unit| unit.0).collect())
+}
+
+/// Returns the units among `names` that have failed, cannot be loaded, or wait for a restart after a failure.
+///
+/// # Errors
+/// Fails if systemd cannot be queried.
+pub async fn broken(manager: &ManagerProxy<'_>, names: &[String]) -> zbus::Result<Vec<String>> {
+    let mut broken = Vec::new();
+    if names.is_empty() {
+        return Ok(broken);
+    }
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    for (name, _, load, active, sub, _, path, ..) in manager.list_units_by_names(&names).await? {
+        let crashed = sub.starts_with("auto-restart")
+            && ServiceProxy::builder(manager.inner().connection()).path(path).build().await?.result().await?
+                != "success";
+        if crashed || load != "loaded" || active == "failed" {
+            broken.push(name);
+        }
+    }
+    Ok(broken)
 }
 
 /// Returns the units among `names` that are not active.

@@ -57,6 +57,7 @@ const ALL: &[&str] = &[
     "type",
     "unit",
     "uplink",
+    "check",
     "user",
     "volume",
     "voters",

@@ -187,6 +187,8 @@ pub struct Group {
     pub probes: Vec<Probe>,
     /// Connectivity checks that run on every candidate. One success is sufficient.
     pub uplinks: Vec<Probe>,
+    /// Checks that run on every candidate. A node is eligible only while all of them pass.
+    pub checks: Vec<Probe>,
     /// The user's units that run on the standby.
     pub standby_units: Vec<String>,
     /// The replicated volumes.
@@ -329,10 +331,10 @@ impl Address {
 }
 
 impl Group {
-    /// Returns the maximum time between two nodes detecting the same uplink failure. Their checks are not synchronised.
+    /// Returns the maximum time between two nodes detecting the same failure of an `uplink` or `check`.
     #[must_use]
     pub fn uplink_lag(&self) -> Duration {
-        self.uplinks.iter().map(|uplink| uplink.interval + uplink.timeout).max().unwrap_or_default()
+        self.uplinks.iter().chain(&self.checks).map(|uplink| uplink.interval + uplink.timeout).max().unwrap_or_default()
     }
 
     /// Returns the group with the interface overrides of `node` applied.
@@ -372,6 +374,12 @@ impl Group {
     #[must_use]
     pub fn uplink_unit(&self, n: usize) -> String {
         self.unit_name(&format!("cluster-uplink-{}", n + 1), "service")
+    }
+
+    /// Returns the unit that runs `check` number `n` (zero-based).
+    #[must_use]
+    pub fn check_unit(&self, n: usize) -> String {
+        self.unit_name(&format!("cluster-check-{}", n + 1), "service")
     }
 
     /// Returns the unit that holds the reservation of shared disk `n` (zero-based) on the primary.

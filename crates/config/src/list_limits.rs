@@ -86,7 +86,7 @@ fn limit_group(group: &mut RawGroup, problems: &mut Vec<Problem>) {
         let span = volume.name.span;
         limit_list(&mut volume.backings, limits::NODES, "`backing` lines in one volume", help, |_| span, problems);
     }
-    for list in [&mut group.probes, &mut group.uplinks] {
+    for list in [&mut group.probes, &mut group.uplinks, &mut group.checks] {
         let help = "combine several checks in one script: probe \"exec\" \"/path/to/script\"";
         limit_list(list, limits::PROBES, "probes in one group", help, |probe| probe.span, problems);
     }

@@ -1,4 +1,4 @@
-//! Validation and defaults for `probe` and `uplink`.
+//! Validation and defaults for `probe`, `check` and `uplink`.
 
 use crate::fields::{Spanned, report};
 use crate::problem::{Problem, suggest};
@@ -20,6 +20,18 @@ pub fn probes(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Probe> {
         report(problems, probe.span, format!("lock group \"{}\" cannot have a probe", group.name.value), help);
     }
     group.probes.iter().filter_map(|probe| parse_probe(probe, &KINDS, problems)).collect()
+}
+
+pub fn checks(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Probe> {
+    if let (Some(check), true, true) = (group.checks.first(), group.units.is_empty(), group.addresses.is_empty()) {
+        let message = format!("lock group \"{}\" cannot have a check", group.name.value);
+        report(problems, check.span, message, "add a unit or an address, or remove the check");
+    }
+    for user in group.checks.iter().filter_map(|check| check.user.as_ref()) {
+        let help = "checks run as root; use runuser(1) in the command to change the user";
+        report(problems, user.span, "`check` does not support `user`", help);
+    }
+    group.checks.iter().filter_map(|check| parse_probe(check, &UPLINK_KINDS, problems)).collect()
 }
 
 pub fn uplinks(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Probe> {

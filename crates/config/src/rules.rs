@@ -317,6 +317,7 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
         units: group.units.iter().map(|unit| unit.value.clone()).collect(),
         probes: crate::probes::probes(group, problems),
         uplinks: crate::probes::uplinks(group, problems),
+        checks: crate::probes::checks(group, problems),
         standby_units: group.standby_units.iter().map(|unit| unit.value.clone()).collect(),
         follows: None,
         apart: None,

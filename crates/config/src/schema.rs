@@ -71,6 +71,7 @@ pub struct RawGroup {
     pub units: Vec<Spanned<String>>,
     pub probes: Vec<RawProbe>,
     pub uplinks: Vec<RawProbe>,
+    pub checks: Vec<RawProbe>,
     pub standby_units: Vec<Spanned<String>>,
     pub volumes: Vec<RawVolume>,
     pub shared: Vec<RawDisk>,
@@ -154,6 +155,7 @@ const GROUP: &[&str] = &[
     "unit",
     "probe",
     "uplink",
+    "check",
     "standby-unit",
     "volume",
     "shared",
@@ -368,6 +370,7 @@ fn group(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawGroup> {
         units: Vec::new(),
         probes: Vec::new(),
         uplinks: Vec::new(),
+        checks: Vec::new(),
         standby_units: Vec::new(),
         volumes: Vec::new(),
         shared: Vec::new(),
@@ -379,7 +382,8 @@ fn group(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawGroup> {
     let mut keywords = SeenKeywords::default();
     for child in node.iter_children() {
         let name = child.name().value();
-        let repeatable = matches!(name, "address" | "unit" | "probe" | "uplink" | "standby-unit" | "volume" | "shared");
+        let repeatable =
+            matches!(name, "address" | "unit" | "probe" | "uplink" | "check" | "standby-unit" | "volume" | "shared");
         if !GROUP.contains(&name) {
             report_unknown(child, name, GROUP, "`group`", problems);
         } else if repeatable || keywords.first(child, problems) {
@@ -476,8 +480,9 @@ fn group_child(child: &KdlNode, name: &str, group: &mut RawGroup, problems: &mut
         "moves-per-hour" => group.moves_per_hour = integer_argument(child, problems),
         "priority" => group.priority = integer_argument(child, problems),
         "probe" => group.probes.push(probe(child, "a type (\"http\", \"tcp\" or \"exec\") and a target", problems)),
-        "uplink" => {
-            group.uplinks.push(probe(child, "a type (\"ping\", \"tcp\", \"http\" or \"exec\") and a target", problems))
+        "uplink" | "check" => {
+            let list = if name == "check" { &mut group.checks } else { &mut group.uplinks };
+            list.push(probe(child, "a type (\"ping\", \"tcp\", \"http\" or \"exec\") and a target", problems))
         }
         "volume" => group.volumes.extend(volume(child, problems)),
         "shared" => group.shared.extend(shared(child, problems)),

@@ -23,6 +23,7 @@ mod hold;
 mod io;
 mod prestart;
 mod proposal;
+mod reclaim;
 mod request;
 mod status;
 mod uplink;
@@ -35,6 +36,7 @@ pub use request::{Request, Verdict};
 pub use status::{DataStatus, PeerStatus, PhaseName, Status, VoterStatus};
 
 use crate::ballot::{Ballot, Value};
+use crate::eligibility::Effect;
 use crate::fault::{Fault, taken_out};
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::message::{FromVoter, Pause, PeerMessage, ToVoter};
@@ -153,7 +155,12 @@ pub struct Lease {
     gate_waiting: bool,
     /// This node can reach its clients, as far as is known.
     uplink: bool,
-    uplink_since: Stamp,
+    /// The effect of the eligibility checks that the daemon runs (H11).
+    restriction: Option<Effect>,
+    /// When this node last became impaired.
+    impaired_since: Stamp,
+    /// The epoch of a local lease term that ended involuntarily (H12).
+    interrupted: Option<Epoch>,
     /// The nodes that satisfy the placement rules better.
     better: Vec<NodeId>,
     pause: Pause,
@@ -206,7 +213,9 @@ impl Lease {
             standby: false,
             gate_waiting: false,
             uplink: true,
-            uplink_since: now,
+            restriction: None,
+            impaired_since: now,
+            interrupted: None,
             better: Vec::new(),
             pause: Pause::default(),
             moves: VecDeque::new(),
@@ -293,6 +302,7 @@ impl Lease {
             Input::InSync(set) => self.on_in_sync(set),
             Input::Noted(noted) => self.on_noted(noted),
             Input::Uplink(there) => self.on_uplink(there),
+            Input::Restriction(effect) => self.on_restriction(effect),
             Input::Place(place) => self.on_place(place),
             Input::FenceBegins { node } => self.on_fence_begins(node),
             Input::FenceEnded { target, proven } => self.on_fence_ended(target, proven),
@@ -409,7 +419,7 @@ impl Lease {
     /// Like [`Lease::may_bid`], but ignores a pause, which does not prevent handovers.
     fn may_take_over(&self) -> bool {
         let free = self.config.automatic && !self.is_backing_off() && !self.moved_too_often();
-        self.can_start() && self.is_in_sync() && (self.is_requested_here() || free)
+        self.can_start() && self.is_promotable() && (self.is_requested_here() || free)
     }
 
     /// Returns whether the hourly limit against flapping has been reached.

@@ -29,6 +29,7 @@ pub mod ballot;
 pub mod bytes;
 pub mod copies;
 pub mod desk;
+pub mod eligibility;
 pub mod fault;
 pub mod heartbeat;
 pub mod id;

@@ -12,6 +12,7 @@ pub mod page;
 pub mod strays;
 
 pub use client::{Client, ControlError, comes, reach};
+use hotspare_core::eligibility::Reason;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::net::SocketAddr;
@@ -140,6 +141,17 @@ pub enum ControlRequest {
     Uplink {
         group: String,
         good: bool,
+    },
+    /// The result of the group's `check` with this one-based number, valid while the connection is open.
+    Check {
+        group: String,
+        number: usize,
+        failure: Option<String>,
+    },
+    /// Replaces the eligibility problems that this client reports. They are valid while the connection is open.
+    Reasons {
+        group: String,
+        reasons: Vec<Reason>,
     },
     /// Addresses that cannot be added on this node, with causes. Valid while the connection is open.
     Unclaimed {
@@ -339,8 +351,14 @@ pub struct GroupStatus {
     pub name: String,
     /// "primary", "standby", "off", "lock", or a transitional state.
     pub role: String,
-    /// One sentence: what it is doing, or what blocks it.
+    /// Like `summary`, but with the phrases that older releases match on.
     pub state: String,
+    /// What the node is doing and what is wrong, for people. Empty from older releases.
+    #[serde(default)]
+    pub summary: String,
+    /// Set during a handover: the units that the primary is waiting for, if known.
+    #[serde(default)]
+    pub stopping: Option<String>,
     pub holder: Option<String>,
     pub epoch: u64,
     pub lease_ms: u64,
@@ -378,6 +396,9 @@ pub struct CandidateLine {
     pub name: String,
     pub ready: bool,
     pub holder: bool,
+    /// The node's problems; `None` if it is unreachable or runs an older release.
+    #[serde(default)]
+    pub reasons: Option<Vec<Reason>>,
     pub silent_ms: Option<u64>,
 }
 

@@ -1,5 +1,6 @@
 //! Encoding and decoding of lease protocol messages and heartbeats.
 
+use crate::candidate::{self, CandidateReport};
 use crate::connections::{self, Stretch};
 use crate::fragments;
 use crate::report::{self, Report};
@@ -28,6 +29,8 @@ pub enum Body {
     Start(Word),
     /// Must be the only frame in its datagram.
     Report(Box<Report>),
+    /// A lease client's eligibility, for voters and other candidates.
+    Candidate(Box<CandidateReport>),
     /// Must be the only frame in its datagram.
     Connections(Stretch),
     /// The digest of the sender's voter list (V5, `hotspare_core::voters`). It applies to the rest of the datagram.
@@ -97,7 +100,7 @@ numbered!(answer_byte, answer_of, Answer, "answer", { Granted = 0, Busy = 1, Not
 pub fn encode(frames: &[Frame]) -> Vec<u8> {
     let mut w = Writer(Vec::with_capacity(128 * frames.len()));
     for frame in frames {
-        if !matches!(frame.body, Body::Report(_) | Body::Connections(_)) {
+        if !matches!(frame.body, Body::Report(_) | Body::Candidate(_) | Body::Connections(_)) {
             w.u64(frame.group.0);
         }
         match &frame.body {
@@ -112,6 +115,7 @@ pub fn encode(frames: &[Frame]) -> Vec<u8> {
             }
             Body::Start(word) => start::write(&mut w, word),
             Body::Report(status) => report::write(&mut w, frame.group, status),
+            Body::Candidate(report) => candidate::write(&mut w, frame.group, report),
             Body::Connections(stretch) => connections::write(&mut w, frame.group, stretch),
         }
     }
@@ -125,6 +129,7 @@ pub fn encode(frames: &[Frame]) -> Vec<u8> {
 pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
     let mut r = Reader(bytes);
     let (mut frames, mut reported, mut connected) = (Vec::new(), Vec::new(), Vec::new());
+    let mut eligibility = Vec::new();
     while !r.0.is_empty() {
         let group = GroupId(r.u64()?);
         let body = match r.u8()? {
@@ -142,6 +147,10 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
                 connected.extend(r.take::<16>()?);
                 continue;
             }
+            fragments::KIND if group == candidate::MESSAGE_ID => {
+                eligibility.extend(r.take::<16>()?);
+                continue;
+            }
             tag @ 32..=35 => Body::Peer(read_peer(&mut r, tag)?),
             48 => Body::Fellow(VoterMessage::Recall { round: r.u64()?, boot: r.u64()? }),
             49 => Body::Fellow(read_recalled(&mut r)?),
@@ -150,6 +159,10 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
             value => return Err(Malformed::Unknown { what: "message", value }),
         };
         frames.push(Frame { group, body });
+    }
+    if !eligibility.is_empty() {
+        let (group, report) = candidate::read(&eligibility)?;
+        frames.push(Frame { group, body: Body::Candidate(Box::new(report)) });
     }
     if !reported.is_empty() {
         let (group, status) = report::read(&reported)?;

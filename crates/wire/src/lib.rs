@@ -12,6 +12,7 @@
 //! The crate is sans-io: callers supply bytes and the current time.
 #![forbid(unsafe_code)]
 
+mod candidate;
 pub mod codec;
 pub mod connections;
 pub mod disk;
@@ -23,6 +24,7 @@ pub mod session;
 pub mod start;
 pub mod stream;
 
+pub use candidate::CandidateReport;
 pub use codec::{Beat, Body, Frame, decode, decode_beat, encode, encode_beat};
 pub use connections::{Connection, Stretch};
 pub use hotspare_core::bytes::Malformed;

@@ -83,6 +83,13 @@ pub fn reachable(report: &mut Report) {
     if crate::local::active::has_voter_mismatch(&status) {
         report.bad("voter", hotspare_local::OTHER_VOTERS);
     }
+    for group in &status.groups {
+        for node in &group.candidates {
+            for reason in node.reasons.iter().flatten().filter(|reason| reason.restricts()) {
+                report.warn("eligibility", format!("{} on {}: {}", group.name, node.name, reason.text));
+            }
+        }
+    }
     let mut unreachable: Vec<&str> = Vec::new();
     let voters = status.groups.iter().flat_map(|group| &group.voters);
     for voter in voters.filter(|voter| !voter.answering && !voter.refuses) {

@@ -29,8 +29,8 @@ fn missing_among(config: &Config, is_installed: &dyn Fn(&str) -> bool) -> Vec<St
         (
             "hotspare-probe",
             "monitor",
-            "`probe` and `uplink`",
-            any(&|group| !group.probes.is_empty() || !group.uplinks.is_empty()),
+            "`probe`, `check` and `uplink`",
+            any(&|group| !group.probes.is_empty() || !group.uplinks.is_empty() || !group.checks.is_empty()),
         ),
         ("hotspare-heartbeat", "monitor", "`disk` in `heartbeat`", config.disk.is_some()),
         ("hotspare-fence", "fence", "`fence` and `shared`", fences || any(&|group| !group.shared.is_empty())),

@@ -5,6 +5,7 @@ mod screen;
 pub use screen::render;
 
 use hotspare_config::{Config, Group};
+use hotspare_core::eligibility::Reason;
 use hotspare_local::health::NOT_WELL;
 use hotspare_local::{CatchingUp, OUT};
 use hotspare_wire::Condition;
@@ -17,6 +18,8 @@ pub struct CandidateState {
     pub condition: Option<Condition>,
     /// The node's own description of its state.
     pub state: String,
+    /// The node's problems; `None` if it runs an older release.
+    pub reasons: Option<Vec<Reason>>,
     pub paused: bool,
     pub failed: Option<UnitFailure>,
     pub moved: Option<Takeover>,

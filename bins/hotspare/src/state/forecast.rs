@@ -5,6 +5,7 @@ mod simulation;
 use crate::args::WhatIf;
 use crate::state::assessment::{CandidateState, GroupState, span};
 use hotspare_config::{Config, Group};
+use hotspare_core::eligibility::{self, Cause, Effect, restriction};
 use hotspare_core::lease::{Input, Request};
 use hotspare_core::placement::{self, Plan};
 use hotspare_core::{GroupId, NodeId};
@@ -50,13 +51,12 @@ fn settled(config: &Config, facts: &[GroupState], event: &WhatIf) -> BTreeMap<Gr
         let lost_nodes = |name: &str| {
             event.lost_nodes().iter().any(|node| node == name) || event.releases_lease(facts) && primary == Some(name)
         };
-        let eligible = |candidate: &&CandidateState| {
-            candidate.condition == Some(Condition::Ready) || candidate.state == hotspare_local::FULL
-        };
-        let ready = facts
-            .candidates
-            .iter()
-            .filter(|candidate| eligible(candidate) && !lost_nodes(&candidate.name))
+        let eligible =
+            |candidate: &&CandidateState| candidate.condition == Some(Condition::Ready) || lacks_only_room(candidate);
+        let remaining = || facts.candidates.iter().filter(|candidate| !lost_nodes(&candidate.name));
+        let falls_back = !matches!(event, WhatIf::Switchover { .. }) && !remaining().any(|node| eligible(&node));
+        let ready = remaining()
+            .filter(|candidate| eligible(candidate) || falls_back && is_last_resort(candidate))
             .map(|candidate| NodeId::of(&candidate.name));
         let primary = primary.filter(|name| !lost_nodes(name)).map(NodeId::of);
         (group.id, group.wish(), placement::Seen { leader: primary, ready: ready.collect(), up: primary.is_some() })
@@ -74,10 +74,9 @@ fn describe(
 ) -> String {
     let (lost_nodes, primary, releases_lease) = (event.lost_nodes(), &leads.name, event.releases_lease(facts));
     let asked = releases_lease && matches!(event, WhatIf::Switchover { .. });
-    let full = facts
-        .candidates
-        .iter()
-        .any(|candidate| candidate.state == hotspare_local::FULL && !lost_nodes.contains(&candidate.name));
+    let full =
+        facts.candidates.iter().any(|candidate| lacks_only_room(candidate) && !lost_nodes.contains(&candidate.name));
+    let restrictions = describe_restrictions(facts, lost_nodes);
     let stays = !lost_nodes.contains(primary) && !releases_lease;
     match destination.map(|id| config.node_name(id)) {
         Some(destination) if stays && destination != primary => {
@@ -90,7 +89,7 @@ fn describe(
         None if asked && leads.paused => {
             return "failover is paused, so eligibility is only checked during the switchover".into();
         }
-        None if asked => return format!("{primary} would remain primary: no other candidate is ready"),
+        None if asked => return format!("{primary} would remain primary: no other candidate is ready{restrictions}"),
         None if full => return "no node would take over: higher-priority groups use all capacity".into(),
         _ if stays && lost_nodes.is_empty() => return describe_unchanged(facts, primary, event),
         _ => {}
@@ -117,19 +116,47 @@ fn describe(
             };
             let (after, starts) = (span(waits + outcome.after_ms), describe_start(facts.group));
             format!(
-                "{next} would take over after {after}, {starts}{stops}{}{}",
+                "{next} would take over after {after}, {starts}{stops}{}{}{restrictions}",
                 describe_data_loss(facts, lost_nodes),
                 standby_warning(facts, out, next)
             )
         }
         None => {
             format!(
-                "no node would take over: {}{stops}{}",
+                "no node would take over: {}{restrictions}{stops}{}",
                 no_takeover_reason(config, lost_nodes, leads.paused),
                 describe_data_loss(facts, lost_nodes)
             )
         }
     }
+}
+
+/// Returns whether a standby takes over only if no eligible node does.
+fn is_last_resort(candidate: &CandidateState) -> bool {
+    candidate.condition == Some(Condition::Unready)
+        && candidate.reasons.as_deref().and_then(restriction) == Some(Effect::LastResort)
+}
+
+fn lacks_only_room(candidate: &CandidateState) -> bool {
+    match &candidate.reasons {
+        Some(reasons) => {
+            reasons.iter().filter(|reason| reason.restricts()).map(|reason| reason.cause).eq([Cause::Full])
+        }
+        // Older releases report only this text.
+        None => candidate.state == hotspare_local::FULL,
+    }
+}
+
+/// Lists why the remaining standbys are not eligible. Capacity and a pause are explained separately.
+fn describe_restrictions(facts: &GroupState, lost_nodes: &[String]) -> String {
+    let standbys = facts.candidates.iter().filter(|node| node.condition == Some(Condition::Unready));
+    let explain = |node: &CandidateState| {
+        let reasons = node.reasons.iter().flatten().filter(|reason| reason.restricts());
+        let text = eligibility::describe(reasons.filter(|reason| !matches!(reason.cause, Cause::Full | Cause::Paused)));
+        let effect = if is_last_resort(node) { "only a last resort" } else { "not eligible" };
+        (!text.is_empty()).then(|| format!("; {} is {effect}: {text}", node.name))
+    };
+    standbys.filter(|node| !lost_nodes.contains(&node.name)).filter_map(explain).collect()
 }
 
 fn no_takeover_reason(config: &Config, lost_nodes: &[String], paused: bool) -> String {
@@ -160,7 +187,9 @@ fn describe_unchanged(facts: &GroupState, primary: &str, event: &WhatIf) -> Stri
 fn describe_fencing(facts: &GroupState, other: Option<&String>, primary: &String, lost_nodes: &[String]) -> String {
     let data = describe_data_loss(facts, lost_nodes);
     let ready = |name: &str| {
-        facts.candidates.iter().any(|candidate| candidate.name == name && candidate.condition == Some(Condition::Ready))
+        facts.candidates.iter().any(|candidate| {
+            candidate.name == name && (candidate.condition == Some(Condition::Ready) || is_last_resort(candidate))
+        })
     };
     match other {
         Some(_) if !lost_nodes.contains(primary) => {

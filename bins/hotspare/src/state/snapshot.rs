@@ -214,6 +214,7 @@ fn from_report(name: &str, report: &Value) -> CandidateState {
         name: name.into(),
         condition: Condition::of(report["condition"].as_str().unwrap_or_default()),
         state: text(&report["state"]),
+        reasons: serde_json::from_value(report["reasons"].clone()).ok(),
         paused: report["paused"] == true,
         failed: failed.is_object().then(|| UnitFailure {
             what: text(&failed["what"]),
@@ -244,7 +245,14 @@ fn from_lease_client(name: &str, me: &str, here: &GroupStatus) -> CandidateState
         None => None,
     };
     let state = if name == me { here.state.clone() } else { String::new() };
-    CandidateState { name: name.into(), condition, state, voters: Some(voters_of(here)), ..CandidateState::default() }
+    CandidateState {
+        name: name.into(),
+        condition,
+        state,
+        reasons: line.and_then(|line| line.reasons.clone()),
+        voters: Some(voters_of(here)),
+        ..CandidateState::default()
+    }
 }
 
 /// Returns the state of the links to each node, or nothing if the heartbeat daemon is not running.

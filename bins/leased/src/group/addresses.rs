@@ -74,9 +74,9 @@ impl GroupDriver {
     }
 
     /// Describes address problems for `status`.
-    pub(super) fn unclaimed(&self) -> String {
-        let missing = self.addresses.unclaimed().into_iter().map(|line| format!("; cannot add an address: {line}"));
+    pub(super) fn address_problems(&self) -> Vec<String> {
+        let missing = self.addresses.unclaimed().into_iter().map(|line| format!("cannot add an address: {line}"));
         let rivals: BTreeSet<&String> = self.addresses.rivals.values().flatten().collect();
-        missing.chain(rivals.into_iter().map(|line| format!("; address conflict with another host: {line}"))).collect()
+        missing.chain(rivals.into_iter().map(|line| format!("address conflict with another host: {line}"))).collect()
     }
 }

@@ -49,7 +49,7 @@ impl GroupDriver {
             PhaseName::Held if status.role_up => Condition::Leads,
             PhaseName::Held | PhaseName::Confirming => Condition::Starting,
             PhaseName::Yielding | PhaseName::HandingOver | PhaseName::Lost => Condition::Stopping,
-            PhaseName::Watching | PhaseName::Bidding if self.ready_here(&status) => Condition::Ready,
+            PhaseName::Watching | PhaseName::Bidding if self.is_eligible(&status, me) => Condition::Ready,
             PhaseName::Watching | PhaseName::Bidding => Condition::Unready,
         };
         if is_primary(condition) {

@@ -4,6 +4,7 @@ use super::GroupDriver;
 use crate::messages;
 use hotspare_bus::lease1::Lease1;
 use hotspare_config::{Config, Group, Node};
+use hotspare_core::eligibility::{Cause, Effect, Reason, restriction};
 use hotspare_core::lease::{PeerStatus, PhaseName, Status};
 use hotspare_core::placement::Seen;
 use hotspare_core::{Epoch, NodeId};
@@ -11,12 +12,16 @@ use hotspare_local::health::NOT_WELL;
 use hotspare_local::{CandidateLine, GroupStatus, VoterLine};
 use std::time::Duration;
 
+const SERVING: &str = "serving";
+
 impl GroupDriver {
     /// Returns the primary and the eligible candidates, for placement.
     pub fn seen(&self, me: &Node) -> Seen {
         let status = self.lease.status();
         let peers = status.peers.iter().filter(|peer| is_peer_ready(&status, peer)).map(|peer| peer.node);
-        let here = self.ready_here(&status) || self.lacks_only_room(&status);
+        let has_obstacle =
+            self.reasons(&status, me).iter().any(|reason| reason.restricts() && reason.cause != Cause::Full);
+        let here = self.has_prerequisites() && !has_obstacle;
         let leader = match status.phase {
             PhaseName::Watching | PhaseName::Bidding => status.live.map(|live| live.holder),
             _ => Some(me.id),
@@ -31,25 +36,40 @@ impl GroupDriver {
             holder: self.holder(&status, me).map_or(String::new(), |id| config.node_name(id).to_owned()),
             epoch: status.epoch.0,
             quorum: status.quorum,
-            state: self.sentence(config, &status, me),
+            state: self.legacy_state(config, &status, me),
         }
     }
 
     /// Describes the current state and all problems.
-    fn sentence(&self, config: &Config, status: &Status, me: &Node) -> String {
-        let state = self.state(config, status, me);
-        let stands = ["leads", "standby"].iter().any(|word| state.starts_with(word));
-        let unhealthy =
-            if stands && !self.unhealthy.is_empty() { format!("{NOT_WELL}{}", self.unhealthy) } else { String::new() };
-        state + &self.unclaimed() + &self.strays() + &unhealthy
+    fn summary(&self, config: &Config, status: &Status, reasons: &[Reason]) -> String {
+        let problems = reasons.iter().map(|reason| match reason.cause {
+            Cause::Unhealthy => format!("unhealthy: {}", reason.text),
+            Cause::Replica => format!("not eligible: {}", reason.text),
+            _ => reason.text.clone(),
+        });
+        self.activity(config, status, reasons).into_iter().chain(problems).collect::<Vec<_>>().join("; ")
+    }
+
+    /// Returns the summary with the exact phrases that older commands match on.
+    fn legacy_state(&self, config: &Config, status: &Status, me: &Node) -> String {
+        let mut reasons = self.reasons(status, me);
+        reasons.retain(|reason| reason.cause != Cause::Unhealthy);
+        match reasons.first().map(|reason| reason.cause) {
+            Some(Cause::Out) if status.tenure.is_none() => return hotspare_local::OUT.into(),
+            Some(Cause::Full) => return hotspare_local::FULL.into(),
+            _ => {}
+        }
+        let summary = self.summary(config, status, &reasons);
+        let state = summary.strip_prefix(SERVING).map(|rest| format!("leads{rest}")).unwrap_or(summary);
+        if self.unhealthy.is_empty() { state } else { format!("{state}{NOT_WELL}{}", self.unhealthy) }
     }
 
     /// Describes the units that are not running on the primary.
-    fn lacks(&self) -> String {
+    pub(super) fn stopped_units(&self) -> Option<String> {
         match self.stopped().as_slice() {
-            [] => String::new(),
-            [unit] => format!("; {unit} is not running (systemctl start {unit})"),
-            units => format!("; {} are not running (systemctl start {})", units.join(", "), units.join(" ")),
+            [] => None,
+            [unit] => Some(format!("{unit} is not running (systemctl start {unit})")),
+            units => Some(format!("{} are not running (systemctl start {})", units.join(", "), units.join(" "))),
         }
     }
 
@@ -60,53 +80,31 @@ impl GroupDriver {
         }
     }
 
-    /// Describes what this node is doing or what blocks it.
-    fn state(&self, config: &Config, status: &Status, me: &Node) -> String {
-        let name = |id| config.node_name(id);
-        let answering = status.voters.iter().filter(|voter| voter.answering).count();
-        match status.phase {
-            PhaseName::Held if !status.quorum => "holds the lease; too few voters answer to renew it".into(),
+    /// Describes what this node is doing, unless it is only waiting for one of `reasons` to clear.
+    fn activity(&self, config: &Config, status: &Status, reasons: &[Reason]) -> Option<String> {
+        let blocks = |reason: &Reason| reason.effect == Effect::Ineligible && reason.cause != Cause::Replica;
+        Some(match status.phase {
+            PhaseName::Held if !status.quorum => "holds the lease but cannot renew it".into(),
             PhaseName::Held if self.config.is_lock() => "held by a script".into(),
-            PhaseName::Held if status.role_up && !status.uplink && !self.only_unhealthy => {
-                format!("leads; it cannot reach its clients, and no other candidate is eligible: {}", self.addresses.uplink_problem())
-            }
-            PhaseName::Held if status.role_up => format!("leads{}", self.lacks()),
+            PhaseName::Held if status.role_up => SERVING.into(),
             PhaseName::Held => "holds the lease; the role is starting".into(),
-            PhaseName::Yielding => "stopping services for a handover".into(),
+            PhaseName::Yielding if self.stopping().is_empty() => "stopping services for a handover".into(),
+            PhaseName::Yielding => format!("stopping {} for a handover", self.stopping()),
             PhaseName::HandingOver => "handing over".into(),
-            PhaseName::Lost => format!(
-                "lost the lease; waiting for the proof that its services have stopped (systemctl start {})",
-                if self.config.name == "default" {
-                    "cluster-prove.service".into()
-                } else {
-                    format!("cluster-prove@{}.service", self.config.name)
-                }
-            ),
-            _ if !status.quorum && status.voters.iter().any(|voter| voter.refuses) => hotspare_local::OTHER_VOTERS.into(),
-            _ if !status.quorum => format!("no quorum: {answering} of {} voters answer", status.voters.len()),
+            PhaseName::Lost => {
+                let unit = self.config.unit_name("cluster-prove", "service");
+                format!("lost the lease; waiting for the proof that its services have stopped (systemctl start {unit})")
+            }
             PhaseName::Confirming => "named as successor; confirming".into(),
-            _ if status.paused => "automatic failover is paused (hotspare resume)".into(),
-            _ if status.too_many_moves => {
-                "reached the hourly failover limit; waiting for an operator (hotspare switchover)".into()
-            }
-            _ if self.config.is_lock() => "free, or held elsewhere".into(),
             _ if status.expects => "about to take over; waiting for the primary to stop or its lease to expire".into(),
-            _ if self.stale => {
-                "systemd has not yet generated the units for the active configuration (systemctl start hotspare-refresh.service)".into()
-            }
-            _ if self.out => hotspare_local::OUT.into(),
-            _ if self.full => hotspare_local::FULL.into(),
-            _ if !status.standby => self.standby_problem(),
-            _ => match (status.abstains_for, status.live) {
-                (Some(left), _) => format!("backing off for another {}", messages::span(left)),
-                (None, Some(live)) if !status.uplink && !self.only_unhealthy => {
-                    format!("standby for {}; it cannot reach its clients: {}", name(live.holder), self.addresses.uplink_problem())
-                }
-                (None, Some(live)) => format!("standby for {}{}", name(live.holder), self.unfit(status, me)),
-                (None, None) if status.elsewhere.is_some() => hotspare_local::OTHER_VOTERS.into(),
-                (None, None) => format!("standby; there is no primary{}", self.unfit(status, me)),
+            _ if reasons.iter().any(blocks) => return None,
+            _ if self.config.is_lock() => "free, or held elsewhere".into(),
+            _ => match status.live {
+                Some(live) => format!("standby for {}", config.node_name(live.holder)),
+                None if status.elsewhere.is_some() => hotspare_local::OTHER_VOTERS.into(),
+                None => "standby; there is no primary".into(),
             },
-        }
+        })
     }
 
     /// Returns this group's part of the status reply.
@@ -129,18 +127,19 @@ impl GroupDriver {
             CandidateLine {
                 name: name.clone(),
                 ready: if id == me.id {
-                    self.ready_here(&status)
+                    self.is_eligible(&status, me)
                 } else {
                     peer.is_some_and(|peer| is_peer_ready(&status, peer))
                 },
                 holder: holder == Some(id),
+                reasons: self.reasons_of(id, &status, me),
                 silent_ms: peer.and_then(|peer| peer.silent_for).map(silent),
             }
         });
         GroupStatus {
             name: self.config.name.clone(),
             role: role(&self.config, &status).into(),
-            state: self.sentence(config, &status, me),
+            state: self.legacy_state(config, &status, me),
             holder: holder.map(|id| config.node_name(id).into()),
             epoch: status.epoch.max(Epoch(0)).0,
             lease_ms: ms(self.config.timetable.lease),
@@ -163,11 +162,13 @@ impl GroupDriver {
                 .collect(),
             if_this_node_died: self.what_if(config, me, &status, holder),
             why: self.why.clone(),
+            summary: self.summary(config, &status, &self.reasons(&status, me)),
+            stopping: self.handover_progress(),
         }
     }
 
     /// Describes why this node is not a standby.
-    fn standby_problem(&self) -> String {
+    pub(super) fn standby_problem(&self) -> String {
         let unloadable = self.missing.iter().flat_map(|lacks| &lacks.unloadable).next();
         let inactive = |what: &str| {
             let units = self.missing.iter().flat_map(|lacks| &lacks.inactive);
@@ -194,46 +195,41 @@ impl GroupDriver {
     }
 
     /// Describes why the local replica cannot be promoted.
-    fn unfit(&self, status: &Status, me: &Node) -> String {
-        let Some(data) = status.data else { return String::new() };
+    pub(super) fn replica_problem(&self, status: &Status, me: &Node) -> Option<String> {
+        let data = status.data?;
         let asynchronous = || self.config.volumes.iter().any(|volume| volume.asynchronous.nodes.contains(&me.name));
-        match (data.fit, data.counts) {
-            (true, true) => String::new(),
-            (true, false) if asynchronous() => "; not eligible: its replica is not in sync (it is asynchronous)".into(),
+        Some(match (data.fit, data.counts) {
+            (true, true) => return None,
+            (true, false) if asynchronous() => "its replica is not in sync (it is asynchronous)".into(),
             (true, false) if data.copies.is_none() => format!(
-                "; not eligible: the volume has no initial replica (on the node that should provide it: hotspare-replicate \
+                "the volume has no initial replica (on the node that should provide it: hotspare-replicate \
                  create {} --first --again)",
                 self.replicas.first()
             ),
-            (true, false) => "; not eligible: its replica is not in sync (it lacks the latest writes)".into(),
+            (true, false) => "its replica is not in sync (it lacks the latest writes)".into(),
             (false, _) if data.copies.is_none() => format!(
-                "; not eligible: its replica is empty or offline, and the volume never had a primary (hotspare-replicate status {0}; \
+                "its replica is empty or offline, and the volume never had a primary (hotspare-replicate status {0}; \
                  on the node with the initial data: hotspare-replicate create {0} --first --again)",
                 self.replicas.unfit().unwrap_or_default()
             ),
             (false, _) => format!(
-                "; not eligible: its replica is unusable (hotspare-replicate status {0}; journalctl -u hotspare-replicate@{0})",
+                "its replica is unusable (hotspare-replicate status {0}; journalctl -u hotspare-replicate@{0})",
                 self.replicas.unfit().unwrap_or_default()
             ),
-        }
-    }
-
-    pub(super) fn ready_here(&self, status: &Status) -> bool {
-        let fit = status.data.is_none_or(|data| data.fit && data.counts);
-        fit && status.uplink
-            && status.standby
-            && !status.too_many_moves
-            && !status.paused
-            && status.abstains_for.is_none()
-            && status.quorum
+        })
     }
 
     fn what_if(&self, config: &Config, me: &Node, status: &Status, holder: Option<NodeId>) -> String {
         let left = status.voters.iter().filter(|voter| voter.answering && voter.node != me.id).count();
         let quorate = left >= hotspare_core::majority(status.voters.len());
         let within = messages::span(self.config.outage_budget);
+        let is_last_resort = |peer: &&PeerStatus| {
+            self.reasons_of(peer.node, status, me)
+                .is_some_and(|reasons| restriction(&reasons) == Some(Effect::LastResort))
+        };
+        let eligible = status.peers.iter().find(|peer| is_peer_ready(status, peer));
         let successor =
-            status.peers.iter().find(|peer| is_peer_ready(status, peer)).map(|peer| config.node_name(peer.node));
+            eligible.or_else(|| status.peers.iter().find(is_last_resort)).map(|peer| config.node_name(peer.node));
         if config.fence_votes() {
             return match (holder, successor) {
                 (Some(id), Some(name)) if id == me.id => {

@@ -96,6 +96,11 @@ impl GroupDriver {
         list(&self.strays.found.starting)
     }
 
+    /// Lists the units that are stopping.
+    pub(super) fn stopping(&self) -> String {
+        list(&self.strays.found.stopping)
+    }
+
     /// Lists the units that are not running although the role has been up for a while.
     pub(super) fn stopped(&self) -> Vec<String> {
         let found = self.strays.found.stopped.iter().filter(|_| self.is_up_for(LATE));
@@ -103,17 +108,17 @@ impl GroupDriver {
     }
 
     /// Describes stray units for `status`.
-    pub(super) fn strays(&self) -> String {
+    pub(super) fn strays(&self) -> Option<String> {
         let running = &self.strays.found.running;
         if running.is_empty() || self.is_open() || self.strays.has_just_ended(clock::now()) {
-            return String::new();
+            return None;
         }
         let so = if self.strays.led {
             "although this node is not primary, and is being stopped"
         } else {
             "until the group has its first primary"
         };
-        format!("; {} runs here {so}", list(running))
+        Some(format!("{} runs here {so}", list(running)))
     }
 }
 

@@ -54,7 +54,7 @@ impl Lease {
         if let (LeaseView::Live(lease), Some(backoff)) = (lease_view, &mut self.backoff) {
             backoff.heir = Some(lease.holder);
         }
-        if !self.may_bid() || !self.now.any_past(self.bid_not_before) {
+        if !self.wants_lease() || !self.now.any_past(self.bid_not_before) {
             return;
         }
         let turn = match lease_view {
@@ -62,7 +62,7 @@ impl Lease {
             LeaseView::Free if self.foreign_primary(self.newest_accepted()).is_some() => false,
             LeaseView::Free => self.now.any_past(self.free_turn()),
             LeaseView::Live(lease) => {
-                self.is_first_in_line(lease.holder) && !self.is_being_granted(lease)
+                self.is_first_in_line(lease.holder) && !self.defers_to_peer() && !self.is_being_granted(lease)
                     || self.is_fenced(lease.holder, lease)
             }
         };
@@ -97,8 +97,8 @@ impl Lease {
         if ready < better.len() && !self.seen_holder {
             return self.started.plus(self.config.boot_grace); // cold start: the preferred one may still be booting
         }
-        // A candidate that can reach its clients goes first.
-        let cut = !self.uplink && self.best_peer().is_some();
+        // An eligible candidate goes before a last resort.
+        let cut = self.defers_to_peer();
         let ahead = u32::try_from(ready).expect("few candidates") + u32::from(cut);
         // At a cold start no service is interrupted and voters are still connecting, so allow time for a second bid.
         let share = if self.seen_holder { 4 } else { 1 };
@@ -106,7 +106,7 @@ impl Lease {
     }
 
     pub(super) fn bid_wake(&self) -> u64 {
-        if !self.may_bid() {
+        if !self.wants_lease() {
             return u64::MAX;
         }
         let turn = if self.free_since.is_some() { self.free_turn().boot } else { u64::MAX };
@@ -126,7 +126,8 @@ impl Lease {
     }
 
     pub(super) fn step_bid(&mut self) {
-        if !self.may_bid() {
+        let defers = self.defers_to_peer() && self.proof().is_none() && matches!(self.lease_view(), LeaseView::Live(_));
+        if !self.wants_lease() || defers {
             return self.drop_bid(); // what is parked is forgotten when it is not repeated
         }
         let (now, timetable, proof) = (self.now, self.config.timetable, self.proof());
@@ -176,6 +177,11 @@ impl Lease {
                 let Phase::Bidding(bid) = &mut self.phase else { return };
                 let epoch = current.map_or(Epoch(0), |value| value.epoch).max(self.config.epoch_floor).next();
                 let incarnation = bid.life;
+                // H12: only a majority shows reliably that no other node has been primary since.
+                self.interrupted = self.is_interrupted_term(current).then_some(epoch);
+                if self.interrupted.is_none() && !self.may_bid() {
+                    return self.drop_bid();
+                }
                 let Some(copies) = self.copies_to_bid(current) else { return self.abandon_bid() };
                 let Phase::Bidding(bid) = &mut self.phase else { return };
                 bid.proposal.propose(Value { epoch, holder: me, incarnation, copies }, now);
@@ -268,6 +274,7 @@ impl Lease {
         }
         self.free_since = None;
         self.expected = None;
+        self.interrupted = None;
         self.seen_holder = true;
         let asked = self.is_requested_here() || matches!(self.phase, Phase::Confirming(_)) || !self.config.automatic;
         self.note_move(asked);

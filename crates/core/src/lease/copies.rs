@@ -10,6 +10,7 @@ use super::{Command, CopyState, Lease, Phase};
 use crate::ballot::Value;
 use crate::copies::{Copies, NodeSet, Noted};
 use crate::fault::{Fault, taken_out};
+use crate::id::NodeId;
 
 /// The requested in-sync set and the progress of recording it.
 #[derive(Clone, Copy, Debug, Default)]
@@ -62,6 +63,15 @@ impl Held {
 }
 
 impl Lease {
+    /// Returns false if `node` is known to be outside the in-sync set, or is being dropped from it (D5).
+    #[must_use]
+    pub fn has_current_data(&self, node: NodeId) -> bool {
+        let leaving =
+            matches!(&self.phase, Phase::Held(held) if held.wanted.set.is_some_and(|set| !set.contains(node)));
+        let recorded = self.copies().or_else(|| Some(self.newest_accepted()?.copies));
+        !leaving && recorded.is_none_or(|copies| copies.may_lead(node))
+    }
+
     /// Updates the local replica state of a group with volumes.
     pub(super) fn on_data(&mut self, data: CopyState) {
         if self.config.data.is_some_and(|known| known != data) {

@@ -139,6 +139,8 @@ pub enum Why {
     BetterPlace { to: NodeId },
     /// This node does not reach its clients, and that one does.
     UplinkLost { to: NodeId },
+    /// This node fails an eligibility check, and that one is eligible.
+    Restricted { to: NodeId },
     /// Named as successor, but no longer willing.
     Unwilling,
 }

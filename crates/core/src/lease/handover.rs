@@ -97,6 +97,7 @@ impl Lease {
             _ if !self.config.automatic => {}
             (None, Ended::Stopped) if !role_up => self.back_off_after_failure(),
             (None, Ended::Stopped) => self.back_off(self.config.hold_down, false),
+            (None, _) => self.note_interrupted(tenure.value.epoch),
             _ => {}
         }
         let Some(successor) = successor else {

@@ -199,6 +199,8 @@ impl Lease {
         self.journal(Event::Lost { epoch: tenure.value.epoch, why });
         if let Some(ending) = ending {
             self.refuse_ask(&ending);
+        } else if claimed {
+            self.note_interrupted(tenure.value.epoch);
         }
         if claimed && !taken_out(Fault::ReleaseWithoutProof) {
             self.phase = Phase::Lost(tenure.value);

@@ -2,6 +2,7 @@
 
 use super::{CopyState, Ended, Event, Request, Tenure, Verdict};
 use crate::copies::{Copies, NodeSet, Noted};
+use crate::eligibility::Effect;
 use crate::id::{Incarnation, NodeId};
 use crate::message::{Fenced, FromVoter, Pause, PeerMessage, ToVoter};
 use crate::placement::Place;
@@ -46,6 +47,8 @@ pub enum Input {
     Noted(Noted),
     /// Whether this node can reach its clients.
     Uplink(bool),
+    /// The most severe effect of the failing eligibility checks (H11).
+    Restriction(Option<Effect>),
     /// A new candidate order, and the nodes that the group should move to.
     Place(Place),
     /// A fence action starts, after [`Command::Fence`] or by an operator. [`super::Lease::fence_target`] returns what its

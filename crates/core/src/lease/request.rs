@@ -8,7 +8,7 @@ use crate::message::{Answer, PeerMessage};
 use crate::time::Stamp;
 use std::time::Duration;
 
-/// Timeout for a request, including the stop of the holder's services.
+/// Timeout for a request. It does not run while the holder is stopping its services.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A request to make `to` primary. The default is this node or, on the primary, the best standby.
@@ -59,6 +59,7 @@ pub(super) struct PendingRequest {
     gate: Option<Request>,
     pub to: NodeId,
     since: Stamp,
+    deadline: Stamp,
     next_ask: Stamp,
     /// The holder of this epoch has agreed.
     granted: Option<Epoch>,
@@ -95,7 +96,7 @@ impl Lease {
         if to == me && !self.can_start() {
             return self.answer(request, Verdict::NotStandby);
         }
-        if to == me && !self.is_in_sync() {
+        if to == me && !self.is_promotable() {
             return self.answer(request, Verdict::NotReady(me));
         }
         if to == me && expected.is_none() {
@@ -108,6 +109,7 @@ impl Lease {
             gate: None,
             to,
             since: self.now,
+            deadline: self.now.plus(REQUEST_TIMEOUT),
             next_ask: self.now,
             granted,
             expected: expected.is_some(),
@@ -171,6 +173,7 @@ impl Lease {
 
     /// Resends the request to the holder, and fails it when it cannot succeed.
     pub(super) fn step_request(&mut self) {
+        let stopping = self.extend_deadline();
         let Some(pending) = &self.pending else { return };
         let (now, lease, pending) = (self.now, self.config.timetable.lease, pending.clone());
         let waited = now.longest_since(pending.since);
@@ -181,8 +184,15 @@ impl Lease {
         {
             return self.fulfil_handover(pending.to);
         }
-        if pending.to == self.config.me && !self.can_start() {
+        // A gate that was started early can time out during a slow stop, after which the node is a standby again.
+        if pending.to == self.config.me && !self.can_start() && (pending.expected || !stopping) {
             return self.refuse_request(Verdict::NotStandby);
+        }
+        // The target dropped out after the request was granted.
+        let unfit = pending.to == self.config.me && matches!(self.phase, Phase::Watching) && !self.is_promotable();
+        let came_back = pending.granted.is_some() && self.epoch_of_phase() > pending.granted;
+        if unfit || came_back {
+            return self.refuse_request(Verdict::NotReady(pending.to));
         }
         if matches!(self.phase, Phase::Held(_)) && pending.granted.is_none() {
             return self.request_locally(pending.to);
@@ -192,7 +202,7 @@ impl Lease {
         }
         let lease_view = self.lease_view();
         let verdict = match lease_view {
-            _ if waited > REQUEST_TIMEOUT => Some(Verdict::TimedOut),
+            _ if now.any_past(pending.deadline) => Some(Verdict::TimedOut),
             // A node other than the requested one took over.
             LeaseView::Live(live)
                 if live.holder != pending.to && pending.granted.is_some_and(|epoch| live.epoch > epoch) =>
@@ -228,6 +238,17 @@ impl Lease {
                 pending.next_ask = now.plus(self.config.timetable.hello_every());
             }
         }
+    }
+
+    /// Keeps a granted request alive while the holder is still stopping, and returns whether it is.
+    fn extend_deadline(&mut self) -> bool {
+        let Some(epoch) = self.pending.as_ref().and_then(|pending| pending.granted) else { return false };
+        let stopping = self.epoch_of_phase() == Some(epoch)
+            || self.peers.iter().any(|(node, peer)| peer.holding == Some(epoch) && self.is_reachable(*node));
+        if let Some(pending) = self.pending.as_mut().filter(|_| stopping) {
+            pending.deadline = self.now.plus(REQUEST_TIMEOUT);
+        }
+        stopping
     }
 
     fn is_left_free(&self) -> bool {

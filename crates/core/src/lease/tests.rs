@@ -2,6 +2,7 @@
 
 mod copies;
 mod desk;
+mod eligibility;
 mod ending;
 mod fencing;
 mod holding;

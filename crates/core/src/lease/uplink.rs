@@ -1,32 +1,64 @@
-//! Hands over when this node cannot reach its clients and another can. A failure on all nodes, such as a dead router,
+//! Hands over when this node is impaired and another is eligible (H11). A failure on all nodes, such as a dead router,
 //! neither causes nor prevents a failover (docs/design.md).
 
 use super::handover::PendingStop;
 use super::{Event, Lease, Why};
 use crate::Stamp;
+use crate::eligibility::Effect;
 
 impl Lease {
+    /// Returns whether this node is at best a last resort.
+    pub(super) fn is_impaired(&self) -> bool {
+        !self.uplink || self.restriction >= Some(Effect::LastResort)
+    }
+
+    /// Returns whether this node's data and checks allow it to become primary at all.
+    pub(super) fn is_promotable(&self) -> bool {
+        self.is_in_sync() && self.restriction != Some(Effect::Ineligible)
+    }
+
+    /// Returns whether this node leaves a failover to an eligible peer.
+    pub(super) fn defers_to_peer(&self) -> bool {
+        self.is_impaired() && self.best_peer().is_some()
+    }
+
+    fn before_impairment_change(&mut self) {
+        if !self.is_impaired() {
+            self.impaired_since = self.now;
+        }
+        self.next_hello = self.now;
+    }
+
+    pub(super) fn on_restriction(&mut self, effect: Option<Effect>) {
+        if effect != self.restriction {
+            self.before_impairment_change();
+            self.restriction = effect;
+        }
+    }
+
     pub(super) fn on_uplink(&mut self, there: bool) {
         if there == self.uplink {
             return;
         }
-        (self.uplink, self.uplink_since) = (there, self.now);
-        self.next_hello = self.now; // who is ready for a role depends on it
+        self.before_impairment_change();
+        self.uplink = there;
         self.journal(if there { Event::UplinkBack } else { Event::UplinkLost });
     }
 
     /// Returns the time until which a ready peer may not yet have detected the same failure.
     pub(super) fn peer_detection_deadline(&self) -> Option<Stamp> {
-        Some(self.uplink_since.plus(self.config.uplink_lag)).filter(|at| !self.uplink && !self.now.any_past(*at))
+        Some(self.impaired_since.plus(self.config.uplink_lag))
+            .filter(|at| self.is_impaired() && !self.now.any_past(*at))
     }
 
     /// Hands over to a ready candidate. The hold-down time applies to both nodes, which prevents flapping.
     pub(super) fn consider_uplink(&mut self) {
-        if self.uplink || self.peer_detection_deadline().is_some() || !self.may_move_automatically() {
+        if !self.is_impaired() || self.peer_detection_deadline().is_some() || !self.may_move_automatically() {
             return;
         }
         if let Some((to, life)) = self.best_peer().filter(|(node, _)| self.is_steady(*node)) {
-            self.begin_ending(PendingStop { why: Why::UplinkLost { to }, successor: Some((to, life)), asked_by: None });
+            let why = if self.uplink { Why::Restricted { to } } else { Why::UplinkLost { to } };
+            self.begin_ending(PendingStop { why, successor: Some((to, life)), asked_by: None });
         }
     }
 }

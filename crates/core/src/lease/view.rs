@@ -125,11 +125,12 @@ impl Lease {
             .map(|(peer, _)| peer)
     }
 
-    /// Returns the incarnation of `peer` if it recently advertised readiness.
+    /// Returns the incarnation of `peer` if it recently advertised readiness. The holder also checks the in-sync set,
+    /// because it learns of a dropped replica before the peer does (D5).
     pub(super) fn ready_peer(&self, peer: NodeId) -> Option<Incarnation> {
         let view = self.peers.get(&peer)?;
         let fresh = self.now.longest_since(view.heard) <= self.config.timetable.lease;
-        view.ready.filter(|_| fresh)
+        view.ready.filter(|_| fresh && (self.copies().is_none() || self.has_current_data(peer)))
     }
 
     pub(super) fn is_reachable(&self, peer: NodeId) -> bool {
@@ -220,9 +221,9 @@ impl Lease {
         // Poll often enough that one lost reply does not make a voter look unreachable.
         let every = if self.idles() { timetable.hello_every() } else { timetable.read_every() };
         self.next_read = self.now.next_turn(every);
-        // Replies to a parked bid replace polling, except that fencing needs the recorded value.
+        // Replies to a parked bid replace polling, except that fencing and volumes need the recorded value.
         let parks = matches!(&self.phase, Phase::Bidding(bid) if bid.proposal.accept.is_none());
-        let parks = parks && self.config.fence.is_none();
+        let parks = parks && self.config.fence.is_none() && self.config.data.is_none();
         if self.reads() && !parks {
             self.send_to_voters(ToVoter::Read);
         }
@@ -245,7 +246,7 @@ impl Lease {
             return;
         }
         self.next_hello = self.now.next_turn(every);
-        let ready = ((self.may_bid() || self.is_called()) && self.uplink).then_some(self.incarnation);
+        let ready = ((self.may_bid() || self.is_called()) && !self.is_impaired()).then_some(self.incarnation);
         let holding = match &self.phase {
             Phase::Held(held) => Some(held.tenure.value.epoch),
             _ => None,

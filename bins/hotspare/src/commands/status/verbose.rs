@@ -126,8 +126,16 @@ mod tests {
     fn renders_every_section() {
         let voter =
             |name: &str, answering| VoterLine { name: name.into(), answering, silent_ms: Some(4200), refuses: false };
-        let candidate = |name: &str, ready, holder| CandidateLine { name: name.into(), ready, holder, silent_ms: None };
+        let candidate = |name: &str, ready, holder| CandidateLine {
+            name: name.into(),
+            ready,
+            holder,
+            silent_ms: None,
+            reasons: None,
+        };
         let group = GroupStatus {
+            summary: String::new(),
+            stopping: None,
             name: "default".into(),
             role: "standby".into(),
             state: "stands by for beta".into(),

@@ -117,10 +117,15 @@ fn stalled_request_times_out() {
     let silent = answered(mute, 5000).unwrap();
     assert_eq!(silent.1, Verdict::HolderSilent(A));
     assert!((2400..2700).contains(&silent.0), "two leases: {} ms", silent.0);
-    // It has agreed, and its services never stop.
-    let stuck = answered(|desk| desk.gates = false, 130_000).unwrap();
-    assert_eq!(stuck.1, Verdict::TimedOut);
-    assert!((120_000..120_300).contains(&stuck.0), "{} ms", stuck.0);
+    // The holder has agreed and keeps renewing, but is no longer reachable.
+    let mut desk = Desk::led_by_a();
+    desk.gates = false;
+    desk.ask(B, None);
+    desk.deaf = true;
+    desk.run(119_000);
+    assert_eq!(desk.last_answer(), None);
+    desk.run(3000);
+    assert_eq!(desk.last_answer().unwrap().2, Verdict::TimedOut);
 }
 
 #[test]

@@ -1,0 +1,262 @@
+//! The definition of eligibility: every reason why this node is not a healthy primary or standby of a group.
+
+use super::GroupDriver;
+use crate::accounts::Accounts;
+use crate::control::Caller;
+use crate::messages;
+use hotspare_config::{Config, Node};
+use hotspare_core::eligibility::{Cause, Effect, Reason, describe, restriction};
+use hotspare_core::lease::{Input, PhaseName, Status, Verdict};
+use hotspare_core::{NodeId, Stamp};
+use hotspare_daemon::clock;
+use hotspare_wire::CandidateReport;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How long configurations may differ unreported, because nodes are updated one at a time.
+const ROLLOUT_GRACE: Duration = Duration::from_secs(10);
+/// How long the primary must keep serving after a standby unit failed, to rule out a common cause. Its own probes
+/// and restarts take several seconds to give up.
+const STANDBY_FAILURE_GRACE: Duration = Duration::from_secs(10);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
+/// A peer's report is valid for this time plus one lease, so that it still applies during a failover.
+const REPORT_LIFETIME: Duration = Duration::from_secs(3);
+
+/// The observations behind the reasons that the lease state machine cannot derive itself.
+#[derive(Default)]
+pub struct Eligibility {
+    pub accounts: Accounts,
+    /// Reasons that other local programs report.
+    pub reported: BTreeMap<Caller, Vec<Reason>>,
+    /// The reporting client and current failure of each `check`, by its number.
+    checks: BTreeMap<usize, (Caller, Option<String>)>,
+    peers: BTreeMap<NodeId, (Stamp, CandidateReport)>,
+    config_differs_since: Option<Stamp>,
+    standby_failed_since: Option<Stamp>,
+    /// The primary kept serving after a standby unit failed.
+    standby_fell_behind: bool,
+    /// The result of the last evaluation, which the state machine has received as its restriction.
+    pub(super) observed: Vec<Reason>,
+    sent: Option<(Stamp, CandidateReport)>,
+}
+
+impl Eligibility {
+    pub fn record_check(&mut self, caller: Caller, number: usize, failure: Option<String>) {
+        self.checks.insert(number, (caller, failure));
+    }
+
+    pub fn record_peer(&mut self, node: NodeId, report: CandidateReport) {
+        self.peers.insert(node, (clock::now(), report));
+    }
+
+    pub fn hung_up(&mut self, caller: Caller) {
+        self.checks.retain(|_, (reporter, _)| *reporter != caller);
+        self.reported.remove(&caller);
+    }
+
+    /// Returns the latest report of a peer that holds the lease.
+    fn primary(&self) -> Option<(NodeId, Stamp, &CandidateReport)> {
+        let reports = self.peers.iter().map(|(node, (at, report))| (*node, *at, report));
+        reports.filter(|(.., report)| report.primary).max_by_key(|(_, at, _)| at.boot)
+    }
+}
+
+fn is_standby(phase: PhaseName) -> bool {
+    matches!(phase, PhaseName::Watching | PhaseName::Bidding)
+}
+
+impl GroupDriver {
+    /// Returns all problems of this node, most severe first. A healthy primary or standby has none.
+    pub(super) fn reasons(&self, status: &Status, me: &Node) -> Vec<Reason> {
+        let mut reasons = Vec::new();
+        let mut add = |cause, text: Option<String>| reasons.extend(text.map(|text| Reason::new(cause, text)));
+        add(Cause::NoQuorum, (!status.quorum).then(|| quorum_problem(status)));
+        add(Cause::Out, self.out.then(|| hotspare_local::OUT.into()));
+        if is_standby(status.phase) {
+            add(Cause::Paused, status.paused.then(|| "automatic failover is paused (hotspare resume)".into()));
+            let limit = "reached the hourly failover limit; waiting for an operator (hotspare switchover)";
+            add(Cause::TooManyFailovers, status.too_many_moves.then(|| limit.into()));
+            let stale = "systemd has not yet generated the units for the active configuration";
+            add(Cause::StaleUnits, self.stale.then(|| format!("{stale} (systemctl start hotspare-refresh.service)")));
+            add(
+                Cause::Full,
+                self.full.then(|| "no room here: already primary for as many groups as `room` allows".into()),
+            );
+            let prepared = self.config.is_lock() || status.expects || self.has_prerequisites();
+            add(Cause::NotStandby, (!prepared).then(|| self.standby_problem()));
+            add(
+                Cause::Backoff,
+                status.abstains_for.map(|left| format!("backing off for another {} s", left.as_secs() + 1)),
+            );
+            add(Cause::Replica, self.replica_problem(status, me));
+        }
+        let uplink = !status.uplink && !self.only_unhealthy;
+        add(Cause::Uplink, uplink.then(|| format!("it cannot reach its clients: {}", self.addresses.uplink_problem())));
+        add(Cause::UnitStopped, self.stopped_units().filter(|_| status.phase == PhaseName::Held));
+        add(Cause::Strays, self.strays());
+        reasons.extend(self.address_problems().into_iter().map(|text| Reason::new(Cause::Address, text)));
+        reasons.extend(self.eligibility.observed.iter().cloned());
+        if !self.unhealthy.is_empty() {
+            let effect = if self.config.health_moves { Effect::LastResort } else { Effect::Warning };
+            reasons.push(Reason { effect, ..Reason::new(Cause::Unhealthy, &self.unhealthy) });
+        }
+        reasons.sort_by_key(|reason| std::cmp::Reverse(reason.effect));
+        reasons
+    }
+
+    /// Returns whether this node is a standby without restrictions.
+    pub(super) fn is_eligible(&self, status: &Status, me: &Node) -> bool {
+        status.standby && restriction(&self.reasons(status, me)).is_none()
+    }
+
+    /// Re-evaluates the observations, and returns an input for the state machine if they changed.
+    pub(super) fn evaluate_eligibility(&mut self, config: &Config, now: Stamp) -> Option<Input> {
+        let lifetime = REPORT_LIFETIME + self.config.timetable.lease;
+        self.eligibility.peers.retain(|_, (at, _)| now.longest_since(*at) < lifetime);
+        let mut observed = self.failed_checks();
+        observed.extend(self.eligibility.reported.values().flatten().cloned());
+        observed.extend(self.failed_standby_units(now));
+        observed.extend(self.differences_from_primary(config, now));
+        if observed == self.eligibility.observed {
+            return None;
+        }
+        match observed.is_empty() {
+            true => tracing::info!("{}: all eligibility checks pass", self.config.name),
+            false => tracing::warn!("{}: {}", self.config.name, describe(&observed)),
+        }
+        self.eligibility.observed = observed;
+        Some(Input::Restriction(restriction(&self.eligibility.observed)))
+    }
+
+    fn failed_checks(&self) -> Vec<Reason> {
+        let evaluate = |index: usize| match self.eligibility.checks.get(&(index + 1)) {
+            Some((_, failure)) => failure.as_ref().map(|text| Reason::new(Cause::CheckFailed, text)),
+            None => {
+                // Checks restart with this daemon, which must not cause a handover.
+                let effect = if is_standby(self.lease.phase()) { Effect::Ineligible } else { Effect::Warning };
+                let text = format!("{} has not passed yet", self.config.check_unit(index));
+                Some(Reason { cause: Cause::CheckFailed, effect, text })
+            }
+        };
+        (0..self.config.checks.len()).filter_map(evaluate).collect()
+    }
+
+    /// A standby unit often replicates data, so a node whose unit has failed may be outdated. But the unit may also
+    /// fail because the primary died or stopped, and that must not prevent the failover.
+    fn failed_standby_units(&mut self, now: Stamp) -> Option<Reason> {
+        let state = &mut self.eligibility;
+        let failed = self.missing.as_ref().map_or(&[][..], |missing| &missing.failed_standby_units);
+        if failed.is_empty() || !is_standby(self.lease.phase()) {
+            (state.standby_failed_since, state.standby_fell_behind) = (None, false);
+            return None;
+        }
+        let confirmed_at = state.standby_failed_since.get_or_insert(now).plus(STANDBY_FAILURE_GRACE);
+        let serving = |report: &CandidateReport| {
+            report.serving && report.reasons.iter().all(|reason| reason.cause != Cause::UnitStopped)
+        };
+        state.standby_fell_behind |=
+            state.primary().is_some_and(|(_, at, report)| serving(report) && at.any_past(confirmed_at));
+        let effect = match state.primary() {
+            _ if state.standby_fell_behind => Effect::Ineligible,
+            Some((.., report)) if report.stopping.is_some() => Effect::Warning,
+            _ => Effect::LastResort,
+        };
+        let text = format!("standby unit {} has failed (systemctl status {})", failed.join(", "), failed.join(" "));
+        Some(Reason { cause: Cause::StandbyUnitFailed, effect, text })
+    }
+
+    /// The primary is the reference, so a difference never restricts the primary itself.
+    fn differences_from_primary(&mut self, config: &Config, now: Stamp) -> Vec<Reason> {
+        let state = &mut self.eligibility;
+        let since = state.config_differs_since.take().unwrap_or(now);
+        let Some((node, _, report)) = state.primary().filter(|_| is_standby(self.lease.phase())) else {
+            return Vec::new();
+        };
+        let primary = config.node_name(node);
+        let mut reasons = state.accounts.mismatches(primary, &report.uids);
+        if report.config != config.digest {
+            if now.longest_since(since) >= ROLLOUT_GRACE {
+                // A primary that has to leave, for example for its own update, may hand over to an updated node.
+                let leaving = report.stopping.is_some() || restriction(&report.reasons).is_some();
+                let effect = if leaving { Effect::Warning } else { Effect::LastResort };
+                let text = format!("its configuration differs from that of {primary}");
+                reasons.push(Reason { cause: Cause::ConfigDiffers, effect, text });
+            }
+            state.config_differs_since = Some(since);
+        }
+        reasons
+    }
+
+    /// Returns the report for the other nodes, if it has changed or must be repeated.
+    pub fn candidate_report(&mut self, config: &Config, me: &Node, now: Stamp) -> Option<CandidateReport> {
+        if self.config.is_lock() {
+            return None;
+        }
+        let status = self.lease.status();
+        let report = CandidateReport {
+            config: config.digest,
+            primary: matches!(status.phase, PhaseName::Held | PhaseName::Yielding),
+            serving: status.phase == PhaseName::Held && status.role_up && !self.is_handing_over(),
+            stopping: self.is_handing_over().then(|| self.stopping()),
+            uids: self.eligibility.accounts.in_use.clone(),
+            reasons: self.reasons(&status, me),
+        };
+        let is_current =
+            |(at, sent): &(Stamp, CandidateReport)| *sent == report && now.longest_since(*at) < REPEAT_INTERVAL;
+        if self.eligibility.sent.as_ref().is_some_and(is_current) {
+            return None;
+        }
+        self.eligibility.sent = Some((now, report.clone()));
+        Some(report)
+    }
+
+    /// Returns the units that a handover in progress on any node is waiting for.
+    pub(super) fn handover_progress(&self) -> Option<String> {
+        self.is_handing_over().then(|| self.stopping()).or_else(|| self.eligibility.primary()?.2.stopping.clone())
+    }
+
+    /// Returns the reasons of any candidate, or `None` if it is unreachable or runs an older release.
+    pub(super) fn reasons_of(&self, node: NodeId, status: &Status, me: &Node) -> Option<Vec<Reason>> {
+        if node == me.id {
+            return Some(self.reasons(status, me));
+        }
+        self.eligibility.peers.get(&node).map(|(_, report)| report.reasons.clone())
+    }
+
+    /// Explains a refused switchover with the reasons of the nodes concerned.
+    pub(super) fn explain_refusal(&self, config: &Config, me: &Node, verdict: Verdict) -> Option<String> {
+        let status = self.lease.status();
+        let explain = |node: NodeId| {
+            let mut reasons = self.reasons_of(node, &status, me).unwrap_or_default();
+            reasons.retain(|reason| reason.restricts() && reason.cause != Cause::Paused);
+            let peer = status.peers.iter().find(|peer| peer.node == node);
+            let text = match peer.map(|peer| peer.silent_for) {
+                Some(None) => "it is unreachable".into(),
+                Some(Some(age)) if age > self.config.timetable.lease => {
+                    format!("it is unreachable (last seen {} ago)", messages::span(age))
+                }
+                _ if !reasons.is_empty() => describe(&reasons),
+                _ if !self.lease.has_current_data(node) => "its replica is not in sync".into(),
+                _ => return None,
+            };
+            Some(format!("{} is not eligible: {text}", config.node_name(node)))
+        };
+        match verdict {
+            Verdict::NotReady(node) => explain(node),
+            Verdict::NotStandby => explain(me.id),
+            Verdict::NoSuccessor => {
+                let lines = status.peers.iter().filter_map(|peer| explain(peer.node));
+                Some(lines.fold("no other candidate is eligible".into(), |text: String, line| text + "\n" + &line))
+            }
+            _ => None,
+        }
+    }
+}
+
+fn quorum_problem(status: &Status) -> String {
+    if status.voters.iter().any(|voter| voter.refuses) {
+        return hotspare_local::OTHER_VOTERS.into();
+    }
+    let answering = status.voters.iter().filter(|voter| voter.answering).count();
+    format!("no quorum: {answering} of {} voters answer", status.voters.len())
+}

@@ -1,0 +1,117 @@
+//! Why a node is not fully eligible to be primary.
+//!
+//! Each lease client computes its own reasons, acts on them and reports them to the other nodes. Commands only display
+//! and evaluate these reports, so they cannot disagree with what the node does.
+
+use serde::{Deserialize, Serialize};
+
+/// What a [`Reason`] does to a node, in increasing severity. The numbers are part of the wire format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Effect {
+    /// The problem is reported but does not affect failover.
+    Warning = 0,
+    /// The node receives no handover, but takes a free lease if no eligible node does.
+    LastResort = 1,
+    /// The node does not take over.
+    Ineligible = 2,
+}
+
+macro_rules! causes {
+    ($($(#[$attribute:meta])* $name:ident = $code:literal => $effect:ident,)*) => {
+        /// The machine-readable kind of a [`Reason`]. The numbers are part of the wire format.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(rename_all = "kebab-case")]
+        pub enum Cause {
+            $($(#[$attribute])* $name = $code,)*
+        }
+
+        impl Cause {
+            /// Decodes a cause. Codes of later releases become [`Cause::Other`].
+            #[must_use]
+            pub fn from_code(code: u8) -> Cause {
+                match code {
+                    $($code => Cause::$name,)*
+                    _ => Cause::Other,
+                }
+            }
+
+            fn default_effect(self) -> Effect {
+                match self {
+                    $(Cause::$name => Effect::$effect,)*
+                }
+            }
+        }
+    };
+}
+
+causes! {
+    /// The node is out for maintenance.
+    Out = 1 => Ineligible,
+    /// Other groups use up the node's `room`.
+    Full = 2 => Ineligible,
+    Paused = 3 => Ineligible,
+    NoQuorum = 4 => Ineligible,
+    Backoff = 5 => Ineligible,
+    TooManyFailovers = 6 => Ineligible,
+    /// The generated units are older than the configuration.
+    StaleUnits = 7 => Ineligible,
+    /// A unit, interface or disk that a standby needs is missing.
+    NotStandby = 8 => Ineligible,
+    /// A local replica is unusable or not in sync.
+    Replica = 9 => Ineligible,
+    Uplink = 10 => LastResort,
+    Unhealthy = 11 => Warning,
+    CheckFailed = 12 => Ineligible,
+    StandbyUnitFailed = 13 => Ineligible,
+    ConfigDiffers = 14 => LastResort,
+    UidDiffers = 15 => LastResort,
+    /// An address is missing or in conflict.
+    Address = 16 => Warning,
+    /// Units of the group run without the primary role.
+    Strays = 17 => Warning,
+    /// A unit of the group is not running on the primary.
+    UnitStopped = 18 => Warning,
+    /// A unit of the group is not controlled by the gate.
+    Ungated = 19 => Warning,
+    /// Other nodes cannot reach this one on the service network.
+    Unreachable = 20 => LastResort,
+    /// Mounts or mappings from an earlier lease term remain on a volume.
+    Leftovers = 21 => Ineligible,
+    /// A cause that this release does not know.
+    #[serde(other)]
+    Other = 0 => Warning,
+}
+
+/// One problem of a node in a group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reason {
+    pub cause: Cause,
+    pub effect: Effect,
+    /// The explanation for people. Programs use `cause` and `effect`.
+    pub text: String,
+}
+
+impl Reason {
+    /// Creates a reason with the usual effect of `cause`.
+    pub fn new(cause: Cause, text: impl Into<String>) -> Reason {
+        Reason { cause, effect: cause.default_effect(), text: text.into() }
+    }
+
+    /// Returns whether this is more than a warning.
+    #[must_use]
+    pub fn restricts(&self) -> bool {
+        self.effect > Effect::Warning
+    }
+}
+
+/// Returns the most severe restriction among `reasons`, or `None` for an eligible node.
+#[must_use]
+pub fn restriction(reasons: &[Reason]) -> Option<Effect> {
+    reasons.iter().filter(|reason| reason.restricts()).map(|reason| reason.effect).max()
+}
+
+/// Joins the explanations of `reasons` into one line.
+pub fn describe<'a>(reasons: impl IntoIterator<Item = &'a Reason>) -> String {
+    reasons.into_iter().map(|reason| reason.text.as_str()).collect::<Vec<_>>().join("; ")
+}

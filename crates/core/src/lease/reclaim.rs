@@ -1,0 +1,25 @@
+//! Lets the last primary take its role back during a pause (H12).
+//!
+//! A pause keeps the group where it is. If the lease expires meanwhile, for example while a snapshot freezes the
+//! machine, no other node takes over, so the same node must acquire a new lease through an ordinary bid.
+
+use super::Lease;
+use crate::ballot::Value;
+use crate::id::Epoch;
+
+impl Lease {
+    /// Records that this node's lease term in `epoch` ended without anyone stopping the role.
+    pub fn note_interrupted(&mut self, epoch: Epoch) {
+        self.interrupted = Some(epoch);
+    }
+
+    /// Returns whether `recorded` is still this node's interrupted lease term.
+    pub(super) fn is_interrupted_term(&self, recorded: Option<Value>) -> bool {
+        recorded.is_some_and(|value| value.holder == self.config.me && Some(value.epoch) <= self.interrupted)
+    }
+
+    /// Returns whether this node bids, either as an ordinary candidate or to reclaim its role.
+    pub(super) fn wants_lease(&self) -> bool {
+        self.may_bid() || self.may_take_over() && self.is_interrupted_term(self.newest_accepted())
+    }
+}

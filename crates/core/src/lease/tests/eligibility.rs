@@ -1,0 +1,142 @@
+//! Tests of restricted candidates (H11) and of reclaiming the role during a pause (H12).
+
+use super::desk::*;
+use crate::NodeSet;
+use crate::eligibility::Effect::{Ineligible, LastResort};
+use crate::lease::{CopyState, Ended, Event, Input, PhaseName, Verdict};
+
+#[test]
+fn h11_restricted_standby_gets_no_handover_and_only_a_last_resort_takes_over() {
+    for (effect, successor) in [(LastResort, Some(B)), (Ineligible, None)] {
+        let mut cluster = Desk::led_by_a();
+        cluster.input(B, Input::Restriction(Some(effect)));
+        assert_eq!(cluster.ask(A, Some(B)), [Verdict::NotReady(B)]);
+        assert_eq!(cluster.ask(B, None), [Verdict::NotReady(B)]);
+        cluster.leases.remove(&A);
+        cluster.run(5000);
+        assert_eq!(cluster.leader(), successor);
+        cluster.input(B, Input::Restriction(None));
+        cluster.run(500);
+        assert_eq!(cluster.leader(), Some(B));
+    }
+}
+
+#[test]
+fn h11_eligible_candidate_wins_over_a_preferred_last_resort() {
+    for (restricted, eligible) in [(B, C), (C, B)] {
+        let mut cluster = Desk::new(&[A, B, C], &[A, B, C], |_| {});
+        cluster.run(2000);
+        cluster.input(restricted, Input::Restriction(Some(LastResort)));
+        cluster.run(2000);
+        assert_eq!(cluster.phase(restricted), PhaseName::Watching, "a parked bid could win");
+        cluster.leases.remove(&A);
+        cluster.run(3000);
+        assert_eq!(cluster.leader(), Some(eligible));
+    }
+}
+
+#[test]
+fn h11_restricted_primary_stays_until_another_node_is_eligible() {
+    let mut cluster = Desk::led_by_a();
+    cluster.run(3000);
+    cluster.input(A, Input::Restriction(Some(Ineligible)));
+    cluster.run(200);
+    cluster.input(B, Input::Restriction(Some(Ineligible)));
+    cluster.run(10_000);
+    assert_eq!(cluster.leader(), Some(A));
+    cluster.input(B, Input::Restriction(None));
+    cluster.run(4000);
+    assert_eq!(cluster.leader(), Some(B));
+}
+
+fn replicated() -> Desk {
+    let mut cluster =
+        Desk::new(&[A, B], &[A, B], |config| config.data = Some(CopyState { born_here: config.me == A, fit: true }));
+    cluster.run(2000);
+    cluster.input(A, Input::InSync(NodeSet::of([A, B]).unwrap()));
+    cluster.run(1000);
+    assert!(cluster.status(A).peers[0].ready);
+    cluster
+}
+
+#[test]
+fn d5_switchover_to_a_just_dropped_replica_is_refused_without_stopping() {
+    for asked_on in [A, B] {
+        let mut cluster = replicated();
+        cluster.input(A, Input::InSync(NodeSet::only(A)));
+        assert_eq!(cluster.ask(asked_on, Some(B)), [Verdict::NotReady(B)]);
+        assert_eq!(cluster.when(A, |event| matches!(event, Event::Yielding { .. })), None);
+    }
+}
+
+#[test]
+fn d5_dropped_standby_learns_it_despite_its_parked_bid() {
+    let mut cluster = replicated();
+    cluster.input(A, Input::InSync(NodeSet::only(A)));
+    cluster.run(400);
+    assert!(!cluster.status(B).data.unwrap().counts);
+}
+
+#[test]
+fn switchover_fails_promptly_if_the_target_drops_out_during_the_stop() {
+    for asked_on in [A, B] {
+        let mut cluster = Desk::led_by_a();
+        cluster.gates = false;
+        assert_eq!(cluster.ask(asked_on, Some(B)), []);
+        cluster.input(B, Input::Restriction(Some(Ineligible)));
+        cluster.stop(A, Ended::Stopped);
+        cluster.run(1000);
+        assert_eq!(cluster.leader(), Some(A));
+        assert_eq!(cluster.last_answer().unwrap().2, Verdict::NotReady(B));
+    }
+}
+
+#[test]
+fn switchover_outlasts_a_slow_stop() {
+    for asked_on in [A, B, C] {
+        let mut cluster = Desk::new(&[A, B, C], &[A, B, C], |_| {});
+        cluster.run(2000);
+        cluster.gates = false;
+        cluster.ask(asked_on, Some(B));
+        cluster.run(200_000);
+        cluster.input(B, Input::Standby(false));
+        cluster.input(B, Input::Standby(true));
+        assert_eq!(cluster.last_answer(), None);
+        cluster.stop(A, Ended::Stopped);
+        cluster.run(1000);
+        assert!(matches!(cluster.last_answer().unwrap().2, Verdict::Held(_) | Verdict::HandedTo(B)));
+    }
+}
+
+fn expired_while_paused() -> Desk {
+    let mut cluster = Desk::led_by_a();
+    cluster.input(A, Input::Pause(true));
+    cluster.cut.insert(A);
+    cluster.run(3000);
+    cluster.stop(A, Ended::Expired);
+    assert_eq!(cluster.leader(), None);
+    cluster
+}
+
+#[test]
+fn h12_paused_primary_reclaims_an_expired_lease_but_not_a_stopped_role() {
+    let mut cluster = expired_while_paused();
+    cluster.cut.clear();
+    cluster.run(1000);
+    assert_eq!(cluster.leader(), Some(A));
+    cluster.stop(A, Ended::Stopped);
+    cluster.run(20_000);
+    assert_eq!(cluster.leader(), None);
+}
+
+#[test]
+fn h12_nothing_is_reclaimed_after_another_node_was_primary() {
+    let mut cluster = expired_while_paused();
+    cluster.ask(B, None);
+    cluster.run(1000);
+    assert_eq!(cluster.leader(), Some(B));
+    cluster.stop(B, Ended::Stopped);
+    cluster.cut.clear();
+    cluster.run(20_000);
+    assert_eq!(cluster.leader(), None);
+}

@@ -1,0 +1,117 @@
+//! The eligibility report that a lease client sends to the voters and the other candidates.
+//!
+//! Older releases ignore it ([`crate::fragments`]). Trailing bytes are ignored, so that fields can be appended.
+
+use crate::fragments;
+use hotspare_core::GroupId;
+use hotspare_core::bytes::{Malformed, Reader, Writer};
+use hotspare_core::eligibility::{Cause, Effect, Reason};
+use std::collections::BTreeMap;
+
+/// A reserved group id that identifies this message.
+pub(crate) const MESSAGE_ID: GroupId = GroupId(u64::MAX - 9);
+/// The largest body whose fragments fit in one datagram.
+const BODY_MAX: usize = 730;
+const UNITS_TEXT_MAX: usize = 120;
+const USERS_MAX: usize = 8;
+const USER_NAME_MAX: usize = 32;
+const REASONS_MAX: usize = 12;
+
+/// A candidate's problems, and the facts that standbys compare with the primary.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CandidateReport {
+    /// The digest of the active configuration.
+    pub config: u64,
+    /// The sender holds the lease.
+    pub primary: bool,
+    /// The primary role is up and is not being stopped.
+    pub serving: bool,
+    /// Set during a handover: the units that are still stopping.
+    pub stopping: Option<String>,
+    /// The users that run the group's services.
+    pub uids: BTreeMap<String, u32>,
+    /// The most severe reason comes first. Later texts are truncated if space runs out.
+    pub reasons: Vec<Reason>,
+}
+
+pub(crate) fn write(w: &mut Writer, group: GroupId, report: &CandidateReport) {
+    let mut body = Writer(Vec::new());
+    body.u64(group.0);
+    body.u64(report.config);
+    body.bool(report.primary);
+    body.bool(report.serving);
+    body.option(report.stopping.as_ref(), |w, units| w.text(units, UNITS_TEXT_MAX));
+    let users = report.uids.iter().filter(|(name, _)| name.len() <= USER_NAME_MAX).take(USERS_MAX);
+    body.u8(u8::try_from(users.clone().count()).expect("bounded"));
+    for (name, uid) in users {
+        body.text(name, USER_NAME_MAX);
+        body.0.extend(uid.to_be_bytes());
+    }
+    body.u8(u8::try_from(report.reasons.len().min(REASONS_MAX)).expect("bounded"));
+    for reason in report.reasons.iter().take(REASONS_MAX) {
+        // Keep room for the cause, effect and text length of every reason.
+        let room = (BODY_MAX - 3 * REASONS_MAX).saturating_sub(body.0.len());
+        body.u8(reason.cause as u8);
+        body.u8(reason.effect as u8);
+        body.text(&reason.text, room);
+    }
+    fragments::write(w, MESSAGE_ID, &body.0);
+}
+
+pub(crate) fn read(bytes: &[u8]) -> Result<(GroupId, CandidateReport), Malformed> {
+    let mut r = Reader(fragments::read(bytes)?);
+    let group = GroupId(r.u64()?);
+    let mut report = CandidateReport {
+        config: r.u64()?,
+        primary: r.bool()?,
+        serving: r.bool()?,
+        stopping: r.option(Reader::text)?,
+        ..CandidateReport::default()
+    };
+    for _ in 0..r.u8()? {
+        report.uids.insert(r.text()?, u32::from_be_bytes(r.take()?));
+    }
+    for _ in 0..r.u8()? {
+        let cause = Cause::from_code(r.u8()?);
+        let effect = match r.u8()? {
+            0 => Effect::Warning,
+            1 => Effect::LastResort,
+            _ => Effect::Ineligible,
+        };
+        report.reasons.push(Reason { cause, effect, text: r.text()? });
+    }
+    Ok((group, report))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Body, DATAGRAM_MAX, Frame, decode, encode};
+
+    fn frames(count: u8, text: &str) -> [Frame; 1] {
+        let report = CandidateReport {
+            config: 7,
+            primary: true,
+            serving: false,
+            stopping: Some(text.into()),
+            uids: (0..count).map(|n| (format!("{n:032}"), n.into())).collect(),
+            reasons: (0..count).map(|n| Reason::new(Cause::from_code(9 + n), text)).collect(),
+        };
+        [Frame { group: GroupId(9), body: Body::Candidate(Box::new(report)) }]
+    }
+
+    #[test]
+    fn report_round_trips() {
+        let sent = frames(3, "db.service");
+        assert_eq!(decode(&encode(&sent)).unwrap(), sent);
+    }
+
+    #[test]
+    fn oversized_report_is_truncated_to_one_datagram() {
+        let bytes = encode(&frames(100, &"ü".repeat(500)));
+        assert!(bytes.len() + 64 <= DATAGRAM_MAX, "{}", bytes.len());
+        assert!(
+            matches!(&decode(&bytes).unwrap()[0].body, Body::Candidate(report) if report.reasons.len() == REASONS_MAX)
+        );
+    }
+}
