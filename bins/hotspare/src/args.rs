@@ -290,8 +290,12 @@ pub enum Command {
     /// Put this node into maintenance.
     ///
     /// Its groups are switched over first. The node still votes, but cannot become primary until `hotspare back`, even
-    /// after a reboot.
-    Out,
+    /// after a reboot. The command warns if shutting the node down would cost quorum.
+    Out {
+        /// Change nothing; print a warning and exit with status 1 if shutting this node down would cost quorum.
+        #[arg(long)]
+        check: bool,
+    },
     /// Return this node from maintenance.
     Back,
     /// Predict the effect of a failure.

@@ -15,6 +15,11 @@ enum Progress {
 /// Switches `group` over. Fails if the request is refused or the group does not start on the new primary.
 pub fn switchover(group: String, to: Option<String>) -> Result<Exit, Failure> {
     let moved = into_result(call(&ControlRequest::Switchover { group: group.clone(), to: to.clone() })?)?;
+    wait_for_start(group, to, moved)
+}
+
+/// Waits until `group` is up on `to`, by default its holder. `moved` describes the completed handover.
+pub fn wait_for_start(group: String, to: Option<String>, moved: String) -> Result<Exit, Failure> {
     let mut message = String::new();
     let reply =
         follow(&ControlRequest::Start { group: group.clone(), node: to }, |reply| match progress(&group, reply) {

@@ -1,17 +1,21 @@
 //! `hotspare out` and `hotspare back`: node maintenance mode, which persists across reboots.
 
-use crate::change::switchover::switchover;
+use crate::change::switchover::wait_for_start;
 use crate::local::control::{call, into_result};
+use crate::state::snapshot::Snapshot;
 use hotspare_daemon::{Exit, Failure, whole};
-use hotspare_local::{ControlReply, ControlRequest, OUT_FILE};
+use hotspare_local::{ControlReply, ControlRequest, NodeStatus, OUT_FILE};
 use std::io::ErrorKind;
 use std::path::Path;
+use std::time::{Duration, Instant};
+
+/// How long a refused switchover is retried. Standbys need a moment to learn that this node is leaving.
+const RETRY_PERIOD: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Enters maintenance mode and switches all groups away. Leaves it again if a switchover fails.
 pub fn enter() -> Result<Exit, Failure> {
-    let ControlReply::Status(status) = call(&ControlRequest::Status)? else {
-        return Err(Failure::new(Exit::Protocol, "unexpected reply"));
-    };
+    let status = node_status()?;
     // hotspare-leased reads this file at startup.
     let failed = || format!("cannot write {OUT_FILE}");
     whole::write(Path::new(OUT_FILE), b"", 0o644).map_err(|error| match error.kind() {
@@ -19,10 +23,7 @@ pub fn enter() -> Result<Exit, Failure> {
         _ => Exit::CantCreate.why(failed())(error),
     })?;
     let noted = call(&ControlRequest::Out { on: true }).and_then(into_result);
-    let primary_groups = status.groups.iter().filter(|group| matches!(group.role.as_str(), "primary" | "starting"));
-    let moved = noted
-        .and_then(|_| primary_groups.map(|group| switchover(group.name.clone(), None)).collect::<Result<Vec<_>, _>>());
-    if let Err(failure) = moved {
+    if let Err(failure) = noted.and_then(|_| evacuate(&status)) {
         leave()?;
         return Err(Failure::new(
             failure.exit,
@@ -30,6 +31,9 @@ pub fn enter() -> Result<Exit, Failure> {
         ));
     }
     say!("{} is in maintenance: it still votes, but cannot become primary until you run `hotspare back`", status.node);
+    if let Some(warning) = Snapshot::collect().ok().as_ref().and_then(quorum_warning) {
+        eprintln!("{warning}");
+    }
     Ok(Exit::Done)
 }
 
@@ -46,4 +50,80 @@ pub fn leave() -> Result<Exit, Failure> {
     }
     say!("{}", into_result(call(&ControlRequest::Out { on: false })?)?);
     Ok(Exit::Done)
+}
+
+fn node_status() -> Result<Box<NodeStatus>, Failure> {
+    match call(&ControlRequest::Status)? {
+        ControlReply::Status(status) => Ok(status),
+        _ => Err(Failure::new(Exit::Protocol, "unexpected reply")),
+    }
+}
+
+/// Moves all groups away. Followers go last, so that they can join the group that they follow.
+fn evacuate(status: &NodeStatus) -> Result<(), Failure> {
+    let config = Snapshot::collect()?.config;
+    let follows = |name: &str| config.groups.iter().find(|group| group.name == name)?.follows.as_deref();
+    let mut groups: Vec<_> =
+        status.groups.iter().filter(|group| matches!(group.role.as_str(), "primary" | "starting")).collect();
+    groups.sort_by_key(|group| follows(&group.name).is_some());
+    groups.into_iter().try_for_each(|group| move_away(&group.name, follows(&group.name)))
+}
+
+/// Moves one group away. Placement rules may move it at the same time, so its state is checked before each attempt.
+fn move_away(name: &str, follows: Option<&str>) -> Result<(), Failure> {
+    let mut deadline = Instant::now() + RETRY_PERIOD;
+    loop {
+        let status = node_status()?;
+        let find = |name: &str| status.groups.iter().find(|group| group.name == name);
+        let Some(group) = find(name) else { return Ok(()) };
+        match &group.holder {
+            _ if group.stopping.is_some() => deadline = Instant::now() + RETRY_PERIOD,
+            Some(holder) if *holder != status.node => {
+                return wait_for_start(name.into(), Some(holder.clone()), format!("{name} has moved to {holder}"))
+                    .map(drop);
+            }
+            Some(_) => {
+                let is_ready = |node: &String| group.candidates.iter().any(|peer| peer.name == *node && peer.ready);
+                let to = follows.and_then(find).and_then(|followed| followed.holder.clone()).filter(is_ready);
+                match into_result(call(&ControlRequest::Switchover { group: name.into(), to: to.clone() })?) {
+                    Ok(moved) => return wait_for_start(name.into(), to, moved).map(drop),
+                    Err(failure) if Instant::now() > deadline => return Err(failure),
+                    Err(_) => {}
+                }
+            }
+            None if Instant::now() > deadline => {
+                return Err(Failure::new(Exit::No, format!("no node took over {name}")));
+            }
+            None => {}
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Implements `hotspare out --check`, which also runs at shutdown.
+pub fn check_quorum() -> Result<Exit, Failure> {
+    let Some(warning) = quorum_warning(&Snapshot::collect()?) else { return Ok(Exit::Done) };
+    say!("{warning}");
+    Ok(Exit::No)
+}
+
+/// Returns a warning if another node has quorum only with this node's vote.
+fn quorum_warning(snapshot: &Snapshot) -> Option<String> {
+    let (config, me) = (&snapshot.config, &snapshot.me);
+    // The survivor of a fence pair continues after fencing.
+    if config.fence_votes() {
+        return None;
+    }
+    let majority = hotspare_core::majority(config.voters.len());
+    snapshot.groups().iter().find_map(|group| {
+        let others = group.primary().into_iter().chain(&group.candidates);
+        let reachable = others.filter(|node| node.name != *me).find_map(|node| node.voters.as_ref())?;
+        let missing: Vec<_> = config.voters.iter().filter(|voter| !reachable.contains(voter)).cloned().collect();
+        let cause = match missing.is_empty() {
+            true => "there is no spare voter".into(),
+            false => format!("unreachable voters: {}", missing.join(", ")),
+        };
+        (reachable.contains(me) && reachable.len() == majority)
+            .then(|| format!("warning: the cluster loses quorum and its services stop while {me} is down ({cause})"))
+    })
 }

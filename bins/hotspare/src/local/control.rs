@@ -3,11 +3,11 @@
 use hotspare_daemon::{Exit, Failure};
 use hotspare_local::{ARBITER, Client, ControlError, ControlReply, ControlRequest, NodeStatus};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How long a daemon may take to reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a switchover may take. hotspare-leased times out slightly earlier and reports the cause.
+/// How long a switchover may take apart from stopping services. hotspare-leased times out slightly earlier.
 const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(130);
 
 /// Sends a request to hotspare-leased and returns its reply.
@@ -15,9 +15,7 @@ pub fn call(request: &ControlRequest) -> Result<ControlReply, Failure> {
     let mut client = Client::leased().map_err(to_failure)?;
     let sent = client.send(request);
     match request {
-        ControlRequest::Switchover { group, .. } => {
-            wait(&mut client, &format!("the switchover of {group}"), SWITCHOVER_TIMEOUT)?
-        }
+        ControlRequest::Switchover { group, .. } => wait_for_switchover(&mut client, group)?,
         _ => wait(&mut client, "hotspare-leased", REPLY_TIMEOUT)?,
     }
     // A rejected client is sent the reason before its request is read, so read it even if sending failed.
@@ -70,6 +68,33 @@ fn wait(client: &mut Client, what: &str, timeout: Duration) -> Result<(), Failur
         }
         error => to_failure(error),
     })
+}
+
+/// Waits for the reply to a switchover. While the primary is stopping, names the units and does not time out.
+fn wait_for_switchover(client: &mut Client, group: &str) -> Result<(), Failure> {
+    let (mut progress_at, mut shown) = (Instant::now(), String::new());
+    loop {
+        match client.wait(Duration::from_secs(1), || {}) {
+            Err(ControlError::Slow { .. }) => {}
+            result => return result.map_err(to_failure),
+        }
+        let mut what = format!("the switchover of {group}");
+        let state = status(call).and_then(|status| status.groups.into_iter().find(|state| state.name == group));
+        if let Some((units, holder)) = state.and_then(|state| state.stopping.zip(state.holder)) {
+            progress_at = Instant::now();
+            if !units.is_empty() {
+                what = format!("{units} to stop on {holder}");
+            }
+        }
+        if progress_at.elapsed() > SWITCHOVER_TIMEOUT {
+            let seconds = SWITCHOVER_TIMEOUT.as_secs();
+            return Err(Failure::new(Exit::TempFail, format!("timed out after {seconds} s waiting for {what}")));
+        }
+        if what != shown {
+            eprintln!("hotspare: waiting for {what}");
+            shown = what;
+        }
+    }
 }
 
 fn to_failure(error: ControlError) -> Failure {
