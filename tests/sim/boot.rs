@@ -3,7 +3,7 @@
 use crate::cluster::{SimEvent, World};
 use crate::node::ms;
 use crate::systemd::{Kind, Mode, State};
-use hotspare_core::lease::{CopyState, Input, LeaseConfig};
+use hotspare_core::lease::{CopyState, LeaseConfig};
 use std::time::Duration;
 
 impl World {

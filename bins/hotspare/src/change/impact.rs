@@ -116,6 +116,8 @@ mod tests {
 
     fn primary_status(groups: &[&str]) -> NodeStatus {
         let group = |name: &&str| GroupStatus {
+            summary: String::new(),
+            stopping: None,
             name: (*name).to_owned(),
             role: "primary".into(),
             state: String::new(),
