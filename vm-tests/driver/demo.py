@@ -60,7 +60,7 @@ def show(lab: Cluster, shell: str | None) -> int:
 
 def story(lab: Cluster, shell: str | None) -> int:
     alpha, beta, witness, client = (lab.machines[name] for name in ("alpha", "beta", "witness", "client"))
-    headline("Three machines boot: alpha and beta run nginx, witness only votes. Nobody types anything.")
+    headline("Booting three nodes: alpha and beta are candidates for nginx, and witness only votes.")
     boots = [threading.Thread(target=machine.start) for machine in lab.machines.values()]
     [boot.start() for boot in boots]
     [boot.join() for boot in boots]
@@ -69,12 +69,12 @@ def story(lab: Cluster, shell: str | None) -> int:
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'beta would take over'")
     run_shown(alpha, "hotspare status")
 
-    headline("A client asks http://vip/who every 2 ms, all the while.")
+    headline("A client requests http://vip/who every 2 ms.")
     client.succeed("systemd-run -q --unit=watcher -p Type=notify lab-client 192.0.2.100:80 --out /tmp/seen")
     run_shown(client, "curl -s http://vip/who")
 
     if not shell:
-        headline("alpha's power is cut: no goodbye, no FIN, nothing.")
+        headline("Cutting the power to alpha.")
         alpha.crash()
         beta.wait_until_succeeds("hotspare status --json | grep '\"role\": \"primary\"'")
         client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who | grep -x beta")
@@ -85,19 +85,19 @@ def story(lab: Cluster, shell: str | None) -> int:
 
     if shell:
         shell = shell if shell in lab.machines else "alpha"  # SHELL_IN=1: any will do
-        headline(f"The cluster stays up. This is {shell}; exit ends it. Try: hotspare status, hotspare switchover, hotspare events")
+        headline(f"Opening a shell on {shell}. Exit it to stop the cluster. Try: hotspare status, hotspare switchover, hotspare events")
         leader = str(lab.machines[shell].leader)
         subprocess.run(["nsenter", "-t", leader, "-a", "env", "TERM=xterm", "HOME=/root", "bash", "-l"], check=False)
         return 0
 
-    headline("What happened, from the journals of all nodes (alpha's was read from its disk):")
+    headline("Timeline from the journals of all nodes (alpha's was read from its disk):")
     since, until = seen["from_usec"] - 100_000, seen["to_usec"] + 400_000
     told = [entry for machine in (alpha, beta, witness) for entry in records(machine, since, until)]
-    told.append((seen["from_usec"], "client", paint("1;31", "the last answer from alpha")))
-    told.append((seen["to_usec"], "client", paint("1;32", "the first answer from beta")))
+    told.append((seen["from_usec"], "client", paint("1;31", "last response from alpha")))
+    told.append((seen["to_usec"], "client", paint("1;32", "first response from beta")))
     for at, node, message in sorted(told):
         say(f"  {(at - seen['from_usec']) / 1000:+9.1f} ms  {node:<8} {message}")
     say()
     say(f"The client saw {paint('1', ' then '.join(seen['turns']))}, never both.")
-    say(paint("1;32", f"Outage: {seen['outage_ms'] / 1000:.2f} s") + f" ({seen['answers']} answers, {seen['sent'] - seen['answers']} questions lost)")
+    say(paint("1;32", f"Outage: {seen['outage_ms'] / 1000:.2f} s") + f" ({seen['answers']} responses, {seen['sent'] - seen['answers']} failed requests)")
     return 0 if seen["turns"] == ["alpha", "beta"] else 1
