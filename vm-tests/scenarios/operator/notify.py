@@ -1,5 +1,5 @@
 # Somebody is told, once, whatever node it is that can tell: of a move, of an outage on all nodes, and that all is well again.
-TELL = "#!/bin/sh\necho \"told: $HOTSPARE_EVENT $HOTSPARE_GROUP $HOTSPARE_FROM $HOTSPARE_NODE\"\necho \"$HOTSPARE_TEXT\"\n"
+TELL = "#!/bin/sh\ntest ! -e /run/mail-is-down || exit 75\necho \"told: $HOTSPARE_EVENT $HOTSPARE_GROUP $HOTSPARE_FROM $HOTSPARE_NODE\"\necho \"$HOTSPARE_TEXT\"\n"
 SAID = "journalctl -o cat --no-pager -u hotspare-notify"
 PAGE = "[Service]\nType=oneshot\nEnvironmentFile=/run/hotspare-notify-%N/event.env\nExecStart=/etc/hotspare/notify\nStandardOutput=append:/var/log/paged\n"
 
@@ -23,7 +23,10 @@ with subtest("a unit gets each of many events at once; one that would miss some 
     t.assertEqual(alpha.execute("runuser -u nobody -- hotspare notify --unit page --test")[0], 77)
 
 with subtest("the primary loses its power: the other one tells of the move, and that nothing could take over"):
+    beta.succeed("touch /run/mail-is-down")
     alpha.crash()
+    beta.wait_until_succeeds(f"{SAID} | grep 'cannot send the .moved. notification.*retrying'")
+    beta.succeed("systemctl stop hotspare-notify; rm /run/mail-is-down; systemctl start hotspare-notify")
     beta.wait_until_succeeds(f"{SAID} | grep -x 'told: moved default alpha beta'")
     beta.wait_until_succeeds(f"{SAID} | grep 'told: degraded default'")
     assert "no standby" in beta.succeed(SAID)

@@ -3,6 +3,8 @@
 //! It runs on every node, and the first reachable node in the configuration sends the notification. A recovery is sent
 //! by the node that sent the alert, because a node that was down has not seen the problem.
 
+mod queue;
+
 use crate::args::Notify;
 use crate::local::hook::{Hook, Notification};
 use crate::state::assessment::{Grade, GroupState};
@@ -10,6 +12,7 @@ use crate::state::snapshot::Snapshot;
 use hotspare_config::Config;
 use hotspare_core::Stamp;
 use hotspare_daemon::{Exit, Failure, clock, whole};
+use queue::Queue;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -95,27 +98,29 @@ pub fn notify(args: &Notify) -> Result<Exit, Failure> {
     let hook = args.unit.as_deref().map_or(Hook::Program, Hook::Unit);
     hook.validate()?;
     if args.test {
-        let cluster = &Snapshot::collect()?.config.cluster;
+        let cluster = Snapshot::collect()?.config.cluster;
         let notification = Notification {
-            event: "test",
+            event: "test".into(),
             cluster,
-            text: "this is a test of hotspare notify",
+            text: "this is a test of hotspare notify".into(),
             ..Notification::default()
         };
         return hook.run(&notification).map(|()| Exit::Done).map_err(|why| Failure::new(Exit::No, why));
     }
     let mut groups: BTreeMap<String, GroupWatch> = BTreeMap::new();
+    let mut queue = Queue::open(hook.state_directory().join(".pending"));
     loop {
         // Skip this round if the daemons are restarting.
         if let Ok(snapshot) = Snapshot::collect() {
-            poll(&snapshot, hook, &args.on, &mut groups);
+            poll(&snapshot, hook, &args.on, &mut groups, &mut queue);
         }
+        queue.deliver(Duration::from_nanos(clock::now().boot), |notification| hook.run(notification));
         std::thread::sleep(Duration::from_secs(1));
     }
 }
 
 /// Checks every group once. `on` lists the events to send, or is empty for all.
-fn poll(snapshot: &Snapshot, hook: Hook, on: &[String], groups: &mut BTreeMap<String, GroupWatch>) {
+fn poll(snapshot: &Snapshot, hook: Hook, on: &[String], groups: &mut BTreeMap<String, GroupWatch>, queue: &mut Queue) {
     let (folder, cluster) = (hook.state_directory(), &snapshot.config.cluster);
     let facts = snapshot.groups();
     let sends = elected_sender(&snapshot.config, &snapshot.me, &facts) == Some(snapshot.me.as_str());
@@ -126,16 +131,19 @@ fn poll(snapshot: &Snapshot, hook: Hook, on: &[String], groups: &mut BTreeMap<St
         let recall = || GroupWatch::parse(&std::fs::read_to_string(&path).unwrap_or_default());
         let watched = groups.entry(name.clone()).or_insert_with(recall);
         let before = watched.serialize();
-        for transitions in watched.poll(clock::now(), assessment.grade, primary) {
+        for Transition { event, from } in watched.poll(clock::now(), assessment.grade, primary) {
             // The new primary reports a takeover, because other nodes may not have noticed the failure yet.
-            let sends = if transitions.event == "moved" { primary == Some(snapshot.me.as_str()) } else { sends };
-            let (event, node, text) = (transitions.event, primary.unwrap_or_default(), &assessment.text());
-            if watched.sends(event, sends)
-                && (on.is_empty() || on.iter().any(|wanted| wanted == event))
-                && let Err(why) =
-                    hook.run(&Notification { event, cluster, group: name, node, from: &transitions.from, text })
-            {
-                eprintln!("{name}: cannot send the \"{}\" notification: {why}", transitions.event);
+            let sends = if event == "moved" { primary == Some(snapshot.me.as_str()) } else { sends };
+            if watched.sends(event, sends) && (on.is_empty() || on.iter().any(|wanted| wanted == event)) {
+                let notification = Notification {
+                    event: event.into(),
+                    cluster: cluster.clone(),
+                    group: name.clone(),
+                    node: primary.unwrap_or_default().into(),
+                    from,
+                    text: assessment.text(),
+                };
+                queue.push(Duration::from_nanos(clock::now().boot), notification);
             }
         }
         if watched.serialize() != before

@@ -11,25 +11,26 @@ pub const PROGRAM: &str = "/etc/hotspare/notify";
 /// Time limit for the hook, in seconds.
 const TIMEOUT_SECONDS: &str = "60";
 
-#[derive(Default)]
-pub struct Notification<'a> {
-    pub event: &'a str,
-    pub cluster: &'a str,
-    pub group: &'a str,
-    pub node: &'a str,
-    pub from: &'a str,
-    pub text: &'a str,
+/// An event as passed to the hook.
+#[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
+pub struct Notification {
+    pub event: String,
+    pub cluster: String,
+    pub group: String,
+    pub node: String,
+    pub from: String,
+    pub text: String,
 }
 
-impl Notification<'_> {
+impl Notification {
     fn variables(&self) -> [(&str, &str); 6] {
         [
-            ("HOTSPARE_EVENT", self.event),
-            ("HOTSPARE_CLUSTER", self.cluster),
-            ("HOTSPARE_GROUP", self.group),
-            ("HOTSPARE_NODE", self.node),
-            ("HOTSPARE_FROM", self.from),
-            ("HOTSPARE_TEXT", self.text),
+            ("HOTSPARE_EVENT", &self.event),
+            ("HOTSPARE_CLUSTER", &self.cluster),
+            ("HOTSPARE_GROUP", &self.group),
+            ("HOTSPARE_NODE", &self.node),
+            ("HOTSPARE_FROM", &self.from),
+            ("HOTSPARE_TEXT", &self.text),
         ]
     }
 
@@ -57,7 +58,8 @@ impl Hook<'_> {
         let why = match self {
             Hook::Program if Path::new(PROGRAM).exists() => return Ok(()),
             Hook::Program => format!(
-                "{PROGRAM} does not exist\nInstall a notification program there. Examples are in /usr/share/doc/hotspare/notify."
+                "{PROGRAM} does not exist\nInstall a notification program there. Examples are in {}.",
+                super::manual::page("notify")
             ),
             Hook::Unit(_) if !geteuid().is_root() => {
                 return Err(Failure::new(Exit::NoPerm, "starting a unit requires root"));
@@ -138,8 +140,13 @@ fn run_to_completion(what: &str, command: &mut Command) -> Result<(), String> {
 
 /// Sends a notification about a failed drill, if a hook program is installed.
 pub fn notify_failed_drill(config: &Config, group: &str, text: &str) -> Result<(), Failure> {
-    let notification =
-        Notification { event: "drill", cluster: &config.cluster, group, text, ..Notification::default() };
+    let notification = Notification {
+        event: "drill".into(),
+        cluster: config.cluster.clone(),
+        group: group.into(),
+        text: text.into(),
+        ..Notification::default()
+    };
     run_unprivileged(&notification)
         .map_err(|why| Failure::new(Exit::No, format!("{text}\ncannot send the notification: {why}")))
 }
@@ -151,8 +158,8 @@ mod tests {
     #[test]
     fn environment_file_quotes_values() {
         crate::escaping_tests::samples::awkward(1, |words| {
-            let script =
-                Notification { text: &words[0], ..Notification::default() }.file() + "printf %s \"$HOTSPARE_TEXT\"";
+            let script = Notification { text: words[0].clone(), ..Notification::default() }.file()
+                + "printf %s \"$HOTSPARE_TEXT\"";
             let read = Command::new("sh").args(["-c", &script]).output().unwrap();
             assert_eq!(String::from_utf8(read.stdout).unwrap(), plain(&words[0], false));
         });
