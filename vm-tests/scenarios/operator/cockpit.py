@@ -67,7 +67,7 @@ web.size(1280, 800)
 
 with subtest("before there is a cluster"):
     log_in(alpha)
-    says("This machine is in no cluster")
+    says("This machine is not part of a cluster")
 
 with subtest("it says what the command says, and a name is text"):
     alpha.succeed(f"hotspare setup alpha beta witness --address 192.0.2.100/24 --unit nginx.service --name '{NAME}'", timeout=180)
@@ -116,17 +116,17 @@ with subtest("this machine is out, and back"):
     close()
     says("out for maintenance")
     alpha.succeed("test -e /var/lib/hotspare/out")
-    web.wait("document.querySelector('#out').textContent.startsWith('Bring')")
+    web.wait("document.querySelector('#out').textContent.startsWith('End')")
     press("#out")
     close()
     says("default runs on beta, and alpha can take over")
 
 with subtest("the other machine loses its power: what is missing, how long it took, and why a switchover is refused"):
     beta.crash()
-    says("beta is silent")
-    says("Without the journal of beta")
+    says("beta is unreachable")
+    says("Journal unavailable: beta")
     shot("degraded")
-    press(".move", "It failed")
+    press(".move", "Failed")
     assert "beta" in web.run("return document.querySelector('#output').textContent")
     shot("refused")
     close()
@@ -146,15 +146,15 @@ with subtest("cut off, and without its daemons"):
     says("systemctl start hotspare-leased")
     shot("dead")
     alpha.succeed("mv /usr/bin/hotspare /root")
-    says("hotspare isn't installed on this machine")
+    says("hotspare is not installed on this machine")
     alpha.succeed("mv /root/hotspare /usr/bin; systemctl start hotspare-leased hotspare-arbiter")
     witness.succeed("systemctl start hotspare-arbiter")
     says("default runs on alpha")
 
 with subtest("a machine that only votes shows the same, and says where the buttons are"):
     log_in(witness)
-    says("default runs on alpha, and nothing could take over")
-    says("To move or pause something, open Cockpit on alpha or beta")
+    says("default runs on alpha, and no other node can take over")
+    says("To switch over or pause failover, open Cockpit on alpha or beta")
     t.assertEqual(web.run("return [...document.querySelectorAll('main button')].filter(button => button.offsetParent).length"), 0)
     shot("witness")
 web.close()
