@@ -35,6 +35,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 8] = [
     ("local", &["core"]),
     ("address", &[]),
     ("bus", &[]),
+    ("reachability", &["config", "core", "local", "wire"]),
     ("daemon", &["config", "core", "wire"]),
 ];
 

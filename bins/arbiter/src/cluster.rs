@@ -8,6 +8,7 @@ use hotspare_core::voter::VoterCommand;
 use hotspare_core::{Ballot, GroupId, NodeId, Stamp, Value, VoterList};
 use hotspare_daemon::datagrams::{Port, routes};
 use hotspare_daemon::{Exit, Failure, Priority, clock, identity, message_id, record};
+use hotspare_reachability::{HostNetwork, Monitor};
 use hotspare_wire::{Body, Endpoint, Frame, Service, decode, encode};
 use serde_json::{Value as Json, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +35,8 @@ pub struct ClusterVoter {
     list: VoterList,
     /// Nodes whose mismatching voter list has already been logged.
     mismatched: BTreeSet<NodeId>,
+    /// Reachability monitors of the groups that this node is not a candidate of.
+    monitors: BTreeMap<GroupId, Monitor>,
 }
 
 /// A datagram and all addresses of its recipient.
@@ -70,7 +73,10 @@ impl ClusterVoter {
         }
         let (to_clients, to_peers) = (routes(&config, &me, Port::Lease), routes(&config, &me, Port::Arbiter));
         let (list, mismatched) = (identity::voter_list(&config), BTreeSet::new());
-        Ok(ClusterVoter { config, me, clients, peers, to_clients, to_peers, groups, list, mismatched })
+        let observed = config.groups.iter().filter(|group| !group.is_lock() && !group.candidates.contains(&me.name));
+        let monitors =
+            observed.map(|group| (group.id, Monitor::new(&config, group, me.id, HostNetwork::default()))).collect();
+        Ok(ClusterVoter { config, me, clients, peers, to_clients, to_peers, groups, list, mismatched, monitors })
     }
 
     /// Whether `datagram` is meant for this cluster.
@@ -104,6 +110,12 @@ impl ClusterVoter {
         for Frame { group, body } in frames {
             if let Body::Voters(digest) = body {
                 announced_voters = Some(digest);
+                continue;
+            }
+            if let Body::Reachability(message) = body {
+                if let Some(monitor) = self.monitors.get_mut(&group) {
+                    monitor.receive(since, from, message);
+                }
                 continue;
             }
             let Some(group_voter) = self.groups.get_mut(&group) else { continue };
@@ -169,13 +181,22 @@ impl ClusterVoter {
                 }
             }
         }
-        Ok(self.encrypt(now, outbox))
+        let (mut out, now) = (self.encrypt(now, outbox), Duration::from_nanos(now.boot));
+        for (group, monitor) in &mut self.monitors {
+            monitor.tick(now);
+            let messages = monitor.take_messages().into_iter();
+            out.extend(
+                messages.filter_map(|message| message.encrypt(now, *group, &mut self.clients, &self.to_clients)),
+            );
+        }
+        Ok(out)
     }
 
     /// Boot-clock time of the next [`ClusterVoter::tick`].
     #[must_use]
     pub fn wake_at(&self, now: Stamp) -> Option<u64> {
-        self.groups.values().filter_map(|group_voter| group_voter.wake_at(now)).min()
+        let checks = self.monitors.values().filter_map(Monitor::wake_at);
+        self.groups.values().filter_map(|group_voter| group_voter.wake_at(now)).chain(checks).min()
     }
 
     fn encrypt(&mut self, now: Stamp, outbox: Outbox) -> Vec<Outgoing> {
@@ -219,6 +240,9 @@ impl ClusterVoter {
             let mut status = self.group_status(group_voter, now);
             let reports = group_voter.reports.status(&self.config, now);
             status.as_object_mut().expect("the status is a JSON object").extend(reports);
+            if let Some(monitor) = self.monitors.get(&group_voter.group.id) {
+                status["reachability"] = json!(monitor.summary(&self.config, Duration::from_nanos(now.boot)));
+            }
             status
         });
         json!({"cluster": self.config.cluster, "node": self.me.name, "groups": groups.collect::<Vec<_>>()})

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod eligibility;
+mod reachability;
 mod report;
 mod start;
 mod status;
@@ -78,6 +79,7 @@ pub struct GroupDriver {
     starts: start::StartTracker,
     addresses: addresses::AddressProblems,
     reported: report::ReportState,
+    pub(crate) outages: reachability::OutageTracker,
     /// Client connections announced by the primary.
     pub(crate) connections: PeerConnections,
 }
@@ -175,9 +177,10 @@ impl GroupDriver {
             only_unhealthy: false,
             replicas: VolumeClients::of(group),
             eligibility: eligibility::Eligibility::default(),
-            strays: strays::StrayTracker::of(&group.name),
+            strays: strays::StrayTracker::new(group, former.map(|tenure| tenure.value.epoch)),
             starts: start::StartTracker::default(),
             addresses: addresses::AddressProblems::default(),
+            outages: reachability::OutageTracker::new(config, group, me),
             reported: report::ReportState::after(former.map(|tenure| tenure.value.epoch)),
             connections: PeerConnections::default(),
         };
@@ -550,8 +553,7 @@ impl GroupDriver {
 
     /// Returns the units whose failure fails the primary role.
     pub fn units_that_may_fail(&self) -> Vec<String> {
-        let probes = (0..self.config.probes.len()).map(|n| self.config.probe_unit(n));
-        self.config.storage_units().into_iter().chain(self.config.units.iter().cloned()).chain(probes).collect()
+        strays::required_units(&self.config)
     }
 
     /// Returns the incarnation that is being fenced.

@@ -193,6 +193,8 @@ async fn serve(
             }
         }
         let due = node.groups.values().map(GroupDriver::wake_at).min().unwrap_or(u64::MAX);
+        let checks = node.groups.values().filter_map(|run| run.outages.monitor.wake_at()).min();
+        let due = checks.map_or(due, |at| due.min(at.max(node.next_sweep)));
         let due = if node.sweep_pending { due.min(node.next_sweep) } else { due };
         let due = due.min(node.fence_deadline()).min(now.boot + MAX_SLEEP_NS);
         let mut buffer = [0; 2048];
@@ -324,6 +326,12 @@ impl Daemon {
                     run.eligibility.record_peer(from, *report);
                     Input::Tick
                 }
+                Body::Reachability(message) => {
+                    if let Some(run) = self.groups.get_mut(&group) {
+                        run.outages.monitor.receive(now, from, message);
+                    }
+                    continue;
+                }
                 Body::Connections(stretch) if !from_voter => {
                     if let Some(run) = self.groups.get_mut(&group) {
                         run.connections.update(stretch);
@@ -379,6 +387,7 @@ impl Daemon {
     /// Runs the periodic checks of every group.
     fn sweep_groups(&mut self, stamp: Stamp, out: &mut Outgoing) {
         self.groups.values_mut().for_each(|run| run.notice_gate(stamp));
+        self.check_reachability(stamp, out);
         self.request_stray_cleanup(stamp);
         self.poll_starts(stamp, out);
         self.update_placement(stamp, out);
@@ -409,6 +418,18 @@ impl Daemon {
                 let told =
                     run.start_here(clock::now()).map(|start| Frame { group, body: Body::Start(Word::Tell(start)) });
                 out.unbatched.extend(told.map(|frame| (from, frame)));
+            }
+        }
+    }
+
+    fn check_reachability(&mut self, now: Stamp, out: &mut Outgoing) {
+        for (group, run) in &mut self.groups {
+            run.check_reachability(&self.me, now);
+            for message in run.outages.monitor.take_messages() {
+                let is_candidate = run.config.candidates.iter().any(|name| NodeId::of(name) == message.to);
+                let (endpoint, routes) =
+                    if is_candidate { (&mut self.peers, &self.to_peers) } else { (&mut self.voters, &self.to_voters) };
+                out.raw.extend(message.encrypt(Duration::from_nanos(now.boot), *group, endpoint, routes));
             }
         }
     }

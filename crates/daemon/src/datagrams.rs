@@ -52,7 +52,10 @@ impl Datagrams {
     pub fn bind(port: u16, config: &Config) -> io::Result<Datagrams> {
         let v4 = register_readable(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port))?)?;
         let wants_v6 = config.nodes.iter().flat_map(|node| &node.links).any(IpAddr::is_ipv6);
-        let v6 = if wants_v6 { Some(register_readable(bind_v6(port)?)?) } else { None };
+        // Reachability checks of IPv6 service addresses also use this socket, but can work without it.
+        let serves_v6 = config.groups.iter().flat_map(|group| &group.addresses).any(|address| address.net.is_ipv6());
+        let open_v6 = || bind_v6(port).and_then(register_readable);
+        let v6 = if wants_v6 { Some(open_v6()?) } else { serves_v6.then(open_v6).and_then(Result::ok) };
         Ok(Datagrams { v4, v6, unsent: 0 })
     }
 

@@ -3,7 +3,7 @@
 //! Generate new IDs with `systemd-id128 new`. Never change or reuse one.
 
 /// Ids and their names, for the test that compares them with the catalog.
-pub const ALL: [(&str, &str); 69] = [
+pub const ALL: [(&str, &str); 71] = [
     ("BID_STARTED", BID_STARTED),
     ("BID_LOST", BID_LOST),
     ("SUSPECTS", SUSPECTS),
@@ -44,6 +44,8 @@ pub const ALL: [(&str, &str); 69] = [
     ("ADDRESS_RIVAL", ADDRESS_RIVAL),
     ("ADDRESS_RELEASED", ADDRESS_RELEASED),
     ("ADDRESS_ANSWERS", ADDRESS_ANSWERS),
+    ("SERVICE_UNREACHABLE", SERVICE_UNREACHABLE),
+    ("SERVICE_RESTORED", SERVICE_RESTORED),
     ("PEER_ALIVE", PEER_ALIVE),
     ("PEER_LATE", PEER_LATE),
     ("PEER_DEAD", PEER_DEAD),
@@ -115,6 +117,8 @@ pub const ADDRESS_READDED: &str = "01a5cca082ec31e975ec549c2fc08655";
 pub const ADDRESS_RIVAL: &str = "2ec5b369ff3c103015859f6d4e86d52f";
 pub const ADDRESS_RELEASED: &str = "2373a786255ff6f2ca6f503a4e34bb98";
 pub const ADDRESS_ANSWERS: &str = "2a42ed39e73345319010ad7672479ee3";
+pub const SERVICE_UNREACHABLE: &str = "95c65934293e466788c6fed93c0f840b";
+pub const SERVICE_RESTORED: &str = "399876f6921042d699f6d525b54952f8";
 pub const PEER_ALIVE: &str = "b0fc628c7726073ec1712c76d11cc79c";
 pub const PEER_LATE: &str = "c886ad88ee99d3e9888d33e2efe4d351";
 pub const PEER_DEAD: &str = "627dce1580ad46eb5938f5bb6d11dae6";

@@ -9,6 +9,7 @@ pub mod door;
 pub mod health;
 pub mod moves;
 pub mod page;
+pub mod reachability;
 pub mod strays;
 
 pub use client::{Client, ControlError, comes, reach};
@@ -379,6 +380,9 @@ pub struct GroupStatus {
     pub if_this_node_died: String,
     /// The last decision made on this node.
     pub why: String,
+    /// What the other nodes observe of the addresses; `None` without a running primary.
+    #[serde(default)]
+    pub reachability: Option<reachability::Reachability>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

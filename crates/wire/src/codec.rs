@@ -3,6 +3,7 @@
 use crate::candidate::{self, CandidateReport};
 use crate::connections::{self, Stretch};
 use crate::fragments;
+use crate::reachability;
 use crate::report::{self, Report};
 use crate::start::{self, Word};
 use hotspare_core::bytes::{Malformed, Reader, Writer};
@@ -29,6 +30,8 @@ pub enum Body {
     Start(Word),
     /// Must be the only frame in its datagram.
     Report(Box<Report>),
+    /// Sent in a datagram of its own.
+    Reachability(reachability::Message),
     /// A lease client's eligibility, for voters and other candidates.
     Candidate(Box<CandidateReport>),
     /// Must be the only frame in its datagram.
@@ -100,7 +103,7 @@ numbered!(answer_byte, answer_of, Answer, "answer", { Granted = 0, Busy = 1, Not
 pub fn encode(frames: &[Frame]) -> Vec<u8> {
     let mut w = Writer(Vec::with_capacity(128 * frames.len()));
     for frame in frames {
-        if !matches!(frame.body, Body::Report(_) | Body::Candidate(_) | Body::Connections(_)) {
+        if !matches!(frame.body, Body::Report(_) | Body::Reachability(_) | Body::Candidate(_) | Body::Connections(_)) {
             w.u64(frame.group.0);
         }
         match &frame.body {
@@ -117,6 +120,7 @@ pub fn encode(frames: &[Frame]) -> Vec<u8> {
             Body::Report(status) => report::write(&mut w, frame.group, status),
             Body::Candidate(report) => candidate::write(&mut w, frame.group, report),
             Body::Connections(stretch) => connections::write(&mut w, frame.group, stretch),
+            Body::Reachability(message) => reachability::write(&mut w, frame.group, message),
         }
     }
     w.0
@@ -130,6 +134,7 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
     let mut r = Reader(bytes);
     let (mut frames, mut reported, mut connected) = (Vec::new(), Vec::new(), Vec::new());
     let mut eligibility = Vec::new();
+    let mut observed = Vec::new();
     while !r.0.is_empty() {
         let group = GroupId(r.u64()?);
         let body = match r.u8()? {
@@ -141,6 +146,10 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
             },
             fragments::KIND if group == report::MESSAGE_ID => {
                 reported.extend(r.take::<16>()?);
+                continue;
+            }
+            fragments::KIND if group == reachability::MESSAGE_ID => {
+                observed.extend(r.take::<16>()?);
                 continue;
             }
             fragments::KIND if group == connections::MESSAGE_ID => {
@@ -167,6 +176,10 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
     if !reported.is_empty() {
         let (group, status) = report::read(&reported)?;
         frames.push(Frame { group, body: Body::Report(Box::new(status)) });
+    }
+    if !observed.is_empty() {
+        let (group, message) = reachability::read(&observed)?;
+        frames.push(Frame { group, body: Body::Reachability(message) });
     }
     if !connected.is_empty() {
         let (group, stretch) = connections::read(&connected)?;

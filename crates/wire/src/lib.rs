@@ -17,6 +17,7 @@ pub mod codec;
 pub mod connections;
 pub mod disk;
 mod fragments;
+pub mod reachability;
 pub mod register;
 pub mod replay;
 pub mod report;

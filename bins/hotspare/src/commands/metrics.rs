@@ -100,6 +100,16 @@ fn render(
     for links in links {
         gauge.line(&[cluster, ("node", &links.node)], f64::from(u32::try_from(links.silent.len()).unwrap_or(u32::MAX)));
     }
+    let mut gauge = Gauge::new(&mut text, "address_reachable", "1 if another node reaches the address");
+    for group in facts {
+        for checked in group.observations().iter().flat_map(|observed| &observed.addresses) {
+            let Some(reachable) = checked.reachable else { continue };
+            gauge.line(
+                &[cluster, ("group", &group.group.name), ("address", &checked.address.to_string())],
+                reachable.into(),
+            );
+        }
+    }
     let moves: Vec<_> =
         facts.iter().filter_map(|group| Some((group.group.name.clone(), primary(group)?.moved?))).collect();
     let mut gauge = Gauge::new(&mut text, "last_move_timestamp_seconds", "Time of the last failover or switchover");
@@ -148,6 +158,7 @@ mod tests {
             served_ms: None,
             copies: Vec::new(),
             cut_off: None,
+            reachability: None,
         };
         let links = LinkSummary { node: "beta".into(), all: 2, silent: vec!["a \"link\"".into()] };
         let text = render(

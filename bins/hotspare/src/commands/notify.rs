@@ -212,6 +212,7 @@ mod tests {
                 served_ms: None,
                 copies: Vec::new(),
                 cut_off: None,
+                reachability: None,
             };
             elected_sender(&config, me, &[facts]).map(str::to_owned)
         };

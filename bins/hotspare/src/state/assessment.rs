@@ -1,13 +1,17 @@
 //! Assesses a group: whether it is serving and redundant and, if not, the reasons and the action to take.
 
+mod reachability;
 mod screen;
+#[cfg(test)]
+mod tests;
 
 pub use screen::render;
 
+use super::legacy;
 use hotspare_config::{Config, Group};
-use hotspare_core::eligibility::Reason;
-use hotspare_local::health::NOT_WELL;
-use hotspare_local::{CatchingUp, OUT};
+use hotspare_core::eligibility::{Cause, Reason, describe};
+use hotspare_local::CatchingUp;
+use hotspare_local::reachability::Reachability;
 use hotspare_wire::Condition;
 
 /// The reported state of a candidate.
@@ -51,6 +55,7 @@ pub struct GroupState<'a> {
     pub served_ms: Option<u64>,
     pub copies: Vec<String>,
     pub cut_off: Option<QuorumLoss>,
+    pub reachability: Option<Reachability>,
 }
 
 /// Why this node has no quorum.
@@ -138,6 +143,8 @@ impl GroupState<'_> {
                 "says": candidate.map(CandidateState::legacy_cell),
                 "display": candidate.map(CandidateState::cell),
                 "state": candidate.map(|candidate| &candidate.state),
+                "reasons": candidate.map(CandidateState::reasons),
+                "out": candidate.is_some_and(|candidate| candidate.has(Cause::Out)),
                 "votes": votes(config, answering, &node.name),
                 "links": links.iter().find(|links| links.node == node.name),
             })
@@ -148,6 +155,7 @@ impl GroupState<'_> {
         );
         let mut document = self.assess(config, me, at).json(&self.group.name);
         document["nodes"] = config.nodes.iter().map(node).collect();
+        document["reachability"] = serde_json::json!(self.observations());
         document["moved"] = moved.into();
         document["catching_up"] =
             serde_json::json!(self.primary().and_then(|candidate| candidate.catching_up.as_ref()));
@@ -196,15 +204,26 @@ impl GroupState<'_> {
         if primary.condition == Some(Condition::Lacks) {
             let what = format!("{name} is only partly running on {on}");
             let next = Some(format!("on {on}, run `hotspare doctor`"));
-            return Assessment { grade: Grade::Down, word: "DOWN", what, why: vec![primary.state.clone()], next };
+            return Assessment { grade: Grade::Down, word: "DOWN", what, why: primary.reason_texts(), next };
+        }
+        if let Some(mut assessment) = self.assess_reachability() {
+            assessment.why.extend(
+                primary
+                    .reasons()
+                    .into_iter()
+                    .filter(|reason| reason.cause != Cause::Unreachable)
+                    .map(|reason| reason.text),
+            );
+            assessment.why.extend(primary.paused.then(|| "automatic failover is paused".into()));
+            return assessment;
         }
         if primary.paused {
             let what = format!("{name} runs on {on}, but automatic failover is paused");
             return unprotected("PAUSED", what, Vec::new(), "hotspare resume".into());
         }
-        if !primary.state.is_empty() && primary.state != "leads" {
+        if !primary.reasons().is_empty() {
             let what = format!("{name} runs on {on}, which reports a problem");
-            return unprotected("DEGRADED", what, vec![primary.state.clone()], primary.action());
+            return unprotected("DEGRADED", what, primary.reason_texts(), primary.action());
         }
         // A resync in progress also explains why there is no eligible standby.
         if let Some(assessment) = self.assess_replicas(primary).filter(|_| primary.catching_up.is_some()) {
@@ -227,14 +246,12 @@ impl GroupState<'_> {
                 next,
             );
         }
-        let health_problem: Vec<&CandidateState> =
-            self.with(Condition::Ready).filter(|candidate| candidate.health_problem().is_some()).collect();
-        if let Some(first) = health_problem.first() {
-            let names: Vec<_> = health_problem.iter().map(|candidate| candidate.name.clone()).collect();
+        let impaired: Vec<&CandidateState> =
+            self.with(Condition::Ready).filter(|standby| !standby.reasons().is_empty()).collect();
+        if let Some(first) = impaired.first() {
+            let names: Vec<_> = impaired.iter().map(|standby| standby.name.clone()).collect();
             let what = format!("{name} runs on {on}, but {} unhealthy", are(&names));
-            let why = health_problem
-                .iter()
-                .filter_map(|candidate| Some(format!("{}: {}", candidate.name, candidate.health_problem()?)));
+            let why = impaired.iter().map(|standby| standby.problem());
             return unprotected("DEGRADED", what, why.collect(), first.action());
         }
         let voters = primary.voters.as_ref().filter(|_| !config.fence_votes());
@@ -336,24 +353,38 @@ impl CandidateState {
         match (&self.failed, self.condition) {
             (Some(failed), _) => format!("{} failed on {}", failed.unit(), self.name),
             (None, None) => format!("{} is unreachable", self.name),
+            (None, Some(condition)) if condition != Condition::Stopping && !self.reasons().is_empty() => {
+                format!("{}: {}", self.name, describe(&self.reasons()))
+            }
             (None, Some(_)) => format!("{}: {}", self.name, self.state),
         }
     }
 
     /// Returns the action that is most likely to make the node eligible.
     fn action(&self) -> String {
-        if self.state == OUT {
+        if self.has(Cause::Out) {
             return format!("on {}, run `hotspare back`", self.name);
         }
-        if self.health_problem().is_some() {
+        if self.has(Cause::Unreachable) {
+            return format!("reconnect {} to the service network", self.name);
+        }
+        if self.has(Cause::Unhealthy) {
             return format!("on {}, run `hotspare health`", self.name);
         }
         format!("on {}, run `hotspare doctor`", self.name)
     }
 
-    /// Returns the node's critical health findings.
-    fn health_problem(&self) -> Option<&str> {
-        self.state.split_once(NOT_WELL).map(|(_, what)| what)
+    /// Returns the node's problems, whichever release it runs.
+    pub fn reasons(&self) -> Vec<Reason> {
+        self.reasons.clone().unwrap_or_else(|| legacy::reasons(self.condition, &self.state))
+    }
+
+    fn reason_texts(&self) -> Vec<String> {
+        self.reasons().into_iter().map(|reason| reason.text).collect()
+    }
+
+    fn has(&self, cause: Cause) -> bool {
+        self.reasons().iter().any(|reason| reason.cause == cause)
     }
 
     fn cell(&self) -> String {
@@ -411,172 +442,5 @@ pub fn span(ms: u64) -> String {
         10_000..120_000 => format!("{} s", ms / 1000),
         120_000..7_200_000 => format!("{} min", ms / 60_000),
         _ => format!("{} h", ms / 3_600_000),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn candidate(name: &str, condition: Condition) -> CandidateState {
-        let voters = ["alpha", "beta", "witness"].map(str::to_owned).to_vec();
-        let state = if condition == Condition::Leads { "leads".into() } else { "stands by for alpha".into() };
-        CandidateState {
-            name: name.into(),
-            condition: Some(condition),
-            state,
-            voters: Some(voters),
-            ..CandidateState::default()
-        }
-    }
-
-    fn rendered(change: impl Fn(&mut GroupState)) -> (Grade, String) {
-        let config = Config::parse("three-node.kdl", include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
-        let group = &config.groups[0];
-        let candidate = vec![candidate("alpha", Condition::Leads), candidate("beta", Condition::Ready)];
-        let mut facts =
-            GroupState { group, candidates: candidate, served_ms: Some(15_000), copies: Vec::new(), cut_off: None };
-        change(&mut facts);
-        let at = |ms: u64| format!("{} s before", ms / 1000);
-        render(&config, "beta", &[facts], &[], &at, false)
-    }
-
-    #[test]
-    fn healthy_group_is_ok() {
-        let expected = "\
-OK       default runs on alpha, and beta can take over
-  node     default  votes
-  alpha    primary  yes
-  beta *   standby  yes
-  witness  -        yes
-";
-        assert_eq!(rendered(|_| {}), (Grade::Protected, expected.into()));
-    }
-
-    #[test]
-    fn failed_group_is_down_with_an_action() {
-        let failed = |ms| Some(UnitFailure { what: "nginx.service (exit-code)".into(), ms, retry_ms: 122_000 - ms });
-        let (grade, text) = rendered(|facts| {
-            facts.candidates.iter_mut().for_each(|candidate| candidate.condition = Some(Condition::Unready));
-            facts.candidates[0].failed = failed(21_000);
-            facts.candidates[1].failed = failed(15_000);
-        });
-        let expected = "\
-DOWN     default is not running since 15 s before (15 s)
-  reason: nginx.service failed on alpha (21 s before)
-  reason: nginx.service failed on beta (15 s before)
-  action: on beta, check `journalctl -u nginx.service` and fix the cause, then run `hotspare switchover --to beta`
-  node     default                 votes
-  alpha    failed; retry in 101 s  yes
-  beta *   failed; retry in 107 s  yes
-  witness  -                       yes
-";
-        assert_eq!((grade, text.as_str()), (Grade::Down, expected));
-    }
-
-    #[test]
-    fn each_degradation_has_a_reason_and_an_action() {
-        let first = |change: &dyn Fn(&mut GroupState)| {
-            let (grade, text) = rendered(change);
-            (grade, text.lines().take_while(|line| !line.starts_with("  node")).collect::<Vec<_>>().join("\n"))
-        };
-        let (grade, text) =
-            first(&|facts| facts.candidates[1] = CandidateState { name: "beta".into(), ..CandidateState::default() });
-        assert_eq!(grade, Grade::Unprotected);
-        assert_eq!(
-            text,
-            "DEGRADED no standby: default runs on alpha, and no other node can take over\n  reason: beta is unreachable\n  action: check the power and network of beta"
-        );
-        let (grade, text) =
-            first(&|facts| facts.candidates.iter_mut().for_each(|candidate| candidate.condition = None));
-        assert!(
-            grade == Grade::Down
-                && text.contains("default has no reachable candidate")
-                && text.contains("network of alpha and beta"),
-            "{text}"
-        );
-        let (grade, text) = first(&|facts| facts.candidates[0].paused = true);
-        assert!(grade == Grade::Unprotected && text.ends_with("action: hotspare resume"), "{text}");
-        let (grade, text) = first(&|facts| facts.candidates[0].voters = Some(vec!["alpha".into(), "beta".into()]));
-        assert!(
-            grade == Grade::Unprotected && text.contains("quorum at risk") && text.contains("network of witness"),
-            "{text}"
-        );
-        let (grade, text) =
-            first(&|facts| facts.candidates[1].state += "; not well: nginx.service: could not start here");
-        assert_eq!(
-            (grade, text.as_str()),
-            (
-                Grade::Unprotected,
-                "DEGRADED default runs on alpha, but beta is unhealthy\n  reason: beta: nginx.service: could not start here\n  action: on beta, run `hotspare health`"
-            )
-        );
-        let (grade, text) = first(&|facts| facts.candidates[0].state += "; not well: /var: 99 % full");
-        assert!(grade == Grade::Unprotected && text.ends_with("action: on alpha, run `hotspare health`"), "{text}");
-        let (grade, text) =
-            first(&|facts| facts.cut_off = Some(QuorumLoss { reachable_voters: vec!["beta".into()], rejected: false }));
-        assert!(grade == Grade::Down && text.contains("CUT OFF  beta reaches 1 of 3 voters"), "{text}");
-        let (grade, text) = first(&|facts| {
-            facts.candidates[0].paused = true;
-            facts.candidates[0].condition = Some(Condition::Lacks);
-            facts.candidates[0].state = "leads; web.service does not run".into();
-        });
-        assert!(grade == Grade::Down && text.contains("reason: leads; web.service does not run"), "{text}");
-    }
-
-    #[test]
-    fn json_keeps_its_released_values() {
-        let config = Config::parse("three-node.kdl", include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
-        let mut alpha = candidate("alpha", Condition::Leads);
-        alpha.moved = Some(Takeover { from: "beta".into(), ms: 60_000, out_ms: 900 });
-        alpha.voters = Some(vec!["alpha".into(), "witness".into()]);
-        let silent = CandidateState { name: "beta".into(), ..CandidateState::default() };
-        let group = &config.groups[0];
-        let facts =
-            GroupState { group, candidates: vec![alpha, silent], served_ms: None, copies: Vec::new(), cut_off: None };
-        let document = facts.json(&config, "alpha", &[], &|ms| format!("{} s before", ms / 1000));
-        assert_eq!((&document["grade"], &document["word"]), (&"unprotected".into(), &"DEGRADED".into()));
-        let cells = ["node", "says", "votes"];
-        let nodes: Vec<_> =
-            document["nodes"].as_array().unwrap().iter().map(|node| cells.map(|cell| node[cell].as_str())).collect();
-        assert_eq!(
-            nodes,
-            [
-                [Some("alpha"), Some("leads"), Some("yes")],
-                [Some("beta"), Some("silent"), Some("silent")],
-                [Some("witness"), None, Some("yes")],
-            ]
-        );
-        assert_eq!((&document["moved"]["to"], &document["moved"]["at"]), (&"alpha".into(), &"60 s before".into()));
-    }
-
-    #[test]
-    fn shows_the_last_takeover() {
-        let (_, text) = rendered(|facts| {
-            facts.candidates[0].moved = Some(Takeover { from: "beta".into(), ms: 60_000, out_ms: 900 });
-            facts.candidates[1].failed = Some(UnitFailure { what: "nginx.service".into(), ms: 61_000, retry_ms: 1000 });
-        });
-        assert!(
-            text.ends_with("last takeover  60 s before beta -> alpha, nginx.service failed, outage up to 0.9 s\n"),
-            "{text}"
-        );
-    }
-
-    #[test]
-    fn many_groups_are_sorted_by_severity_and_summarised() {
-        let more =
-            (0..63).map(|n| format!("group \"g{n}\" {{ candidates \"alpha\" \"beta\"; unit \"g{n}.service\"; }}\n"));
-        let text = include_str!("../../../../kdl-examples/three-node.kdl").to_owned() + &more.collect::<String>();
-        let config = Config::parse("many.kdl", &text).unwrap();
-        let well = vec![candidate("alpha", Condition::Leads), candidate("beta", Condition::Ready)];
-        let of =
-            |group| GroupState { group, candidates: well.clone(), served_ms: None, copies: Vec::new(), cut_off: None };
-        let mut facts: Vec<_> = config.groups.iter().filter(|group| !group.is_lock()).map(of).collect();
-        facts[63].candidates[0].condition = Some(Condition::Unready);
-        facts[1].candidates[0].moved = Some(Takeover { from: "beta".into(), ms: 1, out_ms: 900 });
-        let (grade, text) = render(&config, "beta", &facts, &[], &|_| "12:00".into(), false);
-        assert!(grade == Grade::Down && text.starts_with("DOWN     g62 is not running"), "{text}");
-        assert!(text.contains("  alpha    not ready 1, primary 63  yes\n"), "{text}");
-        assert!(text.ends_with("last takeover  12:00 g0: beta -> alpha, outage up to 0.9 s\n"), "{text}");
     }
 }

@@ -138,13 +138,7 @@ fn is_last_resort(candidate: &CandidateState) -> bool {
 }
 
 fn lacks_only_room(candidate: &CandidateState) -> bool {
-    match &candidate.reasons {
-        Some(reasons) => {
-            reasons.iter().filter(|reason| reason.restricts()).map(|reason| reason.cause).eq([Cause::Full])
-        }
-        // Older releases report only this text.
-        None => candidate.state == hotspare_local::FULL,
-    }
+    candidate.reasons().iter().filter(|reason| reason.restricts()).map(|reason| reason.cause).eq([Cause::Full])
 }
 
 /// Lists why the remaining standbys are not eligible. Capacity and a pause are explained separately.
@@ -271,8 +265,14 @@ mod tests {
             ..CandidateState::default()
         };
         let candidate = vec![candidate("alpha", Condition::Leads), candidate("beta", beta)];
-        let facts =
-            GroupState { group: &config.groups[0], candidates: candidate, served_ms: None, copies, cut_off: None };
+        let facts = GroupState {
+            group: &config.groups[0],
+            candidates: candidate,
+            served_ms: None,
+            copies,
+            cut_off: None,
+            reachability: None,
+        };
         let facts = [facts];
         predict(&config, &facts, &facts[0], event)
     }

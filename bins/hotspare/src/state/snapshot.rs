@@ -108,7 +108,8 @@ impl Snapshot {
         };
         let pending = leased.as_ref().map_or_else(wrong, crate::local::active::pending);
         let waits = leased.iter().flat_map(blocked_writes).map(|(_, line)| line);
-        let more = pending.into_iter().map(|line| format!("pending  {line}")).chain(waits);
+        let unreachable: Vec<String> = self.groups().iter().flat_map(GroupState::reachability_warnings).collect();
+        let more = pending.into_iter().map(|line| format!("pending  {line}")).chain(waits).chain(unreachable);
         worse.chain(more.chain(health_warnings(leased.is_some())).map(|note| (Grade::Protected, note))).collect()
     }
 }
@@ -186,6 +187,9 @@ fn facts<'a>(
     Some(GroupState {
         group,
         candidates: candidate.collect(),
+        reachability: here
+            .and_then(|here| here.reachability.clone())
+            .or_else(|| serde_json::from_value(arbiter_view?["reachability"].clone()).ok()),
         served_ms: arbiter_view.and_then(|arbiter_view| arbiter_view["served_ms"].as_u64()),
         copies: copies.or(here.map(|here| here.copies.clone())).unwrap_or_default(),
         cut_off: here.filter(|here| !here.quorum && config.voters.len() > 1).map(answering),

@@ -5,7 +5,7 @@ pub mod page;
 use crate::local::journal;
 use crate::local::node;
 use crate::remote::{self, NodeReply, NodeRequest};
-use crate::state::assessment;
+use crate::state::{assessment, legacy};
 use hotspare_config::{Config, Group};
 use hotspare_daemon::message_id as id;
 use hotspare_daemon::{Exit, Failure};
@@ -24,8 +24,10 @@ const RECORDS: &str = "5000";
 const LAST_SEEN: &str = "last sign of life";
 /// How far from the lease grant to search for related records.
 const SEARCH_WINDOW_US: u64 = 600_000_000;
-const FIELDS: &str =
-    "MESSAGE_ID,MESSAGE,UNIT,HOTSPARE_GROUP,HOTSPARE_EPOCH,HOTSPARE_NODE,HOTSPARE_PEER,HOTSPARE_REASON";
+/// An observation that precedes a logged stop by less than this describes that stop.
+const OBSERVATION_SLACK_US: u64 = 100_000;
+const FIELDS: &str = "MESSAGE_ID,MESSAGE,UNIT,HOTSPARE_GROUP,HOTSPARE_EPOCH,HOTSPARE_NODE,HOTSPARE_PEER,HOTSPARE_REASON,\
+    HOTSPARE_SILENT_USEC,HOTSPARE_OUTAGE_USEC";
 
 /// The relevant fields of a journal record.
 #[derive(Clone, Debug, Deserialize)]
@@ -48,6 +50,10 @@ struct Record {
     peer: String,
     #[serde(rename = "HOTSPARE_REASON", default)]
     reason: String,
+    #[serde(rename = "HOTSPARE_SILENT_USEC", default)]
+    silent_us: String,
+    #[serde(rename = "HOTSPARE_OUTAGE_USEC", default)]
+    outage_us: String,
     /// The node whose journal contains the record.
     #[serde(skip)]
     node: String,
@@ -76,6 +82,10 @@ pub struct Timeline {
     pub to: String,
     /// Start of the outage, in milliseconds since the Unix epoch.
     pub began_ms: u64,
+    /// Whether the start of the outage was inferred from the last contact with the old primary.
+    pub estimated: bool,
+    /// Whether the start of the outage comes from the reachability checks.
+    pub observed: bool,
     /// Time until the new primary acquired the lease. `out_ms` is the time until the group was fully up.
     pub granted_ms: u64,
     pub out_ms: Option<u64>,
@@ -162,7 +172,24 @@ fn build(config: &Config, group: &Group, epoch: Option<u64>, records: &[Record])
     let answered = own().find(|record| {
         record.id == id::ADDRESS_ANSWERS && record.node == granted.node && (granted.at..next).contains(&record.at)
     });
-    let (began, first) = outage_start(group, records, granted, &from);
+    let restored = own().find(|record| {
+        record.id == id::SERVICE_RESTORED
+            && record.node == granted.node
+            && number(record) == epoch
+            && !record.peer.is_empty()
+            && record.at >= granted.at
+    });
+    let last_served = restored.and_then(|record| record.at.checked_sub(record.outage_us.parse().ok()?));
+    let (logged_at, logged) = outage_start(group, records, granted, &from);
+    // A stop that the old primary logged is exact, unless clients had lost the service before it.
+    let observed = last_served.filter(|at| logged.is_none() || at + OBSERVATION_SLACK_US < logged_at);
+    let began = observed.unwrap_or(logged_at).min(granted.at);
+    let first = match (logged, observed) {
+        (Some(record), None) => describe(record, &group.name),
+        (Some(_), Some(_)) => "last seen serving clients".into(),
+        (None, _) if began == granted.at => "no records of the previous primary".into(),
+        (None, _) => LAST_SEEN.into(),
+    };
     let end = up.map_or(granted.at + SEARCH_WINDOW_US, |up| up.at);
     let ms =
         |at: u64| i64::try_from(at).unwrap_or(i64::MAX).saturating_sub(i64::try_from(began).unwrap_or(i64::MAX)) / 1000;
@@ -183,6 +210,8 @@ fn build(config: &Config, group: &Group, epoch: Option<u64>, records: &[Record])
         from,
         to: granted.node.clone(),
         began_ms: began / 1000,
+        estimated: logged.is_none() && observed.is_none() && began < granted.at,
+        observed: observed.is_some(),
         granted_ms: since(granted.at),
         out_ms: up.map(|up| since(up.at)),
         answered_ms: answered.map(|record| since(record.at)),
@@ -191,8 +220,8 @@ fn build(config: &Config, group: &Group, epoch: Option<u64>, records: &[Record])
     })
 }
 
-/// Returns the time and first event of the outage, from the old primary's journal or from when it was last seen.
-fn outage_start(group: &Group, records: &[Record], granted: &Record, from: &str) -> (u64, String) {
+/// Returns the record with which the old primary stopped and its time, or else only when it was last seen.
+fn outage_start<'a>(group: &Group, records: &'a [Record], granted: &Record, from: &str) -> (u64, Option<&'a Record>) {
     let near = |record: &&Record| record.at + SEARCH_WINDOW_US > granted.at;
     let before = || records.iter().filter(near).filter(|record| record.at <= granted.at && record.node == from);
     let ends = [id::YIELDING, id::LOST, id::GATE_BEGIN_STOP, id::RELEASED];
@@ -202,12 +231,10 @@ fn outage_start(group: &Group, records: &[Record], granted: &Record, from: &str)
             || record.at > last_up && record.id == FAILED && group.units.contains(&record.unit)
     });
     if let Some(end) = end {
-        return (end.at, describe(end, &group.name));
+        return (end.at, Some(end));
     }
     let silent = |record: &Record| {
-        let seconds = record.reason.strip_prefix("silent for ")?.strip_suffix('s')?.parse::<f64>().ok()?;
-        let span = std::time::Duration::try_from_secs_f64(seconds).ok()?;
-        record.at.checked_sub(u64::try_from(span.as_micros()).ok()?)
+        record.at.checked_sub(record.silent_us.parse().ok().or_else(|| legacy::silence_us(&record.reason))?)
     };
     let late = [id::PEER_LATE, id::PEER_DEAD];
     let heard = records.iter().filter(|record| record.peer == from && late.contains(&record.id.as_str()));
@@ -218,10 +245,7 @@ fn outage_start(group: &Group, records: &[Record], granted: &Record, from: &str)
     let suspected = records.iter().filter(near).filter(suspects).rfind(|record| record.at <= granted.at);
     let unrenewed = u64::try_from((group.timetable.lease - group.timetable.nearly_over()).as_micros()).ok();
     let renewed = suspected.and_then(|record| record.at.checked_sub(unrenewed?));
-    match heard.max(wrote).max(renewed) {
-        Some(at) => (at, LAST_SEEN.into()),
-        None => (granted.at, "no records of the previous primary".into()),
-    }
+    (heard.max(wrote).max(renewed).unwrap_or(granted.at), None)
 }
 
 /// Returns the units whose state changes are shown. A probe unit becomes active on its first success.
@@ -234,6 +258,7 @@ fn is_relevant(record: &Record, group: &Group) -> bool {
     let noise =
         [id::ARBITER_REGISTER, id::BID_STARTED, id::BID_LOST, id::REFRESHED, id::VOTER_BACK, id::ARBITER_JOINED];
     let unit = [STARTED, STOPPED, FAILED].contains(&record.id.as_str()) && relevant_units(group).contains(&record.unit);
+    // systemd logs a start that an unmet condition skipped with the same message ID as a real one.
     unit && !record.text.contains("skipped") || record.group == group.name && !noise.contains(&record.id.as_str())
 }
 
@@ -272,7 +297,7 @@ impl Timeline {
     pub fn summary(&self) -> String {
         let span = |ms: u64| if ms < 1000 { format!("{ms} ms") } else { assessment::span(ms) };
         // The node may have kept serving for a moment after it was last seen.
-        let most = if self.moments.first().is_some_and(|first| first.what == LAST_SEEN) { "up to " } else { "" };
+        let most = if self.estimated || self.observed { "up to " } else { "" };
         let granted = span(self.granted_ms);
         // A later first response only means that no client was waiting.
         let answered = self.answered_ms.filter(|ms| *ms <= self.out_ms.unwrap_or_default() + 1000);

@@ -45,6 +45,10 @@ impl Eligibility {
         self.checks.insert(number, (caller, failure));
     }
 
+    pub fn check_has_failed(&self, number: usize) -> bool {
+        self.checks.get(&number).is_some_and(|(_, failure)| failure.is_some())
+    }
+
     pub fn record_peer(&mut self, node: NodeId, report: CandidateReport) {
         self.peers.insert(node, (clock::now(), report));
     }
@@ -115,6 +119,7 @@ impl GroupDriver {
         self.eligibility.peers.retain(|_, (at, _)| now.longest_since(*at) < lifetime);
         let mut observed = self.failed_checks();
         observed.extend(self.eligibility.reported.values().flatten().cloned());
+        observed.extend(self.outages.reason());
         observed.extend(self.failed_standby_units(now));
         observed.extend(self.differences_from_primary(config, now));
         if observed == self.eligibility.observed {

@@ -37,7 +37,7 @@ impl ReportState {
 impl GroupDriver {
     /// Returns a report if one is due.
     pub fn report(&mut self, config: &Config, me: &Node, now: Stamp, history: &History) -> Option<Report> {
-        if self.config.is_lock() || now.boot < self.reported.next_check {
+        if self.config.is_lock() || (now.boot < self.reported.next_check && !self.has_taken_over()) {
             return None;
         }
         self.reported.next_check = now.plus(POLL_INTERVAL).boot;
@@ -96,12 +96,13 @@ impl GroupDriver {
     /// Notes that the role is up, and records a failover once per epoch.
     fn record_primary(&mut self, config: &Config, me: &Node, now: Stamp, epoch: Epoch, history: &History) {
         let last_primary = self.reported.last_primary.replace((me.id, now, Duration::ZERO));
+        let observed = self.finish_takeover(config, me, last_primary.map_or(me.id, |(node, ..)| node));
         if self.reported.recorded_epoch.replace(epoch) == Some(epoch) {
             return;
         }
         let came = last_primary
             .filter(|(from, ..)| *from != me.id)
-            .map(|(from, at, age)| (from, now, now.longest_since(at) + age));
+            .map(|(from, at, age)| (from, now, observed.unwrap_or(now.longest_since(at) + age)));
         self.reported.moved = came.or(self.reported.moved);
         let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         history.keep(Move {

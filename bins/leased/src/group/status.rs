@@ -162,6 +162,10 @@ impl GroupDriver {
                 .collect(),
             if_this_node_died: self.what_if(config, me, &status, holder),
             why: self.why.clone(),
+            reachability: self
+                .outages
+                .monitor
+                .summary(config, Duration::from_nanos(hotspare_daemon::clock::now().boot)),
             summary: self.summary(config, &status, &self.reasons(&status, me)),
             stopping: self.handover_progress(),
         }

@@ -3,7 +3,8 @@
 use super::{GroupDriver, file};
 use crate::pause::state_file;
 use crate::strays::Strays;
-use hotspare_core::Stamp;
+use hotspare_config::Group;
+use hotspare_core::{Epoch, Stamp};
 use hotspare_daemon::clock;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,11 +25,23 @@ pub struct StrayTracker {
     closed: Option<Stamp>,
     /// The group has had a primary at least once. This survives reboots.
     led: bool,
+    /// Units that were added to the configuration during this epoch. They start at the next switchover.
+    deferred: Option<(Epoch, BTreeSet<String>)>,
 }
 
 impl StrayTracker {
-    pub fn of(group: &str) -> StrayTracker {
-        StrayTracker { led: state_file(group).with_extension("led").exists(), ..StrayTracker::default() }
+    /// Creates the tracker. `resumed` is the epoch that this node held before the daemon restarted.
+    pub fn new(group: &Group, resumed: Option<Epoch>) -> StrayTracker {
+        let deferred = resumed.and_then(|epoch| {
+            let started_with = hotspare_config::load(&file(&group.name, "kdl")).ok()?;
+            let started = required_units(started_with.group(&group.name)?);
+            Some((epoch, required_units(group).into_iter().filter(|unit| !started.contains(unit)).collect()))
+        });
+        StrayTracker {
+            led: state_file(&group.name).with_extension("led").exists(),
+            deferred,
+            ..StrayTracker::default()
+        }
     }
 
     fn note_gate(&mut self, open: bool, now: Stamp) {
@@ -104,7 +117,9 @@ impl GroupDriver {
     /// Lists the units that are not running although the role has been up for a while.
     pub(super) fn stopped(&self) -> Vec<String> {
         let found = self.strays.found.stopped.iter().filter(|_| self.is_up_for(LATE));
-        found.cloned().collect()
+        let epoch = self.tenure.map(|tenure| tenure.value.epoch);
+        let deferred = self.strays.deferred.as_ref().filter(|(during, _)| Some(*during) == epoch);
+        found.filter(|unit| deferred.is_none_or(|(_, units)| !units.contains(*unit))).cloned().collect()
     }
 
     /// Describes stray units for `status`.
@@ -120,6 +135,12 @@ impl GroupDriver {
         };
         Some(format!("{} runs here {so}", list(running)))
     }
+}
+
+/// Returns the units whose failure fails the role.
+pub(super) fn required_units(group: &Group) -> Vec<String> {
+    let probes = (0..group.probes.len()).map(|n| group.probe_unit(n));
+    group.storage_units().into_iter().chain(group.units.iter().cloned()).chain(probes).collect()
 }
 
 fn list(units: &BTreeSet<String>) -> String {

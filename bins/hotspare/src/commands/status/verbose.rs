@@ -59,7 +59,8 @@ fn render_group(group: &GroupStatus, paint: &Paint, text: &mut String) {
         "standby" | "lock" | "holder" => group.role.clone(),
         other => paint.warn(other),
     };
-    let _ = writeln!(text, "{}  {role}: {}", paint.bold(&group.name), group.state);
+    let summary = if group.summary.is_empty() { &group.state } else { &group.summary };
+    let _ = writeln!(text, "{}  {role}: {summary}", paint.bold(&group.name));
     let holder = group.holder.as_deref().unwrap_or("none");
     let left = group.left_ms.map(|ms| format!(", lease {ms} of {} ms left", group.lease_ms)).unwrap_or_default();
     let _ = writeln!(text, "  primary     {} (epoch {}{left})", paint.bold(holder), group.epoch);
@@ -98,6 +99,13 @@ fn render_group(group: &GroupStatus, paint: &Paint, text: &mut String) {
         };
         let all: Vec<_> = group.units.iter().map(shown).chain(group.addresses.iter().cloned()).collect();
         let _ = writeln!(text, "  resources   {}", all.join(", "));
+    }
+    for checked in group.reachability.iter().flat_map(|observed| &observed.addresses) {
+        let up = checked.reachable_from.iter().map(|node| format!("reachable from {node}"));
+        let down = checked.unreachable_from.iter().map(|node| paint.bad(&format!("unreachable from {node}")));
+        let results = up.chain(down).collect::<Vec<_>>().join(", ");
+        let results = if results.is_empty() { "not checked by any other node" } else { &results };
+        let _ = writeln!(text, "  address     {}: {results}", checked.address);
     }
     if !group.copies.is_empty() {
         let _ = writeln!(text, "  in sync     {}", group.copies.join(", "));
@@ -151,6 +159,7 @@ mod tests {
             stopped: vec!["web.service".into()],
             copies: vec!["alpha".into(), "beta".into()],
             if_this_node_died: "beta would lose its majority and stop".into(),
+            reachability: None,
             why: "handed over to beta, which leads in epoch 7".into(),
         };
         let status = NodeStatus {

@@ -1,0 +1,28 @@
+//! Recovers structured data from the text that earlier releases send. These formats are frozen, and they are read only
+//! when the structured field is absent.
+
+use hotspare_core::eligibility::{Cause, Reason};
+use hotspare_local::health::NOT_WELL;
+use hotspare_local::{FULL, OUT};
+use hotspare_wire::Condition;
+use std::time::Duration;
+
+/// Derives a candidate's reasons from its `state` sentence.
+pub fn reasons(condition: Option<Condition>, state: &str) -> Vec<Reason> {
+    let (state, health) = state.split_once(NOT_WELL).map_or((state, None), |(state, health)| (state, Some(health)));
+    let cause = match (condition, state) {
+        (_, OUT) => Some(Cause::Out),
+        (_, FULL) => Some(Cause::Full),
+        (_, "" | "leads") => None,
+        (Some(Condition::Leads | Condition::Lacks | Condition::Unready), _) => Some(Cause::Other),
+        _ => None,
+    };
+    let health = health.map(|text| Reason::new(Cause::Unhealthy, text));
+    cause.map(|cause| Reason::new(cause, state)).into_iter().chain(health).collect()
+}
+
+/// Derives `HOTSPARE_SILENT_USEC` from the `HOTSPARE_REASON` of a heartbeat record.
+pub fn silence_us(reason: &str) -> Option<u64> {
+    let seconds = reason.strip_prefix("silent for ")?.strip_suffix('s')?.parse().ok()?;
+    Duration::try_from_secs_f64(seconds).ok()?.as_micros().try_into().ok()
+}

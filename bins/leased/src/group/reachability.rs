@@ -1,0 +1,108 @@
+//! Drives the group's reachability monitor and logs the outages that it observes.
+
+use super::GroupDriver;
+use crate::messages::span;
+use hotspare_config::{Config, Group, Node};
+use hotspare_core::eligibility::{Cause, Reason};
+use hotspare_core::lease::PhaseName;
+use hotspare_core::{NodeId, Stamp};
+use hotspare_daemon::{Priority, message_id, record};
+use hotspare_reachability::{HostNetwork, Monitor, Role};
+use std::time::Duration;
+
+/// The monitor of one group and the outages that have not been logged as over yet.
+pub struct OutageTracker {
+    pub monitor: Monitor,
+    is_primary: bool,
+    /// The previous primary, and the outage that ended when this node took over.
+    takeover: Option<(NodeId, Duration)>,
+    /// Since when this node has been primary but unreachable.
+    unreachable_since: Option<Duration>,
+}
+
+impl OutageTracker {
+    pub fn new(config: &Config, group: &Group, me: &Node) -> OutageTracker {
+        let monitor = Monitor::new(config, group, me.id, HostNetwork::default());
+        OutageTracker { monitor, is_primary: false, takeover: None, unreachable_since: None }
+    }
+
+    /// Returns the restriction of a node that has lost the service network.
+    pub fn reason(&self) -> Option<Reason> {
+        let text = "it has lost the service network (check its cable, switch port and VLAN)";
+        self.monitor.is_isolated().then(|| Reason::new(Cause::Unreachable, text))
+    }
+}
+
+impl GroupDriver {
+    /// Passes this node's role to the monitor and runs the checks that are due.
+    pub fn check_reachability(&mut self, me: &Node, now: Stamp) {
+        let now = Duration::from_nanos(now.boot);
+        let held = (!self.config.is_lock() && self.lease.phase() == PhaseName::Held).then(|| self.lease.status());
+        let is_primary = held.is_some_and(|status| status.role_up);
+        let role = match is_primary {
+            true if self.stopped().is_empty() => Role::Serving,
+            true => Role::Incomplete,
+            false => Role::Observer,
+        };
+        let detection_time = self.failed_check_detection_time();
+        let tracker = &mut self.outages;
+        tracker.monitor.set_unhealthy(now, detection_time);
+        if !std::mem::replace(&mut tracker.is_primary, is_primary) && is_primary {
+            tracker.takeover = tracker.monitor.last_served().map(|(node, at)| (node, now.saturating_sub(at)));
+        }
+        tracker.monitor.set_role(now, role);
+        tracker.monitor.tick(now);
+        match (tracker.unreachable_since, tracker.monitor.unreachable_since()) {
+            _ if !is_primary => tracker.unreachable_since = None,
+            (None, Some(since)) => {
+                tracker.unreachable_since = Some(since);
+                let group = &self.config.name;
+                let message = format!("{group}: clients cannot reach the service on {}", me.name);
+                let fields = [("GROUP", group.clone()), ("NODE", me.name.clone())];
+                record(message_id::SERVICE_UNREACHABLE, Priority::Warning, message, &fields);
+            }
+            (Some(since), None) if tracker.monitor.is_reached() => {
+                tracker.unreachable_since = None;
+                self.log_restored(me, None, now.saturating_sub(since));
+            }
+            _ => {}
+        }
+    }
+
+    /// If a probe, uplink or check has failed, returns the longest time that can have passed since its last success.
+    fn failed_check_detection_time(&self) -> Option<Duration> {
+        let group = &self.config;
+        let has_failed = |index| self.reported.failed.is_some() && self.failed.starts_with(&group.probe_unit(index));
+        let probes = group.probes.iter().enumerate().filter(|(index, _)| has_failed(*index));
+        let checks = group.checks.iter().enumerate().filter(|(index, _)| self.eligibility.check_has_failed(index + 1));
+        let uplinks_failed = !self.uplinks.is_empty() && self.uplinks.values().all(|good| !good);
+        let uplinks = group.uplinks.iter().enumerate().filter(|_| uplinks_failed);
+        let failed = probes.chain(checks).chain(uplinks);
+        failed.map(|(_, check)| check.interval.max(check.timeout) * check.fall + check.timeout).max()
+    }
+
+    /// Logs and returns the observed outage of the takeover from `previous`, unless that node runs an earlier release.
+    pub(super) fn finish_takeover(&mut self, config: &Config, me: &Node, previous: NodeId) -> Option<Duration> {
+        let (_, outage) = self.outages.takeover.take().filter(|(node, _)| *node == previous)?;
+        self.log_restored(me, Some(config.node_name(previous)), outage);
+        Some(outage)
+    }
+
+    /// Returns whether a takeover is waiting for [`GroupDriver::finish_takeover`].
+    pub(super) fn has_taken_over(&self) -> bool {
+        self.outages.takeover.is_some()
+    }
+
+    fn log_restored(&self, me: &Node, previous: Option<&str>, outage: Duration) {
+        let group = &self.config.name;
+        let mut fields = vec![
+            ("GROUP", group.clone()),
+            ("NODE", me.name.clone()),
+            ("EPOCH", self.lease.status().epoch.0.to_string()),
+            ("OUTAGE_USEC", outage.as_micros().to_string()),
+        ];
+        fields.extend(previous.map(|node| ("PEER", node.to_owned())));
+        let message = format!("{group}: service restored after an outage of up to {}", span(outage));
+        record(message_id::SERVICE_RESTORED, Priority::Notice, message, &fields);
+    }
+}
