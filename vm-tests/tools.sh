@@ -9,6 +9,7 @@ want ip iproute2
 want python3 python3
 python3 -c "import ensurepip" 2>/dev/null || need+=(python3-venv)
 want git git
+want openssl openssl
 want cc gcc
 want nsenter util-linux
 want systemd-analyze systemd

@@ -45,7 +45,7 @@ fn keygen_writes_the_private_key_and_prints_the_public_key() {
 #[test]
 fn explain_timing_needs_no_cluster() {
     let result = program().args(["explain", "timing", "--config", EXAMPLE]).assert().success();
-    assert!(utf8(&result.get_output().stdout).contains("1363 ms  everything of the role is killed"));
+    assert!(utf8(&result.get_output().stdout).contains("1363 ms  all processes of the group are killed"));
 }
 
 #[test]

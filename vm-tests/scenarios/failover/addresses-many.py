@@ -6,7 +6,7 @@ for node in (alpha, beta, witness):
     file = node.root / "etc/hotspare/cluster.kdl"
     file.write_text(file.read_text().replace('    unit "nginx.service"\n', '    unit "nginx.service"\n' + MORE))
 start_all()
-alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'candidates .*leads.*ready\\|candidates .*ready.*leads'")
+alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'candidates .*primary.*ready\\|candidates .*ready.*primary'")
 leader, other = (alpha, beta) if "alpha (primary)" in alpha.succeed("hotspare status -v || true") else (beta, alpha)
 leader.wait_for_unit("cluster-up.service")
 leader.wait_until_succeeds(f"(hotspare status -v || true) | grep '{other.name} (ready)'")

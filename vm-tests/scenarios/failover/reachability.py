@@ -72,7 +72,7 @@ with subtest("a primary with a dead port hands over, with only a crossover cable
     reported = json.loads(beta.succeed("hotspare status --json"))["answers"][0]["moved"]["out_ms"]
     alpha.unblock_network(1)
     wait_for(HEALTHY)
-    timeline = json.loads(beta.succeed("hotspare timeline --json", timeout=60))
+    timeline = json.loads(beta.succeed("hotspare timeline --json 2>/dev/null", timeout=60))
     log.info(f"outage: client {measured} ms, status {reported} ms, timeline {timeline['out_ms']} ms")
     # Reported outages last until every unit is up, which a busy host can delay beyond the first response.
     startup = timeline["out_ms"] - timeline["answered_ms"]

@@ -40,7 +40,7 @@ with subtest("the lease client is restarted: it is told again"):
 with subtest("the router dies: nobody reaches it, and nothing moves"):
     epoch = beta.succeed("hotspare status --json | jq .groups[0].epoch")
     client.succeed(ROUTER.replace("replace", "del"))
-    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'leads; it cannot reach its clients'")
+    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'serving; it cannot reach its clients'")
     beta.wait_until_succeeds("(hotspare status -v || true) | sed -n '/^default /,/^$/p' | grep 'alpha (not ready)'")
 
 with subtest("and who is left leads all the same"):

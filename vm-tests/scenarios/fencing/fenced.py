@@ -18,13 +18,13 @@ with Power(alpha, beta) as power:
     with subtest("the devices are tried by a timer, and status says what was found"):
         for node in (alpha, beta):
             node.wait_until_succeeds("systemctl is-active hotspare-fence-test.timer")
-            assert "not been tried" in node.succeed("hotspare status -v || true")
+            assert "not tested since boot" in node.succeed("hotspare status -v || true")
             node.succeed("systemctl start hotspare-fence-test.service")
-        assert "fence  beta: can be switched off (tried" in alpha.succeed("hotspare status -v || true")
+        assert "fence  beta: can be fenced (tested" in alpha.succeed("hotspare status -v || true")
         beta.succeed("mv /etc/credstore/switch /root/switch")
         beta.fail("systemctl start hotspare-fence-test.service")
         said = beta.succeed("hotspare status -v || true")
-        assert 'fence  alpha: its fence devices fail' in said and 'cannot read the credential "switch"' in said, said
+        assert 'fence  alpha: fence devices failed' in said and 'cannot read the credential "switch"' in said, said
         assert "cannot read the credential" in beta.execute("hotspare doctor")[1]
 
     with subtest("without a proof the lease is waited for"):

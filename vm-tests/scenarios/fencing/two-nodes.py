@@ -44,7 +44,7 @@ with Power(alpha, beta) as power:
         ready(alpha, beta)
         t.assertEqual(beta.lives, 2, "once is enough")
         t.assertEqual(alpha.get_unit_property("nginx.service", "MainPID"), pid)
-        assert "leads       alpha (epoch 1" in alpha.succeed("hotspare status -v || true")
+        assert "primary     alpha (epoch 1" in alpha.succeed("hotspare status -v || true")
 
     with subtest("they do not hear each other, and both can shoot: the one that leads does, and stays"):
         alpha.succeed(BETWEEN)
@@ -58,7 +58,7 @@ with Power(alpha, beta) as power:
         client.succeed("systemctl stop watcher")
         seen = json.loads(client.succeed("cat /tmp/seen"))
         t.assertEqual(seen["turns"], ["alpha"])
-        assert "leads       alpha (epoch 1" in alpha.succeed("hotspare status -v || true")
+        assert "primary     alpha (epoch 1" in alpha.succeed("hotspare status -v || true")
 
     with subtest("the primary hangs: it is switched off, the other one leads, and it comes back as standby"):
         alpha.freeze()
@@ -91,6 +91,6 @@ with Power(alpha, beta) as power:
         t.assertFalse(leads(alpha))
         beta.start()
         for node, other in ((alpha, beta), (beta, alpha)):
-            node.wait_until_succeeds(f"(hotspare status -v || true) | grep -E 'primary: leads|standby for {other.name}'", timeout=90)
+            node.wait_until_succeeds(f"(hotspare status -v || true) | grep -E 'primary: serving|standby for {other.name}'", timeout=90)
         t.assertNotEqual(leads(alpha), leads(beta))
         assert int(alpha.succeed("hotspare status --json | jq .groups[0].epoch")) > epoch

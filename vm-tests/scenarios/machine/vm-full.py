@@ -29,7 +29,7 @@ with subtest("full: nothing moves, for several renewals"):
     for _ in range(4):
         seen = witness.succeed(RENEWED).strip()
         witness.wait_until_fails(f"{RENEWED} | grep -xF '{seen}'", timeout=SLOW)
-    assert "leads       alpha (epoch 1" in beta.succeed("hotspare status -v || true")
+    assert "primary     alpha (epoch 1" in beta.succeed("hotspare status -v || true")
     said = alpha.execute("hotspare doctor")[1]
     assert "BAD   disk: the arbiter cannot write to /var/lib/hotspare-arbiter: No space left on device" in said, said
 

@@ -8,8 +8,8 @@ with subtest("its role moves, and every node says why nobody could take over"):
     assert "alpha is in maintenance" in alpha.succeed("hotspare out")
     beta.succeed("systemctl is-active cluster-up.service")
     for node in (alpha, beta):
-        node.wait_until_succeeds("(hotspare status || true) | grep 'why    alpha: out for maintenance'")
-    assert "next   hotspare back, on alpha" in beta.execute("hotspare status")[1]
+        node.wait_until_succeeds("(hotspare status || true) | grep 'reason: alpha: out for maintenance'")
+    assert "action: on alpha, run `hotspare back`" in beta.execute("hotspare status")[1]
     alpha.fail("systemctl start cluster-primary.target")
     alpha.wait_until_succeeds("journalctl -b -o cat -u cluster-lease | grep 'out for maintenance'")
 
@@ -19,7 +19,7 @@ with subtest("the other one can't go as well: there it stays as it was"):
 
 with subtest("it stays out after a reboot, and when the other one loses its power"):
     alpha.reboot()
-    beta.wait_until_succeeds("(hotspare status || true) | grep 'why    alpha: out for maintenance'")
+    beta.wait_until_succeeds("(hotspare status || true) | grep 'reason: alpha: out for maintenance'")
     beta.crash()
     alpha.wait_until_succeeds("(hotspare status || true) | grep '^DOWN'")
     alpha.succeed("sleep 3")

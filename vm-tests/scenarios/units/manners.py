@@ -11,7 +11,7 @@ client.succeed("systemd-run -q --unit=watcher -p Type=notify lab-client 192.0.2.
 def nothing_moved():
     beta.wait_until_succeeds("hotspare status --json | grep '\"ready\": true'")
     for node in (alpha, beta):
-        node.wait_until_succeeds("(hotspare status -v || true) | grep 'leads       alpha (epoch 1'")
+        node.wait_until_succeeds("(hotspare status -v || true) | grep 'primary     alpha (epoch 1'")
     t.assertEqual(alpha.get_unit_property("nginx.service", "MainPID"), pid)
     alpha.require_unit_state("cluster-primary.target")
     beta.require_unit_state("cluster-standby.target")

@@ -22,7 +22,7 @@ with subtest("the service runs on both nodes when the cluster is set up: one goe
     alpha.succeed("journalctl -o cat --no-pager | grep 'default: restarting nginx.service in the group'")
     alpha.wait_for_unit("nginx.service")
     t.assertNotEqual(alpha.get_unit_property("nginx.service", "MainPID"), before)
-    assert "leads       alpha (epoch 1" in alpha.succeed("hotspare status -v || true")
+    assert "primary     alpha (epoch 1" in alpha.succeed("hotspare status -v || true")
 pid = alpha.get_unit_property("nginx.service", "MainPID")
 
 
@@ -31,7 +31,7 @@ def nothing_moved():
     t.assertEqual(alpha.get_unit_property("nginx.service", "MainPID"), pid)
     beta.require_unit_state("cluster-standby.target")
     beta.fail("systemctl is-active nginx.service cluster-lease.service")
-    assert "leads       alpha (epoch 1" in alpha.succeed("hotspare status -v || true")
+    assert "primary     alpha (epoch 1" in alpha.succeed("hotspare status -v || true")
 
 
 with subtest("the standby reboots with the service enabled"):

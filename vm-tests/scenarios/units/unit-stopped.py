@@ -9,9 +9,9 @@ with subtest("a unit is stopped and started by hand: nothing else happens"):
     gate = alpha.get_unit_property("cluster-lease.service", "MainPID")
     alpha.succeed("systemctl stop nginx.service")
     alpha.succeed("ip -o addr show eth1 | grep 192.0.2.100/32")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'primary: leads; nginx.service does not run (systemctl start nginx.service)'")
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'primary: serving; nginx.service is not running (systemctl start nginx.service)'")
     alpha.succeed("systemctl start nginx.service")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'primary: leads$'")
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'primary: serving$'")
     t.assertEqual(client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who").strip(), "alpha")
     t.assertEqual(alpha.get_unit_property("cluster-lease.service", "MainPID"), gate)
 

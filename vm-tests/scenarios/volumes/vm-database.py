@@ -74,7 +74,7 @@ with subtest("both lose their power at once"):
     beta.crash()
     alpha.start()
     beta.start()
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep -E 'primary: leads|standby for beta'", timeout=180)
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep -E 'primary: serving|standby for beta'", timeout=180)
     after = db.commits_go_on(300)
     leader, _ = who_leads(alpha, beta)
     db.nothing_is_lost(leader, max(before, after))

@@ -18,7 +18,7 @@ with subtest("nothing arrives, and nobody hangs up"):
     alpha.wait_until_succeeds("(hotspare status || true) | grep 'writes to data have been waiting for the replica on beta for'")
     wait_writes(alpha)
     log.info(f"writes went on after {time.monotonic() - cut:.1f} s")
-    alpha.wait_until_succeeds("(hotspare status || true) | grep 'only alpha has everything'")
+    alpha.wait_until_succeeds("(hotspare status || true) | grep 'only alpha has all acknowledged'")
 
 with subtest("small packets arrive"):
     beta.succeed(DROP.format("meta length gt 1400"))

@@ -43,7 +43,7 @@ with subtest("other voters (hotspare-arbiter(8)): refused while it runs; after a
         node.succeed("systemctl start cluster-standby.target")
     alpha.wait_for_unit("cluster-primary.target")
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'votes       alpha (quorum)'")
-    alpha.succeed("(hotspare status -v || true) | grep 'leads       alpha (epoch 1,'")
+    alpha.succeed("(hotspare status -v || true) | grep 'primary     alpha (epoch 1,'")
 
 with subtest("a node whose file has other voters, and whose own has forgotten everything, hears who leads, and does not lead beside it"):
     beta.succeed("sed -i 's/^voters .*/voters \"beta\"/' /etc/hotspare/cluster.kdl; systemctl daemon-reload; systemctl restart hotspare-arbiter hotspare-leased")

@@ -12,7 +12,7 @@ REGISTER = "/var/lib/hotspare-arbiter/lab/default.register"
 
 def nothing_moved():
     t.assertEqual(alpha.get_unit_property("nginx.service", "MainPID"), pid)
-    alpha.succeed("(hotspare status -v || true) | grep 'leads       alpha (epoch 1'")
+    alpha.succeed("(hotspare status -v || true) | grep 'primary     alpha (epoch 1'")
 
 
 def refused(damage, message):
@@ -21,7 +21,7 @@ def refused(damage, message):
         witness.succeed(damage)
         witness.fail("systemctl start hotspare-arbiter")
         witness.succeed(f"journalctl -o cat --no-pager -u hotspare-arbiter -n 20 | grep '{message}'")
-        alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'witness (silent for'")
+        alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'witness (unreachable for'")
         nothing_moved()
         witness.succeed("systemctl stop hotspare-arbiter; systemctl reset-failed hotspare-arbiter; cp /root/good " + REGISTER + "; systemctl start hotspare-arbiter")
         alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'votes       alpha, beta, witness (quorum)'")
@@ -44,7 +44,7 @@ with subtest("the machine of the arbiter is replaced: no register, a new key"):
     witness.succeed("journalctl -o cat --no-pager -u hotspare-arbiter | grep 'default: this voter has no register'")
 
 with subtest("it does not vote before it knows what it may have promised"):
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'witness (never heard'")
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'witness (never seen'")
     witness.wait_until_succeeds("(hotspare doctor || true) | grep 'not voting on default yet: recovering state'")
     witness.fail("journalctl -o cat --no-pager MESSAGE_ID=67dadbe21ea342f7b5f63de289087d9e | grep 'joined as a voter at epoch'")
 
@@ -55,7 +55,7 @@ with subtest("then it joins by itself, and nothing moves"):
 
 with subtest("and it is worth a vote: the primary goes on without the standby"):
     beta.crash()
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'beta (silent for'")
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'beta (unreachable for'")
     nothing_moved()
     beta.start()
     beta.copy_text(FILE, alpha.succeed(f"cat {FILE}"))  # NixOS has made it anew
