@@ -40,7 +40,7 @@ let
 
   clusterNode =
     name: options:
-    node "node" [ name ] { inherit (options) key room; } (
+    node "node" [ name ] { inherit (options) key room ssh; } (
       repeated "link" options.links ++ map fence options.fence
     );
 

@@ -42,6 +42,37 @@ let
     ++ lib.optional (cfg.secretFile != null) "cluster.secret:${cfg.secretFile}";
   };
 
+  # On a busy host, a restart of the lease client can outlast the lease, because it waits for the
+  # arbiter's restart. On SIGHUP the client re-executes its command line instead. The unit contains
+  # no store path, so that a switch reloads it unless its settings really changed.
+  reloadInPlace = {
+    restartTriggers = lib.mkForce [ ];
+    reloadTriggers = [
+      configFile
+      cfg.package
+    ];
+    environment = {
+      PATH = lib.mkForce "/run/current-system/sw/bin";
+      LOCALE_ARCHIVE = null;
+      TZDIR = null;
+    };
+    serviceConfig.ExecStart = [
+      ""
+      "/run/current-system/sw/bin/hotspare-leased"
+    ];
+    serviceConfig.ExecReload = [
+      ""
+      "/run/current-system/sw/bin/kill -HUP $MAINPID"
+    ];
+  };
+
+  # The daemons receive secrets as credentials, but commands such as `hotspare doctor` look in /etc.
+  linkSecret =
+    name: source:
+    lib.optionalAttrs (
+      source != null && lib.hasPrefix "/" source && source != "/etc/hotspare/${name}"
+    ) { "hotspare/${name}" = { inherit source; }; };
+
   # An instance's overrides.conf hides the template's, so both need the complete settings.
   replicationUnits = [
     "hotspare-replicate@"
@@ -60,9 +91,12 @@ in
       };
       users.groups.hotspare = { };
 
-      environment.etc = lib.mapAttrs' (
-        name: source: lib.nameValuePair "hotspare/clusters.d/${name}.kdl" { inherit source; }
-      ) witnessedClusters;
+      environment.etc =
+        lib.mapAttrs' (
+          name: source: lib.nameValuePair "hotspare/clusters.d/${name}.kdl" { inherit source; }
+        ) witnessedClusters
+        // linkSecret "node.key" cfg.keyFile
+        // linkSecret "cluster.secret" cfg.secretFile;
       systemd.services.hotspare-arbiter = lib.mkMerge [
         (daemon (isVoter || cfg.arbiter.enable || witnessedClusters != { }))
         { restartTriggers = lib.attrValues witnessedClusters; }
@@ -81,7 +115,11 @@ in
 
     (mkIf cfg.enable {
       environment.etc."hotspare/cluster.kdl".source = configFile;
-      environment.systemPackages = [ cfg.package ];
+      # `hotspare drill` and `hotspare doctor` run nft.
+      environment.systemPackages = [
+        cfg.package
+        pkgs.nftables
+      ];
       services.dbus.packages = [ cfg.package ];
       services.udev.packages = [ cfg.package ];
       # This links the generator as well as the units.
@@ -89,7 +127,10 @@ in
 
       systemd.services = lib.genAttrs replicationUnits (_: daemon false) // {
         hotspare-heartbeat = daemon true;
-        hotspare-leased = daemon isCandidate;
+        hotspare-leased = lib.mkMerge [
+          (daemon isCandidate)
+          reloadInPlace
+        ];
       };
     })
 

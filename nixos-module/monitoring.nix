@@ -13,6 +13,8 @@ let
   environment.ON = lib.concatStringsSep "," notify.events;
   notifiedServices = map (lib.removeSuffix ".service") notify.services;
 
+  maskUnlessWanted = { config, ... }: { enable = lib.mkDefault (config.wantedBy != [ ]); };
+
   listenHost =
     if metrics.listenAddress == null then
       ""
@@ -40,15 +42,25 @@ in
       };
     })
 
-    (mkIf (cfg.enable && notifiedServices != [ ]) {
-      systemd.targets.multi-user.wants = map (name: "hotspare-notify@${name}.service") notifiedServices;
-      systemd.services =
-        lib.genAttrs notifiedServices (name: {
-          serviceConfig.EnvironmentFile = [ "-/run/hotspare-notify-${name}/event.env" ];
-        })
-        // {
-          "hotspare-notify@" = { inherit environment; };
-        };
+    (mkIf cfg.enable {
+      systemd.services = lib.mkMerge (
+        map (name: {
+          ${name}.serviceConfig.EnvironmentFile = [ "-/run/hotspare-notify-${name}/event.env" ];
+          "hotspare-notify@${name}" = {
+            inherit environment;
+            overrideStrategy = "asDropin";
+            wantedBy = [ "multi-user.target" ];
+          };
+        }) notifiedServices
+      );
+    })
+
+    # A switch keeps a packaged unit running after its option is turned off, because its file still exists.
+    (mkIf cfg.enable {
+      systemd.services."hotspare-notify@".unitConfig.ConditionPathIsSymbolicLink =
+        "/etc/systemd/system/multi-user.target.wants/%n";
+      systemd.sockets.hotspare-metrics = maskUnlessWanted;
+      systemd.timers.hotspare-drill = maskUnlessWanted;
     })
 
     (mkIf (cfg.enable && metrics.enable) {

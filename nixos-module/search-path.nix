@@ -20,7 +20,6 @@ let
       pkgs.iproute2
       pkgs.kmod
       pkgs.lvm2
-      pkgs.nftables
       pkgs.util-linux
     ]
     ++ [ "/run/current-system/sw" ];
@@ -63,12 +62,18 @@ let
     "hotspare-drill"
     "hotspare-fence-test"
     "hotspare-fence@"
+    "hotspare-reconcile"
     "hotspare-verify@"
   ];
 in
 {
   systemd.services = lib.mkMerge [
-    (lib.mkIf (cfg.enable || cfg.arbiter.enable) { hotspare-health = dropIn; })
+    (lib.mkIf (cfg.enable || cfg.arbiter.enable) {
+      hotspare-health = dropIn;
+      hotspare-quorum-warning = dropIn // {
+        restartIfChanged = false;
+      };
+    })
     (lib.mkIf cfg.enable (lib.genAttrs (generated ++ daemons) (_: dropIn)))
     (lib.mkIf cfg.enable (lib.genAttrs jobs (_: dropIn // { restartIfChanged = false; })))
   ];

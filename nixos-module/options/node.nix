@@ -35,6 +35,9 @@ in
       required (types.listOf types.str) "IP addresses of the node, one for each cluster network. List the networks in the same order for all nodes."
     );
     fence = listOf (types.submodule fence) "Methods that the other nodes use to fence this node.";
+    ssh = example "admin@192.0.2.2" (
+      optional types.str "SSH destination that cluster-wide commands use to reach the node. The default is its name."
+    );
     room = optional types.ints.positive "Maximum number of groups for which this node is primary at a time. The default is unlimited.";
   };
 }
