@@ -14,6 +14,8 @@ from typing import Any
 from machine import MachineError
 
 REPO = Path(__file__).resolve().parents[2]
+# Nix copies the source for each evaluation, so large directories of test data are left out.
+UNUSED_FILES = shutil.ignore_patterns(".*", "__pycache__", "target", "corpus", "expected")
 SYSTEM = f"{platform.machine()}-linux"
 
 
@@ -29,7 +31,7 @@ class Store:
     def __init__(self, work: Path, programs: list[Path], debian: Path) -> None:
         """`programs` replace the package's compilation, and the root file system `debian` provides all other packages."""
         self.work, self.source, self.nixpkgs = work, work / "hotspare", work / "nixpkgs"
-        shutil.copytree(REPO, self.source, symlinks=True, ignore=shutil.ignore_patterns(".*", "target", "corpus", "__pycache__"))
+        shutil.copytree(REPO, self.source, symlinks=True, ignore=UNUSED_FILES)
         shutil.copytree(REPO / "tests/nixos/nixpkgs", self.nixpkgs)
         if real := os.environ.get("NIXPKGS_LIB"):
             shutil.rmtree(self.nixpkgs / "lib")
@@ -65,10 +67,13 @@ class Store:
     def host_path(self, store_path: str) -> Path:
         return self.work / store_path.lstrip("/")
 
-    def build(self, attribute: str, flake: Path | None = None) -> str:
-        """Builds an output of `flake`, by default hotspare's, and returns its store path."""
-        [result] = json.loads(self.flake_command("build", "--json", "--no-link", f"path:{flake or self.source}#{attribute}"))
-        return str(next(iter(result["outputs"].values())))
+    def build_all(self, flake: Path, attributes: list[str]) -> list[str]:
+        results = json.loads(self.flake_command("build", "--json", "--no-link", *(f"path:{flake}#{attribute}" for attribute in attributes)))
+        return [path for result in results for path in result["outputs"].values()]
+
+    def build(self, attribute: str) -> str:
+        """Builds an output of hotspare's flake and returns its store path."""
+        return self.build_all(self.source, [attribute])[0]
 
     def update_package(self) -> None:
         """Changes the source, so that later builds get a new package path, as after `nix flake update`."""
@@ -89,4 +94,5 @@ class Store:
             text = text.replace(f"{host.upper()}_PUBLIC_KEY", key)
             (flake / f"hosts/{host}.nix").write_text(f'{{ nixpkgs.hostPlatform = "{SYSTEM}"; imports = [ {imports} ]; }}\n')
         (flake / "flake.nix").write_text(text)
-        return {host: self.build(f"nixosConfigurations.{host}.config.system.build.toplevel", flake) for host in keys}
+        systems = self.build_all(flake, [f"nixosConfigurations.{host}.config.system.build.toplevel" for host in keys])
+        return {system.split("-nixos-system-")[1]: system for system in systems}

@@ -9,7 +9,7 @@ gate = alpha.get_unit_property("cluster-lease.service", "MainPID")
 
 with subtest("refused: the new configuration would take the role from its leader"):
     said = alpha.fail(SWITCH.format("without-alpha") + " 2>&1")
-    assert "Move it first" in said, said
+    assert "Run this first" in said, said
     alpha.require_unit_state("cluster-primary.target")
     t.assertEqual(alpha.get_unit_property("cluster-lease.service", "MainPID"), gate)
 

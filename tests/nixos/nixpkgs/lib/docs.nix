@@ -2,13 +2,16 @@
 lib:
 with builtins;
 let
+  quoteName = name: if match "[a-zA-Z_][a-zA-Z0-9_-]*" name == null then toJSON name else name;
   pretty =
     value:
     if isList value then
       "[ ${lib.concatMapStrings (element: "${pretty element} ") value}]"
     else if isAttrs value then
       "{ ${
-        lib.concatStrings (lib.mapAttrsToList (name: element: "${name} = ${pretty element}; ") value)
+        lib.concatStrings (
+          lib.mapAttrsToList (name: element: "${quoteName name} = ${pretty element}; ") value
+        )
       }}"
     else
       toJSON value;
@@ -20,6 +23,7 @@ let
       type = option.type.description;
       inherit (option) description;
     }
+    // lib.optionalAttrs (lib.hasPrefix "list of" option.type.description) { default = render [ ]; }
     // lib.optionalAttrs (option ? default) { default = render (option.defaultText or option.default); }
     // lib.optionalAttrs (option ? example) { example = render option.example; };
 in

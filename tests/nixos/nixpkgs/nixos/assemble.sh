@@ -4,9 +4,19 @@ mkdir -p "$out"/{sw/bin,unit-files,etc/{systemd/system-generators,dbus-1/system.
 cd "$out"
 units=etc/systemd/system
 
+# Links are collected and created by one process, which is several times faster.
+links=()
 link() {
-    [ -d "${2%/*}" ] || mkdir -p "${2%/*}"
-    ln -sT "$1" "$2"
+    links+=("$1" "$2")
+}
+
+create_links() {
+    perl -MFile::Basename -MFile::Path=make_path -e '
+        while (($source, $name) = splice @ARGV, 0, 2) {
+            make_path dirname $name;
+            unlink $name if $name =~ m{^sw/|\.(wants|requires)/}; # NixOS tolerates these duplicates
+            symlink $source, $name or die "cannot link $name: $!\n";
+        }' "${links[@]}"
 }
 
 # link_all DIRECTORY [FILE...]
@@ -22,13 +32,15 @@ add_etc() {
 add_unit() {
     local name=$1 strategy=$2 wanted_by=$3 required_by=$4 text=$5 other
     printf %s "$text" > "unit-files/$name"
-    if [ "$strategy" = asDropin ] || [ -e "$units/$name" ]; then
+    if [ -z "$text" ]; then
+        ln -sf /dev/null "$units/$name"
+    elif [ "$strategy" = asDropin ] || [ -e "$units/$name" ]; then
         link "$out/unit-files/$name" "$units/$name.d/overrides.conf"
     else
         link "$out/unit-files/$name" "$units/$name"
     fi
-    for other in $wanted_by; do mkdir -p "$units/$other.wants" && ln -sf "../$name" "$units/$other.wants/"; done
-    for other in $required_by; do mkdir -p "$units/$other.requires" && ln -sf "../$name" "$units/$other.requires/"; done
+    for other in $wanted_by; do link "../$name" "$units/$other.wants/$name"; done
+    for other in $required_by; do link "../$name" "$units/$other.requires/$name"; done
 }
 
 ln -s "$systemd" systemd
@@ -44,7 +56,9 @@ for package in $(printf '%s\n' $systemdPackages | sort -u); do link_all $units "
 for package in $systemdPackages; do link_all etc/systemd/system-generators "$package"/lib/systemd/system-generators/*; done
 for package in $dbusPackages; do link_all etc/dbus-1/system.d "$package"/share/dbus-1/system.d/*; done
 for package in $udevPackages; do link_all etc/udev/rules.d "$package"/lib/udev/rules.d/*; done
-for package in $systemPackages; do find "$package/bin/" -mindepth 1 -exec ln -sf -t sw/bin {} +; done
+for package in $systemPackages; do
+    for program in "$package"/bin/*; do link "$program" "sw/bin/${program##*/}"; done
+done
 (cd etc && printf 'symlink %s\n' systemd/system systemd/system-generators dbus-1/system.d/* udev/rules.d/*) > etc-entries
 
 # services/hardware/udev.nix rejects rules that refer to /usr or to missing programs.

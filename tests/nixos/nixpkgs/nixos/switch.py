@@ -32,18 +32,18 @@ def read_unit(system: Path, name: str) -> Directives | None:
     """Reads a unit or its template, with their drop-ins. Returns None if the system has neither."""
     unit = system / UNITS / name
     base = unit if unit.exists() else unit.with_name(re.sub(r"@[^.]*", "@", name))
-    if not base.exists():
+    if not base.is_file():  # missing or masked
         return None
     directives: Directives = defaultdict(list)
     for file in [base, *(drop_in for path in dict.fromkeys([base, unit]) for drop_in in sorted(Path(f"{path}.d").glob("*.conf")))]:
         for key, value in re.findall(r"^([\w-]+)=(.*)", file.read_text(), re.MULTILINE):
             if key not in IGNORED_DIRECTIVES:
-                directives[key].append(value)
+                directives[key] = [*directives[key], value] if value else []
     return directives
 
 
 def flag(unit: Directives, key: str, default: bool = False) -> bool:
-    return unit[key][-1] in ("1", "yes", "true", "on") if key in unit else default
+    return unit[key][-1] in ("1", "yes", "true", "on") if unit.get(key) else default
 
 
 def jobs_for(name: str) -> list[str]:
@@ -58,7 +58,7 @@ def jobs_for(name: str) -> list[str]:
         return ["stop", *start] if flag(new, "X-StopOnReconfiguration") else start
     if old == new or name.endswith((".slice", ".socket")):
         return []
-    if flag(new, "X-ReloadIfChanged"):
+    if flag(new, "X-ReloadIfChanged") or {**old, "X-Reload-Triggers": []} == {**new, "X-Reload-Triggers": []}:
         return ["reload"]
     if not flag(new, "X-RestartIfChanged", True) or flag(new, "RefuseManualStop") or flag(new, "X-OnlyManualStart"):
         return []

@@ -78,6 +78,7 @@ let
             "specialisation/${name}"
           ]
         )}
+        create_links
         install ${./activate.sh} $out/activate
         install ${./init.sh} $out/init
         ${lib.optionalString config.system.switch.enable "install -D ${./switch.py} $out/bin/switch-to-configuration"}

@@ -37,6 +37,7 @@ let
   unitDirectives = dependencies // {
     description = "Description";
     restartTriggers = "X-Restart-Triggers";
+    reloadTriggers = "X-Reload-Triggers";
   };
   scripts = {
     preStart = "ExecStartPre";
@@ -46,10 +47,12 @@ let
   };
 
   common.options = lib.mapAttrs (_: _: unitNames) dependencies // {
+    enable = option types.bool true;
     wantedBy = unitNames;
     requiredBy = unitNames;
     description = option types.str "";
     restartTriggers = option (types.listOf types.unspecified) [ ];
+    reloadTriggers = option (types.listOf types.unspecified) [ ];
     overrideStrategy = option (types.enum [
       "asDropinIfExists"
       "asDropin"
@@ -67,7 +70,7 @@ let
 
   service = { name, config, ... }: {
     options = lib.mapAttrs (_: _: option types.lines "") scripts // {
-      environment = option (types.attrsOf types.str) { };
+      environment = option (types.attrsOf (types.nullOr types.str)) { };
       path = option (types.listOf (types.either types.package types.str)) [ ];
       reloadIfChanged = option types.bool false;
       restartIfChanged = option types.bool true;
@@ -126,7 +129,9 @@ let
       unit:
       "[Service]\n"
       + render {
-        Environment = lib.mapAttrsToList (key: value: builtins.toJSON "${key}=${value}") unit.environment;
+        Environment = lib.mapAttrsToList (key: value: builtins.toJSON "${key}=${value}") (
+          lib.filterAttrs (_: value: value != null) unit.environment
+        );
         X-ReloadIfChanged = lib.optional unit.reloadIfChanged true;
         X-RestartIfChanged = lib.optional (!unit.restartIfChanged) false;
         X-StopIfChanged = lib.optional (!unit.stopIfChanged) false;
@@ -172,7 +177,7 @@ in
           name: unit:
           lib.nameValuePair "${name}.${type}" {
             inherit (unit) overrideStrategy requiredBy wantedBy;
-            text = unitSection unit + typeSection unit;
+            text = lib.optionalString unit.enable (unitSection unit + typeSection unit);
           }
         ) cfg."${type}s"
       )

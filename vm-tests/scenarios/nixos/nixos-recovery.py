@@ -1,0 +1,74 @@
+# On NixOS, a volume works with configFile and keyFile, state in the documented paths is enough for a cold start, and `force` works on a read-only /etc.
+# lab-slow: yes
+import re
+
+from cluster import REPO
+from nixos_steps import LONG_LEASE, switch_command, wait_until_healthy
+
+KEY = "persist/node.key"
+OWN_FILE = """{ config, pkgs, ... }: {
+  services.hotspare = {
+    configFile = pkgs.writeText "own.kdl" config.services.hotspare.configText;
+    keyFile = "/persist/node.key";
+    firewallVolumePorts = [ 7403 ];
+    groups.default.volumes.data = { backing = "/persist/data.img"; frontend = "socket"; };
+  };
+}"""
+ADDED_VOLUME = '{ services.hotspare.groups.default.volumes.cache = { backing = "/persist/cache.img"; frontend = "socket"; port = %s; }; }'
+FORCED = '{ services.hotspare.forced = { count = 1; reason = "fire"; lost = [ "beta" "witness" ]; }; }'
+nodes = (witness, alpha, beta)
+keys = testbed.generate_keys(KEY)
+
+
+def build(*modules):
+    return testbed.store.build_documented_flake(keys, [LONG_LEASE, OWN_FILE, *modules])
+
+
+systems, moved_port, own_port, forced = build(), build(ADDED_VOLUME % "null"), build(ADDED_VOLUME % 7410), build(FORCED)
+testbed.install(systems)
+
+with subtest("a switch succeeds before the volume has been created"):
+    for node in nodes:
+        node.execute("systemctl is-system-running --wait")
+        node.succeed(switch_command(systems[node.name]))
+
+with subtest("the replicas get the key and connect through the firewall"):
+    alpha.succeed("truncate -s 16M /persist/data.img; hotspare-replicate create data --first")
+    beta.succeed("truncate -s 16M /persist/data.img; hotspare-replicate create data")
+    wait_until_healthy(alpha)
+    alpha.succeed("hotspare doctor")
+
+with subtest("a new volume may not take the port of an existing one"):
+    t.assertIn("7403", beta.fail(switch_command(moved_port["beta"])))
+    beta.succeed(f"bash {own_port['beta']}/pre-switch-checks")
+
+with subtest("events are explained without a journal catalog"):
+    t.assertEqual(alpha.execute("journalctl --list-catalog | grep -ci hotspare")[1], "0\n")
+    t.assertGreater(len(alpha.succeed("hotspare events -x")), len(alpha.succeed("hotspare events")) + 200)
+
+with subtest("push refuses to change a generated configuration"):
+    refusal = alpha.fail("hotspare push")
+    t.assertIn("NixOS", refusal)
+    t.assertNotIn("/usr/share", refusal)
+
+with subtest("the cluster starts when only the documented state has survived"):
+    persistent = re.findall(r"^\| `/var/lib/([\w-]+)`", (REPO / "docs/nixos.md").read_text(), re.MULTILINE)
+    for node in nodes:
+        node.succeed(f"cd /var/lib; ls | grep -Evx '{'|'.join(persistent)}' | xargs rm -rf; rm -f /etc/hotspare/last-good")
+    for node in nodes:
+        node.crash()
+    for node in nodes:
+        node.start()
+    wait_until_healthy(alpha)
+
+with subtest("force restores service on a read-only /etc"):
+    beta.crash()
+    witness.crash()
+    alpha.wait_for_unit("cluster-standby.target")
+    alpha.succeed("mount --bind -o ro /etc /etc; hotspare force --lost beta --lost witness --reason fire")
+    alpha.wait_for_unit("cluster-primary.target")
+
+with subtest("the option `forced` makes that permanent"):
+    alpha.succeed("umount --lazy /etc", switch_command(forced["alpha"]))
+    alpha.reboot()
+    alpha.wait_for_unit("cluster-primary.target")
