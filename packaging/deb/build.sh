@@ -18,6 +18,8 @@ Suggests: hotspare-monitor, hotspare-fence, hotspare-volumes, hotspare-scripts, 
     cockpit) what="Cockpit web console page for hotspare" ;;
     esac
     [ $component = core ] || { name=hotspare-$component needs="hotspare (>= $version)" more=; }
+    [ $component != volumes ] || more="Recommends: e2fsprogs, rsync
+"
     [ $component != cockpit ] || { needs="$needs, cockpit-bridge" more="Recommends: cockpit
 "; }
     tree=$(mktemp -d)

@@ -1,3 +1,9 @@
+// The explicit path also resolves when xtask includes this file.
+#[path = "args/volume.rs"]
+mod volume;
+
+pub use volume::*;
+
 use clap::{Parser, Subcommand, ValueEnum};
 use ipnetwork::IpNetwork;
 use std::ffi::OsString;
@@ -64,11 +70,13 @@ pub enum Command {
         /// Cluster name [default: the name of the first unit].
         #[arg(long, value_name = "TEXT")]
         name: Option<String>,
+        #[command(flatten)]
+        data: DataOptions,
         /// Show the plan without changing anything.
         #[arg(long)]
         dry_run: bool,
         /// Print manual instructions instead of using ssh.
-        #[arg(long)]
+        #[arg(long, conflicts_with = "data")]
         by_hand: bool,
         /// Do not ask for confirmation.
         #[arg(long)]
@@ -276,10 +284,19 @@ pub enum Command {
         yes: bool,
     },
     /// Manage replicated volumes.
-    #[command(disable_help_flag = true)]
+    #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true, disable_help_subcommand = true)]
+    #[command(after_help = FORWARDED_VOLUME_COMMANDS, override_usage = "hotspare volume <COMMAND>")]
     Volume {
-        #[arg(value_name = "WHAT", required = true, trailing_var_arg = true, allow_hyphen_values = true)]
-        words: Vec<OsString>,
+        #[command(subcommand)]
+        command: Option<VolumeCommand>,
+        #[arg(
+            value_name = "COMMAND",
+            hide = true,
+            required = true,
+            trailing_var_arg = true,
+            allow_hyphen_values = true
+        )]
+        arguments: Vec<OsString>,
     },
     /// Pause automatic failover.
     ///

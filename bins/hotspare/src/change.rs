@@ -4,4 +4,7 @@ pub mod apply;
 pub mod distribute;
 pub mod edit;
 pub mod impact;
+pub mod migration;
 pub mod switchover;
+pub mod volume;
+pub mod volume_config;

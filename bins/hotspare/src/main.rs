@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! commands
-//! faults
+//! faults, storage
 //! change, state
 //! checks, remote
 //! local, ui, args
@@ -23,6 +23,7 @@ mod faults;
 mod local;
 mod remote;
 mod state;
+mod storage;
 mod ui;
 
 use args::{Args, Command, Explain};
@@ -39,8 +40,9 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     run(|args: Args| match args.command {
-        Command::Setup { nodes, address, unit, witness, name, dry_run, by_hand, yes } => {
-            let options = setup::SetupOptions { nodes, addresses: address, units: unit, witnesses: witness, name };
+        Command::Setup { nodes, address, unit, witness, name, data, dry_run, by_hand, yes } => {
+            let options =
+                setup::SetupOptions { nodes, addresses: address, units: unit, witnesses: witness, name, data };
             if by_hand { Ok(setup::print_manual_steps(&options)) } else { setup::setup(&options, dry_run, yes) }
         }
         Command::Push { dry_run, yes } => push::push(dry_run, yes),
@@ -82,7 +84,8 @@ fn main() -> ExitCode {
         Command::ReplacePeer { volume, old, new, yes } => replace_peer::replace(&volume, &old, &new, yes, call),
         Command::Doctor { config, json, start } => doctor::look(&config, json, start),
         Command::Health { json, every } => health::health(json, every),
-        Command::Volume { words } => Err(volume::volume(&words)),
+        Command::Volume { command: Some(command), .. } => volume::run(command),
+        Command::Volume { arguments, .. } => Err(volume::forward(&arguments)),
         Command::Pause => pause::set_paused(true),
         Command::Resume => pause::set_paused(false),
         Command::Out { check: true } => maintenance::check_quorum(),

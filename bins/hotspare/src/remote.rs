@@ -5,6 +5,7 @@ mod facts;
 pub mod firewall;
 mod protocol;
 mod ssh;
+pub mod volume;
 
 pub use facts::{Facts, interface_for};
 pub use protocol::{DrillAction, NodeReply, NodeRequest};

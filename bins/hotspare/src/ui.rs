@@ -3,4 +3,5 @@
 pub mod color;
 pub mod diff;
 pub mod format;
+pub mod progress;
 pub mod prompt;

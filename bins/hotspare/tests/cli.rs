@@ -70,7 +70,10 @@ fn volume_forwards_replica_commands() {
         utf8(&done.get_output().stdout).trim().to_owned()
     };
     assert_eq!(runs(&["status", "data", "--json"]), "hotspare-replicate status data --json");
-    assert_eq!(runs(&["--help"]), "hotspare-replicate --help");
+    assert_eq!(runs(&["create", "add", "--help"]), "hotspare-replicate create add --help");
+    assert_eq!(runs(&["--node", "beta", "status", "grow"]), "hotspare-replicate --node beta status grow");
+    let help = runs(&["--help"]);
+    assert!(help.contains("\n  replace-disk ") && help.contains("\n  verify "), "{help}");
     assert_eq!(runs(&["force", "data", "--reason", "gone"]), "hotspare force --volume data --reason gone");
     assert_eq!(runs(&["replace-peer", "data", "beta", "gamma"]), "hotspare replace-peer data beta gamma");
     let nothing = program().args(["volume", "status", "data"]).env("PATH", "/nonexistent").assert().code(69);

@@ -102,3 +102,8 @@ pub fn set_keys(document: &mut KdlDocument, keys: &BTreeMap<String, String>) {
 pub fn refusal(message: impl Into<String>) -> Failure {
     Failure::new(Exit::No, message.into())
 }
+
+/// Parses and validates the text of a configuration.
+pub fn parse(text: &str) -> Result<Config, Failure> {
+    Config::parse(PATH, text).map_err(|problems| Failure::new(Exit::Config, problems.render(false)))
+}

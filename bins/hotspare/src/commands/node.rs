@@ -1,6 +1,7 @@
 //! `hotspare node`: the remote end of cluster-wide commands such as `hotspare setup`.
 
 use crate::change::apply;
+use crate::change::edit::parse;
 use crate::change::impact;
 use crate::checks;
 use crate::checks::components;
@@ -8,7 +9,7 @@ use crate::local::control::call;
 use crate::local::{active, file, key};
 use crate::remote::{Facts, NodeReply, NodeRequest, firewall};
 use crate::state::timeline;
-use hotspare_config::{Config, PATH};
+use hotspare_config::PATH;
 use hotspare_daemon::{Exit, Failure, identity, in_force, modes, whole};
 use std::io::{BufRead, Read};
 use std::path::Path;
@@ -87,12 +88,11 @@ fn handle(request: NodeRequest) -> Result<NodeReply, Failure> {
         NodeRequest::Journal { units } => timeline::journal(&units).map(|text| NodeReply::Text { text }),
         NodeRequest::Moves { group } => timeline::moves_here(&group).map(|moves| NodeReply::Moves { moves }),
         NodeRequest::Drill { act } => crate::faults::agent::carry_out(act),
+        NodeRequest::Volume { text, name, action } => {
+            crate::storage::handle(&text, &name, action).map(|text| NodeReply::Text { text })
+        }
         NodeRequest::Leave { keep } => leave(&keep),
     }
-}
-
-fn parse(text: &str) -> Result<Config, Failure> {
-    Config::parse(PATH, text).map_err(|problems| Failure::new(Exit::Config, problems.render(false)))
 }
 
 fn install(text: &str, open: bool) -> Result<NodeReply, Failure> {

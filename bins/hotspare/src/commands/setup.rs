@@ -1,9 +1,12 @@
 //! `hotspare setup`: turn hosts that have a service into a cluster. All checks run before anything changes.
 
+use crate::args::{Confirmation, DataOptions};
 use crate::change::edit::set_keys;
+use crate::change::migration::{Migration, interrupted_source};
+use crate::change::volume::{ClusterVolume, SignalGuard};
+use crate::change::volume_config;
 use crate::checks::host::SYSTEMD_MIN;
 use crate::remote::{Facts, NodeReply, NodeRequest, RemoteError, call, interface_for};
-use crate::ui::prompt::confirm;
 use hotspare_config::{Config, PATH, PORT_DEFAULT, quoted};
 use hotspare_daemon::{Exit, Failure, identity, print, say};
 use hotspare_local::ControlReply;
@@ -20,6 +23,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The clock skew, in seconds, above which the nodes' logs are hard to correlate. Failover is not affected.
 const CLOCK_SKEW_MAX: u64 = 5;
 
+/// The name of the volume that `--data` creates.
+const VOLUME: &str = "data";
+
 /// The command-line options.
 pub struct SetupOptions {
     pub nodes: Vec<String>,
@@ -27,9 +33,15 @@ pub struct SetupOptions {
     pub units: Vec<String>,
     pub witnesses: Vec<String>,
     pub name: Option<String>,
+    pub data: DataOptions,
 }
 
 impl SetupOptions {
+    /// Adds the volume for `--data` to a configuration.
+    fn with_volume(&self, text: String) -> Result<String, Failure> {
+        if self.data.data.is_some() { volume_config::add(&text, "default", VOLUME, &self.data) } else { Ok(text) }
+    }
+
     fn cluster(&self) -> &str {
         let of_unit = self.units.first().and_then(|unit| unit.split(['.', '@']).next());
         self.name.as_deref().or(of_unit).unwrap_or("hotspare")
@@ -68,13 +80,13 @@ pub fn setup(options: &SetupOptions, dry_run: bool, yes: bool) -> Result<Exit, F
             &|_| identity::format_key(&Key::generate()).1, /* a placeholder for validation */
         )
     });
+    let draft = options.with_volume(draft)?;
     check(&draft, &all)?;
-    print(render_plan(options, &plan, &all, existing.is_some()));
-    if dry_run {
+    let migration = options.data.data.is_some().then(|| plan_migration(options, &draft, &plan, &all)).transpose()?;
+    let summary = render_plan(options, &plan, &all, existing.is_some())
+        + migration.as_ref().map_or("", |migration| &migration.plan);
+    if !(Confirmation { dry_run, yes }).approve(&summary)? {
         return Ok(Exit::Done);
-    }
-    if !yes {
-        confirm("Continue?")?;
     }
     let mut keys = BTreeMap::new();
     for name in &options.nodes {
@@ -91,10 +103,21 @@ pub fn setup(options: &SetupOptions, dry_run: bool, yes: bool) -> Result<Exit, F
         }
         None => render_config(options, &plan, &all, &|name| keys[name].clone()),
     };
-    for name in &options.nodes {
+    let text = options.with_volume(text)?;
+    let last_pass = migration.as_ref().map(Migration::prepare).transpose()?.flatten();
+    let guard = SignalGuard::new();
+    // The source node commits a migration, so it is configured last: until then its service can simply restart.
+    let is_source = |name: &&String| migration.as_ref().is_some_and(|migration| migration.source == **name);
+    let install = |name: &String| {
         eprintln!("hotspare: {name}: writing {PATH}");
-        call_node(name, &NodeRequest::Install { text: text.clone(), open: true })?;
+        call_node(name, &NodeRequest::Install { text: text.clone(), open: true }).map(drop)
+    };
+    let mut order = options.nodes.iter().filter(|name| !is_source(name)).chain(options.nodes.iter().filter(is_source));
+    match migration.as_ref().zip(last_pass) {
+        Some((migration, last_pass)) => migration.commit_standalone(last_pass, || order.try_for_each(install))?,
+        None => order.try_for_each(install)?,
     }
+    migration.iter().try_for_each(Migration::set_originals_aside)?;
     for name in &options.nodes {
         eprintln!("hotspare: {name}: starting");
         if all[name].runs && all[name].text.as_ref() != Some(&text) {
@@ -102,9 +125,32 @@ pub fn setup(options: &SetupOptions, dry_run: bool, yes: bool) -> Result<Exit, F
         }
         call_node(name, &NodeRequest::Start)?;
     }
+    drop(guard);
     let primary = wait_for_primary(&plan.candidates)?;
+    migration.iter().try_for_each(|migration| migration.cluster.wait_all_in_sync(&primary))?;
     say!("{primary} is primary. The configuration is in {PATH} on every node. For details, run: hotspare status");
     Ok(Exit::Done)
+}
+
+/// Plans the migration of `--data` from the preferred candidate, or from the source of an interrupted run.
+fn plan_migration(options: &SetupOptions, draft: &str, plan: &Plan, all: &FactsByNode) -> Result<Migration, Failure> {
+    let cluster = ClusterVolume::new(draft.into(), VOLUME)?;
+    let states = cluster.states()?;
+    let configured = || states.iter().find(|(_, state)| state.configured).map(|(node, _)| node.clone());
+    let source = interrupted_source(&states).or_else(configured).unwrap_or_else(|| plan.candidates[0].clone());
+    if !states.get(&source).is_some_and(|state| state.configured) && all.values().any(|facts| facts.runs) {
+        let dir = hotspare_daemon::shell_word(options.data.data.as_deref().unwrap_or_default());
+        return Err(preflight_error(&[format!(
+            "the cluster already exists; run: hotspare volume add {VOLUME} --data {dir}"
+        )]));
+    }
+    if source != plan.candidates[0] && !states[&source].configured {
+        return Err(preflight_error(&[format!(
+            "an interrupted run was copying the data of {source}. To resume it, start the service there and list that node first.\n  \
+             To start over, add --overwrite after running on {source}: rm /var/lib/hotspare-volumes/{VOLUME}.migration"
+        )]));
+    }
+    Migration::plan(cluster, source, &options.data)
 }
 
 fn call_node(name: &str, request: &NodeRequest) -> Result<NodeReply, Failure> {

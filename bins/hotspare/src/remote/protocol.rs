@@ -1,6 +1,7 @@
 //! The requests that `hotspare node` accepts, and its replies.
 
 use super::facts::Facts;
+use super::volume::VolumeAction;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +49,12 @@ pub enum NodeRequest {
     },
     Drill {
         act: DrillAction,
+    },
+    /// Runs one step of a volume command for the volume `name` of the configuration `text`.
+    Volume {
+        text: String,
+        name: String,
+        action: VolumeAction,
     },
     /// Removes the node from its cluster. The services of the groups in `keep` continue as ordinary services, and all
     /// others are disabled.

@@ -1,0 +1,126 @@
+//! The arguments of the cluster-wide volume commands.
+
+use clap::{Args, Subcommand};
+use std::path::PathBuf;
+
+pub const FORWARDED_VOLUME_COMMANDS: &str = "\
+Commands that run on one node (see hotspare-replicate(8)):
+  status        Show the state of the replicas
+  verify        Compare the replicas and repair differences
+  create        Create this node's replica
+  resize        Grow the volume to the size of its backings
+  force         Promote an outdated replica
+  replace-peer  Move the replicas to another node";
+
+#[derive(Debug, Subcommand)]
+pub enum VolumeCommand {
+    /// Move a directory to a new replicated volume.
+    ///
+    /// Copies the data while the service runs and stops it only for the last pass. The original directory is kept.
+    /// If the command is interrupted, run it again.
+    #[command(mut_arg("data", |arg| arg.required(true)))]
+    Add {
+        #[arg(value_name = "VOLUME")]
+        volume: String,
+        /// Group whose services use the directory.
+        #[arg(long, default_value = "default")]
+        group: String,
+        #[command(flatten)]
+        data: DataOptions,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
+    /// Enlarge a volume and its file system online.
+    Grow {
+        #[arg(value_name = "VOLUME")]
+        volume: String,
+        /// Enlarge backing files and logical volumes to this size [default: fill the disks as they are].
+        #[arg(long, value_parser = parse_size)]
+        size: Option<u64>,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
+    /// Replace a volume's data with a backup image.
+    ///
+    /// Run it on the candidate that has the image, which becomes primary. All newer data is lost.
+    Restore {
+        #[arg(value_name = "VOLUME")]
+        volume: String,
+        /// Copy or snapshot of a backing device.
+        #[arg(long, value_name = "IMAGE")]
+        from: PathBuf,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
+    /// Remove a volume and move its data back to a local directory.
+    ///
+    /// The primary becomes the group's only candidate, because no other node has the data. No disk is erased.
+    Remove {
+        #[arg(value_name = "VOLUME")]
+        volume: String,
+        /// Continue without the data, and keep all candidates.
+        #[arg(long)]
+        discard: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
+    /// Rebuild a node's replica on a new disk.
+    ReplaceDisk {
+        #[arg(value_name = "VOLUME")]
+        volume: String,
+        #[arg(value_name = "NODE")]
+        node: String,
+        /// New block device or file [default: the configured path].
+        #[arg(long, value_name = "PATH")]
+        disk: Option<String>,
+        /// Erase the disk if it is not empty.
+        #[arg(long)]
+        overwrite: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
+}
+
+#[derive(Clone, Debug, Default, Args)]
+pub struct DataOptions {
+    /// Data directory to replicate, for example /var/lib/postgresql.
+    #[arg(long, value_name = "DIR", value_parser = parse_directory)]
+    pub data: Option<String>,
+    /// Block device or file for the replicas, on all nodes or on one [default: a file in /var/lib/hotspare-volumes].
+    #[arg(long, value_name = "[NODE=]PATH", requires = "data")]
+    pub disk: Vec<String>,
+    /// Size of a new backing file, for example 20G [default: twice the data, rounded up to whole GiB].
+    #[arg(long, value_parser = parse_size, requires = "data")]
+    pub size: Option<u64>,
+    /// File system of the volume.
+    #[arg(long, value_name = "TYPE", default_value = "ext4", value_parser = ["ext4", "xfs", "btrfs"])]
+    pub format: String,
+    /// Erase disks that are not empty.
+    #[arg(long, requires = "data")]
+    pub overwrite: bool,
+    /// Continue even if the service's configuration files differ between the nodes.
+    #[arg(long, requires = "data")]
+    pub ignore_differences: bool,
+}
+
+#[derive(Clone, Copy, Debug, Args)]
+pub struct Confirmation {
+    /// Show the plan without changing anything.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    pub yes: bool,
+}
+
+fn parse_size(text: &str) -> Result<u64, String> {
+    let bytes = hotspare_config::parse_bytes(text).filter(|bytes| *bytes >= 1 << 20);
+    bytes
+        .and_then(|bytes| bytes.checked_next_multiple_of(1 << 20))
+        .ok_or_else(|| "expected a size such as 500M or 20G".into())
+}
+
+fn parse_directory(text: &str) -> Result<String, String> {
+    let absolute = std::path::absolute(text).map_err(|error| error.to_string())?;
+    Ok(absolute.components().collect::<PathBuf>().display().to_string())
+}

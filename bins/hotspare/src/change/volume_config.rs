@@ -1,0 +1,158 @@
+//! Edits of the `volume` blocks in a configuration. Comments and formatting elsewhere are preserved.
+
+use super::edit::{parse, refusal};
+use crate::args::DataOptions;
+use hotspare_config::quoted;
+use hotspare_daemon::{Exit, Failure};
+use kdl::{KdlDocument, KdlNode};
+use std::path::Path;
+
+fn argument(node: &KdlNode) -> Option<&str> {
+    node.get(0)?.as_string()
+}
+
+/// Returns the node to which a line is restricted.
+fn host(node: &KdlNode) -> Option<&str> {
+    node.get("node")?.as_string()
+}
+
+fn is(node: &KdlNode, keyword: &str) -> bool {
+    node.name().value() == keyword
+}
+
+/// Appends `text` to a block, on a line of its own.
+fn append(block: &mut Vec<KdlNode>, text: &str) {
+    if let Some(format) = block.last_mut().and_then(KdlNode::format_mut).filter(|format| format.terminator.is_empty()) {
+        format.terminator = "\n".into();
+    }
+    block.append(KdlDocument::parse_v2(text).expect("all values are quoted").nodes_mut());
+}
+
+/// Applies `edit` to the lines of a group, and validates the result.
+fn edit_group(text: &str, group: &str, edit: impl FnOnce(&mut Vec<KdlNode>)) -> Result<String, Failure> {
+    let mut document = KdlDocument::parse_v2(text).map_err(Exit::Config.why("cannot parse the configuration"))?;
+    let node = document.nodes_mut().iter_mut().find(|node| is(node, "group") && argument(node) == Some(group));
+    let node = node
+        .ok_or_else(|| Failure::new(Exit::Usage, format!("there is no group \"{group}\"; choose one with --group")))?;
+    edit(node.ensure_children().nodes_mut());
+    let edited = document.to_string();
+    parse(&edited)?;
+    Ok(hotspare_config::keep_volume_ports(&parse(text)?, &edited))
+}
+
+/// Adds a volume. If it exists already, as after an interrupted run, it must have the same mount point.
+pub fn add(text: &str, group: &str, name: &str, options: &DataOptions) -> Result<String, Failure> {
+    let (config, dir) = (parse(text)?, options.data.as_deref().unwrap_or_default());
+    if let Some((_, volume)) = config.volume(name) {
+        let same = volume.mount.as_ref().is_some_and(|mount| mount.place == dir);
+        return if same {
+            Ok(text.into())
+        } else {
+            Err(refusal(format!("volume {name} already exists and is not mounted on {dir}")))
+        };
+    }
+    let mut mounts = config.volumes().filter_map(|(_, volume)| volume.mount.as_ref());
+    if let Some(mount) = mounts.find(|mount| Path::new(dir).starts_with(&mount.place)) {
+        return Err(refusal(format!("{dir} is already replicated as part of {}", mount.place)));
+    }
+    let mut lines = Vec::new();
+    for disk in &options.disk {
+        lines.push(match disk.split_once('=').filter(|_| !disk.starts_with('/')) {
+            Some((node, path)) => format!("backing {} node={}", quoted(path), quoted(node)),
+            None => format!("backing {}", quoted(disk)),
+        });
+    }
+    if options.disk.iter().all(|disk| !disk.starts_with('/') && disk.contains('=')) {
+        lines.insert(0, format!("backing {}", quoted(&format!("/var/lib/hotspare-volumes/{name}.img"))));
+    }
+    lines.push(format!("mount {} type={}", quoted(dir), quoted(&options.format)));
+    edit_group(text, group, |block| {
+        // These settings must be the same in all volumes of a group (D0).
+        let sibling = block.iter().find(|node| is(node, "volume")).into_iter().flat_map(KdlNode::iter_children);
+        let shared = sibling.filter(|node| is(node, "asynchronous") || is(node, "abandon"));
+        lines.extend(shared.map(|node| node.to_string().trim().to_owned()));
+        append(block, &format!("    volume {} {{\n        {}\n    }}\n", quoted(name), lines.join("\n        ")));
+    })
+}
+
+/// Removes a volume. With `only_candidate`, the group is restricted to that node.
+pub fn remove(text: &str, group: &str, name: &str, only_candidate: Option<&str>) -> Result<String, Failure> {
+    edit_group(text, group, |block| {
+        block.retain(|node| !is(node, "volume") || argument(node) != Some(name));
+        let Some(kept) = only_candidate else { return };
+        block.retain(|node| host(node).is_none_or(|host| host == kept));
+        for candidates in block.iter_mut().filter(|node| is(node, "candidates")) {
+            candidates.entries_mut().retain(|entry| entry.name().is_some() || entry.value().as_string() == Some(kept));
+        }
+    })
+}
+
+/// Sets the backing of one node, keeping the path of its external metadata.
+pub fn set_backing(text: &str, group: &str, name: &str, node: &str, path: &str) -> Result<String, Failure> {
+    let metadata = parse(text)?.volume(name).and_then(|(_, volume)| volume.backings.get(node)?.metadata.clone());
+    let metadata = metadata.map(|file| format!(" metadata={}", quoted(&file.to_string_lossy()))).unwrap_or_default();
+    edit_group(text, group, |block| {
+        for volume in block.iter_mut().filter(|line| is(line, "volume") && argument(line) == Some(name)) {
+            let lines = volume.ensure_children().nodes_mut();
+            lines.retain(|line| !is(line, "backing") || host(line) != Some(node));
+            append(lines, &format!("        backing {} node={}{metadata}\n", quoted(path), quoted(node)));
+        }
+    })
+}
+
+/// Records that the replicas on `node` replace the group's data of `generation`.
+pub fn abandon(text: &str, group: &str, generation: &str, node: &str, reason: &str) -> Result<String, Failure> {
+    let line = format!("        abandon {} for={} reason={}\n", quoted(generation), quoted(node), quoted(reason));
+    edit_group(text, group, |block| {
+        for volume in block.iter_mut().filter(|line| is(line, "volume")) {
+            let lines = volume.ensure_children().nodes_mut();
+            lines.retain(|line| !is(line, "abandon"));
+            append(lines, &line);
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TEXT: &str = include_str!("../../../../kdl-examples/volume.kdl");
+
+    fn options(dir: &str, disks: &[&str]) -> DataOptions {
+        let disk = disks.iter().map(|disk| (*disk).to_owned()).collect();
+        DataOptions { data: Some(dir.into()), disk, format: "ext4".into(), ..DataOptions::default() }
+    }
+
+    #[test]
+    fn adding_and_removing_a_volume_keeps_the_other_ports() {
+        let port = |text: &str, name| parse(text).unwrap().volume(name).unwrap().1.port;
+        let added = add(TEXT, "default", "log", &options("/srv/log", &[])).unwrap();
+        assert_eq!(port(&added, "data"), port(TEXT, "data"));
+        assert_eq!(port(&remove(&added, "default", "data", None).unwrap(), "log"), port(&added, "log"));
+    }
+
+    #[test]
+    fn a_node_without_a_disk_gets_a_file_and_group_settings_are_inherited() {
+        let restored = abandon(TEXT, "default", "ab", "alpha", "a \"quoted\" reason").unwrap();
+        let config =
+            parse(&add(&restored, "default", "log", &options("/srv/log", &["beta=/dev/sdc"])).unwrap()).unwrap();
+        let volume = config.volume("log").unwrap().1;
+        assert_eq!(volume.backings["alpha"].path, Path::new("/var/lib/hotspare-volumes/log.img"));
+        assert_eq!(volume.backings["beta"].path, Path::new("/dev/sdc"));
+        assert_eq!(volume.abandon.as_ref().unwrap().generation, 0xab);
+    }
+
+    #[test]
+    fn conflicting_and_invalid_volumes_are_refused() {
+        for (group, name, dir, disk) in [
+            ("default", "data", "/srv/other", "/dev/sdc"),
+            ("default", "log", "/srv/data/log", "/dev/sdc"),
+            ("default", "log", "/srv/log", "/dev/vg0/data"),
+            ("default", "log", "/srv/log", "gamma=/dev/sdc"),
+            ("default", "\"; x", "/srv/log", "/dev/sdc"),
+            ("missing", "log", "/srv/log", "/dev/sdc"),
+        ] {
+            assert!(add(TEXT, group, name, &options(dir, &[disk])).is_err(), "{group} {name} {dir} {disk}");
+        }
+    }
+}

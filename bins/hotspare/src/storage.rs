@@ -1,0 +1,66 @@
+//! The node side of cluster-wide volume commands: disks, directories and units on this host.
+
+mod context;
+mod directory;
+mod disk;
+mod rsync;
+mod service;
+
+use crate::local::{control, node, process};
+use crate::remote::volume::{PROGRESS_END, VolumeAction, VolumeState};
+use context::LocalVolume;
+use hotspare_daemon::Failure;
+use serde_json::{Value, json};
+
+/// Runs one step for the volume `name` of the configuration `text`, and returns its result as JSON.
+pub fn handle(text: &str, name: &str, action: VolumeAction) -> Result<String, Failure> {
+    let result = LocalVolume::new(text, name).and_then(|local| run(&local, action));
+    say!("{PROGRESS_END}");
+    result.map(|value| value.to_string())
+}
+
+fn run(local: &LocalVolume, action: VolumeAction) -> Result<Value, Failure> {
+    let _lock = (action != VolumeAction::State).then(|| local.lock()).transpose()?;
+    match action {
+        VolumeAction::State => return Ok(json!(state(local))),
+        VolumeAction::InspectData { source } => return Ok(json!(directory::inspect(local, source)?)),
+        VolumeAction::ResolveIds { accounts } => return Ok(accounts.iter().map(service::resolve_id).collect()),
+        VolumeAction::CheckDisk { size, overwrite } => return Ok(json!(disk::check(local, size, overwrite)?)),
+        VolumeAction::Import(pass) => return Ok(json!(directory::import(local, pass)?)),
+        VolumeAction::Export(pass) => return Ok(json!(directory::export(local, pass)?)),
+        VolumeAction::SetAside => return Ok(json!(directory::end_migration(local)?)),
+        VolumeAction::StopUnits => return Ok(json!(service::stop_units(&local.group)?)),
+        VolumeAction::Resize => return Ok(json!(disk::resize(local)?)),
+        VolumeAction::Create { size, overwrite, migration } => disk::create(local, size, overwrite, migration)?,
+        VolumeAction::StopGroup => service::stop_group(&local.group)?,
+        VolumeAction::StartGroup => service::start_group(&local.group.name)?,
+        VolumeAction::StartUnits { units } => service::systemctl("start", &units)?,
+        VolumeAction::StopReplicas { volumes } => service::control_replicas("stop", &volumes)?,
+        VolumeAction::StartReplicas => service::start_replicas(&local.group)?,
+        VolumeAction::Extend { size, dry_run } => disk::extend(local, size, dry_run)?,
+        VolumeAction::WriteImage { image, dry_run } => disk::write_image(local, &image, dry_run)?,
+    }
+    Ok(Value::Null)
+}
+
+fn state(local: &LocalVolume) -> VolumeState {
+    let status = control::status(control::call);
+    let replica = process::output("hotspare-replicate", &["status", &local.volume.name, "--json"]);
+    VolumeState {
+        configured: local.is_configured(),
+        migration: local.migration(),
+        paused: status.as_ref().is_some_and(|status| status.paused),
+        group: status.and_then(|status| status.groups.into_iter().find(|group| group.name == local.group.name)),
+        generation: recorded_generation(&local.group.name),
+        capacity: local.backing().and_then(disk::capacity).ok(),
+        replica: replica.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default(),
+    }
+}
+
+fn recorded_generation(group: &str) -> Option<(u64, String)> {
+    let clusters: Vec<Value> = serde_json::from_str(&control::arbiter_status().ok()?).ok()?;
+    let name = node::config()?.cluster;
+    let cluster = clusters.iter().find(|cluster| cluster["cluster"] == name)?;
+    let record = cluster["groups"].as_array()?.iter().find(|record| record["name"] == group)?;
+    Some((record["epoch"].as_u64()?, record["generation"].as_str()?.to_owned()))
+}

@@ -1,0 +1,122 @@
+//! Inspects, stops and starts the units of a group on this host.
+
+use crate::change::edit::refusal;
+use crate::local::{node, process};
+use crate::remote::volume::{Account, DataFacts};
+use hotspare_config::Group;
+use hotspare_daemon::Failure;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+const STOP_TIMEOUT: Duration = Duration::from_secs(600);
+/// How deep configuration directories are searched. This also ends symbolic link loops.
+const DEPTH_MAX: usize = 6;
+
+fn property(unit: &str, name: &str) -> String {
+    process::output("systemctl", &["show", "--value", "-p", name, "--", unit]).unwrap_or_default().trim().to_owned()
+}
+
+/// Collects the accounts and configuration files of the group's units.
+///
+/// The files are the unit files, the files under /etc that the units refer to, and those named after a unit or the
+/// data directory.
+pub fn inspect(group: &Group, dir: &str) -> DataFacts {
+    let mut facts = DataFacts::default();
+    for unit in &group.units {
+        let account = |name| Some(property(unit, name)).filter(|value| !value.is_empty());
+        facts
+            .accounts
+            .extend(account("User").map(Account::User).into_iter().chain(account("Group").map(Account::Group)));
+        let definitions = property(unit, "FragmentPath,DropInPaths");
+        let references = property(unit, "EnvironmentFiles,ExecStart");
+        let definitions = definitions.split_whitespace().filter(|path| !path.starts_with("/run/"));
+        let references = references.split([' ', '=', '\n']).filter(|path| path.starts_with("/etc/"));
+        definitions.chain(references).for_each(|path| digest_tree(Path::new(path), DEPTH_MAX, &mut facts.files));
+    }
+    let names = group.units.iter().filter_map(|unit| unit.split(['.', '@']).next()).chain(dir.rsplit('/').next());
+    for name in names.filter(|name| !name.is_empty()) {
+        for path in [format!("/etc/{name}"), format!("/etc/{name}.conf"), format!("/etc/default/{name}")] {
+            digest_tree(Path::new(&path), DEPTH_MAX, &mut facts.files);
+        }
+    }
+    facts.files.retain(|path, _| !Path::new(path).starts_with(dir));
+    facts
+}
+
+fn digest_tree(path: &Path, depth: usize, digests: &mut BTreeMap<String, u64>) {
+    if path.is_file() {
+        digests.extend(std::fs::read(path).map(|bytes| (path.display().to_string(), hotspare_core::id::fnv1a(&bytes))));
+    } else if depth > 0 {
+        std::fs::read_dir(path)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .for_each(|entry| digest_tree(&entry.path(), depth - 1, digests));
+    }
+}
+
+/// Looks up an account with getent, which also covers NSS modules that a static binary cannot load.
+pub fn resolve_id(account: &Account) -> Option<u32> {
+    let (database, name) = match account {
+        Account::User(name) => ("passwd", name),
+        Account::Group(name) => ("group", name),
+    };
+    name.parse().ok().or_else(|| process::output("getent", &[database, "--", name])?.split(':').nth(2)?.parse().ok())
+}
+
+pub fn systemctl(verb: &str, units: &[String]) -> Result<(), Failure> {
+    if units.is_empty() {
+        return Ok(());
+    }
+    let arguments: Vec<&str> = [verb, "--"].into_iter().chain(units.iter().map(String::as_str)).collect();
+    process::run("systemctl", &arguments).map(drop)
+}
+
+fn is_running(unit: &str) -> bool {
+    !matches!(property(unit, "ActiveState").as_str(), "inactive" | "failed")
+}
+
+/// Stops the units and the sockets or timers that would start them again. Returns what was running.
+pub fn stop_units(group: &Group) -> Result<Vec<String>, Failure> {
+    let mut units = group.units.clone();
+    for unit in &group.units {
+        units.extend(property(unit, "TriggeredBy").split_whitespace().map(str::to_owned));
+    }
+    units.retain(|unit| is_running(unit));
+    systemctl("stop", &units)?;
+    Ok(units)
+}
+
+pub fn stop_group(group: &Group) -> Result<(), Failure> {
+    systemctl("stop", &[group.unit_name("primary", "target"), group.unit_name("standby", "target")])?;
+    // The gate stops last, once it has proved that nothing of the group is left.
+    let started = Instant::now();
+    while is_running(&group.unit_name("lease", "service")) {
+        if started.elapsed() > STOP_TIMEOUT {
+            return Err(refusal(format!("group {} did not stop\nSee: systemctl list-jobs", group.name)));
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    Ok(())
+}
+
+/// Starts the group as the active configuration defines it, if this node is still a candidate.
+pub fn start_group(name: &str) -> Result<(), Failure> {
+    let Some((config, me)) = node::config_and_name() else { return Ok(()) };
+    let Some(group) = config.groups_of(&me).find(|group| group.name == name) else { return Ok(()) };
+    let replicas = start_replicas(group);
+    // Starting the standby target would demote a primary.
+    if !is_running(&group.unit_name("lease", "service")) {
+        systemctl("start", &[group.unit_name("standby", "target")])?;
+    }
+    replicas
+}
+
+pub fn start_replicas(group: &Group) -> Result<(), Failure> {
+    control_replicas("start", &group.volumes.iter().map(|volume| volume.name.clone()).collect::<Vec<_>>())
+}
+
+pub fn control_replicas(verb: &str, volumes: &[String]) -> Result<(), Failure> {
+    systemctl(verb, &volumes.iter().map(|name| format!("hotspare-replicate@{name}.service")).collect::<Vec<_>>())
+}
