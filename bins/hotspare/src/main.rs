@@ -39,6 +39,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    hotspare_daemon::set_version(env!("HOTSPARE_VERSION"));
     run(|args: Args| match args.command {
         Command::Setup { nodes, address, unit, witness, name, data, dry_run, by_hand, yes } => {
             let options =

@@ -83,3 +83,14 @@ fn assert_handles_write_errors(program: &str, arguments: &[&str]) {
         "{program} {arguments:?}: {code:?} {stderr}"
     );
 }
+
+#[test]
+fn the_version_identifies_the_build() {
+    for (name, program) in PROGRAMS {
+        Command::new(program)
+            .arg("--version")
+            .assert()
+            .success()
+            .stdout(format!("{name} {}\n", env!("HOTSPARE_VERSION")));
+    }
+}
