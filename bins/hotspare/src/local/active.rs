@@ -47,12 +47,19 @@ pub fn pending(status: &NodeStatus) -> Vec<String> {
     lines
 }
 
+/// Checks whether a change affects a group's units. A new backing only restarts the replica daemon.
+fn needs_restart(running: &hotspare_config::Group, wanted: &hotspare_config::Group) -> bool {
+    let [mut running, mut wanted] = [running.clone(), wanted.clone()];
+    running.volumes.iter_mut().chain(&mut wanted.volumes).for_each(|volume| volume.backings.clear());
+    running != wanted
+}
+
 /// Describes the groups that keep their old units because this node is their primary.
 pub fn deferred_changes(config: &Config) -> Vec<String> {
     let changed = config.groups.iter().filter(|group| {
         let active = Path::new(GATES).join(format!("{}.kdl", group.name));
         let active = hotspare_config::load(&active).ok();
-        active.is_some_and(|active| active.group(&group.name).is_some_and(|held| held != *group))
+        active.is_some_and(|active| active.group(&group.name).is_some_and(|held| needs_restart(held, group)))
     });
     let line = |group: &hotspare_config::Group| {
         format!("{}: the change takes effect at the next switchover (hotspare switchover {})", group.name, group.name)
