@@ -1,0 +1,53 @@
+# One command turns a running stock PostgreSQL into a replicated one without losing a commit.
+# lab-stock: trixie postgresql rsync e2fsprogs kmod
+# lab-machines: alpha beta
+# lab-slow: yes
+from stock_postgresql import DATA, SETUP, UNIT, assert_no_commit_lost, prepare, start_writer
+
+COMMAND = f"{SETUP} --witness witness --data {DATA} --disk /dev/vdb 2>&1"
+EXTRA = "/etc/postgresql/17/main/conf.d/extra.conf"
+
+start_all()
+prepare(alpha, beta, witness)
+start_writer(client)
+pid = alpha.get_unit_property(UNIT, "MainPID")
+
+with subtest("different uids, different configuration and a used disk are all reported before anything changes"):
+    alpha.succeed(f"useradd -u 2001 report; install -o report /dev/null {DATA}/report; ln {DATA}/report {DATA}/link")
+    beta.succeed(f"useradd -u 2002 report; touch {EXTRA}; mkswap /dev/vdb")
+    output = alpha.fail(COMMAND)
+    log.info(output)
+    for problem in ("usermod --uid 2001 report", f"{EXTRA} differs", "beta: /dev/vdb is not empty (swap)"):
+        t.assertIn(problem, output)
+    t.assertEqual(alpha.succeed("wipefs /dev/vdb"), "")
+    beta.succeed(f"usermod --uid 2001 report; rm {EXTRA}")
+
+with subtest("a command that is killed during the copy leaves the service running"):
+    alpha.succeed(f"systemd-run -q --unit=setup -p KillSignal=KILL sh -c '{COMMAND} --overwrite | (grep -m1 \"25%\\|[3-9].%\\|recent\"; kill -KILL 0)'")
+    alpha.wait_until_fails("systemctl is-active setup", timeout=300)
+    alpha.succeed("test -e /var/lib/hotspare-volumes/data.migration; test ! -e /etc/hotspare/cluster.kdl")
+    t.assertEqual(alpha.get_unit_property(UNIT, "MainPID"), pid)
+
+with subtest("a writer outside the service aborts the last pass, and the service starts again"):
+    alpha.succeed(f"systemd-run -q --unit=outsider -p StandardOutput=append:{DATA}/report sleep infinity")
+    t.assertIn(f"(sleep) is still writing to {DATA}/report", alpha.fail(COMMAND))
+    alpha.succeed("systemctl stop outsider")
+    assert_no_commit_lost(client, alpha)
+
+with subtest("the same command resumes and keeps the original directories"):
+    log.info(alpha.succeed(COMMAND))
+    alpha.succeed(f"mountpoint {DATA}")
+    assert_no_commit_lost(client, alpha)
+    for node in (alpha, beta):
+        node.succeed(f"test -s {DATA}.before-hotspare/17/main/PG_VERSION")
+
+with subtest("running it again copies nothing"):
+    pid = alpha.get_unit_property(UNIT, "MainPID")
+    t.assertIn("no data will be copied", beta.succeed(COMMAND))
+    t.assertEqual(alpha.get_unit_property(UNIT, "MainPID"), pid)
+
+with subtest("the standby has every commit after a power failure"):
+    alpha.crash()
+    beta.wait_until_succeeds("systemctl is-active cluster-up.service", timeout=120)
+    assert_no_commit_lost(client, beta)
+    t.assertEqual(beta.succeed(f"stat -c '%U %h' {DATA}/link").strip(), "report 2")

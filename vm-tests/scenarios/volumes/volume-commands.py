@@ -1,0 +1,80 @@
+# Volumes of a running PostgreSQL cluster are added, grown, moved to another disk, restored and removed, with one command each.
+# lab-stock: trixie postgresql rsync e2fsprogs kmod
+# lab-machines: alpha beta
+# lab-slow: yes
+from stock_postgresql import DATA, SETUP, UNIT, assert_no_commit_lost, prepare, sql, start_writer
+
+IMAGE = "/var/lib/hotspare-volumes/data.img"
+
+
+def volume(node, arguments):
+    log.info(node.succeed(f"hotspare volume {arguments} 2>&1"))
+
+
+def refused(node, arguments, message):
+    t.assertIn(message, node.fail(f"hotspare volume {arguments} 2>&1"))
+
+
+def switch_to(node):
+    node.wait_until_succeeds("hotspare status", timeout=120)
+    node.succeed(f"hotspare switchover --to {node.name}")
+
+
+start_all()
+prepare(alpha, beta, witness)
+alpha.succeed(f"{SETUP} --witness witness")
+start_writer(client)
+
+with subtest("the first volume is added from the witness, in a file"):
+    refused(alpha, f"add data --data {DATA} --size 40M", "does not fit")
+    volume(witness, f"add data --data {DATA} --size 112M")
+    alpha.succeed(f"mountpoint {DATA}")
+    assert_no_commit_lost(client, alpha)
+
+with subtest("it grows without a restart"):
+    pid = alpha.get_unit_property(UNIT, "MainPID")
+    before = int(alpha.succeed(f"df --output=size -m {DATA} | tail -n 1"))
+    refused(beta, "grow data --size 50M", "cannot shrink")
+    volume(beta, "grow data --size 128M")
+    t.assertGreater(int(alpha.succeed(f"df --output=size -m {DATA} | tail -n 1")), before + 10)
+    t.assertEqual(alpha.get_unit_property(UNIT, "MainPID"), pid)
+
+with subtest("a second volume is added"):
+    alpha.succeed("mkdir /srv/files; echo one > /srv/files/file")
+    volume(alpha, "add files --data /srv/files --size 32M")
+    assert_no_commit_lost(client, alpha)
+
+with subtest("the primary's disk is replaced"):
+    refused(alpha, "replace-disk data alpha --disk /etc/passwd", "is not empty")
+    volume(alpha, "replace-disk data alpha --disk /dev/vdb")
+    assert_no_commit_lost(client, beta)
+    alpha.succeed(f"rm {IMAGE}")
+    switch_to(alpha)
+    assert_no_commit_lost(client, alpha)
+
+with subtest("one volume is restored from a backup, and the other keeps its data"):
+    client.succeed("systemctl stop writer")
+    beta.succeed(f"systemctl stop hotspare-replicate@data; cp {IMAGE} /root/backup.img; systemctl start hotspare-replicate@data")
+    sql(alpha, "drop table t")
+    alpha.succeed("echo two >> /srv/files/file")
+    alpha.wait_until_succeeds("hotspare status", timeout=120)
+    refused(beta, "restore data --from /etc/passwd --yes", "contains no ext4")
+    refused(beta, "restore data --from /root/backup.img", "--yes")
+    volume(beta, "restore data --from /root/backup.img --yes")
+    switch_to(alpha)
+    start_writer(client)
+    assert_no_commit_lost(client, alpha)
+    t.assertEqual(alpha.succeed("cat /srv/files/file"), "one\ntwo\n")
+
+with subtest("both are removed, and the database continues in a local directory"):
+    refused(beta, "remove files", "--discard")
+    volume(beta, "remove files --discard")
+    volume(beta, "remove data")
+    alpha.fail(f"mountpoint {DATA}", "mountpoint /srv/files")
+    assert_no_commit_lost(client, alpha)
+
+with subtest("the group can get a volume again"):
+    alpha.succeed("""sed -i 's/candidates "alpha"/& "beta"/' /etc/hotspare/cluster.kdl; hotspare push""")
+    volume(alpha, f"add data --data {DATA} --disk /dev/vdc")
+    switch_to(beta)
+    assert_no_commit_lost(client, beta)
