@@ -32,9 +32,7 @@ pub fn run(cluster: &ClusterVolume, image: &Path, confirmation: Confirmation) ->
         Some(generation) => volume_config::abandon(&cluster.text, group, &generation, me, "restored from a backup")?,
         None => cluster.text.clone(),
     };
-    if distribute(&text, true, true)? != Exit::Done {
-        return Err(refusal("cannot restore while a node is unreachable"));
-    }
+    distribute(&text, true, true)?;
     let interactive = std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
     if !(confirmation.yes || confirmation.dry_run || interactive) {
         return Err(Failure::new(Exit::Usage, "a restore discards the current data; confirm it with --yes"));
