@@ -23,6 +23,8 @@ def switch_to(node):
 start_all()
 prepare(alpha, beta, witness)
 alpha.succeed(f"{SETUP} --witness witness")
+# The runner gives virtual machines this budget when it writes the configuration itself.
+alpha.succeed("""sed -i '/^group/a outage-budget "6s"' /etc/hotspare/cluster.kdl; hotspare push""")
 start_writer(client)
 
 with subtest("the first volume is added from the witness, in a file"):
