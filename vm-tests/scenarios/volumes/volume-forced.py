@@ -13,7 +13,7 @@ alpha.wait_until_succeeds(f"hotspare-replicate status data --json | jq -e '{EQUA
 wait_writes(alpha)
 
 with subtest("where a copy that counts can lead there is nothing to force"):
-    assert "leads default: the data is there" in beta.fail("hotspare force --volume data --reason 'I want to see what happens' 2>&1")
+    assert "is primary for default and has" in beta.fail("hotspare force --volume data --reason 'I want to see what happens' 2>&1")
 
 with subtest("the standby is away, the primary goes on, and burns down with its disk"):
     beta.crash()
@@ -25,7 +25,7 @@ with subtest("the standby is away, the primary goes on, and burns down with its 
 with subtest("what is left does not lead by itself"):
     beta.start()
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'there is no primary; not eligible: its replica is not in sync'", timeout=60)
-    assert "says too little" in beta.fail("hotspare force --volume data --reason fire 2>&1")
+    assert "is too short" in beta.fail("hotspare force --volume data --reason fire 2>&1")
 
 with subtest("an operator takes it for the data, with a reason"):
     old = beta.succeed("hotspare-replicate status data --json | jq -r .generation").strip()

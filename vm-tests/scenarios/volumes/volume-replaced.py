@@ -25,12 +25,12 @@ with subtest("a person sees what would change, and is asked"):
     before = alpha.succeed(f"cat {FILE}")
     status, told = alpha.execute("echo n | script -qec 'hotspare volume replace-peer data beta witness' /dev/null")
     t.assertEqual(status, 1, told)
-    assert re.search(r'\n- .*candidates "alpha" "beta"\s*\n\+ .*candidates "alpha" "beta" "witness"', told) and "nothing has changed" in told, told
+    assert re.search(r'\n- .*candidates "alpha" "beta"\s*\n\+ .*candidates "alpha" "beta" "witness"', told) and "no changes were made" in told, told
     t.assertEqual(alpha.succeed(f"cat {FILE}"), before)
 
 with subtest("witness gets a copy beside that of beta: the primary takes it in without a move, and copies everything there"):
     told = alpha.succeed("hotspare volume replace-peer data beta witness")
-    assert "That on beta stays until it has everything" in told, told
+    assert "The replica on beta stays until" in told, told
     status, told = alpha.execute("hotspare volume replace-peer data beta witness 2>&1")
     t.assertEqual(status, 75, told)
     everywhere()
