@@ -17,10 +17,10 @@ def built() -> Path:
     return BUILT
 
 
-def build(version: str) -> Path:
+def build(version: str, programs: Path = BUILT) -> Path:
     """A folder with the packages of this version."""
     out = Path(MADE.name) / version
-    environment = {**os.environ, "VERSION": version, "OUT": str(out), "COMPRESS": "none", "FROM": str(built())}
+    environment = {**os.environ, "VERSION": version, "OUT": str(out), "COMPRESS": "none", "FROM": str(programs)}
     subprocess.run(["packaging/deb/build.sh"], cwd=REPO, env=environment, check=True, capture_output=True)
     return out
 

@@ -8,6 +8,7 @@ import os
 import shutil
 import subprocess
 import sys
+import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict
@@ -70,6 +71,7 @@ def run_controls(testbed: Testbed, history: History, results: dict[str, Result])
 def run_job(job: str, args: argparse.Namespace) -> None:
     """Runs as process 1 of the job's namespaces."""
     nspawn.enter_namespace()
+    os.environ["SYSTEMD_NSPAWN_API_VFS_WRITABLE"] = "network"  # guides set sysctls of their own network namespace
     testbed = Testbed(workload_of(job), Log(args.verbose, f"{job:<15}"))
     results: dict[str, Result] = {}
     recorder = None
@@ -102,6 +104,18 @@ def spawn_job(job: str, command: list[str], faults: list[str]) -> dict[str, Resu
     return {name: Result(**saved[name]) if name in saved else Result("not run") for name in planned_trials(job, faults)}
 
 
+def build_packages(log: Log) -> Path:
+    """Packages a fresh build, or the programs of the earlier build that `HOTSPARE_LAB=TREE:INSTALLED` names."""
+    if "HOTSPARE_LAB" not in os.environ:
+        cluster.build(log)
+        return packages.build("0.1.0")
+    installed = Path(os.environ["HOTSPARE_LAB"].split(":")[1])
+    with tempfile.TemporaryDirectory() as programs:
+        for name in cluster.PROGRAMS.split():
+            Path(programs, name).symlink_to(next(path for path in installed.rglob(name) if path.is_file() and os.access(path, os.X_OK)))
+        return packages.build("0.1.0", Path(programs))
+
+
 def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     jobs = [*workload.names(), CONTROLS_JOB]
     parser = argparse.ArgumentParser(prog="vm-tests/run --matrix")
@@ -132,8 +146,7 @@ def main(arguments: list[str], unshare: list[str]) -> int:
     log = Log(args.verbose)
     jobs = sorted(set(args.jobs), key=lambda job: (-len(workload.load(workload_of(job)).kernels), job))  # the slowest first
     try:
-        cluster.build(log)
-        debs = packages.build("0.1.0")
+        debs = build_packages(log)
         for job in jobs:
             images(workload_of(job), log)
     except MachineError as error:

@@ -115,6 +115,7 @@ class Testbed:
             machine.start()
         for machine in self.machines.values():
             machine.execute("systemctl is-system-running --wait", timeout=180)
+        self.log.info("booted")
         packages.logins(*(self[name] for name in VOTERS))
         if self.workload.before_guide:
             self.workload.before_guide(self)
