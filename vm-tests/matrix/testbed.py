@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import re
 import shutil
 import socket
 import tempfile
@@ -50,7 +52,10 @@ class VirtualMachine(StockUml):
         pairs = [socket.socketpair() for _ in self.ENDPOINTS]
         guest_ends = [guest.fileno() for _, guest in pairs]
         ports = [f"ssl{number}=fd:{fd}" for number, fd in enumerate(guest_ends, 1)]
-        super()._launch([*command, *ports], console, (*pass_fds, *guest_ends))
+        # Every guest system call switches between two host processes, which is much cheaper on one processor.
+        processors = sorted(os.sched_getaffinity(0))
+        pin = ["taskset", "--cpu-list", str(processors[(self.number + hash(self.folder.parent)) % len(processors)])]
+        super()._launch([*pin, *command, *ports], console, (*pass_fds, *guest_ends))
         self.channels = [host for host, _ in pairs]
         for _, guest in pairs:
             guest.close()
@@ -77,7 +82,8 @@ def images(name: str, log: Log) -> dict[str, str]:
 class Testbed:
     def __init__(self, name: str, log: Log) -> None:
         self.workload, self.guide, self.log = workload.load(name), Guide(name), log
-        self.outage_budget = 6 if self.workload.kernels else 3
+        # These allow many failovers in a row on a busy host.
+        self.settings = f'    outage-budget "{10 if self.workload.kernels else 3}s"\n    hold-down "1s"\n    moves-per-hour 0\n'
         self.work = Path(tempfile.mkdtemp(prefix="run-", dir=cluster.LAB))
         sh("mount", "-t", "tmpfs", "-o", "size=10g", "tmpfs", str(self.work))
         self.machines = {machine: self._create(machine, tree) for machine, tree in images(name, log).items()}
@@ -119,14 +125,12 @@ class Testbed:
         packages.logins(*(self[name] for name in VOTERS))
         if self.workload.before_guide:
             self.workload.before_guide(self)
+        if self.workload.kernels:
+            self._preconfigure()
         for step in self.guide.steps:
             for name in step.machines:
                 self._follow(step, self[name])
-        if not any(step.language == "kdl" for step in self.guide.steps):
-            self._write_config(self["alpha"].succeed(f"cat {CONFIG}"))
-            self["alpha"].succeed("hotspare push", timeout=180)
-            self["alpha"].wait_until_succeeds("hotspare status", 120)
-            self["alpha"].succeed("hotspare switchover", timeout=180)  # a running group keeps its configuration until it moves
+        self._compare_with_example()
         if self.workload.after_guide:
             self.workload.after_guide(self)
         for name in self.workload.kernels:
@@ -143,11 +147,18 @@ class Testbed:
             self.log.line(machine.succeed(step.text, timeout=400))
 
     def _write_config(self, config: str) -> None:
-        """Writes the guide's configuration, with settings that allow many failovers in a row on a busy host."""
-        if sorted(group_words(config)) != sorted(group_words(self.guide.example.read_text())):
+        self["alpha"].copy_text(CONFIG, config.replace("    candidates ", self.settings + "    candidates "))
+
+    def _preconfigure(self) -> None:
+        """Leaves a configuration for `hotspare setup` to adopt, because its default outage budget is too short for user-mode Linux."""
+        example = re.sub(r" *probe .*\n", "", self.guide.example.read_text())  # the guide adds probes later
+        self["alpha"].succeed("mkdir -p /etc/hotspare")
+        self._write_config(re.sub(r'link "192\.0\.2\.(\d+)";', rf'\g<0> link "{NETWORKS[2][0]}.\1";', example))
+
+    def _compare_with_example(self) -> None:
+        config = self["alpha"].succeed(f"cat {CONFIG}")
+        if sorted(group_words(config)) != sorted(group_words(self.guide.example.read_text() + self.settings)):
             raise MachineError(f"the guide produced a group that differs from {self.guide.example.name}:\n{config}")
-        settings = f'    outage-budget "{self.outage_budget}s"\n    hold-down "1s"\n    moves-per-hour 0\n'
-        self["alpha"].copy_text(CONFIG, config.replace("    candidates ", settings + "    candidates "))
 
     def save_journals(self, directory: Path) -> None:
         for name, machine in self.machines.items():
