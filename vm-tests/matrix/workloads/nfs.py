@@ -1,0 +1,28 @@
+"""NFSv4, with a client that holds one lock through all faults."""
+
+from ..oracle import Rule, Violation
+from ..trial import Trial
+from ..workload import CANDIDATES, Workload
+from . import _lock_holder
+
+
+def server_enforces_lock(trial: Trial) -> None:
+    contender = "import fcntl; fcntl.lockf(open('/srv/nfs/export/orders', 'r+'), fcntl.LOCK_EX | fcntl.LOCK_NB)"
+    for _ in CANDIDATES:
+        trial.isolate_primary()
+        output = trial.primary().execute(f'python3 -c "{contender}"', timeout=60)[1]
+        if "BlockingIOError" not in output:
+            raise Violation(Rule.WORKLOAD, f"the client's lock did not exclude a process on the server: {output}")
+
+
+WORKLOAD = Workload(
+    title="NFSv4",
+    request=_lock_holder.REQUEST,
+    stored=_lock_holder.stored("/mnt/orders"),
+    client_delay=_lock_holder.CLIENT_DELAY,
+    processes=r"\[nfsd\]",
+    crash="systemctl kill --signal=KILL nfs-mountd",  # the server's kernel threads ignore signals
+    kernels=(*CANDIDATES, "client"),
+    after_guide=lambda testbed: _lock_holder.start(testbed, "/mnt/orders"),
+    extra_check=server_enforces_lock,
+)
