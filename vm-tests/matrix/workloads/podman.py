@@ -1,0 +1,16 @@
+"""A Podman quadlet."""
+
+from ..workload import CANDIDATES, Workload
+from . import _image
+
+WORKLOAD = Workload(
+    title="Podman quadlet",
+    request=_image.REQUEST,
+    names_node=True,
+    processes=_image.PROCESSES,
+    kernels=CANDIDATES,
+    test_packages=_image.PACKAGES,
+    # The test kernel has no overlayfs.
+    test_files={"/etc/containers/storage.conf": '[storage]\ndriver="vfs"\nrunroot="/run/containers/storage"\ngraphroot="/var/lib/containers/storage"\n'},
+    before_guide=lambda testbed: _image.import_image(testbed, "podman"),
+)
