@@ -12,7 +12,7 @@ test: TIME = 60
 test: QUICK = 1
 # Reuse the build of the unit tests.
 test: SIM_BUILD = dev
-test: check unit nix sim lab  ## Run everything that CI runs
+test: check unit nix sim lab matrix-slice  ## Run everything that CI runs
 unit: tools  ## Run unit, golden-file and command-line tests
 	cargo nextest run --workspace
 nix: nixtools ## Check the NixOS module and build the Nix package (NIXPKGS_LIB=DIR uses the lib of a nixpkgs checkout)
