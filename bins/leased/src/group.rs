@@ -10,6 +10,7 @@ mod strays;
 
 use crate::connections::PeerConnections;
 use crate::control::Caller;
+use crate::flush::Flushers;
 use crate::messages::{MessageContext, may_retry};
 use crate::replicas::VolumeClients;
 use crate::standby::MissingPrerequisites;
@@ -82,6 +83,7 @@ pub struct GroupDriver {
     pub(crate) outages: reachability::OutageTracker,
     /// Client connections announced by the primary.
     pub(crate) connections: PeerConnections,
+    pub(crate) flushers: Flushers,
 }
 
 /// Converts an incarnation to its JSON form.
@@ -183,6 +185,7 @@ impl GroupDriver {
             outages: reachability::OutageTracker::new(config, group, me),
             reported: report::ReportState::after(former.map(|tenure| tenure.value.epoch)),
             connections: PeerConnections::default(),
+            flushers: Flushers::default(),
         };
         if !group.is_lock() {
             // Errors are retried and logged when the trigger is set.
@@ -266,7 +269,8 @@ impl GroupDriver {
                 self.execute(config, me, command, &mut actions);
             }
         }
-        for wanted in self.replicas.wanted(&self.lease).into_iter().flatten() {
+        let flushed = self.flushers.poll(self.lease.is_flushing());
+        for wanted in self.replicas.wanted(&self.lease).into_iter().flatten().chain(flushed) {
             for command in self.lease.handle(now, wanted) {
                 self.execute(config, me, command, &mut actions);
             }
@@ -465,6 +469,7 @@ impl GroupDriver {
             }
         }
         inputs.extend(self.replicas.hung_up(caller));
+        inputs.extend(self.flushers.on_disconnect(caller));
         if self.uplinks.remove(&caller).is_some() {
             inputs.push(self.uplink());
         }

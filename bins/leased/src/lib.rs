@@ -13,6 +13,7 @@ mod connections;
 mod control;
 mod failures;
 mod fencing;
+mod flush;
 mod group;
 mod health;
 mod history;

@@ -245,6 +245,10 @@ impl MessageContext<'_> {
             Verdict::NoQuorum { answering, voters } => {
                 format!("no quorum: only {answering} of {voters} voters answer this node")
             }
+            Verdict::FlushFailed(node) => format!(
+                "{0} cannot flush its volumes and stays primary\nOn {0}, run: journalctl -u 'hotspare-volume@*'",
+                self.name(node)
+            ),
             Verdict::HolderBusy(node) => format!("{} is in the middle of a role change; try again", self.name(node)),
             Verdict::HolderSilent(node) => {
                 format!(

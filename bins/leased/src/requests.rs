@@ -16,6 +16,7 @@ const LOCKS_MAX: usize = 384;
 
 /// A request addressed to one group.
 enum GroupRequest {
+    AwaitFlush { flushed: Option<bool> },
     Attach { ask: bool, wait: bool },
     Up,
     Emptied { proof: hotspare_local::Proof },
@@ -85,6 +86,7 @@ impl Daemon {
                 return;
             }
             ControlRequest::Attach { group, ask, wait } => (group, GroupRequest::Attach { ask, wait }),
+            ControlRequest::AwaitFlush { group, flushed } => (group, GroupRequest::AwaitFlush { flushed }),
             ControlRequest::Up { group } => (group, GroupRequest::Up),
             ControlRequest::Emptied { group, proof } => (group, GroupRequest::Emptied { proof }),
             ControlRequest::GiveUp { group, what } => (group, GroupRequest::GiveUp { what }),
@@ -137,6 +139,7 @@ impl GroupDriver {
         let error = |reason: String| ControlReply::Error { reason, denied: false };
         Ok(match asked {
             GroupRequest::Attach { ask, wait } => self.attach(caller, answer.clone(), ask, wait),
+            GroupRequest::AwaitFlush { flushed } => vec![self.flushers.on_idle(caller, answer.clone(), flushed)],
             GroupRequest::Up => {
                 done(answer, "noted");
                 self.role_up().into_iter().collect()

@@ -18,6 +18,7 @@ mod bid;
 mod copies;
 mod event;
 mod fencing;
+mod flush;
 mod handover;
 mod hold;
 mod io;
@@ -139,6 +140,7 @@ enum Phase {
 /// The lease client of one group.
 #[derive(Clone, Debug)]
 pub struct Lease {
+    flush: flush::FlushState,
     config: LeaseConfig,
     rng: Rng,
     now: Stamp,
@@ -220,6 +222,7 @@ impl Lease {
             pause: Pause::default(),
             moves: VecDeque::new(),
             backoff: None,
+            flush: flush::FlushState::default(),
             failures: 0,
             pending: None,
             expected: None,
@@ -295,6 +298,8 @@ impl Lease {
             Input::Emptied { incarnation, how } => self.on_emptied(incarnation, how),
             Input::Abandoned if taken_out(Fault::AbandonedIsRenewed) => {}
             Input::Abandoned => self.lose(Why::GateDied),
+            Input::FlushRequired(required) => self.flush.required = required,
+            Input::Flushed(success) => self.on_flushed(success),
             Input::GiveUp => self.on_give_up(),
             Input::Request(request) => self.on_request(request),
             Input::Pause(paused) => self.on_pause(paused),

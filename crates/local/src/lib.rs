@@ -113,6 +113,12 @@ pub enum ControlRequest {
         ask: bool,
         wait: bool,
     },
+    /// Sent by a volume's device server, with the result of its previous flush. The reply is [`ControlReply::Flush`],
+    /// when the next planned handover begins.
+    AwaitFlush {
+        group: String,
+        flushed: Option<bool>,
+    },
     /// All units of the primary role have started.
     Up {
         group: String,
@@ -268,6 +274,8 @@ pub enum How {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "kebab-case")]
 pub enum ControlReply {
+    /// Asks a device server to flush its volume.
+    Flush,
     Done {
         text: String,
     },

@@ -206,16 +206,16 @@ impl Lease {
     fn decide_request(&mut self, from: NodeId, request: u64, to: NodeId) -> Answer {
         let ready = self.ready_peer(to);
         let Phase::Held(held) = &self.phase else { return Answer::NotHolder };
-        if let Some(ending) = &held.ending {
+        if let Some(ending) = held.ending.as_ref().or(self.deferred_stop()) {
             let same = ending.successor.is_some_and(|(node, _)| node == to);
             return if same { Answer::Granted } else { Answer::Busy };
         }
-        if held.has_just_begun(self.now) {
+        if held.has_just_begun(self.now) || self.flush.aborted == Some((from, request)) {
             return Answer::Busy;
         }
         let Some(life) = ready else { return Answer::NotReady };
         let asked_by = Some((from, request));
-        self.begin_ending(PendingStop { why: Why::Asked { to }, successor: Some((to, life)), asked_by });
+        self.begin_planned_stop(PendingStop { why: Why::Asked { to }, successor: Some((to, life)), asked_by });
         Answer::Granted
     }
 
@@ -299,7 +299,7 @@ impl Lease {
         let found = steady.filter_map(|node| Some((*node, self.ready_peer(*node)?))).next();
         if let Some((to, life)) = found {
             let why = if self.better.contains(&to) { Why::BetterPlace { to } } else { Why::Failback { to } };
-            self.begin_ending(PendingStop { why, successor: Some((to, life)), asked_by: None });
+            self.begin_planned_stop(PendingStop { why, successor: Some((to, life)), asked_by: None });
         }
     }
 }

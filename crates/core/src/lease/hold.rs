@@ -298,7 +298,9 @@ impl Lease {
         let proof = self.proof();
         let lease = self.config.timetable.lease;
         let Phase::Held(held) = &mut self.phase else { return };
-        let prepared_for_handover = held.ending.is_some();
+        // The final flush blocks on a lost replica until it is dropped, so the in-sync set may change during a stop.
+        let prepared_for_handover =
+            held.ending.is_some() && !(self.flush.required && held.set_is_due(self.config.data));
         let due = proof.is_some() || !held.stale.is_empty() || held.set_is_due(self.config.data);
         if held.refresh.is_none()
             && !prepared_for_handover
@@ -311,7 +313,7 @@ impl Lease {
         }
         let Phase::Held(held) = &mut self.phase else { return };
         let Some(refresh) = &mut held.refresh else { return };
-        if now.any_past(refresh.began.plus(lease)) && held.ending.is_none() {
+        if now.any_past(refresh.began.plus(lease)) && !prepared_for_handover {
             held.refresh = None;
             return;
         }
@@ -322,7 +324,7 @@ impl Lease {
         let Some(refresh) = &mut held.refresh else { return };
         let (value, ballot) = (held.tenure.value, refresh.ballot);
         if refresh.accept.is_none()
-            && held.ending.is_none()
+            && !prepared_for_handover
             && let Some(current) = refresh.promised_by(majority, now, lease)
         {
             match current {

@@ -36,6 +36,10 @@ pub enum Input {
     Abandoned,
     /// A service of the role failed permanently.
     GiveUp,
+    /// Whether a planned handover has to flush volumes first.
+    FlushRequired(bool),
+    /// That flush has ended, successfully or not.
+    Flushed(bool),
     Request(Request),
     /// Pause or resume automatic failover.
     Pause(bool),

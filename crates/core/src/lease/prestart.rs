@@ -22,7 +22,7 @@ impl Lease {
     #[must_use]
     pub fn yielding(&self) -> Option<NodeId> {
         let Phase::Held(held) = &self.phase else { return None };
-        let named = match &held.ending {
+        let named = match held.ending.as_ref().or(self.deferred_stop()) {
             Some(ending) => ending.successor,
             None => self.best_peer().filter(|_| self.standby && held.claimed && held.role_up),
         };

@@ -34,6 +34,8 @@ pub enum Verdict {
     NoQuorum { answering: usize, voters: usize },
     /// The holder is in the middle of a role change.
     HolderBusy(NodeId),
+    /// The holder could not flush its volumes and stays primary.
+    FlushFailed(NodeId),
     /// The holder does not answer, and its lease still runs.
     HolderSilent(NodeId),
     /// The requested node is not eligible.
@@ -151,7 +153,7 @@ impl Lease {
 
     fn request_locally(&mut self, to: NodeId) {
         let Phase::Held(held) = &self.phase else { return };
-        if held.ending.is_some() || held.has_just_begun(self.now) {
+        if held.ending.is_some() || self.is_flushing() || held.has_just_begun(self.now) {
             return self.refuse_request(Verdict::HolderBusy(self.config.me));
         }
         let epoch = held.tenure.value.epoch;
@@ -168,7 +170,7 @@ impl Lease {
         if let Some(pending) = &mut self.pending {
             pending.granted = Some(epoch);
         }
-        self.begin_ending(PendingStop { why: Why::Asked { to }, successor: Some((to, life)), asked_by: None });
+        self.begin_planned_stop(PendingStop { why: Why::Asked { to }, successor: Some((to, life)), asked_by: None });
     }
 
     /// Resends the request to the holder, and fails it when it cannot succeed.
@@ -265,6 +267,9 @@ impl Lease {
             Answer::Granted => pending.granted = Some(newest.map_or(Epoch(0), |live| live.epoch)),
             Answer::NotHolder if pending.granted.is_none() => {} // it changed meanwhile: ask whoever holds now
             Answer::NotHolder => self.refuse_request(Verdict::Lost),
+            Answer::Busy if pending.granted.is_some() => {
+                self.refuse_request(Verdict::FlushFailed(holder.unwrap_or(to)))
+            }
             Answer::Busy => self.refuse_request(Verdict::HolderBusy(holder.unwrap_or(to))),
             Answer::NotReady => self.refuse_request(Verdict::NotReady(to)),
         }

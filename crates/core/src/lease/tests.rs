@@ -5,6 +5,7 @@ mod desk;
 mod eligibility;
 mod ending;
 mod fencing;
+mod flushing;
 mod holding;
 mod prestart;
 mod requests;
