@@ -104,13 +104,15 @@ pub fn check_mount_points(groups: &[RawGroup], problems: &mut Vec<Problem>) {
     let mut seen: Vec<(&RawGroup, &Spanned<String>)> = Vec::new();
     for group in groups {
         // Additional mounts of the same volume or disk have already been reported.
-        let of_volumes = group.volumes.iter().filter_map(|volume| volume.mounts.first());
-        for mount in of_volumes.chain(group.shared.iter().filter_map(|disk| disk.mounts.first())) {
-            if seen.iter().any(|(other, taken)| place(taken) == place(&mount.place) && share_a_node(group, other)) {
-                let message = format!("mount point \"{}\" is already in use", mount.place.value);
-                report(problems, mount.place.span, message, "give each file system its own mount point");
+        let of_volumes = group.volumes.iter().flat_map(|volume| volume.mount_points());
+        for mount in
+            of_volumes.chain(group.shared.iter().filter_map(|disk| disk.mounts.first()).map(|mount| &mount.place))
+        {
+            if seen.iter().any(|(other, taken)| place(taken) == place(mount) && share_a_node(group, other)) {
+                let message = format!("mount point \"{}\" is already in use", mount.value);
+                report(problems, mount.span, message, "give each file system its own mount point");
             }
-            seen.push((group, &mount.place));
+            seen.push((group, mount));
         }
     }
 }
@@ -120,14 +122,9 @@ const FILE_SYSTEMS: [&str; 3] = ["ext4", "xfs", "btrfs"];
 /// Top-level directories that a mount must not hide.
 const SYSTEM_DIRECTORIES: [&str; 10] = ["bin", "boot", "dev", "etc", "lib", "proc", "run", "sbin", "sys", "usr"];
 
-/// Validates the `mount` of a volume or shared disk. `owner` names it in errors.
-pub fn mount(mounts: &[RawMount], owner: &str, problems: &mut Vec<Problem>) -> Option<Mount> {
-    let raw = mounts.first()?;
-    if let [_, second, ..] = mounts {
-        let message = format!("{owner} is mounted twice");
-        report(problems, second.place.span, message, "keep one `mount`, and use bind mounts for other locations");
-    }
-    let place = raw.place.value.trim_end_matches('/').to_owned();
+/// Validates and normalises the path of a mount point.
+pub fn mount_point(raw: &Spanned<String>, problems: &mut Vec<Problem>) -> String {
+    let place = raw.value.trim_end_matches('/').to_owned();
     let mut parts = place.split('/').skip(1);
     let fits = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     let plain = |part: &str| !matches!(part, "" | "." | "..") && part.chars().all(fits);
@@ -135,17 +132,28 @@ pub fn mount(mounts: &[RawMount], owner: &str, problems: &mut Vec<Problem>) -> O
     let inside = parts.clone().next().is_some();
     if !place.starts_with('/') || !plain(first) || !parts.all(plain) {
         let help = "use an absolute path made of letters, digits and - _ . such as \"/srv/data\"";
-        report(problems, raw.place.span, format!("\"{}\" is not a valid mount point", raw.place.value), help);
+        report(problems, raw.span, format!("\"{}\" is not a valid mount point", raw.value), help);
     } else if SYSTEM_DIRECTORIES.contains(&first) || (first == "var" && !inside) {
         let help = "use a data directory such as \"/srv/data\" or \"/var/lib/postgresql\"";
-        report(problems, raw.place.span, format!("cannot mount on the system directory \"{place}\""), help);
+        report(problems, raw.span, format!("cannot mount on the system directory \"{place}\""), help);
     }
     let unit = crate::unit_of_path(&place, "mount");
     if unit.len() > crate::limits::UNIT {
         let help = "use a shorter path or fewer dashes; systemd escapes each dash as \\x2d";
         let message = format!("the mount unit name for this directory is too long ({} characters)", unit.len());
-        report(problems, raw.place.span, message, help);
+        report(problems, raw.span, message, help);
     }
+    place
+}
+
+/// Validates the `mount` of a volume or shared disk. `owner` names it in errors.
+pub fn mount(mounts: &[RawMount], owner: &str, problems: &mut Vec<Problem>) -> Option<Mount> {
+    let raw = mounts.first()?;
+    if let [_, second, ..] = mounts {
+        let message = format!("{owner} is mounted twice");
+        report(problems, second.place.span, message, "keep one `mount`, and use bind mounts for other locations");
+    }
+    let place = mount_point(&raw.place, problems);
     let kind = raw.kind.as_ref();
     match kind {
         None => {

@@ -25,6 +25,7 @@ mod problem;
 mod quantities;
 mod rules;
 mod schema;
+mod stack;
 mod syntax;
 mod volumes;
 
@@ -34,6 +35,7 @@ pub use keys::key_of;
 pub use ports::keep_volume_ports;
 pub use problem::{Problem, Problems};
 pub use quantities::{parse_bytes, parse_span};
+pub use stack::{BindMount, LogicalVolume, Stack};
 pub use syntax::quoted;
 
 use hotspare_core::heartbeat::HeartbeatTimes;
@@ -227,6 +229,8 @@ pub struct Volume {
     pub frontend: Frontend,
     /// The file system on it.
     pub mount: Option<Mount>,
+    /// LUKS, LVM and bind mounts.
+    pub stack: crate::Stack,
     /// Data loss that an operator accepted with `hotspare force --volume`.
     pub abandon: Option<Abandon>,
     /// Replicas that writes do not wait for.
@@ -398,7 +402,9 @@ impl Group {
     #[must_use]
     pub fn storage_units(&self) -> Vec<String> {
         let volumes = self.volumes.iter();
-        let volumes = volumes.flat_map(|volume| [Some(volume.unit()), volume.mount.as_ref().map(Mount::unit)]);
+        let volumes = volumes.flat_map(|volume| {
+            [Some(volume.unit()), volume.stack_unit()].into_iter().chain(volume.mounts().map(Mount::unit).map(Some))
+        });
         let disks = self.shared.iter().enumerate();
         let disks = disks.flat_map(|(n, disk)| [Some(self.disk_unit(n)), disk.mount.as_ref().map(Mount::unit)]);
         volumes.chain(disks).flatten().collect()

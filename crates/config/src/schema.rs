@@ -1,5 +1,7 @@
 //! Maps the KDL document to raw values, checking keywords, argument counts and types. `rules` validates the values.
 
+mod stack;
+
 use crate::fields::{
     Spanned, arguments, check_properties, duration_argument, duration_property, example, integer_argument,
     integer_property, name_span, property, reject_children, report,
@@ -100,6 +102,7 @@ pub struct RawVolume {
     pub backings: Vec<RawBacking>,
     pub frontend: Option<Spanned<String>>,
     pub mounts: Vec<RawMount>,
+    pub stack: stack::RawStack,
     pub abandon: Option<RawAbandon>,
     pub asynchronous: Option<RawAsynchronous>,
 }
@@ -141,7 +144,7 @@ pub struct RawAddress {
 }
 
 const TOP_LEVEL: &[&str] = &["cluster", "heartbeat", "node", "voters", "group", "forced"];
-const VOLUME: &[&str] = &["backing", "frontend", "mount", "asynchronous", "abandon"];
+const VOLUME: &[&str] = &["backing", "frontend", "mount", "luks", "lvm", "bind", "asynchronous", "abandon"];
 const FORCED: [&str; 3] = ["lost", "back", "votes"];
 const GROUP: &[&str] = &[
     "candidates",
@@ -414,10 +417,14 @@ fn volume(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawVolume> {
     let name = arguments(node, 1..=1, "one name", problems).pop();
     let (mut backings, mut frontend, mut mounts, mut abandon) = (Vec::new(), None, Vec::new(), None);
     let mut asynchronous = None;
+    let mut stack = stack::RawStack::default();
     let mut keywords = SeenKeywords::default();
     for child in node.iter_children() {
         match child.name().value() {
-            "frontend" | "abandon" | "asynchronous" if !keywords.first(child, problems) => {}
+            "frontend" | "abandon" | "luks" | "lvm" | "asynchronous" if !keywords.first(child, problems) => {}
+            "luks" => stack.read_luks(child, problems),
+            "lvm" => stack.read_lvm(child, problems),
+            "bind" => stack.read_bind(child, problems),
             "asynchronous" => {
                 check_properties(child, &["lag", "lag-bytes"], problems);
                 reject_children(child, problems);
@@ -448,7 +455,7 @@ fn volume(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawVolume> {
             other => report_unknown(child, other, VOLUME, "`volume`", problems),
         }
     }
-    Some(RawVolume { name: name?, port, backings, frontend, mounts, abandon, asynchronous })
+    Some(RawVolume { name: name?, port, backings, frontend, mounts, stack, abandon, asynchronous })
 }
 
 fn mount(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawMount> {

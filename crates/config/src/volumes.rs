@@ -44,14 +44,16 @@ pub fn volumes(cluster: &str, raw: &[RawGroup], port: u16, groups: &mut [Group],
                 let help = "remove `frontend`; a file system needs a block device";
                 report(problems, mount.place.span, "a volume with frontend \"socket\" cannot be mounted", help);
             }
+            let stack = crate::stack::stack(volume, frontend, mount.as_ref(), problems);
             let backings = backings(volume, raw, problems);
             let abandon = abandon(volume, raw, problems);
             let asynchronous = asynchronous(volume, raw, problems);
-            group.volumes.push(Volume { name, id, port, backings, frontend, mount, abandon, asynchronous });
+            group.volumes.push(Volume { name, id, port, backings, frontend, mount, stack, abandon, asynchronous });
         }
         check_group_consistency(raw, group, problems);
     }
     reject_shared_paths(raw, problems);
+    crate::stack::check_volume_groups(raw, problems);
 }
 
 impl Volume {
