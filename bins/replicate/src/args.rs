@@ -33,6 +33,7 @@ pub enum Action {
         #[arg(long, conflicts_with_all = ["again", "destroy"])]
         if_blank: bool,
         /// Create a file system first. An existing one requires --destroy, unless it is an ext4 that was never used.
+        /// Also creates the LUKS container and the logical volumes that the configuration declares.
         #[arg(long, value_name = "TYPE", requires = "first", value_parser = ["ext4", "xfs", "btrfs"])]
         format: Option<String>,
         /// Allow overwriting these signatures, for example "btrfs" or "gpt,LVM2_member". "last-copy" allows overwriting
@@ -58,6 +59,17 @@ pub enum Action {
     /// Remove the block device that a killed `serve` left behind, failing its I/O (used by
     /// hotspare-volume-end@VOLUME.service). A device that is being served is not affected.
     End {
+        #[arg(value_name = "VOLUME")]
+        volume: String,
+    },
+    /// Open the volume's LUKS container and activate its LVM volume group (used by hotspare-volume-stack@VOLUME.service).
+    Activate {
+        #[arg(value_name = "VOLUME")]
+        volume: String,
+    },
+    /// Remove stale mounts and mappings on a standby, which is not eligible until they are gone (used by
+    /// hotspare-volume-cleanup@VOLUME.service).
+    Cleanup {
         #[arg(value_name = "VOLUME")]
         volume: String,
     },

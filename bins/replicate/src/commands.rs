@@ -126,9 +126,16 @@ pub fn resize(volume: &Volume) -> Result<Exit, Failure> {
     match receive(&mut reader)? {
         EngineReply::Resized { bytes } => {
             say!("volume {name}: resized to {bytes} bytes on all replicas");
+            if let Some(key) = &volume.stack.key_file {
+                say!("Grow the LUKS container: cryptsetup resize --key-file {} {}", key.display(), volume.luks_name());
+            }
+            let device = volume.content_device();
+            if volume.stack.volume_group.is_some() {
+                say!("Grow the physical volume: pvresize --devices {device} {device}");
+            }
             if let Some(mount) = &volume.mount {
                 let tool = match mount.kind.as_str() {
-                    "ext4" => format!("resize2fs /dev/hotspare/{name}"),
+                    "ext4" => format!("resize2fs {device}"),
                     "xfs" => format!("xfs_growfs {}", mount.place),
                     _ => format!("btrfs filesystem resize max {}", mount.place),
                 };

@@ -8,14 +8,18 @@
 //! ```
 //! When the lease term ends, all I/O fails (R10). The server learns this from the engine or from the lease page.
 
+pub mod cleanup;
 mod client;
+pub mod flush;
+mod ioctl;
 mod kernel;
 mod netlink;
 pub mod queue;
 mod relay;
 mod request;
 mod session;
-pub mod settle;
+pub mod teardown;
+pub mod topology;
 mod ublk;
 
 use crate::commands::{connect, receive};
@@ -23,9 +27,11 @@ use crate::control::{self, EngineReply, EngineRequest};
 use crate::net::nbd::{self, Export};
 use crate::net::sockets::EventSender;
 use client::SocketClient;
+use flush::Stage;
 use hotspare_config::{Frontend, Volume};
 use hotspare_daemon::{Exit, Failure, block, clock, journal, notify, say};
 use hotspare_local::page::{LeaseState, LeaseWatch};
+use hotspare_local::{ControlReply, ControlRequest};
 use hotspare_volume::Sectors;
 use kernel::Transport;
 use nix::sys::signal::{SigSet, Signal};
@@ -46,6 +52,9 @@ const ENGINE_TIMEOUT: Duration = Duration::from_secs(10);
 const REVOKE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay between attempts to connect to the engine.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
+
+/// Delay before reconnecting to a lease client that is restarting, or too old to request flushes.
+const LEASED_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// State shared by the threads of the device server.
 struct DeviceServer {
@@ -68,9 +77,9 @@ struct DeviceServer {
     /// The control connection to the engine.
     control: Mutex<Option<UnixStream>>,
     /// Name of the kernel block device, if there is one.
-    device: Mutex<Option<String>>,
-    /// Set once the remaining users of the file system have been logged.
-    settled: AtomicBool,
+    device: OnceLock<String>,
+    /// The outcome of the final flush, once it has run.
+    flushed: OnceLock<std::io::Result<()>>,
 }
 
 /// A state change reported by the engine.
@@ -96,13 +105,7 @@ pub fn serve(spec: &Volume, group: &str) -> Result<Exit, Failure> {
     let lease = lease.map_err(|why| Failure::new(Exit::TempFail, format!("volume {volume}: {why}")))?;
     let _lock = lock_server(volume)?;
     remove_stale_devices(volume, id)?;
-    if let Some(mount) = &spec.mount
-        && let Some(source) = kernel::stale_mount(&mount.place)
-    {
-        let place = &mount.place;
-        let message = format!(
-            "volume {volume}: the stale device {source} is still mounted on {place}\nUnmount it: umount {place}"
-        );
+    if let Some(message) = cleanup::remove_leftovers(spec) {
         return Err(Failure::new(Exit::TempFail, message));
     }
     let (lost_sender, lost) = channel();
@@ -120,8 +123,8 @@ pub fn serve(spec: &Volume, group: &str) -> Result<Exit, Failure> {
         revoked: AtomicBool::new(false),
         stopping: AtomicBool::new(false),
         control: Mutex::new(None),
-        device: Mutex::new(None),
-        settled: AtomicBool::new(false),
+        device: OnceLock::new(),
+        flushed: OnceLock::new(),
     });
     let (stopped, followed) = (server.clone(), server.clone());
     let (relayed, finder) = (server.clone(), server.clone());
@@ -130,19 +133,29 @@ pub fn serve(spec: &Volume, group: &str) -> Result<Exit, Failure> {
     spawn("signals", move || {
         let _ = set.wait();
         if !stopped.is_set(&stopped.revoked)
-            && let Some(name) = &*stopped.device.lock().unwrap_or_else(PoisonError::into_inner)
+            && let Some(name) = stopped.device.get()
         {
-            stopped.settled.store(settle::settle(&stopped.volume, name), Ordering::Release);
+            stopped.flushed.get_or_init(|| flush::flush(&stopped.volume, name, Stage::Final));
         }
         stopped.stopping.store(true, Ordering::Release);
         stopped.shutdown_control(std::net::Shutdown::Write);
     })?;
     spawn("lease", move || followed.watch_lease(lease))?;
+    if frontend != Frontend::Socket {
+        let (flusher, group) = (server.clone(), group.to_owned());
+        spawn("flush", move || flusher.serve_flush_requests(&group))?;
+    }
     let mut open = None;
     let ended = server.serve(frontend, &mut open);
     server.revoke();
     if let Some(device) = &mut open {
         server.close(device);
+    }
+    if let Some(Err(error)) = server.flushed.get() {
+        return Err(Failure::new(
+            Exit::IoErr,
+            format!("cannot flush volume {volume}: {error}; writes that were not synced are lost"),
+        ));
     }
     ended
 }
@@ -310,9 +323,9 @@ impl DeviceServer {
                 Transport::Socket(socket) => self.add_socket(socket, true)?,
                 Transport::Queue(queue) => self.add_client(queue, true),
             }
-            *self.device.lock().unwrap_or_else(PoisonError::into_inner) = Some(made.name.clone());
+            self.device.get_or_init(|| made.name.clone());
             let made = device.insert(made);
-            made.activate().map_err(Exit::OsErr.why(format!("cannot activate /dev/{}", made.name)))?;
+            made.activate(volume).map_err(Exit::OsErr.why(format!("cannot activate /dev/{}", made.name)))?;
             say!("{}", made.path.display());
         }
         let failed = Exit::CantCreate.why(format!("cannot create {}", control::nbd_path(volume).display()));
@@ -400,6 +413,25 @@ impl DeviceServer {
         }
     }
 
+    /// Flushes the device whenever the lease client prepares a switchover.
+    fn serve_flush_requests(&self, group: &str) {
+        loop {
+            let (mut client, mut flushed) = (hotspare_local::Client::leased(), None);
+            while let Ok(client) = &mut client
+                && let Ok(ControlReply::Flush) =
+                    client.call(&ControlRequest::AwaitFlush { group: group.to_owned(), flushed })
+            {
+                let result = self.device.get().map_or(Ok(()), |name| flush::flush(&self.volume, name, Stage::Online));
+                if let Err(error) = &result {
+                    tracing::error!("cannot flush volume {}: {error}; aborting the switchover", self.volume);
+                    notify::status("serving; the last switchover was aborted");
+                }
+                flushed = Some(result.is_ok());
+            }
+            std::thread::sleep(LEASED_RETRY_DELAY);
+        }
+    }
+
     /// Watches the lease page and revokes I/O at the kill deadline, independently of the engine.
     fn watch_lease(&self, mut lease: LeaseWatch) {
         while lease.look(clock::now()) != LeaseState::Expired {
@@ -429,7 +461,7 @@ impl DeviceServer {
     }
 
     fn close(&self, device: &mut kernel::Device) {
-        let users = if self.is_set(&self.settled) { Vec::new() } else { device.users() };
+        let users = if self.flushed.get().is_some() { Vec::new() } else { device.users() };
         if !users.is_empty() {
             tracing::error!("{}: {} is still in use: {}", self.volume, device.name, users.join(", "));
         }

@@ -135,6 +135,8 @@ pub struct Engine {
     /// Maps the disk tasks of client reads to request tags.
     read_tags: HashMap<u64, u64>,
     next_bytes: u64,
+    /// Disk jobs that have not completed.
+    pub disk_jobs: usize,
     serving: Option<Promotion>,
     copies: Option<InSyncSet>,
     /// Peers without discard support.
@@ -192,6 +194,7 @@ impl Engine {
             reads: HashMap::new(),
             read_tags: HashMap::new(),
             next_bytes: 0,
+            disk_jobs: 0,
             serving: None,
             copies: None,
             peers_without_discard: BTreeSet::new(),
@@ -337,9 +340,10 @@ impl Engine {
         Duration::from_nanos(clock::now().boot)
     }
 
-    fn on_event(&mut self, events: EngineEvent, poll: &Poll) {
+    fn on_event(&mut self, event: EngineEvent, poll: &Poll) {
         self.watch_lease();
-        match events {
+        self.disk_jobs -= usize::from(matches!(event, EngineEvent::Done { .. } | EngineEvent::Digested { .. }));
+        match event {
             EngineEvent::Client { stream } => {
                 self.next += 1;
                 if let Err(error) = self.clients.add(self.next, stream, poll) {
@@ -402,6 +406,7 @@ impl Engine {
     }
 
     fn execute(&mut self, command: Command) {
+        self.disk_jobs += usize::from(matches!(command, Command::Disk { .. } | Command::Meta { .. }));
         match command {
             Command::Disk { id, task } => self.disk_task(id, task),
             Command::Meta { id, at, bytes } => self.disk.enqueue(id, Job::Meta { at, bytes }),

@@ -14,6 +14,7 @@ mod engine;
 mod events;
 mod memlock;
 mod net;
+mod stack;
 mod storage;
 
 use args::{Action, Args};
@@ -34,7 +35,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 use storage::backing::Backing;
-use storage::{adopt, create, disk, length, udev};
+use storage::{adopt, create, disk, fingerprint, length, udev};
 
 /// How long writes wait for an unreachable in-sync replica. Long enough to upgrade its daemon.
 const GRACE: Duration = Duration::from_secs(2);
@@ -55,8 +56,11 @@ const NOTE_EVERY: Duration = Duration::from_secs(16);
 pub fn main() -> ExitCode {
     let mut argv = std::env::args_os().skip(1);
     let (flag, paths) = (argv.next().unwrap_or_default(), argv.map(PathBuf::from));
-    if flag == device::settle::WORD {
-        return device::settle::write_all(&paths.collect::<Vec<_>>());
+    if flag == device::flush::FLAG {
+        return device::flush::run_helper(&paths.collect::<Vec<_>>());
+    }
+    if flag == udev::FILTER_FLAG {
+        return udev::filter_links(&paths.collect::<Vec<_>>());
     }
     if flag == udev::FLAG {
         return udev::print_properties(&paths.collect::<Vec<_>>());
@@ -72,6 +76,14 @@ pub fn main() -> ExitCode {
             Action::End { volume } => {
                 let spec = find_volume(&config, volume)?.1;
                 device::remove(&spec.name, spec.id)
+            }
+            Action::Activate { volume } => {
+                let (group, spec) = find_volume(&config, volume)?;
+                stack::activate(spec, &group.name)
+            }
+            Action::Cleanup { volume } => {
+                let (group, spec) = find_volume(&config, volume)?;
+                device::cleanup::run(spec, &group.name)
             }
             Action::Verify { volume } => commands::verify(&find_volume(&config, volume)?.1.name),
             Action::Resize { volume } => commands::resize(find_volume(&config, volume)?.1),
@@ -191,7 +203,16 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
         create::metadata_error(&shown, &spec.name, why, noted.is_some() || backing.external().is_some())
     })?;
     let failed = || Exit::IoErr.why(format!("{shown}: cannot write the metadata"));
-    let sequence = backing.detect_rollback(sequence, &mut content).map_err(failed())?;
+    let mut sequence = backing.detect_rollback(sequence, &mut content).map_err(failed())?;
+    if fingerprint::was_modified(&backing, &spec.name) {
+        tracing::error!(
+            "{shown} was modified outside hotspare. This node is not eligible until a full resync has undone the change"
+        );
+        sequence = backing.invalidate(sequence, &mut content).map_err(failed())?;
+    }
+    if let Err(error) = fingerprint::discard(&spec.name) {
+        tracing::warn!("cannot remove the fingerprint of {shown}: {error}");
+    }
     let sequence = adopt::follow_rename(config, spec, &backing, sequence, &mut content).map_err(failed())?;
     create::check_owner(&shown, &content, spec, me, backing.capacity)?;
     let (mut sequence, moved) = backing.move_to_end(sequence, &content, noted).map_err(failed())?;
@@ -304,5 +325,10 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
     });
     notify::ready("running as a secondary");
     engine.run(&poll, &events);
+    if engine.disk_jobs == 0
+        && let Err(error) = fingerprint::record(engine.disk.backing(), &spec.name)
+    {
+        tracing::warn!("cannot record the fingerprint of {}: {error}", engine.backing);
+    }
     Ok(Exit::Done)
 }

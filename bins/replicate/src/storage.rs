@@ -6,6 +6,7 @@ pub mod create;
 mod direct;
 pub mod disk;
 mod external;
+pub mod fingerprint;
 pub mod length;
 mod restored;
 mod ring;

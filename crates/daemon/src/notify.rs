@@ -31,6 +31,11 @@ pub fn status(status: &str) {
     let _ = sd_notify::notify(&[NotifyState::Status(&truncate(status))]);
 }
 
+/// Asks systemd to wait at least `span` longer for the start or stop in progress.
+pub fn extend_timeout(span: std::time::Duration) {
+    let _ = sd_notify::notify(&[NotifyState::Custom(&format!("EXTEND_TIMEOUT_USEC={}", span.as_micros()))]);
+}
+
 /// The minimum interval between watchdog pings, each of which wakes systemd. The timeout is at least five times as
 /// long.
 const PING_INTERVAL: u64 = 1_000_000_000;

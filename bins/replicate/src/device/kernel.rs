@@ -1,6 +1,7 @@
 //! Creates, names, finds and removes the block device of a volume, using ublk or the kernel's NBD client.
 
 use super::queue::Queue;
+use super::topology::{self, BlockDevice};
 use super::{netlink, ublk};
 use crate::net::nbd::Export;
 use hotspare_config::Frontend;
@@ -87,11 +88,13 @@ impl Device {
     ///
     /// # Errors
     /// Fails if the device cannot be started or linked.
-    pub fn activate(&self) -> io::Result<()> {
+    pub fn activate(&self, volume: &str) -> io::Result<()> {
         let _ = fs::remove_file(&self.path);
         if self.name.starts_with(UBLK) {
             ublk::start(index(&self.name)?)?;
         }
+        let number = BlockDevice::new(&self.name).attribute("dev").unwrap_or_default();
+        fs::write(owner_path(&self.name), format!("{volume} {number}"))?;
         fs::write(format!("/sys/block/{}/uevent", self.name), "change")?;
         let device = dev(&self.name);
         let deadline = Instant::now() + UDEV_TIMEOUT;
@@ -168,33 +171,20 @@ pub fn find_stale(volume: &str, id: u64) -> Vec<String> {
     of_nbd.chain(ublk::find_stale(id).into_iter().map(|index| format!("{UBLK}{index}"))).collect()
 }
 
-/// Returns the stale device that is still mounted at `place`. A removed ublk device may be visible only as a mount.
-pub fn stale_mount(place: &str) -> Option<String> {
-    source_of(place, &fs::read_to_string("/proc/self/mountinfo").unwrap_or_default())
+/// Returns the file that records which volume last used the device `name`, and the device's number.
+fn owner_path(name: &str) -> PathBuf {
+    Path::new(crate::control::RUNTIME_DIR).join(format!("{name}.owner"))
 }
 
-fn source_of(place: &str, mounts: &str) -> Option<String> {
-    mounts.lines().find_map(|line| {
-        let (left, right) = line.split_once(" - ")?;
-        let (at, source) = (left.split(' ').nth(4)?, right.split(' ').nth(1)?);
-        let name = source.strip_prefix("/dev/")?;
-        let ours = name.starts_with(UBLK) || name.starts_with(NBD) || name.starts_with("hotspare/");
-        (ours && at.replace("\\040", " ") == place).then(|| source.to_owned())
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn finds_only_stale_volume_mounts() {
-        let mounts = "22 1 8:1 / / rw,relatime shared:1 - ext4 /dev/sda1 rw\n\
-                      90 22 259:0 / /srv/my\\040data rw shared:9 - ext4 /dev/ublkb0 rw\n\
-                      91 22 8:2 / /srv/other rw - xfs /dev/sdb1 rw\n";
-        assert_eq!(source_of("/srv/my data", mounts).as_deref(), Some("/dev/ublkb0"));
-        for place in ["/", "/srv", "/srv/other", "/srv/my"] {
-            assert_eq!(source_of(place, mounts), None, "{place}");
-        }
-    }
+/// Lists the devices that earlier servers of `volume` used, including those that only live on in a mount or mapping. The
+/// kernel reuses a name or number only after its last user is gone, so one that is in use again is no longer ours.
+pub fn retired(volume: &str, id: u64) -> Vec<BlockDevice> {
+    let removed = topology::entries(crate::control::RUNTIME_DIR).into_iter().filter_map(|file| {
+        let device = BlockDevice::new(file.strip_suffix(".owner")?);
+        let record = fs::read_to_string(owner_path(&device.name)).ok()?;
+        let (owner, number) = record.split_once(' ')?;
+        let number = topology::parse_number(number).filter(|_| !Path::new("/sys/dev/block").join(number).exists());
+        (owner == volume && device.number.is_none()).then_some(BlockDevice { number, ..device })
+    });
+    removed.chain(find_stale(volume, id).iter().map(|name| BlockDevice::new(name))).collect()
 }

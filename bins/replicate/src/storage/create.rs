@@ -72,6 +72,10 @@ pub fn create(
 ) -> Result<Exit, Failure> {
     let place = local_backing(group, volume, me)?;
     let shown = place.path.display().to_string();
+    if options.format.is_some() {
+        crate::stack::check_requirements(volume)?;
+        warn_about_hidden_data(volume);
+    }
     let mut backing = Backing::open(place)?;
     let dir = &length::directory();
     let noted = backing.length(length::recorded(dir, &volume.name));
@@ -98,8 +102,10 @@ pub fn create(
         if !destroyed.is_empty() {
             signatures::erase(&place.path, &destroyed)?;
         }
-        if let Some(kind) = options.format {
-            make_file_system(kind, &place.path, size)?;
+        match options.format {
+            Some(kind) if volume.stack.has_devices() => crate::stack::format(volume, kind, &place.path, size)?,
+            Some(kind) => make_file_system(kind, &place.path, size)?,
+            None => {}
         }
         backing = Backing::open(place)?;
     }
@@ -125,6 +131,17 @@ pub fn create(
         say!("{}", initial_sync_advice(&volume.name));
     }
     Ok(Exit::Done)
+}
+
+/// Warns about mount points whose content a new, empty file system would hide.
+fn warn_about_hidden_data(volume: &Volume) {
+    for place in volume.mounts().map(|mount| &mount.place) {
+        if std::fs::read_dir(place).is_ok_and(|mut entries| entries.next().is_some()) {
+            eprintln!(
+                "warning: {place} contains data that the empty volume will hide. To move it to the volume, use `hotspare volume add`."
+            );
+        }
+    }
 }
 
 /// Returns the advice for a volume whose replicas are all empty.
@@ -331,7 +348,7 @@ pub fn apply_abandon(content: &mut Superblock, volume: &Volume, me: &Node) -> bo
 }
 
 /// Creates a file system in the first `size` bytes of `path`.
-fn make_file_system(kind: &str, path: &Path, size: u64) -> Result<(), Failure> {
+pub fn make_file_system(kind: &str, path: &Path, size: u64) -> Result<(), Failure> {
     let blocks = (size / 4096).to_string();
     let bytes = [format!("size={size}"), size.to_string()];
     let (program, before, after): (_, &[&str], &[&str]) = match kind {

@@ -81,6 +81,10 @@ impl Disk {
         Ok(Disk { backing, jobs: queue, ring, completions: Vec::new(), stalled: None, waiting: Vec::new() })
     }
 
+    pub fn backing(&self) -> &Backing {
+        &self.backing
+    }
+
     /// Returns whether the backing supports discard.
     pub fn trims(&self) -> bool {
         self.backing.disk().discards

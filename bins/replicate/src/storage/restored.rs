@@ -39,8 +39,18 @@ impl Backing {
             self.path().display(),
             sample.range.at
         );
+        self.invalidate(sequence, content)
+    }
+
+    /// Marks the replica as rolled back and every block as dirty. Returns the new sequence number.
+    ///
+    /// # Errors
+    /// Returns I/O errors from the disk.
+    pub fn invalidate(&mut self, sequence: u64, content: &mut Superblock) -> io::Result<u64> {
         content.go_back();
-        self.begin()?;
+        if self.external().is_some() {
+            self.begin()?;
+        }
         self.write_all(sequence, content)
     }
 }

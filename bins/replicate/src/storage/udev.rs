@@ -16,6 +16,23 @@ use std::process::ExitCode;
 /// The internal flag that udev passes before the names of a disk.
 pub const FLAG: &str = "--inside";
 
+/// The internal flag for [`filter_links`].
+pub const FILTER_FLAG: &str = "--links-without";
+
+/// Prints the symlinks that a disk keeps. The first argument lists the directories to drop, such as "by-uuid,by-label",
+/// and the others are the current links. udev 252 cannot remove single links itself.
+pub fn filter_links(arguments: &[PathBuf]) -> ExitCode {
+    let Some((hidden, links)) = arguments.split_first() else { return ExitCode::FAILURE };
+    let is_hidden = |link: &Path| {
+        hidden.to_string_lossy().split(',').any(|name| link.parent().is_some_and(|parent| parent.ends_with(name)))
+    };
+    say!(
+        "{}",
+        links.iter().filter(|link| !is_hidden(link)).map(|link| link.to_string_lossy()).collect::<Vec<_>>().join(" ")
+    );
+    ExitCode::SUCCESS
+}
+
 /// Prints the volume that a disk backs. `names` holds the device node followed by its symlinks in /dev.
 pub fn print_properties(names: &[PathBuf]) -> ExitCode {
     let config = hotspare_config::load(Path::new(hotspare_config::PATH)).ok();
