@@ -15,6 +15,7 @@ mod names;
 mod node;
 mod probes;
 mod source;
+mod stack;
 mod storage;
 pub mod text;
 pub mod unit_files;

@@ -26,7 +26,7 @@ pub(crate) struct MountSource<'a> {
 
 /// Returns all mounts of a group.
 pub fn all(group: &Group) -> impl Iterator<Item = &Mount> {
-    let volumes = group.volumes.iter().filter_map(|volume| volume.mount.as_ref());
+    let volumes = group.volumes.iter().flat_map(|volume| volume.mounts());
     volumes.chain(group.shared.iter().filter_map(|disk| disk.mount.as_ref()))
 }
 

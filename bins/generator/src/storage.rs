@@ -9,7 +9,7 @@ use hotspare_config::{Frontend, Group, Mount, SharedDisk, Volume};
 /// which could keep the file system on its own device mounted.
 const VOLUME_SANDBOX: &str = "NoNewPrivileges=yes\nLockPersonality=yes\nMemoryDenyWriteExecute=yes\nRestrictNamespaces=yes\n\
                                RestrictSUIDSGID=yes\nRestrictRealtime=yes\nSystemCallArchitectures=native\n\
-                               SystemCallFilter=@system-service\nRestrictAddressFamilies=AF_UNIX AF_NETLINK\n\
+                               SystemCallFilter=@system-service umount2\nRestrictAddressFamilies=AF_UNIX AF_NETLINK\n\
                                CapabilityBoundingSet=CAP_DAC_OVERRIDE CAP_SYS_ADMIN CAP_SYS_RESOURCE CAP_IPC_LOCK CAP_SYS_PTRACE\n";
 
 /// Renders the service that exposes a volume on the primary. It fails if the replication daemon dies, so that the group
@@ -50,12 +50,12 @@ pub fn assert_disk_reserved(group: &Group, n: usize) -> String {
 
 /// Renders assertions that all of the group's storage is available and mounted.
 pub fn assert_storage_ready(group: &Group) -> String {
-    let mounted =
-        |mount: &Option<Mount>| mount.as_ref().map(|mount| format!("AssertPathIsMountPoint={}\n", value(&mount.place)));
+    let mounted = |mount: &Mount| format!("AssertPathIsMountPoint={}\n", value(&mount.place));
     let volumes = group.volumes.iter();
-    let volumes = volumes.map(|volume| assert_volume_open(volume) + &mounted(&volume.mount).unwrap_or_default());
+    let volumes = volumes.map(|volume| assert_volume_open(volume) + &volume.mounts().map(mounted).collect::<String>());
     let disks = group.shared.iter().enumerate();
-    let disks = disks.map(|(n, disk)| assert_disk_reserved(group, n) + &mounted(&disk.mount).unwrap_or_default());
+    let disks =
+        disks.map(|(n, disk)| assert_disk_reserved(group, n) + &disk.mount.as_ref().map(mounted).unwrap_or_default());
     volumes.chain(disks).collect()
 }
 

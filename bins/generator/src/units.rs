@@ -8,9 +8,7 @@ use crate::membership::{MemberKind, Members};
 use crate::mounts::{self, MountSource};
 use crate::names::UnitNames;
 use crate::probes::{check_unit, probe_unit, uplink_unit};
-use crate::storage::{
-    assert_disk_reserved, assert_storage_ready, assert_volume_open, disk_free_unit, disk_unit, volume_unit,
-};
+use crate::storage::{assert_disk_reserved, assert_storage_ready, disk_free_unit, disk_unit, volume_unit};
 use crate::text::{value, word};
 use hotspare_config::Group;
 use std::path::Path;
@@ -61,11 +59,7 @@ pub fn render_group(group: &Group, members: &Members, origin: ConfigSource) -> F
     }
     for volume in &group.volumes {
         files.insert(volume.unit(), volume_unit(&names, volume));
-        if let Some(mount) = &volume.mount {
-            let device = format!("/dev/hotspare/{}", volume.name);
-            let (unit, ready) = (&volume.unit(), &assert_volume_open(volume));
-            files.extend(mounts::render(&names, &MountSource { path: &device, unit, ready, replicated: true }, mount));
-        }
+        files.extend(crate::stack::render(&names, volume));
     }
     for (n, disk) in group.shared.iter().enumerate() {
         files.insert(group.disk_unit(n), disk_unit(&names, n, disk));
@@ -164,6 +158,7 @@ fn isolate(names: &UnitNames) -> &'static str {
 
 fn standby(names: &UnitNames) -> String {
     let free = (0..names.0.shared.len()).map(|n| names.0.disk_free_unit(n));
+    let free = free.chain(names.0.volumes.iter().filter_map(|volume| volume.cleanup_unit()));
     let wants = match names.0.standby_units.iter().cloned().chain(free).collect::<Vec<_>>().join(" ") {
         units if units.is_empty() => String::new(),
         units => format!("Wants={units}\n"),
