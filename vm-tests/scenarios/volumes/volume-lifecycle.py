@@ -28,3 +28,14 @@ with subtest("the first node resyncs after losing its disk and its state"):
     wait_writes(beta)
     beta.succeed("hotspare switchover")
     nothing_is_lost(alpha, acknowledged(beta))
+
+with subtest("a backing that was modified while its daemon was stopped is resynced"):
+    MODIFIED = f"journalctl -o cat -u {DAEMON} | grep 'data.img was modified outside hotspare'"
+    wait_equal(alpha, beta)
+    beta.succeed(f"systemctl restart {DAEMON}")
+    wait_equal(alpha, beta)
+    beta.fail(MODIFIED)
+    beta.succeed(f"systemctl stop {DAEMON}; dd if=/dev/urandom of=/var/lib/data.img bs=4K seek=11000 count=1 conv=notrunc; systemctl start {DAEMON}")
+    beta.wait_until_succeeds(MODIFIED)
+    wait_equal(alpha, beta)
+    alpha.succeed("hotspare-replicate verify data")
