@@ -151,7 +151,10 @@ impl DirectFile {
         if !self.is_device {
             let hole = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
             let behind = self.length().unwrap_or(0).next_multiple_of(ALIGN as u64).cast_signed();
-            return fallocate(&self.file, hole, behind, ALIGN as i64) != Err(Errno::EOPNOTSUPP);
+            let modified = self.file.metadata().and_then(|file| file.modified());
+            let probe = fallocate(&self.file, hole, behind, ALIGN as i64);
+            let _ = modified.and_then(|time| self.file.set_modified(time)); // the probe must not look like a write
+            return probe != Err(Errno::EOPNOTSUPP);
         }
         let Ok(number) = self.file.metadata().map(|device| device.rdev()) else { return false };
         let device = format!("/sys/dev/block/{}:{}", nix::sys::stat::major(number), nix::sys::stat::minor(number));

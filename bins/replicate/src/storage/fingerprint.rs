@@ -39,6 +39,9 @@ impl WriteCounter {
     fn read(backing: &Backing) -> Option<WriteCounter> {
         let file = backing.disk().file().metadata().ok()?;
         if file.is_file() {
+            if file.uid() != rustix::process::geteuid().as_raw() {
+                return None; // opening the backing changes its time, which only the owner can restore
+            }
             let scope = format!("{} {} {:?}", file.ino(), file.len(), file.created().ok());
             return Some(WriteCounter { scope, value: format!("{}.{}", file.mtime(), file.mtime_nsec()) });
         }
