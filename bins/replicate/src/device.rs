@@ -461,7 +461,7 @@ impl DeviceServer {
     }
 
     fn close(&self, device: &mut kernel::Device) {
-        let users = if self.flushed.get().is_some() { Vec::new() } else { device.users() };
+        let users = device.users();
         if !users.is_empty() {
             tracing::error!("{}: {} is still in use: {}", self.volume, device.name, users.join(", "));
         }
