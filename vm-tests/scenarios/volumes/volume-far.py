@@ -62,7 +62,7 @@ with subtest("the way to it is cut: nobody waits, it is missed once, and it foll
     alpha.wait_until_succeeds("test $(journalctl -o cat -u hotspare-replicate@data | grep -c '^cannot connect to the replica at.*No route') -ge 2")
     # The connection times out after four seconds; the calls begin then.
     witness.wait_until_succeeds("hotspare-replicate status data | grep -E 'last message from the primary: ([7-9]|[0-9]{2,}) s ago'")
-    missed = [line for line in alpha.succeed(news).splitlines() if line.startswith("no way to the copy at")]
+    missed = [line for line in alpha.succeed(news).splitlines() if line.startswith("cannot connect to the replica at")]
     t.assertEqual(len(missed), 2, missed)  # once for each of its addresses, which are called several times a second
     alpha.succeed("ip route del unreachable 192.0.2.4; ip route del unreachable 198.51.100.4")
     wait_follows(alpha)
