@@ -23,6 +23,7 @@ const UNSAFE: [&str; 14] = [
     "bins/replicate/src/device/queue.rs",   // the same, and a shared mapping
     "bins/replicate/src/device/ublk.rs",    // the same
     "bins/replicate/src/memlock.rs",        // mallopt
+    "bins/replicate/src/device/ioctl.rs",   // flush, loop and unmount calls
 ];
 /// APIs that the sans-io crates must not use.
 const IO_APIS: [&str; 7] = ["Instant::now", "SystemTime", "std::fs", "std::net", "std::thread", "tokio", "std::env"];

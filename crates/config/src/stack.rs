@@ -180,7 +180,7 @@ pub fn check_volume_groups(groups: &[RawGroup], problems: &mut Vec<Problem>) {
 mod tests {
     use crate::Config;
 
-    const EXAMPLE: &str = include_str!("../../../kdl-examples/volume-stack.kdl");
+    const EXAMPLE: &str = include_str!("../tests/volume-stack.kdl");
 
     #[test]
     fn layers_start_from_the_bottom() {

@@ -160,7 +160,7 @@ impl Sampler {
 /// Maps each mount point to its group.
 fn mount_points(groups: &[&Group]) -> BTreeMap<String, String> {
     let of = |group: &&Group| {
-        let volumes = group.volumes.iter().filter_map(|volume| volume.mount.as_ref());
+        let volumes = group.volumes.iter().flat_map(|volume| volume.file_systems());
         let mounts = volumes.chain(group.shared.iter().filter_map(|disk| disk.mount.as_ref()));
         let name = group.name.clone();
         mounts.map(|mount| (mount.place.clone(), name.clone())).collect::<Vec<_>>()
