@@ -52,7 +52,7 @@ class SharedDisk:
     def leads(self, node, last: int, taken_from: str) -> None:
         """With everything up to `last` in the file, in order, and the disk for itself."""
         node.wait_for_unit("cluster-up.service", timeout=SLOW)
-        said = node.succeed("journalctl -b -o cat -u cluster-disk-1 | grep 'can write to it now' | tail -n 1")
+        said = node.succeed("journalctl -b -o cat -u cluster-disk-1 | grep 'reserved for' | tail -n 1")
         assert f"reserved for {node.name} (preempted: {taken_from})" in said, said
         assert self.writes(node) > last
         node.succeed("awk '$1 != NR { exit 1 }' /srv/files/log")

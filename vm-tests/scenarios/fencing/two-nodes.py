@@ -76,7 +76,7 @@ with Power(alpha, beta) as power:
         alpha.fail("hotspare-fence confirm beta --reason ''")
         alpha.succeed("hotspare-fence confirm beta --reason 'the power supply is on my desk'")
         alpha.wait_for_unit("cluster-up.service", timeout=60)
-        alpha.succeed("journalctl -o cat | grep 'beta is off, says .*: the power supply is on my desk'")
+        alpha.succeed("journalctl -o cat | grep 'confirmed that beta is off: the power supply is on my desk'")
         power.dead.clear()
         beta.start()
         ready(alpha, beta)
