@@ -83,8 +83,11 @@ const KDL_FRAGMENTS: &[&str] = &[
     "{",
     "}",
     " { b }",
-    "/-",
-    " /- ",
+    // Only complete `/-` comments, because the crate accepts some malformed ones that the specification forbids.
+    " a /- 1 ",
+    " #true/-1 ",
+    " a /-{ b }\n",
+    "\n/- a k=1 { b }\n",
     "// c\n",
     "/* c */",
     "\\\n",
@@ -104,6 +107,8 @@ const KDL_FRAGMENTS: &[&str] = &[
     " \"\"\"\n  m\\\"\"\"\n  \"\"\"",
 ];
 const TYPING_ERRORS: &[&str] = &[
+    "/-",
+    " /- ",
     ",",
     ":",
     "=",
@@ -144,11 +149,8 @@ proptest! {
 
     #[test]
     fn generated_kdl_is_read_like_the_crate_reads_it(text in documents(KDL_FRAGMENTS.to_vec())) {
-        let ours = read(&text);
-        // The crate accepts `/- /-`, which the specification forbids.
-        let doubled = ours.as_ref().is_err_and(|problems| problems[0].message == "misplaced /- comment");
-        if let (Ok(document), false) = (KdlDocument::parse_v2(&text), doubled) {
-            prop_assert_eq!(ours, Ok(outline(&document)));
+        if let Ok(document) = KdlDocument::parse_v2(&text) {
+            prop_assert_eq!(read(&text), Ok(outline(&document)));
         }
     }
 

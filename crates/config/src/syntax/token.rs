@@ -182,7 +182,9 @@ fn misquoted_string(scan: &mut Scanner<'_>, opening: char) -> Option<Token> {
 fn bare_word(scan: &mut Scanner<'_>, base64: bool) -> Token {
     let start = scan.bump().start;
     while let Some(c) = scan.rest().chars().next() {
-        if !c.is_ascii_alphanumeric() && ends_word(scan, c, base64) {
+        // `/-` starts a comment after a keyword such as `#true`, but not in an unquoted path.
+        let ends_keyword = || scan.text[start..].starts_with('#') && scan.rest().starts_with("/-");
+        if !c.is_ascii_alphanumeric() && (ends_word(scan, c, base64) || ends_keyword()) {
             break;
         }
         scan.at += c.len_utf8();
