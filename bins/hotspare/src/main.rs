@@ -67,11 +67,12 @@ fn main() -> ExitCode {
         Command::Switchover { group, to } => switchover::switchover(group, to),
         Command::Apply { dry_run: true, file } => impact::predict(&file, call),
         Command::Apply { .. } => {
-            // This check is not part of `apply`, because it must not interrupt `force`.
+            // These checks are not part of `apply`, because they must not interrupt `force`.
             checks::held_by_the_gate(
                 &hotspare_config::load(Path::new(PATH))?,
                 local::active::running_config().as_ref(),
             )?;
+            impact::check_volume_ports(Path::new(PATH))?;
             apply::apply(call)
         }
         Command::Force { back: Some(name), .. } => force::rejoin(&name, call),

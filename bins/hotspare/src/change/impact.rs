@@ -29,6 +29,7 @@ pub fn predict(file: &Path, call: impl Fn(&ControlRequest) -> Result<ControlRepl
     };
     let mut refused = refusals(&before, &after, &me, status.as_ref());
     refused.extend(crate::change::apply::removed_volume_in_use(&after));
+    refused.extend(check_volume_ports(file).err().map(|failure| failure.message));
     refused.extend(modes::unreadable(file).filter(|_| modes::is_in_force(file)));
     refused.extend(crate::checks::held_by_the_gate(&after, Some(&before)).err().map(|failure| failure.message));
     if !refused.is_empty() {
@@ -39,6 +40,22 @@ pub fn predict(file: &Path, call: impl Fn(&ControlRequest) -> Result<ControlRepl
     }
     say!("{} can be applied without a failover", file.display());
     Ok(Exit::Done)
+}
+
+/// Refuses a file in which a volume has another port only because of its position. Its replicas would lose contact.
+pub fn check_volume_ports(file: &Path) -> Result<(), Failure> {
+    let Some(active) = running_config() else { return Ok(()) };
+    let text = hotspare_config::standard(file)?;
+    let pinned = hotspare_config::keep_volume_ports(&active, &text);
+    if pinned == text {
+        return Ok(());
+    }
+    let help = "Set its port explicitly (on NixOS, with the volume's `port` option):";
+    let changes = crate::ui::diff::difference(&text, &pinned);
+    Err(Failure::new(
+        Exit::No,
+        format!("the TCP port of an existing volume would change\n{help}\n{}", changes.trim_end()),
+    ))
 }
 
 fn primary_groups(status: Option<&NodeStatus>) -> Vec<&str> {
