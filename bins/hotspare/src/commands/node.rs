@@ -3,6 +3,7 @@
 use crate::change::apply;
 use crate::change::edit::parse;
 use crate::change::impact;
+use crate::change::retire;
 use crate::checks;
 use crate::checks::components;
 use crate::local::control::call;
@@ -131,8 +132,15 @@ fn leave(keep: &[String]) -> Result<NodeReply, Failure> {
     for unit in units {
         systemctl(&["disable", "--now", unit])?;
     }
+    let (kept, mut retired): (Vec<_>, Vec<_>) =
+        config.iter().flat_map(|config| &config.groups).partition(|group| keep.contains(&group.name));
+    let me = config.as_ref().and_then(|config| hotspare_daemon::identity::this_node(config, None).ok());
+    retired.retain(|group| me.is_none_or(|me| group.candidates.contains(&me.name)));
+    retire::unblock_units(&kept);
+    retire::disable_units(&retired)?.iter().for_each(|line| eprintln!("{line}"));
+    hotspare_gate::mount_point::release_except(&[])?;
     let mut files = in_force::kept(Path::new(PATH));
-    files.push(PATH.into());
+    files.extend([PATH, hotspare_generator::membership::DISCOVERED_FILE].map(Into::into));
     files.iter().for_each(|file| drop(std::fs::remove_file(file)));
     for entry in std::fs::read_dir(STATE).into_iter().flatten().flatten() {
         let _ = std::fs::remove_file(entry.path()); // Pause state and failover history.
