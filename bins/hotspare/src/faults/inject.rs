@@ -22,6 +22,8 @@ pub fn start(arguments: &[&str], seconds: u64) -> Result<(), Failure> {
     let mut command = Command::new("systemd-run");
     command.args(["--quiet", "--collect", &format!("--unit={UNIT}"), "--description=hotspare drill fault"]);
     command.arg(format!("--property=RuntimeMaxSec={}", seconds + 5));
+    // On NixOS, systemd's own PATH has neither nft nor tc.
+    command.arg("--setenv=PATH");
     let heal = [&own, "node", "heal"].into_iter().chain(arguments.iter().copied()).map(hotspare_generator::text::word);
     command.arg(format!("--property=ExecStopPost={}", heal.collect::<Vec<_>>().join(" ")));
     let done = command.args(["--", &own, "node"]).args(arguments).output();
