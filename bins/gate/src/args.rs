@@ -31,6 +31,9 @@ pub struct Args {
     /// For `premount`: the type of its file system.
     #[arg(long, value_name = "TYPE", requires = "device")]
     pub fs_type: Option<String>,
+    /// For `timers`: a timer unit of the group; may be repeated.
+    #[arg(long, value_name = "UNIT")]
+    pub timer: Vec<String>,
     /// The action to perform.
     #[arg(long, value_enum, default_value_t = Action::Guard)]
     pub act: Action,
@@ -55,6 +58,14 @@ pub enum Action {
     Seal,
     /// Write-protect a mount point and check its file system (hotspare-fsck@.service).
     Premount,
+    /// Make the unmounted mount points writable for a package operation.
+    Unprotect,
+    /// Write-protect them again.
+    Protect,
+    /// Tell systemd when the group's timers last ran on another node (hotspare-timers@.service).
+    Timers,
+    /// Wait until the stop proof after a lost lease is complete (ExecStop= of cluster-up.service).
+    AwaitProof,
 }
 
 impl Args {

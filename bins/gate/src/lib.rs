@@ -17,6 +17,7 @@ mod prove;
 mod seal;
 mod slice;
 mod strays;
+mod timers;
 mod warmup;
 
 use addresses::Addresses;
@@ -48,6 +49,10 @@ pub fn main() -> ExitCode {
         Action::Prove => prove::after_exit(&args),
         Action::Seal => seal::create_sealed(&args.slice()),
         Action::Premount => premount::run(&args),
+        Action::Unprotect => mount_point::suspend(),
+        Action::Protect => Ok(mount_point::resume()),
+        Action::Timers => timers::advance_stamps(&args.timer),
+        Action::AwaitProof => strays::await_proof(&args.group),
         Action::Refresh => prove::refresh(),
         Action::Strays => strays::handle_reported(),
         Action::Up => call_lease_client(&ControlRequest::Up { group: args.group }),

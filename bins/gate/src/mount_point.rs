@@ -38,22 +38,25 @@ pub fn protect(path: &Path) {
 /// # Errors
 /// Fails if an attribute cannot be cleared.
 pub fn release(path: &Path) -> Result<(), Failure> {
-    let attempt = || -> io::Result<()> {
-        if path.exists() {
-            let directory = open_directory(path)?;
-            if is_mount_root(&directory)? {
-                return Ok(());
-            }
-            // A file system without attributes was never protected.
-            if ioctl_getflags(&directory).is_ok() {
-                set_immutable(&directory, false)?;
-            }
-        }
-        std::fs::remove_file(record(path))
-    };
-    if !record(path).is_symlink() {
-        return Ok(());
+    if record(path).is_symlink() && unprotect(path)? {
+        std::fs::remove_file(record(path)).map_err(Exit::OsErr.why(format!("cannot update {RECORDS}")))?;
     }
+    Ok(())
+}
+
+/// Clears the attributes. Returns false if a mount hides the directory.
+fn unprotect(path: &Path) -> Result<bool, Failure> {
+    let attempt = || -> io::Result<bool> {
+        if !path.exists() {
+            return Ok(true);
+        }
+        let directory = open_directory(path)?;
+        // A file system without attributes was never protected.
+        if ioctl_getflags(&directory).is_ok() {
+            set_immutable(&directory, false)?;
+        }
+        Ok(!is_mount_root(&directory)?)
+    };
     attempt().map_err(Exit::OsErr.why(format!("cannot make {} writable", path.display())))
 }
 
@@ -62,9 +65,38 @@ pub fn release(path: &Path) -> Result<(), Failure> {
 /// # Errors
 /// Fails if one cannot be released.
 pub fn release_except(keep: &[&Path]) -> Result<(), Failure> {
-    let records = std::fs::read_dir(RECORDS).into_iter().flatten().flatten();
-    let paths = records.filter_map(|entry| std::fs::read_link(entry.path()).ok());
-    paths.filter(|path| !keep.contains(&path.as_path())).map(|path| release(&path)).fold(Ok(()), Result::and)
+    recorded().filter(|path| !keep.contains(&path.as_path())).map(|path| release(&path)).fold(Ok(()), Result::and)
+}
+
+/// Lifts the protection until [`resume`], for package scripts that modify their data directory on every node.
+pub(crate) fn suspend() -> Result<Exit, Failure> {
+    for path in recorded() {
+        let flagged =
+            std::fs::create_dir_all(hotspare_local::GATES).and_then(|()| std::fs::write(suspended_flag(), ""));
+        flagged.map_err(Exit::CantCreate.why(format!("cannot write {}", suspended_flag().display())))?;
+        unprotect(&path)?;
+    }
+    Ok(Exit::Done)
+}
+
+pub(crate) fn resume() -> Exit {
+    let _ = std::fs::remove_file(suspended_flag());
+    recorded().for_each(|path| protect(&path));
+    Exit::Done
+}
+
+/// Returns whether a package operation has lifted the protection.
+#[must_use]
+pub fn is_suspended() -> bool {
+    suspended_flag().exists()
+}
+
+fn suspended_flag() -> PathBuf {
+    crate::paths::file("all", "unprotected")
+}
+
+fn recorded() -> impl Iterator<Item = PathBuf> {
+    std::fs::read_dir(RECORDS).into_iter().flatten().flatten().filter_map(|entry| std::fs::read_link(entry.path()).ok())
 }
 
 fn open_directory(path: &Path) -> io::Result<OwnedFd> {

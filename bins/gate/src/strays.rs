@@ -98,7 +98,8 @@ fn systemctl_on(verb: &[&str], units: &[&str]) -> Result<String, Failure> {
 /// Lists the units that the group's primary target wants or that are part of it, and any other unit in its slice.
 fn members(group: &str) -> Result<Vec<String>, Failure> {
     let mut members = target_dependencies(group, "Wants,ConsistsOf")?;
-    members.extend(strays::units_in(&cgroup::of_slice(&format!("cluster-{group}.slice"))));
+    let slice = cgroup::of_slice(&format!("cluster-{group}.slice"));
+    members.extend(strays::units_in(&slice).filter(|unit| cgroup::populated(&slice.join(unit))));
     members.sort_unstable();
     members.dedup();
     Ok(members)
@@ -139,6 +140,19 @@ pub fn is_stopped(group: &str) -> bool {
     let listed = |unit: &Unit| unit.name.ends_with(".service") && !unit.name.starts_with("cluster-");
     let units = target_dependencies(group, "Wants").and_then(|members| query_units(&members)).unwrap_or_default();
     open_file(group).exists() && units.iter().any(|unit| listed(unit) && (unit.in_transition || unit.stopped))
+}
+
+/// Waits while the gate's `ExecStopPost=` or cluster-prove.service is running or queued. systemd limits the wait.
+pub fn await_proof(group: &str) -> Result<Exit, Failure> {
+    let [gate, prove] = ["cluster-lease", "cluster-prove"].map(|stem| unit_name(group, stem, "service"));
+    loop {
+        let properties = systemctl_on(&["show", "-p", "ActiveState,Job"], &[&gate, &prove])?;
+        let (gate, prove) = properties.split_once("\n\n").unwrap_or_default();
+        if value(gate, "ActiveState") != "deactivating" && matches!(value(prove, "Job"), "" | "0") {
+            return Ok(Exit::Done);
+        }
+        std::thread::sleep(POLL_INTERVAL / 5);
+    }
 }
 
 /// Queues a start job for `unit`.

@@ -18,6 +18,7 @@ mod source;
 mod stack;
 mod storage;
 pub mod text;
+mod timers;
 pub mod unit_files;
 mod units;
 
@@ -74,6 +75,10 @@ fn generate(args: &Args) -> Result<Exit, Failure> {
             &members[&group.name],
             ConfigSource { file: &args.config, fallback: false },
         ));
+    }
+    let unit_files = unit_files::UnitFiles::system();
+    for group in held.iter().map(|(group, _)| group).chain(others.iter().copied().filter(|_| me.is_some())) {
+        files.extend(units::render_cleanup_delay(group, &members[&group.name], &unit_files));
     }
     let votes_elsewhere = !hotspare_daemon::modes::of_other_clusters().is_empty();
     if let (Some(found), Some(me)) = (&found, me) {

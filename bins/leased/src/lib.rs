@@ -26,6 +26,7 @@ mod requests;
 mod restarts;
 mod standby;
 mod strays;
+mod timers;
 
 use args::Args;
 use bus::{BusRequest, GroupEvent, WatchedGroup};

@@ -32,6 +32,8 @@ pub struct Strays {
     pub stopping: BTreeSet<String>,
     /// Units that are not running.
     pub stopped: BTreeSet<String>,
+    /// All timer units of the group.
+    pub timers: BTreeSet<String>,
 }
 
 impl Strays {
@@ -45,6 +47,7 @@ impl Strays {
             outside: &self.outside & &other.outside,
             starting: &self.starting & &other.starting,
             stopping: &self.stopping & &other.stopping,
+            timers: self.timers.clone(),
             stopped: &self.stopped & &other.stopped,
         }
     }
@@ -67,6 +70,7 @@ pub async fn follow(
         let unit = UnitProxy::builder(manager.inner().connection()).path(path).build().await?;
         streams.push(unit.receive_active_state_changed().await);
     }
+    request_reconcile();
     let rarely = IDLE_INTERVAL.max(INTERVAL_PER_GROUP * groups);
     let (mut any, mut before, mut reported) = (select_all(streams), Strays::default(), Strays::default());
     loop {
@@ -82,13 +86,20 @@ pub async fn follow(
         before = found;
         let goes_on = tokio::select! {
             change = any.next() => change.is_some(),
-            reload = reloads.next() => reload.is_some(),
+            reload = reloads.next() => reload.inspect(|_| request_reconcile()).is_some(),
             () = tokio::time::sleep(again) => continue,
         };
         if !goes_on {
             return Ok(());
         }
         tokio::time::sleep(SETTLE_TIME).await;
+    }
+}
+
+/// Has the groups compared with the units that systemd has loaded.
+pub fn request_reconcile() {
+    if let Err(error) = hotspare_local::strays::reconcile_request().give() {
+        tracing::error!("cannot trigger hotspare-reconcile.service: {error}");
     }
 }
 
@@ -126,6 +137,7 @@ async fn scan(manager: &ManagerProxy<'static>, item: &WatchedGroup) -> zbus::Res
         stopping,
         stopped: item.units.iter().filter(|unit| !running.contains(*unit)).cloned().collect(),
         running,
+        timers: all.iter().filter(|unit| unit.ends_with(".timer")).cloned().collect(),
         ..Strays::default()
     };
     found

@@ -11,6 +11,7 @@ pub mod moves;
 pub mod page;
 pub mod reachability;
 pub mod strays;
+pub mod timers;
 
 pub use client::{Client, ControlError, comes, reach};
 use hotspare_core::eligibility::Reason;

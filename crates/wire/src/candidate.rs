@@ -32,6 +32,13 @@ pub struct CandidateReport {
     pub uids: BTreeMap<String, u32>,
     /// The most severe reason comes first. Later texts are truncated if space runs out.
     pub reasons: Vec<Reason>,
+    /// The last runs of `Persistent=` timers: microseconds since the Unix epoch, by the hash of the unit name.
+    pub timers: BTreeMap<u64, u64>,
+}
+
+impl CandidateReport {
+    /// The number of timers that fit in one report.
+    pub const TIMERS_MAX: usize = 4;
 }
 
 pub(crate) fn write(w: &mut Writer, group: GroupId, report: &CandidateReport) {
@@ -46,6 +53,12 @@ pub(crate) fn write(w: &mut Writer, group: GroupId, report: &CandidateReport) {
     for (name, uid) in users {
         body.text(name, USER_NAME_MAX);
         body.0.extend(uid.to_be_bytes());
+    }
+    let timers = report.timers.iter().take(CandidateReport::TIMERS_MAX);
+    body.u8(u8::try_from(timers.len()).expect("bounded"));
+    for (timer, last_run) in timers {
+        body.u64(*timer);
+        body.u64(*last_run);
     }
     body.u8(u8::try_from(report.reasons.len().min(REASONS_MAX)).expect("bounded"));
     for reason in report.reasons.iter().take(REASONS_MAX) {
@@ -72,6 +85,9 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(GroupId, CandidateReport), Malformed
         report.uids.insert(r.text()?, u32::from_be_bytes(r.take()?));
     }
     for _ in 0..r.u8()? {
+        report.timers.insert(r.u64()?, r.u64()?);
+    }
+    for _ in 0..r.u8()? {
         let cause = Cause::from_code(r.u8()?);
         let effect = match r.u8()? {
             0 => Effect::Warning,
@@ -94,6 +110,7 @@ mod tests {
             primary: true,
             serving: false,
             stopping: Some(text.into()),
+            timers: (0..count).map(|n| (n.into(), 1 << 50)).collect(),
             uids: (0..count).map(|n| (format!("{n:032}"), n.into())).collect(),
             reasons: (0..count).map(|n| Reason::new(Cause::from_code(9 + n), text)).collect(),
         };

@@ -4,6 +4,7 @@ use super::GroupDriver;
 use crate::accounts::Accounts;
 use crate::control::Caller;
 use crate::messages;
+use crate::timers::TimerRuns;
 use hotspare_config::{Config, Node};
 use hotspare_core::eligibility::{Cause, Effect, Reason, describe, restriction};
 use hotspare_core::lease::{Input, PhaseName, Status, Verdict};
@@ -26,6 +27,7 @@ const REPORT_LIFETIME: Duration = Duration::from_secs(3);
 #[derive(Default)]
 pub struct Eligibility {
     pub accounts: Accounts,
+    pub timers: TimerRuns,
     /// Reasons that other local programs report.
     pub reported: BTreeMap<Caller, Vec<Reason>>,
     /// The reporting client and current failure of each `check`, by its number.
@@ -50,6 +52,7 @@ impl Eligibility {
     }
 
     pub fn record_peer(&mut self, node: NodeId, report: CandidateReport) {
+        self.timers.merge(&report.timers);
         self.peers.insert(node, (clock::now(), report));
     }
 
@@ -96,7 +99,11 @@ impl GroupDriver {
         }
         let uplink = !status.uplink && !self.only_unhealthy;
         add(Cause::Uplink, uplink.then(|| format!("it cannot reach its clients: {}", self.addresses.uplink_problem())));
-        add(Cause::UnitStopped, self.stopped_units().filter(|_| status.phase == PhaseName::Held));
+        add(
+            Cause::UnitStopped,
+            self.maintenance().or_else(|| self.stopped_units().filter(|_| status.phase == PhaseName::Held)),
+        );
+        add(Cause::Ungated, self.ungated());
         add(Cause::Strays, self.strays());
         reasons.extend(self.address_problems().into_iter().map(|text| Reason::new(Cause::Address, text)));
         reasons.extend(self.eligibility.observed.iter().cloned());
@@ -203,6 +210,7 @@ impl GroupDriver {
             primary: matches!(status.phase, PhaseName::Held | PhaseName::Yielding),
             serving: status.phase == PhaseName::Held && status.role_up && !self.is_handing_over(),
             stopping: self.is_handing_over().then(|| self.stopping()),
+            timers: self.eligibility.timers.report(now),
             uids: self.eligibility.accounts.in_use.clone(),
             reasons: self.reasons(&status, me),
         };

@@ -60,6 +60,7 @@ impl GroupDriver {
         if found.is_empty() {
             self.strays.asked = None; // whatever comes next is something new
         }
+        self.eligibility.timers.track(&found.timers);
         self.strays.found = found;
     }
 
@@ -70,6 +71,9 @@ impl GroupDriver {
             let path = state_file(&self.config.name).with_extension("led");
             if let Err(error) = std::fs::write(&path, "") {
                 tracing::error!("cannot write {}: {error}", path.display());
+            }
+            if !self.config.storage_units().is_empty() {
+                crate::strays::request_reconcile(); // the mount points can now be write-protected
             }
         }
         self.strays.led
@@ -120,6 +124,17 @@ impl GroupDriver {
         let epoch = self.tenure.map(|tenure| tenure.value.epoch);
         let deferred = self.strays.deferred.as_ref().filter(|(during, _)| Some(*during) == epoch);
         found.filter(|unit| deferred.is_none_or(|(_, units)| !units.contains(*unit))).cloned().collect()
+    }
+
+    /// Returns the first problem that hotspare-reconcile.service has reported.
+    pub(super) fn ungated(&self) -> Option<String> {
+        std::fs::read_to_string(file(&self.config.name, "ungated")).ok()?.lines().next().map(str::to_owned)
+    }
+
+    /// Describes maintenance mode, if the group is in it on this node.
+    pub(super) fn maintenance(&self) -> Option<String> {
+        let name = &self.config.name;
+        file(name, "maintenance").exists().then(|| format!("in maintenance mode (hotspare maintenance off {name})"))
     }
 
     /// Describes stray units for `status`.
