@@ -16,7 +16,7 @@ for component in $components; do
     *) echo "unknown component $component (choose from: core monitor fence volumes scripts cockpit)" >&2 && exit 64 ;;
     esac
     case $component in
-    core) units="hotspare.target hotspare.slice hotspare-arbiter.service hotspare-leased.service hotspare-doctor.* hotspare-drill.* hotspare-giveup@.service hotspare-health.service hotspare-keep.service hotspare-quorum-warning.service hotspare-metrics.socket hotspare-metrics@.service hotspare-notify*.service hotspare-refresh.* hotspare-strays.*" ;;
+    core) units="hotspare.target hotspare.slice hotspare-arbiter.service hotspare-leased.service hotspare-doctor.* hotspare-drill.* hotspare-giveup@.service hotspare-health.service hotspare-keep.service hotspare-quorum-warning.service hotspare-metrics.socket hotspare-metrics@.service hotspare-notify*.service hotspare-reconcile.* hotspare-refresh.* hotspare-strays.*" ;;
     monitor) units="hotspare-heartbeat.service hotspare-heartbeat-disk.service" ;;
     fence) units="hotspare-fence@.* hotspare-fence-test.* hotspare-pill.*" ;;
     volumes) units="hotspare-replicate@.service hotspare-verify@.* hotspare-volume-end@.service" ;;
@@ -53,7 +53,8 @@ for component in $components; do
         done
         ;;
     core)
-        # Only Debian-style systems have needrestart.
+        # Only Debian-style systems have dpkg and needrestart.
+        [ "$prefix" != /usr ] || install -D -m 644 packaging/dpkg.cfg "$dest/etc/dpkg/dpkg.cfg.d/hotspare"
         [ "$prefix" != /usr ] || install -D -m 644 packaging/needrestart.conf "$dest/etc/needrestart/conf.d/hotspare.conf"
         install -D -m 644 units/sysusers.d/hotspare.conf "$lib/sysusers.d/hotspare.conf"
         install -D -m 644 -t "$lib/sysctl.d" units/sysctl.d/10-hotspare.conf

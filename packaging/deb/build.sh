@@ -39,7 +39,7 @@ Depends: $needs
 ${more}Description: $what
  Part of hotspare, a minimal high-availability toolkit for systemd.
 END
-    [ $component != core ] || echo /etc/needrestart/conf.d/hotspare.conf >"$tree/DEBIAN/conffiles"
+    [ $component != core ] || printf '%s\n' /etc/dpkg/dpkg.cfg.d/hotspare /etc/needrestart/conf.d/hotspare.conf >"$tree/DEBIAN/conffiles"
     for script in postinst prerm postrm; do
         [ ! -e "packaging/deb/$component.$script" ] || install -m 755 "packaging/deb/$component.$script" "$tree/DEBIAN/$script"
     done

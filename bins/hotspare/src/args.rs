@@ -315,6 +315,16 @@ pub enum Command {
     },
     /// Return this node from maintenance.
     Back,
+    /// Expose a group's volumes for repair, without mounts or services.
+    ///
+    /// This node becomes primary and failover is paused. Writes to the devices, for example by fsck, are replicated.
+    Maintenance {
+        /// Enter or leave maintenance mode.
+        #[arg(value_parser = ["on", "off"])]
+        mode: String,
+        /// The group [default: the only one with a volume or shared disk]
+        group: Option<String>,
+    },
     /// Predict the effect of a failure.
     ///
     /// Simulates the daemons' rules to show the new primary, the units that stop and start, the outage and the effect
@@ -331,6 +341,13 @@ pub enum Command {
     /// Save the last known good configuration (hotspare-keep.service).
     #[command(hide = true)]
     Keep,
+    /// Gate the units that systemd has loaded as part of a group (hotspare-reconcile.service).
+    #[command(hide = true)]
+    Reconcile {
+        /// Disable the groups' units and release their mount points, before hotspare is uninstalled.
+        #[arg(long)]
+        remove: bool,
+    },
     /// Show values derived from the configuration.
     Explain {
         #[command(subcommand)]

@@ -84,7 +84,7 @@ fn main() -> ExitCode {
             force::declare_lost(&lost, &edit::plain(reason.as_deref().unwrap_or_default()), call)
         }
         Command::ReplacePeer { volume, old, new, yes } => replace_peer::replace(&volume, &old, &new, yes, call),
-        Command::Doctor { config, json, start } => doctor::look(&config, json, start),
+        Command::Doctor { config, json, start } => doctor::run(&config, json, start),
         Command::Health { json, every } => health::health(json, every),
         Command::Volume { command: Some(command), .. } => volume::run(command),
         Command::Volume { arguments, .. } => Err(volume::forward(&arguments)),
@@ -98,6 +98,8 @@ fn main() -> ExitCode {
         Command::Timeline { group, list: true, json, .. } => timeline::list(&group, json),
         Command::Timeline { group, epoch, json, html, .. } => timeline::show(&group, epoch, json, html.as_deref()),
         Command::WhatIf { event } => what_if::what_if(&event),
+        Command::Maintenance { mode, group } => commands::storage_maintenance::run(mode == "on", group.as_deref()),
+        Command::Reconcile { remove } => commands::reconcile::run(remove),
         Command::Keep => keep::keep(),
         Command::Explain { what: Explain::Timing { config } } => {
             print(explain::explain(&hotspare_config::load(&config)?));

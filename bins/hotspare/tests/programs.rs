@@ -55,7 +55,9 @@ fn a_missing_or_invalid_configuration_exits_with_78() {
 fn an_unknown_node_is_reported_with_the_valid_names() {
     for daemon in DAEMONS {
         let other = Command::new(daemon).args(["--check", "--config", EXAMPLE, "--node", "gamma"]).assert().code(78);
-        assert!(utf8(&other.get_output().stderr).contains("no node \"gamma\" (configured nodes: alpha, beta, witness)"));
+        assert!(
+            utf8(&other.get_output().stderr).contains("no node \"gamma\" (configured nodes: alpha, beta, witness)")
+        );
     }
 }
 

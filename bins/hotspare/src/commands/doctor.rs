@@ -8,7 +8,7 @@ use std::path::Path;
 ///
 /// # Errors
 /// Fails if there is no usable configuration or this machine is not part of it.
-pub fn look(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
+pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
     let found = in_force::find(file, hotspare_config::load)?;
     let config = found.config;
     let me = identity::this_node(&config, None)?.clone();

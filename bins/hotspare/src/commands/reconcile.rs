@@ -1,0 +1,128 @@
+//! `hotspare reconcile`: compare each group with what systemd has loaded, and close the gaps.
+//!
+//! hotspare-reconcile.service runs this after every daemon-reload. It gates the members that the generator could not
+//! see, reports anything that cannot be gated to the lease client, and write-protects the mount points of a standby.
+
+use crate::change::retire;
+use crate::checks::properties::LoadedUnits;
+use crate::checks::{Grade, Report, containers};
+use crate::local::node;
+use crate::local::process::systemctl;
+use hotspare_config::{Config, Group};
+use hotspare_daemon::{Exit, Failure, identity, whole};
+use hotspare_gate::{mount_point, paths};
+use hotspare_generator::membership::{self, DISCOVERED_FILE, Members, MembersByGroup};
+use std::path::Path;
+
+/// With `remove`, prepares this node for the removal of hotspare instead.
+pub fn run(remove: bool) -> Result<Exit, Failure> {
+    hotspare_local::strays::reconcile_request().take_back();
+    let Some(config) = node::config() else { return Ok(Exit::Done) };
+    let Ok(me) = identity::this_node(&config, None) else { return Ok(Exit::Done) };
+    let groups: Vec<Group> = config.groups_of(&me.name).filter(|group| !group.is_lock()).map(as_generated).collect();
+    let groups: Vec<&Group> = groups.iter().collect();
+    if remove {
+        retire::disable_units(&groups)?.iter().for_each(|line| say!("hotspare: {line}"));
+        mount_point::release_except(&[])?;
+    } else if is_active(&config) {
+        let loaded = gate_members(&groups)?;
+        protect_mount_points(&loaded, &groups)?;
+    }
+    Ok(Exit::Done)
+}
+
+/// Returns false for a configuration that has been edited but not applied, which the loaded units need not match.
+fn is_active(config: &Config) -> bool {
+    let digest = std::fs::read_to_string(Path::new(hotspare_local::page::FOLDER).join("digest"));
+    digest.is_ok_and(|digest| digest == format!("{:016x}", config.digest))
+}
+
+/// A group that is primary here keeps the units that it started with.
+fn as_generated(group: &Group) -> Group {
+    let saved = hotspare_config::load(&paths::file(&group.name, "kdl")).ok();
+    saved.as_ref().and_then(|config| config.group(&group.name)).unwrap_or(group).clone()
+}
+
+fn is_ungated(loaded: &LoadedUnits, unit: &str) -> bool {
+    let properties = loaded.get(unit);
+    properties.get("LoadState") == "loaded" && !properties.get("PartOf").contains("cluster-primary")
+}
+
+/// Gates newly discovered members, publishes the remaining problems, and returns the units as they are then loaded.
+fn gate_members(groups: &[&Group]) -> Result<LoadedUnits, Failure> {
+    let mut loaded = LoadedUnits::prefetch(groups);
+    let members = membership::resolve(&loaded, groups);
+    let saved = membership::read_discovered();
+    let mut discovered = members.clone();
+    discovered.retain(|group, units| {
+        units.retain(|unit, _| {
+            is_ungated(&loaded, unit) || saved.get(group).is_some_and(|saved| saved.contains_key(unit))
+        });
+        !units.is_empty()
+    });
+    // An unchanged list needs a reload if /var was not mounted when the generator ran. Each reload triggers another
+    // run, so none is tried for a group whose problem has already been reported.
+    let pending = discovered.iter().any(|(group, units)| {
+        !paths::file(group, "ungated").exists() && units.keys().any(|unit| is_ungated(&loaded, unit))
+    });
+    let mut result = Ok(());
+    if discovered != saved || pending {
+        result = save_and_reload(&discovered);
+        loaded = LoadedUnits::prefetch(groups);
+    }
+    for group in groups {
+        publish(group, &problems(&loaded, group, &members[&group.name]))?;
+    }
+    result.map(|()| loaded)
+}
+
+fn save_and_reload(discovered: &MembersByGroup) -> Result<(), Failure> {
+    for (group, units) in discovered {
+        units.keys().for_each(|unit| say!("{group}: gating {unit}, which systemd has loaded as part of the group"));
+    }
+    let json = serde_json::to_vec(discovered).map_err(Exit::Software.why("cannot encode the group members"))?;
+    whole::write(Path::new(DISCOVERED_FILE), &json, 0o644)
+        .map_err(Exit::CantCreate.why(format!("cannot write {DISCOVERED_FILE}")))?;
+    systemctl(&["daemon-reload"])
+}
+
+fn problems(loaded: &LoadedUnits, group: &Group, members: &Members) -> Vec<String> {
+    let mut report = Report::default();
+    for unit in group.units.iter().chain(members.keys()) {
+        if is_ungated(loaded, unit) {
+            report.bad("unit", format!("{unit} is not gated: its drop-in 50-hotspare.conf is missing or overridden"));
+        }
+        containers::check_unit(unit, &loaded.get(unit), group, &mut report);
+    }
+    report.texts(Grade::Bad)
+}
+
+/// Writes the problems to the file from which the lease client reports them.
+fn publish(group: &Group, problems: &[String]) -> Result<(), Failure> {
+    let path = paths::file(&group.name, "ungated");
+    if problems.is_empty() {
+        let _ = std::fs::remove_file(path);
+        return Ok(());
+    }
+    problems.iter().for_each(|problem| eprintln!("{}: {problem}", group.name));
+    whole::write(&path, problems.join("\n").as_bytes(), 0o644)
+        .map_err(Exit::CantCreate.why(format!("cannot write {}", path.display())))
+}
+
+fn protect_mount_points(loaded: &LoadedUnits, groups: &[&Group]) -> Result<(), Failure> {
+    let configured: Vec<&Path> = groups.iter().flat_map(|group| outer_mount_points(group)).collect();
+    mount_point::release_except(&configured)?;
+    for group in groups {
+        // Until the group has had a primary and its services have stopped here, they still use the local directory.
+        let stopped =
+            group.units.iter().all(|unit| matches!(loaded.get(unit).get("ActiveState"), "inactive" | "failed"));
+        if stopped && !mount_point::is_suspended() && hotspare_local::strays::has_had_primary(&group.name) {
+            outer_mount_points(group).for_each(mount_point::protect);
+        }
+    }
+    Ok(())
+}
+
+fn outer_mount_points(group: &Group) -> impl Iterator<Item = &Path> {
+    hotspare_generator::mounts::outer(group).map(|mount| Path::new(&mount.place))
+}
