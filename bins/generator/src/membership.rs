@@ -95,6 +95,7 @@ pub fn resolve(graph: &impl UnitGraph, groups: &[&Group]) -> MembersByGroup {
         groups.iter().flat_map(|group| [ids(&group.units), ids(&group.standby_units)]).flatten().collect();
     let mut all = MembersByGroup::new();
     for group in groups {
+        // Nested targets are members too: systemd would not start the units of one that had stayed active.
         let of_targets = traverse(ids(&group.units), &taken, |unit, _| target_members(graph, unit));
         let members = all.entry(group.name.clone()).or_default();
         for unit in traverse(ids(&group.units), &taken, |unit, members| dependencies(graph, unit, members)) {
@@ -108,12 +109,14 @@ pub fn resolve(graph: &impl UnitGraph, groups: &[&Group]) -> MembersByGroup {
         let members = all.entry(group.name.clone()).or_default();
         let roots = [ids(&group.units), members.keys().cloned().collect(), group.storage_units()].concat();
         for unit in traverse(roots, &taken, |unit, members| dependents(graph, unit, members)) {
+            // A target that merely requires a member has no processes to gate.
+            if is_target(&unit) {
+                continue;
+            }
             let enabled = is_enabled(graph, &unit);
             taken.insert(unit.clone());
             members.insert(unit, if enabled { MemberKind::EnabledDependent } else { MemberKind::Auxiliary });
         }
-        // A target has no processes.
-        members.retain(|unit, _| !is_target(unit));
     }
     all
 }

@@ -52,7 +52,7 @@ fn instantiates_templates_and_follows_packaged_targets() {
         ("shop-jobs.target", "Wants=job.service"),
         ("job.service", "Type=oneshot"),
     ];
-    assert_eq!(members("shop@eu.target", &files), "cache@eu.service job.service web@eu.service");
+    assert_eq!(members("shop@eu.target", &files), "cache@eu.service job.service shop-jobs.target web@eu.service");
     let kinds = &resolve_files(&["shop@eu.target"], &files)[0];
     assert_eq!((kinds["web@eu.service"], kinds["job.service"]), (MemberKind::Essential, MemberKind::Auxiliary));
 }
