@@ -51,7 +51,7 @@ with subtest("status is not OK while a member cannot be gated"):
 
 with subtest("after a partition, a daemon cannot restart its container in the old primary's slice"):
     alpha.succeed(f"systemd-run -u engine sh -c 'while sleep 0.3; do {SCOPE} sleep 1002; echo >> /run/attempts; done'")
-    alpha.wait_until_succeeds("pgrep -fx '.*/sleep 1002'")
+    alpha.wait_until_succeeds("pgrep -fx '[^ ]*sleep 1002'")
     alpha.block()
     runs_members(beta)
     alpha.fail("pgrep -fx '[^ ]*sleep 100[12]'")
