@@ -1,0 +1,53 @@
+# Planned work: a snapshot during a pause, a slow stop, maintenance with a following group, and a reboot that costs quorum.
+# lab-config: hold-down "1s"
+GROUP = 'group "app" { candidates "alpha" "beta"; follows "default"; hold-down "1s"; unit "app.service"; }'
+UNITS = "/etc/systemd/system"
+start_all()
+alpha.wait_for_unit("cluster-up.service")
+alpha.wait_until_succeeds("hotspare status")
+
+with subtest("a primary that is frozen during a pause takes its role back"):
+    alpha.succeed("hotspare pause")
+    beta.wait_until_succeeds("hotspare status --json | jq -e .paused")
+    alpha.freeze()
+    beta.wait_until_succeeds("hotspare status --json | jq -e '.groups[0].holder == null'")
+    alpha.thaw()
+    alpha.wait_until_succeeds("""hotspare status --json | jq -e '.paused and (.groups[0] | .epoch > 1 and .role == "primary")'""")
+    t.assertEqual(client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who").strip(), "alpha")
+    alpha.succeed("hotspare resume")
+    alpha.wait_until_succeeds("hotspare status")
+
+with subtest("a following group is added"):
+    for node in (witness, alpha, beta):
+        node.succeed(
+            f"printf '[Service]\\nExecStart=sleep infinity\\n' > {UNITS}/app.service;"
+            f"echo '{GROUP}' >> /etc/hotspare/cluster.kdl; hotspare apply"
+        )
+    alpha.wait_until_succeeds("hotspare status")
+
+with subtest("maintenance moves a group and its follower"):
+    t.assertNotIn("quorum", alpha.succeed("hotspare out 2>&1"))
+    beta.require_unit_state("nginx.service")
+    beta.require_unit_state("app.service")
+    alpha.succeed("hotspare out --check; hotspare back")
+    alpha.wait_until_succeeds("hotspare status")
+
+with subtest("a switchover names the unit that is slow to stop"):
+    beta.succeed(
+        f"mkfifo /run/go; mkdir -p {UNITS}/nginx.service.d;"
+        f"printf '[Service]\\nTimeoutStopSec=300\\nExecStop=cat /run/go\\n' > {UNITS}/nginx.service.d/slow.conf; systemctl daemon-reload"
+    )
+    alpha.succeed("systemd-run -q -p StandardOutput=file:/run/switchover hotspare switchover")
+    alpha.wait_until_succeeds("grep 'waiting for nginx.service to stop on beta' /run/switchover")
+    beta.succeed("echo > /run/go")
+    alpha.wait_until_succeeds("grep '^this node is primary' /run/switchover")
+    alpha.wait_for_unit("app.service")
+
+with subtest("maintenance and a reboot warn when quorum depends on this node"):
+    witness.crash()
+    warning = "loses quorum and its services stop while beta is down (unreachable voters: witness)"
+    t.assertIn(warning, beta.wait_until_fails("hotspare out --check"))
+    t.assertIn(warning, beta.succeed("hotspare out 2>&1"))
+    beta.succeed("mkdir -p /var/log/journal; journalctl --flush")
+    beta.reboot()
+    t.assertIn(warning, beta.succeed("journalctl -o cat -p emerg"))
