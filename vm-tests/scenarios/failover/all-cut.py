@@ -25,7 +25,7 @@ with subtest("the network is back: one of them leads, in the next epoch"):
     one, other = (alpha, beta) if leader == "alpha" else (beta, alpha)
     one.wait_until_succeeds(f"(hotspare status -v || true) | grep '{other.name} (ready)'")
     other.fail("systemctl is-active nginx.service")
-    other.wait_until_succeeds(f"(hotspare status -v || true) | grep 'stands by for {leader}'")
+    other.wait_until_succeeds(f"(hotspare status -v || true) | grep 'standby for {leader}'")
     assert f"primary     {leader} (epoch 2" in other.succeed("hotspare status -v || true")
 
 with subtest("what the client saw: one node at a time"):

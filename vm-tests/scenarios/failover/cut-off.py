@@ -44,4 +44,4 @@ with subtest("the arbiter is lost: nothing moves, and the standby says what that
     witness.crash()
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'witness (unreachable for'")
     beta.require_unit_state("cluster-primary.target")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'beta would lose its majority and stop'")
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'beta would lose quorum and stop'")

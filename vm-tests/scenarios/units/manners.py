@@ -137,7 +137,7 @@ with subtest("a role does not come back with the units of the older configuratio
     beta.succeed("mkfifo /run/wait; mkdir -p /run/systemd/system/hotspare-refresh.service.d; printf '[Service]\nExecStartPre=cat /run/wait\n' > /run/systemd/system/hotspare-refresh.service.d/wait.conf; systemctl daemon-reload")
     beta.succeed("systemctl start cluster-standby.target")
     beta.wait_until_succeeds("(hotspare status -v || true) | grep 'systemd has not yet generated the units for the active configuration'")
-    assert "is not a standby" in beta.fail("hotspare switchover 2>&1")
+    assert "beta is not eligible: systemd has not yet generated" in beta.fail("hotspare switchover 2>&1")
     beta.fail("systemctl start cluster-primary.target")
     beta.succeed("systemctl start cluster-standby.target; echo > /run/wait")
     beta.wait_for_unit("cluster-up.service")
