@@ -54,7 +54,7 @@ with subtest("no daemon"):
         says(client, command, 69, "systemctl start")
     says(client, "hotspare-heartbeat listen", 69, "systemctl start")
     for command in ("hotspare switchover", "hotspare pause"):
-        says(witness, command, 69, "witness leads nothing and has no lease client: run this on alpha or beta")
+        says(witness, command, 69, "witness is not a candidate and does not run hotspare-leased; run this on alpha or beta")
 
 with subtest("a machine that only votes says what it knows, to people and to scripts"):
     says(witness, "script -qec 'hotspare status' /dev/null", 0, "default runs on alpha")  # people read it; a script gets JSON
