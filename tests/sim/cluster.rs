@@ -338,7 +338,7 @@ impl World {
                     self.lease(to, group, Input::Peer { from: sender, message: message.clone() });
                     crate::invariants::later_epoch_stops::check(self, to, group, &message);
                 }
-                Body::Start(_) | Body::Report(_) | Body::Candidate(_) | Body::Connections(_) => {} // informational only
+                Body::Start(_) | Body::Report(_) | Body::Candidate(_) | Body::Reachability(_) | Body::Connections(_) => {} // informational only
             }
         }
     }

@@ -8,7 +8,7 @@ use std::path::Path;
 /// The maximum length of a source file.
 const LINES_MAX: usize = 600;
 /// The files that may contain `unsafe`, each with its reason.
-const UNSAFE: [&str; 14] = [
+const UNSAFE: &[&str] = &[
     "crates/local/src/page.rs",             // a shared mapping
     "crates/address/src/netlink.rs",        // a borrowed descriptor
     "crates/address/src/link.rs",           // ioctl results
@@ -28,7 +28,7 @@ const UNSAFE: [&str; 14] = [
 /// APIs that the sans-io crates must not use.
 const IO_APIS: [&str; 7] = ["Instant::now", "SystemTime", "std::fs", "std::net", "std::thread", "tokio", "std::env"];
 /// The workspace crates that each library crate may depend on.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 8] = [
+const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("core", &[]),
     ("volume", &["core"]),
     ("wire", &["core", "volume"]),

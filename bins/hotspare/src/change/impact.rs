@@ -133,6 +133,7 @@ mod tests {
 
     fn primary_status(groups: &[&str]) -> NodeStatus {
         let group = |name: &&str| GroupStatus {
+reachability: Default::default(),
             summary: String::new(),
             stopping: None,
             name: (*name).to_owned(),
