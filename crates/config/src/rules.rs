@@ -296,7 +296,7 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
     for unit in &group.standby_units {
         if group.units.iter().any(|other| other.value == unit.value) {
             let help =
-                "enable a unit that both roles need outside hotspare, and list only a oneshot unit that promotes it";
+                "remove one of the two lines; a stateless unit that both roles need can run outside the group";
             report(problems, unit.span, format!("\"{}\" is both a `unit` and a `standby-unit`", unit.value), help);
         }
     }
