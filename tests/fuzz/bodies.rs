@@ -3,16 +3,16 @@
 //!
 //! Each returns whether the input reached its last check, which shows that the corpus is still effective.
 
-use hotspare_address::Placed;
+use hotspare_address::InterfaceAddress;
 use hotspare_config::Config;
 use hotspare_core::NodeId;
 use hotspare_core::id::fnv1a;
-use hotspare_local::{ControlReply, ControlRequest, Proof};
+use hotspare_local::{ControlReply, ControlRequest, StopProof};
 use hotspare_volume::codec::{Message, decode as decode_copy, encode_to_primary, encode_to_replica};
-use hotspare_volume::layout::{self, SHEET};
+use hotspare_volume::layout::{self, METADATA_BLOCK};
 use hotspare_wire::register::{BYTES, HEADER, REGISTER_VERSION, SLOT, read, slot};
-use hotspare_wire::session::{SESSIONS_MAX, first_tag};
-use hotspare_wire::{Cluster, Endpoint, Key, Service, decode, decode_beat, encode, encode_beat};
+use hotspare_wire::session::{SESSIONS_MAX, initiation_mac};
+use hotspare_wire::{Endpoint, HandshakeParameters, Key, Service, decode, decode_beat, encode, encode_beat};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -44,12 +44,12 @@ pub fn volume(bytes: &[u8]) -> bool {
 }
 
 fn superblocks(content: &[u8]) -> bool {
-    let mut disk = vec![0; 2 * SHEET];
+    let mut disk = vec![0; 2 * METADATA_BLOCK];
     for (place, byte) in content.iter().copied().take(2 * layout::BODY).enumerate() {
-        let at = if place < layout::BODY { place } else { SHEET + place - layout::BODY };
+        let at = if place < layout::BODY { place } else { METADATA_BLOCK + place - layout::BODY };
         disk[at] = byte;
     }
-    for sheet in disk.chunks_mut(SHEET) {
+    for sheet in disk.chunks_mut(METADATA_BLOCK) {
         sheet[..8].copy_from_slice(b"hotspvol");
         sheet[8..12].copy_from_slice(&layout::VOLUME_VERSION.to_be_bytes());
         let sum = layout::sum(&sheet[..layout::BODY]).to_be_bytes();
@@ -61,7 +61,7 @@ fn superblocks(content: &[u8]) -> bool {
     for number in [sequence.wrapping_sub(1), sequence] {
         let (at, sheet) = layout::superblock(number, &content);
         let at = usize::try_from(at).expect("small");
-        again[at..at + SHEET].copy_from_slice(&sheet);
+        again[at..at + METADATA_BLOCK].copy_from_slice(&sheet);
     }
     let found = layout::read_superblocks(&again).expect("just written");
     assert!(sequence == 0 || found == (sequence, content));
@@ -104,7 +104,7 @@ struct Pair {
 impl Pair {
     fn new() -> Pair {
         let end = |me: u8| {
-            let cluster = Cluster::new("fuzz", b"", 0);
+            let cluster = HandshakeParameters::new("fuzz", b"", 0);
             let mut end = Endpoint::new(Key([me; 32]), cluster, Service::Vote, Duration::from_millis(100), me.into());
             end.add_peer(NodeId(u64::from(3 - me)), Key([3 - me; 32]).public());
             end
@@ -159,7 +159,7 @@ impl Pair {
                 let (place, change) = (usize::from(next()) % datagram.len(), next());
                 datagram[place] ^= change;
                 if let (Some(1), Some((signed, _))) = (datagram.get(1), datagram.split_last_chunk::<16>()) {
-                    let tag = first_tag(&Key([2 - from as u8; 32]).public(), signed);
+                    let tag = initiation_mac(&Key([2 - from as u8; 32]).public(), signed);
                     let end = datagram.len() - 16;
                     datagram[end..].copy_from_slice(&tag);
                 }
@@ -230,10 +230,10 @@ pub fn control(text: &str) -> bool {
         let again = serde_json::to_string(ask).expect("what was read can be written");
         assert_eq!(serde_json::from_str::<ControlRequest>(&again).as_ref().ok(), Some(ask));
     }
-    let placed = text.parse::<Placed>();
+    let placed = text.parse::<InterfaceAddress>();
     if let Ok(placed) = &placed {
-        assert_eq!(placed.to_string().parse::<Placed>().as_ref(), Ok(placed));
+        assert_eq!(placed.to_string().parse::<InterfaceAddress>().as_ref(), Ok(placed));
     }
-    let tell = serde_json::from_str::<ControlReply>(text).is_ok() | serde_json::from_str::<Proof>(text).is_ok();
-    ask.is_ok() || placed.is_ok() || tell || hotspare_config::parse_span(text).is_some()
+    let tell = serde_json::from_str::<ControlReply>(text).is_ok() | serde_json::from_str::<StopProof>(text).is_ok();
+    ask.is_ok() || placed.is_ok() || tell || hotspare_config::parse_duration(text).is_some()
 }

@@ -3,7 +3,7 @@
 use crate::cluster::{SimEvent, World};
 use crate::node::ms;
 use crate::systemd::{Kind, Mode, State};
-use hotspare_core::lease::{CopyState, LeaseConfig};
+use hotspare_core::lease::{LeaseConfig, ReplicaState};
 use std::time::Duration;
 
 impl World {
@@ -68,7 +68,7 @@ impl World {
                 epoch_floor: hotspare_core::Epoch(0),
                 data: self.nodes[node]
                     .data
-                    .then(|| CopyState { born_here: node == group % self.profile.candidates, fit: true }),
+                    .then(|| ReplicaState { is_initial: node == group % self.profile.candidates, promotable: true }),
                 abandoned: None,
                 fence: self.fence_config(node),
             };

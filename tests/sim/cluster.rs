@@ -7,11 +7,11 @@ use crate::role::Step;
 use crate::run::Stats;
 use crate::systemd::Unit;
 use crate::units::Units;
-use hotspare_core::lease::{Command, Event as CoreEvent, Input, PhaseName, Request, Tenure};
-use hotspare_core::message::{Fenced, ToVoter};
+use hotspare_core::lease::{Command, Event as CoreEvent, Input, LeaseTerm, PhaseName, Request};
+use hotspare_core::message::{FenceProof, ToVoter};
 use hotspare_core::rng::Rng;
-use hotspare_core::{Ballot, GroupId, NodeId, Timetable, Value};
-use hotspare_wire::{Body, Frame, decode, encode};
+use hotspare_core::{Ballot, GroupId, LeaseRecord, NodeId, Timetable};
+use hotspare_wire::{Frame, FrameBody, decode, encode};
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 use std::rc::Rc;
@@ -95,14 +95,14 @@ pub enum SimEvent {
         by: usize,
         boot: u64,
         group: usize,
-        target: Fenced,
+        target: FenceProof,
         outcome: u64,
     },
     ShotTold {
         by: usize,
         boot: u64,
         group: usize,
-        target: Fenced,
+        target: FenceProof,
         proven: bool,
     },
     StartLease {
@@ -145,9 +145,9 @@ pub struct World {
     pub ledger: Vec<crate::invariants::chosen_once::Ledger>,
     pub proposals: Vec<crate::invariants::proposed_once::Proposals>,
     /// The latest proposal, for the impostor fault.
-    pub last_accept: Option<(usize, Ballot, Value)>,
+    pub last_accept: Option<(usize, Ballot, LeaseRecord)>,
     /// Incarnations that are proven to have been fenced.
-    pub proofs: std::collections::BTreeSet<Fenced>,
+    pub proofs: std::collections::BTreeSet<FenceProof>,
     pub acknowledged: Vec<crate::data::Acknowledged>,
     /// The ID of the last write.
     pub written: u64,
@@ -312,18 +312,18 @@ impl World {
         let sender = self.nodes[from].id;
         let mut named = None;
         for frame in decode(packet).expect("what the production codec wrote, it reads") {
-            if let Body::Voters(list) = frame.body {
+            if let FrameBody::Voters(list) = frame.body {
                 named = Some(list);
                 continue;
             }
             let group = usize::try_from(frame.group.0).expect("few groups");
-            let asks = matches!(frame.body, Body::ToVoter(_));
+            let asks = matches!(frame.body, FrameBody::ToVoter(_));
             if !self.agrees(to, named, (sender, group), asks) {
                 continue;
             }
             match frame.body {
-                Body::Voters(_) => {}
-                Body::ToVoter(message) => {
+                FrameBody::Voters(_) => {}
+                FrameBody::ToVoter(message) => {
                     self.voter(to, group, Some((sender, message)));
                     if self.faults_on && self.rng.one_in(50) {
                         self.voter(to, group, None);
@@ -332,25 +332,29 @@ impl World {
                         self.last_accept = Some((group, ballot, value));
                     }
                 }
-                Body::Fellow(message) => self.peer_voter(to, group, sender, message),
-                Body::FromVoter(message) => self.lease(to, group, Input::Voter { from: sender, message }),
-                Body::Peer(message) => {
+                FrameBody::PeerVoter(message) => self.peer_voter(to, group, sender, message),
+                FrameBody::FromVoter(message) => self.lease(to, group, Input::Voter { from: sender, message }),
+                FrameBody::Peer(message) => {
                     self.lease(to, group, Input::Peer { from: sender, message: message.clone() });
                     crate::invariants::later_epoch_stops::check(self, to, group, &message);
                 }
-                Body::Start(_) | Body::Report(_) | Body::Candidate(_) | Body::Reachability(_) | Body::Connections(_) => {} // informational only
+                FrameBody::Start(_)
+                | FrameBody::Report(_)
+                | FrameBody::Candidate(_)
+                | FrameBody::Reachability(_)
+                | FrameBody::Connections(_) => {} // informational only
             }
         }
     }
 
-    pub fn send(&mut self, from: usize, to: NodeId, group: usize, body: Body) {
+    pub fn send(&mut self, from: usize, to: NodeId, group: usize, body: FrameBody) {
         let to = index(to);
         if self.is_lost(from, to) {
             return;
         }
         let boots = (self.nodes[from].boot, self.nodes[to].boot);
         // Every request to a voter identifies the sender's voter list.
-        let names = matches!(body, Body::ToVoter(_) | Body::Fellow(_));
+        let names = matches!(body, FrameBody::ToVoter(_) | FrameBody::PeerVoter(_));
         let list = names.then(|| Frame::voters(self.list(from).digest()));
         let frames = list.into_iter().chain([Frame { group: GroupId(group as u64), body }]);
         let packet = encode(&frames.collect::<Vec<_>>());
@@ -408,7 +412,7 @@ impl World {
         }
         if let Some((incarnation, how)) = part.proof.filter(|_| lease.phase() == PhaseName::Lost) {
             // The proof is a file in /run: the daemon finds it even if it was stopped when the gate left it.
-            commands.extend(lease.handle(stamp, Input::Emptied { incarnation, how }));
+            commands.extend(lease.handle(stamp, Input::StopProof { incarnation, how }));
         }
         if let Some(overdue) = overdue {
             commands.extend(lease.handle(stamp, overdue));
@@ -455,15 +459,15 @@ impl World {
                     let chosen = self.ledger[group].is_chosen(value);
                     self.proposals[group].note(ballot, value, chosen);
                 }
-                self.send(node, to, group, Body::ToVoter(message));
+                self.send(node, to, group, FrameBody::ToVoter(message));
             }
-            Command::ToPeer { to, message } => self.send(node, to, group, Body::Peer(message)),
+            Command::ToPeer { to, message } => self.send(node, to, group, FrameBody::Peer(message)),
             Command::Publish(tenure) => {
                 crate::invariants::belief_is_covered::check(self, node, group, &tenure);
                 let part = &mut self.nodes[node].parts[group];
                 // The lease page identifies the holder. A restarted daemon must query the in-sync set again.
-                let value = Value::tenure(tenure.value.epoch, tenure.value.holder, tenure.value.incarnation);
-                part.show(Tenure { value, ..tenure });
+                let value = LeaseRecord::tenure(tenure.value.epoch, tenure.value.holder, tenure.value.incarnation);
+                part.show(LeaseTerm { value, ..tenure });
                 part.take &= tenure.held;
                 part.ordered &= tenure.held;
             }
@@ -489,13 +493,13 @@ impl World {
                 self.stats.answers += 1;
                 self.answered(node, group, request, verdict);
             }
-            Command::LookForFailures => {
+            Command::CheckFailedUnits => {
                 let (boot, delay) = (self.nodes[node].boot, self.rng.below(ms(50)));
                 self.at(self.now + delay, SimEvent::LookForFailures { node, group, boot });
             }
             Command::Copies(copies) => self.copies(node, group, copies),
             Command::Fence(target) => self.shoot(node, group, target),
-            Command::Keep(pause) => self.nodes[node].parts[group].pause = pause,
+            Command::PersistPause(pause) => self.nodes[node].parts[group].pause = pause,
             Command::Journal(event) => self.journal(node, group, event),
         }
     }
@@ -527,13 +531,13 @@ impl World {
             }
             CoreEvent::Paused => self.nodes[node].parts[group].paused = true,
             CoreEvent::Resumed => self.nodes[node].parts[group].paused = false,
-            CoreEvent::Abstains { span } => {
+            CoreEvent::BackoffStarted { span } => {
                 // By the node's own clocks, whichever is faster: at least this long in real time.
                 let least = crate::node::span(span) * 9 / 10;
                 self.nodes[node].parts[group].backoff_until = self.now + least;
             }
             // The node that took over is gone. `no_churn` checks for loops.
-            CoreEvent::StandsIn { .. } => self.nodes[node].parts[group].backoff_until = 0,
+            CoreEvent::BackoffCancelled { .. } => self.nodes[node].parts[group].backoff_until = 0,
             _ => {}
         }
     }

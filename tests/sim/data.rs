@@ -5,7 +5,7 @@ use crate::cluster::{SimEvent, World, id, index};
 use crate::node::span;
 use crate::seeded::{ModelFault, out};
 use hotspare_core::lease::Input;
-use hotspare_core::{Copies, NodeSet};
+use hotspare_core::{InSyncSet, NodeSet};
 use std::collections::BTreeMap;
 
 /// The durable state of a replica.
@@ -166,7 +166,7 @@ impl World {
     }
 
     /// The voters agreed on a set.
-    pub fn copies(&mut self, node: usize, group: usize, copies: Copies) {
+    pub fn copies(&mut self, node: usize, group: usize, copies: InSyncSet) {
         self.log(|| format!("node {node}.{group}: {copies:?}"));
         self.stats.sets += 1;
         self.acknowledge(node, group);

@@ -3,9 +3,9 @@
 use crate::cluster::{SimEvent, World, id};
 use crate::node::{ms, span};
 use crate::systemd::{Kind, Mode, State};
-use hotspare_core::lease::{Ended, Input, Lease};
+use hotspare_core::lease::{GateOutcome, Input, Lease};
 use hotspare_core::message::ToVoter;
-use hotspare_core::placement::Place;
+use hotspare_core::placement::GroupPlacement;
 
 /// Injects one fault and schedules the next.
 pub fn inject(world: &mut World) {
@@ -214,7 +214,7 @@ fn awake(world: &World, node: usize) -> bool {
 fn kill_gate(world: &mut World, node: usize, group: usize) {
     if awake(world, node) && world.nodes[node].parts[group].gate.is_some() {
         world.log(|| format!("node {node}.{group}: the gate is killed"));
-        world.gate_exits(node, group, Ended::Died);
+        world.gate_exits(node, group, GateOutcome::Died);
     }
 }
 
@@ -369,7 +369,7 @@ fn place(world: &mut World, any: usize, group: usize) {
         order.rotate_left(usize::try_from(first).expect("small"));
         let better = order.iter().filter(|other| **other != id(node) && world.rng.one_in(2)).copied().collect();
         world.log(|| format!("node {node}: another order, and better off on {better:?}"));
-        world.lease(node, group, Input::Place(Place { order, better }));
+        world.lease(node, group, Input::Place(GroupPlacement { order, better }));
     }
 }
 

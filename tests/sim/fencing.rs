@@ -4,7 +4,7 @@ use crate::cluster::{SimEvent, World, id, index};
 use crate::node::span;
 use hotspare_core::NodeSet;
 use hotspare_core::lease::{FenceConfig, Input};
-use hotspare_core::message::Fenced;
+use hotspare_core::message::FenceProof;
 
 impl World {
     pub fn fence_config(&self, node: usize) -> Option<FenceConfig> {
@@ -19,12 +19,12 @@ impl World {
     }
 
     /// Starts a fence action.
-    pub fn shoot(&mut self, by: usize, group: usize, target: Fenced) {
+    pub fn shoot(&mut self, by: usize, group: usize, target: FenceProof) {
         crate::invariants::only_the_eligible_shoot::check(self, by, group);
         self.begin_fence_action(by, group, target);
     }
 
-    pub fn begin_fence_action(&mut self, by: usize, group: usize, target: Fenced) {
+    pub fn begin_fence_action(&mut self, by: usize, group: usize, target: FenceProof) {
         self.log(|| format!("node {by}.{group}: shoots {target:?}"));
         self.stats.shots += 1;
         let (boot, takes) = (self.nodes[by].boot, self.rng.below(span(self.profile.lease)));
@@ -33,7 +33,7 @@ impl World {
     }
 
     /// The agent is done: it failed (0), had an effect that it could not confirm (1), or has the proof.
-    pub fn shot(&mut self, (by, boot): (usize, u64), group: usize, target: Fenced, outcome: u64) {
+    pub fn shot(&mut self, (by, boot): (usize, u64), group: usize, target: FenceProof, outcome: u64) {
         if outcome != 0 {
             self.power_off(index(target.node));
         }
@@ -50,7 +50,7 @@ impl World {
     }
 
     /// Delivers the result to the node that requested the fence action.
-    pub fn report_fence_result(&mut self, (by, boot): (usize, u64), group: usize, target: Fenced, proven: bool) {
+    pub fn report_fence_result(&mut self, (by, boot): (usize, u64), group: usize, target: FenceProof, proven: bool) {
         let node = &self.nodes[by];
         let goes_on = node.stopped_until.max(node.asleep_until);
         if node.boot != boot || !node.powered {

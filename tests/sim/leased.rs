@@ -4,11 +4,11 @@ use crate::node::GroupState;
 use crate::seeded::{ModelFault, out};
 use crate::systemd::State;
 use crate::units::Units;
-use hotspare_core::Stamp;
-use hotspare_core::lease::{Ended, Input, Lease, PhaseName, Tenure};
+use hotspare_core::Timestamp;
+use hotspare_core::lease::{GateOutcome, Input, Lease, LeaseTerm, PhaseName};
 
 /// Detects a running gate after a restart of the lease client.
-pub fn notice_gate(part: &mut GroupState, units: &Units, now: Stamp) {
+pub fn notice_gate(part: &mut GroupState, units: &Units, now: Timestamp) {
     let alive = part.gate.is_some() || part.manager.state(units.gate) == State::Activating;
     let holds = part.lease.as_ref().is_some_and(|lease| lease.is_claimed());
     let unnoticed = !part.shell.attached && !alive && part.gate_gone().is_none();
@@ -18,16 +18,16 @@ pub fn notice_gate(part: &mut GroupState, units: &Units, now: Stamp) {
 }
 
 /// Stops renewing for a gate that disconnected without a stop proof.
-pub fn overdue(part: &GroupState, now: Stamp) -> Option<Input> {
-    let waits = |page: &Tenure| {
+pub fn overdue(part: &GroupState, now: Timestamp) -> Option<Input> {
+    let waits = |page: &LeaseTerm| {
         let status = part.lease.as_ref().map(Lease::status);
         status.is_some_and(|status| (page.held && status.claimed) || status.phase == PhaseName::Lost)
     };
     let unclaimed = !part.shell.attached && part.claim.is_none();
     if let Some(page) = part.page.filter(|page| unclaimed && waits(page)) {
         let incarnation = page.value.incarnation;
-        let how = part.proof.filter(|(life, _)| *life == incarnation).map_or(Ended::Died, |(_, how)| how);
-        return (!out(ModelFault::ClaimNotMissed)).then_some(Input::Emptied { incarnation, how });
+        let how = part.proof.filter(|(life, _)| *life == incarnation).map_or(GateOutcome::Died, |(_, how)| how);
+        return (!out(ModelFault::ClaimNotMissed)).then_some(Input::StopProof { incarnation, how });
     }
     let (since, tenure) = (part.gate_gone()?, part.page?);
     let holds = matches!(part.phase(), Some(PhaseName::Held | PhaseName::Yielding));

@@ -5,7 +5,7 @@ use crate::faults::{restart_lease, restart_voter};
 use hotspare_core::joining::JoinStage;
 use hotspare_core::message::{FromVoter, Refusal};
 use hotspare_core::{Ballot, NodeId, VoterList};
-use hotspare_wire::Body;
+use hotspare_wire::FrameBody;
 
 impl World {
     /// Returns the voter list in the configuration of `node`.
@@ -15,14 +15,14 @@ impl World {
 
     /// Returns whether `node` accepts the sender's voter list, and notifies the sender if it does not.
     pub fn agrees(&mut self, node: usize, named: Option<u64>, (from, group): (NodeId, usize), asks: bool) -> bool {
-        let agreed = self.list(node).goes_with(named);
+        let agreed = self.list(node).is_compatible(named);
         if !agreed && asks {
             let (ballot, why) = (Ballot::default(), Refusal::OtherVoters);
             self.send(
                 node,
                 from,
                 group,
-                Body::FromVoter(FromVoter::Refused { ballot, promised: ballot, why, live: None }),
+                FrameBody::FromVoter(FromVoter::Refused { ballot, promised: ballot, why, live: None }),
             );
         }
         agreed

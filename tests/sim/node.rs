@@ -5,12 +5,12 @@ use crate::seeded::{ModelFault, out};
 use crate::systemd::{Manager, State, Unit};
 use crate::units::Units;
 use hotspare_core::joining::{JoinStage, VoterJoin};
-use hotspare_core::lease::{Ended, Input, Lease, PhaseName, Tenure};
+use hotspare_core::lease::{GateOutcome, Input, Lease, LeaseTerm, PhaseName};
 use hotspare_core::message::Pause;
 use hotspare_core::rng::Rng;
-use hotspare_core::voter::{Memory, Register, Voter};
-use hotspare_core::{Incarnation, NodeId, Stamp, Timetable};
-use hotspare_wire::register::{self, BYTES, Kept, SLOT, Unusable};
+use hotspare_core::voter::{Register, VolatileState, Voter};
+use hotspare_core::{Incarnation, NodeId, Timestamp, Timetable};
+use hotspare_wire::register::{self, BYTES, InvalidRegister, SLOT, StoredRegister};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ impl Clock {
         Clock { booted_at: now, boot_rate_ppm, raw_rate_ppm, suspends, pauses, slews }
     }
 
-    pub fn read(&self, now: u64) -> Stamp {
+    pub fn read(&self, now: u64) -> Timestamp {
         let up = now - self.booted_at - within(&self.pauses, now);
         let asleep = within(&self.suspends, now);
         let slewed = |(from, to, ppm): &(u64, u64, i64)| i128::from(now.min(*to) - now.min(*from)) * i128::from(*ppm);
@@ -48,7 +48,7 @@ impl Clock {
         let boot = millionths(up, self.boot_rate_ppm) + self.slews.iter().map(slewed).sum::<i128>();
         let raw = millionths(up.saturating_sub(asleep), self.raw_rate_ppm);
         let nanos = |millionths: i128| u64::try_from(millionths / 1_000_000).expect("fits");
-        Stamp { boot: nanos(boot), raw: nanos(raw) }
+        Timestamp { boot: nanos(boot), raw: nanos(raw) }
     }
 
     /// Slews the boot clock by `ppm` until `to`, beyond the drift bound, as NTP can.
@@ -115,13 +115,13 @@ pub struct Disk {
 impl Disk {
     pub fn blank() -> Disk {
         let mut disk = Disk { bytes: vec![0; BYTES], sequence: 0, stage: JoinStage::Fresh };
-        disk.write(&Kept::default(), SLOT);
-        disk.write(&Kept::default(), SLOT);
+        disk.write(&StoredRegister::default(), SLOT);
+        disk.write(&StoredRegister::default(), SLOT);
         disk
     }
 
     /// Writes `kept`; only its first `whole` bytes get there.
-    pub fn write(&mut self, kept: &Kept, whole: usize) {
+    pub fn write(&mut self, kept: &StoredRegister, whole: usize) {
         self.sequence += 1;
         if whole == SLOT {
             self.stage = kept.stage;
@@ -139,7 +139,7 @@ impl Disk {
         })
     }
 
-    fn read(&mut self) -> Result<Kept, Unusable> {
+    fn read(&mut self) -> Result<StoredRegister, InvalidRegister> {
         let (sequence, kept) = register::read(&self.bytes, OWNER)?;
         (self.sequence, self.stage) = (sequence, kept.stage);
         Ok(kept)
@@ -159,7 +159,7 @@ pub struct Gate {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct GateTracker {
     pub attached: bool,
-    pub gone: Option<(Incarnation, Stamp)>,
+    pub gone: Option<(Incarnation, Timestamp)>,
     /// The request of a gate that waits for an answer.
     pub waiting: Option<u64>,
     pub next_request: u64,
@@ -172,13 +172,13 @@ pub struct GroupState {
     /// The register as last persisted.
     pub register: Register,
     // /run
-    pub memory: Option<Memory>,
-    pub page: Option<Tenure>,
+    pub memory: Option<VolatileState>,
+    pub page: Option<LeaseTerm>,
     /// The deadlines published in this term: the latest one and any that were longer.
-    pub shown: Vec<Stamp>,
+    pub shown: Vec<Timestamp>,
     /// The incarnation that a gate has claimed, or `Some(None)` while a gate is starting.
     pub claim: Option<Option<Incarnation>>,
-    pub proof: Option<(Incarnation, Ended)>,
+    pub proof: Option<(Incarnation, GateOutcome)>,
     pub take: bool,
     /// The start of the role was queued for a handover that was announced, and no gate has asked since.
     pub prepared: bool,
@@ -232,7 +232,7 @@ pub struct GroupState {
     /// This voter's outstanding lease and its end in real time.
     pub owes: Option<((NodeId, Incarnation), u64)>,
     /// F4: a rejoining voter may have an outstanding lease until this time.
-    pub owed_until: Option<Stamp>,
+    pub owed_until: Option<Timestamp>,
     /// This node's replica.
     pub replica: Replica,
     /// The view of the other replicas while this node is primary.
@@ -290,7 +290,7 @@ impl GroupState {
     }
 
     /// Publishes the lease state on the lease page.
-    pub fn show(&mut self, tenure: Tenure) {
+    pub fn show(&mut self, tenure: LeaseTerm) {
         let end = tenure.sent.plus(Timetable::new(tenure.lease).believed());
         let goes_on = self.page.is_some_and(|page| page.value.incarnation == tenure.value.incarnation);
         self.shown.retain(|known| goes_on && !end.both_past(*known));
@@ -299,7 +299,7 @@ impl GroupState {
     }
 
     /// When the gate of this very lease term hung up.
-    pub fn gate_gone(&self) -> Option<Stamp> {
+    pub fn gate_gone(&self) -> Option<Timestamp> {
         let life = self.page?.value.incarnation;
         let bound = |gone: &Incarnation| *gone == life || out(ModelFault::OldGateHauntsNewTenure);
         self.shell.gone.filter(|(gone, _)| bound(gone)).map(|(_, since)| since)
@@ -341,7 +341,7 @@ impl GroupState {
     }
 
     /// The register as the disk has it; `Err`: this voter cannot start.
-    pub fn open_disk(&mut self) -> Result<Kept, Unusable> {
+    pub fn open_disk(&mut self) -> Result<StoredRegister, InvalidRegister> {
         let kept = self.disk.read()?;
         self.register = kept.register;
         Ok(kept)

@@ -5,7 +5,7 @@ use crate::cluster::{SimEvent, World};
 use crate::node::{Gate, ms};
 use crate::seeded::{ModelFault, out};
 use crate::systemd::{Kind, Mode, State, Unit, UnitAction};
-use hotspare_core::lease::{Ended, Input, PhaseName, Request, Verdict};
+use hotspare_core::lease::{GateOutcome, Input, PhaseName, Request, Verdict};
 use hotspare_core::{Incarnation, Timetable};
 
 /// A scheduled step of a unit. It is cancelled if the unit restarts or the power fails.
@@ -20,7 +20,7 @@ pub enum Step {
     /// The gate is about to open for a lease term.
     GateOpens(Incarnation),
     /// Look whether the slice is empty; then the proof is written. `own`: this is the gate's own ExecStopPost.
-    Proves { how: Ended, refused: bool, own: bool, began: bool },
+    Proves { how: GateOutcome, refused: bool, own: bool, began: bool },
 }
 
 /// A node, and a group on it.
@@ -121,7 +121,7 @@ impl World {
         if unit == units.prove {
             // Killed as well, now and then: RestartMode=direct keeps the job and tries again.
             let again = if self.faults_on && self.rng.one_in(6) { ms(30) } else { 0 };
-            let began = Step::Proves { how: Ended::Died, refused: false, own: false, began: true };
+            let began = Step::Proves { how: GateOutcome::Died, refused: false, own: false, began: true };
             return self.step_in((node, group), unit, ms(1) + quick + again, began);
         }
         let part = &mut self.nodes[node].parts[group];
@@ -150,7 +150,7 @@ impl World {
             self.nodes[node].parts[group].manager.open = false;
             self.gate_process_ends(node, group);
             self.begin(node, group, unit);
-            return self.prove_in((node, group), unit, Ended::Stopped, !was_open);
+            return self.prove_in((node, group), unit, GateOutcome::Stopped, !was_open);
         }
         self.begin(node, group, unit);
         let slow = if self.rng.one_in(10) { ms(8000) } else { ms(700) };
@@ -176,7 +176,7 @@ impl World {
         }
     }
 
-    fn prove_in(&mut self, (node, group): Place, unit: Unit, how: Ended, refused: bool) {
+    fn prove_in(&mut self, (node, group): Place, unit: Unit, how: GateOutcome, refused: bool) {
         let delay = ms(1) + self.rng.below(ms(20));
         self.step_in((node, group), unit, delay, Step::Proves { how, refused, own: true, began: true });
     }
@@ -366,7 +366,7 @@ impl World {
         let gate = self.units.gate;
         self.gate_process_ends(node, group);
         self.nodes[node].parts[group].manager.exited(gate);
-        self.prove_in((node, group), gate, if refused { Ended::Died } else { Ended::Expired }, refused);
+        self.prove_in((node, group), gate, if refused { GateOutcome::Died } else { GateOutcome::Expired }, refused);
     }
 
     fn gate_opens(&mut self, node: usize, group: usize, life: Incarnation) {
@@ -418,17 +418,17 @@ impl World {
             self.nodes[node].parts[group].address = false;
         }
         let _ = gate;
-        self.gate_exits(node, group, Ended::Expired);
+        self.gate_exits(node, group, GateOutcome::Expired);
     }
 
     /// The open gate ends, by itself or by a signal.
-    pub fn gate_exits(&mut self, node: usize, group: usize, how: Ended) {
+    pub fn gate_exits(&mut self, node: usize, group: usize, how: GateOutcome) {
         let gate = self.units.gate;
         self.gate_process_ends(node, group);
         self.nodes[node].parts[group].manager.exited(gate);
         self.begin(node, group, gate);
         // After `cgroup.kill` some kernels kill ExecStopPost as well (docs/design.md): there is no proof then.
-        if how == Ended::Died && self.faults_on && self.rng.one_in(3) {
+        if how == GateOutcome::Died && self.faults_on && self.rng.one_in(3) {
             let units = self.units.clone();
             self.nodes[node].parts[group].manager.stopped(&units.graph, gate, true);
             return self.settle(node, group);
@@ -446,7 +446,13 @@ impl World {
         self.settle(node, group);
     }
 
-    fn proves(&mut self, node: usize, group: usize, unit: Unit, (how, refused, own, began): (Ended, bool, bool, bool)) {
+    fn proves(
+        &mut self,
+        node: usize,
+        group: usize,
+        unit: Unit,
+        (how, refused, own, began): (GateOutcome, bool, bool, bool),
+    ) {
         let units = self.units.clone();
         if began {
             self.nodes[node].parts[group].manager.open = false; // systemd confirms the change
@@ -486,11 +492,11 @@ impl World {
             crate::invariants::proof_is_true::check(self, node, group);
             self.nodes[node].parts[group].shell.gone = None;
             self.nodes[node].parts[group].shell.attached = false;
-            self.lease(node, group, Input::Emptied { incarnation: life, how });
+            self.lease(node, group, Input::StopProof { incarnation: life, how });
         }
         let manager = &mut self.nodes[node].parts[group].manager;
         if own {
-            manager.stopped(&units.graph, unit, how != Ended::Stopped || refused);
+            manager.stopped(&units.graph, unit, how != GateOutcome::Stopped || refused);
         } else {
             manager.over(&units.graph, unit);
         }

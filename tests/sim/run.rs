@@ -5,7 +5,7 @@ use crate::node::span;
 use crate::profile::Profile;
 use crate::{faults, invariants};
 use hotspare_core::lease::Input;
-use hotspare_core::placement::Place;
+use hotspare_core::placement::GroupPlacement;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// Counters for one or more runs.
@@ -120,7 +120,7 @@ fn play(world: &mut World) {
     // Nodes may keep different preference orders, but they agree on placement.
     let nodes = if world.profile.places { world.profile.candidates } else { 0 };
     for node in 0..nodes {
-        (0..world.profile.groups).for_each(|group| world.lease(node, group, Input::Place(Place::default())));
+        (0..world.profile.groups).for_each(|group| world.lease(node, group, Input::Place(GroupPlacement::default())));
     }
     for node in 0..world.profile.candidates {
         if world.profile.data && world.nodes[node].run_full {

@@ -60,7 +60,7 @@ impl Seeded {
             _ => None,
         });
         #[cfg(feature = "faults")]
-        hotspare_core::fault::take_out(match fault {
+        hotspare_core::fault::disable_rule(match fault {
             Some(Seeded::Core(fault)) => Some(fault),
             _ => None,
         });

@@ -5,10 +5,10 @@ use crate::node::Disk;
 use crate::seeded::{ModelFault, out};
 use hotspare_core::joining::{JoinCommand, JoinStage, VoterJoin};
 use hotspare_core::message::{FromVoter, ToVoter, VoterMessage};
-use hotspare_core::voter::{Memory, Register, Voter, VoterCommand};
-use hotspare_core::{NodeId, Stamp, Timetable};
-use hotspare_wire::Body;
-use hotspare_wire::register::{Kept, SLOT};
+use hotspare_core::voter::{Register, VolatileState, Voter, VoterCommand};
+use hotspare_core::{NodeId, Timestamp, Timetable};
+use hotspare_wire::FrameBody;
+use hotspare_wire::register::{SLOT, StoredRegister};
 
 impl World {
     pub fn voter(&mut self, node: usize, group: usize, message: Option<(NodeId, ToVoter)>) {
@@ -71,7 +71,7 @@ impl World {
                         let majority = hotspare_core::majority(self.profile.voters);
                         self.ledger[group].note((1 - node, self.now), ballot, value, majority);
                     }
-                    self.send(node, to, group, Body::FromVoter(message));
+                    self.send(node, to, group, FrameBody::FromVoter(message));
                 }
             }
         }
@@ -95,8 +95,10 @@ impl World {
         let part_lease = if only_promise || longer { part.disk_lease } else { lease };
         if !out(skip) {
             part.disk_lease = part_lease;
-            part.disk
-                .write(&Kept { register, boot, lease: part_lease, stage: JoinStage::Joined, era: 0, voters }, whole);
+            part.disk.write(
+                &StoredRegister { register, boot, lease: part_lease, stage: JoinStage::Joined, era: 0, voters },
+                whole,
+            );
         }
         if !torn {
             crate::invariants::registers_grow::check(&part.register, &register);
@@ -125,11 +127,11 @@ impl World {
             };
             crate::invariants::registers_grow::check(&told, &kept.register);
             let list = self.list(node);
-            if kept.stage == JoinStage::Joined && !list.goes_with(kept.voters) {
+            if kept.stage == JoinStage::Joined && !list.is_compatible(kept.voters) {
                 self.log(|| format!("node {node}.{group}: does not vote: its register names other voters"));
                 continue;
             }
-            let kept = Kept { voters: Some(list.digest()), ..kept };
+            let kept = StoredRegister { voters: Some(list.digest()), ..kept };
             if let Some((ballot, value)) = kept.register.accepted {
                 // The power may have failed after the write and before the answer: it was accepted all the same.
                 self.ledger[group].note((node, self.now), ballot, value, hotspare_core::majority(self.profile.voters));
@@ -147,13 +149,13 @@ impl World {
                 if alone {
                     joining = joining.waits_for_all(returns.then_some(kept.register));
                 }
-                let began = if kept.boot == boot { stamp } else { Stamp::default() };
+                let began = if kept.boot == boot { stamp } else { Timestamp::default() };
                 let part = &mut self.nodes[node].parts[group];
                 part.owed_until = returns.then(|| began.plus(owed.quarantine()));
                 part.disk_lease = owed.lease;
                 if returns {
                     // Every start rewrites the register, which repairs a corrupt byte.
-                    part.disk.write(&Kept { boot, lease: owed.lease, ..kept }, SLOT);
+                    part.disk.write(&StoredRegister { boot, lease: owed.lease, ..kept }, SLOT);
                 }
                 self.nodes[node].parts[group].joining = Some(joining);
                 self.wake_voter_at(node, group, self.now);
@@ -163,10 +165,10 @@ impl World {
                 Some(_) => None,
                 None if out(ModelFault::MemoryForgotten) => None,
                 None if kept.boot == boot => Some(stamp.plus(owed.quarantine())),
-                None => Some(Stamp::default().plus(owed.quarantine())),
+                None => Some(Timestamp::default().plus(owed.quarantine())),
             };
             part.disk_lease = owed.lease;
-            part.disk.write(&Kept { boot, lease: owed.lease, ..kept }, SLOT);
+            part.disk.write(&StoredRegister { boot, lease: owed.lease, ..kept }, SLOT);
             let memory = part.memory.filter(|_| !out(ModelFault::MemoryForgotten)).unwrap_or_default();
             let mut voter = Voter::new(candidates.clone(), table, (kept.register, memory), quarantine);
             if alone {
@@ -182,8 +184,8 @@ impl World {
     fn join(&mut self, node: usize, group: usize, commands: Vec<JoinCommand>) {
         for command in commands {
             match command {
-                JoinCommand::Send { to, message } => self.send(node, to, group, Body::Fellow(message)),
-                JoinCommand::Keep(stage, register) => self.keep(node, group, stage, register),
+                JoinCommand::Send { to, message } => self.send(node, to, group, FrameBody::PeerVoter(message)),
+                JoinCommand::Persist(stage, register) => self.keep(node, group, stage, register),
             }
         }
     }
@@ -199,7 +201,7 @@ impl World {
         let torn = self.faults_on && self.rng.one_in(40) && self.nodes[node].parts[group].disk.whole();
         let whole = if torn { usize::try_from(self.rng.below(SLOT as u64)).expect("small") } else { SLOT };
         let part = &mut self.nodes[node].parts[group];
-        part.disk.write(&Kept { register, boot, lease, stage, era: 0, voters }, whole);
+        part.disk.write(&StoredRegister { register, boot, lease, stage, era: 0, voters }, whole);
         if torn {
             return self.power_off(node);
         }
@@ -213,7 +215,7 @@ impl World {
         part.owes.take_if(|((holder, _), _)| register.accepted.is_some_and(|(_, value)| value.holder != *holder));
         let peer_voter = id(1 - node.min(1));
         let heard = part.joining.take().and_then(|joining| joining.boot_of(peer_voter));
-        let mut voter = Voter::new(candidates, table, (register, Memory::default()), part.owed_until.take());
+        let mut voter = Voter::new(candidates, table, (register, VolatileState::default()), part.owed_until.take());
         if self.profile.fence_votes {
             voter = voter.with_fence_vote(peer_voter, heard);
         }
@@ -245,14 +247,14 @@ impl World {
         match message {
             VoterMessage::Recall { boot, .. } => {
                 if let Some(voter) = &mut part.voter {
-                    for command in voter.fellow_returned(boot) {
+                    for command in voter.peer_returned(boot) {
                         if let VoterCommand::Remember(memory) = command {
                             part.memory = Some(memory);
                         }
                     }
                 }
                 let answer = VoterJoin::answer((stage, register), own_boot, &message).expect("it was asked");
-                self.send(node, from, group, Body::Fellow(answer));
+                self.send(node, from, group, FrameBody::PeerVoter(answer));
             }
             VoterMessage::Recalled { round, stage, register, boot } => {
                 let Some(joining) = &mut part.joining else { return };

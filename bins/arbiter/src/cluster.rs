@@ -5,11 +5,11 @@ use hotspare_config::{Config, Node};
 use hotspare_core::joining::{JoinCommand, JoinStage};
 use hotspare_core::message::{FromVoter, Refusal, VoterMessage};
 use hotspare_core::voter::VoterCommand;
-use hotspare_core::{Ballot, GroupId, NodeId, Stamp, Value, VoterList};
+use hotspare_core::{Ballot, GroupId, LeaseRecord, NodeId, Timestamp, VoterList};
 use hotspare_daemon::datagrams::{Port, routes};
 use hotspare_daemon::{Exit, Failure, Priority, clock, identity, message_id, record};
 use hotspare_reachability::{HostNetwork, Monitor};
-use hotspare_wire::{Body, Endpoint, Frame, Service, decode, encode};
+use hotspare_wire::{Endpoint, Frame, FrameBody, Service, decode, encode};
 use serde_json::{Value as Json, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -54,15 +54,15 @@ impl ClusterVoter {
             let message = format!("node \"{}\" is not a voter of cluster \"{}\"", me.name, config.cluster);
             return Err(Failure::new(Exit::Config, message));
         }
-        let key = identity::key_of(&config, &me)?;
+        let key = identity::load_key(&config, &me)?;
         let endpoint = |service| identity::endpoint(&config, &key, service, config.shortest_step());
-        let (clients, peers) = (endpoint(Service::Vote), endpoint(Service::Fellow));
-        let boot = clock::boot_digest().map_err(Exit::OsErr.why("cannot read the boot id"))?;
+        let (clients, peers) = (endpoint(Service::Vote), endpoint(Service::PeerVoter));
+        let boot = clock::boot_digest().map_err(Exit::OsErr.context("cannot read the boot id"))?;
         let directory = state.join(&config.cluster);
         let memory = run.join(&config.cluster);
         for directory in [&directory, &memory] {
             std::fs::create_dir_all(directory)
-                .map_err(Exit::CantCreate.why(format!("cannot create {}", directory.display())))?;
+                .map_err(Exit::CantCreate.context(format!("cannot create {}", directory.display())))?;
         }
         let group_voter = |group| GroupVoter::open(&config, &me, group, &directory, &memory, boot);
         let groups = config.groups.iter().map(|group| Ok((group.id, group_voter(group)?)));
@@ -89,7 +89,7 @@ impl ClusterVoter {
     ///
     /// # Errors
     /// Fails if a register cannot be written. The voter must then exit without replying.
-    pub fn receive(&mut self, now: Stamp, datagram: &[u8]) -> Result<Vec<Outgoing>, Failure> {
+    pub fn receive(&mut self, now: Timestamp, datagram: &[u8]) -> Result<Vec<Outgoing>, Failure> {
         let since = Duration::from_nanos(now.boot);
         let from_client = self.clients.owns(datagram);
         let (endpoint, routes) =
@@ -108,28 +108,32 @@ impl ClusterVoter {
         let mut outbox = Outbox::default();
         let mut announced_voters = None;
         for Frame { group, body } in frames {
-            if let Body::Voters(digest) = body {
+            if let FrameBody::Voters(digest) = body {
                 announced_voters = Some(digest);
                 continue;
             }
-            if let Body::Reachability(message) = body {
+            if let FrameBody::Reachability(message) = body {
                 if let Some(monitor) = self.monitors.get_mut(&group) {
                     monitor.receive(since, from, message);
                 }
                 continue;
             }
             let Some(group_voter) = self.groups.get_mut(&group) else { continue };
-            if matches!(body, Body::Report(_) | Body::Candidate(_)) {
+            if matches!(body, FrameBody::Report(_) | FrameBody::Candidate(_)) {
                 if from_client && group_voter.group.candidates.iter().any(|name| NodeId::of(name) == from) {
                     group_voter.reports.record(from, now, body);
                 }
                 continue;
             }
-            let agreed = self.list.goes_with(announced_voters) && !matches!(group_voter.state, VoterState::Refused);
+            let agreed = self.list.is_compatible(announced_voters) && !matches!(group_voter.state, VoterState::Refused);
             if !agreed {
                 // A client that sends no voter list is too old to understand this refusal.
                 if from_client && announced_voters.is_some() {
-                    outbox.clients.entry(from).or_default().push(Frame { group, body: Body::FromVoter(OTHER_VOTERS) });
+                    outbox
+                        .clients
+                        .entry(from)
+                        .or_default()
+                        .push(Frame { group, body: FrameBody::FromVoter(OTHER_VOTERS) });
                 }
                 if !matches!(group_voter.state, VoterState::Refused) && self.mismatched.insert(from) {
                     let name = self.config.node_name(from);
@@ -140,19 +144,19 @@ impl ClusterVoter {
                 continue;
             }
             match (body, &mut group_voter.state) {
-                (Body::ToVoter(message), VoterState::Voting(voter)) if from_client => {
+                (FrameBody::ToVoter(message), VoterState::Voting(voter)) if from_client => {
                     let commands = voter.handle(now, from, message);
                     execute_voter_commands(&self.config, group_voter, now, commands, &mut outbox)?;
                 }
                 (
-                    Body::Fellow(VoterMessage::Recalled { round, stage, register, boot }),
+                    FrameBody::PeerVoter(VoterMessage::Recalled { round, stage, register, boot }),
                     VoterState::Joining(joining),
                 ) if !from_client => {
                     let commands = joining.on_recalled(from, round, (stage, register), boot);
                     execute_join_commands(group_voter, commands.into_iter().collect(), &mut outbox)?;
                 }
-                (Body::Fellow(message), _) if !from_client => {
-                    let answer = group_voter.answer_peer(&message).map(Body::Fellow);
+                (FrameBody::PeerVoter(message), _) if !from_client => {
+                    let answer = group_voter.answer_peer(&message).map(FrameBody::PeerVoter);
                     outbox.peers.entry(from).or_default().extend(answer.map(|body| Frame { group, body }));
                 }
                 _ => {} // A voter does not reply until it has joined (V8).
@@ -166,7 +170,7 @@ impl ClusterVoter {
     ///
     /// # Errors
     /// As [`ClusterVoter::receive`].
-    pub fn tick(&mut self, now: Stamp) -> Result<Vec<Outgoing>, Failure> {
+    pub fn tick(&mut self, now: Timestamp) -> Result<Vec<Outgoing>, Failure> {
         let mut outbox = Outbox::default();
         for group_voter in self.groups.values_mut() {
             match &mut group_voter.state {
@@ -194,12 +198,12 @@ impl ClusterVoter {
 
     /// Boot-clock time of the next [`ClusterVoter::tick`].
     #[must_use]
-    pub fn wake_at(&self, now: Stamp) -> Option<u64> {
+    pub fn wake_at(&self, now: Timestamp) -> Option<u64> {
         let checks = self.monitors.values().filter_map(Monitor::wake_at);
         self.groups.values().filter_map(|group_voter| group_voter.wake_at(now)).chain(checks).min()
     }
 
-    fn encrypt(&mut self, now: Stamp, outbox: Outbox) -> Vec<Outgoing> {
+    fn encrypt(&mut self, now: Timestamp, outbox: Outbox) -> Vec<Outgoing> {
         let mut out = Vec::new();
         let list = Frame::voters(self.list.digest());
         for (outbox, endpoint, routes, head) in [
@@ -235,7 +239,7 @@ impl ClusterVoter {
 
     /// Returns the voter's status as JSON.
     #[must_use]
-    pub fn status(&self, now: Stamp) -> Json {
+    pub fn status(&self, now: Timestamp) -> Json {
         let groups = self.groups.values().map(|group_voter| {
             let mut status = self.group_status(group_voter, now);
             let reports = group_voter.reports.status(&self.config, now);
@@ -248,7 +252,7 @@ impl ClusterVoter {
         json!({"cluster": self.config.cluster, "node": self.me.name, "groups": groups.collect::<Vec<_>>()})
     }
 
-    fn group_status(&self, group_voter: &GroupVoter, now: Stamp) -> Json {
+    fn group_status(&self, group_voter: &GroupVoter, now: Timestamp) -> Json {
         let name = |id| self.config.node_name(id);
         match &group_voter.state {
             VoterState::Voting(voter) => {
@@ -295,7 +299,7 @@ struct Outbox {
 fn execute_voter_commands(
     config: &Config,
     group_voter: &mut GroupVoter,
-    now: Stamp,
+    now: Timestamp,
     commands: Vec<VoterCommand>,
     outbox: &mut Outbox,
 ) -> Result<(), Failure> {
@@ -305,7 +309,7 @@ fn execute_voter_commands(
                 let before = group_voter.store.stored.register.accepted;
                 group_voter.persist(now, register)?;
                 // Replica progress is recorded every few seconds and is not worth logging.
-                let same = |value: &Value| {
+                let same = |value: &LeaseRecord| {
                     before.is_some_and(|(_, old)| old.is_of(value) && old.copies.insync == value.copies.insync)
                 };
                 if let Some((_, value)) = register.accepted.filter(|(_, value)| !same(value)) {
@@ -314,7 +318,7 @@ fn execute_voter_commands(
             }
             VoterCommand::Remember(memory) => group_voter.remember(&memory),
             VoterCommand::Reply { to, message } => {
-                let frame = Frame { group: group_voter.group.id, body: Body::FromVoter(message) };
+                let frame = Frame { group: group_voter.group.id, body: FrameBody::FromVoter(message) };
                 outbox.clients.entry(to).or_default().push(frame);
             }
         }
@@ -330,16 +334,16 @@ fn execute_join_commands(
     for command in commands {
         match command {
             JoinCommand::Send { to, message } => {
-                let frame = Frame { group: group_voter.group.id, body: Body::Fellow(message) };
+                let frame = Frame { group: group_voter.group.id, body: FrameBody::PeerVoter(message) };
                 outbox.peers.entry(to).or_default().push(frame);
             }
-            JoinCommand::Keep(stage, register) => group_voter.persist_join_progress(stage, register)?,
+            JoinCommand::Persist(stage, register) => group_voter.persist_join_progress(stage, register)?,
         }
     }
     Ok(())
 }
 
-fn log_holder_change(config: &Config, group: &str, value: Value) {
+fn log_holder_change(config: &Config, group: &str, value: LeaseRecord) {
     let holder = config.node_name(value.holder).to_owned();
     let message = format!("{group}: recorded {holder} as lease holder in epoch {}", value.epoch);
     let fields = [("GROUP", group.to_owned()), ("EPOCH", value.epoch.to_string()), ("NODE", holder)];

@@ -1,14 +1,14 @@
 //! The voter of one group: its durable register, its volatile state, and whether it can vote yet.
 
 use crate::reports::CandidateReports;
-use crate::store::{Kept, RegisterError, RegisterFile};
+use crate::store::{RegisterError, RegisterFile, StoredRegister};
 use crate::volatile::{StateScope, VolatileStore};
 use hotspare_config::{Config, Group, Node};
 use hotspare_core::joining::{JoinStage, VoterJoin};
 use hotspare_core::message::VoterMessage;
 use hotspare_core::timetable::LEASE_MAX;
-use hotspare_core::voter::{Memory, Register, Voter, VoterCommand};
-use hotspare_core::{NodeId, Stamp, Timetable};
+use hotspare_core::voter::{Register, VolatileState, Voter, VoterCommand};
+use hotspare_core::{NodeId, Timestamp, Timetable};
 use hotspare_daemon::{Exit, Failure, Priority, clock, identity, message_id, record};
 use std::path::Path;
 use std::time::Duration;
@@ -31,11 +31,11 @@ pub struct GroupVoter {
     /// The digest of the voter list.
     voters: u64,
     /// Until this time, a lease granted by the majority before `hotspare force` may still be valid.
-    forced: Option<Stamp>,
+    forced: Option<Timestamp>,
     /// F3: the other voter in a two-voter cluster, which counts as granting once it is fenced.
     peer_voter: Option<NodeId>,
     /// F4: until this time, a lease that this voter granted before its reboot may still be valid.
-    quarantine_until: Option<Stamp>,
+    quarantine_until: Option<Timestamp>,
     pub reports: CandidateReports,
 }
 
@@ -89,14 +89,15 @@ impl GroupVoter {
             quarantine_until: None,
             reports,
         };
-        if stage == JoinStage::Joined && forced.is_none() && !list.goes_with(group_voter.store.stored.voters) {
+        if stage == JoinStage::Joined && forced.is_none() && !list.is_compatible(group_voter.store.stored.voters) {
             group_voter.state = VoterState::Refused;
             return Ok(group_voter);
         }
         if returns {
             group_voter.quarantine_until = Some(group_voter.quarantine(longest_lease));
-            let stored = Kept { boot, lease: longest_lease.lease, voters: Some(voters), ..group_voter.store.stored };
-            group_voter.store.write(stored).map_err(Exit::IoErr.why("cannot write a register"))?;
+            let stored =
+                StoredRegister { boot, lease: longest_lease.lease, voters: Some(voters), ..group_voter.store.stored };
+            group_voter.store.write(stored).map_err(Exit::IoErr.context("cannot write a register"))?;
         } else if stage == JoinStage::Joined {
             group_voter.state = VoterState::Voting(Box::new(group_voter.resume_voting(longest_lease)?));
         }
@@ -104,7 +105,7 @@ impl GroupVoter {
     }
 
     /// Returns the time by which every lease that an earlier incarnation may have granted has expired.
-    fn quarantine(&self, longest_lease: Timetable) -> Stamp {
+    fn quarantine(&self, longest_lease: Timetable) -> Timestamp {
         let now = clock::now();
         if self.store.stored.boot == self.volatile.scope.boot {
             return now.plus(longest_lease.quarantine());
@@ -113,7 +114,7 @@ impl GroupVoter {
         let began = clock::started().map_or(now, |since| {
             let up = Duration::from_nanos(now.boot).saturating_sub(since);
             let back = |clock: u64| clock.saturating_sub(hotspare_core::time::nanos(up));
-            Stamp { boot: back(now.boot), raw: back(now.raw) }
+            Timestamp { boot: back(now.boot), raw: back(now.raw) }
         });
         began.plus(longest_lease.quarantine())
     }
@@ -128,7 +129,7 @@ impl GroupVoter {
         let memory = self.volatile.load();
         let quarantine = memory.is_none().then(|| self.quarantine(longest_lease));
         // Record the longest lease that may be outstanding. It is lowered when the next value is accepted.
-        let stored = Kept {
+        let stored = StoredRegister {
             boot: self.volatile.scope.boot,
             lease: longest_lease.lease,
             era: self.era.max(self.store.stored.era),
@@ -136,7 +137,7 @@ impl GroupVoter {
             ..self.store.stored
         };
         let memory = memory.unwrap_or_default();
-        let memory = Memory { forced: self.forced.or(memory.forced), ..memory };
+        let memory = VolatileState { forced: self.forced.or(memory.forced), ..memory };
         let mut voter = Voter::new(self.candidates(), self.group.timetable, (stored.register, memory), quarantine);
         if let Some(peer_voter) = self.peer_voter {
             voter = voter.with_fence_vote(peer_voter, None);
@@ -145,7 +146,7 @@ impl GroupVoter {
         // repeats.
         self.volatile.save(voter.memory());
         if stored != self.store.stored {
-            let failed = Exit::IoErr.why("cannot write a register");
+            let failed = Exit::IoErr.context("cannot write a register");
             self.store.write(stored).map_err(failed)?;
         }
         Ok(voter)
@@ -157,13 +158,19 @@ impl GroupVoter {
     /// If the register cannot be written.
     pub fn persist_join_progress(&mut self, stage: JoinStage, register: Register) -> Result<(), Failure> {
         let lease = self.quarantine_until.map_or(self.group.timetable.lease, |_| self.store.stored.lease);
-        let stored =
-            Kept { register, stage, boot: self.volatile.scope.boot, lease, era: self.era, voters: Some(self.voters) };
-        self.store.write(stored).map_err(Exit::IoErr.why("cannot write a register; the arbiter is exiting"))?;
+        let stored = StoredRegister {
+            register,
+            stage,
+            boot: self.volatile.scope.boot,
+            lease,
+            era: self.era,
+            voters: Some(self.voters),
+        };
+        self.store.write(stored).map_err(Exit::IoErr.context("cannot write a register; the arbiter is exiting"))?;
         if stage != JoinStage::Joined {
             return Ok(());
         }
-        let memory = Memory { forced: self.forced, ..Memory::default() };
+        let memory = VolatileState { forced: self.forced, ..VolatileState::default() };
         let mut voter =
             Voter::new(self.candidates(), self.group.timetable, (register, memory), self.quarantine_until.take());
         if let (Some(peer_voter), VoterState::Joining(joining)) = (self.peer_voter, &self.state) {
@@ -190,7 +197,7 @@ impl GroupVoter {
             VoterState::Joining(joining) => VoterJoin::answer(joining.known(), self.volatile.scope.boot, question),
             VoterState::Voting(voter) => {
                 if let VoterMessage::Recall { boot, .. } = question {
-                    for command in voter.fellow_returned(*boot) {
+                    for command in voter.peer_returned(*boot) {
                         if let VoterCommand::Remember(memory) = command {
                             self.volatile.save(&memory);
                         }
@@ -205,23 +212,23 @@ impl GroupVoter {
     ///
     /// # Errors
     /// Fails if the write fails. No reply may be sent then.
-    pub fn persist(&mut self, now: Stamp, register: Register) -> Result<(), Failure> {
+    pub fn persist(&mut self, now: Timestamp, register: Register) -> Result<(), Failure> {
         let longer = matches!(&self.state, VoterState::Voting(voter) if voter.owes_longer(now));
         let lease = match register.accepted == self.store.stored.register.accepted || longer {
             true => self.store.stored.lease,
             false => self.group.timetable.lease, // This value's lease supersedes all earlier ones.
         };
-        let stored = Kept { register, lease, ..self.store.stored };
-        self.store.write(stored).map_err(Exit::IoErr.why("cannot write a register; the arbiter is exiting"))
+        let stored = StoredRegister { register, lease, ..self.store.stored };
+        self.store.write(stored).map_err(Exit::IoErr.context("cannot write a register; the arbiter is exiting"))
     }
 
-    pub fn remember(&self, memory: &Memory) {
+    pub fn remember(&self, memory: &VolatileState) {
         self.volatile.save(memory);
     }
 
     /// Returns the boot-clock time of the next timer.
     #[must_use]
-    pub fn wake_at(&self, now: Stamp) -> Option<u64> {
+    pub fn wake_at(&self, now: Timestamp) -> Option<u64> {
         match &self.state {
             VoterState::Refused => None,
             VoterState::Joining(joining) => Some(joining.wake_at()),
@@ -244,7 +251,7 @@ fn store_failure(error: RegisterError) -> Failure {
 mod tests {
     use super::*;
     use hotspare_core::message::{FromVoter, ToVoter};
-    use hotspare_core::{Ballot, Epoch, Incarnation, Value};
+    use hotspare_core::{Ballot, Epoch, Incarnation, LeaseRecord};
 
     fn opened(directory: &Path, boot: u64) -> GroupVoter {
         let config = Config::parse("forced.kdl", include_str!("../../../kdl-examples/forced.kdl")).unwrap();
@@ -259,7 +266,7 @@ mod tests {
         let mut store =
             RegisterFile::open(directory.path(), &config.groups[0].name, &format!("alpha\0{}", config.cluster))
                 .unwrap();
-        store.write(Kept { stage: JoinStage::Joined, boot: 1, ..Kept::default() }).unwrap();
+        store.write(StoredRegister { stage: JoinStage::Joined, boot: 1, ..StoredRegister::default() }).unwrap();
         let waits = |group_voter: &GroupVoter| matches!(&group_voter.state, VoterState::Voting(voter) if voter.in_quarantine(clock::now()));
         let group_voter = opened(directory.path(), 2);
         assert!(waits(&group_voter), "other voters may have granted a lease even though this one accepted nothing");
@@ -268,10 +275,10 @@ mod tests {
     }
 
     /// Makes the voter accept alpha's value under a new ballot, and stores the result.
-    fn accepts(group_voter: &mut GroupVoter, now: Stamp, counter: u64) {
+    fn accepts(group_voter: &mut GroupVoter, now: Timestamp, counter: u64) {
         let alpha = NodeId::of("alpha");
         let ballot = Ballot { counter, node: alpha, nonce: 0 };
-        let value = Value::tenure(Epoch(1), alpha, Incarnation { boot: 1, nonce: 1 });
+        let value = LeaseRecord::tenure(Epoch(1), alpha, Incarnation { boot: 1, nonce: 1 });
         let VoterState::Voting(voter) = &mut group_voter.state else { panic!("the voter is not voting") };
         for command in voter.handle(now, alpha, ToVoter::Accept { ballot, value }) {
             match command {
@@ -289,7 +296,7 @@ mod tests {
         let (me, mut group) = (config.node("alpha").unwrap(), config.groups[0].clone());
         let mut store =
             RegisterFile::open(directory.path(), &group.name, &format!("alpha\0{}", config.cluster)).unwrap();
-        store.write(Kept { stage: JoinStage::Joined, boot: 2, ..Kept::default() }).unwrap();
+        store.write(StoredRegister { stage: JoinStage::Joined, boot: 2, ..StoredRegister::default() }).unwrap();
         let open = |group: &Group| GroupVoter::open(&config, me, group, directory.path(), directory.path(), 2).unwrap();
         let [long, short] = [60, 2].map(Duration::from_secs);
         let now = clock::now();
@@ -314,15 +321,20 @@ mod tests {
         };
         let owner = format!("alpha\0{}", original.cluster);
         let mut store = RegisterFile::open(directory.path(), &original.groups[0].name, &owner).unwrap();
-        store.write(Kept { stage: JoinStage::Joined, boot: 2, ..Kept::default() }).unwrap();
+        store.write(StoredRegister { stage: JoinStage::Joined, boot: 2, ..StoredRegister::default() }).unwrap();
         let votes = |group_voter: &GroupVoter| matches!(group_voter.state, VoterState::Voting(_));
         assert!(votes(&open(&original)), "a register without a voter list adopts the configured one");
         assert!(!votes(&open(&fewer)), "a shrunken voter list is refused");
         assert!(votes(&open(&original)), "restoring the configuration restores the vote");
         let mut forced = fewer;
         let lost = original.voters.iter().filter(|name| *name != "alpha").cloned().collect();
-        forced.forced =
-            Some(hotspare_config::Forced { count: 1, reason: "fire".into(), lost, back: vec![], votes: vec![] });
+        forced.forced = Some(hotspare_config::QuorumOverride {
+            count: 1,
+            reason: "fire".into(),
+            lost,
+            back: vec![],
+            votes: vec![],
+        });
         assert!(votes(&open(&forced)), "hotspare force");
         assert!(!votes(&open(&original)), "the configuration from before the override is refused");
     }

@@ -11,10 +11,10 @@ mod volatile;
 
 use args::Args;
 use cluster::{ClusterVoter, Outgoing};
-use hotspare_daemon::alarm::Alarm;
-use hotspare_daemon::datagrams::{Datagrams, Port};
+use hotspare_daemon::alarm::AsyncTimer;
+use hotspare_daemon::datagrams::{Port, UdpSockets};
 use hotspare_daemon::{Exit, Failure, Priority, clock, journal, message_id, notify, record, run, say};
-use hotspare_local::door::Door;
+use hotspare_local::listener::ControlListener;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
@@ -33,7 +33,7 @@ pub fn main() -> ExitCode {
         }
         journal::init();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        runtime.map_err(Exit::OsErr.why("cannot start the async runtime"))?.block_on(serve(clusters))
+        runtime.map_err(Exit::OsErr.context("cannot start the async runtime"))?.block_on(serve(clusters))
     })
 }
 
@@ -54,7 +54,7 @@ fn open(args: &Args) -> Result<Vec<ClusterVoter>, Failure> {
     };
     let state = directory(&args.state, "STATE_DIRECTORY", "/var/lib/hotspare-arbiter");
     let run = directory(&None, "RUNTIME_DIRECTORY", "/run/hotspare-arbiter");
-    let load = if args.check { hotspare_config::load } else { hotspare_daemon::in_force::load };
+    let load = if args.check { hotspare_config::load } else { hotspare_daemon::active_config::load };
     let open = |file: &PathBuf| ClusterVoter::open(load(file)?, args.node.as_deref(), &state, &run);
     if args.check || files.len() == 1 {
         return files.iter().map(open).collect();
@@ -80,12 +80,13 @@ async fn serve(mut clusters: Vec<ClusterVoter>) -> Result<Exit, Failure> {
     for cluster in &clusters {
         let port = Port::Arbiter.number(&cluster.config);
         if sockets.iter().all(|(bound, _)| *bound != port) {
-            let socket = Datagrams::bind(port, &cluster.config);
-            sockets.push((port, socket.map_err(Exit::Unavailable.why(format!("cannot listen on UDP port {port}")))?));
+            let socket = UdpSockets::bind(port, &cluster.config);
+            sockets
+                .push((port, socket.map_err(Exit::Unavailable.context(format!("cannot listen on UDP port {port}")))?));
         }
     }
     let mut control = listen_for_status();
-    let mut terminate = signal(SignalKind::terminate()).map_err(Exit::OsErr.why("cannot handle signals"))?;
+    let mut terminate = signal(SignalKind::terminate()).map_err(Exit::OsErr.context("cannot handle signals"))?;
     let names: Vec<_> = clusters.iter().map(|cluster| cluster.config.cluster.as_str()).collect();
     let message = format!("voting in {}", names.join(", "));
     notify::ready(&message);
@@ -93,7 +94,7 @@ async fn serve(mut clusters: Vec<ClusterVoter>) -> Result<Exit, Failure> {
     for (group, why) in clusters.iter().flat_map(ClusterVoter::joining) {
         tracing::info!("{group}: {why}");
     }
-    let mut alarm = Alarm::new().map_err(Exit::OsErr.why("cannot create a timer"))?;
+    let mut alarm = AsyncTimer::new().map_err(Exit::OsErr.context("cannot create a timer"))?;
     loop {
         let now = clock::now();
         let due = clusters.iter().filter_map(|cluster| cluster.wake_at(now)).min();
@@ -104,7 +105,7 @@ async fn serve(mut clusters: Vec<ClusterVoter>) -> Result<Exit, Failure> {
             _ = terminate.recv() => return Ok(Exit::Done),
             (socket, length) = any_datagram(&sockets, &mut buffer) => Some((socket, length?)),
             () = answer_status(control.as_mut(), &clusters) => None,
-            rung = alarm.until(due) => rung.map(|()| None).map_err(Exit::OsErr.why("the timer failed"))?,
+            rung = alarm.until(due) => rung.map(|()| None).map_err(Exit::OsErr.context("the timer failed"))?,
         };
         let now = clock::now();
         let mut outgoing: Vec<(usize, Outgoing)> = Vec::new();
@@ -122,16 +123,16 @@ async fn serve(mut clusters: Vec<ClusterVoter>) -> Result<Exit, Failure> {
         for (socket, (bytes, to)) in outgoing {
             sockets[socket].1.send(&bytes, &to);
         }
-        notify::alive();
+        notify::ping_watchdog();
     }
 }
 
-fn socket_of(sockets: &[(u16, Datagrams)], cluster: &ClusterVoter) -> usize {
+fn socket_of(sockets: &[(u16, UdpSockets)], cluster: &ClusterVoter) -> usize {
     let port = Port::Arbiter.number(&cluster.config);
     sockets.iter().position(|(bound, _)| *bound == port).expect("bound for each cluster")
 }
 
-async fn any_datagram(sockets: &[(u16, Datagrams)], buffer: &mut [u8; 2048]) -> (usize, Result<usize, Failure>) {
+async fn any_datagram(sockets: &[(u16, UdpSockets)], buffer: &mut [u8; 2048]) -> (usize, Result<usize, Failure>) {
     // There is usually one socket. Several are polled in turn.
     let mut buffers: Vec<[u8; 2048]> = vec![[0; 2048]; sockets.len()];
     let mut waiting: Vec<_> =
@@ -146,7 +147,7 @@ async fn any_datagram(sockets: &[(u16, Datagrams)], buffer: &mut [u8; 2048]) -> 
     })
     .await;
     drop(waiting);
-    let received = received.map_err(Exit::OsErr.why("the network socket failed"));
+    let received = received.map_err(Exit::OsErr.context("the network socket failed"));
     (
         index,
         received.map(|(length, _)| {
@@ -157,14 +158,14 @@ async fn any_datagram(sockets: &[(u16, Datagrams)], buffer: &mut [u8; 2048]) -> 
 }
 
 /// Opens the status socket. Voting works without it.
-fn listen_for_status() -> Option<Door> {
-    let door = Door::open(Path::new(hotspare_local::ARBITER), 0o666);
+fn listen_for_status() -> Option<ControlListener> {
+    let door = ControlListener::open(Path::new(hotspare_local::ARBITER), 0o666);
     door.inspect_err(|error| tracing::warn!("cannot open the status socket: {error}")).ok()
 }
 
-async fn answer_status(door: Option<&mut Door>, clusters: &[ClusterVoter]) {
+async fn answer_status(door: Option<&mut ControlListener>, clusters: &[ClusterVoter]) {
     let Some(door) = door else { return std::future::pending().await };
-    let client = door.next().await;
+    let client = door.accept().await;
     let now = clock::now();
     let status: Vec<_> = clusters.iter().map(|cluster| cluster.status(now)).collect();
     let status = format!("{}\n", serde_json::Value::from(status));

@@ -2,8 +2,8 @@
 
 use hotspare_config::Config;
 use hotspare_core::eligibility::Reason;
-use hotspare_core::{NodeId, Stamp};
-use hotspare_wire::{Body, Condition, Report};
+use hotspare_core::{NodeId, Timestamp};
+use hotspare_wire::{CandidateCondition, FrameBody, GroupReport};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,22 +13,22 @@ const REASONS_LIFETIME: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub struct CandidateReports {
-    reports: BTreeMap<NodeId, (Stamp, Report)>,
-    reasons: BTreeMap<NodeId, (Stamp, Vec<Reason>)>,
+    reports: BTreeMap<NodeId, (Timestamp, GroupReport)>,
+    reasons: BTreeMap<NodeId, (Timestamp, Vec<Reason>)>,
     /// When a candidate last reported that the group was fully running.
-    served: Option<Stamp>,
+    served: Option<Timestamp>,
 }
 
 impl CandidateReports {
-    pub fn record(&mut self, from: NodeId, now: Stamp, message: Body) {
+    pub fn record(&mut self, from: NodeId, now: Timestamp, message: FrameBody) {
         match message {
-            Body::Report(report) => {
-                if report.condition == Condition::Leads {
+            FrameBody::Report(report) => {
+                if report.condition == CandidateCondition::Primary {
                     self.served = Some(now);
                 }
                 self.reports.insert(from, (now, *report));
             }
-            Body::Candidate(report) => {
+            FrameBody::Candidate(report) => {
                 self.reasons.insert(from, (now, report.reasons));
             }
             _ => {}
@@ -36,7 +36,7 @@ impl CandidateReports {
     }
 
     /// Returns the fields to add to the group's status JSON.
-    pub fn status(&self, config: &Config, now: Stamp) -> Map<String, Value> {
+    pub fn status(&self, config: &Config, now: Timestamp) -> Map<String, Value> {
         let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         let reports = self.reports.iter().map(|(node, (at, report))| {
             let votes = config.voters.iter().enumerate().filter(|(n, _)| report.voters >> n & 1 == 1);
@@ -56,7 +56,7 @@ impl CandidateReports {
             json!({
                 "node": config.node_name(*node),
                 "heard_ms": ms(age),
-                "condition": report.condition.word(),
+                "condition": report.condition.as_str(),
                 "paused": report.paused,
                 "voters": votes.map(|(_, name)| name).collect::<Vec<_>>(),
                 "state": report.state,

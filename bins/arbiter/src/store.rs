@@ -2,9 +2,9 @@
 //! `fdatasync`.
 
 use hotspare_core::id::fnv1a;
-use hotspare_daemon::whole;
-pub use hotspare_wire::register::Kept;
-use hotspare_wire::register::{self, BYTES, REGISTER_VERSION, Unusable};
+use hotspare_daemon::atomic_file;
+pub use hotspare_wire::register::StoredRegister;
+use hotspare_wire::register::{self, BYTES, InvalidRegister, REGISTER_VERSION};
 use std::fs::OpenOptions;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -38,7 +38,7 @@ pub struct RegisterFile {
     path: PathBuf,
     owner: u64,
     sequence: u64,
-    pub stored: Kept,
+    pub stored: StoredRegister,
 }
 
 impl RegisterFile {
@@ -50,7 +50,7 @@ impl RegisterFile {
         let path = directory.join(format!("{group}.register"));
         let owner = fnv1a(format!("{owner}\0{group}").as_bytes());
         let io = |source| RegisterError::Io { path: path.clone(), source };
-        let mut store = RegisterFile { path: path.clone(), owner, sequence: 0, stored: Kept::default() };
+        let mut store = RegisterFile { path: path.clone(), owner, sequence: 0, stored: StoredRegister::default() };
         let bytes = match std::fs::read(&path) {
             Ok(bytes) if !is_unfinished(&bytes, owner) => bytes,
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io(error)),
@@ -60,9 +60,9 @@ impl RegisterFile {
             }
         };
         (store.sequence, store.stored) = register::read(&bytes, owner).map_err(|wrong| match wrong {
-            Unusable::Damaged(what) => RegisterError::Damaged { path, what },
-            Unusable::OtherVersion(found) => RegisterError::OtherVersion { path, found },
-            Unusable::Foreign => RegisterError::Foreign { path },
+            InvalidRegister::Damaged(what) => RegisterError::Damaged { path, what },
+            InvalidRegister::OtherVersion(found) => RegisterError::OtherVersion { path, found },
+            InvalidRegister::Foreign => RegisterError::Foreign { path },
         })?;
         Ok(store)
     }
@@ -75,14 +75,14 @@ impl RegisterFile {
             let (place, slot) = register::slot(self.sequence, self.owner, &self.stored);
             bytes[place..place + slot.len()].copy_from_slice(&slot);
         }
-        whole::write(&self.path, &bytes, 0o600)
+        atomic_file::write(&self.path, &bytes, 0o600)
     }
 
     /// Writes `stored` and returns once it is durable.
     ///
     /// # Errors
     /// Fails on an I/O error, after which the voter must make no further promise.
-    pub fn write(&mut self, stored: Kept) -> io::Result<()> {
+    pub fn write(&mut self, stored: StoredRegister) -> io::Result<()> {
         let sequence = self.sequence + 1;
         let (place, slot) = register::slot(sequence, self.owner, &stored);
         let file = OpenOptions::new().write(true).open(&self.path)?;
@@ -96,7 +96,7 @@ impl RegisterFile {
 
 /// Detects a register that the first release left half-created on a full disk. It never held a promise.
 fn is_unfinished(bytes: &[u8], owner: u64) -> bool {
-    let (place, first) = register::slot(1, owner, &Kept::default());
+    let (place, first) = register::slot(1, owner, &StoredRegister::default());
     let mut half = [0; BYTES];
     half[place..place + first.len()].copy_from_slice(&first);
     *bytes == half || (bytes.len() <= BYTES && bytes.iter().all(|byte| *byte == 0))
@@ -111,9 +111,9 @@ mod tests {
     use hotspare_wire::register::SLOT;
     use std::time::Duration;
 
-    fn stored(counter: u64) -> Kept {
+    fn stored(counter: u64) -> StoredRegister {
         let promised = Ballot { counter, node: NodeId(1), nonce: 3 };
-        Kept {
+        StoredRegister {
             register: Register { promised, accepted: None },
             boot: 7,
             lease: Duration::from_secs(2),
@@ -216,7 +216,7 @@ mod tests {
             let half = [&[0; SLOT][..], &whole[SLOT..]].concat();
             std::fs::write(&path, [vec![], vec![0; 2 * SLOT], half][written].as_slice()).unwrap();
             let again = RegisterFile::open(directory.path(), "default", "alpha\0demo").unwrap();
-            assert_eq!((again.stored, std::fs::read(&path).unwrap()), (Kept::default(), whole.clone()));
+            assert_eq!((again.stored, std::fs::read(&path).unwrap()), (StoredRegister::default(), whole.clone()));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! A voter's outstanding grants, stored in /run without syncing. They survive a daemon restart but not a reboot.
 
-use hotspare_core::voter::{Grant, Memory};
-use hotspare_core::{Epoch, Incarnation, NodeId, Stamp, Value};
+use hotspare_core::voter::{Grant, VolatileState};
+use hotspare_core::{Epoch, Incarnation, LeaseRecord, NodeId, Timestamp};
 use serde_json::{Value as Json, json};
 use std::cell::Cell;
 use std::path::PathBuf;
@@ -29,7 +29,7 @@ impl VolatileStore {
     }
 
     /// Replaces the file atomically, without syncing.
-    pub fn save(&self, memory: &Memory) {
+    pub fn save(&self, memory: &VolatileState) {
         let (fresh, path) = (self.path.with_extension("new"), self.path.display());
         let text = serialize(self.scope, memory);
         let write = || std::fs::write(&fresh, &text).and_then(|()| std::fs::rename(&fresh, &self.path));
@@ -52,7 +52,7 @@ impl VolatileStore {
 
     /// Returns the state that was saved in this scope, or `None` if it is missing or incomplete.
     #[must_use]
-    pub fn load(&self) -> Option<Memory> {
+    pub fn load(&self) -> Option<VolatileState> {
         let StateScope { boot, voters } = self.scope;
         let json: Json = serde_json::from_slice(&std::fs::read(&self.path).ok()?).ok()?;
         let number = |json: &Json| json.as_str()?.parse::<u64>().ok();
@@ -61,13 +61,13 @@ impl VolatileStore {
         }
         let value = |json: &Json| {
             let incarnation = Incarnation { boot: number(&json[2])?, nonce: number(&json[3])? };
-            Some(Value::tenure(Epoch(number(&json[0])?), NodeId(number(&json[1])?), incarnation))
+            Some(LeaseRecord::tenure(Epoch(number(&json[0])?), NodeId(number(&json[1])?), incarnation))
         };
-        let stamp = |json: &Json| Some(Stamp { boot: number(&json[0])?, raw: number(&json[1])? });
+        let stamp = |json: &Json| Some(Timestamp { boot: number(&json[0])?, raw: number(&json[1])? });
         let grant = match &json["grant"] {
             Json::Null => None,
             grant => {
-                let Value { epoch, holder, incarnation, .. } = value(&grant["value"])?;
+                let LeaseRecord { epoch, holder, incarnation, .. } = value(&grant["value"])?;
                 let until = stamp(&grant["until"])?;
                 Some(Grant { holder, incarnation, epoch, until })
             }
@@ -85,12 +85,12 @@ impl VolatileStore {
         // Older versions did not write these fields, and never voted on behalf of a fenced peer.
         let (credit, fellow_boot) =
             (json["credit"].as_bool().unwrap_or_default(), number(&json["fellow_boot"]).unwrap_or_default());
-        Some(Memory { grant, released, quarantine, forced, credit, fellow_boot })
+        Some(VolatileState { grant, released, quarantine, forced, credit, peer_boot: fellow_boot })
     }
 }
 
-fn serialize(StateScope { boot, voters }: StateScope, memory: &Memory) -> String {
-    let value = |value: &Value| {
+fn serialize(StateScope { boot, voters }: StateScope, memory: &VolatileState) -> String {
+    let value = |value: &LeaseRecord| {
         json!([
             value.epoch.0.to_string(),
             value.holder.0.to_string(),
@@ -98,14 +98,14 @@ fn serialize(StateScope { boot, voters }: StateScope, memory: &Memory) -> String
             value.incarnation.nonce.to_string()
         ])
     };
-    let stamp = |stamp: &Stamp| json!([stamp.boot.to_string(), stamp.raw.to_string()]);
+    let stamp = |stamp: &Timestamp| json!([stamp.boot.to_string(), stamp.raw.to_string()]);
     let grant = memory.grant.map(|grant| {
         let Grant { holder, incarnation, epoch, until } = grant;
-        json!({"value": value(&Value::tenure(epoch, holder, incarnation)), "until": stamp(&until)})
+        json!({"value": value(&LeaseRecord::tenure(epoch, holder, incarnation)), "until": stamp(&until)})
     });
     let (quarantine, forced) = (memory.quarantine.as_ref().map(stamp), memory.forced.as_ref().map(stamp));
     let released = memory.released.as_ref().map(value);
-    json!({"boot": boot.to_string(), "voters": voters.to_string(), "grant": grant, "released": released, "quarantine": quarantine, "forced": forced, "credit": memory.credit, "fellow_boot": memory.fellow_boot.to_string()}).to_string()
+    json!({"boot": boot.to_string(), "voters": voters.to_string(), "grant": grant, "released": released, "quarantine": quarantine, "forced": forced, "credit": memory.credit, "fellow_boot": memory.peer_boot.to_string()}).to_string()
 }
 
 #[cfg(test)]
@@ -117,16 +117,16 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("default.json");
         let incarnation = Incarnation { boot: u64::MAX, nonce: u64::MAX - 1 };
-        let value = Value::tenure(Epoch(3), NodeId(u64::MAX - 2), incarnation);
-        let until = Stamp { boot: u64::MAX - 3, raw: 5 };
+        let value = LeaseRecord::tenure(Epoch(3), NodeId(u64::MAX - 2), incarnation);
+        let until = Timestamp { boot: u64::MAX - 3, raw: 5 };
         let grant = Grant { holder: value.holder, incarnation, epoch: value.epoch, until };
-        let memory = Memory {
+        let memory = VolatileState {
             grant: Some(grant),
             released: Some(value),
             quarantine: Some(until),
             forced: Some(until),
             credit: true,
-            fellow_boot: u64::MAX - 4,
+            peer_boot: u64::MAX - 4,
         };
         let volatile = |(boot, voters)| VolatileStore::new(path.clone(), StateScope { boot, voters });
         volatile((9, 1)).save(&memory);
@@ -149,12 +149,12 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("default.json");
         let volatile = VolatileStore::new(path.clone(), StateScope { boot: 9, voters: 1 });
-        volatile.save(&Memory::default());
+        volatile.save(&VolatileState::default());
         std::fs::create_dir(directory.path().join("default.new")).unwrap(); // Makes the write fail, even for root.
-        volatile.save(&Memory::default());
+        volatile.save(&VolatileState::default());
         assert!(volatile.write_failed.get() && volatile.load().is_none() && !path.exists());
         std::fs::remove_dir(directory.path().join("default.new")).unwrap();
-        volatile.save(&Memory::default());
+        volatile.save(&VolatileState::default());
         assert!(!volatile.write_failed.get() && volatile.load().is_some());
     }
 }

@@ -4,8 +4,8 @@
 //! it knew at the start (F1). The heartbeat daemon and the lease client also reveal whether a supposedly fenced node is
 //! still sending.
 
-use hotspare_config::{Config, Proof};
-use hotspare_local::{Client, ControlError, ControlReply, ControlRequest, HEARTBEAT, Order};
+use hotspare_config::{Config, FenceProofKind};
+use hotspare_local::{Client, ControlError, ControlReply, ControlRequest, HEARTBEAT, Trigger};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -80,7 +80,7 @@ fn latest_traffic(node: &str, lately: Duration) -> Option<Option<(String, Durati
 /// Returns the age of the latest message from `node` as a voter or candidate of any group.
 fn lease_traffic_age(node: &str) -> Option<Duration> {
     let mut client = Client::leased().ok()?;
-    client.patience(Some(DAEMON_TIMEOUT)).ok()?;
+    client.set_timeout(Some(DAEMON_TIMEOUT)).ok()?;
     let Ok(ControlReply::Status(status)) = client.call(&ControlRequest::Status) else { return None };
     let voters = status.groups.iter().flat_map(|group| &group.voters).map(|line| (&line.name, line.silent_ms));
     let candidates = status.groups.iter().flat_map(|group| &group.candidates).map(|line| (&line.name, line.silent_ms));
@@ -90,7 +90,7 @@ fn lease_traffic_age(node: &str) -> Option<Duration> {
 /// Returns the link and age of the latest heartbeat. The outer `None` means that the heartbeat daemon is not running.
 fn heartbeat_age(node: &str) -> Option<Option<(String, Duration)>> {
     let mut client = Client::connect(Path::new(HEARTBEAT), "hotspare-heartbeat").ok()?;
-    client.patience(Some(DAEMON_TIMEOUT)).ok()?;
+    client.set_timeout(Some(DAEMON_TIMEOUT)).ok()?;
     client.send(&ControlRequest::Status).ok()?;
     Some(latest(std::iter::from_fn(|| client.line().ok()), node))
 }
@@ -116,10 +116,10 @@ impl FenceAction {
     pub fn begin(node: &str) -> Result<FenceAction, String> {
         // Clear the trigger file. If the lease client has died, the path unit would otherwise fence the node
         // repeatedly.
-        Order::new(node, "fence").take_back();
+        Trigger::new(node, "fence").clear();
         let begun = || -> Result<(Client, ControlReply), ControlError> {
             let mut client = Client::leased()?;
-            client.patience(Some(DAEMON_TIMEOUT))?;
+            client.set_timeout(Some(DAEMON_TIMEOUT))?;
             let reply = client.call(&ControlRequest::Fence { node: node.into() })?;
             Ok((client, reply))
         };
@@ -135,8 +135,8 @@ impl FenceAction {
     }
 
     /// Reports the result to the lease client.
-    pub fn end(mut self, proof: Option<Proof>) {
-        let proof = proof.map(|proof| proof.word().to_owned());
+    pub fn end(mut self, proof: Option<FenceProofKind>) {
+        let proof = proof.map(|proof| proof.as_str().to_owned());
         match self.0.call(&ControlRequest::Fenced { proof }) {
             Ok(ControlReply::Done { text }) => eprintln!("hotspare-fence: {text}"),
             Ok(other) => eprintln!("hotspare-fence: unexpected reply from the lease client: {other:?}"),

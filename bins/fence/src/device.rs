@@ -4,8 +4,8 @@
 use crate::metadata;
 use crate::pill::PillDisk;
 use crate::switch::{PowerState, PowerSwitch, SwitchError};
-use hotspare_config::{Fence, FenceKind, Proof};
-use hotspare_daemon::child::wait_within;
+use hotspare_config::{Fence, FenceKind, FenceProofKind};
+use hotspare_daemon::child::wait_or_kill;
 use std::io::{Read, Write};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -74,8 +74,8 @@ impl FenceDevice<'_> {
     }
 
     /// Returns the kind of proof that this method provides.
-    pub fn proof(&self) -> Proof {
-        if self.fence.kind == FenceKind::Pill { Proof::Reset } else { Proof::PowerOff }
+    pub fn proof(&self) -> FenceProofKind {
+        if self.fence.kind == FenceKind::Pill { FenceProofKind::Reset } else { FenceProofKind::PowerOff }
     }
 
     fn pill_disk(&self) -> Option<&PillDisk> {
@@ -91,7 +91,7 @@ impl FenceDevice<'_> {
             // A node that was reset boots by itself.
             return if action == Action::Off { pill_disk.write_pill().map_err(SwitchError::Failed) } else { Ok(()) };
         }
-        if self.fence.cuts_only() {
+        if self.fence.is_fabric_fencing() {
             return Err(SwitchError::NoProof(format!("{}: {}", self.name(), metadata::FABRIC_AGENT_ERROR)));
         }
         // Query the metadata concurrently, so that it does not delay fencing.
@@ -118,7 +118,7 @@ impl FenceDevice<'_> {
         if let Some(pill_disk) = self.pill_disk() {
             return pill_disk.power();
         }
-        if self.fence.cuts_only() {
+        if self.fence.is_fabric_fencing() {
             return Err(format!("{}: {}", self.name(), metadata::FABRIC_AGENT_ERROR));
         }
         let output = self.run(Action::Status)?;
@@ -223,7 +223,7 @@ impl PowerSwitch for FenceDevice<'_> {
         FenceDevice::power(self)
     }
 
-    fn proof(&self) -> Proof {
+    fn proof(&self) -> FenceProofKind {
         FenceDevice::proof(self)
     }
 }
@@ -239,7 +239,7 @@ struct RunningAgent {
 impl RunningAgent {
     fn wait(mut self, timeout: Duration) -> Result<AgentOutput, String> {
         let what = self.what;
-        let ended = wait_within(&mut self.child, timeout);
+        let ended = wait_or_kill(&mut self.child, timeout);
         let ended = ended.map_err(|error| format!("cannot wait for {what}: {error}"))?;
         let code = ended.ok_or_else(|| format!("{what}: timed out after {} s", timeout.as_secs()))?.code();
         let captured = |pipe: Receiver<String>| pipe.recv_timeout(DRAIN_TIMEOUT).unwrap_or_default();

@@ -18,10 +18,12 @@ use args::{Args, FenceCommand};
 use daemons::{FenceAction, live_link, live_link_quick};
 use device::{Action, FenceDevice};
 use hotspare_config::limits::TEXT;
-use hotspare_config::{Config, FenceKind, Node, Proof};
+use hotspare_config::{Config, FenceKind, FenceProofKind, Node};
 use hotspare_daemon::exit::yes_or_no;
 use hotspare_daemon::watchdog::{self, Watchdog};
-use hotspare_daemon::{Exit, Failure, Priority, clock, identity, journal, message_id, run, say, typed, whole};
+use hotspare_daemon::{
+    Exit, Failure, Priority, atomic_file, clock, identity, journal, message_id, run, say, strip_controls,
+};
 use hotspare_local::page::{LeaseState, LeaseWatch};
 use hotspare_local::{FENCE_TESTS, FenceTest};
 use pill::PillDisk;
@@ -38,7 +40,7 @@ pub fn main() -> ExitCode {
         if matches!(args.command, FenceCommand::Swallow) {
             return self_reset::on_pill(); // Before loading the configuration, whose disk may have failed.
         }
-        let config = hotspare_daemon::in_force::load(&args.config)?;
+        let config = hotspare_daemon::active_config::load(&args.config)?;
         let me = || identity::this_node(&config, args.node.as_deref());
         match &args.command {
             FenceCommand::Off { target } => off(&config, fence_target(&config, target, &me()?.name)?),
@@ -112,7 +114,7 @@ fn log_and_print(id: &str, priority: Priority, message: String, fields: &[(&str,
     if std::env::var_os("JOURNAL_STREAM").is_none() {
         say!("{message}");
     }
-    if let Err(error) = journal::keep(id, priority, message, fields) {
+    if let Err(error) = journal::record_operator_action(id, priority, message, fields) {
         eprintln!("hotspare-fence: cannot write to the journal: {error}");
     }
 }
@@ -121,14 +123,14 @@ fn off(config: &Config, node: &Node) -> Result<Exit, Failure> {
     let began = Instant::now();
     // A lease client that requests fencing has already waited, and in a two-voter cluster a proof that takes two rounds
     // costs the survivor its lease.
-    let urgent = config.fence_votes() || hotspare_local::Order::new(&node.name, "fence").is_given();
+    let urgent = config.fence_votes() || hotspare_local::Trigger::new(&node.name, "fence").is_set();
     let heard =
         || if urgent { live_link_quick(&node.name, config.heartbeat.interval) } else { live_link(&node.name, config) };
     let action = FenceAction::begin(&node.name)
         .inspect_err(|why| eprintln!("hotspare-fence: fencing will not shorten the failover: {why}"));
     let ended = plan::off(&devices(config, node)).and_then(|(level, proof)| {
         // A node that was reset soon sends again, but one that is powered off must not.
-        let link = (proof == Proof::PowerOff).then(heard).flatten();
+        let link = (proof == FenceProofKind::PowerOff).then(heard).flatten();
         let wrong = |link| {
             format!(
                 "level {level}: the device reports power off, but {} is still reachable over {link}. The device \
@@ -143,8 +145,8 @@ fn off(config: &Config, node: &Node) -> Result<Exit, Failure> {
     let seconds = began.elapsed().as_secs_f64();
     match ended {
         Ok((level, proof)) => {
-            let message = format!("fenced {} (proof: {}, level {level}, {seconds:.1} s)", node.name, proof.word());
-            let fields = [("PEER", node.name.clone()), ("PROOF", proof.word().to_owned())];
+            let message = format!("fenced {} (proof: {}, level {level}, {seconds:.1} s)", node.name, proof.as_str());
+            let fields = [("PEER", node.name.clone()), ("PROOF", proof.as_str().to_owned())];
             log_and_print(message_id::FENCED, Priority::Warning, message, &fields);
             Ok(Exit::Done)
         }
@@ -163,7 +165,7 @@ fn confirm(config: &Config, target: &str, reason: &str, me: &str) -> Result<Exit
     if node.name == me {
         return Err(Failure::new(Exit::Usage, format!("cannot confirm that \"{me}\" is off: it is the local node")));
     }
-    let reason = &typed(reason);
+    let reason = &strip_controls(reason);
     if reason.trim().is_empty() || reason.contains('\n') || reason.len() > TEXT {
         let help = "For example: --reason \"unplugged both power cables\"";
         return Err(Failure::new(Exit::Usage, format!("the reason must be one line of at most {TEXT} bytes\n{help}")));
@@ -172,9 +174,11 @@ fn confirm(config: &Config, target: &str, reason: &str, me: &str) -> Result<Exit
         let help = "Power it off first. Confirming a running node would cause a split brain.";
         return Err(Failure::new(Exit::No, format!("{target} is not off: it is reachable over {link}\n{help}")));
     }
-    FenceAction::begin(&node.name).map_err(|why| Failure::new(Exit::Unavailable, why))?.end(Some(Proof::Human));
+    FenceAction::begin(&node.name)
+        .map_err(|why| Failure::new(Exit::Unavailable, why))?
+        .end(Some(FenceProofKind::Human));
     let uid = std::env::var("SUDO_UID").unwrap_or_else(|_| nix::unistd::getuid().to_string());
-    let proof = Proof::Human.word().to_owned();
+    let proof = FenceProofKind::Human.as_str().to_owned();
     let message = format!("uid {uid} confirmed that {} is off: {reason}", node.name);
     let fields = [("PEER", node.name.clone()), ("PROOF", proof), ("UID", uid), ("REASON", reason.to_owned())];
     log_and_print(message_id::FENCED, Priority::Warning, message, &fields);
@@ -187,7 +191,7 @@ fn claim(config: &Config, group: Option<&str>, device: &Path, me: &str) -> Resul
     let others: Vec<(&str, u64)> = config.nodes.iter().map(|node| (node.name.as_str(), key(&node.name))).collect();
     let failed = |why: String| Failure::new(Exit::No, format!("{}: {why}", device.display()));
     let mut tenancy = group.map(LeaseWatch::open).transpose().map_err(|why| failed(why.to_string()))?;
-    let held = || tenancy.as_mut().is_none_or(|tenancy| tenancy.look(clock::now()) == LeaseState::Valid);
+    let held = || tenancy.as_mut().is_none_or(|tenancy| tenancy.check(clock::now()) == LeaseState::Valid);
     let mut disk = LeaseGuarded(Disk::open(device).map_err(failed)?, held);
     let ClaimResult { preempted, foreign_keys } = reservation::claim(&mut disk, key(me), &others).map_err(failed)?;
     disk.0.invalidate_cache().map_err(failed)?;
@@ -280,7 +284,7 @@ fn test(config: &Config, nodes: &[&Node], me: Option<&str>) -> Result<Exit, Fail
         record_test_result(node, wrong, !levels.is_empty());
     }
     // Also show the hardware watchdog, through which this node fences itself.
-    say!("self   {}", watchdog::summary(&Watchdog::all(Path::new(watchdog::FOLDER))).1);
+    say!("self   {}", watchdog::summary(&Watchdog::all(Path::new(watchdog::SYSFS_DIRECTORY))).1);
     if failures > 0 {
         return Err(Failure::new(Exit::No, format!("{failures} of the fence devices failed the test")));
     }
@@ -296,7 +300,7 @@ fn record_test_result(node: &Node, wrong: Vec<String>, a_level_is_left: bool) {
         };
         let message = format!("fence devices of {} failed the test, {so}: {}", node.name, wrong.join("; "));
         let fields = [("PEER", node.name.clone()), ("REASON", wrong.join("; "))];
-        if let Err(error) = journal::keep(message_id::FENCE_DEVICE, priority, message, &fields) {
+        if let Err(error) = journal::record_operator_action(message_id::FENCE_DEVICE, priority, message, &fields) {
             eprintln!("hotspare-fence: cannot write to the journal: {error}");
         }
     }
@@ -306,7 +310,8 @@ fn record_test_result(node: &Node, wrong: Vec<String>, a_level_is_left: bool) {
     let at_s = Duration::from_nanos(clock::now().boot).as_secs();
     let text = serde_json::to_string(&FenceTest { at_s, wrong }).expect("plain data");
     let path = Path::new(FENCE_TESTS).join(&node.name);
-    let written = whole::folder(Path::new(FENCE_TESTS)).and_then(|()| whole::write(&path, text.as_bytes(), 0o644));
+    let written = atomic_file::create_directory(Path::new(FENCE_TESTS))
+        .and_then(|()| atomic_file::write(&path, text.as_bytes(), 0o644));
     if let Err(error) = written {
         eprintln!("hotspare-fence: cannot save the result for `hotspare status` in {}: {error}", path.display());
     }
@@ -319,7 +324,7 @@ fn test_device(device: &FenceDevice<'_>, me: Option<&str>, config: &Config) -> R
         FenceKind::Run(words) => Some(&words[0]),
         FenceKind::Pill => None,
     };
-    if device.fence.cuts_only() {
+    if device.fence.is_fabric_fencing() {
         return Err(vec![metadata::FABRIC_AGENT_ERROR.to_owned()]);
     }
     if let Some(program) = program.filter(|program| device::find(program).is_none()) {

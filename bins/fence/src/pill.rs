@@ -6,7 +6,7 @@ use crate::switch::PowerState;
 use hotspare_config::{Config, Node};
 use hotspare_core::NodeId;
 use hotspare_daemon::disk::SharedDisk;
-use hotspare_wire::disk::{DiskBeat, Pill, beat_block, decode_disk_beat, decode_places, encode_pill};
+use hotspare_wire::disk::{DiskHeartbeat, PoisonPill, beat_block, decode_disk_beat, decode_slot_table, encode_pill};
 use std::cell::Cell;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -39,12 +39,12 @@ impl PillDisk {
         let disk = SharedDisk::open(&self.path).map_err(|error| failed(error.to_string()))?;
         let first = disk.read(0).map_err(|error| failed(error.to_string()))?;
         let help = "hotspare-heartbeat format";
-        let places = decode_places(self.cluster, &first).map_err(|why| failed(format!("{why} (run: {help})")))?;
+        let places = decode_slot_table(self.cluster, &first).map_err(|why| failed(format!("{why} (run: {help})")))?;
         let place = places.iter().position(|node| *node == self.node);
         Ok((disk, beat_block(place.ok_or_else(|| failed(format!("the node has no slot (run: {help} --again)")))?)))
     }
 
-    fn beat(&self) -> Result<DiskBeat, String> {
+    fn beat(&self) -> Result<DiskHeartbeat, String> {
         let (disk, block) = self.open()?;
         let bytes = disk.read(block).map_err(|error| format!("{}: {error}", self.path.display()))?;
         decode_disk_beat(self.cluster, &bytes)
@@ -59,7 +59,7 @@ impl PillDisk {
     pub fn write_pill(&self) -> Result<(), String> {
         let boot = self.current_boot()?;
         let (disk, block) = self.open()?;
-        let pill = encode_pill(self.cluster, Pill { node: self.node, boot, by: self.me });
+        let pill = encode_pill(self.cluster, PoisonPill { node: self.node, boot, by: self.me });
         disk.write(block + 1, &pill).map_err(|error| format!("{}: {error}", self.path.display()))?;
         self.target_boot.set(Some(boot));
         Ok(())
@@ -91,13 +91,13 @@ impl PillDisk {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_wire::disk::{BLOCKS, decode_pill, encode_disk_beat, encode_places};
+    use hotspare_wire::disk::{BLOCKS, decode_pill, encode_disk_beat, encode_slot_table};
     use std::sync::mpsc::RecvTimeoutError;
 
     const CLUSTER: u64 = 9;
 
-    fn beat(sequence: u64, boot: u64) -> DiskBeat {
-        DiskBeat { node: NodeId(2), boot, sequence, config: 0, hears: Vec::new() }
+    fn beat(sequence: u64, boot: u64) -> DiskHeartbeat {
+        DiskHeartbeat { node: NodeId(2), boot, sequence, config: 0, hears: Vec::new() }
     }
 
     #[test]
@@ -114,9 +114,9 @@ mod tests {
         };
         assert!(pill_disk.write_pill().unwrap_err().contains("format"), "the disk is not formatted");
         let disk = SharedDisk::open(file.path()).unwrap();
-        disk.write(0, &encode_places(CLUSTER, &[NodeId(1), NodeId(2)])).unwrap();
+        disk.write(0, &encode_slot_table(CLUSTER, &[NodeId(1), NodeId(2)])).unwrap();
         assert!(pill_disk.write_pill().unwrap_err().contains("no heartbeat"), "the boot ID is unknown");
-        let write_beat = |beat: &DiskBeat| disk.write(beat_block(1), &encode_disk_beat(CLUSTER, beat)).unwrap();
+        let write_beat = |beat: &DiskHeartbeat| disk.write(beat_block(1), &encode_disk_beat(CLUSTER, beat)).unwrap();
         // A heartbeat that does not advance may be from an earlier boot. Any heartbeat of the current boot would then
         // look like proof of a reset.
         write_beat(&beat(1, 49));
@@ -139,7 +139,7 @@ mod tests {
             drop(stop);
         });
         let pill = decode_pill(CLUSTER, &disk.read(beat_block(1) + 1).unwrap());
-        assert_eq!(pill, Ok(Pill { node: NodeId(2), boot: 50, by: NodeId(1) }));
+        assert_eq!(pill, Ok(PoisonPill { node: NodeId(2), boot: 50, by: NodeId(1) }));
         assert_eq!(pill_disk.power(), Ok(PowerState::On), "the node has not reset yet");
         write_beat(&beat(1, 51));
         assert_eq!(pill_disk.power(), Ok(PowerState::Off));

@@ -5,7 +5,7 @@
 //! (F1).
 
 use crate::switch::{PowerState, PowerSwitch, SwitchError};
-use hotspare_config::Proof;
+use hotspare_config::FenceProofKind;
 use std::time::{Duration, Instant};
 
 /// The interval between status queries. Some BMCs report "on" for a second or two after powering off.
@@ -23,7 +23,7 @@ pub fn levels<S: PowerSwitch>(devices: &[S]) -> Vec<u8> {
 ///
 /// # Errors
 /// Returns the errors of all levels if none succeeds.
-pub fn off<S: PowerSwitch>(devices: &[S]) -> Result<(u8, Proof), Vec<String>> {
+pub fn off<S: PowerSwitch>(devices: &[S]) -> Result<(u8, FenceProofKind), Vec<String>> {
     let mut errors = Vec::new();
     for level in levels(devices) {
         let of_level: Vec<&S> = devices.iter().filter(|device| device.level() == level).collect();
@@ -127,8 +127,8 @@ mod tests {
             self.reads.map_or(Ok(self.power.get()), Ok)
         }
 
-        fn proof(&self) -> Proof {
-            if self.name == "pill" { Proof::Reset } else { Proof::PowerOff }
+        fn proof(&self) -> FenceProofKind {
+            if self.name == "pill" { FenceProofKind::Reset } else { FenceProofKind::PowerOff }
         }
     }
 
@@ -140,7 +140,7 @@ mod tests {
     fn later_levels_are_skipped_after_a_success() {
         let log = RefCell::default();
         let plugs = [plug("second", 2, &log), plug("first", 1, &log)];
-        assert_eq!(off(&plugs), Ok((1, Proof::PowerOff)));
+        assert_eq!(off(&plugs), Ok((1, FenceProofKind::PowerOff)));
         assert_eq!(*log.borrow(), ["first off"]);
     }
 
@@ -149,7 +149,7 @@ mod tests {
         let log = RefCell::default();
         let mut plugs = [plug("left", 1, &log), plug("right", 1, &log), plug("board", 2, &log)];
         plugs[1].obeys = false;
-        assert_eq!(off(&plugs), Ok((2, Proof::PowerOff)));
+        assert_eq!(off(&plugs), Ok((2, FenceProofKind::PowerOff)));
         assert_eq!(*log.borrow(), ["left off", "right off", "board off"]);
         (plugs[2].obeys, plugs[2].power) = (false, Cell::new(PowerState::On));
         let errors = off(&plugs).unwrap_err();
@@ -160,8 +160,8 @@ mod tests {
     #[test]
     fn the_weakest_proof_of_a_level_applies() {
         let log = RefCell::default();
-        assert_eq!(off(&[plug("pill", 1, &log)]), Ok((1, Proof::Reset)));
-        assert_eq!(off(&[plug("pill", 1, &log), plug("plug", 1, &log)]), Ok((1, Proof::Reset)));
+        assert_eq!(off(&[plug("pill", 1, &log)]), Ok((1, FenceProofKind::Reset)));
+        assert_eq!(off(&[plug("pill", 1, &log), plug("plug", 1, &log)]), Ok((1, FenceProofKind::Reset)));
     }
 
     #[test]
@@ -172,7 +172,7 @@ mod tests {
         assert!(off(&plugs).is_err());
         let mut plugs = [plug("off already", 1, &log)];
         (plugs[0].obeys, plugs[0].power) = (false, Cell::new(PowerState::Off));
-        assert_eq!(off(&plugs), Ok((1, Proof::PowerOff)));
+        assert_eq!(off(&plugs), Ok((1, FenceProofKind::PowerOff)));
         assert!(off::<Plug<'_>>(&[]).is_err(), "an empty plan proves nothing");
     }
 
@@ -181,7 +181,7 @@ mod tests {
         let log = RefCell::default();
         let mut plugs = [plug("port", 1, &log), plug("board", 2, &log)];
         (plugs[0].void, plugs[0].power) = (true, Cell::new(PowerState::Off));
-        assert_eq!(off(&plugs), Ok((2, Proof::PowerOff)));
+        assert_eq!(off(&plugs), Ok((2, FenceProofKind::PowerOff)));
         assert_eq!(off(&plugs[..1]), Err(vec!["level 1: port is no power switch".into()]));
     }
 

@@ -17,6 +17,6 @@ pub fn on_pill() -> Result<Exit, Failure> {
             format!("refusing to reset: no poison pill was received ({PILL} does not exist)"),
         ));
     }
-    reset::at_once().map_err(Exit::OsErr.why("cannot write /proc/sysrq-trigger"))?;
+    reset::sysrq_reboot().map_err(Exit::OsErr.context("cannot write /proc/sysrq-trigger"))?;
     Ok(Exit::Done)
 }

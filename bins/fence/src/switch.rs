@@ -1,6 +1,6 @@
 //! The interface between the fencing plan and the devices.
 
-use hotspare_config::Proof;
+use hotspare_config::FenceProofKind;
 use std::time::Duration;
 
 /// Whether a machine has power.
@@ -38,5 +38,5 @@ pub trait PowerSwitch {
     /// Fails if the device gives no clear answer.
     fn power(&self) -> Result<PowerState, String>;
     /// Returns the kind of proof that the device provides.
-    fn proof(&self) -> Proof;
+    fn proof(&self) -> FenceProofKind;
 }

@@ -1,12 +1,12 @@
 //! Removes a group's addresses. The netlink requests are prepared in advance, so removal does not allocate.
 
-use hotspare_address::early::{LOOPBACK, alone};
-use hotspare_address::{AddressError, Delete, Netlink, Placed, interface_index};
+use hotspare_address::nonlocal_bind::{LOOPBACK, host_prefix};
+use hotspare_address::{AddressError, InterfaceAddress, Netlink, PreparedRemoval, interface_index};
 
 pub struct Addresses {
     netlink: Netlink,
-    placed: Vec<Placed>,
-    deletes: Vec<Delete>,
+    placed: Vec<InterfaceAddress>,
+    deletes: Vec<PreparedRemoval>,
 }
 
 impl Addresses {
@@ -14,13 +14,13 @@ impl Addresses {
     ///
     /// # Errors
     /// Fails if the netlink socket cannot be opened.
-    pub fn new(placed: &[Placed]) -> Result<Addresses, AddressError> {
+    pub fn new(placed: &[InterfaceAddress]) -> Result<Addresses, AddressError> {
         let deletes = placed.iter().filter_map(|address| {
             let index = interface_index(&address.interface).ok()?;
-            Some(Delete::prepare(index, address.net))
+            Some(PreparedRemoval::prepare(index, address.net))
         });
         // In some containers the addresses are on the loopback interface while the services start.
-        let early = placed.iter().map(|address| Delete::prepare(LOOPBACK, alone(address.net)));
+        let early = placed.iter().map(|address| PreparedRemoval::prepare(LOOPBACK, host_prefix(address.net)));
         let deletes = deletes.chain(early).collect();
         Ok(Addresses { netlink: Netlink::new()?, placed: placed.to_vec(), deletes })
     }
@@ -29,7 +29,7 @@ impl Addresses {
     pub fn remove(&mut self) -> bool {
         let mut gone = true;
         for delete in &mut self.deletes {
-            gone &= delete.carry_out(&self.netlink);
+            gone &= delete.execute(&self.netlink);
         }
         gone
     }
@@ -52,6 +52,6 @@ impl Addresses {
     }
 }
 
-fn ipnetwork(address: &Placed, prefix: u8) -> ipnetwork::IpNetwork {
+fn ipnetwork(address: &InterfaceAddress, prefix: u8) -> ipnetwork::IpNetwork {
     ipnetwork::IpNetwork::new(address.net.ip(), prefix).expect("the kernel reports valid prefixes")
 }

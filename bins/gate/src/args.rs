@@ -1,5 +1,5 @@
 use clap::{Parser, ValueEnum};
-use hotspare_address::Placed;
+use hotspare_address::InterfaceAddress;
 use std::path::PathBuf;
 
 /// Stop a group's services before its lease expires
@@ -18,7 +18,7 @@ pub struct Args {
     pub slice: Option<String>,
     /// An address of the group, as ADDRESS/PREFIX@INTERFACE; may be repeated.
     #[arg(long, value_name = "ADDRESS")]
-    pub address: Vec<Placed>,
+    pub address: Vec<InterfaceAddress>,
     /// The configuration that the units were generated from; a copy is saved while the lease is held.
     #[arg(long, value_name = "FILE", default_value = "/etc/hotspare/cluster.kdl")]
     pub config: PathBuf,

@@ -8,8 +8,8 @@
 
 use crate::addresses::Addresses;
 use crate::slice::Slice;
-use hotspare_core::lease::Tenure;
-use hotspare_core::{Incarnation, Stamp, Timetable};
+use hotspare_core::lease::LeaseTerm;
+use hotspare_core::{Incarnation, Timestamp, Timetable};
 use hotspare_daemon::alarm::Timer;
 use hotspare_daemon::reset::reboot;
 use hotspare_daemon::{clock, notify};
@@ -40,7 +40,7 @@ pub enum Step {
 
 /// Returns the step that is due at `now` for the given lease term.
 #[must_use]
-pub fn due(now: Stamp, tenure: &Tenure, incarnation: Incarnation) -> Step {
+pub fn due(now: Timestamp, tenure: &LeaseTerm, incarnation: Incarnation) -> Step {
     let table = Timetable::new(tenure.lease);
     let past = |span| now.any_past(tenure.sent.plus(span));
     let over = !tenure.held || tenure.value.incarnation != incarnation;
@@ -113,7 +113,7 @@ pub struct Guard {
     slice: Slice,
     addresses: Addresses,
     incarnation: Incarnation,
-    last: Tenure,
+    last: LeaseTerm,
     wake: WakeSources,
     gate_file: GateFile,
     addresses_removed: bool,
@@ -121,10 +121,10 @@ pub struct Guard {
 
 /// Receives the guard's state changes, for logging.
 pub trait GuardObserver {
-    fn begin_stop(&mut self, tenure: &Tenure);
-    fn resumed(&mut self, tenure: &Tenure);
-    fn kill(&mut self, tenure: &Tenure);
-    fn self_fence(&mut self, tenure: &Tenure);
+    fn begin_stop(&mut self, tenure: &LeaseTerm);
+    fn resumed(&mut self, tenure: &LeaseTerm);
+    fn kill(&mut self, tenure: &LeaseTerm);
+    fn self_fence(&mut self, tenure: &LeaseTerm);
 }
 
 impl Guard {
@@ -133,7 +133,7 @@ impl Guard {
         page: PageReader,
         slice: Slice,
         addresses: Addresses,
-        tenure: Tenure,
+        tenure: LeaseTerm,
         wake: WakeSources,
         gate_file: GateFile,
     ) -> Guard {
@@ -150,7 +150,7 @@ impl Guard {
 
     fn enforce(&mut self, observer: &mut impl GuardObserver) -> StopReason {
         loop {
-            notify::alive();
+            notify::ping_watchdog();
             match due(clock::now(), &self.read_page(), self.incarnation) {
                 Step::Wait(until) => {
                     if self.addresses_removed {
@@ -180,7 +180,7 @@ impl Guard {
     }
 
     /// Reads the lease page. If the writer died during an update, the previous deadline applies.
-    fn read_page(&mut self) -> Tenure {
+    fn read_page(&mut self) -> LeaseTerm {
         if let Some(tenure) = self.page.read() {
             self.last = tenure;
         }
@@ -211,7 +211,7 @@ impl Guard {
                 observer.self_fence(&lost);
                 reboot();
             }
-            notify::alive();
+            notify::ping_watchdog();
             std::thread::sleep(Duration::from_millis(1));
         }
     }
@@ -242,17 +242,17 @@ fn is_connected(lease_client: &mut UnixStream) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_core::{Epoch, NodeId, Value};
+    use hotspare_core::{Epoch, LeaseRecord, NodeId};
 
     const INCARNATION: Incarnation = Incarnation { boot: 1, nonce: 1 };
 
-    fn at(ms: u64) -> Stamp {
-        Stamp::default().plus(Duration::from_millis(ms))
+    fn at(ms: u64) -> Timestamp {
+        Timestamp::default().plus(Duration::from_millis(ms))
     }
 
-    fn tenure() -> Tenure {
-        let value = Value::tenure(Epoch(1), NodeId(1), INCARNATION);
-        Tenure { value, sent: at(1000), lease: Duration::from_millis(1200), held: true }
+    fn tenure() -> LeaseTerm {
+        let value = LeaseRecord::tenure(Epoch(1), NodeId(1), INCARNATION);
+        LeaseTerm { value, sent: at(1000), lease: Duration::from_millis(1200), held: true }
     }
 
     #[test]
@@ -268,9 +268,9 @@ mod tests {
 
     #[test]
     fn wakes_by_the_faster_clock() {
-        let slewed = Stamp { boot: at(1600).boot, raw: at(1700).raw };
+        let slewed = Timestamp { boot: at(1600).boot, raw: at(1700).raw };
         assert_eq!(due(slewed, &tenure(), INCARNATION), Step::Wait(at(1700).boot));
-        let slewed = Stamp { boot: at(1700).boot, raw: at(1600).raw };
+        let slewed = Timestamp { boot: at(1700).boot, raw: at(1600).raw };
         assert_eq!(due(slewed, &tenure(), INCARNATION), Step::Wait(at(1800).boot));
     }
 
@@ -295,13 +295,13 @@ mod tests {
 
     #[test]
     fn time_in_suspend_expires_the_lease() {
-        let woken = Stamp { boot: at(60_000).boot, raw: at(1100).raw };
+        let woken = Timestamp { boot: at(60_000).boot, raw: at(1100).raw };
         assert_eq!(due(woken, &tenure(), INCARNATION), Step::SelfFence);
     }
 
     #[test]
     fn kills_on_a_revoked_lease_or_another_incarnation() {
         assert_eq!(due(at(1000), &tenure(), Incarnation { boot: 1, nonce: 2 }), Step::Kill);
-        assert_eq!(due(at(1000), &Tenure { held: false, ..tenure() }, INCARNATION), Step::Kill);
+        assert_eq!(due(at(1000), &LeaseTerm { held: false, ..tenure() }, INCARNATION), Step::Kill);
     }
 }

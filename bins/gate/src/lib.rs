@@ -24,9 +24,9 @@ use addresses::Addresses;
 use args::{Action, Args};
 use guard::{GateFile, Guard, GuardObserver, StopReason, WakeSources};
 use hotspare_core::Timetable;
-use hotspare_core::lease::Tenure;
+use hotspare_core::lease::LeaseTerm;
 use hotspare_daemon::alarm::Timer;
-use hotspare_daemon::ended::{Ended, value};
+use hotspare_daemon::invocation::{LastInvocation, value};
 use hotspare_daemon::{Exit, Failure, Priority, clock, message_id, notify, record, run, say};
 use hotspare_local::page::PageReader;
 use hotspare_local::{Client, ControlReply, ControlRequest};
@@ -81,7 +81,7 @@ fn give_up(failed: &str) -> Result<Exit, Failure> {
 
 /// Returns why `unit` has not really failed. systemd reports any non-zero exit as a failure, even during a manual restart.
 fn manual_action(unit: &str) -> Option<&'static str> {
-    let show = ["show", "-p", Ended::PROPERTIES, "--", unit];
+    let show = ["show", "-p", LastInvocation::PROPERTIES, "--", unit];
     let properties = std::process::Command::new("systemctl")
         .args(show)
         .output()
@@ -93,7 +93,7 @@ fn manual_action(unit: &str) -> Option<&'static str> {
 /// Recognises a manual stop or restart in the `systemctl show` output of a unit that has just exited.
 fn parse_manual_action(properties: &str) -> Option<&'static str> {
     match (value(properties, "ActiveState"), value(properties, "Job")) {
-        ("failed", "" | "0") => Ended::read(properties).was_stopped().then_some("was stopped"),
+        ("failed", "" | "0") => LastInvocation::read(properties).was_stopped().then_some("was stopped"),
         ("deactivating" | "inactive", "" | "0") => None,
         // "deactivating" or "inactive" with a job means that the next restart has already begun.
         ("failed" | "activating" | "active" | "reloading" | "deactivating" | "inactive", _) => Some("is restarting"),
@@ -117,15 +117,15 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
     let _ = std::fs::remove_file(paths::open_file(&args.group));
     let _ = std::fs::remove_file(paths::file(&args.group, "proof"));
     let signals = signals()?;
-    let timer = Timer::new().map_err(Exit::OsErr.why("cannot create a CLOCK_BOOTTIME timer"))?;
+    let timer = Timer::new().map_err(Exit::OsErr.context("cannot create a CLOCK_BOOTTIME timer"))?;
     let mut slice = Slice::new(&args.slice());
-    let mut addresses = Addresses::new(&args.address).map_err(Exit::OsErr.why("cannot open a netlink socket"))?;
+    let mut addresses = Addresses::new(&args.address).map_err(Exit::OsErr.context("cannot open a netlink socket"))?;
     seal::seal(&args.slice());
     // Remove anything that is left from the previous lease term.
     if slice.populated() {
         slice.kill();
     }
-    let left = addresses.sweep().map_err(Exit::OsErr.why("cannot list the group's addresses"))?;
+    let left = addresses.sweep().map_err(Exit::OsErr.context("cannot list the group's addresses"))?;
     if !left.is_empty() {
         return Err(Failure::new(Exit::OsErr, format!("cannot remove leftover addresses: {}", left.join(", "))));
     }
@@ -140,7 +140,7 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
         PageReader::open(&hotspare_local::page::path(&args.group)).map_err(|error| Failure::new(Exit::OsErr, error))?;
     let slice = slice.with_external_cgroups(paths::external_cgroups(&args.group));
     let life = tenure.value.incarnation;
-    let life = hotspare_local::Life { boot: life.boot.to_string(), nonce: life.nonce.to_string() };
+    let life = hotspare_local::IncarnationJson { boot: life.boot.to_string(), nonce: life.nonce.to_string() };
     prove::write(&paths::file(&args.group, "claim"), &life)?;
     if clock::now().any_past(tenure.sent.plus(Timetable::new(tenure.lease).begin_stop())) {
         return Err(Failure::new(Exit::Unavailable, "the lease expired before the gate was ready"));
@@ -151,7 +151,7 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
     if let Err(error) = mlockall(MlockAllFlags::MCL_CURRENT | MlockAllFlags::MCL_FUTURE) {
         eprintln!("cannot lock memory: {error}, proceeding");
     }
-    if let Err(error) = hotspare_address::early::let_programs_bind(&args.address) {
+    if let Err(error) = hotspare_address::nonlocal_bind::allow_bind(&args.address) {
         eprintln!("cannot let services bind to the group's addresses in advance: {error}, proceeding");
     }
     seal::unseal(&args.slice())?;
@@ -159,7 +159,7 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
     let epoch = tenure.value.epoch;
     observer.record(message_id::GATE_OPEN, Priority::Info, &format!("open, epoch {epoch}"), &tenure);
     let gate_file =
-        GateFile::open(&paths::open_file(&args.group)).map_err(Exit::CantCreate.why("cannot open the gate"))?;
+        GateFile::open(&paths::open_file(&args.group)).map_err(Exit::CantCreate.context("cannot open the gate"))?;
     notify::ready(&format!("guarding epoch {epoch}"));
     match Guard::new(page, slice, addresses, tenure, WakeSources { signals, timer, lease_client }, gate_file)
         .watch(&mut observer)
@@ -184,13 +184,13 @@ fn signals() -> Result<SignalFd, Failure> {
     set.add(Signal::SIGTERM);
     set.add(Signal::SIGINT);
     let failed = "cannot handle signals";
-    set.thread_block().map_err(Exit::OsErr.why(failed))?;
-    SignalFd::with_flags(&set, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC).map_err(Exit::OsErr.why(failed))
+    set.thread_block().map_err(Exit::OsErr.context(failed))?;
+    SignalFd::with_flags(&set, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC).map_err(Exit::OsErr.context(failed))
 }
 
 /// Attaches to the lease client, which first acquires the lease if an operator started the gate. Returns `None` if
 /// systemd stops the gate before the reply arrives.
-fn acquire_lease(group: &str, signals: &SignalFd) -> Result<Option<(Tenure, Client)>, Failure> {
+fn acquire_lease(group: &str, signals: &SignalFd) -> Result<Option<(LeaseTerm, Client)>, Failure> {
     let give_up = clock::now().plus(CONNECT_TIMEOUT);
     let mut client = loop {
         match Client::leased() {
@@ -234,19 +234,19 @@ struct JournalObserver {
 }
 
 impl JournalObserver {
-    fn record(&mut self, id: &str, priority: Priority, what: &str, tenure: &Tenure) {
+    fn record(&mut self, id: &str, priority: Priority, what: &str, tenure: &LeaseTerm) {
         let fields = [("GROUP", self.group.clone()), ("EPOCH", tenure.value.epoch.to_string())];
         record(id, priority, format!("{}: gate: {what}", self.group), &fields);
     }
 }
 
 impl GuardObserver for JournalObserver {
-    fn begin_stop(&mut self, tenure: &Tenure) {
+    fn begin_stop(&mut self, tenure: &LeaseTerm) {
         let what = "the lease was not renewed within 8/12 of its duration; removed the addresses";
         self.record(message_id::GATE_BEGIN_STOP, Priority::Warning, what, tenure);
     }
 
-    fn resumed(&mut self, tenure: &Tenure) {
+    fn resumed(&mut self, tenure: &LeaseTerm) {
         self.record(
             message_id::GATE_RESUMED,
             Priority::Notice,
@@ -255,7 +255,7 @@ impl GuardObserver for JournalObserver {
         );
     }
 
-    fn kill(&mut self, tenure: &Tenure) {
+    fn kill(&mut self, tenure: &LeaseTerm) {
         self.record(
             message_id::GATE_KILL,
             Priority::Error,
@@ -264,7 +264,7 @@ impl GuardObserver for JournalObserver {
         );
     }
 
-    fn self_fence(&mut self, tenure: &Tenure) {
+    fn self_fence(&mut self, tenure: &LeaseTerm) {
         self.record(
             message_id::GATE_SELF_FENCE,
             Priority::Emergency,

@@ -39,7 +39,7 @@ pub fn protect(path: &Path) {
 /// Fails if an attribute cannot be cleared.
 pub fn release(path: &Path) -> Result<(), Failure> {
     if record(path).is_symlink() && unprotect(path)? {
-        std::fs::remove_file(record(path)).map_err(Exit::OsErr.why(format!("cannot update {RECORDS}")))?;
+        std::fs::remove_file(record(path)).map_err(Exit::OsErr.context(format!("cannot update {RECORDS}")))?;
     }
     Ok(())
 }
@@ -57,7 +57,7 @@ fn unprotect(path: &Path) -> Result<bool, Failure> {
         }
         Ok(!is_mount_root(&directory)?)
     };
-    attempt().map_err(Exit::OsErr.why(format!("cannot make {} writable", path.display())))
+    attempt().map_err(Exit::OsErr.context(format!("cannot make {} writable", path.display())))
 }
 
 /// Releases every protected directory that is not in `keep`.
@@ -73,7 +73,7 @@ pub(crate) fn suspend() -> Result<Exit, Failure> {
     for path in recorded() {
         let flagged =
             std::fs::create_dir_all(hotspare_local::GATES).and_then(|()| std::fs::write(suspended_flag(), ""));
-        flagged.map_err(Exit::CantCreate.why(format!("cannot write {}", suspended_flag().display())))?;
+        flagged.map_err(Exit::CantCreate.context(format!("cannot write {}", suspended_flag().display())))?;
         unprotect(&path)?;
     }
     Ok(Exit::Done)

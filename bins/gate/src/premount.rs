@@ -2,7 +2,7 @@
 
 use crate::args::Args;
 use crate::mount_point;
-use hotspare_daemon::{Exit, Failure, clock, shell_word};
+use hotspare_daemon::{Exit, Failure, clock, shell_quote};
 use std::io::ErrorKind;
 use std::path::Path;
 use std::process::Command;
@@ -38,7 +38,7 @@ fn wait_for(device: &Path) -> Result<(), Failure> {
 /// Follows systemd-fsck: safe repairs are automatic, and only uncorrected errors or a crash prevent the mount.
 fn check(group: &str, device: &Path, kind: &str) -> Result<(), Failure> {
     let program = if kind == "auto" { "fsck".to_owned() } else { format!("fsck.{kind}") };
-    let name = shell_word(device.display());
+    let name = shell_quote(device.display());
     match Command::new(&program).arg("-a").arg(device).status() {
         Ok(status) if status.code().is_some_and(|code| code & UNCORRECTED == 0) => Ok(()),
         Ok(status) => Err(Failure::new(
@@ -52,6 +52,6 @@ fn check(group: &str, device: &Path, kind: &str) -> Result<(), Failure> {
             eprintln!("{program} is not installed; mounting {name} without a check");
             Ok(())
         }
-        Err(error) => Err(Exit::OsErr.why(format!("cannot run {program}"))(error)),
+        Err(error) => Err(Exit::OsErr.context(format!("cannot run {program}"))(error)),
     }
 }

@@ -9,18 +9,18 @@ use crate::paths::{self, file, open_file};
 use crate::seal;
 use crate::slice::Slice;
 use hotspare_core::Timetable;
-use hotspare_core::lease::Tenure;
+use hotspare_core::lease::LeaseTerm;
 use hotspare_daemon::reset::reboot;
-use hotspare_daemon::{Exit, Failure, Priority, clock, in_force, message_id, notify, whole};
+use hotspare_daemon::{Exit, Failure, Priority, active_config, atomic_file, clock, message_id, notify};
 use hotspare_local::page::PageReader;
-use hotspare_local::{Client, ControlReply, ControlRequest, GATES, How, Life, Proof, STALE};
+use hotspare_local::{Client, ControlReply, ControlRequest, GATES, GateExit, IncarnationJson, STALE, StopProof};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-fn incarnation_of(tenure: &Tenure) -> Life {
+fn incarnation_of(tenure: &LeaseTerm) -> IncarnationJson {
     let life = tenure.value.incarnation;
-    Life { boot: life.boot.to_string(), nonce: life.nonce.to_string() }
+    IncarnationJson { boot: life.boot.to_string(), nonce: life.nonce.to_string() }
 }
 
 /// Records that a gate is about to guard a lease term that it does not know yet. From now on, a restarted lease client
@@ -35,15 +35,15 @@ fn result_variable(name: &str) -> String {
     own.or_else(|| std::env::var(format!("MONITOR_{name}")).ok()).unwrap_or_default()
 }
 
-fn exit_reason() -> How {
+fn exit_reason() -> GateExit {
     match (
         result_variable("SERVICE_RESULT").as_str(),
         result_variable("EXIT_CODE").as_str(),
         result_variable("EXIT_STATUS").as_str(),
     ) {
-        ("success", ..) => How::Stopped,
-        (_, "exited", "69" | "UNAVAILABLE") => How::Expired,
-        _ => How::Died,
+        ("success", ..) => GateExit::Stopped,
+        (_, "exited", "69" | "UNAVAILABLE") => GateExit::Expired,
+        _ => GateExit::Died,
     }
 }
 
@@ -59,22 +59,22 @@ pub fn during_stop(args: &Args) {
     if !notify::barrier(1000) {
         return;
     }
-    if let Err(failure) = prove(args, How::Stopped, false) {
+    if let Err(failure) = prove(args, GateExit::Stopped, false) {
         eprintln!("{}; ExecStopPost tries again", failure.message);
     }
 }
 
 /// Returns the digest of the configuration that the lease client uses.
 fn digest() -> Option<String> {
-    std::fs::read_to_string(Path::new(hotspare_local::page::FOLDER).join("digest")).ok()
+    std::fs::read_to_string(Path::new(hotspare_local::page::DIRECTORY).join("digest")).ok()
 }
 
 /// Saves the active configuration, so that the generator keeps the group's units unchanged while it is primary here.
 pub fn save_config(args: &Args) -> std::io::Result<()> {
-    let text = in_force::text(&args.config, digest().as_deref())?;
-    let mut sources = in_force::kept(&args.config).into_iter().chain([args.config.clone()]);
+    let text = active_config::text(&args.config, digest().as_deref())?;
+    let mut sources = active_config::last_good_paths(&args.config).into_iter().chain([args.config.clone()]);
     let closed = sources.any(|source| std::fs::metadata(source).is_ok_and(|metadata| metadata.mode() & 0o004 == 0));
-    whole::write(&file(&args.group, "kdl"), &text, if closed { 0o600 } else { 0o644 })
+    atomic_file::write(&file(&args.group, "kdl"), &text, if closed { 0o600 } else { 0o644 })
 }
 
 /// Requests a daemon-reload (through hotspare-refresh.path) if a new configuration was applied while the group was primary
@@ -84,7 +84,7 @@ fn request_reload_if_stale(args: &Args) {
     let (was, now) = (hotspare_config::read(&held).ok(), hotspare_config::read(&args.config).ok());
     let in_force = digest();
     let _ = std::fs::remove_file(held);
-    let digest = now.as_ref().map(|text| in_force::digest_of(text));
+    let digest = now.as_ref().map(|text| active_config::digest_of(text));
     if was.is_some()
         && now != was
         && digest.is_some()
@@ -99,13 +99,13 @@ fn request_reload_if_stale(args: &Args) {
 /// Regenerates the units from the active configuration (hotspare-refresh.service). A request that arrives in the meantime
 /// triggers another run.
 pub fn refresh() -> Result<Exit, Failure> {
-    let files = std::fs::read_dir(STALE).map_err(Exit::OsErr.why(format!("cannot read {STALE}")))?;
+    let files = std::fs::read_dir(STALE).map_err(Exit::OsErr.context(format!("cannot read {STALE}")))?;
     let stale: Vec<PathBuf> = files.filter_map(|entry| Some(entry.ok()?.path())).collect();
     let done = std::process::Command::new("systemctl").arg("daemon-reload").status();
     // Clear the requests even on failure: running with outdated units is better than not running.
     let removed: std::io::Result<()> = stale.iter().try_for_each(std::fs::remove_file);
-    let done = done.map_err(Exit::OsErr.why("cannot run systemctl"))?;
-    removed.map_err(Exit::OsErr.why(format!("cannot write to {STALE}")))?;
+    let done = done.map_err(Exit::OsErr.context("cannot run systemctl"))?;
+    removed.map_err(Exit::OsErr.context(format!("cannot write to {STALE}")))?;
     if done.success() {
         Ok(Exit::Done)
     } else {
@@ -116,16 +116,16 @@ pub fn refresh() -> Result<Exit, Failure> {
     }
 }
 
-fn prove(args: &Args, how: How, refused: bool) -> Result<Exit, Failure> {
+fn prove(args: &Args, how: GateExit, refused: bool) -> Result<Exit, Failure> {
     let (group, slice, addresses) = (args.group.as_str(), &args.slice(), &args.address);
     let claim = std::fs::read(file(group, "claim")).ok();
-    if how != How::Stopped {
+    if how != GateExit::Stopped {
         seal::reserve_service_cgroups(slice);
     }
     seal::seal(slice);
     let (mut slice, mut addresses) = (
         Slice::new(slice).with_external_cgroups(paths::external_cgroups(group)),
-        Addresses::new(addresses).map_err(Exit::OsErr.why("cannot open a netlink socket"))?,
+        Addresses::new(addresses).map_err(Exit::OsErr.context("cannot open a netlink socket"))?,
     );
     let page = PageReader::open(&hotspare_local::page::path(group)).ok().and_then(|page| page.read());
     let table = page.map(|tenure| Timetable::new(tenure.lease));
@@ -139,7 +139,7 @@ fn prove(args: &Args, how: How, refused: bool) -> Result<Exit, Failure> {
             killed = true;
             slice.kill();
         }
-        let left = addresses.sweep().map_err(Exit::OsErr.why("cannot list the group's addresses"))?;
+        let left = addresses.sweep().map_err(Exit::OsErr.context("cannot list the group's addresses"))?;
         if !slice.populated() && left.is_empty() {
             break;
         }
@@ -164,24 +164,25 @@ fn prove(args: &Args, how: How, refused: bool) -> Result<Exit, Failure> {
     let Some(claim) = claim else { return Ok(Exit::Done) };
     // If the claim has no incarnation, the gate may have died just after the grant, so take it from the page. A gate that
     // was refused, or stopped before the reply, guarded nothing.
-    let unanswered = refused || how == How::Stopped;
+    let unanswered = refused || how == GateExit::Stopped;
     let on_page = page.filter(|tenure| !unanswered || !tenure.held).map(|tenure| incarnation_of(&tenure));
-    let Some(life) = serde_json::from_slice::<Life>(&claim).ok().or(on_page) else { return unclaim(group) };
-    let known = std::fs::read(file(group, "proof")).ok().and_then(|bytes| serde_json::from_slice::<Proof>(&bytes).ok());
+    let Some(life) = serde_json::from_slice::<IncarnationJson>(&claim).ok().or(on_page) else { return unclaim(group) };
+    let known =
+        std::fs::read(file(group, "proof")).ok().and_then(|bytes| serde_json::from_slice::<StopProof>(&bytes).ok());
     if let Some(proof) = known.filter(|proof| proof.life == life) {
         send_proof(group, proof); // an earlier run already wrote it
         return unclaim(group);
     }
-    let proof = Proof { life, how };
+    let proof = StopProof { life, how };
     // If /run is full, fail without notifying the lease client. This node could not open a gate, so it must stay
     // ineligible instead of acquiring leases that it cannot use.
     write(&file(group, "proof"), &proof)?;
     let suffix = if killed { "; remaining processes were killed" } else { "" };
     let message = format!("{group}: verified that the group has stopped and its addresses are removed{suffix}");
     let reason = match how {
-        How::Stopped => "stopped",
-        How::Died => "died",
-        How::Expired => "expired",
+        GateExit::Stopped => "stopped",
+        GateExit::Died => "died",
+        GateExit::Expired => "expired",
     };
     let fields = [("GROUP", group.to_owned()), ("REASON", reason.to_owned())];
     send_proof(group, proof);
@@ -204,9 +205,9 @@ fn close(group: &str) {
 }
 
 /// Sends the proof to the lease client. This only saves time; the file is authoritative.
-fn send_proof(group: &str, proof: Proof) {
+fn send_proof(group: &str, proof: StopProof) {
     let reply = Client::leased().and_then(|mut client| {
-        client.patience(Some(Duration::from_millis(300)))?;
+        client.set_timeout(Some(Duration::from_millis(300)))?;
         client.call(&ControlRequest::Emptied { group: group.into(), proof })
     });
     match reply {
@@ -220,6 +221,7 @@ fn send_proof(group: &str, proof: Proof) {
 
 /// Writes `value` atomically as JSON.
 pub fn write(path: &Path, value: &impl serde::Serialize) -> Result<(), Failure> {
-    let bytes = serde_json::to_vec(value).map_err(Exit::Software.why("cannot encode the gate's state"))?;
-    whole::write(path, &bytes, 0o644).map_err(Exit::CantCreate.why(format!("cannot write {}", path.display())))
+    let bytes = serde_json::to_vec(value).map_err(Exit::Software.context("cannot encode the gate's state"))?;
+    atomic_file::write(path, &bytes, 0o644)
+        .map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))
 }

@@ -11,16 +11,16 @@ use std::io::{self, ErrorKind};
 const SERVICES: &str = "HOTSPARE_SERVICES";
 
 fn set_limit(slice: &str, limit: &str) -> Result<(), Failure> {
-    let path = cgroup::of_slice(slice).join("cgroup.max.descendants");
+    let path = cgroup::slice_directory(slice).join("cgroup.max.descendants");
     match std::fs::write(&path, limit) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        result => result.map_err(Exit::OsErr.why(format!("cannot write {}", path.display()))),
+        result => result.map_err(Exit::OsErr.context(format!("cannot write {}", path.display()))),
     }
 }
 
 /// Creates the slice's cgroup in the sealed state. An existing one belongs to a gate and is left alone.
 pub fn create_sealed(slice: &str) -> Result<Exit, Failure> {
-    let path = cgroup::of_slice(slice);
+    let path = cgroup::slice_directory(slice);
     let create = || -> io::Result<()> {
         std::fs::create_dir_all(path.with_file_name(""))?;
         std::fs::create_dir(&path)
@@ -28,7 +28,7 @@ pub fn create_sealed(slice: &str) -> Result<Exit, Failure> {
     match create() {
         Ok(()) => set_limit(slice, "0")?,
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
-        Err(error) => return Err(Exit::OsErr.why(format!("cannot create {}", path.display()))(error)),
+        Err(error) => return Err(Exit::OsErr.context(format!("cannot create {}", path.display()))(error)),
     }
     Ok(Exit::Done)
 }
@@ -45,13 +45,13 @@ pub fn seal(slice: &str) {
 /// Creates the cgroups in which the group's services run `ExecStop=` after sealing. A oneshot service has none by then.
 pub fn reserve_service_cgroups(slice: &str) {
     for service in std::env::var(SERVICES).unwrap_or_default().split_whitespace() {
-        let _ = std::fs::create_dir(cgroup::of_slice(slice).join(service));
+        let _ = std::fs::create_dir(cgroup::slice_directory(slice).join(service));
     }
 }
 
 /// Lifts the seal and removes unused cgroups. Some kernels would kill the next process in one that has been killed.
 pub fn unseal(slice: &str) -> Result<(), Failure> {
-    for entry in std::fs::read_dir(cgroup::of_slice(slice)).into_iter().flatten().flatten() {
+    for entry in std::fs::read_dir(cgroup::slice_directory(slice)).into_iter().flatten().flatten() {
         if entry.path().extension().is_some_and(|kind| kind == "service") {
             let _ = std::fs::remove_dir(entry.path());
         }

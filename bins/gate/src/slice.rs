@@ -81,7 +81,7 @@ pub struct Slice {
 impl Slice {
     #[must_use]
     pub fn new(slice: &str) -> Slice {
-        let mut slice = Slice { path: cgroup::of_slice(slice), files: None, external: None };
+        let mut slice = Slice { path: cgroup::slice_directory(slice), files: None, external: None };
         slice.open();
         slice
     }

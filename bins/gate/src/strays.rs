@@ -6,8 +6,8 @@
 
 use crate::paths::{external_cgroups, file, open_file};
 use crate::slice::LIST_MAX;
-use hotspare_daemon::ended::value;
-use hotspare_daemon::{Exit, Failure, Priority, cgroup, clock, journal, message_id, whole};
+use hotspare_daemon::invocation::value;
+use hotspare_daemon::{Exit, Failure, Priority, atomic_file, cgroup, clock, journal, message_id};
 use hotspare_local::strays;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -40,7 +40,7 @@ impl Unit {
     fn read(properties: &str) -> Option<Unit> {
         let name = Some(value(properties, "Id")).filter(|name| !name.is_empty())?.to_owned();
         let directory =
-            cgroup::of_unit(value(properties, "ControlGroup")).filter(|directory| directory.ends_with(&name));
+            cgroup::unit_directory(value(properties, "ControlGroup")).filter(|directory| directory.ends_with(&name));
         let active = !matches!(value(properties, "ActiveState"), "inactive" | "failed");
         let in_transition = matches!(value(properties, "ActiveState"), "activating" | "deactivating" | "reloading");
         let ended = value(properties, "ActiveState") == "inactive" && value(properties, "Result") == "success";
@@ -61,14 +61,14 @@ impl Unit {
 
     /// Returns the unit's current or next cgroup if that is outside `slice`.
     fn outside(&self, slice: &str) -> Option<PathBuf> {
-        let within = cgroup::of_slice(slice);
+        let within = cgroup::slice_directory(slice);
         let own = |directory: &Path| {
-            !directory.starts_with(&within) && !directory.starts_with(cgroup::of_slice("hotspare.slice"))
+            !directory.starts_with(&within) && !directory.starts_with(cgroup::slice_directory("hotspare.slice"))
         };
         if !self.name.ends_with(".service") {
             return None;
         }
-        let next = Some(cgroup::of_slice(&self.slice).join(&self.name)).filter(|_| !self.slice.is_empty());
+        let next = Some(cgroup::slice_directory(&self.slice).join(&self.name)).filter(|_| !self.slice.is_empty());
         let now = self.directory.clone().filter(|_| self.has_processes());
         now.filter(|directory| own(directory)).or(next.filter(|directory| own(directory)))
     }
@@ -83,7 +83,8 @@ pub fn split_list(list: &str) -> impl Iterator<Item = String> {
 }
 
 fn systemctl(arguments: &[&str]) -> Result<String, Failure> {
-    let done = Command::new("systemctl").args(arguments).output().map_err(Exit::OsErr.why("cannot run systemctl"))?;
+    let done =
+        Command::new("systemctl").args(arguments).output().map_err(Exit::OsErr.context("cannot run systemctl"))?;
     if done.status.success() {
         return Ok(String::from_utf8_lossy(&done.stdout).into_owned());
     }
@@ -98,7 +99,7 @@ fn systemctl_on(verb: &[&str], units: &[&str]) -> Result<String, Failure> {
 /// Lists the units that the group's primary target wants or that are part of it, and any other unit in its slice.
 fn members(group: &str) -> Result<Vec<String>, Failure> {
     let mut members = target_dependencies(group, "Wants,ConsistsOf")?;
-    let slice = cgroup::of_slice(&format!("cluster-{group}.slice"));
+    let slice = cgroup::slice_directory(&format!("cluster-{group}.slice"));
     members.extend(strays::units_in(&slice).filter(|unit| cgroup::populated(&slice.join(unit))));
     members.sort_unstable();
     members.dedup();
@@ -162,7 +163,7 @@ pub fn start(unit: &str) -> Result<(), Failure> {
 
 /// Handles the groups that the lease client has reported (hotspare-strays.service).
 pub fn handle_reported() -> Result<Exit, Failure> {
-    let groups = strays::named().map_err(Exit::OsErr.why("cannot read the list of groups with stray units"))?;
+    let groups = strays::named().map_err(Exit::OsErr.context("cannot read the list of groups with stray units"))?;
     let done: Vec<_> = groups.iter().map(|group| handle_group(group)).collect();
     done.into_iter().collect::<Result<Vec<()>, _>>().map(|_| Exit::Done)
 }
@@ -185,7 +186,7 @@ fn stop(group: &str, members: &[String]) -> Result<(), Failure> {
     let runs = |unit: &Unit| unit.active || unit.has_processes();
     let strays: Vec<Unit> = query_units(members)?.into_iter().filter(runs).collect();
     // Check the gate last, because a new one may have started these units. Otherwise the lease client reports them again.
-    if strays.is_empty() || cgroup::gate_lives(&unit_name(group, "cluster-lease", "service")) {
+    if strays.is_empty() || cgroup::is_gate_running(&unit_name(group, "cluster-lease", "service")) {
         return Ok(());
     }
     let text = format!("stopped {} because this node is not the primary", names(&strays).join(", "));
@@ -263,14 +264,14 @@ fn register_cgroups(group: &str, found: &[(&Unit, PathBuf)]) -> Result<(), Failu
     if text.len() >= LIST_MAX {
         return Err(Failure::new(Exit::No, format!("{group}: too many units run outside the group's slice")));
     }
-    whole::write(&path, text.as_bytes(), 0o644).map_err(Exit::CantCreate.why(failed()))
+    atomic_file::write(&path, text.as_bytes(), 0o644).map_err(Exit::CantCreate.context(failed()))
 }
 
 fn log_action(group: &str, priority: Priority, text: &str) {
     let fields = [("GROUP", group.to_owned()), ("REASON", text.to_owned())];
     journal::record_now(message_id::STRAYS, priority, format!("{group}: {text}"), &fields);
     // Keep the message for `hotspare doctor`.
-    if let Err(error) = whole::write(&file(group, "strays"), format!("{text}\n").as_bytes(), 0o644) {
+    if let Err(error) = atomic_file::write(&file(group, "strays"), format!("{text}\n").as_bytes(), 0o644) {
         eprintln!("cannot write {}: {error}", file(group, "strays").display());
     }
 }

@@ -12,7 +12,7 @@ pub fn advance_stamps(timers: &[String]) -> Result<Exit, Failure> {
         if let Some(last_run) = modified(&peer_stamp(timer)).filter(|time| Some(*time) > modified(&stamp)) {
             // systemd ignores a stamp that is in the future.
             set_modified(&stamp, last_run.min(SystemTime::now()))
-                .map_err(Exit::CantCreate.why(format!("cannot update {}", stamp.display())))?;
+                .map_err(Exit::CantCreate.context(format!("cannot update {}", stamp.display())))?;
         }
     }
     Ok(Exit::Done)

@@ -29,7 +29,7 @@ fn generate(mut word: impl FnMut() -> String) -> (Files, Vec<String>) {
     let mounts = group.volumes.iter_mut().map(|volume| &mut volume.mount);
     let mounts = mounts.chain(group.shared.iter_mut().map(|disk| &mut disk.mount)).flatten();
     for (n, mount) in mounts.enumerate() {
-        (mount.place, mount.kind, mount.options) = (format!("/{n}{}", word()), word(), Some(word()));
+        (mount.mount_point, mount.kind, mount.options) = (format!("/{n}{}", word()), word(), Some(word()));
     }
     group.shared.iter_mut().for_each(|disk| disk.device = word().into());
     group.addresses.iter_mut().for_each(|address| address.interface = word());

@@ -25,7 +25,7 @@ mod units;
 use args::Args;
 use fragments::Files;
 use hotspare_config::{Config, Group};
-use hotspare_daemon::in_force::{self, InForce};
+use hotspare_daemon::active_config::{self, ActiveConfig};
 use hotspare_daemon::{Exit, Failure, Priority, identity, message_id, run};
 use source::ConfigLoader;
 use std::path::Path;
@@ -80,7 +80,7 @@ fn generate(args: &Args) -> Result<Exit, Failure> {
     for group in held.iter().map(|(group, _)| group).chain(others.iter().copied().filter(|_| me.is_some())) {
         files.extend(units::render_cleanup_delay(group, &members[&group.name], &unit_files));
     }
-    let votes_elsewhere = !hotspare_daemon::modes::of_other_clusters().is_empty();
+    let votes_elsewhere = !hotspare_daemon::permissions::other_cluster_files().is_empty();
     if let (Some(found), Some(me)) = (&found, me) {
         let origin = ConfigSource { file: &found.file, fallback: found.file != args.config };
         for group in others {
@@ -97,16 +97,18 @@ fn generate(args: &Args) -> Result<Exit, Failure> {
 }
 
 /// Returns the configuration for the groups that are not primary here, or `None` if there has never been a valid one.
-fn active_config(args: &Args, loader: &mut ConfigLoader, held: &[(Group, Rc<Config>)]) -> Option<InForce> {
-    let found = in_force::find(&args.config, |file| loader.read(file).map(Rc::unwrap_or_clone));
+fn active_config(args: &Args, loader: &mut ConfigLoader, held: &[(Group, Rc<Config>)]) -> Option<ActiveConfig> {
+    let found = active_config::find(&args.config, |file| loader.read(file).map(Rc::unwrap_or_clone));
     let found = found.or_else(|why| match held.first() {
         Some((_, config)) => {
-            Ok(InForce { config: Config::clone(config), file: args.config.clone(), refused: Some(why) })
+            Ok(ActiveConfig { config: Config::clone(config), file: args.config.clone(), refused: Some(why) })
         }
         None => Err(why),
     });
     match &found {
-        Ok(InForce { refused: Some(why), file, .. }) => log_error(&in_force::not_in_force(&args.config, file, why)),
+        Ok(ActiveConfig { refused: Some(why), file, .. }) => {
+            log_error(&active_config::fallback_message(&args.config, file, why))
+        }
         Err(why) if args.config.exists() => log_error(&format!("cannot generate units: {why}")),
         _ => {} // a machine that is not configured yet needs no message
     }
@@ -117,7 +119,12 @@ fn active_config(args: &Args, loader: &mut ConfigLoader, held: &[(Group, Rc<Conf
 fn log_error(message: &str) {
     eprintln!("hotspare-generator: {message}");
     let fields = [("REASON", message.to_owned())];
-    let _ = hotspare_daemon::journal::keep(message_id::CONFIG_REFUSED, Priority::Error, message.to_owned(), &fields);
+    let _ = hotspare_daemon::journal::record_operator_action(
+        message_id::CONFIG_REFUSED,
+        Priority::Error,
+        message.to_owned(),
+        &fields,
+    );
 }
 
 /// Returns the groups that are primary here, each with the configuration it started with. The host name may have changed since.
@@ -144,7 +151,7 @@ fn write(directory: &Path, files: &Files) -> Result<(), Failure> {
 fn write_one(directory: &Path, name: &str, content: &str) -> Result<(), Failure> {
     let path = directory.join(name);
     let parent = path.parent().expect("a joined path has a parent");
-    let failed = |error| Exit::CantCreate.why(format!("cannot write {}", path.display()))(error);
+    let failed = |error| Exit::CantCreate.context(format!("cannot write {}", path.display()))(error);
     std::fs::create_dir_all(parent).map_err(failed)?;
     match content.strip_prefix("link:") {
         Some(target) => {

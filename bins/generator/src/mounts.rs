@@ -33,13 +33,15 @@ pub fn all(group: &Group) -> impl Iterator<Item = &Mount> {
 /// Returns the mounts whose mount point is on the local disk, and not on another of the group's file systems.
 pub fn outer(group: &Group) -> impl Iterator<Item = &Mount> {
     all(group).filter(|mount| {
-        !all(group).any(|other| other.place != mount.place && Path::new(&mount.place).starts_with(&other.place))
+        !all(group).any(|other| {
+            other.mount_point != mount.mount_point && Path::new(&mount.mount_point).starts_with(&other.mount_point)
+        })
     })
 }
 
 /// Renders a mount unit and the service that prepares it. Neither is part of boot, so they have no default dependencies.
 pub(crate) fn render(names: &UnitNames, source: &MountSource, mount: &Mount) -> Files {
-    let (gate, unit, place) = (names.gate(), mount.unit(), value(&mount.place));
+    let (gate, unit, place) = (names.gate(), mount.unit(), value(&mount.mount_point));
     let premount = names.premount(mount);
     let common = format!(
         "Documentation=man:hotspare-gate(8)\n{}{}{}DefaultDependencies=no\nConflicts=umount.target\nBefore=umount.target\n\
@@ -51,8 +53,8 @@ pub(crate) fn render(names: &UnitNames, source: &MountSource, mount: &Mount) -> 
         names.primary(),
     );
     let (mut arguments, mut what) = (String::new(), value(source.path));
-    if outer(names.0).any(|outer| outer.place == mount.place) {
-        arguments += &format!(" --protect {}", word(&mount.place));
+    if outer(names.0).any(|outer| outer.mount_point == mount.mount_point) {
+        arguments += &format!(" --protect {}", word(&mount.mount_point));
     }
     if source.path.starts_with("/dev/") {
         arguments += &format!(" --device {} --fs-type {}", word(source.path), word(&mount.kind));
@@ -96,8 +98,8 @@ pub(crate) fn member_dependencies(names: &UnitNames) -> String {
 fn tmpfiles_unit(names: &UnitNames) -> String {
     let (gate, mounts) = (names.gate(), units(names.0));
     let mounted: String =
-        all(names.0).map(|mount| format!("ConditionPathIsMountPoint={}\n", value(&mount.place))).collect();
-    let prefixes: String = all(names.0).map(|mount| format!(" --prefix {}", word(&mount.place))).collect();
+        all(names.0).map(|mount| format!("ConditionPathIsMountPoint={}\n", value(&mount.mount_point))).collect();
+    let prefixes: String = all(names.0).map(|mount| format!(" --prefix {}", word(&mount.mount_point))).collect();
     format!(
         "{}[Unit]\nDescription=Create the files and directories of group {}\nDocumentation=man:tmpfiles.d(5)\n{}{mounted}\
          DefaultDependencies=no\nAfter={gate} {mounts}\nStopPropagatedFrom={gate} {mounts}\nPartOf={}\nStartLimitIntervalSec=0\nIgnoreOnIsolate=yes\n\n\

@@ -35,8 +35,8 @@ impl UnitNames<'_> {
     }
     /// Returns the service that prepares `mount`. A path that is too long for a unit name is replaced by its hash.
     pub fn premount(&self, mount: &Mount) -> String {
-        let named = format!("hotspare-fsck@{}", unit_of_path(&mount.place, "service"));
-        let hash = hotspare_daemon::in_force::digest_of(mount.place.as_bytes());
+        let named = format!("hotspare-fsck@{}", unit_of_path(&mount.mount_point, "service"));
+        let hash = hotspare_daemon::active_config::digest_of(mount.mount_point.as_bytes());
         if named.len() <= UNIT_NAME_MAX { named } else { format!("hotspare-fsck@{hash}.service") }
     }
     pub fn up(&self) -> String {

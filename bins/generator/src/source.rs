@@ -3,8 +3,8 @@
 //! A child process parses each text first. It is killed if it takes too long, and a crash does not affect the generator.
 
 use hotspare_config::{Config, limits};
-use hotspare_daemon::in_force::brief;
-use hotspare_daemon::modes;
+use hotspare_daemon::active_config::truncate_error;
+use hotspare_daemon::permissions;
 use std::ffi::OsStr;
 use std::io::{Read, Write};
 use std::path::Path;
@@ -37,7 +37,7 @@ impl ConfigLoader {
             return Ok(config.clone());
         }
         validate_in_child(file, &text)?;
-        let config = Rc::new(hotspare_config::load_from(file, &text).map_err(|error| brief(&error))?);
+        let config = Rc::new(hotspare_config::load_from(file, &text).map_err(|error| truncate_error(&error))?);
         self.cache.push((text, config.clone()));
         Ok(config)
     }
@@ -55,7 +55,7 @@ fn bytes(file: &Path) -> Result<Vec<u8>, String> {
             limits::FILE >> 10
         ));
     }
-    if let Some(why) = modes::unreadable(file) {
+    if let Some(why) = permissions::unreadable(file) {
         return Err(why);
     }
     hotspare_config::read(file).map_err(|error| error.to_string())
@@ -70,7 +70,7 @@ pub fn validate_stdin(file: &Path) -> ExitCode {
     match hotspare_config::load_from(file, &text) {
         Ok(_) => ExitCode::SUCCESS,
         Err(error) => {
-            hotspare_daemon::print(brief(&error));
+            hotspare_daemon::print(truncate_error(&error));
             ExitCode::FAILURE
         }
     }

@@ -22,7 +22,7 @@ pub(crate) fn render(names: &UnitNames, volume: &Volume) -> Files {
         files.extend(mounts::render(names, &MountSource { path, unit, ready: &ready, replicated: true }, mount));
     }
     for bind in &volume.stack.binds {
-        let ready = &format!("{ready}AssertPathIsMountPoint={}\n", value(&bind.parent.place));
+        let ready = &format!("{ready}AssertPathIsMountPoint={}\n", value(&bind.parent.mount_point));
         let source = MountSource { path: &bind.source, unit: &bind.parent.unit(), ready, replicated: true };
         files.extend(mounts::render(names, &source, &bind.mount));
     }

@@ -50,7 +50,7 @@ pub fn assert_disk_reserved(group: &Group, n: usize) -> String {
 
 /// Renders assertions that all of the group's storage is available and mounted.
 pub fn assert_storage_ready(group: &Group) -> String {
-    let mounted = |mount: &Mount| format!("AssertPathIsMountPoint={}\n", value(&mount.place));
+    let mounted = |mount: &Mount| format!("AssertPathIsMountPoint={}\n", value(&mount.mount_point));
     let volumes = group.volumes.iter();
     let volumes = volumes.map(|volume| assert_volume_open(volume) + &volume.mounts().map(mounted).collect::<String>());
     let disks = group.shared.iter().enumerate();

@@ -9,8 +9,8 @@ use hotspare_core::NodeId;
 use hotspare_daemon::disk::SharedDisk;
 use hotspare_daemon::{Exit, Failure, say};
 use hotspare_wire::disk::{
-    BLOCK, BLOCKS, DiskBeat, PLACES_MAX, Pill, Unread, beat_block, decode_disk_beat, decode_pill, decode_places,
-    encode_disk_beat, encode_places,
+    BLOCK, BLOCKS, BlockError, DiskHeartbeat, PoisonPill, SLOTS_MAX, beat_block, decode_disk_beat, decode_pill,
+    decode_slot_table, encode_disk_beat, encode_slot_table,
 };
 use std::fs::File;
 use std::io;
@@ -31,9 +31,9 @@ pub struct HeartbeatDisk {
 /// The result of one write-and-read round.
 #[derive(Debug, Default)]
 pub struct DiskRound {
-    pub beats: Vec<DiskBeat>,
+    pub beats: Vec<DiskHeartbeat>,
     /// A poison pill addressed to the current boot of this node.
-    pub pill: Option<Pill>,
+    pub pill: Option<PoisonPill>,
     /// Duration of the round.
     pub elapsed: Duration,
     /// The I/O error, if the round failed.
@@ -55,7 +55,7 @@ impl HeartbeatDisk {
         let first = disk.read(0).map_err(|error| format!("{shown}: {error}"))?;
         let help = "hotspare-heartbeat format";
         let slots =
-            decode_places(cluster, &first).map_err(|why| format!("{shown}: {why}\nInitialise it with: {help}"))?;
+            decode_slot_table(cluster, &first).map_err(|why| format!("{shown}: {why}\nInitialise it with: {help}"))?;
         let mine = slots.iter().position(|node| *node == me);
         let me =
             mine.ok_or_else(|| format!("{shown} has no slot for this node\nReinitialise it with: {help} --again"))?;
@@ -63,13 +63,13 @@ impl HeartbeatDisk {
     }
 
     /// Writes this node's heartbeat and reads those of the other nodes.
-    fn run_round(&self, own: &DiskBeat) -> io::Result<DiskRound> {
+    fn run_round(&self, own: &DiskHeartbeat) -> io::Result<DiskRound> {
         self.disk.write(beat_block(self.me), &encode_disk_beat(self.cluster, own))?;
         let mut found = DiskRound::default();
         for (slot, node) in self.slots.iter().enumerate() {
             if slot == self.me {
                 let page = self.disk.read(beat_block(slot) + 1)?;
-                let meant = |pill: &Pill| pill.node == *node && pill.boot == own.boot;
+                let meant = |pill: &PoisonPill| pill.node == *node && pill.boot == own.boot;
                 found.pill = decode_pill(self.cluster, &page).ok().filter(meant);
                 continue;
             }
@@ -81,8 +81,8 @@ impl HeartbeatDisk {
     }
 
     /// Starts the I/O thread, which runs one round per heartbeat. Heartbeats are dropped while a round is in progress.
-    pub fn serve(self) -> (SyncSender<DiskBeat>, Receiver<DiskRound>) {
-        let (requests, pending) = sync_channel::<DiskBeat>(0);
+    pub fn serve(self) -> (SyncSender<DiskHeartbeat>, Receiver<DiskRound>) {
+        let (requests, pending) = sync_channel::<DiskHeartbeat>(0);
         let (answers, read) = channel(1);
         std::thread::spawn(move || {
             while let Ok(own) = pending.recv() {
@@ -113,7 +113,7 @@ pub fn format(config: &Config, again: bool) -> Result<Exit, Failure> {
         ));
     };
     let shown = path.display();
-    let failed = |what: &str| Exit::IoErr.why(format!("cannot {what} {shown}"));
+    let failed = |what: &str| Exit::IoErr.context(format!("cannot {what} {shown}"));
     // O_EXCL fails if the device is in use on this machine, for example by a mount.
     let exclusive = File::options()
         .read(true)
@@ -129,8 +129,8 @@ pub fn format(config: &Config, again: bool) -> Result<Exit, Failure> {
         )
     };
     if !again {
-        match decode_places(config.disk_id(), &first) {
-            Err(Unread::Blank) => {}
+        match decode_slot_table(config.disk_id(), &first) {
+            Err(BlockError::Blank) => {}
             Ok(slots) => {
                 return Err(refused(format!("it already has slots for {} nodes of this cluster", slots.len())));
             }
@@ -144,11 +144,11 @@ pub fn format(config: &Config, again: bool) -> Result<Exit, Failure> {
         }
     }
     let nodes: Vec<NodeId> = config.nodes.iter().map(|node| node.id).collect();
-    assert!(nodes.len() <= PLACES_MAX, "the configuration has been checked");
+    assert!(nodes.len() <= SLOTS_MAX, "the configuration has been checked");
     for block in 1..BLOCKS {
         disk.write(block, &[0; BLOCK]).map_err(failed("write"))?;
     }
-    disk.write(0, &encode_places(config.disk_id(), &nodes)).map_err(failed("write"))?;
+    disk.write(0, &encode_slot_table(config.disk_id(), &nodes)).map_err(failed("write"))?;
     say!("Formatted {shown} with {} slots. Run on each node: systemctl restart hotspare-heartbeat", nodes.len());
     drop(exclusive);
     Ok(Exit::Done)
@@ -172,7 +172,7 @@ mod tests {
         assert_eq!(disk.read(16).unwrap(), [1; BLOCK]);
         format(&config, true).unwrap();
         assert_eq!(disk.read(16).unwrap(), [0; BLOCK]);
-        assert_eq!(decode_places(config.disk_id(), &disk.read(0).unwrap()).unwrap().len(), 3);
+        assert_eq!(decode_slot_table(config.disk_id(), &disk.read(0).unwrap()).unwrap().len(), 3);
         let message = format(&config, false).unwrap_err().message;
         assert!(message.contains("already has slots for 3 nodes"), "{message}");
     }

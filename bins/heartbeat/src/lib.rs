@@ -11,13 +11,13 @@ mod pill;
 use args::{Args, Command};
 use hotspare_bus::heartbeat1::{self, Heartbeat1};
 use hotspare_config::{Config, Node};
-use hotspare_core::Stamp;
-use hotspare_daemon::alarm::Alarm;
-use hotspare_daemon::datagrams::{Datagrams, Port, routes};
+use hotspare_core::Timestamp;
+use hotspare_daemon::alarm::AsyncTimer;
+use hotspare_daemon::datagrams::{Port, UdpSockets, routes};
 use hotspare_daemon::{Exit, Failure, clock, identity, journal, notify, run, say, try_print};
-use hotspare_local::door::{Door, Guest};
+use hotspare_local::listener::{ControlConnection, ControlListener};
 use hotspare_local::{Client, ControlError, ControlReply, ControlRequest, HEARTBEAT};
-use hotspare_wire::disk::{DiskBeat, Pill};
+use hotspare_wire::disk::{DiskHeartbeat, PoisonPill};
 use hotspare_wire::{Endpoint, Service, decode_beat, encode_beat};
 use peers::Peers;
 use serde_json::Value as Json;
@@ -43,13 +43,13 @@ pub fn main() -> ExitCode {
         if let Some(Command::Listen { json, once }) = args.command {
             return listen(json, once);
         }
-        let load = if args.check { hotspare_config::load } else { hotspare_daemon::in_force::load };
+        let load = if args.check { hotspare_config::load } else { hotspare_daemon::active_config::load };
         let config = load(&args.config)?;
         if let Some(Command::Format { again }) = args.command {
             return disk::format(&config, again);
         }
         let me = identity::this_node(&config, args.node.as_deref())?.clone();
-        let key = identity::key_of(&config, &me)?;
+        let key = identity::load_key(&config, &me)?;
         if args.check {
             say!("{}: node {} of cluster {}", args.config.display(), me.name, config.cluster);
             return Ok(Exit::Done);
@@ -57,24 +57,24 @@ pub fn main() -> ExitCode {
         journal::init();
         let endpoint = identity::endpoint(&config, &key, Service::Heartbeat, config.heartbeat.interval * 2);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        runtime.map_err(Exit::OsErr.why("cannot start the async runtime"))?.block_on(serve(&config, &me, endpoint))
+        runtime.map_err(Exit::OsErr.context("cannot start the async runtime"))?.block_on(serve(&config, &me, endpoint))
     })
 }
 
 async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exit, Failure> {
     let port = Port::Heartbeat.number(config);
-    let socket = Datagrams::bind(port, config);
-    let mut socket = socket.map_err(Exit::Unavailable.why(format!("cannot listen on UDP port {port}")))?;
+    let socket = UdpSockets::bind(port, config);
+    let mut socket = socket.map_err(Exit::Unavailable.context(format!("cannot listen on UDP port {port}")))?;
     let routes = routes(config, me, Port::Heartbeat);
     let mut disk_link = DiskLink::open(config, me);
     let mut peers = Peers::new(config, me, disk_link.thread.is_some(), clock::now());
     let (events, _) = broadcast::channel::<String>(BACKLOG);
     let mut requests = accept();
-    let boot = clock::boot_digest().map_err(Exit::OsErr.why("cannot read the boot ID"))?;
+    let boot = clock::boot_digest().map_err(Exit::OsErr.context("cannot read the boot ID"))?;
     let (bus, updates) = channel(16);
     tokio::spawn(publish(peers.bus_objects(), updates));
-    let mut terminate = signal(SignalKind::terminate()).map_err(Exit::OsErr.why("cannot handle signals"))?;
-    let mut alarm = Alarm::new().map_err(Exit::OsErr.why("cannot create a timer"))?;
+    let mut terminate = signal(SignalKind::terminate()).map_err(Exit::OsErr.context("cannot handle signals"))?;
+    let mut alarm = AsyncTimer::new().map_err(Exit::OsErr.context("cannot create a timer"))?;
     let mut next_beat = clock::now();
     notify::ready("listening");
     loop {
@@ -83,7 +83,7 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
         tokio::select! {
             biased;
             received = socket.receive(&mut buffer) => {
-                let (length, _) = received.map_err(Exit::OsErr.why("the network socket failed"))?;
+                let (length, _) = received.map_err(Exit::OsErr.context("the network socket failed"))?;
                 let now = clock::now();
                 let received = endpoint.receive(Duration::from_nanos(now.boot), &buffer[..length]);
                 for (node, bytes) in received.send {
@@ -97,7 +97,7 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
                 }
             }
             expired = alarm.until(next_beat.boot) => {
-                expired.map_err(Exit::OsErr.why("the timer failed"))?;
+                expired.map_err(Exit::OsErr.context("the timer failed"))?;
                 let now = clock::now();
                 next_beat = now.plus(peers.interval());
                 changed = peers.tick(now);
@@ -107,7 +107,7 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
                     }
                 }
                 disk_link.beat(|| peers.disk_beat(me.id, boot), now);
-                notify::alive();
+                notify::ping_watchdog();
             }
             Some(found) = disk_link.read() => {
                 let now = clock::now();
@@ -131,10 +131,10 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
 
 /// The optional heartbeat disk, as seen from the event loop.
 struct DiskLink {
-    thread: Option<(SyncSender<DiskBeat>, Receiver<disk::DiskRound>)>,
+    thread: Option<(SyncSender<DiskHeartbeat>, Receiver<disk::DiskRound>)>,
     late: Duration,
     /// Start of the round in progress.
-    since: Option<Stamp>,
+    since: Option<Timestamp>,
     /// Whether the disk has been logged as slow or failing.
     warned: bool,
 }
@@ -153,7 +153,7 @@ impl DiskLink {
     }
 
     /// Passes a heartbeat to the I/O thread if it is idle.
-    fn beat(&mut self, beat: impl FnOnce() -> DiskBeat, now: Stamp) {
+    fn beat(&mut self, beat: impl FnOnce() -> DiskHeartbeat, now: Timestamp) {
         let Some((requests, _)) = &self.thread else { return };
         let waits = self.since.map(|since| now.longest_since(since));
         if let Some(waits) = waits.filter(|waits| *waits > self.late / 2 && !self.warned) {
@@ -176,7 +176,7 @@ impl DiskLink {
     }
 
     /// Records a completed round and returns the poison pill it found, if any.
-    fn finish_round(&mut self, found: disk::DiskRound) -> Option<Pill> {
+    fn finish_round(&mut self, found: disk::DiskRound) -> Option<PoisonPill> {
         self.since = None;
         match &found.failed {
             Some(why) if !self.warned => tracing::warn!("I/O error on the heartbeat disk: {why}"),
@@ -189,10 +189,10 @@ impl DiskLink {
 }
 
 /// Accepts control connections and yields those with a valid request. The flag is true for a one-off status request.
-fn accept() -> Receiver<(bool, Guest)> {
+fn accept() -> Receiver<(bool, ControlConnection)> {
     let (sender, receiver) = channel(LISTENERS_MAX);
     let path = Path::new(HEARTBEAT);
-    let mut door = match Door::open(path, 0o666) {
+    let mut door = match ControlListener::open(path, 0o666) {
         Ok(door) => door,
         Err(error) => {
             tracing::warn!("cannot open the control socket {}: {error}", path.display());
@@ -201,7 +201,7 @@ fn accept() -> Receiver<(bool, Guest)> {
     };
     tokio::spawn(async move {
         loop {
-            let (mut connection, sender) = (door.next().await, sender.clone());
+            let (mut connection, sender) = (door.accept().await, sender.clone());
             tokio::spawn(async move {
                 let once = match connection.first_line().await {
                     Ok(None) => return,
@@ -229,12 +229,17 @@ fn accept() -> Receiver<(bool, Guest)> {
     receiver
 }
 
-fn stream_events(mut connection: Guest, once: bool, state: Vec<Json>, mut events: broadcast::Receiver<String>) {
+fn stream_events(
+    mut connection: ControlConnection,
+    once: bool,
+    state: Vec<Json>,
+    mut events: broadcast::Receiver<String>,
+) {
     tokio::spawn(async move {
         let mut text: String = state.iter().map(|line| format!("{line}\n")).collect();
         loop {
             // Writes have no timeout. A slow listener receives a count of the events it missed.
-            if connection.tell(text.as_bytes()).await.is_err() || once {
+            if connection.send(text.as_bytes()).await.is_err() || once {
                 return;
             }
             let event = tokio::select! {
@@ -290,7 +295,7 @@ async fn publish_once(state: &mut BusObjects, updates: &mut Receiver<BusObjects>
 fn listen(json: bool, once: bool) -> Result<Exit, Failure> {
     let failed = |error: ControlError| match &error {
         ControlError::Denied { .. } => Failure::new(Exit::NoPerm, error),
-        _ if error.may_pass() => Failure::new(Exit::TempFail, error),
+        _ if error.is_transient() => Failure::new(Exit::TempFail, error),
         _ => Failure::new(Exit::Unavailable, error),
     };
     let mut client = Client::connect(Path::new(HEARTBEAT), "hotspare-heartbeat").map_err(failed)?;

@@ -2,10 +2,10 @@
 
 use hotspare_config::{Config, Node};
 use hotspare_core::heartbeat::{Beat as Sample, Detector, Health};
-use hotspare_core::{NodeId, Stamp};
+use hotspare_core::{NodeId, Timestamp};
 use hotspare_daemon::{Priority, message_id, record};
-use hotspare_wire::Beat;
-use hotspare_wire::disk::DiskBeat;
+use hotspare_wire::Heartbeat;
+use hotspare_wire::disk::DiskHeartbeat;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -19,7 +19,7 @@ struct Link {
     address: Option<IpAddr>,
     detector: Detector,
     /// The peer's timestamp in its last heartbeat, and the local time of receipt.
-    last: Option<(Stamp, Stamp)>,
+    last: Option<(Timestamp, Timestamp)>,
 }
 
 impl Link {
@@ -56,10 +56,10 @@ pub fn state_name(health: Health) -> &'static str {
 }
 
 impl Peers {
-    pub fn new(config: &Config, me: &Node, disk: bool, now: Stamp) -> Peers {
+    pub fn new(config: &Config, me: &Node, disk: bool, now: Timestamp) -> Peers {
         let link = |address| Link { address, detector: Detector::new(config.heartbeat, now), last: None };
         let disk = disk.then_some(None);
-        let peers = config.living().filter(|node| node.id != me.id).map(|node| {
+        let peers = config.active_nodes().filter(|node| node.id != me.id).map(|node| {
             let links = node.links.iter().map(|address| Some(*address)).chain(disk).map(link).collect();
             (node.id, Peer { name: node.name.clone(), links, sequence: now.boot / 1000, config: None })
         });
@@ -68,13 +68,13 @@ impl Peers {
     }
 
     /// Returns the heartbeats to send now, each with its destination.
-    pub fn beats(&mut self, now: Stamp) -> Vec<(NodeId, IpAddr, Beat)> {
+    pub fn beats(&mut self, now: Timestamp) -> Vec<(NodeId, IpAddr, Heartbeat)> {
         let mut beats = Vec::new();
         for (id, peer) in &mut self.peers {
             peer.sequence += 1;
             for (number, link) in peer.links.iter().enumerate() {
                 let Some(address) = link.address else { continue };
-                let beat = Beat {
+                let beat = Heartbeat {
                     link: u8::try_from(number).unwrap_or(u8::MAX),
                     sequence: peer.sequence,
                     hears_you: link.detector.health() == Health::Alive,
@@ -89,7 +89,7 @@ impl Peers {
     }
 
     /// Processes a received heartbeat and returns state changes as JSON events.
-    pub fn on_beat(&mut self, now: Stamp, from: NodeId, beat: &Beat) -> Vec<Json> {
+    pub fn on_beat(&mut self, now: Timestamp, from: NodeId, beat: &Heartbeat) -> Vec<Json> {
         let Some(peer) = self.peers.get_mut(&from) else { return Vec::new() };
         peer.config = Some(beat.config);
         let link = peer.links.get_mut(usize::from(beat.link)).filter(|link| link.address.is_some());
@@ -103,15 +103,15 @@ impl Peers {
     }
 
     /// Returns the next heartbeat to write to the disk.
-    pub fn disk_beat(&mut self, node: NodeId, boot: u64) -> DiskBeat {
+    pub fn disk_beat(&mut self, node: NodeId, boot: u64) -> DiskHeartbeat {
         self.sequence += 1;
         let heard = |peer: &Peer| peer.links.iter().any(|link| link.address.is_none() && alive(link));
         let hears = self.peers.iter().filter(|(_, peer)| heard(peer)).map(|(id, _)| *id).collect();
-        DiskBeat { node, boot, sequence: self.sequence, config: self.digest, hears }
+        DiskHeartbeat { node, boot, sequence: self.sequence, config: self.digest, hears }
     }
 
     /// Processes the heartbeats read in one disk round and returns state changes.
-    pub fn on_disk(&mut self, now: Stamp, me: NodeId, beats: &[DiskBeat], elapsed: Duration) -> Vec<Json> {
+    pub fn on_disk(&mut self, now: Timestamp, me: NodeId, beats: &[DiskHeartbeat], elapsed: Duration) -> Vec<Json> {
         let mut events = Vec::new();
         for beat in beats {
             let Some(peer) = self.peers.get_mut(&beat.node) else { continue };
@@ -130,7 +130,7 @@ impl Peers {
     }
 
     /// Applies timeouts and returns state changes.
-    pub fn tick(&mut self, now: Stamp) -> Vec<Json> {
+    pub fn tick(&mut self, now: Timestamp) -> Vec<Json> {
         let mut events = Vec::new();
         for peer in self.peers.values_mut() {
             for link in &mut peer.links {
@@ -148,7 +148,7 @@ impl Peers {
     }
 
     /// Returns the state of every link.
-    pub fn snapshot(&self, now: Stamp) -> Vec<Json> {
+    pub fn snapshot(&self, now: Timestamp) -> Vec<Json> {
         let one = |peer: &Peer, link: &Link| {
             let mut line = describe(&peer.name, link, None, now);
             // `hotspare doctor` compares the digests to detect configuration drift.
@@ -196,7 +196,7 @@ fn milliseconds(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-fn describe(peer: &str, link: &Link, was: Option<Health>, now: Stamp) -> Json {
+fn describe(peer: &str, link: &Link, was: Option<Health>, now: Timestamp) -> Json {
     let detector = &link.detector;
     json!({
         "peer": peer,
@@ -212,7 +212,7 @@ fn describe(peer: &str, link: &Link, was: Option<Health>, now: Stamp) -> Json {
 }
 
 /// Writes the change to the journal and returns it as an event.
-fn log_change(peer: &str, link: &Link, was: Health, now: Stamp) -> Json {
+fn log_change(peer: &str, link: &Link, was: Health, now: Timestamp) -> Json {
     let health = link.detector.health();
     let (id, priority) = match health {
         Health::Alive => (message_id::PEER_ALIVE, Priority::Info),

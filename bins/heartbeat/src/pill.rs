@@ -5,12 +5,12 @@ use hotspare_config::Config;
 use hotspare_daemon::journal::record_now;
 use hotspare_daemon::{Priority, message_id};
 use hotspare_local::PILL;
-use hotspare_wire::disk::Pill;
+use hotspare_wire::disk::PoisonPill;
 use std::path::Path;
 use std::sync::Once;
 
 /// Logs the poison pill and triggers the reset.
-pub fn trigger_reset(config: &Config, pill: Pill) {
+pub fn trigger_reset(config: &Config, pill: PoisonPill) {
     static LOGGED: Once = Once::new();
     LOGGED.call_once(|| {
         let by = config.node_name(pill.by).to_owned();

@@ -483,7 +483,7 @@ pub enum Explain {
 }
 
 fn parse_interval(text: &str) -> Result<Duration, String> {
-    let span = hotspare_config::parse_span(text).filter(|span| !span.is_zero());
+    let span = hotspare_config::parse_duration(text).filter(|span| !span.is_zero());
     span.ok_or_else(|| "expected a number and a unit, for example 10s".into())
 }
 

@@ -93,7 +93,7 @@ fn all_members(loaded: &LoadedUnits, groups: &[&Group]) -> MembersByGroup {
 
 /// Rejects units whose processes would escape the gate, and warns where that cannot be determined. Groups whose units
 /// and mounts are the same as `before` are skipped, so that an existing problem does not block unrelated changes.
-pub fn held_by_the_gate(config: &Config, before: Option<&Config>) -> Result<(), Failure> {
+pub fn ensure_gateable(config: &Config, before: Option<&Config>) -> Result<(), Failure> {
     let me = identity::this_node(config, None).ok();
     let is_new = |group: &&Group| {
         before

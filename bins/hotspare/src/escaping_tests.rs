@@ -5,8 +5,8 @@ pub mod samples;
 
 use crate::change::edit;
 use crate::commands::force;
-use hotspare_config::{Config, Forced};
-use hotspare_daemon::plain;
+use hotspare_config::{Config, QuorumOverride};
+use hotspare_daemon::escape_controls;
 use kdl::KdlDocument;
 use samples::awkward;
 use serde_json::{Value, json};
@@ -18,14 +18,14 @@ const VOLUME: &str = include_str!("../../../kdl-examples/volume.kdl");
 fn control_characters_are_escaped_and_json_round_trips() {
     awkward(2, |words| {
         for colours in [false, true] {
-            let shown = plain(&words.concat(), colours);
+            let shown = escape_controls(&words.concat(), colours);
             let mut escapes = shown.split('\u{1b}').skip(1).filter(|rest| !colours || !rest.starts_with("[1m"));
             assert_eq!(escapes.next(), None, "{shown:?}");
             assert!(!shown.contains(['\u{7}', '\r', '\0', '\u{9b}', '\u{202e}']), "{shown:?}");
         }
         let value = json!({ &words[0]: words });
         for text in [value.to_string(), serde_json::to_string_pretty(&value).unwrap()] {
-            assert_eq!(serde_json::from_str::<Value>(&plain(&text, false)).unwrap(), value);
+            assert_eq!(serde_json::from_str::<Value>(&escape_controls(&text, false)).unwrap(), value);
         }
     });
 }
@@ -36,7 +36,7 @@ fn a_force_reason_is_one_kdl_value() {
     awkward(1, |words| {
         let reason = format!("because {}", edit::plain(&words[0]));
         let (lost, none) = (vec!["beta".to_owned()], Vec::new());
-        let forced = Forced { count: 1, reason, lost, back: none.clone(), votes: none };
+        let forced = QuorumOverride { count: 1, reason, lost, back: none.clone(), votes: none };
         let mut document = KdlDocument::parse_v2(THREE).unwrap();
         document.nodes_mut().push(force::forced_node(&forced));
         let after =
@@ -62,8 +62,8 @@ fn an_abandon_reason_is_one_kdl_value() {
 #[test]
 fn arguments_of_suggested_commands_are_quoted() {
     awkward(1, |words| {
-        let suggested = plain(&format!("printf '[%s]' {}", hotspare_daemon::shell_word(&words[0])), false);
+        let suggested = escape_controls(&format!("printf '[%s]' {}", hotspare_daemon::shell_quote(&words[0])), false);
         let typed = std::process::Command::new("sh").args(["-c", &suggested]).output().unwrap();
-        assert_eq!(String::from_utf8(typed.stdout).unwrap(), format!("[{}]", plain(&words[0], false)));
+        assert_eq!(String::from_utf8(typed.stdout).unwrap(), format!("[{}]", escape_controls(&words[0], false)));
     });
 }

@@ -52,7 +52,7 @@ fn main() -> ExitCode {
         Command::ReplaceNode { node, yes } => members::replace(&node, yes),
         Command::Dissolve { yes } => members::dissolve(yes),
         Command::Install { remove } => install::install(remove),
-        Command::Node { fault } if !fault.is_empty() => faults::inject::play(&fault),
+        Command::Node { fault } if !fault.is_empty() => faults::inject::run(&fault),
         Command::Node { .. } => node::serve(),
         Command::Drill(args) => drill::drill(&args),
         Command::Names { what } => {
@@ -68,7 +68,7 @@ fn main() -> ExitCode {
         Command::Apply { dry_run: true, file } => impact::predict(&file, call),
         Command::Apply { .. } => {
             // These checks are not part of `apply`, because they must not interrupt `force`.
-            checks::held_by_the_gate(
+            checks::ensure_gateable(
                 &hotspare_config::load(Path::new(PATH))?,
                 local::active::running_config().as_ref(),
             )?;

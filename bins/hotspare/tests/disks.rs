@@ -5,7 +5,7 @@ mod common;
 
 use common::{config, program, said};
 use hotspare_core::Epoch;
-use hotspare_volume::layout::{self, SHEET, Superblock};
+use hotspare_volume::layout::{self, METADATA_BLOCK, Superblock};
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -131,7 +131,7 @@ fn last_up_to_date_replica_is_protected() {
     let config = hotspare_config::load(&config).map(|parsed| (config, parsed.volume("data").unwrap().1.id)).unwrap();
     let (config, id) = config;
     let page = layout::page(id, 0, 0, std::iter::repeat_n(0, layout::PAGE_WORDS));
-    File::options().write(true).open(&backing).unwrap().write_all_at(&page, at + 2 * SHEET as u64).unwrap();
+    File::options().write(true).open(&backing).unwrap().write_all_at(&page, at + 2 * METADATA_BLOCK as u64).unwrap();
     let text = said(&mut program(&config, &["create", "data", "--again"]), 0);
     assert!(text.contains("will be overwritten"), "{text}");
     let (config, ..) = used_replica(dir.path());
@@ -144,10 +144,10 @@ fn replica_with_damaged_metadata_is_protected() {
     for both in [false, true] {
         let (config, backing, at) = used_replica(dir.path());
         let file = File::options().write(true).open(&backing).unwrap();
-        file.write_all_at(&vec![0x5a; SHEET], at).unwrap();
+        file.write_all_at(&vec![0x5a; METADATA_BLOCK], at).unwrap();
         if both {
-            file.write_all_at(&vec![0x5a; SHEET - 2048], at + SHEET as u64).unwrap(); // all but its second half
-            file.write_all_at(&[0x5a; 100], at + SHEET as u64 + 2048 + 8).unwrap();
+            file.write_all_at(&vec![0x5a; METADATA_BLOCK - 2048], at + METADATA_BLOCK as u64).unwrap(); // all but its second half
+            file.write_all_at(&[0x5a; 100], at + METADATA_BLOCK as u64 + 2048 + 8).unwrap();
         }
         let before = fs::read(&backing).unwrap();
         let text = said(&mut program(&config, &["create", "data"]), 73);
@@ -202,7 +202,12 @@ fn stale_metadata_does_not_permit_overwriting_newer_data() {
     let external = format!("{place} metadata=\"{}\"", file.display());
     fs::write(&config, fs::read_to_string(&config).unwrap().replace(&place, &external)).unwrap();
     said(&mut program(&config, &["create", "data", "--first"]), 0);
-    File::options().write(true).open(&file).unwrap().write_all_at(&metadata[..2 * SHEET], SHEET as u64).unwrap();
+    File::options()
+        .write(true)
+        .open(&file)
+        .unwrap()
+        .write_all_at(&metadata[..2 * METADATA_BLOCK], METADATA_BLOCK as u64)
+        .unwrap();
     fs::rename(disk(dir.path(), "crypto_LUKS"), &backing).unwrap();
     assert!(said(&mut program(&config, &again), 73).contains("--destroy crypto_LUKS"));
 }

@@ -1,9 +1,9 @@
 //! Implements `hold`, which enforces the gate's stop deadlines on a process tree.
 
-use hotspare_core::{Incarnation, Stamp};
+use hotspare_core::{Incarnation, Timestamp};
 use hotspare_daemon::{Exit, Failure, clock, say};
 use hotspare_local::page::{LeaseState, LeaseWatch, PageReader};
-use hotspare_local::{Client, ControlError, ControlReply, ControlRequest, How, Life, Proof};
+use hotspare_local::{Client, ControlError, ControlReply, ControlRequest, GateExit, IncarnationJson, StopProof};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
@@ -29,20 +29,20 @@ enum HoldOutcome {
 }
 
 pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exit, Failure> {
-    nix::sys::prctl::set_child_subreaper(true).map_err(Exit::OsErr.why("cannot become a subreaper"))?;
+    nix::sys::prctl::set_child_subreaper(true).map_err(Exit::OsErr.context("cannot become a subreaper"))?;
     let signals = signals()?;
     let (mut client, epoch, life) = acquire(&signals, group, timeout)?;
     let mine = Incarnation { boot: number(&life.boot)?, nonce: number(&life.nonce)? };
     let page =
         PageReader::open(&hotspare_local::page::path(group)).map_err(|error| Failure::new(Exit::OsErr, error))?;
-    let outcome = match LeaseWatch::on(page).filter(|lease| lease.life() == mine) {
+    let outcome = match LeaseWatch::on(page).filter(|lease| lease.incarnation() == mine) {
         Some(mut lease) => run_command(&mut lease, &client, &signals, group, epoch, command)?,
         None => HoldOutcome::Lost, // lost since the reply; the proof is still sent below
     };
-    let how = if matches!(outcome, HoldOutcome::Lost) { How::Expired } else { How::Stopped };
+    let how = if matches!(outcome, HoldOutcome::Lost) { GateExit::Expired } else { GateExit::Stopped };
     kill_all();
-    let _ = client.send(&ControlRequest::Emptied { group: group.into(), proof: Proof { life, how } });
-    let _ = client.patience(Some(Duration::from_secs(1))).and_then(|()| client.receive().map(drop));
+    let _ = client.send(&ControlRequest::Emptied { group: group.into(), proof: StopProof { life, how } });
+    let _ = client.set_timeout(Some(Duration::from_secs(1))).and_then(|()| client.receive().map(drop));
     match outcome {
         HoldOutcome::Ended(0) | HoldOutcome::ReleaseRequested => Ok(Exit::Done),
         HoldOutcome::Ended(code) => std::process::exit(code),
@@ -81,19 +81,19 @@ fn run_command(
 }
 
 fn number(text: &str) -> Result<u64, Failure> {
-    text.parse().map_err(Exit::Protocol.why("cannot parse the daemon's reply"))
+    text.parse().map_err(Exit::Protocol.context("cannot parse the daemon's reply"))
 }
 
 fn signals() -> Result<SignalFd, Failure> {
     let mut set = SigSet::empty();
     [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP, Signal::SIGCHLD].into_iter().for_each(|signal| set.add(signal));
-    set.thread_block().map_err(Exit::OsErr.why("cannot handle signals"))?;
+    set.thread_block().map_err(Exit::OsErr.context("cannot handle signals"))?;
     SignalFd::with_flags(&set, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)
-        .map_err(Exit::OsErr.why("cannot handle signals"))
+        .map_err(Exit::OsErr.context("cannot handle signals"))
 }
 
 /// Requests the lease until it is granted or `timeout` expires, reconnecting if the daemon restarts.
-fn acquire(signals: &SignalFd, group: &str, timeout: Option<u64>) -> Result<(Client, u64, Life), Failure> {
+fn acquire(signals: &SignalFd, group: &str, timeout: Option<u64>) -> Result<(Client, u64, IncarnationJson), Failure> {
     let end = timeout.map(|seconds| clock::now().plus(Duration::from_secs(seconds)));
     let mut warned = false;
     loop {
@@ -127,7 +127,7 @@ fn connect(patient: bool) -> Result<Option<Client>, Failure> {
 }
 
 /// Waits briefly and returns whether `client` has a reply.
-fn pause(client: Option<&Client>, signals: &SignalFd, group: &str, end: Option<Stamp>) -> Result<bool, Failure> {
+fn pause(client: Option<&Client>, signals: &SignalFd, group: &str, end: Option<Timestamp>) -> Result<bool, Failure> {
     let longest = if client.is_some() { POLL_INTERVAL * 50 } else { POLL_INTERVAL * 5 };
     let left = end.map_or(longest, |end| clock::now().longest_until(end)).min(longest);
     if left.is_zero() {
@@ -148,8 +148,8 @@ fn ask(
     mut client: Client,
     signals: &SignalFd,
     group: &str,
-    end: Option<Stamp>,
-) -> Result<Option<(Client, u64, Life)>, Failure> {
+    end: Option<Timestamp>,
+) -> Result<Option<(Client, u64, IncarnationJson)>, Failure> {
     if client.send(&ControlRequest::Attach { group: group.into(), ask: false, wait: true }).is_err() {
         return Ok(None);
     }
@@ -177,13 +177,13 @@ fn start(group: &str, epoch: u64, program: &str, rest: &[String]) -> Result<Pid,
             Ok(())
         });
     }
-    let child = command.spawn().map_err(Exit::Usage.why(format!("cannot run {program}")))?;
+    let child = command.spawn().map_err(Exit::Usage.context(format!("cannot run {program}")))?;
     Ok(Pid::from_raw(i32::try_from(child.id()).expect("a pid")))
 }
 
 /// Returns whether the kill deadline is still ahead.
 fn is_valid(lease: &mut LeaseWatch) -> bool {
-    lease.look(clock::now()) != LeaseState::Expired
+    lease.check(clock::now()) != LeaseState::Expired
 }
 
 fn watch(lease: &mut LeaseWatch, client: &Client, signals: &SignalFd, child: Option<Pid>) -> HoldOutcome {

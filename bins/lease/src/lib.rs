@@ -38,7 +38,7 @@ pub fn main() -> ExitCode {
 /// Sends a request to the lease client and prints a notice if the reply is slow.
 fn call(ask: &ControlRequest, what: &str, most: Duration) -> Result<ControlReply, Failure> {
     let failure = |error: ControlError| {
-        let exit = if error.may_pass() { Exit::TempFail } else { Exit::Unavailable };
+        let exit = if error.is_transient() { Exit::TempFail } else { Exit::Unavailable };
         Failure::new(exit, error)
     };
     let mut client = Client::leased().map_err(failure)?;

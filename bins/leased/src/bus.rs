@@ -7,7 +7,7 @@ use crate::{failures, restarts, standby, strays};
 use hotspare_bus::lease1::{self, Lease1};
 use hotspare_bus::systemd::ManagerProxy;
 use hotspare_core::GroupId;
-use hotspare_wire::Stretch;
+use hotspare_wire::ConnectionRange;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::sync::mpsc::{Receiver, Sender};
@@ -28,7 +28,7 @@ pub enum GroupEvent {
     /// These interfaces of the group's addresses have no carrier.
     NoCarrier(BTreeSet<String>),
     /// Client connections to announce to the other candidates.
-    Connections(Vec<Stretch>),
+    Connections(Vec<ConnectionRange>),
     /// The node's worst health problem; empty if it is healthy.
     Unhealthy(String),
     Accounts(crate::accounts::Accounts),

@@ -5,8 +5,8 @@ use crate::bus::GroupEvent;
 use hotspare_config::{Config, Group};
 use hotspare_core::GroupId;
 use hotspare_daemon::clock;
-use hotspare_wire::connections::stretches;
-use hotspare_wire::{Connection, Stretch};
+use hotspare_wire::connections::split_into_ranges;
+use hotspare_wire::{Connection, ConnectionRange};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -85,9 +85,9 @@ impl Scanner {
                     }
                 }
                 Err(RecvTimeoutError::Timeout) => {
-                    let began = clock::busy();
+                    let began = clock::thread_cpu_time();
                     self.scan();
-                    pause = POLL_INTERVAL.max((clock::busy() - began) * SHARE);
+                    pause = POLL_INTERVAL.max((clock::thread_cpu_time() - began) * SHARE);
                 }
                 Err(RecvTimeoutError::Disconnected) => return,
             }
@@ -125,9 +125,9 @@ struct AnnouncedConnections {
 
 impl AnnouncedConnections {
     /// Selects the ranges to announce. Closed connections are withdrawn lazily, because resetting them is harmless.
-    fn updates(&mut self, found: BTreeSet<Connection>) -> Vec<Stretch> {
+    fn updates(&mut self, found: BTreeSet<Connection>) -> Vec<ConnectionRange> {
         let found: Vec<Connection> = found.into_iter().take(MAX_CONNECTIONS).collect();
-        let all = stretches(&found);
+        let all = split_into_ranges(&found);
         let mut again = all.len().div_ceil(REPEAT_SCANS);
         let (first, mut updates) = (self.next % all.len(), Vec::new());
         for n in 0..all.len() {
@@ -153,9 +153,9 @@ impl AnnouncedConnections {
 pub struct PeerConnections(BTreeSet<Connection>);
 
 impl PeerConnections {
-    pub fn update(&mut self, stretch: Stretch) {
+    pub fn update(&mut self, stretch: ConnectionRange) {
         let last = stretch.connections.last().filter(|_| !stretch.is_last);
-        let within = (stretch.behind.map_or(Unbounded, Excluded), last.map_or(Unbounded, |last| Included(*last)));
+        let within = (stretch.after.map_or(Unbounded, Excluded), last.map_or(Unbounded, |last| Included(*last)));
         self.0.retain(|connection| !within.contains(connection));
         self.0.extend(stretch.connections);
         while self.0.len() > MAX_CONNECTIONS {
@@ -211,7 +211,7 @@ mod tests {
         }
         assert_eq!(heard.0, of(1..=4096));
         let one = of([9999]).pop_first().unwrap();
-        heard.update(Stretch { behind: heard.0.last().copied(), is_last: true, connections: vec![one] });
+        heard.update(ConnectionRange { after: heard.0.last().copied(), is_last: true, connections: vec![one] });
         assert_eq!(heard.0.len(), MAX_CONNECTIONS, "whatever anybody tells");
     }
 }

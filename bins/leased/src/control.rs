@@ -1,6 +1,6 @@
 //! The daemon's control socket.
 
-use hotspare_local::calls::{self, Calls};
+use hotspare_local::calls::{self, CallQueue};
 use hotspare_local::{ControlRequest, LEASED};
 use std::path::Path;
 
@@ -14,6 +14,6 @@ pub type Call = calls::Call<ControlRequest>;
 ///
 /// # Errors
 /// Fails if the socket cannot be created.
-pub fn listen() -> std::io::Result<Calls<ControlRequest>> {
+pub fn listen() -> std::io::Result<CallQueue<ControlRequest>> {
     calls::listen(Path::new(LEASED), 0o666)
 }

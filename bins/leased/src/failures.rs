@@ -4,7 +4,7 @@ use crate::bus::{GroupEvent, WatchedGroup};
 use crate::strays::{dependencies, failed_members};
 use hotspare_bus::systemd::{self, ManagerProxy, ServiceProxy, UnitProxy};
 use hotspare_core::GroupId;
-use hotspare_daemon::ended::Ended;
+use hotspare_daemon::invocation::LastInvocation;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::mpsc::Sender;
@@ -44,12 +44,12 @@ pub async fn check(
 }
 
 /// Returns how the last invocation of `service` ended.
-async fn ended(manager: &ManagerProxy<'_>, service: &str) -> zbus::Result<Ended> {
+async fn ended(manager: &ManagerProxy<'_>, service: &str) -> zbus::Result<LastInvocation> {
     let (connection, path) = (manager.inner().connection(), manager.load_unit(service).await?);
     let unit = UnitProxy::builder(connection).path(&path).build().await?;
     let service = ServiceProxy::builder(connection).path(&path).build().await?;
     let longest = service.runtime_max_usec().await?;
-    Ok(Ended {
+    Ok(LastInvocation {
         result: service.result().await?,
         status: service.exec_main_status().await?,
         notifies: service.notify_access().await? != "none",

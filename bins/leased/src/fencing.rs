@@ -9,12 +9,12 @@ use crate::Daemon;
 use crate::Outgoing;
 use crate::control::Caller;
 use crate::group::GroupDriver;
-use hotspare_config::{Config, Group, Node, Proof};
+use hotspare_config::{Config, FenceProofKind, Group, Node};
 use hotspare_core::lease::{FenceConfig, Input};
-use hotspare_core::message::Fenced;
-use hotspare_core::{GroupId, NodeId, NodeSet, Stamp};
+use hotspare_core::message::FenceProof;
+use hotspare_core::{GroupId, NodeId, NodeSet, Timestamp};
 use hotspare_daemon::clock;
-use hotspare_local::{FENCE_TESTS, FenceLine, FenceTest, Order};
+use hotspare_local::{FENCE_TESTS, FenceStatus, FenceTest, Trigger};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -25,13 +25,13 @@ const START_TIMEOUT: Duration = Duration::from_secs(15);
 /// A fence action in progress.
 struct FenceAction {
     caller: Caller,
-    targets: Vec<(GroupId, Fenced)>,
+    targets: Vec<(GroupId, FenceProof)>,
 }
 
 #[derive(Default)]
 pub struct FenceActions {
     /// Start deadlines of requested actions.
-    requested: BTreeMap<NodeId, Stamp>,
+    requested: BTreeMap<NodeId, Timestamp>,
     running: Vec<FenceAction>,
 }
 
@@ -52,14 +52,14 @@ pub fn fencing(config: &Config, me: &Node, group: &Group) -> Option<FenceConfig>
 impl FenceActions {
     /// Clears requests left by a previous instance of this daemon.
     pub fn forget(names: impl Iterator<Item = String>) {
-        names.for_each(|name| Order::new(&name, "fence").take_back());
+        names.for_each(|name| Trigger::new(&name, "fence").clear());
     }
 }
 
 impl Daemon {
     /// Requests that `node` be fenced.
     pub fn request_fence(&mut self, node: NodeId) {
-        if let Err(error) = Order::new(self.config.node_name(node), "fence").give() {
+        if let Err(error) = Trigger::new(self.config.node_name(node), "fence").set() {
             tracing::error!("{error}; the fence action cannot start");
         }
         self.fencing.requested.insert(node, clock::now().plus(START_TIMEOUT));
@@ -72,7 +72,7 @@ impl Daemon {
             return Err(format!("the active configuration has no node \"{name}\""));
         }
         self.fencing.requested.remove(&node);
-        Order::new(name, "fence").take_back();
+        Trigger::new(name, "fence").clear();
         let mut action = FenceAction { caller, targets: Vec::new() };
         let mut names = Vec::new();
         for group in self.groups.keys().copied().collect::<Vec<_>>() {
@@ -92,7 +92,12 @@ impl Daemon {
     }
 
     /// Records the result of a fence action. Returns a message for each group that does not accept this kind of proof.
-    pub fn on_fence_finished(&mut self, caller: Caller, proof: Option<Proof>, out: &mut Outgoing) -> Vec<String> {
+    pub fn on_fence_finished(
+        &mut self,
+        caller: Caller,
+        proof: Option<FenceProofKind>,
+        out: &mut Outgoing,
+    ) -> Vec<String> {
         let mut refused = Vec::new();
         let place = self.fencing.running.iter().position(|action| action.caller == caller);
         let Some(place) = place else { return refused };
@@ -100,7 +105,7 @@ impl Daemon {
             let config = &self.groups[&group].config;
             let proven = proof.is_some_and(|proof| config.proofs.contains(&proof));
             if let Some(proof) = proof.filter(|_| !proven) {
-                let (name, word) = (self.config.node_name(target.node), proof.word());
+                let (name, word) = (self.config.node_name(target.node), proof.as_str());
                 refused.push(format!(
                     "{}: fencing {name} by {word} is not accepted by the group's `proof` setting",
                     config.name
@@ -113,13 +118,13 @@ impl Daemon {
     }
 
     /// Fails the requests that did not start in time.
-    pub fn expire_fence_requests(&mut self, now: Stamp, out: &mut Outgoing) {
+    pub fn expire_fence_requests(&mut self, now: Timestamp, out: &mut Outgoing) {
         let late: Vec<NodeId> =
             self.fencing.requested.iter().filter(|(_, until)| now.any_past(**until)).map(|(node, _)| *node).collect();
         for node in late {
             self.fencing.requested.remove(&node);
             let name = self.config.node_name(node).to_owned();
-            Order::new(&name, "fence").take_back();
+            Trigger::new(&name, "fence").clear();
             tracing::error!(
                 "hotspare-fence@{name}.service did not start within {START_TIMEOUT:?}: is hotspare-fence@{name}.path active?"
             );
@@ -132,7 +137,7 @@ impl Daemon {
     }
 
     /// Returns the state of the fence devices that this node can use.
-    pub fn fence_lines(&self) -> Vec<FenceLine> {
+    pub fn fence_lines(&self) -> Vec<FenceStatus> {
         let now = Duration::from_nanos(clock::now().boot).as_secs();
         let mine = |node: &&Node| {
             node.id != self.me.id && self.groups.values().any(|run| run.config.candidates.contains(&node.name))
@@ -143,7 +148,7 @@ impl Daemon {
             let test = std::fs::read(Path::new(FENCE_TESTS).join(&node.name)).ok();
             let test: Option<FenceTest> = test.and_then(|text| serde_json::from_slice(&text).ok());
             let tried_s = test.as_ref().map(|test| now.saturating_sub(test.at_s));
-            FenceLine {
+            FenceStatus {
                 node: node.name.clone(),
                 shooting,
                 tried_s,

@@ -15,12 +15,14 @@ use crate::messages::{MessageContext, may_retry};
 use crate::replicas::VolumeClients;
 use crate::standby::MissingPrerequisites;
 use hotspare_config::{Config, Group, Node};
-use hotspare_core::lease::{Command, CopyState, Ended, Input, Lease, LeaseConfig, PhaseName, Request, Tenure};
-use hotspare_core::message::{Fenced, PeerMessage, ToVoter};
-use hotspare_core::{Incarnation, NodeId, Stamp};
+use hotspare_core::lease::{
+    Command, GateOutcome, Input, Lease, LeaseConfig, LeaseTerm, PhaseName, ReplicaState, Request,
+};
+use hotspare_core::message::{FenceProof, PeerMessage, ToVoter};
+use hotspare_core::{Incarnation, NodeId, Timestamp};
 use hotspare_daemon::{Exit, Failure, cgroup, clock};
 use hotspare_local::page::PageWriter;
-use hotspare_local::{ControlReply, GATES, How, Life, Order, Proof};
+use hotspare_local::{ControlReply, GATES, GateExit, IncarnationJson, StopProof, Trigger};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -42,18 +44,18 @@ pub enum GroupAction {
     ToVoter { to: NodeId, message: ToVoter },
     ToPeer { to: NodeId, message: PeerMessage },
     LookForFailures,
-    Fence(Fenced),
+    Fence(FenceProof),
 }
 
 pub struct GroupDriver {
     pub config: Group,
     lease: Lease,
     page: PageWriter,
-    tenure: Option<Tenure>,
+    tenure: Option<LeaseTerm>,
     gate: Option<(Caller, Sender<ControlReply>)>,
     /// The incarnation whose gate disconnected, and when. Later unit failures are a consequence, and a stop proof is
     /// due.
-    gate_gone: Option<(Incarnation, Stamp)>,
+    gate_gone: Option<(Incarnation, Timestamp)>,
     waiting: BTreeMap<u64, PendingReply>,
     next_request: u64,
     /// Description of the last decision.
@@ -87,11 +89,11 @@ pub struct GroupDriver {
 }
 
 /// Converts an incarnation to its JSON form.
-pub fn encode_incarnation(incarnation: Incarnation) -> Life {
-    Life { boot: incarnation.boot.to_string(), nonce: incarnation.nonce.to_string() }
+pub fn encode_incarnation(incarnation: Incarnation) -> IncarnationJson {
+    IncarnationJson { boot: incarnation.boot.to_string(), nonce: incarnation.nonce.to_string() }
 }
 
-fn decode_incarnation(life: &Life) -> Option<Incarnation> {
+fn decode_incarnation(life: &IncarnationJson) -> Option<Incarnation> {
     Some(Incarnation { boot: life.boot.parse().ok()?, nonce: life.nonce.parse().ok()? })
 }
 
@@ -100,11 +102,11 @@ fn is_stale(group: &str) -> bool {
     Path::new(hotspare_local::STALE).join(group).exists()
 }
 
-fn ended(how: How) -> Ended {
+fn ended(how: GateExit) -> GateOutcome {
     match how {
-        How::Stopped => Ended::Stopped,
-        How::Died => Ended::Died,
-        How::Expired => Ended::Expired,
+        GateExit::Stopped => GateOutcome::Stopped,
+        GateExit::Died => GateOutcome::Died,
+        GateExit::Expired => GateOutcome::Expired,
     }
 }
 
@@ -131,7 +133,7 @@ impl GroupDriver {
                 moves_per_hour: group.moves_per_hour,
                 epoch_floor: config.epoch_floor(),
                 // Unusable until the volume daemons report otherwise.
-                data: (!group.volumes.is_empty()).then_some(CopyState { born_here: false, fit: false }),
+                data: (!group.volumes.is_empty()).then_some(ReplicaState { is_initial: false, promotable: false }),
                 abandoned: group.volumes.first().and_then(|volume| {
                     let abandon = volume.abandon.as_ref()?;
                     Some((abandon.generation, abandon.to == me.name))
@@ -152,7 +154,7 @@ impl GroupDriver {
                 let claimed = file(&group.name, "claim").exists();
                 let proof = read_proof(&group.name).filter(|(proven, _)| *proven == life);
                 let mut lease = lease.readopt(tenure, proof.is_some() || !claimed);
-                if lease.phase() != PhaseName::Held && proof.map_or(claimed, |(_, how)| how != Ended::Stopped) {
+                if lease.phase() != PhaseName::Held && proof.map_or(claimed, |(_, how)| how != GateOutcome::Stopped) {
                     lease.note_interrupted(tenure.value.epoch);
                 }
                 lease
@@ -189,7 +191,7 @@ impl GroupDriver {
         };
         if !group.is_lock() {
             // Errors are retried and logged when the trigger is set.
-            ["take", "yield"].iter().for_each(|what| drop(Order::new(&group.name, what).prepare()));
+            ["take", "yield"].iter().for_each(|what| drop(Trigger::new(&group.name, what).prepare()));
         }
         run.set_trigger("take", false);
         Ok(run)
@@ -202,7 +204,7 @@ impl GroupDriver {
 
     /// Handles a gate that exited without a stop proof: renewal stops and the proof remains outstanding. A script's
     /// cgroup cannot be inspected, so its processes count as stopped once its lease has expired.
-    pub fn overdue(&self, now: Stamp) -> Option<Input> {
+    pub fn overdue(&self, now: Timestamp) -> Option<Input> {
         self.left_behind().or_else(|| self.unproven(now))
     }
 
@@ -213,45 +215,48 @@ impl GroupDriver {
         let waits = (tenure.held && self.lease.is_claimed()) || self.lease.phase() == PhaseName::Lost;
         let gone = waits && !file(&self.config.name, "claim").exists();
         let incarnation = tenure.value.incarnation;
-        let how =
-            read_proof(&self.config.name).filter(|(life, _)| *life == incarnation).map_or(Ended::Died, |(_, how)| how);
-        gone.then_some(Input::Emptied { incarnation, how })
+        let how = read_proof(&self.config.name)
+            .filter(|(life, _)| *life == incarnation)
+            .map_or(GateOutcome::Died, |(_, how)| how);
+        gone.then_some(Input::StopProof { incarnation, how })
     }
 
     /// Detects a dead gate by its cgroup, because a restarted daemon has no connection to it.
-    pub fn notice_gate(&mut self, now: Stamp) {
+    pub fn notice_gate(&mut self, now: Timestamp) {
         let unknown = self.gate.is_none() && self.gate_gone().is_none() && !self.config.is_lock();
-        if unknown && self.lease.is_claimed() && !cgroup::gate_lives(&self.config.unit_name("cluster-lease", "service"))
+        if unknown
+            && self.lease.is_claimed()
+            && !cgroup::is_gate_running(&self.config.unit_name("cluster-lease", "service"))
         {
             self.gate_gone = self.tenure.map(|tenure| (tenure.value.incarnation, now));
         }
     }
 
     /// Returns when the gate of the current lease term disconnected.
-    fn gate_gone(&self) -> Option<Stamp> {
+    fn gate_gone(&self) -> Option<Timestamp> {
         let life = self.tenure?.value.incarnation;
         self.gate_gone.filter(|(gone, _)| *gone == life).map(|(_, since)| since)
     }
 
-    fn unproven(&self, now: Stamp) -> Option<Input> {
+    fn unproven(&self, now: Timestamp) -> Option<Input> {
         let (since, tenure) = (self.gate_gone()?, self.tenure?);
         let waited = now.longest_since(since);
         let holds = matches!(self.lease.phase(), PhaseName::Held | PhaseName::Yielding);
         if self.config.is_lock() && waited > tenure.lease {
-            return Some(Input::Emptied { incarnation: tenure.value.incarnation, how: Ended::Died });
+            return Some(Input::StopProof { incarnation: tenure.value.incarnation, how: GateOutcome::Died });
         }
         let patience = if self.config.is_lock() { Duration::ZERO } else { tenure.lease * PROOF_TIMEOUT_LEASES };
         (holds && waited >= patience).then_some(Input::Abandoned)
     }
 
     /// Feeds `input` to the state machine, executes local commands and returns the remaining actions.
-    pub fn handle(&mut self, config: &Config, me: &Node, now: Stamp, input: Input) -> Vec<GroupAction> {
+    pub fn handle(&mut self, config: &Config, me: &Node, now: Timestamp, input: Input) -> Vec<GroupAction> {
         let mut inputs = vec![input];
         if self.lease.phase() == PhaseName::Lost
             && let Some((incarnation, how)) = read_proof(&self.config.name)
         {
             // The proof message may have been lost while this daemon was down, but the file remains.
-            inputs.push(Input::Emptied { incarnation, how });
+            inputs.push(Input::StopProof { incarnation, how });
         }
         // A gate sets the stale marker before it contacts this daemon, so timers and datagrams only need to check for
         // its removal.
@@ -303,7 +308,7 @@ impl GroupDriver {
                 }
             }
             Command::Answer { request, verdict } => self.answer(config, me, request, verdict),
-            Command::Keep(pause) => crate::pause::save(&self.config.name, pause),
+            Command::PersistPause(pause) => crate::pause::save(&self.config.name, pause),
             Command::Copies(_) => {} // volume daemons are updated after every input
             Command::Journal(event) => {
                 let cut = &self.addresses.uplink_problem();
@@ -315,7 +320,7 @@ impl GroupDriver {
             }
             Command::ToVoter { to, message } => actions.push(GroupAction::ToVoter { to, message }),
             Command::ToPeer { to, message } => actions.push(GroupAction::ToPeer { to, message }),
-            Command::LookForFailures => actions.push(GroupAction::LookForFailures),
+            Command::CheckFailedUnits => actions.push(GroupAction::LookForFailures),
             Command::Fence(target) => actions.push(GroupAction::Fence(target)),
         }
     }
@@ -333,10 +338,10 @@ impl GroupDriver {
         if self.config.is_lock() {
             return;
         }
-        let order = Order::new(&self.config.name, what);
+        let order = Trigger::new(&self.config.name, what);
         if !on {
-            order.take_back();
-        } else if let Err(error) = order.give() {
+            order.clear();
+        } else if let Err(error) = order.set() {
             tracing::error!("{error}; the role cannot be started or stopped from here");
         }
     }
@@ -430,11 +435,11 @@ impl GroupDriver {
         id
     }
 
-    pub fn emptied(&mut self, proof: &Proof) -> Option<Input> {
+    pub fn emptied(&mut self, proof: &StopProof) -> Option<Input> {
         let incarnation = decode_incarnation(&proof.life)?;
         self.gate = None;
         self.gate_gone = None;
-        Some(Input::Emptied { incarnation, how: ended(proof.how) })
+        Some(Input::StopProof { incarnation, how: ended(proof.how) })
     }
 
     /// Records that `what` failed permanently. Failures caused by a dead gate do not count.
@@ -562,7 +567,7 @@ impl GroupDriver {
     }
 
     /// Returns the incarnation that is being fenced.
-    pub fn fence_target(&self) -> Option<Fenced> {
+    pub fn fence_target(&self) -> Option<FenceProof> {
         self.lease.fence_target()
     }
 
@@ -586,7 +591,7 @@ fn file(group: &str, what: &str) -> PathBuf {
     Path::new(GATES).join(format!("{group}.{what}"))
 }
 
-fn read_proof(group: &str) -> Option<(Incarnation, Ended)> {
-    let proof: Proof = serde_json::from_slice(&std::fs::read(file(group, "proof")).ok()?).ok()?;
+fn read_proof(group: &str) -> Option<(Incarnation, GateOutcome)> {
+    let proof: StopProof = serde_json::from_slice(&std::fs::read(file(group, "proof")).ok()?).ok()?;
     Some((decode_incarnation(&proof.life)?, ended(proof.how)))
 }

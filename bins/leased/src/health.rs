@@ -2,7 +2,7 @@
 
 use crate::bus::GroupEvent;
 use hotspare_core::GroupId;
-use hotspare_local::health::{FOUND, bad_for, read};
+use hotspare_local::health::{FINDINGS_FILE, bad_for, read};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -16,7 +16,7 @@ pub async fn follow(groups: Vec<(GroupId, String)>, changes: Sender<(GroupId, Gr
     let mut told: BTreeMap<GroupId, String> = BTreeMap::new();
     loop {
         // Without the health service, the node counts as healthy.
-        let found = read(Path::new(FOUND)).unwrap_or_default();
+        let found = read(Path::new(FINDINGS_FILE)).unwrap_or_default();
         for (id, name) in &groups {
             let bad = bad_for(name, &found);
             if told.get(id).map_or("", String::as_str) != bad {

@@ -1,7 +1,7 @@
 //! Records failovers to this node on a separate thread, so that leases never wait for the disk.
 
-use hotspare_daemon::whole;
-use hotspare_local::moves::{self, Move};
+use hotspare_daemon::atomic_file;
+use hotspare_local::moves::{self, FailoverRecord};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -12,9 +12,9 @@ use std::time::{Duration, SystemTime};
 const WAITING: usize = 1024;
 
 pub struct History {
-    writer: SyncSender<Move>,
+    writer: SyncSender<FailoverRecord>,
     /// The last record of each group at startup, once the file has been read.
-    former: Arc<OnceLock<BTreeMap<String, Move>>>,
+    former: Arc<OnceLock<BTreeMap<String, FailoverRecord>>>,
 }
 
 impl History {
@@ -37,12 +37,12 @@ impl History {
         History { writer, former }
     }
 
-    pub fn keep(&self, new: Move) {
+    pub fn keep(&self, new: FailoverRecord) {
         let _ = self.writer.try_send(new);
     }
 
     /// Returns the failover that began `epoch`, if a previous instance of this daemon recorded it.
-    pub fn recall(&self, group: &str, epoch: u64) -> Option<&Move> {
+    pub fn recall(&self, group: &str, epoch: u64) -> Option<&FailoverRecord> {
         self.former.get()?.get(group).filter(|last| last.epoch == epoch)
     }
 }
@@ -53,10 +53,10 @@ pub fn now() -> Duration {
 }
 
 /// Writes queued records. A failed write is retried with the next record.
-fn write(mut all: Vec<Move>, news: &Receiver<Move>) {
+fn write(mut all: Vec<FailoverRecord>, news: &Receiver<FailoverRecord>) {
     while let Ok(first) = news.recv() {
         std::iter::once(first).chain(news.try_iter()).for_each(|new| moves::add(&mut all, new));
-        if let Err(error) = whole::write(Path::new(moves::FILE), moves::text(&all).as_bytes(), 0o644) {
+        if let Err(error) = atomic_file::write(Path::new(moves::FILE), moves::text(&all).as_bytes(), 0o644) {
             tracing::warn!("cannot write {}: {error}; the last failover is recorded only in the journal", moves::FILE);
         }
     }

@@ -34,12 +34,12 @@ use control::Call;
 use group::{GroupAction, GroupDriver};
 use hotspare_config::{Config, Node};
 use hotspare_core::lease::Input;
-use hotspare_core::{GroupId, NodeId, Stamp};
-use hotspare_daemon::alarm::Alarm;
-use hotspare_daemon::datagrams::{Datagrams, Port, routes};
-use hotspare_daemon::{Exit, Failure, clock, identity, journal, notify, run, say, whole};
+use hotspare_core::{GroupId, NodeId, Timestamp};
+use hotspare_daemon::alarm::AsyncTimer;
+use hotspare_daemon::datagrams::{Port, UdpSockets, routes};
+use hotspare_daemon::{Exit, Failure, atomic_file, clock, identity, journal, notify, run, say};
 use hotspare_local::NodeStatus;
-use hotspare_wire::{Body, Endpoint, Frame, Service, Word, decode, encode};
+use hotspare_wire::{Endpoint, Frame, FrameBody, Service, StartMessage, decode, encode};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
@@ -61,10 +61,10 @@ const LINGER: Duration = Duration::from_secs(2);
 #[must_use]
 pub fn main() -> ExitCode {
     run(|args: Args| {
-        let load = if args.check { hotspare_config::load } else { hotspare_daemon::in_force::load };
+        let load = if args.check { hotspare_config::load } else { hotspare_daemon::active_config::load };
         let config = load(&args.config)?;
         let me = identity::this_node(&config, args.node.as_deref())?.clone();
-        let key = identity::key_of(&config, &me)?;
+        let key = identity::load_key(&config, &me)?;
         if args.check {
             say!("{}: node {} of cluster {}", args.config.display(), me.name, config.cluster);
             return Ok(Exit::Done);
@@ -72,13 +72,13 @@ pub fn main() -> ExitCode {
         journal::init();
         let endpoint = |service| identity::endpoint(&config, &key, service, config.shortest_step());
         let (voters, peers) = (endpoint(Service::Vote), endpoint(Service::Lease));
-        let boot = clock::boot_digest().map_err(Exit::OsErr.why("cannot read the boot id"))?;
+        let boot = clock::boot_digest().map_err(Exit::OsErr.context("cannot read the boot id"))?;
         let groups =
             config.groups_of(&me.name).map(|group| Ok((group.id, GroupDriver::open(&config, &me, group, boot)?)));
         let groups = groups.collect::<Result<BTreeMap<_, _>, Failure>>()?;
         // The gate reads this to identify the active configuration.
-        let digest = std::path::Path::new(hotspare_local::page::FOLDER).join("digest");
-        if let Err(error) = whole::write(&digest, format!("{:016x}", config.digest).as_bytes(), 0o644) {
+        let digest = std::path::Path::new(hotspare_local::page::DIRECTORY).join("digest");
+        if let Err(error) = atomic_file::write(&digest, format!("{:016x}", config.digest).as_bytes(), 0o644) {
             tracing::warn!("cannot write {}: {error}; units may be older than the configuration", digest.display());
         }
         let (to_voters, to_peers) = (routes(&config, &me, Port::Arbiter), routes(&config, &me, Port::Lease));
@@ -104,7 +104,7 @@ pub fn main() -> ExitCode {
             sweep_pending: false,
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        match runtime.map_err(Exit::OsErr.why("cannot start"))?.block_on(serve(node, &args, requests))? {
+        match runtime.map_err(Exit::OsErr.context("cannot start"))?.block_on(serve(node, &args, requests))? {
             Shutdown::Exit => Ok(Exit::Done),
             Shutdown::Reexec => Err(reexec()),
         }
@@ -123,8 +123,9 @@ enum Shutdown {
 /// credential.
 fn on_reload(args: &Args) -> Option<Shutdown> {
     let loaded = hotspare_config::load(&args.config).map_err(Failure::from);
-    let key = loaded
-        .and_then(|config| Ok(identity::key_of(&config, identity::this_node(&config, args.node.as_deref())?).is_ok()));
+    let key = loaded.and_then(|config| {
+        Ok(identity::load_key(&config, identity::this_node(&config, args.node.as_deref())?).is_ok())
+    });
     match key {
         Ok(fits) => Some(if fits { Shutdown::Reexec } else { Shutdown::Exit }),
         Err(failure) => {
@@ -139,7 +140,7 @@ fn reexec() -> Failure {
     journal::flush();
     let mut words = std::env::args_os();
     let program = words.next().unwrap_or_default();
-    Exit::OsErr.why("cannot re-execute the daemon")(std::process::Command::new(program).args(words).exec())
+    Exit::OsErr.context("cannot re-execute the daemon")(std::process::Command::new(program).args(words).exec())
 }
 
 /// The state of the daemon.
@@ -168,12 +169,12 @@ async fn serve(
     requests: tokio::sync::mpsc::Receiver<BusRequest>,
 ) -> Result<Shutdown, Failure> {
     let port = Port::Lease.number(&node.config);
-    let socket = Datagrams::bind(port, &node.config);
-    let mut socket = socket.map_err(Exit::Unavailable.why(format!("cannot listen on UDP port {port}")))?;
-    let mut calls = control::listen().map_err(Exit::CantCreate.why("cannot create the control socket"))?;
-    let mut terminate = signal(SignalKind::terminate()).map_err(Exit::OsErr.why("cannot handle signals"))?;
-    let mut reload = signal(SignalKind::hangup()).map_err(Exit::OsErr.why("cannot handle signals"))?;
-    let mut alarm = Alarm::new().map_err(Exit::OsErr.why("cannot create a timer"))?;
+    let socket = UdpSockets::bind(port, &node.config);
+    let mut socket = socket.map_err(Exit::Unavailable.context(format!("cannot listen on UDP port {port}")))?;
+    let mut calls = control::listen().map_err(Exit::CantCreate.context("cannot create the control socket"))?;
+    let mut terminate = signal(SignalKind::terminate()).map_err(Exit::OsErr.context("cannot handle signals"))?;
+    let mut reload = signal(SignalKind::hangup()).map_err(Exit::OsErr.context("cannot handle signals"))?;
+    let mut alarm = AsyncTimer::new().map_err(Exit::OsErr.context("cannot create a timer"))?;
     let (changes, mut observed) = channel(64);
     for item in node.watched().into_iter().filter(|item| !item.interfaces.is_empty()) {
         tokio::spawn(links::follow(item, changes.clone()));
@@ -202,10 +203,10 @@ async fn serve(
         let mut buffer = [0; 2048];
         let event = tokio::select! {
             received = socket.receive(&mut buffer) => {
-                let (length, _) = received.map_err(Exit::OsErr.why("the network socket failed"))?;
+                let (length, _) = received.map_err(Exit::OsErr.context("the network socket failed"))?;
                 Event::Datagram(length)
             }
-            rung = alarm.until(due) => rung.map(|()| Event::Timer).map_err(Exit::OsErr.why("the timer failed"))?,
+            rung = alarm.until(due) => rung.map(|()| Event::Timer).map_err(Exit::OsErr.context("the timer failed"))?,
             Some(call) = calls.recv() => Event::Call(call),
             Some((group, observed)) = observed.recv() => Event::Systemd(group, observed),
             _ = terminate.recv() => Event::Shutdown(Shutdown::Exit),
@@ -238,7 +239,7 @@ async fn serve(
                         None
                     }
                     GroupEvent::Connections(observed) => {
-                        let frame = |stretch| Frame { group, body: Body::Connections(stretch) };
+                        let frame = |stretch| Frame { group, body: FrameBody::Connections(stretch) };
                         out.candidates.extend(observed.into_iter().map(frame));
                         None
                     }
@@ -258,7 +259,7 @@ async fn serve(
         node.tick(&mut out);
         tracker.set_groups(node.groups.iter().filter(|(_, run)| run.stays()).map(|(id, _)| *id).collect());
         node.send(out, &mut socket);
-        notify::alive();
+        notify::ping_watchdog();
     }
 }
 
@@ -317,24 +318,24 @@ impl Daemon {
         };
         for Frame { group, body } in frames {
             let input = match body {
-                Body::FromVoter(message) if from_voter => Input::Voter { from, message },
-                Body::Peer(message) if !from_voter => Input::Peer { from, message },
-                Body::Start(word) if !from_voter => {
+                FrameBody::FromVoter(message) if from_voter => Input::Voter { from, message },
+                FrameBody::Peer(message) if !from_voter => Input::Peer { from, message },
+                FrameBody::Start(word) if !from_voter => {
                     self.on_start_message(group, from, &word, out);
                     continue;
                 }
-                Body::Candidate(report) if !from_voter => {
+                FrameBody::Candidate(report) if !from_voter => {
                     let Some(run) = self.groups.get_mut(&group) else { continue };
                     run.eligibility.record_peer(from, *report);
                     Input::Tick
                 }
-                Body::Reachability(message) => {
+                FrameBody::Reachability(message) => {
                     if let Some(run) = self.groups.get_mut(&group) {
                         run.outages.monitor.receive(now, from, message);
                     }
                     continue;
                 }
-                Body::Connections(stretch) if !from_voter => {
+                FrameBody::Connections(stretch) if !from_voter => {
                     if let Some(run) = self.groups.get_mut(&group) {
                         run.connections.update(stretch);
                     }
@@ -355,10 +356,10 @@ impl Daemon {
         for command in commands {
             match command {
                 GroupAction::ToVoter { to, message } => {
-                    out.voters.entry(to).or_default().push(Frame { group, body: Body::ToVoter(message) });
+                    out.voters.entry(to).or_default().push(Frame { group, body: FrameBody::ToVoter(message) });
                 }
                 GroupAction::ToPeer { to, message } => {
-                    out.peers.entry(to).or_default().push(Frame { group, body: Body::Peer(message) });
+                    out.peers.entry(to).or_default().push(Frame { group, body: FrameBody::Peer(message) });
                 }
                 GroupAction::Fence(target) => self.request_fence(target.node),
                 GroupAction::LookForFailures => {
@@ -387,7 +388,7 @@ impl Daemon {
     }
 
     /// Runs the periodic checks of every group.
-    fn sweep_groups(&mut self, stamp: Stamp, out: &mut Outgoing) {
+    fn sweep_groups(&mut self, stamp: Timestamp, out: &mut Outgoing) {
         self.groups.values_mut().for_each(|run| run.notice_gate(stamp));
         self.check_reachability(stamp, out);
         self.request_stray_cleanup(stamp);
@@ -395,12 +396,12 @@ impl Daemon {
         self.update_placement(stamp, out);
         for (group, run) in &mut self.groups {
             if let Some(report) = run.candidate_report(&self.config, &self.me, stamp) {
-                let frame = Frame { group: *group, body: Body::Candidate(Box::new(report)) };
+                let frame = Frame { group: *group, body: FrameBody::Candidate(Box::new(report)) };
                 out.reports.push(frame.clone());
                 out.candidates.push(frame);
             }
             let report = run.report(&self.config, &self.me, stamp, &self.history).map(Box::new);
-            out.reports.extend(report.map(|report| Frame { group: *group, body: Body::Report(report) }));
+            out.reports.extend(report.map(|report| Frame { group: *group, body: FrameBody::Report(report) }));
         }
         let overdue = self.groups.iter_mut();
         let overdue =
@@ -412,19 +413,20 @@ impl Daemon {
     }
 
     /// Handles a peer's query or report about the start of a role.
-    fn on_start_message(&mut self, group: GroupId, from: NodeId, word: &Word, out: &mut Outgoing) {
+    fn on_start_message(&mut self, group: GroupId, from: NodeId, word: &StartMessage, out: &mut Outgoing) {
         let Some(run) = self.groups.get_mut(&group) else { return };
         match word {
-            Word::Tell(start) => run.on_start_report(&self.config, from, start, clock::now()),
-            Word::Ask => {
-                let told =
-                    run.start_here(clock::now()).map(|start| Frame { group, body: Body::Start(Word::Tell(start)) });
+            StartMessage::Progress(start) => run.on_start_report(&self.config, from, start, clock::now()),
+            StartMessage::Query => {
+                let told = run
+                    .start_here(clock::now())
+                    .map(|start| Frame { group, body: FrameBody::Start(StartMessage::Progress(start)) });
                 out.unbatched.extend(told.map(|frame| (from, frame)));
             }
         }
     }
 
-    fn check_reachability(&mut self, now: Stamp, out: &mut Outgoing) {
+    fn check_reachability(&mut self, now: Timestamp, out: &mut Outgoing) {
         for (group, run) in &mut self.groups {
             run.check_reachability(&self.me, now);
             for message in run.outages.monitor.take_messages() {
@@ -436,14 +438,15 @@ impl Daemon {
         }
     }
 
-    fn poll_starts(&mut self, now: Stamp, out: &mut Outgoing) {
+    fn poll_starts(&mut self, now: Timestamp, out: &mut Outgoing) {
         for (group, run) in &mut self.groups {
             let ask = run.poll_starts(&self.config, &self.me, now).into_iter();
-            out.unbatched.extend(ask.map(|node| (node, Frame { group: *group, body: Body::Start(Word::Ask) })));
+            out.unbatched
+                .extend(ask.map(|node| (node, Frame { group: *group, body: FrameBody::Start(StartMessage::Query) })));
         }
     }
 
-    fn request_stray_cleanup(&mut self, now: Stamp) {
+    fn request_stray_cleanup(&mut self, now: Timestamp) {
         let groups = self.groups.values_mut().filter_map(|run| run.has_strays(now).then(|| run.config.name.clone()));
         let groups: Vec<String> = groups.collect();
         if !groups.is_empty()
@@ -453,7 +456,7 @@ impl Daemon {
         }
     }
 
-    fn send(&mut self, out: Outgoing, socket: &mut Datagrams) {
+    fn send(&mut self, out: Outgoing, socket: &mut UdpSockets) {
         let now = Duration::from_nanos(clock::now().boot);
         let list = Frame::voters(identity::voter_list(&self.config).digest());
         for (frames, endpoint, routes, head) in [
@@ -475,7 +478,7 @@ impl Daemon {
         }
         for frame in out.reports {
             for node in self.config.voter_ids() {
-                if let Some(datagram) = self.voters.tell(now, node, &encode(std::slice::from_ref(&frame))) {
+                if let Some(datagram) = self.voters.send_one_way(now, node, &encode(std::slice::from_ref(&frame))) {
                     socket.send(&datagram, self.to_voters.get(&node).map_or(&[], Vec::as_slice));
                 }
             }
@@ -483,7 +486,7 @@ impl Daemon {
         for frame in out.candidates {
             let candidates = self.groups.get(&frame.group).map_or(&[][..], |run| &run.config.candidates);
             for node in candidates.iter().filter(|name| **name != self.me.name).map(|name| NodeId::of(name)) {
-                if let Some(datagram) = self.peers.tell(now, node, &encode(std::slice::from_ref(&frame))) {
+                if let Some(datagram) = self.peers.send_one_way(now, node, &encode(std::slice::from_ref(&frame))) {
                     socket.send(&datagram, self.to_peers.get(&node).map_or(&[], Vec::as_slice));
                 }
             }

@@ -17,7 +17,7 @@ const DEBOUNCE_POLLS: usize = 4;
 pub async fn follow(item: WatchedGroup, changes: Sender<(GroupId, GroupEvent)>) {
     let (mut history, mut reported) = (CarrierHistory::default(), BTreeSet::new());
     loop {
-        let down = item.interfaces.iter().filter(|name| Link::of(name).is_ok_and(|link| !link.carrier));
+        let down = item.interfaces.iter().filter(|name| Link::query(name).is_ok_and(|link| !link.carrier));
         let down = history.last(down.cloned().collect());
         if down != reported {
             reported.clone_from(&down);

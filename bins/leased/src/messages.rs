@@ -2,29 +2,29 @@
 
 use hotspare_config::{Config, Group};
 use hotspare_core::eligibility::{Reason, describe};
-use hotspare_core::lease::{Event, Verdict, Why};
+use hotspare_core::lease::{Event, StopReason, Verdict};
 use hotspare_core::{Epoch, NodeId};
 use hotspare_daemon::{Priority, message_id, record};
 use std::time::Duration;
 
-fn journal_fields(event: Event) -> (Option<Epoch>, Option<NodeId>, Option<Why>, Option<Duration>) {
+fn journal_fields(event: Event) -> (Option<Epoch>, Option<NodeId>, Option<StopReason>, Option<Duration>) {
     match event {
         Event::Acquired { epoch, from, took } => (Some(epoch), from, None, Some(took)),
         Event::Suspects { holder, epoch, .. } => (Some(epoch), Some(holder), None, None),
         Event::RoleUp { epoch, took } => (Some(epoch), None, None, Some(took)),
         Event::Readopted { epoch }
         | Event::Refreshed { epoch }
-        | Event::NobodyLeft { epoch }
+        | Event::NoSuccessor { epoch }
         | Event::FailedWhilePaused { epoch } => (Some(epoch), None, None, None),
         Event::Lost { epoch, why } | Event::Released { epoch, why } => (Some(epoch), None, Some(why), None),
         Event::Yielding { epoch, to, why } => (Some(epoch), to, Some(why), None),
         Event::HandedOver { epoch, to, why } => (Some(epoch), Some(to), Some(why), None),
-        Event::VoterSilent { voter, .. } | Event::VoterBack { voter, .. } => (None, Some(voter), None, None),
-        Event::Shoots { node, silent, .. } => (None, Some(node), None, Some(silent)),
-        Event::Fenced { node, .. } | Event::StandsIn { heir: node } => (None, Some(node), None, None),
-        Event::BidLost { wait: span } | Event::Abstains { span } => (None, None, None, Some(span)),
+        Event::VoterUnreachable { voter, .. } | Event::VoterBack { voter, .. } => (None, Some(voter), None, None),
+        Event::FenceStarted { node, silent, .. } => (None, Some(node), None, Some(silent)),
+        Event::Fenced { node, .. } | Event::BackoffCancelled { heir: node } => (None, Some(node), None, None),
+        Event::BidLost { wait: span } | Event::BackoffStarted { span } => (None, None, None, Some(span)),
         Event::BidStarted { .. }
-        | Event::WishRefused { .. }
+        | Event::RequestRefused { .. }
         | Event::TooManyMoves { .. }
         | Event::UplinkLost
         | Event::UplinkBack
@@ -115,15 +115,15 @@ impl MessageContext<'_> {
             Event::Released { epoch, why } => {
                 (message_id::RELEASED, Notice, format!("released the lease of epoch {epoch}: {}", self.why(why)))
             }
-            Event::Abstains { span: time } => {
+            Event::BackoffStarted { span: time } => {
                 (message_id::ABSTAINS, Warning, format!("backing off: no automatic takeover for {}", span(time)))
             }
-            Event::StandsIn { heir } => (
+            Event::BackoffCancelled { heir } => (
                 message_id::STANDS_IN,
                 Warning,
                 format!("ending the backoff early: {} took over and is now unreachable", self.name(heir)),
             ),
-            Event::VoterSilent { voter, answering, voters } => {
+            Event::VoterUnreachable { voter, answering, voters } => {
                 let (name, enough) = (self.name(voter), answering * 2 > voters);
                 let so = if enough { "still a majority" } else { "no majority" };
                 (
@@ -139,7 +139,7 @@ impl MessageContext<'_> {
             Event::Refreshed { epoch } => {
                 (message_id::REFRESHED, Info, format!("updated a lagging voter to epoch {epoch}"))
             }
-            Event::WishRefused { verdict } => {
+            Event::RequestRefused { verdict } => {
                 (message_id::WISH_REFUSED, Warning, format!("refused: {}", self.verdict(verdict)))
             }
             Event::RoleUp { epoch, took } => (
@@ -152,18 +152,21 @@ impl MessageContext<'_> {
                 Warning,
                 format!("took over {moves} times within an hour: automatic failover to this node is suspended"),
             ),
-            Event::NobodyLeft { epoch } => (
+            Event::NoSuccessor { epoch } => (
                 message_id::NOBODY_LEFT,
                 Priority::Critical,
                 format!(
                     "{} in epoch {epoch} and no other candidate is ready: the group stays down",
-                    self.why(Why::ServiceFailed)
+                    self.why(StopReason::ServiceFailed)
                 ),
             ),
             Event::FailedWhilePaused { epoch } => (
                 message_id::FAILED_WHILE_PAUSED,
                 Priority::Error,
-                format!("{} in epoch {epoch}; failover is paused, so it stays down", self.why(Why::ServiceFailed)),
+                format!(
+                    "{} in epoch {epoch}; failover is paused, so it stays down",
+                    self.why(StopReason::ServiceFailed)
+                ),
             ),
             Event::Paused => (
                 message_id::PAUSED,
@@ -181,7 +184,7 @@ impl MessageContext<'_> {
                 (message_id::WELL_AGAIN, Notice, "this node is healthy and eligible again".into())
             }
             Event::UplinkBack => (message_id::UPLINK_BACK, Notice, "this node reaches its clients again".into()),
-            Event::Shoots { node, silent, left } => {
+            Event::FenceStarted { node, silent, left } => {
                 let (name, silent) = (self.name(node), span(silent));
                 let why = match left {
                     Some(left) => format!("its lease would run for another {}", span(left)),
@@ -201,34 +204,34 @@ impl MessageContext<'_> {
 
     /// Describes why a lease term ends.
     #[must_use]
-    pub fn why(&self, why: Why) -> String {
+    pub fn why(&self, why: StopReason) -> String {
         match why {
-            Why::NoMajority { answering, voters } => {
+            StopReason::NoMajority { answering, voters } => {
                 format!("no majority of the voters renewed it in time ({answering} of {voters} were reachable)")
             }
-            Why::Deposed { by } => format!("{} holds a later epoch", self.name(by)),
-            Why::Asked { to } => format!("an operator requested a switchover to {}", self.name(to)),
-            Why::Stopped => "the role was stopped here".into(),
-            Why::GateDied => "the gate died".into(),
-            Why::GateExpired => "the lease expired at the gate".into(),
-            Why::Unclaimed => "the role did not start".into(),
-            Why::ServiceFailed => {
+            StopReason::Deposed { by } => format!("{} holds a later epoch", self.name(by)),
+            StopReason::Asked { to } => format!("an operator requested a switchover to {}", self.name(to)),
+            StopReason::Stopped => "the role was stopped here".into(),
+            StopReason::GateDied => "the gate died".into(),
+            StopReason::GateExpired => "the lease expired at the gate".into(),
+            StopReason::Unclaimed => "the role did not start".into(),
+            StopReason::ServiceFailed => {
                 format!("{} failed permanently", if self.failed.is_empty() { "a service" } else { self.failed })
             }
-            Why::Failback { to } => format!("{} is preferred and has been ready for a while", self.name(to)),
-            Why::BetterPlace { to } => {
+            StopReason::Failback { to } => format!("{} is preferred and has been ready for a while", self.name(to)),
+            StopReason::BetterPlace { to } => {
                 format!("{} satisfies the placement rules better and has been ready for a while", self.name(to))
             }
-            Why::UplinkLost { to } if let Some(what) = self.unhealthy => {
+            StopReason::UplinkLost { to } if let Some(what) = self.unhealthy => {
                 format!("this node is unhealthy ({what}), and {} is eligible", self.name(to))
             }
-            Why::UplinkLost { to } => {
+            StopReason::UplinkLost { to } => {
                 format!("this node cannot reach its clients, but {} can", self.name(to))
             }
-            Why::Restricted { to } => {
+            StopReason::Restricted { to } => {
                 format!("{} is eligible and this node is not: {}", self.name(to), describe(self.restrictions))
             }
-            Why::Unwilling => "this node was named as successor but is no longer a standby".into(),
+            StopReason::Unwilling => "this node was named as successor but is no longer a standby".into(),
         }
     }
 

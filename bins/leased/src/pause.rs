@@ -1,7 +1,7 @@
 //! Persists the pause flag across reboots without blocking the lease on the disk.
 
 use hotspare_core::message::Pause;
-use hotspare_daemon::whole;
+use hotspare_daemon::atomic_file;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
@@ -45,7 +45,7 @@ fn write(path: &Path, pause: Pause) -> std::io::Result<()> {
     if read(path).version > pause.version {
         return Ok(());
     }
-    whole::write(path, format!("{} {}\n", pause.version, pause.on).as_bytes(), 0o644)
+    atomic_file::write(path, format!("{} {}\n", pause.version, pause.on).as_bytes(), 0o644)
 }
 
 #[cfg(test)]

@@ -3,8 +3,8 @@
 use crate::{Daemon, Outgoing};
 use hotspare_config::Config;
 use hotspare_core::lease::Input;
-use hotspare_core::placement::{Plan, Seen, Wish};
-use hotspare_core::{GroupId, NodeId, Stamp};
+use hotspare_core::placement::{ObservedGroup, PlacementPlan, PlacementRules};
+use hotspare_core::{GroupId, NodeId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -15,11 +15,11 @@ const PREEMPT_AFTER_LEASES: u32 = 2;
 /// The placement rules and the last observed state.
 #[derive(Default)]
 pub struct Placement {
-    rules: BTreeMap<GroupId, Wish>,
+    rules: BTreeMap<GroupId, PlacementRules>,
     rooms: BTreeMap<NodeId, usize>,
-    seen: Vec<(GroupId, Wish, Seen)>,
+    seen: Vec<(GroupId, PlacementRules, ObservedGroup)>,
     /// Since when each group has been down for lack of room.
-    waits: BTreeMap<GroupId, Stamp>,
+    waits: BTreeMap<GroupId, Timestamp>,
     preempting: Vec<GroupId>,
     next_check: u64,
 }
@@ -27,17 +27,17 @@ pub struct Placement {
 impl Placement {
     /// Collects the rules. The result is empty if candidate order alone decides.
     pub fn of(config: &Config, me: &str) -> Placement {
-        let rooms = config.rooms();
+        let rooms = config.capacities();
         let groups = || config.groups_of(me).filter(|group| !group.is_lock());
         let rules = groups().any(|group| group.follows.is_some() || group.apart.is_some()) || !rooms.is_empty();
-        let rules = groups().filter(|_| rules).map(|group| (group.id, group.wish())).collect();
+        let rules = groups().filter(|_| rules).map(|group| (group.id, group.placement_rules())).collect();
         Placement { rules, rooms, ..Placement::default() }
     }
 }
 
 impl Daemon {
     /// Recomputes the placement and passes changes to each group.
-    pub fn update_placement(&mut self, now: Stamp, out: &mut Outgoing) {
+    pub fn update_placement(&mut self, now: Timestamp, out: &mut Outgoing) {
         if self.placement.rules.is_empty() || now.boot < self.placement.next_check {
             return;
         }
@@ -51,12 +51,12 @@ impl Daemon {
             let wish = self.placement.rules.get(&group.id)?.clone();
             Some((group.id, wish, self.groups.get(&group.id)?.seen(&self.me)))
         });
-        let seen: Vec<(GroupId, Wish, Seen)> = known.collect();
+        let seen: Vec<(GroupId, PlacementRules, ObservedGroup)> = known.collect();
         let preempting = self.preempting(&seen, now);
         if seen == self.placement.seen && preempting == self.placement.preempting {
             return;
         }
-        let plan = Plan::new(&seen, &self.placement.rooms);
+        let plan = PlacementPlan::new(&seen, &self.placement.rooms);
         let (places, fits) = (plan.places(), plan.with_room(self.me.id, &preempting));
         for (group, place) in places {
             self.input(group, Input::Place(place), out);
@@ -68,9 +68,9 @@ impl Daemon {
     }
 
     /// Returns the groups that are down for lack of room and may now preempt others on this node.
-    fn preempting(&mut self, seen: &[(GroupId, Wish, Seen)], now: Stamp) -> Vec<GroupId> {
+    fn preempting(&mut self, seen: &[(GroupId, PlacementRules, ObservedGroup)], now: Timestamp) -> Vec<GroupId> {
         let me = self.me.id;
-        let down = |(id, _, seen): &&(GroupId, Wish, Seen)| {
+        let down = |(id, _, seen): &&(GroupId, PlacementRules, ObservedGroup)| {
             seen.leader.is_none() && seen.ready == [me] && self.groups[id].is_full()
         };
         let down: Vec<_> = seen.iter().filter(down).collect();

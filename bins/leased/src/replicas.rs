@@ -2,9 +2,9 @@
 
 use crate::control::Caller;
 use hotspare_config::{Config, Group};
-use hotspare_core::lease::{CopyState, Input, Lease};
-use hotspare_core::{Epoch, NodeId, NodeSet, Noted};
-use hotspare_local::{CatchingUp, ControlReply};
+use hotspare_core::lease::{Input, Lease, ReplicaState};
+use hotspare_core::{Checkpoint, Epoch, NodeId, NodeSet};
+use hotspare_local::{ControlReply, ResyncSummary};
 use hotspare_volume::InSyncRequests;
 use std::collections::BTreeMap;
 use tokio::sync::mpsc::Sender;
@@ -14,7 +14,7 @@ struct VolumeClient {
     caller: Caller,
     answer: Sender<ControlReply>,
     last_sent: Option<ControlReply>,
-    catching_up: Option<CatchingUp>,
+    catching_up: Option<ResyncSummary>,
 }
 
 /// The volume daemons of one group.
@@ -22,13 +22,13 @@ pub struct VolumeClients {
     requests: InSyncRequests,
     connected: BTreeMap<String, VolumeClient>,
     /// The last in-sync request passed to the lease state machine.
-    asked: Option<(Epoch, NodeSet, Noted)>,
+    asked: Option<(Epoch, NodeSet, Checkpoint)>,
     again: bool,
 }
 
 impl VolumeClients {
     pub fn of(group: &Group) -> VolumeClients {
-        let requests = InSyncRequests::of(group.volumes.iter().map(|volume| volume.name.as_str()));
+        let requests = InSyncRequests::new(group.volumes.iter().map(|volume| volume.name.as_str()));
         VolumeClients { requests, connected: BTreeMap::new(), asked: None, again: false }
     }
 
@@ -39,10 +39,10 @@ impl VolumeClients {
         volume: &str,
         caller: Caller,
         answer: Sender<ControlReply>,
-        data: CopyState,
+        data: ReplicaState,
     ) -> Option<Input> {
         let known = if self.is_current(caller, volume) {
-            self.requests.worth(volume, data)
+            self.requests.update_state(volume, data)
         } else {
             self.requests.attach(volume, data)
         };
@@ -60,25 +60,25 @@ impl VolumeClients {
         volume: &str,
         epoch: Epoch,
         sequence: u64,
-        noted: Noted,
+        noted: Checkpoint,
         set: &[String],
     ) {
         let set = NodeSet::of(set.iter().map(|name| NodeId::of(name)));
         if let (Some(set), true) = (set, self.is_current(caller, volume)) {
-            self.requests.wish(volume, epoch, sequence, set);
-            self.requests.note(volume, epoch, noted);
+            self.requests.request(volume, epoch, sequence, set);
+            self.requests.record_checkpoint(volume, epoch, noted);
             self.again = true;
         }
     }
 
-    pub fn note_catching_up(&mut self, caller: Caller, volume: &str, copy: Option<CatchingUp>) {
+    pub fn note_catching_up(&mut self, caller: Caller, volume: &str, copy: Option<ResyncSummary>) {
         if let Some(client) = self.connected.get_mut(volume).filter(|client| client.caller == caller) {
             client.catching_up = copy;
         }
     }
 
     /// Returns the slowest resync, because a node is in sync only when all its replicas are.
-    pub fn catching_up(&self) -> Option<&CatchingUp> {
+    pub fn catching_up(&self) -> Option<&ResyncSummary> {
         let all = self.connected.values().filter_map(|client| client.catching_up.as_ref());
         all.max_by_key(|copy| copy.seconds_left.unwrap_or(u32::MAX))
     }
@@ -91,14 +91,14 @@ impl VolumeClients {
     pub fn hung_up(&mut self, caller: Caller) -> Option<Input> {
         let gone = self.connected.extract_if(.., |_, client| client.caller == caller);
         let gone: Vec<String> = gone.map(|(volume, _)| volume).collect();
-        gone.iter().for_each(|volume| self.requests.gone(volume));
+        gone.iter().for_each(|volume| self.requests.detach(volume));
         (!gone.is_empty()).then(|| Input::Data(self.requests.data()))
     }
 
     /// Returns the change to propose to the voters, if it is new or was requested again.
     pub fn wanted(&mut self, lease: &Lease) -> Option<[Input; 2]> {
         let (chosen, epoch) = (lease.copies()?.insync, lease.status().tenure?.epoch);
-        let wanted = (epoch, self.requests.wanted(epoch, chosen)?, self.requests.noted(epoch));
+        let wanted = (epoch, self.requests.wanted(epoch, chosen)?, self.requests.checkpoint(epoch));
         let due = std::mem::take(&mut self.again) || self.asked != Some(wanted);
         self.asked = Some(wanted);
         due.then_some([Input::Noted(wanted.2), Input::InSync(wanted.1)])
@@ -117,7 +117,7 @@ impl VolumeClients {
                 generation: copies.generation.to_string(),
                 acks: names(&acks),
                 chosen: names(&copies.insync),
-                noted: Some(copies.noted().word()),
+                noted: Some(copies.noted().to_bits()),
             };
             if client.last_sent.as_ref() != Some(&update) && client.answer.try_send(update.clone()).is_ok() {
                 client.last_sent = Some(update);
@@ -132,6 +132,6 @@ impl VolumeClients {
 
     /// Returns the first volume whose local replica is unusable.
     pub fn unfit(&self) -> Option<&str> {
-        self.requests.unfit()
+        self.requests.first_unpromotable()
     }
 }

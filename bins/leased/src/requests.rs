@@ -3,12 +3,12 @@
 use crate::control::{Call, Caller};
 use crate::group::GroupDriver;
 use crate::{Daemon, Outgoing};
-use hotspare_config::{Node, Proof};
+use hotspare_config::{FenceProofKind, Node};
 use hotspare_core::eligibility::Reason;
-use hotspare_core::lease::{CopyState, Input};
-use hotspare_core::{Epoch, GroupId, NodeId, Noted};
+use hotspare_core::lease::{Input, ReplicaState};
+use hotspare_core::{Checkpoint, Epoch, GroupId, NodeId};
 use hotspare_daemon::clock;
-use hotspare_local::{CatchingUp, ControlReply, ControlRequest};
+use hotspare_local::{ControlReply, ControlRequest, ResyncSummary};
 use tokio::sync::mpsc::Sender;
 
 /// Limit on concurrent `hotspare-lease hold` callers, so that connections remain for gates, replicas and commands.
@@ -19,16 +19,16 @@ enum GroupRequest {
     AwaitFlush { flushed: Option<bool> },
     Attach { ask: bool, wait: bool },
     Up,
-    Emptied { proof: hotspare_local::Proof },
+    Emptied { proof: hotspare_local::StopProof },
     GiveUp { what: String },
     Uplink { good: bool },
     Check { number: usize, failure: Option<String> },
     Reasons(Vec<Reason>),
     Unclaimed { what: Vec<String>, rivals: Vec<String> },
     Connections,
-    Volume { volume: String, state: CopyState },
-    InSync { volume: String, epoch: Epoch, sequence: u64, noted: Noted, set: Vec<String> },
-    CatchingUp { volume: String, copy: Option<CatchingUp> },
+    Volume { volume: String, state: ReplicaState },
+    InSync { volume: String, epoch: Epoch, sequence: u64, noted: Checkpoint, set: Vec<String> },
+    CatchingUp { volume: String, copy: Option<ResyncSummary> },
     Start { node: Option<String> },
     Switchover { to: Option<String> },
 }
@@ -43,11 +43,11 @@ impl Daemon {
                     inputs.into_iter().for_each(|input| self.input(group, input, out));
                 }
             }
-            Call::Asks { root: false, ask, answer, .. } if !matches!(ask, ControlRequest::Status) => {
+            Call::Request { root: false, ask, answer, .. } if !matches!(ask, ControlRequest::Status) => {
                 let reason = "only root may do this".into();
                 let _ = answer.try_send(ControlReply::Error { reason, denied: true });
             }
-            Call::Asks { caller, ask, answer, .. } => self.ask(caller, ask, answer, out),
+            Call::Request { caller, ask, answer, .. } => self.ask(caller, ask, answer, out),
         }
     }
 
@@ -77,7 +77,7 @@ impl Daemon {
                 return;
             }
             ControlRequest::Fenced { proof } => {
-                let refused = self.on_fence_finished(caller, proof.as_deref().and_then(Proof::of), out);
+                let refused = self.on_fence_finished(caller, proof.as_deref().and_then(FenceProofKind::from_name), out);
                 return done(&answer, &if refused.is_empty() { "noted".into() } else { refused.join("; ") });
             }
             ControlRequest::Listen => {
@@ -96,10 +96,10 @@ impl Daemon {
             ControlRequest::Unclaimed { group, what, rivals } => (group, GroupRequest::Unclaimed { what, rivals }),
             ControlRequest::Connections { group } => (group, GroupRequest::Connections),
             ControlRequest::Volume { group, volume, born, fit } => {
-                (group, GroupRequest::Volume { volume, state: CopyState { born_here: born, fit } })
+                (group, GroupRequest::Volume { volume, state: ReplicaState { is_initial: born, promotable: fit } })
             }
             ControlRequest::InSync { group, volume, epoch, wish, set, noted } => {
-                let noted = noted.map(Noted::of_word).unwrap_or_default();
+                let noted = noted.map(Checkpoint::from_bits).unwrap_or_default();
                 (group, GroupRequest::InSync { volume, epoch: Epoch(epoch), sequence: wish, noted, set })
             }
             ControlRequest::CatchingUp { group, volume, copy } => (group, GroupRequest::CatchingUp { volume, copy }),

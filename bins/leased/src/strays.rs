@@ -98,7 +98,7 @@ pub async fn follow(
 
 /// Has the groups compared with the units that systemd has loaded.
 pub fn request_reconcile() {
-    if let Err(error) = hotspare_local::strays::reconcile_request().give() {
+    if let Err(error) = hotspare_local::strays::reconcile_request().set() {
         tracing::error!("cannot trigger hotspare-reconcile.service: {error}");
     }
 }
@@ -128,7 +128,7 @@ pub async fn failed_members(manager: &ManagerProxy<'_>, dependencies: &[String])
 
 async fn scan(manager: &ManagerProxy<'static>, item: &WatchedGroup) -> zbus::Result<Strays> {
     let slice = format!("cluster-{}.slice", item.name);
-    let within = cgroup::of_slice(&slice);
+    let within = cgroup::slice_directory(&slice);
     let dependencies = dependencies(manager, item).await?;
     let all = [item.units.as_slice(), &dependencies].concat();
     let [running, starting, stopping] = systemd::active(manager, &all).await?;
@@ -149,7 +149,7 @@ async fn scan(manager: &ManagerProxy<'static>, item: &WatchedGroup) -> zbus::Res
         let service = ServiceProxy::builder(manager.inner().connection()).path(path);
         let service = service.cache_properties(CacheProperties::No).build().await?;
         let directory =
-            cgroup::of_unit(&service.control_group().await?).filter(|directory| cgroup::populated(directory));
+            cgroup::unit_directory(&service.control_group().await?).filter(|directory| cgroup::populated(directory));
         let moved = directory.as_ref().is_some_and(|directory| !directory.starts_with(&within));
         if moved || service.slice().await? != slice {
             found.outside.insert(name.clone());

@@ -1,6 +1,6 @@
 //! Shares the last run of a group's `Persistent=` timers between candidates, so that a failover does not repeat it.
 
-use hotspare_core::Stamp;
+use hotspare_core::Timestamp;
 use hotspare_core::id::fnv1a;
 use hotspare_local::timers::{modified, peer_stamp, set_modified, systemd_stamp};
 use hotspare_wire::CandidateReport;
@@ -49,7 +49,7 @@ impl TimerRuns {
     }
 
     /// Returns the runs to report: the most recent ones, and one of the others in rotation.
-    pub fn report(&self, now: Stamp) -> BTreeMap<u64, u64> {
+    pub fn report(&self, now: Timestamp) -> BTreeMap<u64, u64> {
         let encode = |(timer, time): (&String, &SystemTime)| {
             Some((fnv1a(timer.as_bytes()), u64::try_from(time.duration_since(UNIX_EPOCH).ok()?.as_micros()).ok()?))
         };
@@ -107,7 +107,7 @@ mod tests {
         };
         let (primary, standby) = (with_runs(100), with_runs(0));
         for second in 0..10 {
-            let now = Stamp::default().plus(Duration::from_secs(second));
+            let now = Timestamp::default().plus(Duration::from_secs(second));
             assert_eq!(primary.report(now).len(), CandidateReport::TIMERS_MAX);
             for peer in [&primary, &with_runs(1), &with_runs(1 << 36)] {
                 standby.merge(&peer.report(now));

@@ -71,6 +71,6 @@ fn parse_socket_address(text: &str) -> Result<SocketAddr, String> {
 }
 
 fn parse_duration(text: &str) -> Result<Duration, String> {
-    let span = hotspare_config::parse_span(text).filter(|span| !span.is_zero());
+    let span = hotspare_config::parse_duration(text).filter(|span| !span.is_zero());
     span.ok_or_else(|| "expected a number and a unit, for example 500ms, 2s or 1min".into())
 }

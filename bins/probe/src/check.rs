@@ -2,9 +2,9 @@
 
 use crate::args::Args;
 use crate::{ask, describe};
-use hotspare_core::probe::Tally;
+use hotspare_core::probe::ProbeCounter;
 use hotspare_daemon::{Exit, Failure, notify};
-use hotspare_local::{Client, ControlReply, ControlRequest, comes};
+use hotspare_local::{Client, ControlReply, ControlRequest, wait_readable};
 use std::time::{Duration, Instant};
 
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(200);
@@ -12,7 +12,7 @@ const RECONNECT_INTERVAL: Duration = Duration::from_millis(200);
 /// Runs the check until the lease client reloads or restarts. systemd then starts it with the current configuration.
 pub fn watch(args: &Args, number: usize) -> Result<Exit, Failure> {
     // The first verdict needs one success or `fall` failures. `rise` applies to recovery.
-    let mut tally = Tally::new(args.rise, args.fall);
+    let mut tally = ProbeCounter::new(args.rise, args.fall);
     for _ in 0..args.rise {
         tally.note(true);
     }
@@ -35,7 +35,7 @@ pub fn watch(args: &Args, number: usize) -> Result<Exit, Failure> {
             }
         }
         // The lease client sends nothing unsolicited, so a readable socket is closed.
-        if comes(client.socket(), Some(args.interval.saturating_sub(began.elapsed())), || {}) {
+        if wait_readable(client.socket(), Some(args.interval.saturating_sub(began.elapsed())), || {}) {
             return Ok(Exit::Done);
         }
     }

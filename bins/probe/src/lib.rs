@@ -7,8 +7,8 @@ mod uplink;
 
 use args::Args;
 pub use args::Kind;
-use hotspare_core::probe::{Tally, Verdict};
-use hotspare_daemon::child::wait_within;
+use hotspare_core::probe::{ProbeCounter, Verdict};
+use hotspare_daemon::child::wait_or_kill;
 use hotspare_daemon::{Exit, Failure, Priority, journal, message_id, notify, record, run};
 use std::net::TcpStream;
 use std::os::unix::process::CommandExt;
@@ -43,7 +43,7 @@ pub fn main() -> ExitCode {
 }
 
 fn watch(args: &Args) -> Result<Exit, Failure> {
-    let mut tally = Tally::new(args.rise, args.fall);
+    let mut tally = ProbeCounter::new(args.rise, args.fall);
     let mut up = false;
     loop {
         let began = Instant::now();
@@ -110,7 +110,7 @@ pub fn ask(kind: &Kind, timeout: Duration) -> Result<(), String> {
 
 fn exec(command: &mut Command, timeout: Duration) -> Result<(), String> {
     let mut child = command.spawn().map_err(|error| format!("cannot run the program: {error}"))?;
-    match wait_within(&mut child, timeout) {
+    match wait_or_kill(&mut child, timeout) {
         Ok(Some(status)) if status.success() => Ok(()),
         Ok(Some(status)) => Err(status.to_string()),
         Ok(None) => Err(format!("timed out after {} ms", timeout.as_millis())),

@@ -2,7 +2,7 @@
 
 use crate::args::Args;
 use crate::{ask, describe};
-use hotspare_core::probe::{Tally, Verdict};
+use hotspare_core::probe::{ProbeCounter, Verdict};
 use hotspare_daemon::{Exit, Failure, notify};
 use hotspare_local::{Client, ControlError, ControlRequest};
 use std::io::ErrorKind;
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub fn watch(args: &Args) -> Result<Exit, Failure> {
-    let mut tally = Tally::new(args.rise, args.fall);
+    let mut tally = ProbeCounter::new(args.rise, args.fall);
     // Start as healthy, so that restarting the check does not make the node ineligible.
     for _ in 0..args.rise {
         tally.note(true);
@@ -52,7 +52,7 @@ pub fn watch(args: &Args) -> Result<Exit, Failure> {
 /// Reports the result. The report is valid while the returned connection stays open.
 fn report(group: &str, good: bool) -> Result<Client, ControlError> {
     let mut client = Client::leased()?;
-    client.patience(Some(REPLY_TIMEOUT))?;
+    client.set_timeout(Some(REPLY_TIMEOUT))?;
     client.call(&ControlRequest::Uplink { group: group.into(), good })?;
     client.socket().set_nonblocking(true)?;
     Ok(client)

@@ -22,9 +22,9 @@ pub fn connect(volume: &str, request: &EngineRequest) -> Result<BufReader<UnixSt
     let path = control::path(volume);
     let help = format!("Start it with: systemctl start hotspare-replicate@{volume}.service");
     let shown = path.display();
-    let mut stream = hotspare_local::reach(&path).map_err(|error| match error.kind() {
+    let mut stream = hotspare_local::connect_with_timeout(&path).map_err(|error| match error.kind() {
         ErrorKind::PermissionDenied => {
-            Exit::NoPerm.why(format!("cannot connect to {shown} without root privileges"))(error)
+            Exit::NoPerm.context(format!("cannot connect to {shown} without root privileges"))(error)
         }
         ErrorKind::WouldBlock => Failure::new(
             Exit::TempFail,
@@ -38,7 +38,7 @@ pub fn connect(volume: &str, request: &EngineRequest) -> Result<BufReader<UnixSt
     let line = serde_json::to_string(request).expect("plain data") + "\n";
     stream
         .write_all(line.as_bytes())
-        .map_err(Exit::Unavailable.why("lost the connection to the replication daemon"))?;
+        .map_err(Exit::Unavailable.context("lost the connection to the replication daemon"))?;
     Ok(BufReader::new(stream))
 }
 
@@ -50,18 +50,20 @@ pub fn receive(reader: &mut BufReader<UnixStream>) -> Result<EngineReply, Failur
     let mut line = String::new();
     let length = reader.read_line(&mut line).map_err(|error| match error.kind() {
         ErrorKind::WouldBlock => Failure::new(Exit::Unavailable, "the replication daemon is not responding"),
-        _ => Exit::Unavailable.why("lost the connection to the replication daemon")(error),
+        _ => Exit::Unavailable.context("lost the connection to the replication daemon")(error),
     })?;
     if length == 0 {
         return Err(Failure::new(Exit::Unavailable, "the replication daemon closed the connection"));
     }
-    serde_json::from_str(&line).map_err(Exit::Protocol.why("invalid reply from the replication daemon"))
+    serde_json::from_str(&line).map_err(Exit::Protocol.context("invalid reply from the replication daemon"))
 }
 
 /// Waits for the next reply, and prints `what` is awaited after one second.
 fn wait(reader: &BufReader<UnixStream>, what: &str, limit: Option<Duration>) -> Result<(), Failure> {
     let suffix = limit.map(|limit| format!(" (timeout {} s)", limit.as_secs())).unwrap_or_default();
-    if hotspare_local::comes(reader.get_ref(), limit, || eprintln!("hotspare-replicate: waiting for {what}{suffix}")) {
+    if hotspare_local::wait_readable(reader.get_ref(), limit, || {
+        eprintln!("hotspare-replicate: waiting for {what}{suffix}")
+    }) {
         return Ok(());
     }
     Err(Failure::new(Exit::TempFail, format!("timed out waiting for {what}{suffix}")))
@@ -136,8 +138,8 @@ pub fn resize(volume: &Volume) -> Result<Exit, Failure> {
             if let Some(mount) = &volume.mount {
                 let tool = match mount.kind.as_str() {
                     "ext4" => format!("resize2fs {device}"),
-                    "xfs" => format!("xfs_growfs {}", mount.place),
-                    _ => format!("btrfs filesystem resize max {}", mount.place),
+                    "xfs" => format!("xfs_growfs {}", mount.mount_point),
+                    _ => format!("btrfs filesystem resize max {}", mount.mount_point),
                 };
                 say!("The device follows within two seconds. Then grow the file system: {tool}");
             }
@@ -157,7 +159,7 @@ fn print_status(status: &Status) {
     }
     say!("  {} bytes on {}, generation {}", status.bytes, status.backing, status.generation);
     if let Some(sectors) =
-        status.sectors.and_then(|(logical, physical)| hotspare_volume::Sectors::new(logical, physical))
+        status.sectors.and_then(|(logical, physical)| hotspare_volume::SectorSizes::new(logical, physical))
     {
         say!("  {sectors}");
     }

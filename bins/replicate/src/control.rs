@@ -1,7 +1,7 @@
 //! The control protocol of the replication daemon (one JSON object per line) and the paths of its runtime files.
 //! `hotspare-replicate serve`, a unit of the primary role, uses it to promote and demote the replica.
 
-use hotspare_local::calls::Question;
+use hotspare_local::calls::RequestType;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -9,7 +9,7 @@ use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
 /// The runtime directory, shared by all volumes.
-pub use hotspare_local::COPIES as RUNTIME_DIR;
+pub use hotspare_local::REPLICAS_DIR as RUNTIME_DIR;
 
 /// A request on the control socket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -177,7 +177,7 @@ pub fn bind(path: &Path, mode: u32) -> io::Result<UnixListener> {
     Ok(listener)
 }
 
-impl Question for EngineRequest {
+impl RequestType for EngineRequest {
     type Answer = EngineReply;
 
     fn complaint(reason: String) -> EngineReply {

@@ -32,7 +32,7 @@ use hotspare_config::{Frontend, Volume};
 use hotspare_daemon::{Exit, Failure, block, clock, journal, notify, say};
 use hotspare_local::page::{LeaseState, LeaseWatch};
 use hotspare_local::{ControlReply, ControlRequest};
-use hotspare_volume::Sectors;
+use hotspare_volume::SectorSizes;
 use kernel::Transport;
 use nix::sys::signal::{SigSet, Signal};
 use relay::{Relay, RelayCommand};
@@ -65,7 +65,7 @@ struct DeviceServer {
     size: AtomicU64,
     /// Whether the backing supports discard.
     trims: AtomicBool,
-    sectors: OnceLock<Sectors>,
+    sectors: OnceLock<SectorSizes>,
     /// Sends commands to the relay.
     sender: EventSender<RelayCommand>,
     /// Number of clients, including those in the handshake.
@@ -98,7 +98,7 @@ pub fn serve(spec: &Volume, group: &str) -> Result<Exit, Failure> {
     let (volume, id, frontend) = (spec.name.as_str(), spec.id, spec.frontend);
     let mut set = SigSet::empty();
     [Signal::SIGTERM, Signal::SIGINT].into_iter().for_each(|signal| set.add(signal));
-    set.thread_block().map_err(Exit::OsErr.why("cannot handle signals"))?;
+    set.thread_block().map_err(Exit::OsErr.context("cannot handle signals"))?;
     journal::init();
     crate::memlock::lock_and_reserve(2); // the kernel's buffers and our retained copies
     let lease = LeaseWatch::open(group);
@@ -111,7 +111,7 @@ pub fn serve(spec: &Volume, group: &str) -> Result<Exit, Failure> {
     let (lost_sender, lost) = channel();
     let clients = Arc::new(AtomicUsize::new(0));
     let (relay, sender) =
-        Relay::new(lost_sender, clients.clone()).map_err(Exit::OsErr.why("cannot create the event loop"))?;
+        Relay::new(lost_sender, clients.clone()).map_err(Exit::OsErr.context("cannot create the event loop"))?;
     let server = Arc::new(DeviceServer {
         volume: volume.to_owned(),
         id,
@@ -162,7 +162,7 @@ pub fn serve(spec: &Volume, group: &str) -> Result<Exit, Failure> {
 
 fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), Failure> {
     let spawned = std::thread::Builder::new().name(name.into()).spawn(work);
-    spawned.map(drop).map_err(Exit::OsErr.why("cannot start threads"))
+    spawned.map(drop).map_err(Exit::OsErr.context("cannot start threads"))
 }
 
 /// Removes the devices of a server that was killed, for example by the gate when the lease expired. The kernel's NBD
@@ -185,8 +185,9 @@ fn lock_server(volume: &str) -> Result<std::fs::File, Failure> {
     let failed = || format!("cannot lock {}", path.display());
     // Anyone who can open the file can lock it, and an earlier release made it world-readable.
     let open = |()| std::fs::File::options().append(true).create(true).mode(0o600).open(&path);
-    let lock = std::fs::create_dir_all(control::RUNTIME_DIR).and_then(open).map_err(Exit::CantCreate.why(failed()))?;
-    hotspare_daemon::modes::close_to_others(&lock);
+    let lock =
+        std::fs::create_dir_all(control::RUNTIME_DIR).and_then(open).map_err(Exit::CantCreate.context(failed()))?;
+    hotspare_daemon::permissions::close_to_others(&lock);
     match lock.try_lock() {
         Ok(()) => Ok(lock),
         Err(std::fs::TryLockError::WouldBlock) => {
@@ -196,7 +197,7 @@ fn lock_server(volume: &str) -> Result<std::fs::File, Failure> {
             );
             Err(Failure::new(Exit::TempFail, message))
         }
-        Err(std::fs::TryLockError::Error(error)) => Err(Exit::OsErr.why(failed())(error)),
+        Err(std::fs::TryLockError::Error(error)) => Err(Exit::OsErr.context(failed())(error)),
     }
 }
 
@@ -205,7 +206,7 @@ fn lock_server(volume: &str) -> Result<std::fs::File, Failure> {
 fn remove_stale_devices(volume: &str, id: u64) -> Result<(), Failure> {
     for name in kernel::find_stale(volume, id) {
         let users = block::users(&kernel::dev(&name));
-        kernel::remove(&name).map_err(Exit::OsErr.why(format!("cannot remove the stale device /dev/{name}")))?;
+        kernel::remove(&name).map_err(Exit::OsErr.context(format!("cannot remove the stale device /dev/{name}")))?;
         if users.is_empty() {
             tracing::info!("{volume}: removed the stale device /dev/{name}");
         } else {
@@ -265,7 +266,8 @@ impl DeviceServer {
         if gone_since.is_some() {
             set_engine_timeout(&reader)?;
         }
-        let socket = reader.get_ref().try_clone().map_err(Exit::OsErr.why("cannot configure the control socket"))?;
+        let socket =
+            reader.get_ref().try_clone().map_err(Exit::OsErr.context("cannot configure the control socket"))?;
         *self.control.lock().unwrap_or_else(PoisonError::into_inner) = Some(socket);
         if self.is_set(&self.stopping) {
             self.shutdown_control(std::net::Shutdown::Write);
@@ -307,7 +309,7 @@ impl DeviceServer {
         let volume = &self.volume;
         let mut device = None;
         let (engine, export) =
-            connect_engine(volume).map_err(Exit::Unavailable.why("cannot connect to the replication daemon"))?;
+            connect_engine(volume).map_err(Exit::Unavailable.context("cannot connect to the replication daemon"))?;
         self.size.store(export.size, Ordering::Release);
         self.trims.store(export.trims, Ordering::Release);
         self.sectors.get_or_init(|| export.sectors);
@@ -318,17 +320,17 @@ impl DeviceServer {
             let module = if frontend == Frontend::Ublk { "ublk_drv" } else { "nbd" };
             let help = format!("cannot create a block device (run `modprobe {module}`, or set `frontend \"socket\"`)");
             let (made, transport) =
-                kernel::Device::create(frontend, volume, self.id, export).map_err(Exit::OsErr.why(help))?;
+                kernel::Device::create(frontend, volume, self.id, export).map_err(Exit::OsErr.context(help))?;
             match transport {
                 Transport::Socket(socket) => self.add_socket(socket, true)?,
                 Transport::Queue(queue) => self.add_client(queue, true),
             }
             self.device.get_or_init(|| made.name.clone());
             let made = device.insert(made);
-            made.activate(volume).map_err(Exit::OsErr.why(format!("cannot activate /dev/{}", made.name)))?;
+            made.activate(volume).map_err(Exit::OsErr.context(format!("cannot activate /dev/{}", made.name)))?;
             say!("{}", made.path.display());
         }
-        let failed = Exit::CantCreate.why(format!("cannot create {}", control::nbd_path(volume).display()));
+        let failed = Exit::CantCreate.context(format!("cannot create {}", control::nbd_path(volume).display()));
         let listener = control::bind(&control::nbd_path(volume), 0o600).map_err(failed)?;
         let server = self.clone();
         spawn("clients", move || {
@@ -368,7 +370,7 @@ impl DeviceServer {
     }
 
     fn add_socket(&self, client: UnixStream, device: bool) -> Result<(), Failure> {
-        let client = SocketClient::new(client).map_err(Exit::OsErr.why("cannot configure the NBD socket"))?;
+        let client = SocketClient::new(client).map_err(Exit::OsErr.context("cannot configure the NBD socket"))?;
         self.add_client(Box::new(client), device);
         Ok(())
     }
@@ -434,7 +436,7 @@ impl DeviceServer {
 
     /// Watches the lease page and revokes I/O at the kill deadline, independently of the engine.
     fn watch_lease(&self, mut lease: LeaseWatch) {
-        while lease.look(clock::now()) != LeaseState::Expired {
+        while lease.check(clock::now()) != LeaseState::Expired {
             let now = clock::now();
             clock::sleep_until(now.boot + hotspare_core::time::nanos(lease.until_step(now, false)));
         }
@@ -477,7 +479,7 @@ fn set_engine_timeout(reader: &BufReader<UnixStream>) -> Result<(), Failure> {
     reader
         .get_ref()
         .set_read_timeout(Some(ENGINE_TIMEOUT))
-        .map_err(Exit::OsErr.why("cannot configure the control socket"))
+        .map_err(Exit::OsErr.context("cannot configure the control socket"))
 }
 
 /// Connects to the engine's NBD socket and completes the handshake.

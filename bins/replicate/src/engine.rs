@@ -30,12 +30,12 @@ use crate::net::peer::PeerConnection;
 use crate::net::sockets::{Poll, WAKER};
 use crate::storage::disk::{Disk, Job, RING};
 use hotspare_config::Config;
-use hotspare_core::{Epoch, NodeId, NodeSet, Noted};
+use hotspare_core::{Checkpoint, Epoch, NodeId, NodeSet};
 use hotspare_daemon::{clock, notify};
 use hotspare_local::ControlRequest;
 use hotspare_local::page::LeaseWatch;
 use hotspare_volume::codec::Message;
-use hotspare_volume::{Command, Event, Input, Request, Source, Task, ToPrimary, ToReplica, Volume, What};
+use hotspare_volume::{BufferId, Command, DiskTask, Event, Input, Request, ToPrimary, ToReplica, Volume, WriteKind};
 use progress::ResyncRates;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -85,7 +85,7 @@ struct InSyncSet {
     acks: NodeSet,
     chosen: NodeSet,
     /// `None` if the lease client is too old to support checkpoints.
-    noted: Option<Noted>,
+    noted: Option<Checkpoint>,
 }
 
 /// Publishes the status on D-Bus.
@@ -228,7 +228,7 @@ impl Engine {
             while let Ok(item) = events.try_recv() {
                 if let EngineEvent::Terminate = item {
                     ends_at.get_or_insert(self.now() + QUIESCE_TIMEOUT);
-                    self.handle(Input::Rest);
+                    self.handle(Input::Quiesce);
                     continue;
                 }
                 self.on_event(item, poll);
@@ -247,12 +247,12 @@ impl Engine {
                 self.handle(Input::Tick);
                 self.report_replica_state();
                 self.publish_status();
-                notify::alive();
+                notify::ping_watchdog();
             }
             self.watch_lease();
             self.finish_demotion();
             self.flush_output(poll);
-            if ends_at.is_some_and(|at| self.volume.is_at_rest() || self.now() >= at) {
+            if ends_at.is_some_and(|at| self.volume.is_quiesced() || self.now() >= at) {
                 return; // the device server replays unanswered requests to the next engine
             }
         }
@@ -379,7 +379,7 @@ impl Engine {
             EngineEvent::InSyncSet { epoch, wish, generation, acks, chosen, noted } => {
                 let set = |names: &[String]| NodeSet::of(names.iter().map(|name| NodeId::of(name)));
                 let (Some(acks), Some(chosen)) = (set(&acks), set(&chosen)) else { return };
-                let noted = noted.map(Noted::of_word);
+                let noted = noted.map(Checkpoint::from_bits);
                 self.copies = Some(InSyncSet { epoch: Epoch(epoch), wish, generation, acks, chosen, noted });
                 self.try_promote();
                 self.apply_in_sync_set();
@@ -389,7 +389,7 @@ impl Engine {
                 let until = self.now() + CHECKPOINT_TIMEOUT;
                 if let Some(serving) = self.serving.as_mut().filter(|serving| serving.caller == caller) {
                     serving.demote_by = Some(until);
-                    self.handle(Input::Note);
+                    self.handle(Input::Checkpoint);
                     self.finish_demotion();
                 }
             }
@@ -411,7 +411,7 @@ impl Engine {
             Command::Disk { id, task } => self.disk_task(id, task),
             Command::Meta { id, at, bytes } => self.disk.enqueue(id, Job::Meta { at, bytes }),
             Command::ToReplica { peer, session, message, bytes } => {
-                let data = !matches!(message, ToReplica::Write { what: What::Discard | What::Zeroes, .. });
+                let data = !matches!(message, ToReplica::Write { what: WriteKind::Discard | WriteKind::Zeroes, .. });
                 let bytes = bytes.filter(|_| data).and_then(|source| self.bytes_of(source));
                 if let Some((_, line)) = self.connections.get_mut(&(peer, session)) {
                     line.send_to_replica(message, bytes.as_ref());
@@ -438,10 +438,10 @@ impl Engine {
                     self.clients.complete(segment, ok);
                 }
             }
-            Command::Want { epoch, wish, set, noted } => {
+            Command::RequestInSync { epoch, wish, set, noted } => {
                 let set = set.iter().map(|node| self.config.node_name(node).to_owned()).collect();
                 let (group, volume) = (self.group.clone(), self.name.clone());
-                let noted = self.copies.as_ref().and_then(|copies| copies.noted).map(|_| noted.word());
+                let noted = self.copies.as_ref().and_then(|copies| copies.noted).map(|_| noted.to_bits());
                 let _ = self.lease_requests.send(ControlRequest::InSync {
                     group,
                     volume,
@@ -463,30 +463,30 @@ impl Engine {
         backoff::reset(&control::backoff_path(&self.name));
     }
 
-    fn disk_task(&mut self, id: u64, task: Task) {
+    fn disk_task(&mut self, id: u64, task: DiskTask) {
         let job = match task {
-            Task::Read { range, tag } => {
+            DiskTask::Read { range, tag } => {
                 self.read_tags.extend(tag.map(|tag| (id, tag)));
                 Job::Read(range)
             }
-            Task::Write { what, range, durable, source } => {
+            DiskTask::Write { what, range, durable, source } => {
                 let bytes = self.bytes_of(source);
-                if let Source::Work(work) = source {
+                if let BufferId::Work(work) = source {
                     self.payloads.remove(&work);
                 }
                 Job::Write { what, range, durable, bytes }
             }
-            Task::Flush => Job::Flush,
-            Task::Digest { range } => Job::Digest(range),
+            DiskTask::Flush => Job::Flush,
+            DiskTask::Digest { range } => Job::Digest(range),
         };
         self.disk.enqueue(id, job);
     }
 
-    fn bytes_of(&self, source: Source) -> Option<Shared> {
+    fn bytes_of(&self, source: BufferId) -> Option<Shared> {
         match source {
-            Source::Request(tag) => self.segments.get(&tag).and_then(|segment| segment.bytes.clone()),
-            Source::Read(id) => self.reads.get(&id).cloned(),
-            Source::Work(work) => self.payloads.get(&work).map(|(_, bytes)| bytes.clone()),
+            BufferId::Request(tag) => self.segments.get(&tag).and_then(|segment| segment.bytes.clone()),
+            BufferId::Read(id) => self.reads.get(&id).cloned(),
+            BufferId::Work(work) => self.payloads.get(&work).map(|(_, bytes)| bytes.clone()),
         }
     }
 
@@ -524,7 +524,7 @@ impl Engine {
                 let missed = missed.iter().map(|node| self.config.node_name(node).to_owned()).collect();
                 self.answer_all(|engine| &mut engine.verifiers, &EngineReply::Verified { compared, differ, missed });
             }
-            Event::Sealed { .. } => {
+            Event::IoShutDown { .. } => {
                 let gone = EngineReply::Refused { reason: "aborted because this node is no longer primary".into() };
                 self.answer_all(|engine| &mut engine.verifiers, &gone);
                 self.answer_all(|engine| &mut engine.resizers, &gone);
@@ -550,7 +550,7 @@ impl Engine {
 
     /// Reports changes of the replica's state to the lease client, which needs it to decide eligibility (H0).
     fn report_replica_state(&mut self) {
-        let (born, fit) = self.volume.worth();
+        let (born, fit) = self.volume.promotability();
         let report = ControlRequest::Volume { group: self.group.clone(), volume: self.name.clone(), born, fit };
         if self.replica_state.as_ref() != Some(&report) {
             self.replica_state = Some(report.clone());

@@ -20,7 +20,7 @@ mod storage;
 use args::{Action, Args};
 use engine::{Engine, bus, leased};
 use events::EngineEvent;
-use hotspare_config::{Config, Group, Node, Place, Volume as VolumeSpec};
+use hotspare_config::{BackingConfig, Config, Group, Node, Volume as VolumeSpec};
 use hotspare_core::NodeId;
 use hotspare_daemon::{Exit, Failure, block, clock, identity, journal, notify, run};
 use hotspare_volume::{Lag, Volume, VolumeConfig};
@@ -43,7 +43,7 @@ const GRACE: Duration = Duration::from_secs(2);
 const TAKEOVER_GRACE: Duration = Duration::from_millis(500);
 /// How long a disk may stall. Disks retry for many seconds before they report an error, which is not worth waiting for
 /// while another replica is in sync.
-pub const DISK_PATIENCE: Duration = Duration::from_secs(5);
+pub const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 const FLUSH_EVERY: Duration = Duration::from_secs(1);
 /// Extents that are idle this long lose their write-intent mark and need no resync after a crash.
 const COOL_AFTER: Duration = Duration::from_secs(5);
@@ -66,7 +66,7 @@ pub fn main() -> ExitCode {
         return udev::print_properties(&paths.collect::<Vec<_>>());
     }
     run(|args: Args| {
-        let config = hotspare_daemon::in_force::load(&args.config)?;
+        let config = hotspare_daemon::active_config::load(&args.config)?;
         match &args.action {
             Action::Serve { volume } => {
                 let (group, spec) = find_volume(&config, volume)?;
@@ -92,7 +92,7 @@ pub fn main() -> ExitCode {
             Action::Create { volume, first, again, if_blank, format, destroy, sector_size } => {
                 let (group, spec) = find_volume(&config, volume)?;
                 let me = identity::this_node(&config, args.node.as_deref())?;
-                block::apart(&config, &me.name).map_err(|why| Failure::new(Exit::Config, why))?;
+                block::check_distinct_storage(&config, &me.name).map_err(|why| Failure::new(Exit::Config, why))?;
                 let options = create::CreateOptions {
                     first: *first,
                     again: *again,
@@ -121,7 +121,7 @@ pub fn main() -> ExitCode {
                     let probe = || (place.path.exists(), changed());
                     backoff::delay_start(&starts, &unit, || Duration::from_nanos(clock::now().boot), probe);
                 }
-                block::apart(&config, &me.name).map_err(|why| Failure::new(Exit::Config, why))?;
+                block::check_distinct_storage(&config, &me.name).map_err(|why| Failure::new(Exit::Config, why))?;
                 let end = replicate(&config, group, spec, me)?;
                 backoff::reset(&starts);
                 Ok(end)
@@ -154,10 +154,10 @@ fn wait_until_created(args: &Args, mut config: Config, volume: &str) -> Result<C
         eprintln!("volume {volume}: {status}");
         notify::ready(&status);
         while probe() == before {
-            notify::alive();
+            notify::ping_watchdog();
             std::thread::sleep(Duration::from_millis(200));
         }
-        config = hotspare_daemon::in_force::load(&args.config)?;
+        config = hotspare_daemon::active_config::load(&args.config)?;
     }
 }
 
@@ -170,7 +170,7 @@ fn find_volume<'a>(config: &'a Config, name: &str) -> Result<(&'a Group, &'a Vol
 }
 
 /// Returns the location of this node's replica.
-pub fn local_backing<'a>(group: &Group, volume: &'a VolumeSpec, me: &Node) -> Result<&'a Place, Failure> {
+pub fn local_backing<'a>(group: &Group, volume: &'a VolumeSpec, me: &Node) -> Result<&'a BackingConfig, Failure> {
     volume.backings.get(&me.name).ok_or_else(|| {
         let message =
             format!("{} is not a candidate of group {} and has no replica of \"{}\"", me.name, group.name, volume.name);
@@ -180,10 +180,10 @@ pub fn local_backing<'a>(group: &Group, volume: &'a VolumeSpec, me: &Node) -> Re
 
 fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Result<Exit, Failure> {
     let place = local_backing(group, spec, me)?;
-    let key = identity::key_of(config, me)?;
+    let key = identity::load_key(config, me)?;
     let mut set = SigSet::empty();
     [Signal::SIGTERM, Signal::SIGINT].into_iter().for_each(|signal| set.add(signal));
-    set.thread_block().map_err(Exit::OsErr.why("cannot handle signals"))?;
+    set.thread_block().map_err(Exit::OsErr.context("cannot handle signals"))?;
     journal::init();
     memlock::lock_and_reserve(1);
     let mut backing = Backing::open(place)?;
@@ -198,11 +198,11 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
     }
     let noted = backing.length(noted);
     length::check_not_shrunk(&shown, noted, backing.total)?;
-    let superblock = backing.find(noted).map_err(Exit::IoErr.why(format!("{shown}: cannot read the metadata")))?;
+    let superblock = backing.find(noted).map_err(Exit::IoErr.context(format!("{shown}: cannot read the metadata")))?;
     let (sequence, mut content) = superblock.map_err(|why| {
         create::metadata_error(&shown, &spec.name, why, noted.is_some() || backing.external().is_some())
     })?;
-    let failed = || Exit::IoErr.why(format!("{shown}: cannot write the metadata"));
+    let failed = || Exit::IoErr.context(format!("{shown}: cannot write the metadata"));
     let mut sequence = backing.detect_rollback(sequence, &mut content).map_err(failed())?;
     if fingerprint::was_modified(&backing, &spec.name) {
         tracing::error!(
@@ -252,11 +252,11 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
         grace: GRACE,
         takeover_grace: TAKEOVER_GRACE,
         flush_every: FLUSH_EVERY,
-        disk_patience: DISK_PATIENCE,
+        disk_timeout: DISK_TIMEOUT,
         cool_after: COOL_AFTER,
-        count_every: COUNT_EVERY,
-        note_every: NOTE_EVERY,
-        start: clock::seed().max(1),
+        superblock_interval: COUNT_EVERY,
+        checkpoint_interval: NOTE_EVERY,
+        incarnation: clock::seed().max(1),
         others: others.iter().map(|name| NodeId::of(name)).collect(),
         asynchronous: spec.asynchronous.nodes.iter().map(|name| NodeId::of(name)).collect(),
         lag: Lag { bytes: spec.asynchronous.lag_bytes, span: spec.asynchronous.lag },
@@ -264,10 +264,10 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
     let now = Duration::from_nanos(clock::now().boot);
     let extents = content.geometry(capacity).extents();
     let volume = Volume::new(volume_config, now, (sequence, content), bits);
-    let (poll, sender, events) = Poll::new().map_err(Exit::OsErr.why("cannot create the event loop"))?;
+    let (poll, sender, events) = Poll::new().map_err(Exit::OsErr.context("cannot create the event loop"))?;
     let trims = backing.disk().discards;
-    let disk = disk::Disk::start(backing, &sender, &poll).map_err(Exit::OsErr.why("cannot start threads"))?;
-    let boxed = |what: &str| Exit::CantCreate.why(format!("cannot create {what} in {}", control::RUNTIME_DIR));
+    let disk = disk::Disk::start(backing, &sender, &poll).map_err(Exit::OsErr.context("cannot start threads"))?;
+    let boxed = |what: &str| Exit::CantCreate.context(format!("cannot create {what} in {}", control::RUNTIME_DIR));
     engine::listener::listen(&spec.name, sender.clone()).map_err(boxed("the control socket"))?;
     let nbd = control::bind(&control::engine_path(&spec.name), 0o600).map_err(boxed("the NBD socket"))?;
     let (lease_requests, outgoing) = channel();
@@ -286,7 +286,7 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
         .collect();
     let network = dial::PeerNetwork {
         key,
-        cluster: identity::cluster_of(config),
+        cluster: identity::handshake_parameters(config),
         volume: spec.id,
         port: spec.port,
         me: me.id,
@@ -295,7 +295,7 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
         sessions: AtomicU64::new(clock::now().boot),
     };
     dial::start(Arc::new(network))
-        .map_err(Exit::Unavailable.why(format!("cannot listen on TCP port {}", spec.port)))?;
+        .map_err(Exit::Unavailable.context(format!("cannot listen on TCP port {}", spec.port)))?;
     let (names, follower) = ((group.name.clone(), spec.name.clone()), sender.clone());
     let threads = [
         std::thread::Builder::new()
@@ -307,8 +307,8 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
             let _ = sender.send(EngineEvent::Terminate);
         }),
     ];
-    threads.into_iter().collect::<Result<Vec<_>, _>>().map_err(Exit::OsErr.why("cannot start threads"))?;
-    let publisher = bus::start(&spec.name).map_err(Exit::OsErr.why("cannot start threads"))?;
+    threads.into_iter().collect::<Result<Vec<_>, _>>().map_err(Exit::OsErr.context("cannot start threads"))?;
+    let publisher = bus::start(&spec.name).map_err(Exit::OsErr.context("cannot start threads"))?;
     let mut engine = Engine::new(engine::EngineParts {
         config: config.clone(),
         group: group.name.clone(),

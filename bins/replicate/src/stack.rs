@@ -56,7 +56,7 @@ pub fn activate(volume: &Volume, group: &str) -> Result<Exit, Failure> {
         }
         Ok(())
     };
-    match attempt().map_err(Exit::Unavailable.why(format!("cannot activate volume {}", volume.name))) {
+    match attempt().map_err(Exit::Unavailable.context(format!("cannot activate volume {}", volume.name))) {
         Err(failure) if Path::new(hotspare_local::GATES).join(format!("{group}.maintenance")).exists() => {
             eprintln!("{}", failure.message);
             Ok(Exit::Done)
@@ -80,7 +80,7 @@ pub fn check_requirements(volume: &Volume) -> Result<(), Failure> {
             );
             return Err(Failure::new(Exit::Config, message));
         }
-        run(Command::new("cryptsetup").arg("--version")).map_err(Exit::Unavailable.why(operation.clone()))?;
+        run(Command::new("cryptsetup").arg("--version")).map_err(Exit::Unavailable.context(operation.clone()))?;
     }
     if let Some(name) = &volume.stack.volume_group {
         if Path::new("/dev").join(name).exists() {
@@ -89,7 +89,7 @@ pub fn check_requirements(volume: &Volume) -> Result<(), Failure> {
                 format!("{operation}: /dev/{name} exists\nChoose another name for `lvm`."),
             ));
         }
-        run(Command::new("lvm").arg("version")).map_err(Exit::Unavailable.why(operation))?;
+        run(Command::new("lvm").arg("version")).map_err(Exit::Unavailable.context(operation))?;
     }
     Ok(())
 }
@@ -100,7 +100,7 @@ pub fn check_requirements(volume: &Volume) -> Result<(), Failure> {
 /// # Errors
 /// Fails if a tool does.
 pub fn format(volume: &Volume, kind: &str, backing: &Path, size: u64) -> Result<(), Failure> {
-    let failed = || Exit::CantCreate.why(format!("cannot format volume {}", volume.name));
+    let failed = || Exit::CantCreate.context(format!("cannot format volume {}", volume.name));
     // The loop device hides the metadata area from tools that use a whole device.
     let mut losetup = Command::new("losetup");
     let device =

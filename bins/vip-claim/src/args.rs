@@ -1,5 +1,5 @@
 use clap::Parser;
-use hotspare_address::Placed;
+use hotspare_address::InterfaceAddress;
 use ipnetwork::IpNetwork;
 use std::path::PathBuf;
 
@@ -45,7 +45,7 @@ pub struct Args {
 #[derive(Clone, Debug)]
 pub struct ExtraAddress {
     pub unit: Option<String>,
-    pub address: Placed,
+    pub address: InterfaceAddress,
 }
 
 impl std::str::FromStr for ExtraAddress {

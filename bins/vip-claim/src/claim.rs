@@ -2,9 +2,9 @@
 
 use crate::permit::Permit;
 use hotspare_address::announce::{Announcer, ConflictingHost};
-use hotspare_address::early::{LOOPBACK, alone};
-use hotspare_address::{AddressError, Netlink, Placed, ResponseWatch, interface_index};
-use hotspare_core::Stamp;
+use hotspare_address::nonlocal_bind::{LOOPBACK, host_prefix};
+use hotspare_address::{AddressError, InterfaceAddress, Netlink, ResponseWatch, interface_index};
+use hotspare_core::Timestamp;
 use hotspare_core::time::nanos;
 use hotspare_daemon::{Exit, Failure, Priority, clock, message_id, notify, record};
 use ipnetwork::IpNetwork;
@@ -60,7 +60,7 @@ pub struct ClaimError {
 }
 
 pub struct Claim {
-    pub address: Placed,
+    pub address: InterfaceAddress,
     /// The unit to log under, if it is not this process's own.
     unit: Option<String>,
     /// The interface index and the announcer bound to it.
@@ -90,7 +90,7 @@ pub fn to_failure(error: AddressError) -> Failure {
 }
 
 impl Claim {
-    pub fn new(address: Placed, unit: Option<String>) -> Claim {
+    pub fn new(address: InterfaceAddress, unit: Option<String>) -> Claim {
         Claim {
             address,
             unit,
@@ -124,7 +124,7 @@ impl Claim {
     }
 
     pub fn log(&self, context: &ClaimContext, id: &str, priority: Priority, what: &str) {
-        let Placed { net, interface } = &self.address;
+        let InterfaceAddress { net, interface } = &self.address;
         let mut fields = vec![("ADDRESS", net.to_string()), ("INTERFACE", interface.clone())];
         fields.extend(context.group.clone().map(|group| ("GROUP", group)));
         fields.extend(self.unit.clone().map(|unit| ("OBJECT_SYSTEMD_UNIT", unit)));
@@ -172,7 +172,7 @@ impl Claim {
             let exit = if error.raw_os_error() == Some(1) { Exit::NoPerm } else { Exit::OsErr };
             Failure::new(exit, format!("cannot open a packet socket on {interface} (requires CAP_NET_RAW): {error}"))
         })?;
-        notify::leave_closing(&self.fd_store_name(), announcer.as_fd());
+        notify::store_descriptor(&self.fd_store_name(), announcer.as_fd());
         self.bound = Some((index, announcer));
         for (index, prefix) in context.netlink.find(self.ip()).map_err(to_failure)? {
             // Keep the gate's loopback copy, which services are binding to.
@@ -188,7 +188,7 @@ impl Claim {
     pub fn probe(&mut self) -> Result<(), Failure> {
         let Some((_, announcer)) = &self.bound else { return Ok(()) };
         for _ in 0..PROBES {
-            announcer.probe().map_err(Exit::OsErr.why(format!("cannot probe on {}", self.address.interface)))?;
+            announcer.probe().map_err(Exit::OsErr.context(format!("cannot probe on {}", self.address.interface)))?;
             let timeout = PollTimeout::try_from(PROBE_PAUSE).expect("short");
             let _ = poll(&mut [PollFd::new(announcer.as_fd(), PollFlags::POLLIN)], timeout);
             if let Some(conflict) = announcer.read_conflict() {
@@ -239,7 +239,7 @@ impl Claim {
         self.announce(context);
         if !self.claim_logged {
             if context.group.is_some() {
-                context.netlink.delete(LOOPBACK, alone(self.address.net)).map_err(to_failure)?;
+                context.netlink.delete(LOOPBACK, host_prefix(self.address.net)).map_err(to_failure)?;
             }
             self.log(context, message_id::ADDRESS_CLAIMED, Priority::Info, "claimed");
             self.claim_logged = true;
@@ -265,7 +265,7 @@ impl Claim {
         Ok(found.iter().any(|(index, _)| *index == bound))
     }
 
-    fn announce_soon(&mut self, now: Stamp) {
+    fn announce_soon(&mut self, now: Timestamp) {
         self.announce_at = BURST.iter().map(|ms| now.boot + ms * 1_000_000).collect();
     }
 

@@ -14,7 +14,7 @@ mod trigger;
 
 use args::Args;
 use claim::{Claim, ClaimContext, Events, to_failure};
-use hotspare_address::{Netlink, NetlinkWatch, Placed};
+use hotspare_address::{InterfaceAddress, Netlink, NetlinkWatch};
 use hotspare_daemon::{Exit, Failure, Priority, clock, message_id, notify, run};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal};
@@ -46,16 +46,16 @@ fn claim(args: &Args) -> Result<Exit, Failure> {
     let mut set = SigSet::empty();
     set.add(Signal::SIGTERM);
     set.add(Signal::SIGINT);
-    set.thread_block().map_err(Exit::OsErr.why("cannot handle signals"))?;
+    set.thread_block().map_err(Exit::OsErr.context("cannot handle signals"))?;
     let signals = SignalFd::with_flags(&set, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC);
-    let signals = signals.map_err(Exit::OsErr.why("cannot handle signals"))?;
+    let signals = signals.map_err(Exit::OsErr.context("cannot handle signals"))?;
     let mut context = ClaimContext {
         netlink: Netlink::new().map_err(to_failure)?,
         permit: Permit::new(args.group.as_deref())?,
         group: args.group.clone(),
         lifetime: args.lifetime.map(Duration::from_secs),
     };
-    let first = Claim::new(Placed { net: args.address, interface: args.interface.clone() }, None);
+    let first = Claim::new(InterfaceAddress { net: args.address, interface: args.interface.clone() }, None);
     let others = args.also.iter().map(|also| Claim::new(also.address.clone(), also.unit.clone()));
     let mut all: Vec<Claim> = std::iter::once(first).chain(others).collect();
     for claim in &mut all {
@@ -67,7 +67,7 @@ fn claim(args: &Args) -> Result<Exit, Failure> {
     let (removals, links) = (NetlinkWatch::removals().map_err(to_failure)?, NetlinkWatch::links().map_err(to_failure)?);
     if let Some(file) = &args.when
         && !trigger::wait_for_file(file, &signals)
-            .map_err(Exit::OsErr.why(format!("cannot wait for {}", file.display())))?
+            .map_err(Exit::OsErr.context(format!("cannot wait for {}", file.display())))?
     {
         return Ok(Exit::Done);
     }
@@ -125,7 +125,7 @@ impl Claims {
                 claim.handle(&mut self.context, events)?;
             }
             self.report.update(self.context.group.as_deref(), &self.all);
-            notify::alive();
+            notify::ping_watchdog();
         }
     }
 

@@ -24,7 +24,7 @@ pub fn reset(group: &str, ips: Vec<IpAddr>) {
 
 fn send_tickles(request: &ControlRequest, ips: &[IpAddr]) -> Result<(), ControlError> {
     let mut leased = Client::leased()?;
-    leased.patience(Some(REPLY_TIMEOUT))?;
+    leased.set_timeout(Some(REPLY_TIMEOUT))?;
     let ControlReply::Connections { mut all } = leased.call(request)? else { return Ok(()) }; // An older lease client.
     all.retain(|(local, _)| ips.contains(&local.ip()));
     let mut done = Ok(());

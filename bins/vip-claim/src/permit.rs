@@ -1,6 +1,6 @@
 //! Decides whether an address may be configured: always without a group, otherwise only under a valid lease.
 
-use hotspare_core::Stamp;
+use hotspare_core::Timestamp;
 use hotspare_daemon::{Exit, Failure};
 use hotspare_local::page::{LeaseState, LeaseWatch, PageError};
 use std::time::Duration;
@@ -24,10 +24,10 @@ impl Permit {
     }
 
     /// Returns true until the first stop deadline, after which the gate removes the address.
-    pub fn allows(&mut self, now: Stamp) -> bool {
+    pub fn allows(&mut self, now: Timestamp) -> bool {
         match self {
             Permit::Always => true,
-            Permit::Leased(lease) => lease.look(now) == LeaseState::Valid,
+            Permit::Leased(lease) => lease.check(now) == LeaseState::Valid,
         }
     }
 

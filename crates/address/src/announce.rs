@@ -140,7 +140,7 @@ fn name_of(index: u32) -> io::Result<String> {
 }
 
 fn link_of(index: u32) -> io::Result<Link> {
-    Link::of(&name_of(index)?)
+    Link::query(&name_of(index)?)
 }
 
 fn mac_of(link: Link) -> io::Result<[u8; 6]> {

@@ -3,15 +3,15 @@
 pub mod announce;
 mod bpf;
 mod connections;
-pub mod early;
 mod link;
 mod netlink;
+pub mod nonlocal_bind;
 mod response;
 mod tickle;
 
 pub use connections::{connections, reset_connections};
 pub use link::Link;
-pub use netlink::{AddressError, Delete, Netlink, NetlinkWatch, interface_index};
+pub use netlink::{AddressError, Netlink, NetlinkWatch, PreparedRemoval, interface_index};
 pub use response::ResponseWatch;
 pub use tickle::tickle;
 
@@ -19,26 +19,26 @@ use ipnetwork::IpNetwork;
 
 /// An address on an interface, written `192.0.2.10/24@eth0` on command lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Placed {
+pub struct InterfaceAddress {
     pub net: IpNetwork,
     pub interface: String,
 }
 
-impl std::str::FromStr for Placed {
+impl std::str::FromStr for InterfaceAddress {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Placed, String> {
+    fn from_str(text: &str) -> Result<InterfaceAddress, String> {
         let wrong = || format!("\"{text}\" is not ADDRESS/PREFIX@INTERFACE, for example 192.0.2.10/24@eth0");
         let (net, interface) = text.split_once('@').ok_or_else(wrong)?;
         let net = if net.contains('/') { net.parse().ok() } else { None }.ok_or_else(wrong)?;
         if interface.is_empty() || interface.len() > 127 || interface.contains(['/', ' ']) {
             return Err(wrong());
         }
-        Ok(Placed { net, interface: interface.to_owned() })
+        Ok(InterfaceAddress { net, interface: interface.to_owned() })
     }
 }
 
-impl std::fmt::Display for Placed {
+impl std::fmt::Display for InterfaceAddress {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}@{}", self.net, self.interface)
     }

@@ -20,7 +20,7 @@ impl Link {
     ///
     /// # Errors
     /// Fails if the interface does not exist.
-    pub fn of(interface: &str) -> io::Result<Link> {
+    pub fn query(interface: &str) -> io::Result<Link> {
         let interface = &crate::netlink::kernel_name(interface);
         let socket = socket(AddressFamily::Inet, SockType::Datagram, SockFlag::SOCK_CLOEXEC, None)?;
         let (mut flags, mut address) = (request(interface)?, request(interface)?);

@@ -1,7 +1,7 @@
 //! A synchronous rtnetlink client.
 
 use crate::bpf::{HALF, match_all};
-use crate::early::alone;
+use crate::nonlocal_bind::host_prefix;
 use ipnetwork::IpNetwork;
 use netlink_packet_core::{
     DefaultNla, NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST, NetlinkMessage,
@@ -103,8 +103,8 @@ fn removals(index: u32, net: IpNetwork) -> Vec<RouteNetlinkMessage> {
         }
         RouteNetlinkMessage::DelAddress(message)
     };
-    let other = (net.is_ipv6() && net != alone(net)).then(|| with(net));
-    std::iter::once(with(alone(net))).chain(other).collect()
+    let other = (net.is_ipv6() && net != host_prefix(net)).then(|| with(net));
+    std::iter::once(with(host_prefix(net))).chain(other).collect()
 }
 
 /// Builds the subnet route of `net`. The kernel removes an IPv4 route with its source address; an IPv6 route needs its
@@ -201,7 +201,7 @@ impl Netlink {
     /// # Errors
     /// Fails if the kernel rejects the address.
     pub fn add(&mut self, index: u32, net: IpNetwork, lifetime: Option<Duration>) -> Result<(), AddressError> {
-        let mut message = message(index, alone(net));
+        let mut message = message(index, host_prefix(net));
         let seconds = lifetime
             .map_or(INFINITE_LIFETIME, |span| u32::try_from(span.as_secs()).unwrap_or(INFINITE_LIFETIME - 1).max(1));
         let mut info = CacheInfo::default();
@@ -216,7 +216,7 @@ impl Netlink {
             Err(AddressError::Socket(source)) => return Err(AddressError::Refused { what: "add", net, source }),
             Err(other) => return Err(other),
         }
-        if net != alone(net) {
+        if net != host_prefix(net) {
             // An error means that the route exists, which renews its expiry, or that the interface is down. The next
             // renewal retries.
             let alike = if net.is_ipv4() { NLM_F_EXCL } else { 0 };
@@ -290,20 +290,20 @@ fn is_gone(error: i32) -> bool {
 }
 
 /// An address removal that is prepared in advance, so that executing it does not allocate.
-pub struct Delete {
+pub struct PreparedRemoval {
     requests: Vec<Vec<u8>>,
     reply: Vec<u8>,
 }
 
-impl Delete {
+impl PreparedRemoval {
     #[must_use]
-    pub fn prepare(index: u32, net: IpNetwork) -> Delete {
+    pub fn prepare(index: u32, net: IpNetwork) -> PreparedRemoval {
         let requests = removals(index, net).into_iter().map(|removal| encode(removal, NLM_F_ACK, 0x6761_7465));
-        Delete { requests: requests.collect(), reply: vec![0; 4096] }
+        PreparedRemoval { requests: requests.collect(), reply: vec![0; 4096] }
     }
 
     /// Removes the address and returns whether it is now absent.
-    pub fn carry_out(&mut self, netlink: &Netlink) -> bool {
+    pub fn execute(&mut self, netlink: &Netlink) -> bool {
         let mut gone = true;
         for request in 0..self.requests.len() {
             gone &= self.remove(netlink, request);
@@ -407,7 +407,7 @@ mod tests {
         for net in ["192.0.2.9/24", "2001:db8::9/64"].map(|net| net.parse::<IpNetwork>().unwrap()) {
             netlink.add(index, net, Some(Duration::from_secs(60))).unwrap();
             netlink.add(index, net, Some(Duration::from_secs(90))).unwrap();
-            assert_eq!(netlink.find(net.ip()).unwrap(), [(index, alone(net).prefix())]);
+            assert_eq!(netlink.find(net.ip()).unwrap(), [(index, host_prefix(net).prefix())]);
             assert!(!woken(&watch), "{net} was added");
             netlink.delete(index, net).unwrap();
             assert!(woken(&watch), "{net} was removed");
@@ -428,7 +428,7 @@ mod tests {
     }
 
     fn gate_removes(netlink: &mut Netlink, index: u32, net: IpNetwork) -> bool {
-        Delete::prepare(index, net).carry_out(netlink)
+        PreparedRemoval::prepare(index, net).execute(netlink)
     }
 
     /// The prefix route of an autoconfigured address has an expiry, which a floating address must not change.

@@ -22,7 +22,7 @@ pub fn path(volume: &str) -> String {
 }
 
 /// A peer replica: node, connected, up to date, out-of-sync bytes, resync rate in bytes per second.
-pub type Copy = (String, bool, bool, u64, u64);
+pub type PeerReplica = (String, bool, bool, u64, u64);
 
 /// The published state of a volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub struct Replicate1 {
     pub state: String,
     pub epoch: u64,
     pub whole: bool,
-    pub copies: Vec<Copy>,
+    pub copies: Vec<PeerReplica>,
 }
 
 #[interface(name = "org.hotspare.Replicate1")]
@@ -62,7 +62,7 @@ impl Replicate1 {
 
     /// The peer replicas: node, connected, up to date, out-of-sync bytes, resync rate in bytes per second.
     #[zbus(property)]
-    fn copies(&self) -> Vec<Copy> {
+    fn copies(&self) -> Vec<PeerReplica> {
         self.copies.clone()
     }
 }

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 /// A file system that is mounted on the primary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mount {
-    pub place: String,
+    pub mount_point: String,
     pub kind: String,
     pub options: Option<String>,
 }
@@ -18,7 +18,7 @@ impl Mount {
     /// Returns the name of the mount unit.
     #[must_use]
     pub fn unit(&self) -> String {
-        unit_of_path(&self.place, "mount")
+        unit_of_path(&self.mount_point, "mount")
     }
 }
 
@@ -179,7 +179,7 @@ pub fn mount(mounts: &[RawMount], owner: &str, problems: &mut Vec<Problem>) -> O
         !odd
     });
     let options = options.map(|options| options.value.clone());
-    Some(Mount { place, kind: kind.map_or_else(|| "ext4".into(), |kind| kind.value.clone()), options })
+    Some(Mount { mount_point: place, kind: kind.map_or_else(|| "ext4".into(), |kind| kind.value.clone()), options })
 }
 
 #[cfg(test)]

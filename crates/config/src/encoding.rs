@@ -4,7 +4,7 @@ use crate::limits;
 
 /// The decoded contents of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Text {
+pub struct DecodedText {
     pub text: String,
     /// The file is not Unicode and was assumed to be Windows-1252.
     pub legacy_encoding: bool,
@@ -14,11 +14,11 @@ pub struct Text {
 ///
 /// # Errors
 /// Returns the reason if `bytes` is not text in one of these encodings.
-pub fn decode(bytes: &[u8]) -> Result<Text, String> {
+pub fn decode(bytes: &[u8]) -> Result<DecodedText, String> {
     let wide = |start: usize, unit: fn([u8; 2]) -> u16| {
         let units = bytes[start..].chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
         let text = char::decode_utf16(units).collect::<Result<String, _>>();
-        text.map(|text| Text { text, legacy_encoding: false })
+        text.map(|text| DecodedText { text, legacy_encoding: false })
             .map_err(|_| "the file is invalid UTF-16; save it as UTF-8".into())
     };
     match bytes {
@@ -36,10 +36,11 @@ pub fn decode(bytes: &[u8]) -> Result<Text, String> {
         return Err(format!("not a text file: line {line} contains a NUL byte"));
     }
     match std::str::from_utf8(bytes) {
-        Ok(text) => Ok(Text { text: text.to_owned(), legacy_encoding: false }),
-        Err(_) => {
-            Ok(Text { text: bytes.iter().map(|byte| decode_windows_1252(*byte)).collect(), legacy_encoding: true })
-        }
+        Ok(text) => Ok(DecodedText { text: text.to_owned(), legacy_encoding: false }),
+        Err(_) => Ok(DecodedText {
+            text: bytes.iter().map(|byte| decode_windows_1252(*byte)).collect(),
+            legacy_encoding: true,
+        }),
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::fields::{Spanned, report};
 use crate::problem::{Problem, suggest};
 use crate::schema::{RawFence, RawNode};
-use crate::{Fence, FenceKind, Proof};
+use crate::{Fence, FenceKind, FenceProofKind};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ const FABRIC_AGENTS: [&str; 7] =
 impl Fence {
     /// Whether this method is known to isolate a node instead of powering it off.
     #[must_use]
-    pub fn cuts_only(&self) -> bool {
+    pub fn is_fabric_fencing(&self) -> bool {
         let FenceKind::Agent(program) = &self.kind else { return false };
         FABRIC_AGENTS.contains(&program.rsplit('/').next().unwrap_or_default())
     }
@@ -37,13 +37,18 @@ pub fn fences(node: &RawNode, disk: bool, problems: &mut Vec<Problem>) -> Vec<Fe
 }
 
 /// Validates the kinds of fencing proof that a group accepts.
-pub fn proofs(raw: &[Spanned<String>], problems: &mut Vec<Problem>) -> Vec<Proof> {
+pub fn proofs(raw: &[Spanned<String>], problems: &mut Vec<Problem>) -> Vec<FenceProofKind> {
     let mut proofs = Vec::new();
     for word in raw {
-        match Proof::of(&word.value) {
+        match FenceProofKind::from_name(&word.value) {
             None => {
                 let message = format!("unknown fencing proof \"{}\"", word.value);
-                report(problems, word.span, message, suggest(&word.value, &Proof::ALL.map(Proof::word)));
+                report(
+                    problems,
+                    word.span,
+                    message,
+                    suggest(&word.value, &FenceProofKind::ALL.map(FenceProofKind::as_str)),
+                );
             }
             Some(proof) if proofs.contains(&proof) => {
                 report(problems, word.span, format!("duplicate proof \"{}\"", word.value), "remove one of the two");
@@ -51,7 +56,7 @@ pub fn proofs(raw: &[Spanned<String>], problems: &mut Vec<Problem>) -> Vec<Proof
             Some(proof) => proofs.push(proof),
         }
     }
-    if raw.is_empty() { Proof::ALL.to_vec() } else { proofs }
+    if raw.is_empty() { FenceProofKind::ALL.to_vec() } else { proofs }
 }
 
 fn parse_fence(raw: &RawFence, disk: bool, problems: &mut Vec<Problem>) -> Option<Fence> {

@@ -7,7 +7,7 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 
 /// Decodes a 32-byte key. Tolerates surrounding whitespace or quotes, missing padding and the URL-safe alphabet.
 #[must_use]
-pub fn key_of(text: &str) -> Option<[u8; 32]> {
+pub fn parse_key(text: &str) -> Option<[u8; 32]> {
     let around = |c: char| {
         c == '"' || c.is_whitespace() || is_blank(c) || is_invisible(c) || is_double_quote(c) || is_single_quote(c)
     };

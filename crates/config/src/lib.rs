@@ -30,11 +30,11 @@ mod syntax;
 mod volumes;
 
 pub use disks::{Mount, unit_of_path};
-pub use encoding::{Text, decode, read};
-pub use keys::key_of;
+pub use encoding::{DecodedText, decode, read};
+pub use keys::parse_key;
 pub use ports::keep_volume_ports;
 pub use problem::{Problem, Problems};
-pub use quantities::{parse_bytes, parse_span};
+pub use quantities::{parse_bytes, parse_duration};
 pub use stack::{BindMount, LogicalVolume, Stack};
 pub use syntax::quoted;
 
@@ -65,7 +65,7 @@ pub struct Config {
     /// The names of the voters, excluding nodes that were declared lost.
     pub voters: Vec<String>,
     /// Set if an operator forced the cluster to continue without a quorum.
-    pub forced: Option<Forced>,
+    pub forced: Option<QuorumOverride>,
     pub groups: Vec<Group>,
     pub heartbeat: HeartbeatTimes,
     /// A shared disk that serves as an additional heartbeat path.
@@ -76,7 +76,7 @@ pub struct Config {
 
 /// The quorum override that `hotspare force` records after the permanent loss of a majority.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Forced {
+pub struct QuorumOverride {
     /// The number of overrides in the cluster's history.
     pub count: u32,
     pub reason: String,
@@ -88,7 +88,7 @@ pub struct Forced {
     pub votes: Vec<String>,
 }
 
-impl Forced {
+impl QuorumOverride {
     /// Whether `name` was lost and is not on `list`.
     fn is_excluded(&self, name: &str, list: &[String]) -> bool {
         self.lost.iter().any(|lost| lost == name) && !list.iter().any(|back| back == name)
@@ -136,7 +136,7 @@ pub enum FenceKind {
 
 /// Evidence that a node was fenced, strongest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Proof {
+pub enum FenceProofKind {
     /// Every device of a level reported afterwards that the power is off.
     PowerOff,
     /// The node reset itself on a poison pill and confirmed this after rebooting.
@@ -145,23 +145,23 @@ pub enum Proof {
     Human,
 }
 
-impl Proof {
+impl FenceProofKind {
     /// Every kind of proof.
-    pub const ALL: [Proof; 3] = [Proof::PowerOff, Proof::Reset, Proof::Human];
+    pub const ALL: [FenceProofKind; 3] = [FenceProofKind::PowerOff, FenceProofKind::Reset, FenceProofKind::Human];
 
     /// Returns the name used in the configuration and the journal.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
-            Proof::PowerOff => "power-off",
-            Proof::Reset => "reset",
-            Proof::Human => "human",
+            FenceProofKind::PowerOff => "power-off",
+            FenceProofKind::Reset => "reset",
+            FenceProofKind::Human => "human",
         }
     }
 
     #[must_use]
-    pub fn of(word: &str) -> Option<Proof> {
-        Proof::ALL.into_iter().find(|proof| proof.word() == word)
+    pub fn from_name(word: &str) -> Option<FenceProofKind> {
+        FenceProofKind::ALL.into_iter().find(|proof| proof.as_str() == word)
     }
 }
 
@@ -196,7 +196,7 @@ pub struct Group {
     /// The replicated volumes.
     pub volumes: Vec<Volume>,
     /// The fencing proofs that end a lease early. Defaults to all.
-    pub proofs: Vec<Proof>,
+    pub proofs: Vec<FenceProofKind>,
     /// Disks that all candidates see, and that only the primary may write to.
     pub shared: Vec<SharedDisk>,
     /// The group that this one is colocated with.
@@ -224,7 +224,7 @@ pub struct Volume {
     /// The TCP port for replication.
     pub port: u16,
     /// The backing storage of each candidate's replica.
-    pub backings: BTreeMap<String, Place>,
+    pub backings: BTreeMap<String, BackingConfig>,
     /// The interface through which applications access the volume.
     pub frontend: Frontend,
     /// The file system on it.
@@ -232,14 +232,14 @@ pub struct Volume {
     /// LUKS, LVM and bind mounts.
     pub stack: crate::Stack,
     /// Data loss that an operator accepted with `hotspare force --volume`.
-    pub abandon: Option<Abandon>,
+    pub abandon: Option<AbandonedGeneration>,
     /// Replicas that writes do not wait for.
-    pub asynchronous: Asynchronous,
+    pub asynchronous: AsyncReplicas,
 }
 
 /// The backing storage of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct BackingConfig {
     /// A block device or a file.
     pub path: PathBuf,
     /// An external metadata file. By default, metadata is stored at the end of the backing device.
@@ -248,7 +248,7 @@ pub struct Place {
 
 /// The asynchronous replicas of a volume and their lag limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Asynchronous {
+pub struct AsyncReplicas {
     /// The nodes whose replicas are asynchronous. Usually empty.
     pub nodes: Vec<String>,
     /// A replica that lags by more than this time is disconnected and resynced later.
@@ -268,7 +268,7 @@ impl Volume {
 /// An operator's decision to promote an out-of-date replica because no in-sync replica is left. The writes that it
 /// missed are lost, and all other replicas are fully resynced.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Abandon {
+pub struct AbandonedGeneration {
     /// The abandoned data generation. The decision has no effect once a new generation exists.
     pub generation: u64,
     /// The node whose replica starts the next generation.
@@ -466,7 +466,7 @@ impl Config {
     }
 
     /// Returns the nodes that are not lost. Only these take part in the protocol.
-    pub fn living(&self) -> impl Iterator<Item = &Node> {
+    pub fn active_nodes(&self) -> impl Iterator<Item = &Node> {
         self.nodes.iter().filter(|node| !self.is_lost(&node.name))
     }
 
@@ -509,7 +509,7 @@ impl Config {
 
     /// Returns the nodes that have a fence method.
     pub fn fenceable(&self) -> impl Iterator<Item = &Node> {
-        self.living().filter(|node| !node.fences.is_empty())
+        self.active_nodes().filter(|node| !node.fences.is_empty())
     }
 
     /// F3: whether the cluster has two voters that can fence each other, so that a fenced voter counts as granting.
@@ -517,7 +517,7 @@ impl Config {
     #[must_use]
     pub fn fence_votes(&self) -> bool {
         let can = |name: &String| self.node(name).is_some_and(|node| !node.fences.is_empty());
-        let all = |forced: &Forced| forced.lost.iter().all(|lost| forced.votes.contains(lost));
+        let all = |forced: &QuorumOverride| forced.lost.iter().all(|lost| forced.votes.contains(lost));
         self.voters.len() == 2 && self.forced.as_ref().is_none_or(all) && self.voters.iter().all(can)
     }
 
@@ -545,7 +545,7 @@ pub enum LoadError {
     Unreadable { path: String, source: std::io::Error },
     /// The file is not a valid configuration.
     #[diagnostic(transparent)]
-    Mistakes(Problems),
+    Invalid(Problems),
 }
 
 impl std::fmt::Display for LoadError {
@@ -558,7 +558,7 @@ impl std::fmt::Display for LoadError {
                 )
             }
             LoadError::Unreadable { path, source } => write!(f, "cannot read the configuration {path}: {source}"),
-            LoadError::Mistakes(problems) => write!(f, "{}", problems.render(false)),
+            LoadError::Invalid(problems) => write!(f, "{}", problems.render(false)),
         }
     }
 }
@@ -582,7 +582,7 @@ pub fn load_from(path: &Path, bytes: &[u8]) -> Result<Config, LoadError> {
     let name = path.display().to_string();
     let unreadable = |source| LoadError::Unreadable { path: name.clone(), source };
     let text = decode(bytes).map_err(|what| unreadable(std::io::Error::new(std::io::ErrorKind::InvalidData, what)))?;
-    Config::parse_decoded(&name, &text.text, text.legacy_encoding).map_err(LoadError::Mistakes)
+    Config::parse_decoded(&name, &text.text, text.legacy_encoding).map_err(LoadError::Invalid)
 }
 
 /// Returns the file at `path` as standard KDL, with typing errors repaired and comments kept, for commands that edit
@@ -590,7 +590,7 @@ pub fn load_from(path: &Path, bytes: &[u8]) -> Result<Config, LoadError> {
 ///
 /// # Errors
 /// Fails if the file is unreadable or invalid.
-pub fn standard(path: &Path) -> Result<String, LoadError> {
+pub fn read_as_standard_kdl(path: &Path) -> Result<String, LoadError> {
     load(path)?;
     let unreadable = |source| LoadError::Unreadable { path: path.display().to_string(), source };
     let bytes = encoding::read(path).map_err(unreadable)?;

@@ -5,7 +5,7 @@ use crate::limits::GROUPS;
 use crate::problem::{Problem, suggest};
 use crate::schema::{RawGroup, RawNode};
 use crate::{Config, Group};
-use hotspare_core::placement::Wish;
+use hotspare_core::placement::PlacementRules;
 use hotspare_core::{GroupId, NodeId};
 use std::collections::{BTreeMap, HashSet};
 
@@ -15,8 +15,8 @@ const PRIORITY_MAX: i128 = 1000;
 impl Group {
     /// Returns the group's placement rules.
     #[must_use]
-    pub fn wish(&self) -> Wish {
-        Wish {
+    pub fn placement_rules(&self) -> PlacementRules {
+        PlacementRules {
             candidates: self.candidates.iter().map(|name| NodeId::of(name)).collect(),
             follows: self.follows.as_ref().map(|name| GroupId::of(name)),
             apart: self.apart.as_ref().map(|names| names.iter().map(|name| GroupId::of(name)).collect()),
@@ -28,7 +28,7 @@ impl Group {
 impl Config {
     /// Returns the group capacity of each node that has a limit.
     #[must_use]
-    pub fn rooms(&self) -> BTreeMap<NodeId, usize> {
+    pub fn capacities(&self) -> BTreeMap<NodeId, usize> {
         self.nodes.iter().filter_map(|node| Some((node.id, node.room?))).collect()
     }
 }

@@ -6,7 +6,7 @@ const HELP: &str = "use a number and a unit in quotes: \"500ms\", \"1.5s\", \"1m
 
 /// Parses a duration in systemd's syntax: `"1500ms"`, `"1.5s"`, `"1min 30s"`.
 #[must_use]
-pub fn parse_span(text: &str) -> Option<Duration> {
+pub fn parse_duration(text: &str) -> Option<Duration> {
     duration(text).ok()
 }
 
@@ -95,15 +95,15 @@ mod tests {
             "0.025min",
             " 1.5\u{a0}s ",
         ] {
-            assert_eq!(parse_span(text), Some(Duration::from_millis(1500)), "{text}");
+            assert_eq!(parse_duration(text), Some(Duration::from_millis(1500)), "{text}");
         }
         for text in
             ["", "s", "2", "2 x", "-1s", "1.s", ",s", "1..5s", "5M", "99999999999999999999s", "1.500s", "1,500ms"]
         {
-            assert_eq!(parse_span(text), None, "{text}");
+            assert_eq!(parse_duration(text), None, "{text}");
         }
         assert!(duration("2").unwrap_err().contains("\"2s\""));
         assert!(duration("1,500ms").unwrap_err().contains("without a separator"));
-        assert_eq!(parse_span("0.500s"), Some(Duration::from_millis(500)));
+        assert_eq!(parse_duration("0.500s"), Some(Duration::from_millis(500)));
     }
 }

@@ -4,7 +4,7 @@ use crate::fields::{Spanned, report};
 use crate::limits::{CLUSTER, SHOWN, UNIT};
 use crate::problem::{Problem, suggest};
 use crate::schema::{RawConfig, RawForced, RawGroup, RawHeartbeat, RawNode};
-use crate::{Config, FenceKind, Forced, Group, Node, PORT_DEFAULT};
+use crate::{Config, FenceKind, Group, Node, PORT_DEFAULT, QuorumOverride};
 use hotspare_core::heartbeat::HeartbeatTimes;
 use hotspare_core::timetable::BUDGET_DEFAULT;
 use hotspare_core::{GroupId, NodeId, Timetable, id::fnv1a};
@@ -133,7 +133,7 @@ fn key(node: &RawNode, before: &[Node], problems: &mut Vec<Problem>) -> Option<[
         report(problems, node.name.span, format!("node \"{name}\" has no key"), make);
         return None;
     };
-    let Some(key) = crate::key_of(&text.value) else {
+    let Some(key) = crate::parse_key(&text.value) else {
         report(problems, text.span, "invalid public key: expected 32 bytes in base64 (44 characters)", make);
         return None;
     };
@@ -162,7 +162,12 @@ fn reject_duplicates(list: &[Spanned<String>], what: &str, problems: &mut Vec<Pr
 }
 
 /// Validates `forced` and removes lost nodes from the candidates. A voter and one candidate per group must remain.
-fn forced(raw: &RawForced, voters: &[String], groups: &mut [Group], problems: &mut Vec<Problem>) -> Option<Forced> {
+fn forced(
+    raw: &RawForced,
+    voters: &[String],
+    groups: &mut [Group],
+    problems: &mut Vec<Problem>,
+) -> Option<QuorumOverride> {
     let before = problems.len();
     let names: Vec<&str> = voters.iter().map(String::as_str).collect();
     for name in raw.lost.iter().filter(|name| !names.contains(&name.value.as_str())) {
@@ -193,7 +198,8 @@ fn forced(raw: &RawForced, voters: &[String], groups: &mut [Group], problems: &m
     }
     let texts = |list: &[Spanned<String>]| list.iter().map(|name| name.value.clone()).collect();
     let (lost, back, votes) = (texts(&raw.lost), texts(&raw.back), texts(&raw.votes));
-    let forced = Forced { count: count.unwrap_or(1), reason: reason.clone().unwrap_or_default(), lost, back, votes };
+    let forced =
+        QuorumOverride { count: count.unwrap_or(1), reason: reason.clone().unwrap_or_default(), lost, back, votes };
     if voters.iter().all(|voter| forced.is_excluded(voter, &forced.votes)) {
         report(problems, raw.span, "all voters are declared lost", "remove the surviving nodes from `lost`");
     }
@@ -295,8 +301,7 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
     }
     for unit in &group.standby_units {
         if group.units.iter().any(|other| other.value == unit.value) {
-            let help =
-                "remove one of the two lines; a stateless unit that both roles need can run outside the group";
+            let help = "remove one of the two lines; a stateless unit that both roles need can run outside the group";
             report(problems, unit.span, format!("\"{}\" is both a `unit` and a `standby-unit`", unit.value), help);
         }
     }

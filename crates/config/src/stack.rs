@@ -115,8 +115,9 @@ pub fn stack(volume: &RawVolume, frontend: Frontend, direct: Option<&Mount>, pro
     for [source, target] in &raw.binds {
         let (path, place) = (mount_point(source, problems), mount_point(target, problems));
         let mounts = direct.into_iter().chain(stack.logical_volumes.iter().map(|logical| &logical.mount));
-        let parent =
-            mounts.filter(|mount| Path::new(&path).starts_with(&mount.place)).max_by_key(|mount| mount.place.len());
+        let parent = mounts
+            .filter(|mount| Path::new(&path).starts_with(&mount.mount_point))
+            .max_by_key(|mount| mount.mount_point.len());
         let Some(parent) = parent.cloned() else {
             let help =
                 "the first argument is a directory below one of the volume's mounts, the second its new location";
@@ -127,7 +128,7 @@ pub fn stack(volume: &RawVolume, frontend: Frontend, direct: Option<&Mount>, pro
             let message = format!("\"{place}\" would hide the source of a bind mount");
             report(problems, target.span, message, "choose a mount point outside the source directories");
         }
-        let mount = Mount { place, kind: "none".into(), options: Some("bind".into()) };
+        let mount = Mount { mount_point: place, kind: "none".into(), options: Some("bind".into()) };
         stack.binds.push(BindMount { source: path, parent, mount });
     }
     if let Some(key) = &raw.key_file {
@@ -189,7 +190,7 @@ mod tests {
         let units = "hotspare-volume@data.service hotspare-volume-stack@data.service srv-db.mount srv-files.mount var-www.mount";
         assert_eq!(group.storage_units().join(" "), units);
         assert_eq!(volume.stack.logical_volumes[0].size, Some(20 << 30));
-        assert_eq!(volume.stack.binds[0].parent.place, "/srv/files");
+        assert_eq!(volume.stack.binds[0].parent.mount_point, "/srv/files");
     }
 
     #[test]

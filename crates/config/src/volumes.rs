@@ -4,8 +4,8 @@ use crate::disks::mount;
 use crate::fields::{Spanned, report};
 use crate::problem::{Problem, suggest};
 use crate::schema::{RawBacking, RawGroup, RawVolume};
-use crate::{Abandon, Asynchronous, Frontend, Group, Place, Volume, parse_bytes};
-use hotspare_core::copies::COPIES_MAX;
+use crate::{AbandonedGeneration, AsyncReplicas, BackingConfig, Frontend, Group, Volume, parse_bytes};
+use hotspare_core::copies::REPLICAS_MAX;
 use hotspare_core::id::fnv1a;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -79,8 +79,8 @@ fn frontend(volume: &RawVolume, problems: &mut Vec<Problem>) -> Frontend {
 const LAG: Duration = Duration::from_secs(30);
 const LAG_BYTES: u64 = 64 << 20;
 
-fn asynchronous(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem>) -> Asynchronous {
-    let mut all = Asynchronous { nodes: Vec::new(), lag: LAG, lag_bytes: LAG_BYTES };
+fn asynchronous(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem>) -> AsyncReplicas {
+    let mut all = AsyncReplicas { nodes: Vec::new(), lag: LAG, lag_bytes: LAG_BYTES };
     let Some(raw) = &volume.asynchronous else { return all };
     let known: Vec<&str> = group.candidates.iter().map(|candidate| candidate.value.as_str()).collect();
     for node in &raw.nodes {
@@ -115,7 +115,7 @@ fn asynchronous(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem
 }
 
 /// Validates the `abandon` line that `hotspare force --volume` writes.
-fn abandon(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem>) -> Option<Abandon> {
+fn abandon(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem>) -> Option<AbandonedGeneration> {
     let raw = volume.abandon.as_ref()?;
     let span = raw.generation.span;
     let example = "`hotspare force --volume` writes this: abandon \"67ef3285556f4d4b\" for=\"alpha\" reason=\"beta has burned down\"";
@@ -138,7 +138,7 @@ fn abandon(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem>) ->
     if raw.reason.as_ref().is_none_or(|reason| reason.value.trim().is_empty()) {
         report(problems, span, "`abandon` requires `reason`", example);
     }
-    Some(Abandon { generation: generation?, to: to?.value.clone() })
+    Some(AbandonedGeneration { generation: generation?, to: to?.value.clone() })
 }
 
 /// D0: a node is primary for all volumes of a group or for none, so they must agree on `abandon` and `asynchronous`.
@@ -176,15 +176,15 @@ fn check_name(name: &Spanned<String>, names: &[&str], problems: &mut Vec<Problem
     }
 }
 
-fn backings(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem>) -> BTreeMap<String, Place> {
+fn backings(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem>) -> BTreeMap<String, BackingConfig> {
     let candidates: Vec<&str> = group.candidates.iter().map(|candidate| candidate.value.as_str()).collect();
     let (mut everywhere, mut places) = (None, BTreeMap::new());
-    if let Some(extra) = group.candidates.get(COPIES_MAX) {
-        let help = format!("every candidate holds a replica; list at most {COPIES_MAX} candidates");
+    if let Some(extra) = group.candidates.get(REPLICAS_MAX) {
+        let help = format!("every candidate holds a replica; list at most {REPLICAS_MAX} candidates");
         report(
             problems,
             extra.span,
-            format!("volume \"{}\" has more than {COPIES_MAX} replicas", volume.name.value),
+            format!("volume \"{}\" has more than {REPLICAS_MAX} replicas", volume.name.value),
             help,
         );
     }
@@ -204,7 +204,7 @@ fn backings(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem>) -
             let help = "use a file on persistent storage: \"/var/lib/hotspare-replicate/data.metadata\"";
             check_path(metadata, "file", help, problems);
         }
-        let place = || Place {
+        let place = || BackingConfig {
             path: PathBuf::from(&path.value),
             metadata: metadata.as_ref().map(|file| PathBuf::from(&file.value)),
         };

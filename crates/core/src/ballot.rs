@@ -2,7 +2,7 @@
 //!
 //! The two numbers are kept apart on purpose: "epoch = ballot" is unsafe by accident (docs/protocol.md).
 
-use crate::copies::Copies;
+use crate::copies::InSyncSet;
 use crate::id::{Epoch, Incarnation, NodeId};
 
 /// Orders proposals, lexicographically. A node never uses one ballot for two values.
@@ -25,7 +25,7 @@ impl Default for NodeId {
 
 /// The state of a group that the voters agree on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Value {
+pub struct LeaseRecord {
     /// Grows by one with every change of holder.
     pub epoch: Epoch,
     /// The node that may act.
@@ -33,19 +33,19 @@ pub struct Value {
     /// The incarnation of that node that may act.
     pub incarnation: Incarnation,
     /// The in-sync set of the group's volumes.
-    pub copies: Copies,
+    pub copies: InSyncSet,
 }
 
-impl Value {
+impl LeaseRecord {
     /// Returns whether both values belong to the same lease term, ignoring the in-sync set.
     #[must_use]
-    pub fn is_of(&self, other: &Value) -> bool {
+    pub fn is_of(&self, other: &LeaseRecord) -> bool {
         (self.epoch, self.holder, self.incarnation) == (other.epoch, other.holder, other.incarnation)
     }
 
     /// Creates the value of a lease term without replica information.
     #[must_use]
-    pub fn tenure(epoch: Epoch, holder: NodeId, incarnation: Incarnation) -> Value {
-        Value { epoch, holder, incarnation, copies: Copies::default() }
+    pub fn tenure(epoch: Epoch, holder: NodeId, incarnation: Incarnation) -> LeaseRecord {
+        LeaseRecord { epoch, holder, incarnation, copies: InSyncSet::default() }
     }
 }

@@ -2,9 +2,9 @@
 
 #![allow(clippy::missing_errors_doc, clippy::must_use_candidate)] // all readers fail the same way
 
-use crate::copies::COPIES_MAX;
-use crate::message::{Fenced, LiveLease};
-use crate::{Ballot, Copies, Epoch, Incarnation, NodeId, NodeSet, Stamp, Value};
+use crate::copies::REPLICAS_MAX;
+use crate::message::{FenceProof, LiveLease};
+use crate::{Ballot, Epoch, InSyncSet, Incarnation, LeaseRecord, NodeId, NodeSet, Timestamp};
 use std::fmt;
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ impl Writer {
     pub fn span(&mut self, value: Duration) {
         self.u64(crate::time::nanos(value));
     }
-    pub fn stamp(&mut self, value: Stamp) {
+    pub fn stamp(&mut self, value: Timestamp) {
         self.u64(value.boot);
         self.u64(value.raw);
     }
@@ -75,14 +75,14 @@ impl Writer {
         self.u64(value.boot);
         self.u64(value.nonce);
     }
-    pub fn value(&mut self, value: Value) {
+    pub fn value(&mut self, value: LeaseRecord) {
         self.u64(value.epoch.0);
         self.u64(value.holder.0);
         self.incarnation(value.incarnation);
         self.copies(value.copies);
     }
     /// Writes the in-sync set. Generation zero means a group without data and has no further fields.
-    pub fn copies(&mut self, value: Copies) {
+    pub fn copies(&mut self, value: InSyncSet) {
         self.u64(value.generation);
         if value.generation != 0 {
             self.u64(value.rev);
@@ -96,7 +96,7 @@ impl Writer {
             write(self, value);
         }
     }
-    pub fn accepted(&mut self, value: Option<(Ballot, Value)>) {
+    pub fn accepted(&mut self, value: Option<(Ballot, LeaseRecord)>) {
         self.option(value, |w, (ballot, value)| {
             w.ballot(ballot);
             w.value(value);
@@ -142,8 +142,8 @@ impl Reader<'_> {
     pub fn span(&mut self) -> Result<Duration, Malformed> {
         Ok(Duration::from_nanos(self.u64()?))
     }
-    pub fn stamp(&mut self) -> Result<Stamp, Malformed> {
-        Ok(Stamp { boot: self.u64()?, raw: self.u64()? })
+    pub fn stamp(&mut self) -> Result<Timestamp, Malformed> {
+        Ok(Timestamp { boot: self.u64()?, raw: self.u64()? })
     }
     pub fn node(&mut self) -> Result<NodeId, Malformed> {
         Ok(NodeId(self.u64()?))
@@ -157,32 +157,32 @@ impl Reader<'_> {
     pub fn epoch(&mut self) -> Result<Epoch, Malformed> {
         Ok(Epoch(self.u64()?))
     }
-    pub fn value(&mut self) -> Result<Value, Malformed> {
+    pub fn value(&mut self) -> Result<LeaseRecord, Malformed> {
         let (epoch, holder, incarnation) = (self.epoch()?, self.node()?, self.incarnation()?);
-        Ok(Value { epoch, holder, incarnation, copies: self.copies()? })
+        Ok(LeaseRecord { epoch, holder, incarnation, copies: self.copies()? })
     }
-    pub fn copies(&mut self) -> Result<Copies, Malformed> {
+    pub fn copies(&mut self) -> Result<InSyncSet, Malformed> {
         let generation = self.u64()?;
         if generation == 0 {
-            return Ok(Copies::default());
+            return Ok(InSyncSet::default());
         }
         let (rev, count) = (self.u64()?, self.u8()?);
         let wrong = Malformed::Unknown { what: "number of copies", value: count };
-        if usize::from(count) > COPIES_MAX {
+        if usize::from(count) > REPLICAS_MAX {
             return Err(wrong);
         }
         let nodes = (0..count).map(|_| self.node()).collect::<Result<Vec<_>, _>>()?;
         // Require the canonical encoding: sorted, unique and non-null.
         let insync = NodeSet::of(nodes.iter().copied()).filter(|set| set.iter().eq(nodes)).ok_or(wrong)?;
-        Ok(Copies { generation, rev, insync })
+        Ok(InSyncSet { generation, rev, insync })
     }
-    pub fn fenced(&mut self) -> Result<Fenced, Malformed> {
-        Ok(Fenced { node: self.node()?, incarnation: self.incarnation()? })
+    pub fn fenced(&mut self) -> Result<FenceProof, Malformed> {
+        Ok(FenceProof { node: self.node()?, incarnation: self.incarnation()? })
     }
     pub fn option<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T, Malformed>) -> Result<Option<T>, Malformed> {
         if self.bool()? { read(self).map(Some) } else { Ok(None) }
     }
-    pub fn accepted(&mut self) -> Result<Option<(Ballot, Value)>, Malformed> {
+    pub fn accepted(&mut self) -> Result<Option<(Ballot, LeaseRecord)>, Malformed> {
         self.option(|r| Ok((r.ballot()?, r.value()?)))
     }
     pub fn live(&mut self) -> Result<Option<LiveLease>, Malformed> {

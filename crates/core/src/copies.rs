@@ -1,24 +1,24 @@
 //! The in-sync set: the nodes that have every acknowledged write (docs/protocol.md). It is part of the value that the
 //! voters agree on, so it does not depend on clocks.
 //!
-//! [`Copies::may_lead`] implements D0 and D5, `lease::copies` D1 to D4, and [`Copies::next_tenure`] D8. The replicas
+//! [`InSyncSet::is_in_sync`] implements D0 and D5, `lease::copies` D1 to D4, and [`InSyncSet::next_term`] D8. The replicas
 //! enforce D6 and D7.
 
 use crate::id::{Epoch, NodeId};
 
 /// The maximum number of replicas.
-pub const COPIES_MAX: usize = 7;
+pub const REPLICAS_MAX: usize = 7;
 
 /// A sorted set of nodes, padded with null ids.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct NodeSet([NodeId; COPIES_MAX]);
+pub struct NodeSet([NodeId; REPLICAS_MAX]);
 
 impl NodeSet {
     /// The set of these nodes; `None` if there are too many.
     pub fn of(nodes: impl IntoIterator<Item = NodeId>) -> Option<NodeSet> {
         let all: std::collections::BTreeSet<NodeId> = nodes.into_iter().collect();
         let mut set = NodeSet::default();
-        if all.len() > COPIES_MAX {
+        if all.len() > REPLICAS_MAX {
             return None;
         }
         for (place, node) in set.0.iter_mut().zip(all) {
@@ -58,90 +58,90 @@ impl std::fmt::Debug for NodeSet {
 /// A replication checkpoint: an epoch and a step count. Every in-sync replica stores it before the voters record it, so
 /// an in-sync replica with an older checkpoint has been rolled back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Noted(u64);
+pub struct Checkpoint(u64);
 
-impl Noted {
+impl Checkpoint {
     /// The low bits of a revision, which count changes of the set.
     const BELOW: u32 = 16;
     const STEPS: u32 = 28;
-    const EPOCHS: u32 = 64 - Noted::BELOW - Noted::STEPS;
+    const EPOCHS: u32 = 64 - Checkpoint::BELOW - Checkpoint::STEPS;
 
     /// Creates a checkpoint. Values saturate, which disables rollback detection but never rejects a replica.
     #[must_use]
-    pub fn at(epoch: Epoch, steps: u64) -> Noted {
-        let epoch = epoch.0.min((1 << Noted::EPOCHS) - 1);
-        Noted(epoch << Noted::STEPS | steps.min((1 << Noted::STEPS) - 1))
+    pub fn at(epoch: Epoch, steps: u64) -> Checkpoint {
+        let epoch = epoch.0.min((1 << Checkpoint::EPOCHS) - 1);
+        Checkpoint(epoch << Checkpoint::STEPS | steps.min((1 << Checkpoint::STEPS) - 1))
     }
 
     /// Returns the highest checkpoint of `epoch`.
     #[must_use]
-    pub fn last_of(epoch: Epoch) -> Noted {
-        Noted::at(epoch, u64::MAX)
+    pub fn last_of(epoch: Epoch) -> Checkpoint {
+        Checkpoint::at(epoch, u64::MAX)
     }
 
     /// Returns the step count within `epoch`; zero for a checkpoint of an earlier epoch.
     #[must_use]
     pub fn steps_in(self, epoch: Epoch) -> u64 {
-        self.0.saturating_sub(Noted::at(epoch, 0).0)
+        self.0.saturating_sub(Checkpoint::at(epoch, 0).0)
     }
 
     #[must_use]
-    pub fn word(self) -> u64 {
+    pub fn to_bits(self) -> u64 {
         self.0
     }
 
     #[must_use]
-    pub fn of_word(word: u64) -> Noted {
-        Noted(word & (u64::MAX >> Noted::BELOW))
+    pub fn from_bits(word: u64) -> Checkpoint {
+        Checkpoint(word & (u64::MAX >> Checkpoint::BELOW))
     }
 }
 
 /// The recorded in-sync set of a group. The default is a group without data, where any candidate may be primary (D0).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Copies {
+pub struct InSyncSet {
     /// Identifies the data since its creation or the last forced discard; 0 if there is none.
     pub generation: u64,
-    /// Increases with every change under one holder. The upper 48 bits hold [`Copies::noted`]; releases without
+    /// Increases with every change under one holder. The upper 48 bits hold [`InSyncSet::noted`]; releases without
     /// checkpoints preserve them within a lease term and reset them for the next.
     pub rev: u64,
     /// These nodes have every write that was acknowledged.
     pub insync: NodeSet,
 }
 
-impl Copies {
+impl InSyncSet {
     /// Creates the initial set with one node. `generation` is random.
     #[must_use]
-    pub fn born(generation: u64, on: NodeId) -> Copies {
-        Copies { generation: generation.max(1), rev: 0, insync: NodeSet::only(on) }
+    pub fn initial(generation: u64, on: NodeId) -> InSyncSet {
+        InSyncSet { generation: generation.max(1), rev: 0, insync: NodeSet::only(on) }
     }
 
     /// Returns the recorded checkpoint.
     #[must_use]
-    pub fn noted(&self) -> Noted {
-        Noted(self.rev >> Noted::BELOW)
+    pub fn noted(&self) -> Checkpoint {
+        Checkpoint(self.rev >> Checkpoint::BELOW)
     }
 
     /// Returns the next revision with this set. The checkpoint is used only if it is newer.
     #[must_use]
-    pub fn changed(&self, insync: NodeSet, noted: Noted) -> Copies {
+    pub fn changed(&self, insync: NodeSet, noted: Checkpoint) -> InSyncSet {
         let rev = match (noted > self.noted(), insync != self.insync) {
-            (true, _) => noted.0 << Noted::BELOW,
+            (true, _) => noted.0 << Checkpoint::BELOW,
             (false, changed) => self.rev + u64::from(changed),
         };
-        Copies { rev, insync, ..*self }
+        InSyncSet { rev, insync, ..*self }
     }
 
     /// Returns whether `node` has every acknowledged write (D0, D5).
     #[must_use]
-    pub fn may_lead(&self, node: NodeId) -> bool {
+    pub fn is_in_sync(&self, node: NodeId) -> bool {
         self.generation == 0 || self.insync.contains(node)
     }
 
     /// Returns the initial state of the next lease term (D8, H5). The set is unchanged, so that a node that takes over
     /// and fails to start does not exclude the others.
     #[must_use]
-    pub fn next_tenure(&self) -> Copies {
-        Copies { rev: self.noted().0 << Noted::BELOW, ..*self }
+    pub fn next_term(&self) -> InSyncSet {
+        InSyncSet { rev: self.noted().0 << Checkpoint::BELOW, ..*self }
     }
 }
 
@@ -162,32 +162,32 @@ mod tests {
     #[test]
     fn only_in_sync_replicas_are_eligible_and_new_term_keeps_the_set() {
         let [a, b] = [NodeId(1), NodeId(2)];
-        assert!(Copies::default().may_lead(a), "no data, no rule");
-        let both = Copies { generation: 9, rev: 4, insync: NodeSet::of([a, b]).unwrap() };
-        assert!(both.may_lead(a) && both.may_lead(b) && !Copies::born(9, a).may_lead(b));
-        assert_eq!(both.next_tenure(), Copies { rev: 0, ..both });
-        assert_eq!(Copies::born(0, a).generation, 1, "0 means that there is none");
+        assert!(InSyncSet::default().is_in_sync(a), "no data, no rule");
+        let both = InSyncSet { generation: 9, rev: 4, insync: NodeSet::of([a, b]).unwrap() };
+        assert!(both.is_in_sync(a) && both.is_in_sync(b) && !InSyncSet::initial(9, a).is_in_sync(b));
+        assert_eq!(both.next_term(), InSyncSet { rev: 0, ..both });
+        assert_eq!(InSyncSet::initial(0, a).generation, 1, "0 means that there is none");
     }
 
     #[test]
     fn revision_increases_and_new_term_keeps_the_checkpoint() {
         let [a, b] = [NodeId(1), NodeId(2)];
         let [one, both] = [NodeSet::only(a), NodeSet::of([a, b]).unwrap()];
-        let (born, noted) = (Copies::born(9, a), Noted::at(Epoch(7), 5));
+        let (born, noted) = (InSyncSet::initial(9, a), Checkpoint::at(Epoch(7), 5));
         let all = [
             born,
-            born.changed(both, Noted::default()),
+            born.changed(both, Checkpoint::default()),
             born.changed(both, noted),
             born.changed(both, noted).changed(one, noted),
-            born.changed(both, noted).changed(one, noted).changed(one, Noted::at(Epoch(7), 6)),
+            born.changed(both, noted).changed(one, noted).changed(one, Checkpoint::at(Epoch(7), 6)),
         ];
         assert!(all.is_sorted_by(|one, other| one.rev < other.rev), "{all:?}");
-        assert_eq!(all[3].changed(one, Noted::at(Epoch(6), 9)), all[3], "nothing is new");
-        assert_eq!(all[3].next_tenure(), Copies { rev: noted.word() << 16, ..all[3] });
-        assert_eq!(all[1].next_tenure(), Copies { rev: 0, ..all[1] }, "as programs without notes have it");
+        assert_eq!(all[3].changed(one, Checkpoint::at(Epoch(6), 9)), all[3], "nothing is new");
+        assert_eq!(all[3].next_term(), InSyncSet { rev: noted.to_bits() << 16, ..all[3] });
+        assert_eq!(all[1].next_term(), InSyncSet { rev: 0, ..all[1] }, "as programs without notes have it");
         assert_eq!((noted.steps_in(Epoch(7)), noted.steps_in(Epoch(8))), (5, 0));
-        assert!(Noted::at(Epoch(8), 0) > Noted::last_of(Epoch(7)) && Noted::last_of(Epoch(7)) > noted);
-        assert_eq!(Noted::last_of(Epoch(u64::MAX)), Noted::of_word(u64::MAX), "the greatest there is");
-        assert_eq!(Noted::of_word(noted.word()), noted);
+        assert!(Checkpoint::at(Epoch(8), 0) > Checkpoint::last_of(Epoch(7)) && Checkpoint::last_of(Epoch(7)) > noted);
+        assert_eq!(Checkpoint::last_of(Epoch(u64::MAX)), Checkpoint::from_bits(u64::MAX), "the greatest there is");
+        assert_eq!(Checkpoint::from_bits(noted.to_bits()), noted);
     }
 }

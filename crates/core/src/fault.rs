@@ -1,6 +1,6 @@
 //! Fault injection: disables one protocol rule at a time to verify that the simulator detects it (`make faults`).
 //!
-//! It needs the `faults` feature, which no shipped program uses. Without it, [`taken_out`] is constant.
+//! It needs the `faults` feature, which no shipped program uses. Without it, [`is_disabled`] is constant.
 
 /// A rule that can be disabled. `docs/protocol.md` lists the invariant that each one protects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -109,7 +109,7 @@ pub enum Fault {
     HandedToAnyCopy,
 }
 
-/// Defines `taken_out` and, with the calling crate's `faults` feature, `take_out` for a set of rules.
+/// Defines `is_disabled` and, with the calling crate's `faults` feature, `disable_rule` for a set of rules.
 #[macro_export]
 macro_rules! rules_can_be_taken_out {
     ($fault:ident) => {
@@ -123,22 +123,22 @@ macro_rules! rules_can_be_taken_out {
             }
 
             /// Disables the rule on this thread until the next call.
-            pub fn take_out(fault: Option<$fault>) {
+            pub fn disable_rule(fault: Option<$fault>) {
                 OUT.set(fault);
             }
 
-            pub(crate) fn taken_out(fault: $fault) -> bool {
+            pub(crate) fn is_disabled(fault: $fault) -> bool {
                 OUT.get() == Some(fault)
             }
         }
 
         #[cfg(feature = "faults")]
-        pub use switch::take_out;
+        pub use switch::disable_rule;
         #[cfg(feature = "faults")]
-        pub(crate) use switch::taken_out;
+        pub(crate) use switch::is_disabled;
 
         #[cfg(not(feature = "faults"))]
-        pub(crate) const fn taken_out(_: $fault) -> bool {
+        pub(crate) const fn is_disabled(_: $fault) -> bool {
             false
         }
     };

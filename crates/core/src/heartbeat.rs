@@ -7,7 +7,7 @@
 //!
 //! Time during which this process was not scheduled does not count against the peer.
 
-use crate::time::Stamp;
+use crate::time::Timestamp;
 use std::time::Duration;
 
 /// The heartbeat interval and timeouts.
@@ -44,16 +44,16 @@ pub struct Beat {
     /// The peer hears us on this link.
     pub hears_us: bool,
     /// The timestamp of our last heartbeat that the peer received, and how long the peer held it.
-    pub echo: Option<(Stamp, Duration)>,
+    pub echo: Option<(Timestamp, Duration)>,
 }
 
 /// The detector of one link to one peer.
 #[derive(Clone, Debug)]
 pub struct Detector {
     times: HeartbeatTimes,
-    started: Stamp,
-    last_tick: Stamp,
-    heard: Option<Stamp>,
+    started: Timestamp,
+    last_tick: Timestamp,
+    heard: Option<Timestamp>,
     /// Local scheduling gaps since the last heartbeat.
     slept: Duration,
     sequence: u64,
@@ -69,7 +69,7 @@ pub struct Detector {
 impl Detector {
     /// A detector that has heard nothing yet.
     #[must_use]
-    pub fn new(times: HeartbeatTimes, now: Stamp) -> Detector {
+    pub fn new(times: HeartbeatTimes, now: Timestamp) -> Detector {
         assert!(times.interval < times.late && times.late < times.dead, "{times:?}");
         Detector {
             times,
@@ -93,13 +93,13 @@ impl Detector {
 
     /// Returns the time since the last heartbeat, excluding local scheduling gaps.
     #[must_use]
-    pub fn silence(&self, now: Stamp) -> Option<Duration> {
+    pub fn silence(&self, now: Timestamp) -> Option<Duration> {
         self.heard_ago(now).map(|ago| ago.saturating_sub(self.slept))
     }
 
     /// Returns the time since the last heartbeat.
     #[must_use]
-    pub fn heard_ago(&self, now: Stamp) -> Option<Duration> {
+    pub fn heard_ago(&self, now: Timestamp) -> Option<Duration> {
         self.heard.map(|heard| now.longest_since(heard))
     }
 
@@ -114,7 +114,7 @@ impl Detector {
     }
 
     /// Processes a heartbeat, ignoring old and duplicate ones. Returns the health if it changed.
-    pub fn on_beat(&mut self, now: Stamp, beat: Beat) -> Option<Health> {
+    pub fn on_beat(&mut self, now: Timestamp, beat: Beat) -> Option<Health> {
         let restarted = beat.sequence + 1000 < self.sequence;
         if beat.sequence <= self.sequence && !restarted && self.heard.is_some() {
             return None;
@@ -134,7 +134,7 @@ impl Detector {
     }
 
     /// Moves time on. Returns the new health if it changed.
-    pub fn tick(&mut self, now: Stamp) -> Option<Health> {
+    pub fn tick(&mut self, now: Timestamp) -> Option<Health> {
         let gap = now.longest_since(self.last_tick).saturating_sub(self.times.interval);
         if gap > self.times.interval {
             // This process was stalled, so heartbeats may be queued in the socket. Only the part of the gap after the
@@ -146,7 +146,7 @@ impl Detector {
         self.settle(now)
     }
 
-    fn settle(&mut self, now: Stamp) -> Option<Health> {
+    fn settle(&mut self, now: Timestamp) -> Option<Health> {
         let HeartbeatTimes { late, dead, boot_grace, .. } = self.times;
         let health = match self.silence(now) {
             None if now.longest_since(self.started) < boot_grace => Health::Unknown,
@@ -173,8 +173,8 @@ mod tests {
         boot_grace: Duration::from_secs(10),
     };
 
-    fn at(ms: u64) -> Stamp {
-        Stamp::default().plus(Duration::from_millis(ms))
+    fn at(ms: u64) -> Timestamp {
+        Timestamp::default().plus(Duration::from_millis(ms))
     }
 
     fn beat(sequence: u64) -> Beat {

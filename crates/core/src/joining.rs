@@ -12,16 +12,16 @@
 //! Cowling, Viewstamped Replication Revisited, 4.3, and Michael et al., Recovering Shared Objects Without Stable
 //! Storage, DISC 2017. Here, leases bound the validity of every reply.
 
-use crate::fault::{Fault, taken_out};
+use crate::fault::{Fault, is_disabled};
 use crate::id::NodeId;
 use crate::message::VoterMessage;
-use crate::time::Stamp;
+use crate::time::Timestamp;
 use crate::voter::Register;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Interval between queries to the peer voters.
-pub const ASK_AGAIN: Duration = Duration::from_millis(100);
+pub const QUERY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A voter's progress in joining. Only a joined voter votes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub enum JoinCommand {
         message: VoterMessage,
     },
     /// Persist the stage and the register. With [`JoinStage::Joined`], start voting.
-    Keep(JoinStage, Register),
+    Persist(JoinStage, Register),
 }
 
 /// A voter that does not vote yet.
@@ -55,11 +55,11 @@ pub struct VoterJoin {
     enough: usize,
     stage: JoinStage,
     /// Replies sent before the register was lost may be valid until both clocks pass this.
-    quarantine: Stamp,
+    quarantine: Timestamp,
     /// Identifies the current round of queries.
     round: u64,
     waited: bool,
-    next_ask: Stamp,
+    next_ask: Timestamp,
     answers: BTreeMap<NodeId, (JoinStage, Register, u64)>,
     /// Identifies this boot.
     boot: u64,
@@ -75,20 +75,20 @@ impl VoterJoin {
         me: NodeId,
         voters: &[NodeId],
         stage: JoinStage,
-        (now, quarantine): (Stamp, Duration),
+        (now, quarantine): (Timestamp, Duration),
         (boot, nonce): (u64, u64),
     ) -> VoterJoin {
         assert!(matches!(stage, JoinStage::Fresh | JoinStage::Ready));
         let peers: Vec<NodeId> = voters.iter().copied().filter(|voter| *voter != me).collect();
         let enough = voters.len() - crate::id::majority(voters.len()) + 1;
-        let enough = if taken_out(Fault::JoinOnOneWord) { 1 } else { enough };
+        let enough = if is_disabled(Fault::JoinOnOneWord) { 1 } else { enough };
         VoterJoin {
             peers,
             enough,
             stage,
             quarantine: now.plus(quarantine),
             round: nonce,
-            waited: taken_out(Fault::JoinWithoutWaiting),
+            waited: is_disabled(Fault::JoinWithoutWaiting),
             next_ask: now,
             answers: BTreeMap::new(),
             boot,
@@ -149,7 +149,7 @@ impl VoterJoin {
     }
 
     /// Queries the peers when due.
-    pub fn tick(&mut self, now: Stamp) -> Vec<JoinCommand> {
+    pub fn tick(&mut self, now: Timestamp) -> Vec<JoinCommand> {
         if !self.waited && now.both_past(self.quarantine) {
             // Replies received during the quarantine may be outdated.
             self.waited = true;
@@ -157,12 +157,12 @@ impl VoterJoin {
             self.answers.clear();
         }
         if self.peers.is_empty() {
-            return vec![JoinCommand::Keep(JoinStage::Joined, Register::default())]; // the only voter there is
+            return vec![JoinCommand::Persist(JoinStage::Joined, Register::default())]; // the only voter there is
         }
         if !now.any_past(self.next_ask) {
             return Vec::new();
         }
-        self.next_ask = now.plus(ASK_AGAIN);
+        self.next_ask = now.plus(QUERY_INTERVAL);
         let message = VoterMessage::Recall { round: self.round, boot: self.boot };
         self.peers.iter().map(|to| JoinCommand::Send { to: *to, message }).collect()
     }
@@ -190,12 +190,12 @@ impl VoterJoin {
             JoinStage::Returning => None,
             JoinStage::Fresh if all(|stage| matches!(stage, JoinStage::Fresh | JoinStage::Ready)) => {
                 self.stage = JoinStage::Ready;
-                Some(JoinCommand::Keep(JoinStage::Ready, Register::default()))
+                Some(JoinCommand::Persist(JoinStage::Ready, Register::default()))
             }
             JoinStage::Ready if self.own.is_some() && all(|stage| stage != JoinStage::Fresh) => Some(self.merged()),
             JoinStage::Ready if self.own.is_some() => None,
             JoinStage::Ready if all(|stage| stage != JoinStage::Fresh) || stage == JoinStage::Joined => {
-                Some(JoinCommand::Keep(JoinStage::Joined, Register::default()))
+                Some(JoinCommand::Persist(JoinStage::Joined, Register::default()))
             }
             JoinStage::Fresh => self.recover(),
             JoinStage::Ready | JoinStage::Joined => None,
@@ -222,8 +222,8 @@ impl VoterJoin {
 fn newest(known: &[Register]) -> JoinCommand {
     let promised = known.iter().map(|register| register.promised).max().unwrap_or_default();
     let accepted = known.iter().filter_map(|register| register.accepted).max_by_key(|(ballot, _)| *ballot);
-    let accepted = accepted.filter(|_| !taken_out(Fault::JoinForgetsValue));
-    JoinCommand::Keep(JoinStage::Joined, Register { promised, accepted })
+    let accepted = accepted.filter(|_| !is_disabled(Fault::JoinForgetsValue));
+    JoinCommand::Persist(JoinStage::Joined, Register { promised, accepted })
 }
 
 #[cfg(test)]

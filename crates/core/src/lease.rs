@@ -12,7 +12,7 @@
 //! ```
 //!
 //! The rules of docs/protocol.md are in [`bid`] (H0, H1, H7), [`hold`] (H2, H3, H8), [`handover`] (H5, H9) and
-//! [`request`] (operator requests). A lease term that a gate has claimed ends only with [`Input::Emptied`].
+//! [`request`] (operator requests). A lease term that a gate has claimed ends only with [`Input::StopProof`].
 
 mod bid;
 mod copies;
@@ -30,19 +30,19 @@ mod status;
 mod uplink;
 mod view;
 
-pub use event::{Ended, Event, Why};
+pub use event::{Event, GateOutcome, StopReason};
 pub use fencing::FenceConfig;
 pub use io::{Command, Input};
 pub use request::{Request, Verdict};
 pub use status::{DataStatus, PeerStatus, PhaseName, Status, VoterStatus};
 
-use crate::ballot::{Ballot, Value};
+use crate::ballot::{Ballot, LeaseRecord};
 use crate::eligibility::Effect;
-use crate::fault::{Fault, taken_out};
+use crate::fault::{Fault, is_disabled};
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::message::{FromVoter, Pause, PeerMessage, ToVoter};
 use crate::rng::Rng;
-use crate::time::Stamp;
+use crate::time::Timestamp;
 use crate::timetable::Timetable;
 use bid::{Bid, Confirm};
 use fencing::Fencing;
@@ -57,12 +57,12 @@ use view::{PeerView, VoterView};
 /// Time for a gate to claim a granted lease before its start counts as failed.
 pub const CLAIM_TIMEOUT: Duration = Duration::from_secs(15);
 /// Interval for repeating a stop request, because another systemd job can cancel it.
-pub const YIELD_AGAIN: Duration = Duration::from_secs(2);
+pub const STOP_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const HOUR: Duration = Duration::from_secs(3600);
-/// The initial backoff after a permanent service failure. It doubles up to [`ABSTAIN_MAX`].
-pub const ABSTAIN_MIN: Duration = Duration::from_secs(60);
+/// The initial backoff after a permanent service failure. It doubles up to [`BACKOFF_MAX`].
+pub const BACKOFF_MIN: Duration = Duration::from_secs(60);
 /// The maximum backoff.
-pub const ABSTAIN_MAX: Duration = Duration::from_secs(3600);
+pub const BACKOFF_MAX: Duration = Duration::from_secs(3600);
 
 /// The group settings that the state machine needs.
 #[derive(Clone, Debug)]
@@ -90,7 +90,7 @@ pub struct LeaseConfig {
     /// The limit on automatic takeovers per hour; 0 disables it.
     pub moves_per_hour: usize,
     /// The local replica state, if the group has volumes.
-    pub data: Option<CopyState>,
+    pub data: Option<ReplicaState>,
     /// A data generation that an operator discarded, and whether the local replica replaces it.
     pub abandoned: Option<(u64, bool)>,
     /// Settings for fencing an unreachable holder.
@@ -99,26 +99,26 @@ pub struct LeaseConfig {
 
 /// The state of the local replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CopyState {
+pub struct ReplicaState {
     /// This is the initial replica, so this node must be the first primary (D0).
-    pub born_here: bool,
+    pub is_initial: bool,
     /// The replica is online and consistent, so it can be promoted (H0, R3).
-    pub fit: bool,
+    pub promotable: bool,
 }
 
-impl CopyState {
+impl ReplicaState {
     /// Returns whether a new data generation can start from this replica (D0).
     fn begins(self) -> bool {
-        self.born_here && self.fit
+        self.is_initial && self.promotable
     }
 }
 
 /// A lease term and its deadline, as published for the gate and for a restarted daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Tenure {
-    pub value: Value,
+pub struct LeaseTerm {
+    pub value: LeaseRecord,
     /// When the last round that a majority granted was sent: zero of the stop timetable.
-    pub sent: Stamp,
+    pub sent: Timestamp,
     /// The lease that this majority granted.
     pub lease: Duration,
     /// False once this node has stopped acting in this term.
@@ -134,7 +134,7 @@ enum Phase {
     Held(Held),
     HandingOver(Handover),
     /// The lease has ended, but its services may still be running.
-    Lost(Value),
+    Lost(LeaseRecord),
 }
 
 /// The lease client of one group.
@@ -143,8 +143,8 @@ pub struct Lease {
     flush: flush::FlushState,
     config: LeaseConfig,
     rng: Rng,
-    now: Stamp,
-    started: Stamp,
+    now: Timestamp,
+    started: Timestamp,
     boot: u64,
     /// Random per start of the daemon: part of every ballot.
     nonce: u64,
@@ -160,20 +160,20 @@ pub struct Lease {
     /// The effect of the eligibility checks that the daemon runs (H11).
     restriction: Option<Effect>,
     /// When this node last became impaired.
-    impaired_since: Stamp,
+    impaired_since: Timestamp,
     /// The epoch of a local lease term that ended involuntarily (H12).
     interrupted: Option<Epoch>,
     /// The nodes that satisfy the placement rules better.
     better: Vec<NodeId>,
     pause: Pause,
     /// The times of recent automatic takeovers.
-    moves: VecDeque<Stamp>,
+    moves: VecDeque<Timestamp>,
     backoff: Option<Backoff>,
     failures: u32,
     pending: Option<PendingRequest>,
     expected: Option<Prestart>,
     /// The holder that last announced a handover to this node, and when.
-    called_by: Option<(NodeId, Stamp)>,
+    called_by: Option<(NodeId, Timestamp)>,
     /// The last epoch for whose end a gate was started here.
     prepared: Epoch,
     /// The early start was caused by missed renewals instead of an announced handover.
@@ -184,20 +184,20 @@ pub struct Lease {
     peers: BTreeMap<NodeId, PeerView>,
     /// A holder has been seen since startup, so this is not a cold start.
     seen_holder: bool,
-    free_since: Option<Stamp>,
-    bid_not_before: Stamp,
+    free_since: Option<Timestamp>,
+    bid_not_before: Timestamp,
     fencing: Fencing,
-    next_read: Stamp,
-    next_hello: Stamp,
+    next_read: Timestamp,
+    next_hello: Timestamp,
     /// Scheduled retransmissions. A lost release or handover message would cost a whole lease period.
-    retransmissions: Vec<(Stamp, Command)>,
+    retransmissions: Vec<(Timestamp, Command)>,
     out: Vec<Command>,
 }
 
 impl Lease {
     /// A client that starts at `now` in the boot whose digest is `boot`; `seed` makes its back-off and nonces.
     #[must_use]
-    pub fn new(config: LeaseConfig, now: Stamp, boot: u64, seed: u64) -> Lease {
+    pub fn new(config: LeaseConfig, now: Timestamp, boot: u64, seed: u64) -> Lease {
         assert!(config.candidates.contains(&config.me), "only candidates run a lease client");
         let mut rng = Rng::new(seed);
         let (nonce, incarnation) = (rng.bits(), Incarnation { boot, nonce: rng.bits() });
@@ -243,7 +243,7 @@ impl Lease {
         }
     }
 
-    /// Restores the flag saved by [`Command::Keep`].
+    /// Restores the flag saved by [`Command::PersistPause`].
     #[must_use]
     pub fn with_pause(mut self, pause: Pause) -> Lease {
         self.pause = pause;
@@ -253,23 +253,23 @@ impl Lease {
     /// Resumes the lease term that a previous daemon instance published in this boot. `emptied` means that its gate has
     /// left a stop proof.
     #[must_use]
-    pub fn readopt(mut self, tenure: Tenure, emptied: bool) -> Lease {
+    pub fn readopt(mut self, tenure: LeaseTerm, emptied: bool) -> Lease {
         assert_eq!(tenure.value.incarnation.boot, self.boot, "a lease belongs to one boot");
         self.seen_holder = true;
         let timetable = Timetable::new(tenure.lease);
-        let late = self.now.any_past(tenure.sent.plus(timetable.kill())) && !taken_out(Fault::ReadoptTooLate);
+        let late = self.now.any_past(tenure.sent.plus(timetable.kill())) && !is_disabled(Fault::ReadoptTooLate);
         let in_time = !late;
-        let emptied = emptied && !taken_out(Fault::ReadoptAfterTeardown);
+        let emptied = emptied && !is_disabled(Fault::ReadoptAfterTeardown);
         if emptied || !in_time {
             // Invalidate the page first, or a new gate would trust it.
-            self.out.push(Command::Publish(Tenure { held: false, ..tenure }));
+            self.out.push(Command::Publish(LeaseTerm { held: false, ..tenure }));
         }
         if emptied {
             self.release(tenure.value);
         } else if tenure.held && in_time {
             self.phase = Phase::Held(Held::readopted(tenure));
             self.journal(Event::Readopted { epoch: tenure.value.epoch });
-            self.out.push(Command::LookForFailures); // failures may have been missed
+            self.out.push(Command::CheckFailedUnits); // failures may have been missed
         } else {
             self.phase = Phase::Lost(tenure.value);
         }
@@ -277,7 +277,7 @@ impl Lease {
     }
 
     /// Advances time to `now`, processes `input` and returns the commands to execute in order.
-    pub fn handle(&mut self, now: Stamp, input: Input) -> Vec<Command> {
+    pub fn handle(&mut self, now: Timestamp, input: Input) -> Vec<Command> {
         assert!(now.boot >= self.now.boot && now.raw >= self.now.raw, "a clock went backwards");
         self.now = now;
         self.expire(); // before anything else: a process that slept must not act on an old belief (H3)
@@ -295,9 +295,9 @@ impl Lease {
             Input::GateWaiting(waiting) => self.gate_waiting = waiting,
             Input::Claimed(incarnation) => self.on_claimed(incarnation),
             Input::RoleUp(incarnation) => self.on_role_up(incarnation),
-            Input::Emptied { incarnation, how } => self.on_emptied(incarnation, how),
-            Input::Abandoned if taken_out(Fault::AbandonedIsRenewed) => {}
-            Input::Abandoned => self.lose(Why::GateDied),
+            Input::StopProof { incarnation, how } => self.on_emptied(incarnation, how),
+            Input::Abandoned if is_disabled(Fault::AbandonedIsRenewed) => {}
+            Input::Abandoned => self.lose(StopReason::GateDied),
             Input::FlushRequired(required) => self.flush.required = required,
             Input::Flushed(success) => self.on_flushed(success),
             Input::GiveUp => self.on_give_up(),
@@ -371,7 +371,7 @@ impl Lease {
             PeerMessage::Ask { request, to } => self.on_ask(from, request, to),
             PeerMessage::Answer { request, verdict } => self.on_answer(request, verdict),
             PeerMessage::Handed { epoch, incarnation } => {
-                self.on_named(Value::tenure(epoch, self.config.me, incarnation))
+                self.on_named(LeaseRecord::tenure(epoch, self.config.me, incarnation))
             }
         }
     }
@@ -386,7 +386,7 @@ impl Lease {
     fn set_pause(&mut self, pause: Pause) {
         let changed = pause.on != self.pause.on;
         self.pause = pause;
-        self.out.push(Command::Keep(pause));
+        self.out.push(Command::PersistPause(pause));
         if !changed {
             return;
         }
@@ -395,14 +395,14 @@ impl Lease {
             self.drop_bid();
         }
         if !pause.on {
-            self.out.push(Command::LookForFailures); // an operator may have fixed a failed unit
+            self.out.push(Command::CheckFailedUnits); // an operator may have fixed a failed unit
         }
     }
 
     /// Whether this node could start the role: it stands by, or a gate already waits or is on its way.
     fn can_start(&self) -> bool {
         let idle = matches!(self.phase, Phase::Watching | Phase::Bidding(_) | Phase::Confirming(_));
-        idle && (self.standby || self.gate_waiting || self.awaits_gate() || taken_out(Fault::IneligibleBids))
+        idle && (self.standby || self.gate_waiting || self.awaits_gate() || is_disabled(Fault::IneligibleBids))
     }
 
     /// Returns whether an operator has requested this node as primary.
@@ -411,13 +411,13 @@ impl Lease {
     }
 
     fn is_backing_off(&self) -> bool {
-        self.backoff.is_some_and(|it| !self.now.any_past(it.until)) && !taken_out(Fault::NoAbstention)
+        self.backoff.is_some_and(|it| !self.now.any_past(it.until)) && !is_disabled(Fault::NoAbstention)
     }
 
     /// Returns whether this node may bid: it can start the role, is in sync (D5), and was requested or may take over
     /// automatically (H0).
     fn may_bid(&self) -> bool {
-        let paused = self.pause.on && !taken_out(Fault::PauseIgnored);
+        let paused = self.pause.on && !is_disabled(Fault::PauseIgnored);
         self.may_take_over() && (self.is_requested_here() || !paused)
     }
 
@@ -449,7 +449,7 @@ impl Lease {
     }
 
     fn majority(&self) -> usize {
-        crate::id::majority(self.config.voters.len()) - usize::from(taken_out(Fault::HalfIsEnough))
+        crate::id::majority(self.config.voters.len()) - usize::from(is_disabled(Fault::HalfIsEnough))
     }
 
     fn send_to_voters(&mut self, message: ToVoter) {
@@ -470,7 +470,7 @@ impl Lease {
     }
 
     /// Releases the lease term at the voters. The caller must have the stop proof.
-    fn release(&mut self, value: Value) {
+    fn release(&mut self, value: LeaseRecord) {
         let message = ToVoter::Release { epoch: value.epoch, incarnation: value.incarnation };
         self.send_to_voters(message);
         for voter in self.config.voters.clone() {
@@ -488,7 +488,7 @@ impl Lease {
     }
 
     fn new_ballot(&mut self) -> Ballot {
-        if !taken_out(Fault::CounterNotRaised) || self.counter == 0 {
+        if !is_disabled(Fault::CounterNotRaised) || self.counter == 0 {
             self.counter = self.counter.checked_add(1).expect("ballots do not run out");
         }
         Ballot { counter: self.counter, node: self.config.me, nonce: self.nonce }

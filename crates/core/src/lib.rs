@@ -1,6 +1,6 @@
 //! The rules of a hotspare cluster: who may act, and until when. No clock, socket, file or thread.
 //!
-//! Everything here has the same shape: an input and a [`Stamp`] go in, the state moves, a list of
+//! Everything here has the same shape: an input and a [`Timestamp`] go in, the state moves, a list of
 //! commands comes out. The programs in `bins/` carry the commands out; `tests/sim` runs whole clusters of
 //! this very code in virtual time.
 //!
@@ -28,7 +28,6 @@
 pub mod ballot;
 pub mod bytes;
 pub mod copies;
-pub mod desk;
 pub mod eligibility;
 pub mod fault;
 pub mod heartbeat;
@@ -41,12 +40,13 @@ pub mod probe;
 pub mod rng;
 pub mod time;
 pub mod timetable;
+pub mod virtual_cluster;
 pub mod voter;
 pub mod voters;
 
-pub use ballot::{Ballot, Value};
-pub use copies::{Copies, NodeSet, Noted};
+pub use ballot::{Ballot, LeaseRecord};
+pub use copies::{Checkpoint, InSyncSet, NodeSet};
 pub use id::{Epoch, GroupId, Incarnation, NodeId, majority};
-pub use time::Stamp;
+pub use time::Timestamp;
 pub use timetable::Timetable;
 pub use voters::VoterList;

@@ -1,7 +1,7 @@
 //! Per-group messages between candidates and voters. `crates/wire` handles encryption, batching and addressing.
 
-use crate::ballot::{Ballot, Value};
-use crate::fault::{Fault, taken_out};
+use crate::ballot::{Ballot, LeaseRecord};
+use crate::fault::{Fault, is_disabled};
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::joining::JoinStage;
 use crate::voter::Register;
@@ -14,9 +14,9 @@ pub enum ToVoter {
     Read,
     /// Phase 1. With `park`, a request blocked by a live lease is answered when that lease ends. A fence proof for the
     /// holder ends it immediately.
-    Prepare { ballot: Ballot, park: bool, fenced: Option<Fenced> },
+    Prepare { ballot: Ballot, park: bool, fenced: Option<FenceProof> },
     /// Phase 2; also starts the lease of `value.holder`.
-    Accept { ballot: Ballot, value: Value },
+    Accept { ballot: Ballot, value: LeaseRecord },
     /// Prolongs the lease of the recorded holder. Never durable.
     Renew { epoch: Epoch, incarnation: Incarnation, round: u64 },
     /// Ends that lease term. Sent only after the stop proof.
@@ -26,16 +26,16 @@ pub enum ToVoter {
 /// Proof that one incarnation of a node was powered off or cut off from storage (F1). It was known to be the holder
 /// when fencing started; other incarnations are not covered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Fenced {
+pub struct FenceProof {
     pub node: NodeId,
     pub incarnation: Incarnation,
 }
 
-impl Fenced {
+impl FenceProof {
     /// Returns whether this proof ends the lease of that incarnation.
     #[must_use]
     pub fn ends(&self, holder: NodeId, incarnation: Incarnation) -> bool {
-        self.node == holder && (self.incarnation == incarnation || taken_out(Fault::ProofForAnyLife))
+        self.node == holder && (self.incarnation == incarnation || is_disabled(Fault::ProofForAnyLife))
     }
 }
 
@@ -43,9 +43,9 @@ impl Fenced {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FromVoter {
     /// The reply to a read. In a fence pair, it includes the boot in which the peer voter was last seen (F3).
-    State { promised: Ballot, accepted: Option<(Ballot, Value)>, live: Option<LiveLease>, fellow: Option<u64> },
+    State { promised: Ballot, accepted: Option<(Ballot, LeaseRecord)>, live: Option<LiveLease>, fellow: Option<u64> },
     /// Phase 1 granted.
-    Promise { ballot: Ballot, accepted: Option<(Ballot, Value)>, credit: bool },
+    Promise { ballot: Ballot, accepted: Option<(Ballot, LeaseRecord)>, credit: bool },
     /// Phase 1 or 2 refused.
     Refused { ballot: Ballot, promised: Ballot, why: Refusal, live: Option<LiveLease> },
     /// Phase 2 granted; `lease` is the length that this voter promises.
@@ -102,7 +102,7 @@ pub enum PeerMessage {
         holding: Option<Epoch>,
         yielding: Option<NodeId>,
         pause: Pause,
-        sent: Sent,
+        sent: SendTime,
     },
     /// An operator's request for a switchover to `to`. The reply is [`PeerMessage::Answer`] with the same id.
     Ask {
@@ -111,7 +111,7 @@ pub enum PeerMessage {
     },
     Answer {
         request: u64,
-        verdict: Answer,
+        verdict: SwitchoverReply,
     },
     /// The role was handed to the receiver: the value is chosen, renew it.
     Handed {
@@ -122,17 +122,17 @@ pub enum PeerMessage {
 
 /// A send time on the sender's boot clock, used to detect reordering.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Sent {
+pub struct SendTime {
     /// A digest of the sender's boot id: times of two boots cannot be compared.
     pub boot: u64,
     /// Nanoseconds of its boot clock.
     pub at: u64,
 }
 
-impl Sent {
+impl SendTime {
     /// Returns whether this is not older than `other`. A different boot counts as newer.
     #[must_use]
-    pub fn is_after(&self, other: &Sent) -> bool {
+    pub fn is_after(&self, other: &SendTime) -> bool {
         self.boot != other.boot || self.at >= other.at
     }
 }
@@ -147,7 +147,7 @@ pub struct Pause {
 
 /// The holder's reply to a switchover request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum SwitchoverReply {
     /// It is stopping now and will hand over.
     Granted,
     /// Not now: a role change is under way.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 /// The placement rules of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Wish {
+pub struct PlacementRules {
     /// In order of preference.
     pub candidates: Vec<NodeId>,
     /// The group to colocate with.
@@ -18,7 +18,7 @@ pub struct Wish {
 
 /// The observed state of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Seen {
+pub struct ObservedGroup {
     pub leader: Option<NodeId>,
     /// The eligible candidates.
     pub ready: Vec<NodeId>,
@@ -28,7 +28,7 @@ pub struct Seen {
 
 /// The computed placement of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Place {
+pub struct GroupPlacement {
     /// The candidates in failover order.
     pub order: Vec<NodeId>,
     /// The nodes that satisfy the rules better than the primary.
@@ -36,8 +36,8 @@ pub struct Place {
 }
 
 /// All known groups in priority order.
-pub struct Plan<'a> {
-    groups: Vec<(GroupId, &'a Wish, &'a Seen)>,
+pub struct PlacementPlan<'a> {
+    groups: Vec<(GroupId, &'a PlacementRules, &'a ObservedGroup)>,
     /// Each group's index in that list.
     rank: BTreeMap<GroupId, usize>,
     /// The capacity of each node that has a limit.
@@ -47,20 +47,28 @@ pub struct Plan<'a> {
 /// Lower is better: violates `follows`, exceeds `room`, number of `apart` violations.
 type Cost = (bool, bool, usize);
 
-impl<'a> Plan<'a> {
+impl<'a> PlacementPlan<'a> {
     /// Creates a plan from `groups` in configuration order.
     #[must_use]
-    pub fn new(groups: &'a [(GroupId, Wish, Seen)], rooms: &'a BTreeMap<NodeId, usize>) -> Plan<'a> {
+    pub fn new(
+        groups: &'a [(GroupId, PlacementRules, ObservedGroup)],
+        rooms: &'a BTreeMap<NodeId, usize>,
+    ) -> PlacementPlan<'a> {
         let mut groups: Vec<_> = groups.iter().map(|(id, rules, seen)| (*id, rules, seen)).collect();
         // Followed groups are placed first.
         groups.sort_by_key(|(_, rules, _)| (rules.follows.is_some(), -i64::from(rules.priority)));
         let rank = groups.iter().enumerate().map(|(n, (id, ..))| (*id, n)).collect();
-        Plan { groups, rank, rooms }
+        PlacementPlan { groups, rank, rooms }
     }
 
-    fn cost(&self, (id, rules): (GroupId, &Wish), node: NodeId, primaries: &BTreeMap<GroupId, NodeId>) -> Cost {
+    fn cost(
+        &self,
+        (id, rules): (GroupId, &PlacementRules),
+        node: NodeId,
+        primaries: &BTreeMap<GroupId, NodeId>,
+    ) -> Cost {
         let misses = rules.follows.and_then(|other| primaries.get(&other)).is_some_and(|there| *there != node);
-        let names = |rules: &Wish, other: &GroupId| {
+        let names = |rules: &PlacementRules, other: &GroupId| {
             rules.apart.as_ref().is_some_and(|apart| apart.is_empty() || apart.contains(other))
         };
         // Colocated groups never repel each other.
@@ -89,7 +97,11 @@ impl<'a> Plan<'a> {
 
     /// Orders the candidates of the groups on `gone`, assuming that earlier groups have been placed. Returns the
     /// resulting primaries.
-    fn assign(&self, gone: Option<NodeId>, places: &mut BTreeMap<GroupId, Place>) -> BTreeMap<GroupId, NodeId> {
+    fn assign(
+        &self,
+        gone: Option<NodeId>,
+        places: &mut BTreeMap<GroupId, GroupPlacement>,
+    ) -> BTreeMap<GroupId, NodeId> {
         let mut primaries = self.primaries(gone);
         for (id, rules, seen) in self.groups.iter().filter(|(_, _, seen)| seen.leader == gone) {
             let mut order = rules.candidates.clone();
@@ -105,7 +117,7 @@ impl<'a> Plan<'a> {
 
     /// Computes the placement of every group.
     #[must_use]
-    pub fn places(&self) -> BTreeMap<GroupId, Place> {
+    pub fn places(&self) -> BTreeMap<GroupId, GroupPlacement> {
         let mut places = BTreeMap::new();
         let mut leaders: Vec<Option<NodeId>> = self.groups.iter().map(|(_, _, seen)| seen.leader).collect();
         leaders.sort_unstable();
@@ -139,7 +151,7 @@ impl<'a> Plan<'a> {
             if primaries.contains_key(id) {
                 continue;
             }
-            let there = |node: &NodeId, groups: &[(GroupId, &Wish, &Seen)]| -> Vec<GroupId> {
+            let there = |node: &NodeId, groups: &[(GroupId, &PlacementRules, &ObservedGroup)]| -> Vec<GroupId> {
                 groups.iter().map(|(other, ..)| *other).filter(|other| primaries.get(other) == Some(node)).collect()
             };
             // The groups to preempt, if that makes enough room.
@@ -169,13 +181,13 @@ impl<'a> Plan<'a> {
     pub fn with_room(&self, me: NodeId, squeezed: &[GroupId]) -> Vec<GroupId> {
         let all = self.groups.iter().map(|(id, ..)| *id);
         let Some(room) = self.rooms.get(&me) else { return all.collect() };
-        let here = |seen: &Seen| seen.leader == Some(me);
+        let here = |seen: &ObservedGroup| seen.leader == Some(me);
         let stay = self.groups.iter().filter(|(id, _, seen)| here(seen) || squeezed.contains(id));
         let stay: Vec<GroupId> = stay.map(|(id, ..)| *id).take(*room).collect();
         let primaries = self.assign(None, &mut BTreeMap::new());
         let gives_way =
             |id: &GroupId| squeezed.iter().any(|other| stay.contains(other) && self.rank[other] < self.rank[id]);
-        let fits = |(id, _, seen): &&(GroupId, &Wish, &Seen)| match here(seen) {
+        let fits = |(id, _, seen): &&(GroupId, &PlacementRules, &ObservedGroup)| match here(seen) {
             true => stay.contains(id) || seen.up && !gives_way(id),
             false => primaries.get(id) == Some(&me) || !self.is_full(me, &primaries),
         };
@@ -191,30 +203,35 @@ mod tests {
     const B: NodeId = NodeId(2);
     const C: NodeId = NodeId(3);
 
-    fn group(n: u64, leader: Option<NodeId>, change: impl Fn(&mut Wish)) -> (GroupId, Wish, Seen) {
-        let mut rules = Wish { candidates: vec![A, B, C], ..Wish::default() };
+    fn group(
+        n: u64,
+        leader: Option<NodeId>,
+        change: impl Fn(&mut PlacementRules),
+    ) -> (GroupId, PlacementRules, ObservedGroup) {
+        let mut rules = PlacementRules { candidates: vec![A, B, C], ..PlacementRules::default() };
         change(&mut rules);
         let ready = rules.candidates.iter().filter(|node| Some(**node) != leader).copied().collect();
-        (GroupId(n), rules, Seen { leader, ready, up: false })
+        (GroupId(n), rules, ObservedGroup { leader, ready, up: false })
     }
 
-    fn places(groups: &[(GroupId, Wish, Seen)]) -> Vec<Place> {
-        let places = Plan::new(groups, &BTreeMap::new()).places();
+    fn places(groups: &[(GroupId, PlacementRules, ObservedGroup)]) -> Vec<GroupPlacement> {
+        let places = PlacementPlan::new(groups, &BTreeMap::new()).places();
         groups.iter().map(|(id, ..)| places[id].clone()).collect()
     }
 
     #[test]
     fn configuration_order_applies_without_rules() {
         let all = places(&[group(1, Some(A), |_| ()), group(2, Some(A), |_| ()), group(3, None, |_| ())]);
-        assert_eq!(all[0], Place { order: vec![B, C, A], better: vec![] });
+        assert_eq!(all[0], GroupPlacement { order: vec![B, C, A], better: vec![] });
         assert_eq!(all[1], all[0]);
-        assert_eq!(all[2], Place { order: vec![A, B, C], better: vec![] });
+        assert_eq!(all[2], GroupPlacement { order: vec![A, B, C], better: vec![] });
     }
 
     #[test]
     fn groups_that_keep_apart_spread_when_their_node_dies() {
-        let apart =
-            |of: &'static [u64]| move |rules: &mut Wish| rules.apart = Some(of.iter().map(|n| GroupId(*n)).collect());
+        let apart = |of: &'static [u64]| {
+            move |rules: &mut PlacementRules| rules.apart = Some(of.iter().map(|n| GroupId(*n)).collect())
+        };
         let all = places(&[
             group(1, Some(A), apart(&[2, 3])),
             group(2, Some(A), apart(&[])),
@@ -235,7 +252,7 @@ mod tests {
 
     #[test]
     fn a_group_follows_another() {
-        let follows = |rules: &mut Wish| rules.follows = Some(GroupId(2));
+        let follows = |rules: &mut PlacementRules| rules.follows = Some(GroupId(2));
         let all = places(&[group(1, Some(A), follows), group(2, Some(C), |_| ())]);
         assert_eq!((all[0].order[0], &all[0].better), (C, &vec![C]));
         let all = places(&[group(1, Some(A), follows), group(2, Some(A), |rules| rules.candidates = vec![A, C, B])]);
@@ -245,23 +262,27 @@ mod tests {
     #[test]
     fn higher_priority_gets_capacity() {
         let rooms = BTreeMap::from([(A, 1), (B, 1)]);
-        let important = |rules: &mut Wish| rules.priority = 5;
+        let important = |rules: &mut PlacementRules| rules.priority = 5;
         let only = |node: NodeId| {
-            move |mut group: (GroupId, Wish, Seen)| {
+            move |mut group: (GroupId, PlacementRules, ObservedGroup)| {
                 group.2.ready = vec![node];
                 group
             }
         };
-        let room = |groups: &[_], squeezed: &[GroupId]| Plan::new(groups, &rooms).with_room(A, squeezed);
+        let room = |groups: &[_], squeezed: &[GroupId]| PlacementPlan::new(groups, &rooms).with_room(A, squeezed);
         let groups = [group(1, Some(A), |_| ()), only(A)(group(2, None, important)), group(3, Some(B), |_| ())];
         assert_eq!(room(&groups, &[]), [GroupId(1)], "it is full");
         assert_eq!(room(&groups, &[GroupId(2)]), [], "first the one stops, then the other may come");
-        assert_eq!(Plan::new(&groups, &rooms).with_room(C, &[]).len(), 3, "any number");
+        assert_eq!(PlacementPlan::new(&groups, &rooms).with_room(C, &[]).len(), 3, "any number");
         let groups = [group(1, None, |_| ()), group(2, None, important), group(3, Some(B), |_| ())].map(only(A));
         assert_eq!(room(&groups, &[]), [GroupId(2)]);
         let groups = [group(1, None, |_| ()), group(2, None, important), group(3, Some(B), |_| ())];
         assert_eq!(room(&groups, &[]), [GroupId(2)], "the other one goes to C");
-        assert_eq!(Plan::new(&groups, &rooms).places()[&GroupId(1)].order, [C, A, B], "A is taken by the other then");
+        assert_eq!(
+            PlacementPlan::new(&groups, &rooms).places()[&GroupId(1)].order,
+            [C, A, B],
+            "A is taken by the other then"
+        );
         let groups = [group(1, Some(A), |_| ()), group(2, Some(A), important)];
         assert_eq!(room(&groups, &[]), [GroupId(2)], "both came at once");
         let groups = [group(1, Some(B), |_| ()), group(2, Some(C), important)];
@@ -271,33 +292,38 @@ mod tests {
     #[test]
     fn running_groups_exceed_capacity_until_preempted() {
         let rooms = BTreeMap::from([(A, 1)]);
-        let with = |priority| move |rules: &mut Wish| (rules.priority, rules.candidates) = (priority, vec![A]);
-        let up = |mut group: (GroupId, Wish, Seen)| {
+        let with =
+            |priority| move |rules: &mut PlacementRules| (rules.priority, rules.candidates) = (priority, vec![A]);
+        let up = |mut group: (GroupId, PlacementRules, ObservedGroup)| {
             group.2.up = true;
             group
         };
         let mut groups = vec![up(group(1, Some(A), with(5))), up(group(2, Some(A), with(0))), group(3, None, with(3))];
         groups[2].2.ready = vec![A];
-        let room = |groups: &[_], squeezed: &[GroupId]| Plan::new(groups, &rooms).with_room(A, squeezed);
+        let room = |groups: &[_], squeezed: &[GroupId]| PlacementPlan::new(groups, &rooms).with_room(A, squeezed);
         assert_eq!(room(&groups, &[]), [GroupId(1), GroupId(2)], "the room was lowered");
         assert_eq!(room(&groups, &[GroupId(3)]), [GroupId(1), GroupId(2)], "it would have no place all the same");
         groups[2].1.priority = 7;
         assert_eq!(room(&groups, &[GroupId(3)]), [], "first both stop, then it may come");
-        assert_eq!(Plan::new(&groups, &rooms).settled(), BTreeMap::from([(GroupId(3), A)]));
+        assert_eq!(PlacementPlan::new(&groups, &rooms).settled(), BTreeMap::from([(GroupId(3), A)]));
         groups[2].1.priority = 3;
-        assert_eq!(Plan::new(&groups, &rooms).settled().len(), 2);
+        assert_eq!(PlacementPlan::new(&groups, &rooms).settled().len(), 2);
     }
 
     #[test]
     fn higher_priority_preempts() {
         let rooms = BTreeMap::from([(C, 1)]);
-        let important = |rules: &mut Wish| (rules.priority, rules.candidates) = (5, vec![B, C]);
+        let important = |rules: &mut PlacementRules| (rules.priority, rules.candidates) = (5, vec![B, C]);
         let mut groups = [group(1, Some(C), |_| ()), group(2, None, important)];
         (groups[0].2.ready, groups[1].2.ready) = (vec![A], vec![C]);
-        let settled = Plan::new(&groups, &rooms).settled();
+        let settled = PlacementPlan::new(&groups, &rooms).settled();
         assert_eq!(settled, BTreeMap::from([(GroupId(1), A), (GroupId(2), C)]));
         groups[0].2.ready.clear();
-        assert_eq!(Plan::new(&groups, &rooms).settled(), BTreeMap::from([(GroupId(2), C)]), "the other one stops");
+        assert_eq!(
+            PlacementPlan::new(&groups, &rooms).settled(),
+            BTreeMap::from([(GroupId(2), C)]),
+            "the other one stops"
+        );
     }
 
     /// Every order is a permutation of the candidates, and placement never oscillates.
@@ -308,7 +334,7 @@ mod tests {
         for _ in 0..2000 {
             let nodes: Vec<NodeId> = (1..=2 + pick(4)).map(NodeId).collect();
             let count = 1 + pick(6);
-            let mut groups: Vec<(GroupId, Wish, Seen)> = (0..count)
+            let mut groups: Vec<(GroupId, PlacementRules, ObservedGroup)> = (0..count)
                 .map(|n| {
                     let mut candidates = nodes.clone();
                     candidates.rotate_left(usize::try_from(pick(nodes.len() as u64)).unwrap());
@@ -316,14 +342,15 @@ mod tests {
                     let apart = (pick(3) > 0).then_some(apart);
                     let follows = (n > 0 && pick(4) == 0).then_some(GroupId(0));
                     let leader = Some(candidates[0]);
-                    let rules = Wish { candidates, follows, apart, priority: i32::try_from(pick(3)).unwrap() };
-                    (GroupId(n), rules, Seen { leader, ready: nodes.clone(), up: true })
+                    let rules =
+                        PlacementRules { candidates, follows, apart, priority: i32::try_from(pick(3)).unwrap() };
+                    (GroupId(n), rules, ObservedGroup { leader, ready: nodes.clone(), up: true })
                 })
                 .collect();
             let rooms = nodes.iter().filter(|_| pick(3) == 0).map(|node| (*node, 2)).collect();
             for step in 0.. {
                 assert!(step < 50, "it goes on for ever: {groups:?}");
-                let places = Plan::new(&groups, &rooms).places();
+                let places = PlacementPlan::new(&groups, &rooms).places();
                 for (id, rules, _) in &groups {
                     let (mut order, mut all) = (places[id].order.clone(), rules.candidates.clone());
                     order.sort_unstable();
@@ -331,7 +358,7 @@ mod tests {
                     assert_eq!(order, all);
                 }
                 // Each node moves what it leads, and all at the same time.
-                let plan = Plan::new(&groups, &rooms);
+                let plan = PlacementPlan::new(&groups, &rooms);
                 let fits = |id, node| plan.with_room(node, &[]).contains(&id);
                 let better = |id| places[&id].better.iter().find(|node| fits(id, **node));
                 let moves = groups.iter().filter_map(|(id, ..)| Some((*id, *better(*id)?)));

@@ -11,7 +11,7 @@ pub enum Verdict {
 
 /// Counts consecutive probe results.
 #[derive(Clone, Copy, Debug)]
-pub struct Tally {
+pub struct ProbeCounter {
     rise: u32,
     fall: u32,
     /// Answers of the same kind in a row.
@@ -20,13 +20,13 @@ pub struct Tally {
     up: bool,
 }
 
-impl Tally {
+impl ProbeCounter {
     /// # Panics
     /// If a count is zero.
     #[must_use]
-    pub fn new(rise: u32, fall: u32) -> Tally {
+    pub fn new(rise: u32, fall: u32) -> ProbeCounter {
         assert!(rise > 0 && fall > 0, "a verdict needs an answer");
-        Tally { rise, fall, row: 0, good: false, up: false }
+        ProbeCounter { rise, fall, row: 0, good: false, up: false }
     }
 
     /// Records a result and returns the new state if it changed.
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     fn play(rise: u32, fall: u32, answers: &str) -> String {
-        let mut tally = Tally::new(rise, fall);
+        let mut tally = ProbeCounter::new(rise, fall);
         let say = |answer| match tally.note(answer == '+') {
             Some(Verdict::Up) => 'U',
             Some(Verdict::Down) => 'D',
@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn one_good_answer_ends_a_row_of_bad_ones() {
-        let mut tally = Tally::new(1, 2);
+        let mut tally = ProbeCounter::new(1, 2);
         let bad: Vec<u32> = "+-+--".chars().map(|c| (tally.note(c == '+'), tally.bad_in_a_row()).1).collect();
         assert_eq!(bad, [0, 1, 0, 1, 2]);
     }

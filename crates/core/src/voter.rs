@@ -3,11 +3,11 @@
 //! The daemon executes commands in order and sends a reply only after the preceding write is durable. Promises and
 //! accepted values are persisted; renewals are not.
 
-use crate::ballot::{Ballot, Value};
-use crate::fault::{Fault, taken_out};
+use crate::ballot::{Ballot, LeaseRecord};
+use crate::fault::{Fault, is_disabled};
 use crate::id::{Epoch, Incarnation, NodeId};
-use crate::message::{Fenced, FromVoter, LiveLease, Refusal, ToVoter};
-use crate::time::Stamp;
+use crate::message::{FenceProof, FromVoter, LiveLease, Refusal, ToVoter};
+use crate::time::Timestamp;
 use crate::timetable::Timetable;
 
 /// The voter's durable state.
@@ -16,25 +16,25 @@ pub struct Register {
     /// The highest ballot this voter has promised.
     pub promised: Ballot,
     /// The value it accepted last, and under which ballot.
-    pub accepted: Option<(Ballot, Value)>,
+    pub accepted: Option<(Ballot, LeaseRecord)>,
 }
 
 /// State that survives a daemon restart but not a reboot. It is stored in /run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Memory {
+pub struct VolatileState {
     /// The lease that this voter has granted.
     pub grant: Option<Grant>,
     /// The last released lease term, which a delayed datagram must not revive. The epoch alone is not enough, because
     /// an unchosen value can have a higher epoch than a later chosen one.
-    pub released: Option<Value>,
+    pub released: Option<LeaseRecord>,
     /// Forgotten grants may be valid until both clocks pass this. It is stored so that a second restart keeps waiting.
-    pub quarantine: Option<Stamp>,
+    pub quarantine: Option<Timestamp>,
     /// After `hotspare force`, grants of the lost majority may be valid until both clocks pass this (docs/protocol.md).
-    pub forced: Option<Stamp>,
+    pub forced: Option<Timestamp>,
     /// The peer voter is fenced and counts as having granted its vote (F3).
     pub credit: bool,
     /// The boot in which the peer was last seen, which a fence proof must match.
-    pub fellow_boot: u64,
+    pub peer_boot: u64,
 }
 
 /// A promise to let nobody but `holder` take over before both clocks have reached `until`.
@@ -43,7 +43,7 @@ pub struct Grant {
     pub holder: NodeId,
     pub incarnation: Incarnation,
     pub epoch: Epoch,
-    pub until: Stamp,
+    pub until: Timestamp,
 }
 
 /// An action for the daemon to perform, in order.
@@ -52,7 +52,7 @@ pub enum VoterCommand {
     /// Write the register and wait until it is durable.
     Persist(Register),
     /// Put the memory into /run; no sync.
-    Remember(Memory),
+    Remember(VolatileState),
     /// Send an answer.
     Reply { to: NodeId, message: FromVoter },
 }
@@ -61,8 +61,8 @@ pub enum VoterCommand {
 struct Parked {
     from: NodeId,
     ballot: Ballot,
-    fenced: Option<Fenced>,
-    at: Stamp,
+    fenced: Option<FenceProof>,
+    at: Timestamp,
 }
 
 /// The voter of one group.
@@ -71,7 +71,7 @@ pub struct Voter {
     candidates: Vec<NodeId>,
     timetable: Timetable,
     register: Register,
-    memory: Memory,
+    memory: VolatileState,
     parked: Option<Parked>,
     /// The other voter of a fence pair.
     fellow: Option<NodeId>,
@@ -83,12 +83,12 @@ impl Voter {
     pub fn new(
         candidates: Vec<NodeId>,
         timetable: Timetable,
-        (register, mut memory): (Register, Memory),
-        quarantine: Option<Stamp>,
+        (register, mut memory): (Register, VolatileState),
+        quarantine: Option<Timestamp>,
     ) -> Voter {
         memory.quarantine = quarantine.or(memory.quarantine);
         // A voter that never accepted a value never granted a lease: it owes nothing, whatever it forgot.
-        memory.quarantine.take_if(|_| register.accepted.is_none() || taken_out(Fault::NoQuarantine));
+        memory.quarantine.take_if(|_| register.accepted.is_none() || is_disabled(Fault::NoQuarantine));
         Voter { candidates, timetable, register, memory, parked: None, fellow: None }
     }
 
@@ -96,16 +96,16 @@ impl Voter {
     #[must_use]
     pub fn with_fence_vote(mut self, fellow: NodeId, boot: Option<u64>) -> Voter {
         self.fellow = Some(fellow);
-        self.memory.fellow_boot = boot.unwrap_or(self.memory.fellow_boot);
+        self.memory.peer_boot = boot.unwrap_or(self.memory.peer_boot);
         self
     }
 
     /// Requires the returning peer's own vote again, before its query is answered (F4).
-    pub fn fellow_returned(&mut self, boot: u64) -> Vec<VoterCommand> {
-        if self.fellow.is_none() || taken_out(Fault::CreditOutlivesReturn) {
+    pub fn peer_returned(&mut self, boot: u64) -> Vec<VoterCommand> {
+        if self.fellow.is_none() || is_disabled(Fault::CreditOutlivesReturn) {
             return Vec::new();
         }
-        (self.memory.credit, self.memory.fellow_boot) = (false, boot);
+        (self.memory.credit, self.memory.peer_boot) = (false, boot);
         vec![VoterCommand::Remember(self.memory)]
     }
 
@@ -115,9 +115,9 @@ impl Voter {
     }
 
     /// Accepts a fence proof as the peer's vote, if it matches the boot in which the peer was last seen (F3).
-    fn note_proof(&mut self, fenced: Option<Fenced>) -> Option<VoterCommand> {
+    fn note_proof(&mut self, fenced: Option<FenceProof>) -> Option<VoterCommand> {
         let proof = fenced.filter(|proof| Some(proof.node) == self.fellow && !self.memory.credit)?;
-        if proof.incarnation.boot != self.memory.fellow_boot && !taken_out(Fault::CreditForAnyBoot) {
+        if proof.incarnation.boot != self.memory.peer_boot && !is_disabled(Fault::CreditForAnyBoot) {
             return None;
         }
         self.memory.credit = true;
@@ -126,7 +126,7 @@ impl Voter {
 
     /// Returns the state to restore after a daemon restart.
     #[must_use]
-    pub fn memory(&self) -> &Memory {
+    pub fn memory(&self) -> &VolatileState {
         &self.memory
     }
 
@@ -138,33 +138,33 @@ impl Voter {
 
     /// The lease this voter is bound by at `now`.
     #[must_use]
-    pub fn live(&self, now: Stamp) -> Option<LiveLease> {
+    pub fn live(&self, now: Timestamp) -> Option<LiveLease> {
         let grant = self.owed(now)?;
         Some(LiveLease { holder: grant.holder, epoch: grant.epoch, left: now.longest_until(grant.until) })
     }
 
-    fn owed(&self, now: Stamp) -> Option<Grant> {
-        let over = |until| if taken_out(Fault::VoterCountsFast) { now.any_past(until) } else { now.both_past(until) };
+    fn owed(&self, now: Timestamp) -> Option<Grant> {
+        let over = |until| if is_disabled(Fault::VoterCountsFast) { now.any_past(until) } else { now.both_past(until) };
         self.memory.grant.filter(|grant| !over(grant.until))
     }
 
     /// Returns whether a forgotten or earlier grant may outlast a new one. The register must then keep the longer
     /// quarantine time.
     #[must_use]
-    pub fn owes_longer(&self, now: Stamp) -> bool {
+    pub fn owes_longer(&self, now: Timestamp) -> bool {
         let granted = now.plus(self.timetable.lease);
         self.in_quarantine(now) || self.memory.grant.is_some_and(|grant| !granted.both_past(grant.until))
     }
 
     /// True while the voter may owe a lease that it has forgotten, or stands in for a majority that may have granted one.
     #[must_use]
-    pub fn in_quarantine(&self, now: Stamp) -> bool {
+    pub fn in_quarantine(&self, now: Timestamp) -> bool {
         is_ahead(self.memory.quarantine, now) || is_ahead(self.memory.forced, now)
     }
 
     /// Boot-clock time at which [`Voter::tick`] has something to do: a parked request can be answered.
     #[must_use]
-    pub fn wake_at(&self, now: Stamp) -> Option<u64> {
+    pub fn wake_at(&self, now: Timestamp) -> Option<u64> {
         self.parked?;
         let grant = self.memory.grant.map(|grant| now.wake_for(grant.until));
         let [quarantine, forced] = [self.memory.quarantine, self.memory.forced].map(|end| Some(now.wake_for(end?)));
@@ -172,7 +172,7 @@ impl Voter {
     }
 
     /// Answers the parked request once it is no longer blocked.
-    pub fn tick(&mut self, now: Stamp) -> Vec<VoterCommand> {
+    pub fn tick(&mut self, now: Timestamp) -> Vec<VoterCommand> {
         self.memory.quarantine.take_if(|end| now.both_past(*end));
         self.memory.forced.take_if(|end| now.both_past(*end));
         let Some(parked) = self.parked else { return Vec::new() };
@@ -188,11 +188,11 @@ impl Voter {
     }
 
     /// Handles `message`, which the session layer has proven to come from `from`.
-    pub fn handle(&mut self, now: Stamp, from: NodeId, message: ToVoter) -> Vec<VoterCommand> {
+    pub fn handle(&mut self, now: Timestamp, from: NodeId, message: ToVoter) -> Vec<VoterCommand> {
         match message {
             ToVoter::Read => {
                 let Register { promised, accepted } = self.register;
-                let fellow = self.fellow.map(|_| self.memory.fellow_boot);
+                let fellow = self.fellow.map(|_| self.memory.peer_boot);
                 vec![reply(from, FromVoter::State { promised, accepted, live: self.live(now), fellow })]
             }
             ToVoter::Prepare { ballot, park, fenced } => self.prepare(now, from, ballot, park, fenced),
@@ -204,7 +204,7 @@ impl Voter {
 
     /// Returns why `from` cannot get a promise now (V1, V2). A fenced lease does not block, and a forgotten grant can
     /// only belong to the recorded incarnation.
-    fn gate(&self, now: Stamp, from: NodeId, fenced: Option<Fenced>) -> Option<Refusal> {
+    fn gate(&self, now: Timestamp, from: NodeId, fenced: Option<FenceProof>) -> Option<Refusal> {
         let ended = |holder, incarnation| fenced.is_some_and(|proof| proof.ends(holder, incarnation));
         let recorded = self
             .register
@@ -214,29 +214,29 @@ impl Voter {
             return Some(Refusal::Quarantine);
         }
         let owed = self.owed(now).filter(|grant| grant.holder != from && !ended(grant.holder, grant.incarnation));
-        owed.filter(|_| !taken_out(Fault::PrepareIgnoresLease)).map(|_| Refusal::LeaseLive)
+        owed.filter(|_| !is_disabled(Fault::PrepareIgnoresLease)).map(|_| Refusal::LeaseLive)
     }
 
-    fn refuse(&self, now: Stamp, to: NodeId, ballot: Ballot, why: Refusal) -> VoterCommand {
+    fn refuse(&self, now: Timestamp, to: NodeId, ballot: Ballot, why: Refusal) -> VoterCommand {
         reply(to, FromVoter::Refused { ballot, promised: self.register.promised, why, live: self.live(now) })
     }
 
     fn speaks_for_itself(&self, from: NodeId, ballot: Ballot) -> bool {
-        (ballot.node == from || taken_out(Fault::AnybodysBallot)) && self.candidates.contains(&from)
+        (ballot.node == from || is_disabled(Fault::AnybodysBallot)) && self.candidates.contains(&from)
     }
 
     fn prepare(
         &mut self,
-        now: Stamp,
+        now: Timestamp,
         from: NodeId,
         ballot: Ballot,
         park: bool,
-        fenced: Option<Fenced>,
+        fenced: Option<FenceProof>,
     ) -> Vec<VoterCommand> {
         if !self.speaks_for_itself(from, ballot) {
             return vec![self.refuse(now, from, ballot, Refusal::NotCandidate)];
         }
-        if ballot < self.register.promised && !taken_out(Fault::PromiseGoesBack) {
+        if ballot < self.register.promised && !is_disabled(Fault::PromiseGoesBack) {
             return vec![self.refuse(now, from, ballot, Refusal::HigherBallot)];
         }
         if let Some(why) = self.gate(now, from, fenced) {
@@ -249,7 +249,7 @@ impl Voter {
             return commands;
         }
         let mut commands: Vec<_> = self.note_proof(fenced).into_iter().collect();
-        if ballot > self.register.promised || taken_out(Fault::PromiseGoesBack) {
+        if ballot > self.register.promised || is_disabled(Fault::PromiseGoesBack) {
             self.register.promised = ballot;
             commands.push(VoterCommand::Persist(self.register));
         }
@@ -260,11 +260,11 @@ impl Voter {
         commands
     }
 
-    fn accept(&mut self, now: Stamp, from: NodeId, ballot: Ballot, value: Value) -> Vec<VoterCommand> {
+    fn accept(&mut self, now: Timestamp, from: NodeId, ballot: Ballot, value: LeaseRecord) -> Vec<VoterCommand> {
         if !self.speaks_for_itself(from, ballot) || !self.candidates.contains(&value.holder) {
             return vec![self.refuse(now, from, ballot, Refusal::NotCandidate)];
         }
-        if ballot < self.register.promised && !taken_out(Fault::AcceptBelowPromise) {
+        if ballot < self.register.promised && !is_disabled(Fault::AcceptBelowPromise) {
             return vec![self.refuse(now, from, ballot, Refusal::HigherBallot)];
         }
         let mut commands = Vec::new();
@@ -273,8 +273,8 @@ impl Voter {
             commands.push(VoterCommand::Persist(self.register));
         }
         // A delayed Accept for a released term is acknowledged but grants nothing.
-        let over = self.is_released(&value) && !taken_out(Fault::AcceptRevivesReleased);
-        if !over && !taken_out(Fault::AcceptGrantsNothing) {
+        let over = self.is_released(&value) && !is_disabled(Fault::AcceptRevivesReleased);
+        if !over && !is_disabled(Fault::AcceptGrantsNothing) {
             commands.push(self.start_lease(now, value));
         }
         commands
@@ -284,10 +284,10 @@ impl Voter {
 
     /// Grants the lease. A grant is never shortened, even if the configured lease is, because a gate may sleep until
     /// the old deadline (V7).
-    fn start_lease(&mut self, now: Stamp, value: Value) -> VoterCommand {
-        let Value { holder, incarnation, epoch, .. } = value;
+    fn start_lease(&mut self, now: Timestamp, value: LeaseRecord) -> VoterCommand {
+        let LeaseRecord { holder, incarnation, epoch, .. } = value;
         let same = |grant: &Grant| grant.holder == holder && grant.incarnation == incarnation;
-        let before = self.memory.grant.filter(same).filter(|_| !taken_out(Fault::PromiseShrinks));
+        let before = self.memory.grant.filter(same).filter(|_| !is_disabled(Fault::PromiseShrinks));
         let fresh = now.plus(self.timetable.lease);
         let until = before.map_or(fresh, |grant| fresh.later(grant.until));
         self.memory.grant = Some(Grant { holder, incarnation, epoch, until });
@@ -296,7 +296,7 @@ impl Voter {
 
     fn renew(
         &mut self,
-        now: Stamp,
+        now: Timestamp,
         from: NodeId,
         epoch: Epoch,
         incarnation: Incarnation,
@@ -317,30 +317,31 @@ impl Voter {
     fn may_renew(&self, from: NodeId, epoch: Epoch, incarnation: Incarnation) -> bool {
         let Some((ballot, value)) = self.register.accepted else { return false };
         let promised = self.register.promised;
-        (value.is_of(&Value::tenure(epoch, from, incarnation)) || taken_out(Fault::RenewAnyHolder))
-            && (!self.is_released(&value) || taken_out(Fault::ReleasedIsRenewed))
-            && (promised == ballot || promised.node == from || taken_out(Fault::RenewDespitePromise))
+        (value.is_of(&LeaseRecord::tenure(epoch, from, incarnation)) || is_disabled(Fault::RenewAnyHolder))
+            && (!self.is_released(&value) || is_disabled(Fault::ReleasedIsRenewed))
+            && (promised == ballot || promised.node == from || is_disabled(Fault::RenewDespitePromise))
     }
 
-    fn is_released(&self, value: &Value) -> bool {
+    fn is_released(&self, value: &LeaseRecord) -> bool {
         self.memory.released.is_some_and(|released| released.is_of(value))
     }
 
-    fn release(&mut self, now: Stamp, from: NodeId, epoch: Epoch, incarnation: Incarnation) -> Vec<VoterCommand> {
-        let tenure = Value::tenure(epoch, from, incarnation);
-        if self.register.accepted.is_none_or(|(_, value)| !value.is_of(&tenure)) && !taken_out(Fault::ReleaseOfAnything)
+    fn release(&mut self, now: Timestamp, from: NodeId, epoch: Epoch, incarnation: Incarnation) -> Vec<VoterCommand> {
+        let tenure = LeaseRecord::tenure(epoch, from, incarnation);
+        if self.register.accepted.is_none_or(|(_, value)| !value.is_of(&tenure))
+            && !is_disabled(Fault::ReleaseOfAnything)
         {
             return Vec::new();
         }
         // Any forgotten grant was this lease, which has now ended.
-        self.memory = Memory { grant: None, released: Some(tenure), quarantine: None, ..self.memory };
+        self.memory = VolatileState { grant: None, released: Some(tenure), quarantine: None, ..self.memory };
         let mut commands = vec![VoterCommand::Remember(self.memory)];
         commands.extend(self.tick(now));
         commands
     }
 }
 
-fn is_ahead(end: Option<Stamp>, now: Stamp) -> bool {
+fn is_ahead(end: Option<Timestamp>, now: Timestamp) -> bool {
     end.is_some_and(|end| !now.both_past(end))
 }
 

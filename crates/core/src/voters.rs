@@ -7,7 +7,7 @@
 //! It answers lease clients that use the same list, or the list without the readmitted voter, because nodes are updated
 //! one at a time. Clients of the first release send no list and are always answered.
 
-use crate::fault::{Fault, taken_out};
+use crate::fault::{Fault, is_disabled};
 use crate::id::{NodeId, fnv1a};
 
 /// The digest of a voter list and those of its valid predecessors.
@@ -37,8 +37,8 @@ impl VoterList {
 
     /// Returns whether this list equals or may succeed `other`. `None` comes from releases without lists.
     #[must_use]
-    pub fn goes_with(&self, other: Option<u64>) -> bool {
-        other.is_none_or(|other| other == self.digest || self.before.contains(&other)) || taken_out(Fault::AnyVoters)
+    pub fn is_compatible(&self, other: Option<u64>) -> bool {
+        other.is_none_or(|other| other == self.digest || self.before.contains(&other)) || is_disabled(Fault::AnyVoters)
     }
 }
 
@@ -63,7 +63,7 @@ mod tests {
         let list = VoterList::new(&[A, B, W], &[]);
         assert_eq!(list, VoterList::new(&[W, A, B], &[]));
         assert_eq!(list.digest(), 0x0c26_4d23_6a2d_f9a0);
-        assert!(list.goes_with(Some(list.digest())) && list.goes_with(None));
+        assert!(list.is_compatible(Some(list.digest())) && list.is_compatible(None));
     }
 
     #[test]
@@ -71,7 +71,10 @@ mod tests {
         let list = VoterList::new(&[A, B, W], &[]);
         for other in [vec![A], vec![A, B], vec![A, B, C], vec![A, B, C, W], vec![]] {
             let other = VoterList::new(&other, &[]);
-            assert!(!list.goes_with(Some(other.digest())) && !other.goes_with(Some(list.digest())), "{other:?}");
+            assert!(
+                !list.is_compatible(Some(other.digest())) && !other.is_compatible(Some(list.digest())),
+                "{other:?}"
+            );
         }
     }
 
@@ -79,10 +82,10 @@ mod tests {
     fn one_voter_that_was_lost_may_come_back_at_a_time() {
         let names = |voters: &[NodeId]| Some(VoterList::new(voters, &[]).digest());
         let both = VoterList::new(&[A, B], &[B]);
-        assert!(both.goes_with(names(&[A])) && both.goes_with(names(&[A, B])));
-        assert!(!both.goes_with(names(&[B])), "A was never lost");
+        assert!(both.is_compatible(names(&[A])) && both.is_compatible(names(&[A, B])));
+        assert!(!both.is_compatible(names(&[B])), "A was never lost");
         let three = VoterList::new(&[A, B, W], &[B, W]);
-        assert!(three.goes_with(names(&[A, B])) && !three.goes_with(names(&[A])), "two at once");
-        assert!(!VoterList::new(&[A], &[]).goes_with(names(&[A, B])), "an older file");
+        assert!(three.is_compatible(names(&[A, B])) && !three.is_compatible(names(&[A])), "two at once");
+        assert!(!VoterList::new(&[A], &[]).is_compatible(names(&[A, B])), "an older file");
     }
 }

@@ -50,20 +50,20 @@ impl AsFd for Timer {
 }
 
 /// An async [`Timer`].
-pub struct Alarm {
+pub struct AsyncTimer {
     timer: Timer,
     expired: AsyncFd<OwnedFd>,
     /// The current deadline.
     set: u64,
 }
 
-impl Alarm {
+impl AsyncTimer {
     /// # Errors
     /// Fails if the timerfd cannot be created.
-    pub fn new() -> io::Result<Alarm> {
+    pub fn new() -> io::Result<AsyncTimer> {
         let timer = Timer::new()?;
         let expired = register_readable(timer.as_fd().try_clone_to_owned()?)?;
-        Ok(Alarm { timer, expired, set: 0 })
+        Ok(AsyncTimer { timer, expired, set: 0 })
     }
 
     /// Waits until `boot`, in nanoseconds of the boot clock. Safe to cancel.
@@ -107,7 +107,7 @@ mod tests {
     fn the_alarm_never_fires_early_and_can_be_reset() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
         runtime.block_on(async {
-            let mut alarm = Alarm::new().unwrap();
+            let mut alarm = AsyncTimer::new().unwrap();
             for wait in [30_000_000, 0, 1_000_000] {
                 let at = clock::now().boot + wait;
                 alarm.until(at).await.unwrap();

@@ -69,7 +69,7 @@ fn storage_id(path: &Path) -> Option<StorageId> {
 ///
 /// # Errors
 /// Describes the first alias found.
-pub fn apart(config: &Config, me: &str) -> Result<(), String> {
+pub fn check_distinct_storage(config: &Config, me: &str) -> Result<(), String> {
     let served = fs::read_dir(DEVICE_DIRECTORY).into_iter().flatten().flatten().map(|entry| entry.path());
     let served = served.map(|path| (format!("the volume device {}", path.display()), path));
     let shared = config.groups_of(me).flat_map(|group| &group.shared);
@@ -108,10 +108,10 @@ mod tests {
             }
             config
         };
-        let refused = apart(&config("one", "link"), "alpha").unwrap_err();
+        let refused = check_distinct_storage(&config("one", "link"), "alpha").unwrap_err();
         assert!(refused.contains("link is the same as") && refused.contains("one of volume"), "{refused}");
-        assert_eq!(apart(&config("one", "other"), "alpha"), Ok(()), "a missing path is ignored");
-        assert_eq!(apart(&config("one", "link"), "beta"), Ok(()), "other nodes' paths are ignored");
+        assert_eq!(check_distinct_storage(&config("one", "other"), "alpha"), Ok(()), "a missing path is ignored");
+        assert_eq!(check_distinct_storage(&config("one", "link"), "beta"), Ok(()), "other nodes' paths are ignored");
     }
 
     #[test]

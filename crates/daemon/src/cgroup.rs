@@ -11,7 +11,7 @@ pub fn root() -> &'static Path {
 
 /// Returns the directory of `slice`. systemd nests `a-b.slice` in `a.slice`.
 #[must_use]
-pub fn of_slice(slice: &str) -> PathBuf {
+pub fn slice_directory(slice: &str) -> PathBuf {
     let stem = slice.strip_suffix(".slice").unwrap_or(slice);
     let mut path = root().to_owned();
     for (place, _) in stem.match_indices('-') {
@@ -22,7 +22,7 @@ pub fn of_slice(slice: &str) -> PathBuf {
 
 /// Returns the directory for a `ControlGroup=` value, which is empty for a unit without processes.
 #[must_use]
-pub fn of_unit(group: &str) -> Option<PathBuf> {
+pub fn unit_directory(group: &str) -> Option<PathBuf> {
     let group = group.strip_prefix('/').filter(|group| !group.is_empty())?;
     Some(root().join(group))
 }
@@ -36,8 +36,8 @@ pub fn populated(directory: &Path) -> bool {
 /// Whether the gate unit has a running process. A file lock would not do, because any user who can read the file could
 /// hold it.
 #[must_use]
-pub fn gate_lives(unit: &str) -> bool {
-    populated(&of_slice("hotspare.slice").join(unit))
+pub fn is_gate_running(unit: &str) -> bool {
+    populated(&slice_directory("hotspare.slice").join(unit))
 }
 
 #[cfg(test)]
@@ -46,14 +46,14 @@ mod tests {
 
     #[test]
     fn dashes_nest_slices() {
-        assert!(of_slice("cluster-default.slice").ends_with("cluster.slice/cluster-default.slice"));
-        assert_eq!(of_slice("cluster.slice"), root().join("cluster.slice"));
+        assert!(slice_directory("cluster-default.slice").ends_with("cluster.slice/cluster-default.slice"));
+        assert_eq!(slice_directory("cluster.slice"), root().join("cluster.slice"));
     }
 
     #[test]
     fn a_unit_without_processes_has_no_directory() {
-        assert_eq!(of_unit(""), None);
-        assert_eq!(of_unit("/"), None, "the root cgroup is not a unit");
-        assert_eq!(of_unit("/system.slice/x.service"), Some(root().join("system.slice/x.service")));
+        assert_eq!(unit_directory(""), None);
+        assert_eq!(unit_directory("/"), None, "the root cgroup is not a unit");
+        assert_eq!(unit_directory("/system.slice/x.service"), Some(root().join("system.slice/x.service")));
     }
 }

@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 ///
 /// # Errors
 /// Fails if waiting fails.
-pub fn wait_within(child: &mut Child, limit: Duration) -> io::Result<Option<ExitStatus>> {
-    let ended = end_within(child, limit)?;
+pub fn wait_or_kill(child: &mut Child, limit: Duration) -> io::Result<Option<ExitStatus>> {
+    let ended = wait_timeout(child, limit)?;
     if ended.is_none() {
         let _ = killpg(Pid::from_raw(i32::try_from(child.id()).expect("a pid")), Signal::SIGKILL);
         child.wait()?;
@@ -29,7 +29,7 @@ pub fn wait_within(child: &mut Child, limit: Duration) -> io::Result<Option<Exit
 ///
 /// # Errors
 /// Fails if waiting fails.
-pub fn end_within(child: &mut Child, limit: Duration) -> io::Result<Option<ExitStatus>> {
+pub fn wait_timeout(child: &mut Child, limit: Duration) -> io::Result<Option<ExitStatus>> {
     let began = Instant::now();
     let end = pidfd_open(rustix::process::Pid::from_child(child), PidfdFlags::empty())?;
     loop {
@@ -59,9 +59,9 @@ mod tests {
     #[test]
     fn the_status_is_returned_and_a_timeout_kills_the_process_group() {
         let long = Duration::from_secs(60);
-        assert_eq!(wait_within(&mut shell("exit 3"), long).unwrap().unwrap().code(), Some(3));
+        assert_eq!(wait_or_kill(&mut shell("exit 3"), long).unwrap().unwrap().code(), Some(3));
         let mut hangs = shell("tail -f /dev/null & tail -f /dev/null");
-        assert_eq!(wait_within(&mut hangs, Duration::from_millis(50)).unwrap(), None);
+        assert_eq!(wait_or_kill(&mut hangs, Duration::from_millis(50)).unwrap(), None);
         // All processes inherited the pipe, so end-of-file proves that all have exited.
         hangs.stdout.unwrap().read_to_end(&mut Vec::new()).unwrap();
     }

@@ -1,6 +1,6 @@
 //! Access to the system clocks and the boot ID.
 
-use hotspare_core::Stamp;
+use hotspare_core::Timestamp;
 use nix::libc;
 use nix::sys::time::{TimeSpec, TimeValLike};
 use nix::time::{ClockId, ClockNanosleepFlags, clock_gettime, clock_nanosleep};
@@ -8,17 +8,17 @@ use std::time::Duration;
 
 /// Reads both clocks that the lease protocol uses.
 #[must_use]
-pub fn now() -> Stamp {
+pub fn now() -> Timestamp {
     let read = |clock| -> u64 {
         let time = clock_gettime(clock).expect("the kernel has this clock");
         hotspare_core::time::nanos(Duration::from(time))
     };
-    Stamp { boot: read(ClockId::CLOCK_BOOTTIME), raw: read(ClockId::CLOCK_MONOTONIC_RAW) }
+    Timestamp { boot: read(ClockId::CLOCK_BOOTTIME), raw: read(ClockId::CLOCK_MONOTONIC_RAW) }
 }
 
 /// Returns the CPU time used by this thread.
 #[must_use]
-pub fn busy() -> Duration {
+pub fn thread_cpu_time() -> Duration {
     clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).expect("the kernel has this clock").into()
 }
 
@@ -31,7 +31,7 @@ pub fn epoch() -> Duration {
 
 /// Whether the kernel considers the wall clock synchronised. Returns `None` if the query is denied, as in a container.
 #[must_use]
-pub fn is_set() -> Option<bool> {
+pub fn is_synchronized() -> Option<bool> {
     // SAFETY: `timex` is valid when zeroed, and the call changes nothing when `modes` is zero.
     #[allow(unsafe_code)]
     let (answer, found) = unsafe {

@@ -33,30 +33,30 @@ pub fn routes(config: &Config, me: &Node, port: Port) -> BTreeMap<NodeId, Vec<So
         let addresses = if node.id == me.id { vec![IpAddr::V4(Ipv4Addr::LOCALHOST)] } else { node.links.clone() };
         (node.id, addresses.into_iter().map(|ip| SocketAddr::new(ip, number)).collect())
     };
-    config.living().map(route).collect()
+    config.active_nodes().map(route).collect()
 }
 
 /// The sockets of one daemon: one for each address family that the cluster uses.
-pub struct Datagrams {
+pub struct UdpSockets {
     v4: AsyncFd<UdpSocket>,
     v6: Option<AsyncFd<UdpSocket>>,
     /// The number of datagrams that the kernel refused to send.
     pub unsent: u64,
 }
 
-impl Datagrams {
+impl UdpSockets {
     /// Listens on `port` on all addresses.
     ///
     /// # Errors
     /// Fails if the port is in use.
-    pub fn bind(port: u16, config: &Config) -> io::Result<Datagrams> {
+    pub fn bind(port: u16, config: &Config) -> io::Result<UdpSockets> {
         let v4 = register_readable(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port))?)?;
         let wants_v6 = config.nodes.iter().flat_map(|node| &node.links).any(IpAddr::is_ipv6);
         // Reachability checks of IPv6 service addresses also use this socket, but can work without it.
         let serves_v6 = config.groups.iter().flat_map(|group| &group.addresses).any(|address| address.net.is_ipv6());
         let open_v6 = || bind_v6(port).and_then(register_readable);
         let v6 = if wants_v6 { Some(open_v6()?) } else { serves_v6.then(open_v6).and_then(Result::ok) };
-        Ok(Datagrams { v4, v6, unsent: 0 })
+        Ok(UdpSockets { v4, v6, unsent: 0 })
     }
 
     /// Receives the next datagram. Safe to cancel.

@@ -44,7 +44,7 @@ impl Failure {
 
 impl Exit {
     /// Returns a closure that adds context and this status to an error: `.map_err(Exit::IoErr.why("cannot write"))`.
-    pub fn why<E: std::fmt::Display>(self, what: impl std::fmt::Display) -> impl FnOnce(E) -> Failure {
+    pub fn context<E: std::fmt::Display>(self, what: impl std::fmt::Display) -> impl FnOnce(E) -> Failure {
         move |error| Failure::new(self, format!("{what}: {error}"))
     }
 }

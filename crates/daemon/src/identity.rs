@@ -5,7 +5,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hotspare_config::{Config, Node};
 use hotspare_core::{NodeId, VoterList};
-use hotspare_wire::{Cluster, Endpoint, Key, Service};
+use hotspare_wire::{Endpoint, HandshakeParameters, Key, Service};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -23,7 +23,7 @@ const NO_KEY: &[u8] = b"none";
 /// # Errors
 /// Fails if the host name is unavailable or not UTF-8.
 pub fn host_name() -> Result<String, Failure> {
-    let name = nix::unistd::gethostname().map_err(Exit::OsErr.why("cannot read the host name"))?;
+    let name = nix::unistd::gethostname().map_err(Exit::OsErr.context("cannot read the host name"))?;
     name.into_string()
         .map_err(|name| Failure::new(Exit::OsErr, format!("the host name {} is not valid UTF-8", name.display())))
 }
@@ -77,16 +77,16 @@ fn credential(name: &str, fallback: &str) -> PathBuf {
 ///
 /// # Errors
 /// Fails if the key is missing, invalid or not the one configured for `node`.
-pub fn key_of(config: &Config, node: &Node) -> Result<Key, Failure> {
+pub fn load_key(config: &Config, node: &Node) -> Result<Key, Failure> {
     let path = credential("node.key", KEY);
     let shown = path.display();
     let key = read_key(&path).map_err(|error| match error.kind() {
         ErrorKind::PermissionDenied => {
             Failure::new(Exit::NoPerm, format!("cannot read the private key {shown}: only root can read it"))
         }
-        _ => {
-            Exit::Config.why(format!("cannot read the private key {shown} (create one with `hotspare keygen`)"))(error)
-        }
+        _ => Exit::Config.context(format!("cannot read the private key {shown} (create one with `hotspare keygen`)"))(
+            error,
+        ),
     })?;
     let key = key.ok_or_else(|| match hotspare_config::read(&path) {
         Ok(text) if text.trim_ascii() == NO_KEY => {
@@ -128,7 +128,11 @@ pub fn read_key(path: &Path) -> std::io::Result<Option<Key>> {
 #[must_use]
 pub fn parse_key(text: &str) -> Option<Key> {
     let lines = text.trim_start_matches('\u{feff}').split(['\n', '\r']).map(str::trim);
-    lines.into_iter().find(|line| !line.is_empty() && !line.starts_with('#')).and_then(hotspare_config::key_of).map(Key)
+    lines
+        .into_iter()
+        .find(|line| !line.is_empty() && !line.starts_with('#'))
+        .and_then(hotspare_config::parse_key)
+        .map(Key)
 }
 
 /// Returns the contents of the key file and the public key in base64.
@@ -143,9 +147,9 @@ pub fn format_key(key: &Key) -> (String, String) {
 #[must_use]
 pub fn endpoint(config: &Config, key: &Key, service: Service, reply_timeout: Duration) -> Endpoint {
     let seed = u32::try_from(crate::clock::seed() >> 32).expect("32 bits");
-    let mut endpoint = Endpoint::new(key.clone(), cluster_of(config), service, reply_timeout, seed);
+    let mut endpoint = Endpoint::new(key.clone(), handshake_parameters(config), service, reply_timeout, seed);
     endpoint.set_epoch(crate::clock::epoch());
-    config.living().for_each(|node| endpoint.add_peer(node.id, node.key));
+    config.active_nodes().for_each(|node| endpoint.add_peer(node.id, node.key));
     endpoint
 }
 
@@ -170,9 +174,9 @@ fn secret() -> Result<Vec<u8>, Failure> {
     }
 }
 
-/// Returns the cluster's handshake parameters. [`key_of`] has already verified that the secret is readable.
+/// Returns the cluster's handshake parameters. [`load_key`] has already verified that the secret is readable.
 #[must_use]
-pub fn cluster_of(config: &Config) -> Cluster {
+pub fn handshake_parameters(config: &Config) -> HandshakeParameters {
     let secret = secret().unwrap_or_default();
-    Cluster::new(&config.cluster, secret.trim_ascii(), config.era())
+    HandshakeParameters::new(&config.cluster, secret.trim_ascii(), config.era())
 }

@@ -93,7 +93,7 @@ fn unit_of(cgroup: &str) -> Option<&str> {
 ///
 /// # Errors
 /// Fails if journald is not available.
-pub fn keep(
+pub fn record_operator_action(
     id: &str,
     priority: Priority,
     message: String,

@@ -3,25 +3,25 @@
 #[macro_use]
 mod print;
 
+pub mod active_config;
 pub mod alarm;
+pub mod atomic_file;
 pub mod block;
 pub mod cgroup;
 pub mod child;
 pub mod clock;
 pub mod datagrams;
 pub mod disk;
-pub mod ended;
 pub mod exit;
 pub mod identity;
-pub mod in_force;
+pub mod invocation;
 pub mod journal;
 pub mod message_id;
-pub mod modes;
 pub mod notify;
+pub mod permissions;
 pub mod reset;
 pub mod watchdog;
-pub mod whole;
 
 pub use exit::{Exit, Failure, run, set_version};
 pub use journal::{Priority, record};
-pub use print::{complain, plain, print, shell_word, try_print, typed};
+pub use print::{escape_controls, print, print_error, shell_quote, strip_controls, try_print};

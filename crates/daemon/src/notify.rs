@@ -45,7 +45,7 @@ static PENDING_STATUS: Mutex<Option<String>> = Mutex::new(None);
 static SOCKET: Mutex<Option<UnixDatagram>> = Mutex::new(None);
 
 /// Pings the watchdog. Only the main event loop may call this, since a ping from another task would prove nothing.
-pub fn alive() {
+pub fn ping_watchdog() {
     let now = crate::clock::now().boot;
     if now >= LAST_PING.load(Ordering::Relaxed) + PING_INTERVAL {
         LAST_PING.store(now, Ordering::Relaxed);
@@ -94,7 +94,7 @@ pub fn stopping(status: &str) {
 /// Puts a socket into systemd's descriptor store (`FileDescriptorStoreMax=`) until the unit stops. The final close of a
 /// packet socket waits for an RCU grace period of 10 ms or more. systemd closes asynchronously, so units ordered after
 /// this one are not delayed (docs/design.md). Descriptors stored by an earlier invocation are released.
-pub fn leave_closing(name: &str, socket: BorrowedFd<'_>) {
+pub fn store_descriptor(name: &str, socket: BorrowedFd<'_>) {
     // Close them only once, because their numbers are reused.
     static FORMER: Once = Once::new();
     FORMER.call_once(|| {

@@ -15,7 +15,7 @@ static FAILED: OnceLock<String> = OnceLock::new();
 /// Fails on other write errors, such as a full disk.
 pub fn try_print(text: impl Display) -> Result<bool, Failure> {
     let out = std::io::stdout();
-    write(&mut out.lock(), plain(&text.to_string(), out.is_terminal()))
+    write(&mut out.lock(), escape_controls(&text.to_string(), out.is_terminal()))
 }
 
 /// Prints `text`. A write error is reported by [`crate::run`] on exit.
@@ -26,9 +26,9 @@ pub fn print(text: impl Display) {
 }
 
 /// Prints `text` to standard error, ignoring write errors.
-pub fn complain(text: impl Display) {
+pub fn print_error(text: impl Display) {
     let out = std::io::stderr();
-    let _ = out.lock().write_all(plain(&text.to_string(), out.is_terminal()).as_bytes());
+    let _ = out.lock().write_all(escape_controls(&text.to_string(), out.is_terminal()).as_bytes());
 }
 
 /// Like `println!`, but uses [`print()`].
@@ -39,11 +39,11 @@ macro_rules! say {
     };
 }
 
-/// Replaces the standard macro, which panics if standard error is closed. Uses [`complain()`].
+/// Replaces the standard macro, which panics if standard error is closed. Uses [`print_error()`].
 #[macro_export]
 macro_rules! eprintln {
     ($($text:tt)*) => {
-        $crate::complain(format_args!("{}\n", format_args!($($text)*)))
+        $crate::print_error(format_args!("{}\n", format_args!($($text)*)))
     };
 }
 
@@ -51,7 +51,7 @@ macro_rules! eprintln {
 #[macro_export]
 macro_rules! eprint {
     ($($text:tt)*) => {
-        $crate::complain(format_args!($($text)*))
+        $crate::print_error(format_args!($($text)*))
     };
 }
 
@@ -63,7 +63,7 @@ pub(crate) fn output_result() -> Result<(), Failure> {
 /// Escapes terminal control characters in JSON notation, so JSON output keeps its meaning. With `colours`, colour
 /// sequences are kept.
 #[must_use]
-pub fn plain(text: &str, colours: bool) -> String {
+pub fn escape_controls(text: &str, colours: bool) -> String {
     let mut plain = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(at) = rest.find(is_terminal_control) {
@@ -82,7 +82,7 @@ pub fn plain(text: &str, colours: bool) -> String {
 
 /// Quotes `word` for a shell command that is suggested to the user.
 #[must_use]
-pub fn shell_word(word: impl Display) -> String {
+pub fn shell_quote(word: impl Display) -> String {
     let word = word.to_string();
     let bare = !word.is_empty()
         && word.chars().all(|character| character.is_ascii_alphanumeric() || "/.:_-+,@".contains(character));
@@ -106,7 +106,7 @@ fn colour(text: &str) -> Option<usize> {
 
 /// Removes escape sequences and control characters from text that a user entered.
 #[must_use]
-pub fn typed(reason: &str) -> String {
+pub fn strip_controls(reason: &str) -> String {
     let mut plain = String::new();
     let mut rest = reason.chars().peekable();
     while let Some(c) = rest.next() {
@@ -123,7 +123,7 @@ fn write(to: &mut impl Write, text: impl Display) -> Result<bool, Failure> {
     match write!(to, "{text}").and_then(|()| to.flush()) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
-        Err(error) => Err(Exit::IoErr.why("cannot write the output")(error)),
+        Err(error) => Err(Exit::IoErr.context("cannot write the output")(error)),
     }
 }
 
@@ -146,12 +146,12 @@ mod tests {
     fn only_visible_colours_pass_through() {
         let text = "\x1b[1;31mfire\x1b[0m\t\x1b[8mhidden\x1b[2J\x07\u{9b}H\u{202e}\r\n";
         let escaped = "\t\\u001b[8mhidden\\u001b[2J\\u0007\\u009bH\\u202e\\u000d\n";
-        assert_eq!(plain(text, true), format!("\x1b[1;31mfire\x1b[0m{escaped}"));
-        assert_eq!(plain(text, false), format!("\\u001b[1;31mfire\\u001b[0m{escaped}"));
+        assert_eq!(escape_controls(text, true), format!("\x1b[1;31mfire\x1b[0m{escaped}"));
+        assert_eq!(escape_controls(text, false), format!("\\u001b[1;31mfire\\u001b[0m{escaped}"));
     }
     #[test]
     fn escape_sequences_are_stripped_from_user_input() {
-        assert_eq!(typed("\u{1b}[1;31mfire\u{1b}[0m in \u{7}room 2"), "fire in room 2");
-        assert_eq!(typed("\"$(id)\" [sic] 100 % ö\nyes"), "\"$(id)\" [sic] 100 % ö\nyes");
+        assert_eq!(strip_controls("\u{1b}[1;31mfire\u{1b}[0m in \u{7}room 2"), "fire in room 2");
+        assert_eq!(strip_controls("\"$(id)\" [sic] 100 % ö\nyes"), "\"$(id)\" [sic] 100 % ö\nyes");
     }
 }

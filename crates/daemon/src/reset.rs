@@ -9,7 +9,7 @@ const FIRST_NAMESPACE: u64 = 0xEFFF_FFFC;
 ///
 /// # Errors
 /// Fails if /proc/sysrq-trigger cannot be written.
-pub fn at_once() -> io::Result<()> {
+pub fn sysrq_reboot() -> io::Result<()> {
     if nix::sys::stat::stat("/proc/self/ns/pid").is_ok_and(|namespace| namespace.st_ino == FIRST_NAMESPACE) {
         std::fs::write("/proc/sysrq-trigger", "b")?;
     }
@@ -19,7 +19,7 @@ pub fn at_once() -> io::Result<()> {
 /// Resets the machine or container. sysrq is preferred because reboot(2) first shuts down all devices, and could hang
 /// on the very disk that made a process unkillable. In a container, reboot(2) touches no devices.
 pub fn reboot() -> ! {
-    let _ = at_once();
+    let _ = sysrq_reboot();
     let _ = nix::sys::reboot::reboot(nix::sys::reboot::RebootMode::RB_AUTOBOOT);
     loop {
         std::thread::sleep(std::time::Duration::from_millis(100));

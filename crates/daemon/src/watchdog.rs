@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// The sysfs directory of watchdog devices.
-pub const FOLDER: &str = "/sys/class/watchdog";
+pub const SYSFS_DIRECTORY: &str = "/sys/class/watchdog";
 
 /// A watchdog device.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ impl Watchdog {
 
     /// Describes the device in one line.
     #[must_use]
-    pub fn words(&self) -> String {
+    pub fn describe(&self) -> String {
         let (identity, timeout) = (&self.identity, self.timeout.as_secs());
         match self.armed {
             true => format!("{} ({identity}) is armed: {timeout} s", self.name),
@@ -56,7 +56,7 @@ impl Watchdog {
 #[must_use]
 pub fn summary(all: &[Watchdog]) -> (bool, String) {
     match all.iter().find(|dog| dog.armed).or(all.first()) {
-        Some(dog) => (dog.armed, dog.words()),
+        Some(dog) => (dog.armed, dog.describe()),
         None => (false, "no hardware watchdog: a kernel hang will require a manual reset".into()),
     }
 }
@@ -81,7 +81,7 @@ mod tests {
         std::fs::create_dir(directory.path().join("watchdog2")).unwrap(); // Has no attributes.
         let all = Watchdog::all(directory.path());
         assert_eq!(all.len(), 2);
-        assert!(all[0].words().contains("watchdog0 (Software Watchdog) is not armed"), "{}", all[0].words());
+        assert!(all[0].describe().contains("watchdog0 (Software Watchdog) is not armed"), "{}", all[0].describe());
         assert_eq!(summary(&all), (true, "watchdog1 (i6300ESB timer) is armed: 10 s".into()));
     }
 }

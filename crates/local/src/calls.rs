@@ -1,6 +1,6 @@
 //! Passes control socket requests to a daemon's main loop and returns its replies.
 
-use crate::door::{Door, Guest, has_left};
+use crate::listener::{ControlConnection, ControlListener, is_disconnected};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io::{ErrorKind, Result};
@@ -15,7 +15,7 @@ const CALLS_MAX: usize = 64;
 const ANSWERS_MAX: usize = 16;
 
 /// A request type of a control socket.
-pub trait Question: DeserializeOwned + Send + 'static {
+pub trait RequestType: DeserializeOwned + Send + 'static {
     type Answer: Serialize + Send + Sync + 'static;
 
     /// Builds the reply to an invalid request.
@@ -26,23 +26,23 @@ pub trait Question: DeserializeOwned + Send + 'static {
 }
 
 /// A request or a disconnect.
-pub enum Call<Q: Question> {
-    Asks { caller: u64, root: bool, ask: Q, answer: Sender<Q::Answer> },
+pub enum Call<Q: RequestType> {
+    Request { caller: u64, root: bool, ask: Q, answer: Sender<Q::Answer> },
     HungUp { caller: u64 },
 }
 
 type QueuedCall<Q> = (Weak<UnixStream>, Call<Q>);
 
 /// The main loop's receiver of client events.
-pub struct Calls<Q: Question>(Receiver<QueuedCall<Q>>);
+pub struct CallQueue<Q: RequestType>(Receiver<QueuedCall<Q>>);
 
-impl<Q: Question> Calls<Q> {
+impl<Q: RequestType> CallQueue<Q> {
     /// Receives the next event, skipping requests that were cancelled by a disconnect.
     pub async fn recv(&mut self) -> Option<Call<Q>> {
         loop {
             let (stream, call) = self.0.recv().await?;
             match &call {
-                Call::Asks { ask, answer, .. } if ask.is_wish() && has_left(&stream) => {
+                Call::Request { ask, answer, .. } if ask.is_wish() && is_disconnected(&stream) => {
                     let _ = answer.try_send(Q::complaint("the client disconnected".into())); // the failed write ends the connection task
                 }
                 _ => return Some(call),
@@ -55,19 +55,19 @@ impl<Q: Question> Calls<Q> {
 ///
 /// # Errors
 /// Fails if the socket cannot be created.
-pub fn listen<Q: Question>(path: &Path, mode: u32) -> Result<Calls<Q>> {
-    let mut door = Door::open(path, mode)?;
+pub fn listen<Q: RequestType>(path: &Path, mode: u32) -> Result<CallQueue<Q>> {
+    let mut door = ControlListener::open(path, mode)?;
     let (calls, receiver) = channel(CALLS_MAX);
     tokio::spawn(async move {
         for caller in 1.. {
-            let guest = door.next().await;
+            let guest = door.accept().await;
             tokio::spawn(serve(guest, caller, calls.clone()));
         }
     });
-    Ok(Calls(receiver))
+    Ok(CallQueue(receiver))
 }
 
-async fn serve<Q: Question>(mut guest: Guest, caller: u64, calls: Sender<QueuedCall<Q>>) {
+async fn serve<Q: RequestType>(mut guest: ControlConnection, caller: u64, calls: Sender<QueuedCall<Q>>) {
     let (answer, mut answers) = channel(ANSWERS_MAX);
     let heard = read_requests(&mut guest, caller, &calls, answer, &mut answers).await;
     let _ = calls.send((guest.stream(), Call::HungUp { caller })).await;
@@ -91,8 +91,8 @@ async fn serve<Q: Question>(mut guest: Guest, caller: u64, calls: Sender<QueuedC
 }
 
 /// Reads requests until end of file.
-async fn read_requests<Q: Question>(
-    guest: &mut Guest,
+async fn read_requests<Q: RequestType>(
+    guest: &mut ControlConnection,
     caller: u64,
     calls: &Sender<QueuedCall<Q>>,
     answer: Sender<Q::Answer>,
@@ -117,7 +117,7 @@ async fn read_requests<Q: Question>(
         match serde_json::from_slice(&asked) {
             Ok(ask) => {
                 waits = true;
-                let call = Call::Asks { caller, root: guest.is_root(), ask, answer: answer.clone() };
+                let call = Call::Request { caller, root: guest.is_root(), ask, answer: answer.clone() };
                 calls.send((guest.stream(), call)).await.map_err(|_| ErrorKind::BrokenPipe)?;
             }
             Err(error) => {
@@ -142,11 +142,11 @@ mod tests {
     use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
     /// Connects a client as `uid` and returns both ends.
-    fn call(uid: u32) -> (UnixStream, Calls<ControlRequest>) {
+    fn call(uid: u32) -> (UnixStream, CallQueue<ControlRequest>) {
         let (ours, theirs) = UnixStream::pair().unwrap();
         let (sender, receiver) = channel(CALLS_MAX);
-        tokio::spawn(serve(Guest::as_uid(ours, uid), 7, sender));
-        (theirs, Calls(receiver))
+        tokio::spawn(serve(ControlConnection::as_uid(ours, uid), 7, sender));
+        (theirs, CallQueue(receiver))
     }
 
     async fn read_all(stream: &mut UnixStream) -> String {
@@ -160,7 +160,7 @@ mod tests {
         let (mut theirs, mut calls) = call(1000);
         theirs.write_all(b"{\"op\":\"status\"}").await.unwrap();
         theirs.shutdown().await.unwrap();
-        let Some(Call::Asks { caller: 7, root: false, ask: ControlRequest::Status, answer }) = calls.recv().await
+        let Some(Call::Request { caller: 7, root: false, ask: ControlRequest::Status, answer }) = calls.recv().await
         else {
             panic!()
         };
@@ -175,7 +175,7 @@ mod tests {
         for uid in [0, 1000] {
             let (mut theirs, mut calls) = call(uid);
             theirs.write_all(b"{\"op\":\"status\"}\n").await.unwrap();
-            let Some(Call::Asks { answer: _waits, .. }) = calls.recv().await else { panic!() };
+            let Some(Call::Request { answer: _waits, .. }) = calls.recv().await else { panic!() };
             drop(theirs);
             assert!(matches!(calls.recv().await, Some(Call::HungUp { caller: 7 })));
         }
@@ -192,7 +192,7 @@ mod tests {
             theirs.write_all(format!("{line}\n").as_bytes()).await.unwrap();
             drop(theirs); // before the loop has looked
             let next = calls.recv().await.unwrap();
-            assert_eq!(matches!(next, Call::Asks { .. }), counts, "{line}");
+            assert_eq!(matches!(next, Call::Request { .. }), counts, "{line}");
         }
     }
 
@@ -202,9 +202,9 @@ mod tests {
             let (theirs, mut calls) = call(uid);
             let mut theirs = BufReader::new(theirs);
             theirs.write_all(b"{\"op\":\"status\"}\n{\"op\":\"listen\"}\n").await.unwrap();
-            let Some(Call::Asks { answer, .. }) = calls.recv().await else { panic!() };
+            let Some(Call::Request { answer, .. }) = calls.recv().await else { panic!() };
             if several {
-                assert!(matches!(calls.recv().await, Some(Call::Asks { ask: ControlRequest::Listen, .. })));
+                assert!(matches!(calls.recv().await, Some(Call::Request { ask: ControlRequest::Listen, .. })));
             } else {
                 tokio::task::yield_now().await;
                 assert!(calls.0.try_recv().is_err());
@@ -212,7 +212,7 @@ mod tests {
             answer.try_send(ControlReply::Done { text: "a".into() }).unwrap();
             theirs.read_line(&mut String::new()).await.unwrap();
             if !several {
-                assert!(matches!(calls.recv().await, Some(Call::Asks { ask: ControlRequest::Listen, .. })));
+                assert!(matches!(calls.recv().await, Some(Call::Request { ask: ControlRequest::Listen, .. })));
             }
         }
     }
@@ -232,7 +232,7 @@ mod tests {
     async fn disconnects_client_that_does_not_read() {
         let (mut theirs, mut calls) = call(0);
         theirs.write_all(b"{\"op\":\"status\"}\n").await.unwrap();
-        let Some(Call::Asks { answer, .. }) = calls.recv().await else { panic!() };
+        let Some(Call::Request { answer, .. }) = calls.recv().await else { panic!() };
         answer.try_send(ControlReply::Done { text: "a".repeat(4 << 20) }).unwrap();
         assert!(matches!(calls.recv().await, Some(Call::HungUp { caller: 7 })));
     }

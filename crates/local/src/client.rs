@@ -33,13 +33,13 @@ pub enum ControlError {
     #[error("the daemon closed the connection")]
     HungUp,
     #[error("cannot parse the daemon's reply (it may be a different version): {0}")]
-    Garbled(#[from] serde_json::Error),
+    InvalidReply(#[from] serde_json::Error),
 }
 
 impl ControlError {
     /// Returns whether a retry may succeed.
     #[must_use]
-    pub fn may_pass(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         matches!(self, ControlError::Stuck { .. } | ControlError::Slow { .. })
     }
 
@@ -62,7 +62,7 @@ pub struct Client {
 ///
 /// # Errors
 /// Returns `WouldBlock` if the daemon does not accept in time, or any other connection error.
-pub fn reach(path: &Path) -> io::Result<UnixStream> {
+pub fn connect_with_timeout(path: &Path) -> io::Result<UnixStream> {
     let end = socket(AddressFamily::Unix, SockType::Stream, SockFlag::SOCK_CLOEXEC, None)?;
     setsockopt(&end, sockopt::SendTimeout, &TimeVal::new(SEND_TIMEOUT_SECS, 0))?;
     connect(end.as_raw_fd(), &UnixAddr::new(path)?)?;
@@ -83,7 +83,7 @@ impl Client {
     /// # Errors
     /// If it does not run, hangs, or is for root alone.
     pub fn connect(path: &Path, daemon: &'static str) -> Result<Client, ControlError> {
-        reach(path).map(Client::over).map_err(|source| ControlError::reaching(path, daemon, source))
+        connect_with_timeout(path).map(Client::over).map_err(|source| ControlError::reaching(path, daemon, source))
     }
 
     /// Wraps an existing connection.
@@ -96,7 +96,7 @@ impl Client {
     ///
     /// # Errors
     /// If the socket is gone.
-    pub fn patience(&mut self, span: Option<Duration>) -> Result<(), ControlError> {
+    pub fn set_timeout(&mut self, span: Option<Duration>) -> Result<(), ControlError> {
         Ok(self.reader.get_ref().set_read_timeout(span)?)
     }
 
@@ -145,10 +145,10 @@ impl Client {
     /// # Errors
     /// Fails on timeout or if the socket is closed.
     pub fn wait(&mut self, most: Duration, waits: impl FnOnce()) -> Result<(), ControlError> {
-        if self.reader.buffer().is_empty() && !comes(self.socket(), Some(most), waits) {
+        if self.reader.buffer().is_empty() && !wait_readable(self.socket(), Some(most), waits) {
             return Err(ControlError::Slow { seconds: most.as_secs() });
         }
-        self.patience(Some(NOTICE_DELAY)) // the rest of it is on its way
+        self.set_timeout(Some(NOTICE_DELAY)) // the rest of it is on its way
     }
 
     /// Returns the socket, for polling.
@@ -159,7 +159,7 @@ impl Client {
 }
 
 /// Returns whether `socket` becomes readable within `most` (`None` for no limit). Calls `waits` after one second.
-pub fn comes(socket: &UnixStream, most: Option<Duration>, waits: impl FnOnce()) -> bool {
+pub fn wait_readable(socket: &UnixStream, most: Option<Duration>, waits: impl FnOnce()) -> bool {
     let within = |span: Option<Duration>| {
         let span = span.map_or(PollTimeout::NONE, |span| PollTimeout::try_from(span).unwrap_or(PollTimeout::MAX));
         poll(&mut [PollFd::new(socket.as_fd(), PollFlags::POLLIN)], span).is_ok_and(|count| count > 0)
@@ -197,7 +197,7 @@ mod tests {
         let (mut daemon, _) = listener.accept().unwrap();
         let mut reply = 0;
         let error = client.wait(NOTICE_DELAY + Duration::from_millis(1), || reply += 1).unwrap_err();
-        assert!(error.may_pass() && reply == 1, "{error}");
+        assert!(error.is_transient() && reply == 1, "{error}");
         daemon.write_all(b"{\"is\":\"done\",\"text\":\"a\"}\n").unwrap();
         client.wait(NOTICE_DELAY, || reply += 1).unwrap();
         assert_eq!((client.receive().unwrap(), reply), (ControlReply::Done { text: "a".into() }, 1));

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 
 /// The findings file. It is removed when the service stops.
-pub const FOUND: &str = "/run/hotspare-health/found";
+pub const FINDINGS_FILE: &str = "/run/hotspare-health/found";
 /// Precedes the health problem in a `state` sentence. Older releases match on this text, so it must not change.
 pub const NOT_WELL: &str = "; not well: ";
 

@@ -5,15 +5,15 @@
 
 pub mod calls;
 mod client;
-pub mod door;
 pub mod health;
+pub mod listener;
 pub mod moves;
 pub mod page;
 pub mod reachability;
 pub mod strays;
 pub mod timers;
 
-pub use client::{Client, ControlError, comes, reach};
+pub use client::{Client, ControlError, connect_with_timeout, wait_readable};
 use hotspare_core::eligibility::Reason;
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -29,7 +29,7 @@ pub const HEARTBEAT: &str = "/run/hotspare-heartbeat/control.sock";
 /// The gates' runtime directory, with claims, stop proofs, configuration and open markers.
 pub const GATES: &str = "/run/hotspare-gate";
 /// The runtime directory of the volume daemons.
-pub const COPIES: &str = "/run/hotspare-replicate";
+pub const REPLICAS_DIR: &str = "/run/hotspare-replicate";
 /// The directory that records reserved shared disks.
 pub const DISKS: &str = "/run/hotspare-disk";
 /// Exists when another node has written a poison pill for this node to the heartbeat disk.
@@ -42,18 +42,18 @@ pub const STALE: &str = "/run/hotspare-stale";
 /// The error for a configuration whose voter list differs from the registers (V5).
 pub const OTHER_VOTERS: &str = "other voters: this node's /etc/hotspare/cluster.kdl lists different voters than the cluster uses, so it can neither \
      become primary nor vote. Copy the configuration from a working node and run `hotspare apply` here (to change the voters, see hotspare-arbiter(8), OTHER VOTERS)";
-/// Maximum line length in bytes. Unprivileged users are limited to [`door::USER_LINE_MAX`].
+/// Maximum line length in bytes. Unprivileged users are limited to [`listener::USER_LINE_MAX`].
 pub const LINE_MAX: usize = 256 * 1024;
 
 /// A file that triggers a path unit to start the primary role (`take`), stop it (`yield`) or fence a node (`fence`).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Order(PathBuf);
+pub struct Trigger(PathBuf);
 
-impl Order {
+impl Trigger {
     /// Names the trigger for a group or node. Each has its own directory; see [`STALE`].
     #[must_use]
-    pub fn new(about: &str, what: &str) -> Order {
-        Order(Path::new("/run/hotspare/orders").join(format!("{about}.{what}")).join("given"))
+    pub fn new(about: &str, what: &str) -> Trigger {
+        Trigger(Path::new("/run/hotspare/orders").join(format!("{about}.{what}")).join("given"))
     }
 
     /// Creates the directory, so that systemd watches it instead of a parent.
@@ -69,7 +69,7 @@ impl Order {
     ///
     /// # Errors
     /// Fails if the file cannot be written.
-    pub fn give(&self) -> io::Result<()> {
+    pub fn set(&self) -> io::Result<()> {
         self.give_with("")
     }
 
@@ -79,12 +79,12 @@ impl Order {
     }
 
     #[must_use]
-    pub fn is_given(&self) -> bool {
+    pub fn is_set(&self) -> bool {
         self.0.exists()
     }
 
     /// Clears the trigger if it is set.
-    pub fn take_back(&self) {
+    pub fn clear(&self) {
         let _ = std::fs::remove_file(&self.0);
     }
 }
@@ -127,7 +127,7 @@ pub enum ControlRequest {
     /// The stop proof: nothing of this lease term runs here any more.
     Emptied {
         group: String,
-        proof: Proof,
+        proof: StopProof,
     },
     /// A service failed permanently. `what` names the unit and its result, if known.
     GiveUp {
@@ -208,7 +208,7 @@ pub enum ControlRequest {
     CatchingUp {
         group: String,
         volume: String,
-        copy: Option<CatchingUp>,
+        copy: Option<ResyncSummary>,
     },
     Pause {
         on: bool,
@@ -221,7 +221,7 @@ pub enum ControlRequest {
     Listen,
 }
 
-impl calls::Question for ControlRequest {
+impl calls::RequestType for ControlRequest {
     type Answer = ControlReply;
 
     fn complaint(reason: String) -> ControlReply {
@@ -241,7 +241,7 @@ impl calls::Question for ControlRequest {
 
 /// The progress of a resyncing replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CatchingUp {
+pub struct ResyncSummary {
     pub node: String,
     /// The share of the volume that is up to date.
     pub percent: u8,
@@ -250,22 +250,22 @@ pub struct CatchingUp {
 
 /// An incarnation, encoded as strings because JSON numbers cannot hold 64 bits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Life {
+pub struct IncarnationJson {
     pub boot: String,
     pub nonce: String,
 }
 
 /// The gate's stop proof: which incarnation ended, and how.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Proof {
-    pub life: Life,
-    pub how: How,
+pub struct StopProof {
+    pub life: IncarnationJson,
+    pub how: GateExit,
 }
 
 /// How a gate ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum How {
+pub enum GateExit {
     Stopped,
     Died,
     Expired,
@@ -282,7 +282,7 @@ pub enum ControlReply {
     },
     Held {
         epoch: u64,
-        life: Life,
+        life: IncarnationJson,
     },
     /// `retry` means that the same request may succeed later.
     Refused {
@@ -332,12 +332,12 @@ pub struct NodeStatus {
     pub groups: Vec<GroupStatus>,
     /// The nodes that this node can fence.
     #[serde(default)]
-    pub fences: Vec<FenceLine>,
+    pub fences: Vec<FenceStatus>,
 }
 
 /// The state of a node's fence devices.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct FenceLine {
+pub struct FenceStatus {
     pub node: String,
     /// A fence action is requested or in progress.
     pub shooting: bool,
@@ -375,8 +375,8 @@ pub struct GroupStatus {
     /// The remaining time of the holder's lease.
     pub left_ms: Option<u64>,
     pub quorum: bool,
-    pub voters: Vec<VoterLine>,
-    pub candidates: Vec<CandidateLine>,
+    pub voters: Vec<VoterSummary>,
+    pub candidates: Vec<CandidateSummary>,
     pub addresses: Vec<String>,
     pub units: Vec<String>,
     /// Units that are not running although this node is primary.
@@ -395,7 +395,7 @@ pub struct GroupStatus {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct VoterLine {
+pub struct VoterSummary {
     pub name: String,
     pub answering: bool,
     pub silent_ms: Option<u64>,
@@ -405,7 +405,7 @@ pub struct VoterLine {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct CandidateLine {
+pub struct CandidateSummary {
     pub name: String,
     pub ready: bool,
     pub holder: bool,
@@ -430,7 +430,7 @@ mod tests {
 
     #[test]
     fn trigger_paths_are_stable() {
-        let files = ["take", "yield", "fence"].map(|what| Order::new("default", what).0.display().to_string());
+        let files = ["take", "yield", "fence"].map(|what| Trigger::new("default", what).0.display().to_string());
         assert_eq!(files, ["take", "yield", "fence"].map(|what| format!("/run/hotspare/orders/default.{what}/given")));
     }
 }

@@ -10,7 +10,7 @@ pub const FILE: &str = "/var/lib/hotspare/moves";
 const MAX_PER_GROUP: usize = 100;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Move {
+pub struct FailoverRecord {
     pub group: String,
     pub epoch: u64,
     /// When the role was up, in milliseconds since the Unix epoch.
@@ -25,7 +25,7 @@ pub struct Move {
 ///
 /// # Errors
 /// Fails if the file exists but cannot be read.
-pub fn read(file: &Path) -> io::Result<Vec<Move>> {
+pub fn read(file: &Path) -> io::Result<Vec<FailoverRecord>> {
     match std::fs::read(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         read => Ok(read?.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()).collect()),
@@ -34,12 +34,12 @@ pub fn read(file: &Path) -> io::Result<Vec<Move>> {
 
 /// Serializes the history.
 #[must_use]
-pub fn text(all: &[Move]) -> String {
+pub fn text(all: &[FailoverRecord]) -> String {
     all.iter().map(|one| serde_json::to_string(one).expect("plain data") + "\n").collect()
 }
 
 /// Appends a record, evicting the group's oldest at the limit.
-pub fn add(all: &mut Vec<Move>, new: Move) {
+pub fn add(all: &mut Vec<FailoverRecord>, new: FailoverRecord) {
     let mut own = all.iter().enumerate().filter(|(_, old)| old.group == new.group).map(|(n, _)| n);
     if let Some(oldest) = own.next().filter(|_| own.count() + 1 >= MAX_PER_GROUP) {
         all.remove(oldest);
@@ -60,7 +60,7 @@ mod tests {
         std::fs::write(&file, [b"\xff{\n", &line[..]].concat()).unwrap();
         let mut all = read(&file).unwrap();
         let first = all[0].clone();
-        (0..150).for_each(|epoch| add(&mut all, Move { group: "web".into(), epoch, ..first.clone() }));
+        (0..150).for_each(|epoch| add(&mut all, FailoverRecord { group: "web".into(), epoch, ..first.clone() }));
         assert_eq!((all.len(), all[1].epoch), (1 + MAX_PER_GROUP, 50));
         assert!(text(&all).as_bytes().starts_with(line));
     }

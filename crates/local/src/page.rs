@@ -7,8 +7,8 @@
 
 mod watch;
 
-use hotspare_core::lease::Tenure;
-use hotspare_core::{Epoch, Incarnation, NodeId, Stamp, Value};
+use hotspare_core::lease::LeaseTerm;
+use hotspare_core::{Epoch, Incarnation, LeaseRecord, NodeId, Timestamp};
 use nix::sys::mman::{MapFlags, ProtFlags, mmap, munmap};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -21,7 +21,7 @@ use std::time::Duration;
 pub use watch::{LeaseState, LeaseWatch};
 
 /// The directory of the `GROUP.page` files.
-pub const FOLDER: &str = "/run/hotspare";
+pub const DIRECTORY: &str = "/run/hotspare";
 /// "hotspar" and the version of the layout.
 const MAGIC: u64 = u64::from_be_bytes(*b"hotspar\x01");
 const WORDS: usize = 16;
@@ -32,7 +32,7 @@ const TRIES: usize = 1000;
 /// The path of `group`'s page.
 #[must_use]
 pub fn path(group: &str) -> PathBuf {
-    Path::new(FOLDER).join(format!("{group}.page"))
+    Path::new(DIRECTORY).join(format!("{group}.page"))
 }
 
 /// Why a page could not be opened.
@@ -90,7 +90,7 @@ impl PageWriter {
     ///
     /// # Errors
     /// Fails if the file cannot be created or mapped, or is not a lease page.
-    pub fn open(path: &Path) -> Result<(PageWriter, Option<Tenure>), PageError> {
+    pub fn open(path: &Path) -> Result<(PageWriter, Option<LeaseTerm>), PageError> {
         let open = |source| PageError::Open { path: path.to_owned(), source };
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o644).open(path);
         let file = file.map_err(open)?;
@@ -123,7 +123,7 @@ impl PageWriter {
     }
 
     /// Puts `tenure` on the page.
-    pub fn publish(&mut self, tenure: &Tenure) {
+    pub fn publish(&mut self, tenure: &LeaseTerm) {
         let words = [
             u64::from(tenure.held),
             tenure.value.epoch.0,
@@ -168,12 +168,12 @@ impl PageReader {
 
     /// Reads the page without allocating. Returns `None` if it is empty or its writer died during a write.
     #[must_use]
-    pub fn read(&self) -> Option<Tenure> {
+    pub fn read(&self) -> Option<LeaseTerm> {
         read_words(&self.0)
     }
 }
 
-fn read_words(map: &Map) -> Option<Tenure> {
+fn read_words(map: &Map) -> Option<LeaseTerm> {
     for _ in 0..TRIES {
         let before = map.word(1).load(Ordering::Acquire);
         if before == 0 {
@@ -186,9 +186,9 @@ fn read_words(map: &Map) -> Option<Tenure> {
         fence(Ordering::Acquire);
         if before.is_multiple_of(2) && map.word(1).load(Ordering::Acquire) == before {
             let [held, epoch, holder, boot, nonce, sent_boot, sent_raw, lease] = words;
-            let value = Value::tenure(Epoch(epoch), NodeId(holder), Incarnation { boot, nonce });
-            let sent = Stamp { boot: sent_boot, raw: sent_raw };
-            return Some(Tenure { value, sent, lease: Duration::from_nanos(lease), held: held == 1 });
+            let value = LeaseRecord::tenure(Epoch(epoch), NodeId(holder), Incarnation { boot, nonce });
+            let sent = Timestamp { boot: sent_boot, raw: sent_raw };
+            return Some(LeaseTerm { value, sent, lease: Duration::from_nanos(lease), held: held == 1 });
         }
         std::hint::spin_loop();
     }
@@ -199,11 +199,11 @@ fn read_words(map: &Map) -> Option<Tenure> {
 mod tests {
     use super::*;
 
-    fn tenure(n: u64) -> Tenure {
+    fn tenure(n: u64) -> LeaseTerm {
         let incarnation = Incarnation { boot: n, nonce: n };
-        Tenure {
-            value: Value::tenure(Epoch(n), NodeId(n), incarnation),
-            sent: Stamp { boot: n, raw: n },
+        LeaseTerm {
+            value: LeaseRecord::tenure(Epoch(n), NodeId(n), incarnation),
+            sent: Timestamp { boot: n, raw: n },
             lease: Duration::from_secs(2),
             held: true,
         }

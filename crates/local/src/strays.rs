@@ -1,18 +1,18 @@
 //! Lets the lease client trigger hotspare-strays.service for groups with units outside the gate's control. That service
 //! verifies the finding itself.
 
-use crate::Order;
+use crate::Trigger;
 use std::io::{self, Read};
 use std::path::Path;
 
-fn order() -> Order {
-    Order::new("all", "strays")
+fn order() -> Trigger {
+    Trigger::new("all", "strays")
 }
 
 /// Returns the trigger of hotspare-reconcile.service, which clears it when it starts.
 #[must_use]
-pub fn reconcile_request() -> Order {
-    Order::new("all", "reconcile")
+pub fn reconcile_request() -> Trigger {
+    Trigger::new("all", "reconcile")
 }
 
 /// Returns whether the lease client has ever seen a primary of `group`.

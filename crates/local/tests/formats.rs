@@ -1,7 +1,8 @@
 //! Pins the control protocol and the files in /run, which scripts and programs of other releases depend on.
 
 use hotspare_local::{
-    ARBITER, ControlReply, ControlRequest, FENCE_TESTS, FenceTest, HEARTBEAT, How, LEASED, Life, Proof, STALE,
+    ARBITER, ControlReply, ControlRequest, FENCE_TESTS, FenceTest, GateExit, HEARTBEAT, IncarnationJson, LEASED, STALE,
+    StopProof,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -14,8 +15,8 @@ fn pinned<T: Serialize + DeserializeOwned + PartialEq + Debug>(text: &str, value
     assert_eq!(&serde_json::from_str::<T>(text).unwrap(), value, "{text}");
 }
 
-fn proof(how: How) -> Proof {
-    Proof { life: Life { boot: "18446744073709551615".into(), nonce: "2".into() }, how }
+fn proof(how: GateExit) -> StopProof {
+    StopProof { life: IncarnationJson { boot: "18446744073709551615".into(), nonce: "2".into() }, how }
 }
 
 #[test]
@@ -26,9 +27,9 @@ fn request_format() {
         let text = format!(r#"{{"op":"emptied","group":"default","proof":{{"life":{life},"how":"{word}"}}}}"#);
         pinned(&text, &ControlRequest::Emptied { group: group(), proof: proof(how) });
     };
-    ended(How::Stopped, "stopped");
-    ended(How::Died, "died");
-    ended(How::Expired, "expired");
+    ended(GateExit::Stopped, "stopped");
+    ended(GateExit::Died, "died");
+    ended(GateExit::Expired, "expired");
     for (text, ask) in [
         (r#"{"op":"status"}"#, ControlRequest::Status),
         (
@@ -80,7 +81,7 @@ fn reply_format() {
         (r#"{"is":"done","text":"a"}"#, ControlReply::Done { text: "a".into() }),
         (
             r#"{"is":"held","epoch":3,"life":{"boot":"18446744073709551615","nonce":"2"}}"#,
-            ControlReply::Held { epoch: 3, life: proof(How::Died).life },
+            ControlReply::Held { epoch: 3, life: proof(GateExit::Died).life },
         ),
         (r#"{"is":"refused","reason":"a","retry":true}"#, ControlReply::Refused { reason: "a".into(), retry: true }),
         (
@@ -130,7 +131,7 @@ fn within(old: &Value, new: &Value) {
 
 #[test]
 fn files_in_run() {
-    pinned(r#"{"life":{"boot":"18446744073709551615","nonce":"2"},"how":"stopped"}"#, &proof(How::Stopped));
+    pinned(r#"{"life":{"boot":"18446744073709551615","nonce":"2"},"how":"stopped"}"#, &proof(GateExit::Stopped));
     pinned(r#"{"at_s":1,"wrong":["a"]}"#, &FenceTest { at_s: 1, wrong: vec!["a".into()] });
     let sockets =
         ["hotspare", "hotspare-arbiter", "hotspare-heartbeat"].map(|name| format!("/run/{name}/control.sock"));

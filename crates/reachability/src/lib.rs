@@ -23,7 +23,7 @@ use check::Check;
 use hotspare_config::{Config, Group};
 use hotspare_core::{GroupId, NodeId};
 use hotspare_wire::reachability::{CheckResult, Message, Observation, RESULTS_MAX};
-use hotspare_wire::{Body, Endpoint, Frame, encode};
+use hotspare_wire::{Endpoint, Frame, FrameBody, encode};
 use ipnetwork::IpNetwork;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -69,8 +69,11 @@ impl Envelope {
     ) -> Option<(Vec<u8>, Vec<SocketAddr>)> {
         let links = routes.get(&self.to)?;
         let port = links.first()?.port();
-        let datagram =
-            endpoint.tell(now, self.to, &encode(&[Frame { group, body: Body::Reachability(self.message) }]))?;
+        let datagram = endpoint.send_one_way(
+            now,
+            self.to,
+            &encode(&[Frame { group, body: FrameBody::Reachability(self.message) }]),
+        )?;
         Some((datagram, self.via.map_or_else(|| links.clone(), |ip| vec![SocketAddr::new(ip, port)])))
     }
 }

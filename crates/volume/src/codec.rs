@@ -6,15 +6,15 @@
 //! Checksums are computed where data enters the system and verified before it is written to a peer's disk (R9).
 //! Encryption protects the data in transit, and the checksums cover the path before and after.
 //!
-//! Messages that carry history ([`crate::past`]) or [`Sectors`] have their own kinds. Without these fields, the
+//! Messages that carry history ([`crate::history`]) or [`SectorSizes`] have their own kinds. Without these fields, the
 //! encoding is that of the first release. They are only sent to peers that announce support in the handshake.
 
 use crate::geometry::{BLOCK, PIECE_BLOCKS};
+use crate::history::{HistoryMark, Incarnations, ReplicaProgress};
 use crate::layout::PEERS_MAX;
-use crate::past::{Mark, Stand, Starts};
-use crate::{Durable, Range, Refusal, Sectors, Terms, ToPrimary, ToReplica, What};
+use crate::{FlushProgress, Range, SectorSizes, SessionMode, SessionRefusal, ToPrimary, ToReplica, WriteKind};
 use hotspare_core::bytes::{Malformed, Reader, Writer};
-use hotspare_core::{Epoch, NodeId, Noted};
+use hotspare_core::{Checkpoint, Epoch, NodeId};
 
 /// The maximum data size of a message.
 pub const DATA_MAX: usize = (BLOCK * PIECE_BLOCKS) as usize;
@@ -36,7 +36,7 @@ pub fn encode_to_replica(message: &ToReplica, data: &[u8]) -> Vec<u8> {
     let mut w = Writer(vec![0; 4]);
     match message {
         ToReplica::Hello { volume, size, epoch, generation, terms, known, starts, sectors } => {
-            let past = sectors.is_some() || (*known, *starts) != (Mark::default(), Starts::default());
+            let past = sectors.is_some() || (*known, *starts) != (HistoryMark::default(), Incarnations::default());
             w.u8(match sectors {
                 Some(_) => 12,
                 None if past => 9,
@@ -44,9 +44,9 @@ pub fn encode_to_replica(message: &ToReplica, data: &[u8]) -> Vec<u8> {
             });
             [*volume, *size, epoch.0, *generation].into_iter().for_each(|word| w.u64(word));
             w.u8(match terms {
-                Terms::Newcomer => 0,
-                Terms::Member => 1,
-                Terms::Asynchronous => 2,
+                SessionMode::Resync => 0,
+                SessionMode::Member => 1,
+                SessionMode::Asynchronous => 2,
             });
             if past {
                 put_mark(&mut w, *known);
@@ -59,9 +59,9 @@ pub fn encode_to_replica(message: &ToReplica, data: &[u8]) -> Vec<u8> {
             w.u8(2);
             w.u64(*number);
             w.u8(match what {
-                What::Data => 0,
-                What::Discard => 1,
-                What::Zeroes => 2,
+                WriteKind::Data => 0,
+                WriteKind::Discard => 1,
+                WriteKind::Zeroes => 2,
             });
             w.u64(range.at);
             w.u64(range.len);
@@ -98,20 +98,20 @@ pub fn encode_to_replica(message: &ToReplica, data: &[u8]) -> Vec<u8> {
     finish(w, data.len())
 }
 
-fn put_mark(w: &mut Writer, mark: Mark) {
+fn put_mark(w: &mut Writer, mark: HistoryMark) {
     [mark.epoch.0, mark.number, mark.start].into_iter().for_each(|word| w.u64(word));
 }
 
-fn put_progress(w: &mut Writer, stand: Stand) {
+fn put_progress(w: &mut Writer, stand: ReplicaProgress) {
     put_mark(w, stand.mark);
-    w.u64(stand.noted.word());
+    w.u64(stand.checkpoint.to_bits());
 }
 
-fn has_history(durable: &Durable) -> bool {
-    durable.noted != Noted::default() || durable.nodes.iter().any(|(.., mark)| *mark != Mark::default())
+fn has_history(durable: &FlushProgress) -> bool {
+    durable.noted != Checkpoint::default() || durable.nodes.iter().any(|(.., mark)| *mark != HistoryMark::default())
 }
 
-fn put_durable(w: &mut Writer, durable: &Durable) {
+fn put_durable(w: &mut Writer, durable: &FlushProgress) {
     w.u64(durable.size);
     w.u8(u8::try_from(durable.nodes.len()).expect("the replica count fits in a byte"));
     for (node, number, _) in &durable.nodes {
@@ -120,7 +120,7 @@ fn put_durable(w: &mut Writer, durable: &Durable) {
     }
     if has_history(durable) {
         durable.nodes.iter().for_each(|(.., mark)| put_mark(w, *mark));
-        w.u64(durable.noted.word());
+        w.u64(durable.noted.to_bits());
     }
 }
 
@@ -148,14 +148,14 @@ pub fn encode_to_primary(message: &ToPrimary) -> Vec<u8> {
         ToPrimary::Refused { why } => {
             w.u8(17);
             let (kind, word) = match why {
-                Refusal::LaterEpoch(epoch) => (0, epoch.0),
-                Refusal::OtherGeneration(generation) => (1, *generation),
-                Refusal::OtherVolume => (2, 0),
-                Refusal::NotWhole => (3, 0),
-                Refusal::Busy => (4, 0),
-                Refusal::NoRoom(room) => (5, *room),
-                Refusal::WentBack => (6, 0),
-                Refusal::YouWentBack => (7, 0),
+                SessionRefusal::LaterEpoch(epoch) => (0, epoch.0),
+                SessionRefusal::OtherGeneration(generation) => (1, *generation),
+                SessionRefusal::OtherVolume => (2, 0),
+                SessionRefusal::Inconsistent => (3, 0),
+                SessionRefusal::Busy => (4, 0),
+                SessionRefusal::NoCapacity(room) => (5, *room),
+                SessionRefusal::RolledBack => (6, 0),
+                SessionRefusal::PrimaryRolledBack => (7, 0),
             };
             w.u8(kind);
             w.u64(word);
@@ -168,7 +168,7 @@ pub fn encode_to_primary(message: &ToPrimary) -> Vec<u8> {
             w.u8(19);
             w.u64(*copy);
         }
-        ToPrimary::Flushed { flush, stand } if *stand == Stand::default() => {
+        ToPrimary::Flushed { flush, stand } if *stand == ReplicaProgress::default() => {
             w.u8(20);
             w.u64(*flush);
         }
@@ -177,12 +177,12 @@ pub fn encode_to_primary(message: &ToPrimary) -> Vec<u8> {
             w.u64(*flush);
             put_progress(&mut w, *stand);
         }
-        ToPrimary::Joined { stand } if *stand == Stand::default() => w.u8(21),
+        ToPrimary::Joined { stand } if *stand == ReplicaProgress::default() => w.u8(21),
         ToPrimary::Joined { stand } => {
             w.u8(26);
             put_progress(&mut w, *stand);
         }
-        ToPrimary::Leaves => w.u8(24),
+        ToPrimary::Restarting => w.u8(24),
         ToPrimary::Grown { size } => {
             w.u8(23);
             w.u64(*size);
@@ -207,12 +207,12 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
         1 | 9 | 12 => {
             let [volume, size, epoch, generation] = [r.u64()?, r.u64()?, r.u64()?, r.u64()?];
             let terms = match r.u8()? {
-                0 => Terms::Newcomer,
-                1 => Terms::Member,
-                2 => Terms::Asynchronous,
+                0 => SessionMode::Resync,
+                1 => SessionMode::Member,
+                2 => SessionMode::Asynchronous,
                 value => return Err(Malformed::Unknown { what: "session mode", value }),
             };
-            let (mut known, mut starts) = (Mark::default(), Starts::default());
+            let (mut known, mut starts) = (HistoryMark::default(), Incarnations::default());
             if kind != 1 {
                 (known, starts.compared) = (read_mark(&mut r)?, Epoch(r.u64()?));
                 for start in &mut starts.all {
@@ -225,9 +225,9 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
         2 => {
             let number = r.u64()?;
             let what = match r.u8()? {
-                0 => What::Data,
-                1 => What::Discard,
-                2 => What::Zeroes,
+                0 => WriteKind::Data,
+                1 => WriteKind::Discard,
+                2 => WriteKind::Zeroes,
                 value => return Err(Malformed::Unknown { what: "write", value }),
             };
             let range = Range { at: r.u64()?, len: r.u64()? };
@@ -248,7 +248,7 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
         _ => return Ok(Message::ToPrimary(decode_to_primary(kind, r, extents)?)),
     };
     let data = match &message {
-        ToReplica::Write { what: What::Data, range, .. } | ToReplica::Copy { range, .. } => {
+        ToReplica::Write { what: WriteKind::Data, range, .. } | ToReplica::Copy { range, .. } => {
             read_data(&mut r, range.len)?
         }
         _ => &[],
@@ -256,33 +256,33 @@ pub fn decode(bytes: &[u8], extents: usize) -> Result<Message<'_>, Malformed> {
     if r.0.is_empty() { Ok(Message::ToReplica(message, data)) } else { Err(Malformed::Trailing(r.0.len())) }
 }
 
-fn read_sectors(r: &mut Reader<'_>) -> Result<Sectors, Malformed> {
+fn read_sectors(r: &mut Reader<'_>) -> Result<SectorSizes, Malformed> {
     let shifts = r.take()?;
-    Sectors::of_shifts(shifts).ok_or(Malformed::Unknown { what: "sector size", value: shifts[0] })
+    SectorSizes::of_shifts(shifts).ok_or(Malformed::Unknown { what: "sector size", value: shifts[0] })
 }
 
-fn read_mark(r: &mut Reader<'_>) -> Result<Mark, Malformed> {
-    Ok(Mark { epoch: Epoch(r.u64()?), number: r.u64()?, start: r.u64()? })
+fn read_mark(r: &mut Reader<'_>) -> Result<HistoryMark, Malformed> {
+    Ok(HistoryMark { epoch: Epoch(r.u64()?), number: r.u64()?, start: r.u64()? })
 }
 
-fn read_progress(r: &mut Reader<'_>) -> Result<Stand, Malformed> {
-    Ok(Stand { mark: read_mark(r)?, noted: Noted::of_word(r.u64()?) })
+fn read_progress(r: &mut Reader<'_>) -> Result<ReplicaProgress, Malformed> {
+    Ok(ReplicaProgress { mark: read_mark(r)?, checkpoint: Checkpoint::from_bits(r.u64()?) })
 }
 
-fn read_durable(r: &mut Reader<'_>, past: bool) -> Result<Durable, Malformed> {
+fn read_durable(r: &mut Reader<'_>, past: bool) -> Result<FlushProgress, Malformed> {
     let (size, count) = (r.u64()?, r.u8()?);
     if usize::from(count) > PEERS_MAX + 1 {
         return Err(Malformed::Unknown { what: "replica count", value: count });
     }
-    let node = |_| Ok((NodeId(r.u64()?), r.u64()?, Mark::default()));
+    let node = |_| Ok((NodeId(r.u64()?), r.u64()?, HistoryMark::default()));
     let mut nodes = (0..count).map(node).collect::<Result<Vec<_>, Malformed>>()?;
     if !past {
-        return Ok(Durable { nodes, noted: Noted::default(), size });
+        return Ok(FlushProgress { nodes, noted: Checkpoint::default(), size });
     }
     for (.., mark) in &mut nodes {
         *mark = read_mark(r)?;
     }
-    Ok(Durable { nodes, noted: Noted::of_word(r.u64()?), size })
+    Ok(FlushProgress { nodes, noted: Checkpoint::from_bits(r.u64()?), size })
 }
 
 fn read_data<'a>(r: &mut Reader<'a>, length: u64) -> Result<&'a [u8], Malformed> {
@@ -321,25 +321,25 @@ fn decode_to_primary(kind: u8, mut r: Reader<'_>, extents: usize) -> Result<ToPr
         17 => {
             let (kind, word) = (r.u8()?, r.u64()?);
             let why = match kind {
-                0 => Refusal::LaterEpoch(Epoch(word)),
-                1 => Refusal::OtherGeneration(word),
-                2 => Refusal::OtherVolume,
-                3 => Refusal::NotWhole,
-                4 => Refusal::Busy,
-                5 => Refusal::NoRoom(word),
-                6 => Refusal::WentBack,
-                7 => Refusal::YouWentBack,
+                0 => SessionRefusal::LaterEpoch(Epoch(word)),
+                1 => SessionRefusal::OtherGeneration(word),
+                2 => SessionRefusal::OtherVolume,
+                3 => SessionRefusal::Inconsistent,
+                4 => SessionRefusal::Busy,
+                5 => SessionRefusal::NoCapacity(word),
+                6 => SessionRefusal::RolledBack,
+                7 => SessionRefusal::PrimaryRolledBack,
                 value => return Err(Malformed::Unknown { what: "refusal", value }),
             };
             ToPrimary::Refused { why }
         }
         18 => ToPrimary::Wrote { number: r.u64()? },
         19 => ToPrimary::Copied { copy: r.u64()? },
-        20 => ToPrimary::Flushed { flush: r.u64()?, stand: Stand::default() },
+        20 => ToPrimary::Flushed { flush: r.u64()?, stand: ReplicaProgress::default() },
         25 => ToPrimary::Flushed { flush: r.u64()?, stand: read_progress(&mut r)? },
-        21 => ToPrimary::Joined { stand: Stand::default() },
+        21 => ToPrimary::Joined { stand: ReplicaProgress::default() },
         26 => ToPrimary::Joined { stand: read_progress(&mut r)? },
-        24 => ToPrimary::Leaves,
+        24 => ToPrimary::Restarting,
         22 => ToPrimary::Checked { check: r.u64()?, same: r.bool()? },
         23 => ToPrimary::Grown { size: r.u64()? },
         value => return Err(Malformed::Unknown { what: "replication message", value }),
@@ -364,35 +364,36 @@ mod tests {
     }
 
     /// Includes the empty mark of releases without history.
-    fn mark() -> impl Strategy<Value = Mark> {
-        let some = any::<[u64; 3]>().prop_map(|[epoch, number, start]| Mark { epoch: Epoch(epoch), number, start });
-        prop_oneof![Just(Mark::default()), some]
-    }
-
-    fn noted() -> impl Strategy<Value = Noted> {
-        prop_oneof![Just(Noted::default()), any::<u64>().prop_map(Noted::of_word)]
-    }
-
-    fn stand() -> impl Strategy<Value = Stand> {
-        (mark(), noted()).prop_map(|(mark, noted)| Stand { mark, noted })
-    }
-
-    fn starts() -> impl Strategy<Value = Starts> {
+    fn mark() -> impl Strategy<Value = HistoryMark> {
         let some =
-            any::<([(u64, u64); 8], u64)>().prop_map(|(all, compared)| Starts { all, compared: Epoch(compared) });
-        prop_oneof![Just(Starts::default()), some]
+            any::<[u64; 3]>().prop_map(|[epoch, number, start]| HistoryMark { epoch: Epoch(epoch), number, start });
+        prop_oneof![Just(HistoryMark::default()), some]
     }
 
-    fn durable() -> impl Strategy<Value = Durable> {
+    fn noted() -> impl Strategy<Value = Checkpoint> {
+        prop_oneof![Just(Checkpoint::default()), any::<u64>().prop_map(Checkpoint::from_bits)]
+    }
+
+    fn stand() -> impl Strategy<Value = ReplicaProgress> {
+        (mark(), noted()).prop_map(|(mark, noted)| ReplicaProgress { mark, checkpoint: noted })
+    }
+
+    fn starts() -> impl Strategy<Value = Incarnations> {
+        let some =
+            any::<([(u64, u64); 8], u64)>().prop_map(|(all, compared)| Incarnations { all, compared: Epoch(compared) });
+        prop_oneof![Just(Incarnations::default()), some]
+    }
+
+    fn durable() -> impl Strategy<Value = FlushProgress> {
         let nodes = prop::collection::vec((any::<u64>().prop_map(NodeId), any::<u64>(), mark()), 0..8);
-        (nodes, noted(), any::<u64>()).prop_map(|(nodes, noted, size)| Durable { nodes, noted, size })
+        (nodes, noted(), any::<u64>()).prop_map(|(nodes, noted, size)| FlushProgress { nodes, noted, size })
     }
 
     fn to_replica() -> impl Strategy<Value = ToReplica> {
-        let what = prop_oneof![Just(What::Data), Just(What::Discard), Just(What::Zeroes)];
-        let terms = prop_oneof![Just(Terms::Member), Just(Terms::Newcomer), Just(Terms::Asynchronous)];
+        let what = prop_oneof![Just(WriteKind::Data), Just(WriteKind::Discard), Just(WriteKind::Zeroes)];
+        let terms = prop_oneof![Just(SessionMode::Member), Just(SessionMode::Resync), Just(SessionMode::Asynchronous)];
         prop_oneof![
-            (any::<[u64; 4]>(), terms, mark(), starts(), [8_u8..14, 8..18].prop_map(Sectors::of_shifts)).prop_map(
+            (any::<[u64; 4]>(), terms, mark(), starts(), [8_u8..14, 8..18].prop_map(SectorSizes::of_shifts)).prop_map(
                 |([volume, size, epoch, generation], terms, known, starts, sectors)| {
                     ToReplica::Hello { volume, size, epoch: Epoch(epoch), generation, terms, known, starts, sectors }
                 }
@@ -419,14 +420,14 @@ mod tests {
     fn to_primary() -> impl Strategy<Value = ToPrimary> {
         let word = prop_oneof![Just(0), Just(u64::MAX), any::<u64>()];
         let why = (0..8_u8, any::<u64>()).prop_map(|(kind, word)| match kind {
-            0 => Refusal::LaterEpoch(Epoch(word)),
-            1 => Refusal::OtherGeneration(word),
-            2 => Refusal::OtherVolume,
-            3 => Refusal::NotWhole,
-            4 => Refusal::NoRoom(word),
-            5 => Refusal::WentBack,
-            6 => Refusal::YouWentBack,
-            _ => Refusal::Busy,
+            0 => SessionRefusal::LaterEpoch(Epoch(word)),
+            1 => SessionRefusal::OtherGeneration(word),
+            2 => SessionRefusal::OtherVolume,
+            3 => SessionRefusal::Inconsistent,
+            4 => SessionRefusal::NoCapacity(word),
+            5 => SessionRefusal::RolledBack,
+            6 => SessionRefusal::PrimaryRolledBack,
+            _ => SessionRefusal::Busy,
         });
         prop_oneof![
             (any::<u64>(), prop::collection::vec(word, 0..100))
@@ -437,7 +438,7 @@ mod tests {
             (any::<u64>(), stand()).prop_map(|(flush, stand)| ToPrimary::Flushed { flush, stand }),
             any::<u64>().prop_map(|size| ToPrimary::Grown { size }),
             stand().prop_map(|stand| ToPrimary::Joined { stand }),
-            Just(ToPrimary::Leaves),
+            Just(ToPrimary::Restarting),
             (any::<u64>(), any::<bool>()).prop_map(|(check, same)| ToPrimary::Checked { check, same }),
         ]
     }
@@ -446,7 +447,7 @@ mod tests {
         #[test]
         fn messages_to_a_replica_round_trip(message in to_replica(), seed: u8) {
             let data = match &message {
-                ToReplica::Write { what: What::Data, range, .. } | ToReplica::Copy { range, .. } => (0..range.len).map(|at| seed ^ at.to_le_bytes()[0]).collect(),
+                ToReplica::Write { what: WriteKind::Data, range, .. } | ToReplica::Copy { range, .. } => (0..range.len).map(|at| seed ^ at.to_le_bytes()[0]).collect(),
                 _ => Vec::new(),
             };
             let bytes = encoded(&message, &data);
@@ -468,16 +469,16 @@ mod tests {
     /// The first release must be able to read these.
     #[test]
     fn the_encoding_without_history_is_unchanged() {
-        let nodes = vec![(NodeId(3), 4, Mark::default())];
-        let durable = Durable { nodes, noted: Noted::default(), size: 2 };
+        let nodes = vec![(NodeId(3), 4, HistoryMark::default())];
+        let durable = FlushProgress { nodes, noted: Checkpoint::default(), size: 2 };
         let [size, node, number] = [2_u64, 3, 4].map(u64::to_be_bytes);
         let same = [&[0, 0, 0, 26, 6], size.as_slice(), &[1], &node, &number].concat();
         assert_eq!(encode_to_replica(&ToReplica::Durable(durable), &[]), same);
-        let flushed = ToPrimary::Flushed { flush: 7, stand: Stand::default() };
+        let flushed = ToPrimary::Flushed { flush: 7, stand: ReplicaProgress::default() };
         assert_eq!(encode_to_primary(&flushed), [0, 0, 0, 9, 20, 0, 0, 0, 0, 0, 0, 0, 7]);
-        assert_eq!(encode_to_primary(&ToPrimary::Joined { stand: Stand::default() }), [0, 0, 0, 1, 21]);
-        let (epoch, known, starts) = (Epoch(0), Mark::default(), Starts::default());
-        let terms = Terms::Member;
+        assert_eq!(encode_to_primary(&ToPrimary::Joined { stand: ReplicaProgress::default() }), [0, 0, 0, 1, 21]);
+        let (epoch, known, starts) = (Epoch(0), HistoryMark::default(), Incarnations::default());
+        let terms = SessionMode::Member;
         let hello = ToReplica::Hello { volume: 0, size: 0, epoch, generation: 0, terms, known, starts, sectors: None };
         assert_eq!(encode_to_replica(&hello, &[]), [[0, 0, 0, 34, 1].as_slice(), &[0; 32], &[1]].concat());
     }
@@ -485,7 +486,7 @@ mod tests {
     #[test]
     fn corrupt_data_and_oversized_lengths_are_rejected() {
         let message =
-            ToReplica::Write { number: 1, what: What::Data, range: Range { at: 0, len: 8192 }, durable: false };
+            ToReplica::Write { number: 1, what: WriteKind::Data, range: Range { at: 0, len: 8192 }, durable: false };
         let mut bytes = encode_to_replica(&message, &[7; 8192]);
         bytes.extend([7; 8192]);
         let last = bytes.len() - 1;

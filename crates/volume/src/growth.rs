@@ -9,10 +9,10 @@
 //! All replicas must be up to date. If one disconnects, the resize is aborted before anything is exposed, and the next
 //! attempt starts over. A replica that connects later stores the primary's size before it joins.
 
-use crate::event::{Event, NoGrowth};
-use crate::fault::{VolumeFault, taken_out};
+use crate::event::{Event, ResizeError};
+use crate::fault::{VolumeFault, is_disabled};
 use crate::geometry::{Geometry, PIECE_BLOCKS, Range};
-use crate::message::{Command, Op, Request, ToReplica, What};
+use crate::message::{Command, Op, Request, ToReplica, WriteKind};
 use crate::primary::PeerState;
 use crate::volume::{Role, Volume};
 use hotspare_core::NodeId;
@@ -54,7 +54,7 @@ impl Volume {
 
     /// Returns the usable capacity of the local backing device in bytes.
     #[must_use]
-    pub fn room(&self) -> u64 {
+    pub fn capacity(&self) -> u64 {
         self.shape.size
     }
 
@@ -72,21 +72,21 @@ impl Volume {
     }
 
     /// Returns the largest size that all replicas can hold.
-    fn resize_target(&self) -> Result<u64, NoGrowth> {
-        let Role::Primary(primary) = &self.role else { return Err(NoGrowth::NotHere) };
+    fn resize_target(&self) -> Result<u64, ResizeError> {
+        let Role::Primary(primary) = &self.role else { return Err(ResizeError::NotPrimary) };
         if !primary.serving || primary.sealed {
-            return Err(NoGrowth::NotHere);
+            return Err(ResizeError::NotPrimary);
         }
         if primary.growth.is_some() {
-            return Err(NoGrowth::UnderWay);
+            return Err(ResizeError::InProgress);
         }
         if let Some(node) = self.missing() {
-            return Err(NoGrowth::Missing(node));
+            return Err(ResizeError::Missing(node));
         }
         let peers = self.config.others.iter().filter_map(|node| Some((primary.peers.get(node)?.room, *node)));
         let (to, node) =
             peers.chain([(self.shape.size, self.superblock.node)]).min().expect("the local replica is included");
-        if to <= self.superblock.size { Err(NoGrowth::NoRoom(node)) } else { Ok(to) }
+        if to <= self.superblock.size { Err(ResizeError::NoCapacity(node)) } else { Ok(to) }
     }
 
     /// Advances the resize if its current stage is complete.
@@ -100,11 +100,11 @@ impl Volume {
             return;
         }
         if let Some(node) = self.missing() {
-            return self.abort_resize(NoGrowth::Missing(node));
+            return self.abort_resize(ResizeError::Missing(node));
         }
         let next = match growth.stage {
             ResizeStage::Zeroing { at, in_flight: false }
-                if at == growth.to || taken_out(VolumeFault::GrowsUnzeroed) =>
+                if at == growth.to || is_disabled(VolumeFault::GrowsUnzeroed) =>
             {
                 self.flush(Some(INTERNAL));
                 ResizeStage::Flushing
@@ -112,7 +112,7 @@ impl Volume {
             ResizeStage::Zeroing { at, in_flight: false } => {
                 let piece = self.shape.block * PIECE_BLOCKS;
                 let range = Range { at, len: (at / piece * piece + piece).min(growth.to) - at };
-                let op = Op::Write { what: What::Discard, durable: false };
+                let op = Op::Write { what: WriteKind::Discard, durable: false };
                 self.begin(Request { tag: INTERNAL | 1, op, range });
                 self.issue_writes();
                 ResizeStage::Zeroing { at: range.end(), in_flight: true }
@@ -137,12 +137,12 @@ impl Volume {
         let counts = primary.required_peers(me).unwrap_or_default();
         let Some(growth) = &mut primary.growth else { return };
         if !ok {
-            return self.abort_resize(NoGrowth::Failed);
+            return self.abort_resize(ResizeError::Failed);
         }
         match &mut growth.stage {
             ResizeStage::Zeroing { in_flight, .. } => *in_flight = false,
             stage @ ResizeStage::Flushing => {
-                let unheard = taken_out(VolumeFault::GrowsUnheard);
+                let unheard = is_disabled(VolumeFault::GrowsUnheard);
                 *stage = ResizeStage::Announcing(counts.into_iter().filter(|_| !unheard).collect());
                 let size = growth.to;
                 for (peer, state) in
@@ -179,7 +179,7 @@ impl Volume {
         self.config.others.iter().copied().find(|node| !primary.is_joined(*node))
     }
 
-    pub(crate) fn abort_resize(&mut self, why: NoGrowth) {
+    pub(crate) fn abort_resize(&mut self, why: ResizeError) {
         let Role::Primary(primary) = &mut self.role else { return };
         if primary.growth.take().is_some() {
             self.journal(Event::NotGrown { why });

@@ -5,24 +5,24 @@
 //! was processed ([`crate::Input::AckSet`]). The combined set thus never contains a node that some volume does not wait
 //! for, regardless of delays between the daemons.
 
-use crate::fault::{VolumeFault, taken_out};
-use hotspare_core::lease::CopyState;
-use hotspare_core::{Epoch, NodeSet, Noted};
+use crate::fault::{VolumeFault, is_disabled};
+use hotspare_core::lease::ReplicaState;
+use hotspare_core::{Checkpoint, Epoch, NodeSet};
 use std::collections::BTreeMap;
 
 /// The latest reports from one volume's daemon.
 #[derive(Clone, Debug)]
 struct VolumeReports {
-    data: CopyState,
+    data: ReplicaState,
     /// The epoch, number and set of the latest request.
     wish: Option<(Epoch, u64, NodeSet)>,
     /// The latest checkpoint and its epoch.
-    noted: Option<(Epoch, Noted)>,
+    noted: Option<(Epoch, Checkpoint)>,
 }
 
 /// A volume without a running daemon, which cannot be promoted.
 const DETACHED: VolumeReports =
-    VolumeReports { data: CopyState { born_here: false, fit: false }, wish: None, noted: None };
+    VolumeReports { data: ReplicaState { is_initial: false, promotable: false }, wish: None, noted: None };
 
 /// The requests of a group's volumes, by volume name.
 #[derive(Clone, Debug)]
@@ -31,35 +31,35 @@ pub struct InSyncRequests(BTreeMap<String, VolumeReports>);
 impl InSyncRequests {
     /// Starts with no daemon attached to any of `volumes`.
     #[must_use]
-    pub fn of<'a>(volumes: impl IntoIterator<Item = &'a str>) -> InSyncRequests {
+    pub fn new<'a>(volumes: impl IntoIterator<Item = &'a str>) -> InSyncRequests {
         InSyncRequests(volumes.into_iter().map(|name| (name.to_owned(), DETACHED)).collect())
     }
 
     /// Attaches a new daemon for `volume`. Until its first request, the volume keeps the current set. Returns false for
     /// an unknown volume.
-    pub fn attach(&mut self, volume: &str, data: CopyState) -> bool {
+    pub fn attach(&mut self, volume: &str, data: ReplicaState) -> bool {
         self.0.get_mut(volume).map(|reports| *reports = VolumeReports { data, ..DETACHED }).is_some()
     }
 
     /// Updates the replica state of an attached volume. Returns false for an unknown volume.
-    pub fn worth(&mut self, volume: &str, data: CopyState) -> bool {
+    pub fn update_state(&mut self, volume: &str, data: ReplicaState) -> bool {
         self.0.get_mut(volume).map(|reports| reports.data = data).is_some()
     }
 
     /// Detaches the daemon of `volume`.
-    pub fn gone(&mut self, volume: &str) {
+    pub fn detach(&mut self, volume: &str) {
         self.attach(volume, DETACHED.data);
     }
 
     /// Records a request. `number` increases with each one.
-    pub fn wish(&mut self, volume: &str, epoch: Epoch, number: u64, set: NodeSet) {
+    pub fn request(&mut self, volume: &str, epoch: Epoch, number: u64, set: NodeSet) {
         if let Some(reports) = self.0.get_mut(volume) {
             reports.wish = Some((epoch, number, set));
         }
     }
 
     /// Records the checkpoint that all in-sync replicas of `volume` have reached.
-    pub fn note(&mut self, volume: &str, epoch: Epoch, noted: Noted) {
+    pub fn record_checkpoint(&mut self, volume: &str, epoch: Epoch, noted: Checkpoint) {
         if let Some(reports) = self.0.get_mut(volume) {
             reports.noted = Some((epoch, noted));
         }
@@ -67,26 +67,26 @@ impl InSyncRequests {
 
     /// Returns the checkpoint that all volumes have reached in `epoch`, or the default if one has not reported.
     #[must_use]
-    pub fn noted(&self, epoch: Epoch) -> Noted {
+    pub fn checkpoint(&self, epoch: Epoch) -> Checkpoint {
         let noted = |reports: &VolumeReports| {
-            reports.noted.filter(|noted| noted.0 == epoch).map_or(Noted::default(), |(_, noted)| noted)
+            reports.noted.filter(|noted| noted.0 == epoch).map_or(Checkpoint::default(), |(_, noted)| noted)
         };
         self.0.values().map(noted).min().unwrap_or_default()
     }
 
     /// Returns the combined state of the local replicas. A node is promoted with all of them or with none.
     #[must_use]
-    pub fn data(&self) -> CopyState {
-        CopyState {
-            born_here: self.0.values().all(|reports| reports.data.born_here),
-            fit: self.0.values().all(|reports| reports.data.fit),
+    pub fn data(&self) -> ReplicaState {
+        ReplicaState {
+            is_initial: self.0.values().all(|reports| reports.data.is_initial),
+            promotable: self.0.values().all(|reports| reports.data.promotable),
         }
     }
 
     /// Returns the first volume, by name, whose local replica cannot be promoted.
     #[must_use]
-    pub fn unfit(&self) -> Option<&str> {
-        self.0.iter().find(|(_, reports)| !reports.data.fit).map(|(name, _)| name.as_str())
+    pub fn first_unpromotable(&self) -> Option<&str> {
+        self.0.iter().find(|(_, reports)| !reports.data.promotable).map(|(name, _)| name.as_str())
     }
 
     /// Returns the set to request in `epoch`, given the voters' `chosen` set, or `None` if no volume has made a
@@ -95,7 +95,7 @@ impl InSyncRequests {
     pub fn wanted(&self, epoch: Epoch, chosen: NodeSet) -> Option<NodeSet> {
         let requests =
             || self.0.values().map(|reports| reports.wish.filter(|wish| wish.0 == epoch).map(|(_, _, set)| set));
-        if taken_out(VolumeFault::OneWishIsEnough) {
+        if is_disabled(VolumeFault::OneWishIsEnough) {
             return requests().flatten().reduce(|all, set| all.union(&set));
         }
         requests().any(|wish| wish.is_some()).then(|| {
@@ -109,7 +109,7 @@ impl InSyncRequests {
     #[must_use]
     pub fn answer(&self, volume: &str, epoch: Epoch, acks: NodeSet) -> (u64, NodeSet) {
         match self.0.get(volume).and_then(|reports| reports.wish).filter(|wish| wish.0 == epoch) {
-            Some((_, number, _)) if taken_out(VolumeFault::OwnWishIsForgotten) => (number, acks),
+            Some((_, number, _)) if is_disabled(VolumeFault::OwnWishIsForgotten) => (number, acks),
             Some((_, number, set)) => (number, acks.union(&set)),
             None => (0, acks),
         }
@@ -129,53 +129,53 @@ mod tests {
 
     #[test]
     fn a_node_is_in_sync_when_all_volumes_request_it() {
-        let mut requests = InSyncRequests::of(["data", "wal"]);
+        let mut requests = InSyncRequests::new(["data", "wal"]);
         assert_eq!(requests.wanted(NOW, set(&[1, 2])), None);
-        requests.wish("data", NOW, 1, set(&[1, 2, 3]));
+        requests.request("data", NOW, 1, set(&[1, 2, 3]));
         assert_eq!(requests.wanted(NOW, set(&[1, 2])), Some(set(&[1, 2])), "a volume without a request keeps the set");
-        requests.wish("wal", NOW, 1, set(&[1, 3]));
+        requests.request("wal", NOW, 1, set(&[1, 3]));
         assert_eq!(requests.wanted(NOW, set(&[1, 2])), Some(set(&[1, 3])));
         assert_eq!(requests.wanted(NOW.next(), set(&[1, 2])), None, "requests of another term are ignored");
-        requests.gone("wal");
+        requests.detach("wal");
         assert_eq!(requests.wanted(NOW, set(&[1])), Some(set(&[1])), "a detached volume blocks additions");
     }
 
     #[test]
     fn a_volume_waits_for_requested_peers_until_it_withdraws_them() {
-        let mut requests = InSyncRequests::of(["data", "wal"]);
+        let mut requests = InSyncRequests::new(["data", "wal"]);
         assert_eq!(requests.answer("data", NOW, set(&[1])), (0, set(&[1])));
-        requests.wish("data", NOW, 4, set(&[1, 2]));
+        requests.request("data", NOW, 4, set(&[1, 2]));
         assert_eq!(requests.answer("data", NOW, set(&[1])), (4, set(&[1, 2])));
         assert_eq!(requests.answer("wal", NOW, set(&[1])), (0, set(&[1])));
-        requests.wish("data", NOW, 5, set(&[1]));
+        requests.request("data", NOW, 5, set(&[1]));
         assert_eq!(requests.answer("data", NOW, set(&[1, 3])), (5, set(&[1, 3])));
         assert_eq!(requests.answer("data", NOW.next(), set(&[1])), (0, set(&[1])));
     }
 
     #[test]
     fn the_checkpoint_is_the_minimum_of_all_volumes() {
-        let mut requests = InSyncRequests::of(["data", "wal"]);
-        let noted = |steps| Noted::at(NOW, steps);
-        requests.note("data", NOW, noted(5));
-        assert_eq!(requests.noted(NOW), Noted::default(), "one volume has not reported");
-        requests.note("wal", NOW, noted(4));
-        assert_eq!((requests.noted(NOW), requests.noted(NOW.next())), (noted(4), Noted::default()));
-        requests.gone("wal");
-        assert_eq!(requests.noted(NOW), Noted::default());
+        let mut requests = InSyncRequests::new(["data", "wal"]);
+        let noted = |steps| Checkpoint::at(NOW, steps);
+        requests.record_checkpoint("data", NOW, noted(5));
+        assert_eq!(requests.checkpoint(NOW), Checkpoint::default(), "one volume has not reported");
+        requests.record_checkpoint("wal", NOW, noted(4));
+        assert_eq!((requests.checkpoint(NOW), requests.checkpoint(NOW.next())), (noted(4), Checkpoint::default()));
+        requests.detach("wal");
+        assert_eq!(requests.checkpoint(NOW), Checkpoint::default());
     }
 
     #[test]
     fn a_node_is_promotable_only_with_all_of_its_replicas() {
-        let [none, both] = [false, true].map(|yes| CopyState { born_here: yes, fit: yes });
-        let mut requests = InSyncRequests::of(["data", "wal"]);
+        let [none, both] = [false, true].map(|yes| ReplicaState { is_initial: yes, promotable: yes });
+        let mut requests = InSyncRequests::new(["data", "wal"]);
         assert!(requests.attach("data", both) && !requests.attach("dat", both));
-        assert_eq!((requests.data(), requests.unfit()), (none, Some("wal")));
+        assert_eq!((requests.data(), requests.first_unpromotable()), (none, Some("wal")));
         requests.attach("wal", both);
-        assert_eq!((requests.data(), requests.unfit()), (both, None));
-        requests.wish("wal", NOW, 1, set(&[1]));
-        requests.worth("wal", both);
+        assert_eq!((requests.data(), requests.first_unpromotable()), (both, None));
+        requests.request("wal", NOW, 1, set(&[1]));
+        requests.update_state("wal", both);
         assert_eq!(requests.answer("wal", NOW, set(&[2])).0, 1, "a state update keeps the request");
-        requests.gone("data");
+        requests.detach("data");
         assert_eq!(requests.data(), none);
     }
 }

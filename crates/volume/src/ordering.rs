@@ -6,8 +6,8 @@
 //! after it starts. A FUA write delays later writes in the same way. Between barriers, writes can complete in any
 //! order.
 
-use crate::fault::{VolumeFault, taken_out};
-use crate::message::Task;
+use crate::fault::{VolumeFault, is_disabled};
+use crate::message::DiskTask;
 use crate::replica::ReplicaOp;
 use crate::volume::{PendingIo, Role, Volume};
 use std::collections::VecDeque;
@@ -60,7 +60,7 @@ impl Volume {
             QueuedOp::ReplicaOp(work) => drop(self.begin_operation(*work)),
             QueuedOp::Flush(flush) => {
                 let session = link.session;
-                self.start(PendingIo::ApplyFlush { session, flush }, Task::Flush);
+                self.start(PendingIo::ApplyFlush { session, flush }, DiskTask::Flush);
             }
             QueuedOp::Grow(size) => self.store_size(size),
         }
@@ -71,7 +71,7 @@ impl Volume {
         loop {
             let Role::Replica(replica) = &mut self.role else { return };
             let Some(session) = replica.link.as_ref().map(|link| link.session) else { return };
-            let busy = !replica.operations.is_empty() && !taken_out(VolumeFault::FlushIsNoMark);
+            let busy = !replica.operations.is_empty() && !is_disabled(VolumeFault::FlushIsNoMark);
             let held_up = match replica.order.waiting.front() {
                 None => true,
                 Some(QueuedOp::ReplicaOp(_) | QueuedOp::Grow(_)) => replica.order.barrier.is_some(),
@@ -82,17 +82,17 @@ impl Volume {
             }
             match replica.order.waiting.pop_front() {
                 Some(QueuedOp::ReplicaOp(work)) => {
-                    let marks = work.durable && !taken_out(VolumeFault::DurableIsNoMark);
+                    let marks = work.durable && !is_disabled(VolumeFault::DurableIsNoMark);
                     let id = self.begin_operation(*work);
                     if let (true, Role::Replica(replica)) = (marks, &mut self.role) {
                         replica.order.barrier = Some(Barrier::ReplicaOp(id));
                     }
                 }
                 Some(QueuedOp::Flush(flush)) => {
-                    if !taken_out(VolumeFault::FlushIsNoMark) {
+                    if !is_disabled(VolumeFault::FlushIsNoMark) {
                         replica.order.barrier = Some(Barrier::Flush(session, flush));
                     }
-                    self.start(PendingIo::ApplyFlush { session, flush }, Task::Flush);
+                    self.start(PendingIo::ApplyFlush { session, flush }, DiskTask::Flush);
                 }
                 Some(QueuedOp::Grow(size)) => self.store_size(size),
                 None => return,

@@ -33,7 +33,7 @@ impl Volume {
         match &mut self.role {
             Role::Primary(primary) => primary.quiescing = true,
             Role::Replica(Replica { link: Some(link), .. }) => {
-                let (peer, session, message) = (link.peer, link.session, ToPrimary::Leaves);
+                let (peer, session, message) = (link.peer, link.session, ToPrimary::Restarting);
                 self.out.push(Command::ToPrimary { peer, session, message });
             }
             Role::Replica(_) => {}
@@ -42,7 +42,7 @@ impl Volume {
 
     /// Whether the daemon can exit without causing a resync.
     #[must_use]
-    pub fn is_at_rest(&self) -> bool {
+    pub fn is_quiesced(&self) -> bool {
         self.quiesce == QuiesceState::Cooled && self.bits.settled() && !self.bits.samples.is_taking()
     }
 

@@ -9,11 +9,11 @@
 //! belong to the metadata (R11). Samples share the page with the write intent (R4). Older releases zero them when they
 //! write that page, which they do before writing to its extents.
 
-use crate::fault::{VolumeFault, taken_out};
+use crate::fault::{VolumeFault, is_disabled};
 use crate::geometry::{EXTENT_BLOCKS, Geometry, Range, SECTOR};
 use crate::verify::Digest;
 use crate::volume::{PendingIo, Volume};
-use crate::{layout, message::Task, quiesce::QuiesceState};
+use crate::{layout, message::DiskTask, quiesce::QuiesceState};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ impl Sample {
     /// Whether the current `digest` of the range matches the sample.
     #[must_use]
     pub fn fits(&self, digest: &Digest) -> bool {
-        sum(digest) == self.sum || taken_out(VolumeFault::SamplesUnread)
+        sum(digest) == self.sum || is_disabled(VolumeFault::SamplesUnread)
     }
 
     /// Packs the offset, length and checksum into a word. Zero means no sample.
@@ -118,7 +118,7 @@ impl Samples {
     /// Removes a page's samples that overlap `range`. Returns whether the page changed, and whether its version on disk
     /// may still have such a sample.
     pub fn forget(&mut self, page: usize, range: Range) -> (bool, bool) {
-        if taken_out(VolumeFault::SamplesStay) {
+        if is_disabled(VolumeFault::SamplesStay) {
             return (false, false);
         }
         let before = self.all.len();
@@ -134,7 +134,7 @@ impl Samples {
             let block = shape.block - range.at % shape.block; // Stay within one extent and page.
             let range = Range { at: range.at, len: range.len.min(LENGTH).min(block) };
             let step =
-                if taken_out(VolumeFault::SampledUnflushed) { SampleStage::Flushed } else { SampleStage::Landed };
+                if is_disabled(VolumeFault::SampledUnflushed) { SampleStage::Flushed } else { SampleStage::Landed };
             let busy = self.busy.iter().any(|busy| busy.overlaps(&range));
             self.pending = self.pending.filter(|_| busy).or(Some(PendingSample { range, landed: now, busy, step }));
         }
@@ -159,11 +159,11 @@ impl Samples {
 
     /// Returns the next task for a pending sample that has been idle since `before`. It flushes first if nothing else
     /// has.
-    fn due(&self, before: Duration) -> Option<Task> {
+    fn due(&self, before: Duration) -> Option<DiskTask> {
         let pending = self.pending.filter(|pending| pending.landed <= before)?;
         match pending.step {
-            SampleStage::Landed => Some(Task::Flush),
-            SampleStage::Flushed => Some(Task::Digest { range: pending.range }),
+            SampleStage::Landed => Some(DiskTask::Flush),
+            SampleStage::Flushed => Some(DiskTask::Digest { range: pending.range }),
             SampleStage::Flushing(_) | SampleStage::Reading(_) => None,
         }
     }

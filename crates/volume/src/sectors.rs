@@ -9,31 +9,31 @@ pub const LOGICAL_MAX: u32 = 4096;
 
 /// The logical and physical sector sizes of a block device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sectors {
+pub struct SectorSizes {
     logical: u32,
     physical: u32,
 }
 
 /// The sizes of a volume that was created in a file or by the first release.
-impl Default for Sectors {
-    fn default() -> Sectors {
-        Sectors { logical: 512, physical: 4096 }
+impl Default for SectorSizes {
+    fn default() -> SectorSizes {
+        SectorSizes { logical: 512, physical: 4096 }
     }
 }
 
-impl fmt::Display for Sectors {
+impl fmt::Display for SectorSizes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "sectors of {} bytes ({} physical)", self.logical, self.physical)
     }
 }
 
-impl Sectors {
+impl SectorSizes {
     /// Creates sector sizes from byte counts. Returns `None` if they are unsupported.
     #[must_use]
-    pub fn new(logical: u32, physical: u32) -> Option<Sectors> {
+    pub fn new(logical: u32, physical: u32) -> Option<SectorSizes> {
         let sane = |bytes: u32| bytes.is_power_of_two() && (SECTOR..BLOCK).contains(&u64::from(bytes));
         let ordered = logical <= physical.min(LOGICAL_MAX);
-        (sane(logical) && sane(physical) && ordered).then_some(Sectors { logical, physical })
+        (sane(logical) && sane(physical) && ordered).then_some(SectorSizes { logical, physical })
     }
 
     /// Returns the logical sector size in bytes.
@@ -54,8 +54,8 @@ impl Sectors {
         [self.logical, self.physical].map(|bytes| u8::try_from(bytes.ilog2()).expect("below 32"))
     }
 
-    pub(crate) fn of_shifts([logical, physical]: [u8; 2]) -> Option<Sectors> {
-        Sectors::new(1_u32.checked_shl(logical.into())?, 1_u32.checked_shl(physical.into())?)
+    pub(crate) fn of_shifts([logical, physical]: [u8; 2]) -> Option<SectorSizes> {
+        SectorSizes::new(1_u32.checked_shl(logical.into())?, 1_u32.checked_shl(physical.into())?)
     }
 }
 
@@ -67,8 +67,8 @@ mod tests {
     fn only_supported_sector_sizes_are_decoded() {
         for shifts @ [logical, physical] in (0..=u16::MAX).map(u16::to_be_bytes) {
             let possible = (9..=12).contains(&logical) && (logical..16).contains(&physical);
-            assert_eq!(Sectors::of_shifts(shifts).map(Sectors::shifts), possible.then_some(shifts));
+            assert_eq!(SectorSizes::of_shifts(shifts).map(SectorSizes::shifts), possible.then_some(shifts));
         }
-        assert_eq!(Sectors::new(520, 4160), None);
+        assert_eq!(SectorSizes::new(520, 4160), None);
     }
 }

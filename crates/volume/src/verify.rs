@@ -6,9 +6,9 @@
 //! restarted to resync them.
 
 use crate::event::Event;
-use crate::fault::{VolumeFault, taken_out};
+use crate::fault::{VolumeFault, is_disabled};
 use crate::geometry::Range;
-use crate::message::{Command, Task, ToReplica};
+use crate::message::{Command, DiskTask, ToReplica};
 use crate::primary::{LockOwner, PeerState};
 use crate::volume::{PendingIo, Role, Volume};
 use hotspare_core::{NodeId, NodeSet};
@@ -74,7 +74,7 @@ impl Volume {
             primary.next += 1;
             let check = primary.next;
             verify.checks.insert(check, (range, None));
-            if primary.locks.take(LockOwner::Check(check), range) || taken_out(VolumeFault::VerifyWithoutLock) {
+            if primary.locks.take(LockOwner::Check(check), range) || is_disabled(VolumeFault::VerifyWithoutLock) {
                 self.digest_own(check);
             }
         }
@@ -85,7 +85,7 @@ impl Volume {
         let Role::Primary(primary) = &self.role else { return };
         let Some((range, _)) = primary.verify.as_ref().and_then(|verify| verify.checks.get(&check)) else { return };
         let range = *range;
-        self.start(PendingIo::DigestOwn(check), Task::Digest { range });
+        self.start(PendingIo::DigestOwn(check), DiskTask::Digest { range });
     }
 
     /// Sends the digest to the peers. It is `None` if the block is unreadable.

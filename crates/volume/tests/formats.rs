@@ -1,12 +1,12 @@
 //! Pins the metadata format, which every later release must be able to read.
 
-use hotspare_core::{Epoch, NodeId, Noted};
+use hotspare_core::{Checkpoint, Epoch, NodeId};
+use hotspare_volume::history::{History, HistoryMark, Incarnations};
 use hotspare_volume::layout::{
-    PEERS_MAX, SHEET, Superblock, page, read_page, read_samples, read_superblocks, superblock, with_samples,
+    METADATA_BLOCK, PEERS_MAX, Superblock, page, read_page, read_samples, read_superblocks, superblock, with_samples,
 };
-use hotspare_volume::past::{Mark, Past, Starts};
 use hotspare_volume::samples::Sample;
-use hotspare_volume::{Geometry, Range, Sectors};
+use hotspare_volume::{Geometry, Range, SectorSizes};
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -21,25 +21,40 @@ fn superblock_format() {
     let mut peers = [NodeId::default(); PEERS_MAX];
     (peers[0], peers[1]) = (NodeId(3), NodeId(4));
     let (volume, node, min_epoch) = (1, NodeId(2), Epoch(8));
-    let (size, block, generation, whole, past) = (5, 4096, 7, true, Past::default());
-    let content = Superblock { volume, node, peers, size, block, generation, min_epoch, whole, past, sectors: None };
+    let (size, block, generation, whole, past) = (5, 4096, 7, true, History::default());
+    let content = Superblock {
+        volume,
+        node,
+        peers,
+        size,
+        block,
+        generation,
+        min_epoch,
+        consistent: whole,
+        history: past,
+        sectors: None,
+    };
     let head = numbers(&[1, 2, 3, 4, 0, 0, 0, 0, 0, 5, 4096, 6, 7, 8]);
     let wanted = format!("686f747370766f6c00000001{head}01f7a7a797");
     let (at, sheet) = superblock(6, &content);
     let end = wanted.len() / 2;
     assert_eq!((at, hex(&sheet[..end])), (0, wanted.clone()));
-    assert!(sheet.len() == SHEET && sheet[end..2048].iter().all(|byte| *byte == 0) && sheet[..2048] == sheet[2048..]);
+    assert!(
+        sheet.len() == METADATA_BLOCK
+            && sheet[end..2048].iter().all(|byte| *byte == 0)
+            && sheet[..2048] == sheet[2048..]
+    );
     let (at, next) = superblock(7, &content);
-    assert_eq!(at, SHEET as u64, "the superblocks alternate");
+    assert_eq!(at, METADATA_BLOCK as u64, "the superblocks alternate");
     assert_eq!(read_superblocks(&[sheet, next].concat()), Ok((7, content)));
 
     // The history follows, where older releases write zeros.
-    let mut known = [Mark::default(); PEERS_MAX];
-    known[0] = Mark { epoch: Epoch(9), number: 10, start: 11 };
-    let mut starts = Starts { compared: Epoch(12), ..Starts::default() };
+    let mut known = [HistoryMark::default(); PEERS_MAX];
+    known[0] = HistoryMark { epoch: Epoch(9), number: 10, start: 11 };
+    let mut starts = Incarnations { compared: Epoch(12), ..Incarnations::default() };
     (starts.all[0], starts.all[1]) = ((13, 14), (15, 16));
-    let past = Past { starts, known, noted: Noted::at(Epoch(17), 18), restored: true };
-    let (_, sheet) = superblock(6, &Superblock { past, ..content });
+    let past = History { starts, known, checkpoint: Checkpoint::at(Epoch(17), 18), restored: true };
+    let (_, sheet) = superblock(6, &Superblock { history: past, ..content });
     let mut words = vec![13, 14, 15, 16];
     words.resize(16, 0);
     words.extend([12, 9, 10, 11]);
@@ -50,7 +65,7 @@ fn superblock_format() {
     assert!(sheet[end + 317..2048].iter().all(|byte| *byte == 0) && sheet[..2048] == sheet[2048..]);
 
     // The sector sizes come last. A corrupt byte there invalidates one copy, and the other is used.
-    let content = Superblock { past, sectors: Sectors::new(512, 4096), ..content };
+    let content = Superblock { history: past, sectors: SectorSizes::new(512, 4096), ..content };
     let (mut longer, end) = (superblock(6, &content).1, end + 317);
     assert_eq!((&longer[..end], hex(&longer[end..end + 6]).as_str()), (&sheet[..end], "090cbde35b7d"));
     longer[end] = 12;
@@ -63,7 +78,7 @@ fn bitmap_page_format() {
     let wanted = format!("6873626dbd56229b{}0000000200000003{}", numbers(&[1]), numbers(&[0, 4, 5]));
     let end = wanted.len() / 2;
     assert_eq!(hex(&sheet[..end]), wanted);
-    assert!(sheet.len() == SHEET && sheet[end..].iter().all(|byte| *byte == 0));
+    assert!(sheet.len() == METADATA_BLOCK && sheet[end..].iter().all(|byte| *byte == 0));
     assert_eq!(read_page(1, 2, 3, &sheet).map(|words| words[..3].to_vec()), Some(vec![4, 5, 0]));
 }
 

@@ -4,12 +4,14 @@
 mod common;
 
 use common::bytes;
-use hotspare_core::{Epoch, NodeId, Noted};
+use hotspare_core::{Checkpoint, Epoch, NodeId};
 use hotspare_volume::codec::{Message, decode, encode_to_primary, encode_to_replica};
-use hotspare_volume::past::{Mark, Stand, Starts};
-use hotspare_volume::{Durable, Range, Refusal, Sectors, Terms, ToPrimary, ToReplica, What};
+use hotspare_volume::history::{HistoryMark, Incarnations, ReplicaProgress};
+use hotspare_volume::{
+    FlushProgress, Range, SectorSizes, SessionMode, SessionRefusal, ToPrimary, ToReplica, WriteKind,
+};
 
-const MARK: Mark = Mark { epoch: Epoch(5), number: 6, start: 7 };
+const MARK: HistoryMark = HistoryMark { epoch: Epoch(5), number: 6, start: 7 };
 
 /// Prepends the length of the message, including its data.
 fn with_length(text: &str, data: usize) -> Vec<u8> {
@@ -23,21 +25,21 @@ fn messages_from_the_primary() {
         let (volume, size, epoch, generation) = (1, 2, Epoch(3), 4);
         ToReplica::Hello { volume, size, epoch, generation, terms, known, starts, sectors }
     };
-    let hello = |terms| hello_with(terms, Mark::default(), Starts::default(), None);
-    let (known, mut starts) = (MARK, Starts { compared: Epoch(8), ..Starts::default() });
+    let hello = |terms| hello_with(terms, HistoryMark::default(), Incarnations::default(), None);
+    let (known, mut starts) = (MARK, Incarnations { compared: Epoch(8), ..Incarnations::default() });
     (starts.all[0], starts.all[7]) = ((9, 10), (11, 12));
     let range = Range { at: 4096, len: 5 };
     let write = |what, durable| ToReplica::Write { number: 1, what, range, durable };
-    let nodes = vec![(NodeId(5), 6, Mark::default()), (NodeId(7), 8, Mark::default())];
-    let durable = Durable { nodes, noted: Noted::default(), size: 9 };
-    let with_a_past = Durable { nodes: vec![(NodeId(5), 6, MARK)], noted: Noted::of_word(13), size: 9 };
+    let nodes = vec![(NodeId(5), 6, HistoryMark::default()), (NodeId(7), 8, HistoryMark::default())];
+    let durable = FlushProgress { nodes, noted: Checkpoint::default(), size: 9 };
+    let with_a_past = FlushProgress { nodes: vec![(NodeId(5), 6, MARK)], noted: Checkpoint::from_bits(13), size: 9 };
     let messages = [
-        ("x01 1 2 3 4 x00", hello(Terms::Newcomer), ""),
-        ("x01 1 2 3 4 x01", hello(Terms::Member), ""),
-        ("x01 1 2 3 4 x02", hello(Terms::Asynchronous), ""),
-        ("x02 1 x00 4096 5 x00 x9a71bb4c", write(What::Data, false), "hello"),
-        ("x02 1 x01 4096 5 x01", write(What::Discard, true), ""),
-        ("x02 1 x02 4096 5 x00", write(What::Zeroes, false), ""),
+        ("x01 1 2 3 4 x00", hello(SessionMode::Resync), ""),
+        ("x01 1 2 3 4 x01", hello(SessionMode::Member), ""),
+        ("x01 1 2 3 4 x02", hello(SessionMode::Asynchronous), ""),
+        ("x02 1 x00 4096 5 x00 x9a71bb4c", write(WriteKind::Data, false), "hello"),
+        ("x02 1 x01 4096 5 x01", write(WriteKind::Discard, true), ""),
+        ("x02 1 x02 4096 5 x00", write(WriteKind::Zeroes, false), ""),
         ("x03 1 2 4096 5 x9a71bb4c", ToReplica::Copy { copy: 1, last: 2, range }, "hello"),
         ("x04 1", ToReplica::Flush { flush: 1 }, ""),
         ("x05 1 9 x02 5 6 7 8", ToReplica::Join { at: 1, durable: durable.clone() }, ""),
@@ -51,12 +53,12 @@ fn messages_from_the_primary() {
         // Only sent to peers that announce support.
         (
             "x09 1 2 3 4 x01 5 6 7 8 9 10 0 0 0 0 0 0 0 0 0 0 0 0 11 12",
-            hello_with(Terms::Member, known, starts, None),
+            hello_with(SessionMode::Member, known, starts, None),
             "",
         ),
         (
             "x0c 1 2 3 4 x01 5 6 7 8 9 10 0 0 0 0 0 0 0 0 0 0 0 0 11 12 x090c",
-            hello_with(Terms::Member, known, starts, Sectors::new(512, 4096)),
+            hello_with(SessionMode::Member, known, starts, SectorSizes::new(512, 4096)),
             "",
         ),
         ("x0a 1 9 x01 5 6 5 6 7 13", ToReplica::Join { at: 1, durable: with_a_past.clone() }, ""),
@@ -73,25 +75,25 @@ fn messages_from_the_primary() {
 #[test]
 fn messages_from_a_standby() {
     let refused = |why| ToPrimary::Refused { why };
-    let stand = Stand { mark: MARK, noted: Noted::of_word(13) };
+    let stand = ReplicaProgress { mark: MARK, checkpoint: Checkpoint::from_bits(13) };
     let messages = [
         ("x10 1 5 2 0 3 7", ToPrimary::Welcome { room: 1, differs: vec![0, 0, 7, 7, 7] }),
-        ("x11 x00 3", refused(Refusal::LaterEpoch(Epoch(3)))),
-        ("x11 x01 4", refused(Refusal::OtherGeneration(4))),
-        ("x11 x02 0", refused(Refusal::OtherVolume)),
-        ("x11 x03 0", refused(Refusal::NotWhole)),
-        ("x11 x04 0", refused(Refusal::Busy)),
-        ("x11 x05 6", refused(Refusal::NoRoom(6))),
+        ("x11 x00 3", refused(SessionRefusal::LaterEpoch(Epoch(3)))),
+        ("x11 x01 4", refused(SessionRefusal::OtherGeneration(4))),
+        ("x11 x02 0", refused(SessionRefusal::OtherVolume)),
+        ("x11 x03 0", refused(SessionRefusal::Inconsistent)),
+        ("x11 x04 0", refused(SessionRefusal::Busy)),
+        ("x11 x05 6", refused(SessionRefusal::NoCapacity(6))),
         ("x12 1", ToPrimary::Wrote { number: 1 }),
         ("x13 1", ToPrimary::Copied { copy: 1 }),
-        ("x14 1", ToPrimary::Flushed { flush: 1, stand: Stand::default() }),
-        ("x15", ToPrimary::Joined { stand: Stand::default() }),
+        ("x14 1", ToPrimary::Flushed { flush: 1, stand: ReplicaProgress::default() }),
+        ("x15", ToPrimary::Joined { stand: ReplicaProgress::default() }),
         ("x16 1 x01", ToPrimary::Checked { check: 1, same: true }),
         ("x17 1", ToPrimary::Grown { size: 1 }),
-        ("x18", ToPrimary::Leaves),
+        ("x18", ToPrimary::Restarting),
         // Only sent to peers that announce support.
-        ("x11 x06 0", refused(Refusal::WentBack)),
-        ("x11 x07 0", refused(Refusal::YouWentBack)),
+        ("x11 x06 0", refused(SessionRefusal::RolledBack)),
+        ("x11 x07 0", refused(SessionRefusal::PrimaryRolledBack)),
         ("x19 1 5 6 7 13", ToPrimary::Flushed { flush: 1, stand }),
         ("x1a 5 6 7 13", ToPrimary::Joined { stand }),
     ];

@@ -102,7 +102,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(GroupId, CandidateReport), Malformed
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Body, DATAGRAM_MAX, Frame, decode, encode};
+    use crate::{DATAGRAM_MAX, Frame, FrameBody, decode, encode};
 
     fn frames(count: u8, text: &str) -> [Frame; 1] {
         let report = CandidateReport {
@@ -114,7 +114,7 @@ mod tests {
             uids: (0..count).map(|n| (format!("{n:032}"), n.into())).collect(),
             reasons: (0..count).map(|n| Reason::new(Cause::from_code(9 + n), text)).collect(),
         };
-        [Frame { group: GroupId(9), body: Body::Candidate(Box::new(report)) }]
+        [Frame { group: GroupId(9), body: FrameBody::Candidate(Box::new(report)) }]
     }
 
     #[test]
@@ -128,7 +128,7 @@ mod tests {
         let bytes = encode(&frames(100, &"ü".repeat(500)));
         assert!(bytes.len() + 64 <= DATAGRAM_MAX, "{}", bytes.len());
         assert!(
-            matches!(&decode(&bytes).unwrap()[0].body, Body::Candidate(report) if report.reasons.len() == REASONS_MAX)
+            matches!(&decode(&bytes).unwrap()[0].body, FrameBody::Candidate(report) if report.reasons.len() == REASONS_MAX)
         );
     }
 }

@@ -1,68 +1,70 @@
 //! Encoding and decoding of lease protocol messages and heartbeats.
 
 use crate::candidate::{self, CandidateReport};
-use crate::connections::{self, Stretch};
+use crate::connections::{self, ConnectionRange};
 use crate::fragments;
 use crate::reachability;
-use crate::report::{self, Report};
-use crate::start::{self, Word};
+use crate::report::{self, GroupReport};
+use crate::start::{self, StartMessage};
 use hotspare_core::bytes::{Malformed, Reader, Writer};
 use hotspare_core::joining::JoinStage;
-use hotspare_core::message::{Answer, FromVoter, Pause, PeerMessage, Refusal, Sent, ToVoter, VoterMessage};
+use hotspare_core::message::{
+    FromVoter, Pause, PeerMessage, Refusal, SendTime, SwitchoverReply, ToVoter, VoterMessage,
+};
 use hotspare_core::voter::Register;
-use hotspare_core::{GroupId, Stamp};
+use hotspare_core::{GroupId, Timestamp};
 use std::time::Duration;
 
 /// A message addressed to one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
     pub group: GroupId,
-    pub body: Body,
+    pub body: FrameBody,
 }
 
 /// The payload of a frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Body {
+pub enum FrameBody {
     ToVoter(ToVoter),
     FromVoter(FromVoter),
     Peer(PeerMessage),
-    Fellow(VoterMessage),
-    Start(Word),
+    PeerVoter(VoterMessage),
+    Start(StartMessage),
     /// Must be the only frame in its datagram.
-    Report(Box<Report>),
+    Report(Box<GroupReport>),
     /// Sent in a datagram of its own.
     Reachability(reachability::Message),
     /// A lease client's eligibility, for voters and other candidates.
     Candidate(Box<CandidateReport>),
     /// Must be the only frame in its datagram.
-    Connections(Stretch),
+    Connections(ConnectionRange),
     /// The digest of the sender's voter list (V5, `hotspare_core::voters`). It applies to the rest of the datagram.
     Voters(u64),
 }
 
-/// A reserved group ID. Releases without [`Body::Voters`] see a request for an unknown group and ignore it.
+/// A reserved group ID. Releases without [`FrameBody::Voters`] see a request for an unknown group and ignore it.
 const NO_GROUP: GroupId = GroupId(u64::MAX);
 
 impl Frame {
     /// Returns the frame that announces the sender's voter list.
     #[must_use]
     pub fn voters(digest: u64) -> Frame {
-        Frame { group: NO_GROUP, body: Body::Voters(digest) }
+        Frame { group: NO_GROUP, body: FrameBody::Voters(digest) }
     }
 }
 
 /// A heartbeat over one link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Beat {
+pub struct Heartbeat {
     /// The index of the link on which it was sent.
     pub link: u8,
     pub sequence: u64,
     /// The sender is receiving the recipient's heartbeats on this link.
     pub hears_you: bool,
     /// The send time on the sender's clocks.
-    pub sent: Stamp,
+    pub sent: Timestamp,
     /// The timestamp of the latest heartbeat from the recipient, and the time since it arrived.
-    pub echo: Option<(Stamp, Duration)>,
+    pub echo: Option<(Timestamp, Duration)>,
     /// A digest of the sender's configuration file.
     pub config: u64,
 }
@@ -96,31 +98,34 @@ numbered!(refusal_byte, refusal_of, Refusal, "refusal", {
 });
 // Also stored in registers.
 numbered!(stage_byte, stage_of, JoinStage, "stage", { Fresh = 0, Ready = 1, Joined = 2, Returning = 3 });
-numbered!(answer_byte, answer_of, Answer, "answer", { Granted = 0, Busy = 1, NotHolder = 2, NotReady = 3 });
+numbered!(answer_byte, answer_of, SwitchoverReply, "answer", { Granted = 0, Busy = 1, NotHolder = 2, NotReady = 3 });
 
 /// Encodes `frames` as the plaintext of one datagram.
 #[must_use]
 pub fn encode(frames: &[Frame]) -> Vec<u8> {
     let mut w = Writer(Vec::with_capacity(128 * frames.len()));
     for frame in frames {
-        if !matches!(frame.body, Body::Report(_) | Body::Reachability(_) | Body::Candidate(_) | Body::Connections(_)) {
+        if !matches!(
+            frame.body,
+            FrameBody::Report(_) | FrameBody::Reachability(_) | FrameBody::Candidate(_) | FrameBody::Connections(_)
+        ) {
             w.u64(frame.group.0);
         }
         match &frame.body {
-            Body::ToVoter(message) => to_voter(&mut w, message),
-            Body::FromVoter(message) => from_voter(&mut w, message),
-            Body::Peer(message) => peer(&mut w, message),
-            Body::Fellow(message) => peer_voter(&mut w, message),
-            Body::Voters(digest) => {
+            FrameBody::ToVoter(message) => to_voter(&mut w, message),
+            FrameBody::FromVoter(message) => from_voter(&mut w, message),
+            FrameBody::Peer(message) => peer(&mut w, message),
+            FrameBody::PeerVoter(message) => peer_voter(&mut w, message),
+            FrameBody::Voters(digest) => {
                 w.u8(33);
                 w.u64(*digest);
                 w.u64(0);
             }
-            Body::Start(word) => start::write(&mut w, word),
-            Body::Report(status) => report::write(&mut w, frame.group, status),
-            Body::Candidate(report) => candidate::write(&mut w, frame.group, report),
-            Body::Connections(stretch) => connections::write(&mut w, frame.group, stretch),
-            Body::Reachability(message) => reachability::write(&mut w, frame.group, message),
+            FrameBody::Start(word) => start::write(&mut w, word),
+            FrameBody::Report(status) => report::write(&mut w, frame.group, status),
+            FrameBody::Candidate(report) => candidate::write(&mut w, frame.group, report),
+            FrameBody::Connections(stretch) => connections::write(&mut w, frame.group, stretch),
+            FrameBody::Reachability(message) => reachability::write(&mut w, frame.group, message),
         }
     }
     w.0
@@ -138,10 +143,10 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
     while !r.0.is_empty() {
         let group = GroupId(r.u64()?);
         let body = match r.u8()? {
-            tag @ 1..=5 => Body::ToVoter(read_to_voter(&mut r, tag)?),
-            tag @ 16..=21 => Body::FromVoter(read_from_voter(&mut r, tag)?),
+            tag @ 1..=5 => FrameBody::ToVoter(read_to_voter(&mut r, tag)?),
+            tag @ 16..=21 => FrameBody::FromVoter(read_from_voter(&mut r, tag)?),
             33 if group == NO_GROUP => match (r.u64()?, r.u64()?) {
-                (digest, 0) => Body::Voters(digest),
+                (digest, 0) => FrameBody::Voters(digest),
                 _ => return Err(Malformed::Unknown { what: "voter list", value: 33 }),
             },
             fragments::KIND if group == report::MESSAGE_ID => {
@@ -160,30 +165,30 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
                 eligibility.extend(r.take::<16>()?);
                 continue;
             }
-            tag @ 32..=35 => Body::Peer(read_peer(&mut r, tag)?),
-            48 => Body::Fellow(VoterMessage::Recall { round: r.u64()?, boot: r.u64()? }),
-            49 => Body::Fellow(read_recalled(&mut r)?),
-            64 => Body::Start(Word::Ask),
-            65 => Body::Start(start::read_progress(&mut r)?),
+            tag @ 32..=35 => FrameBody::Peer(read_peer(&mut r, tag)?),
+            48 => FrameBody::PeerVoter(VoterMessage::Recall { round: r.u64()?, boot: r.u64()? }),
+            49 => FrameBody::PeerVoter(read_recalled(&mut r)?),
+            64 => FrameBody::Start(StartMessage::Query),
+            65 => FrameBody::Start(start::read_progress(&mut r)?),
             value => return Err(Malformed::Unknown { what: "message", value }),
         };
         frames.push(Frame { group, body });
     }
     if !eligibility.is_empty() {
         let (group, report) = candidate::read(&eligibility)?;
-        frames.push(Frame { group, body: Body::Candidate(Box::new(report)) });
+        frames.push(Frame { group, body: FrameBody::Candidate(Box::new(report)) });
     }
     if !reported.is_empty() {
         let (group, status) = report::read(&reported)?;
-        frames.push(Frame { group, body: Body::Report(Box::new(status)) });
+        frames.push(Frame { group, body: FrameBody::Report(Box::new(status)) });
     }
     if !observed.is_empty() {
         let (group, message) = reachability::read(&observed)?;
-        frames.push(Frame { group, body: Body::Reachability(message) });
+        frames.push(Frame { group, body: FrameBody::Reachability(message) });
     }
     if !connected.is_empty() {
         let (group, stretch) = connections::read(&connected)?;
-        frames.push(Frame { group, body: Body::Connections(stretch) });
+        frames.push(Frame { group, body: FrameBody::Connections(stretch) });
     }
     Ok(frames)
 }
@@ -356,7 +361,7 @@ fn read_peer(r: &mut Reader, tag: u8) -> Result<PeerMessage, Malformed> {
             let (ready, holding) = (r.option(Reader::incarnation)?, r.option(Reader::epoch)?);
             let yielding = r.option(Reader::node)?;
             let pause = Pause { version: r.u64()?, on: r.bool()? };
-            PeerMessage::Hello { ready, holding, yielding, pause, sent: Sent { boot: r.u64()?, at: r.u64()? } }
+            PeerMessage::Hello { ready, holding, yielding, pause, sent: SendTime { boot: r.u64()?, at: r.u64()? } }
         }
         33 => PeerMessage::Ask { request: r.u64()?, to: r.node()? },
         34 => PeerMessage::Answer { request: r.u64()?, verdict: answer_of(r.u8()?)? },
@@ -366,7 +371,7 @@ fn read_peer(r: &mut Reader, tag: u8) -> Result<PeerMessage, Malformed> {
 
 /// Encodes a heartbeat.
 #[must_use]
-pub fn encode_beat(beat: &Beat) -> Vec<u8> {
+pub fn encode_beat(beat: &Heartbeat) -> Vec<u8> {
     let mut w = Writer(Vec::with_capacity(80));
     w.u8(beat.link);
     w.u64(beat.sequence);
@@ -384,9 +389,9 @@ pub fn encode_beat(beat: &Beat) -> Vec<u8> {
 ///
 /// # Errors
 /// Fails if `bytes` is malformed.
-pub fn decode_beat(bytes: &[u8]) -> Result<Beat, Malformed> {
+pub fn decode_beat(bytes: &[u8]) -> Result<Heartbeat, Malformed> {
     let mut r = Reader(bytes);
-    let beat = Beat {
+    let beat = Heartbeat {
         link: r.u8()?,
         sequence: r.u64()?,
         hears_you: r.bool()?,
@@ -401,67 +406,77 @@ pub fn decode_beat(bytes: &[u8]) -> Result<Beat, Malformed> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_core::message::{Fenced, LiveLease};
-    use hotspare_core::{Ballot, Copies, Epoch, Incarnation, NodeId, NodeSet, Value};
+    use hotspare_core::message::{FenceProof, LiveLease};
+    use hotspare_core::{Ballot, Epoch, InSyncSet, Incarnation, LeaseRecord, NodeId, NodeSet};
     use proptest::prelude::*;
 
     prop_compose! { fn ballot()(counter: u64, node: u64, nonce: u64) -> Ballot { Ballot { counter, node: NodeId(node), nonce } } }
     prop_compose! { fn life()(boot: u64, nonce: u64) -> Incarnation { Incarnation { boot, nonce } } }
-    prop_compose! { fn copies()(generation in 1..=u64::MAX, rev: u64, nodes in proptest::collection::vec(1..=u64::MAX, 0..=7)) -> Copies {
-    Copies { generation, rev, insync: NodeSet::of(nodes.into_iter().map(NodeId)).unwrap() } } }
-    prop_compose! { fn value()(epoch: u64, holder: u64, incarnation in life(), copies in proptest::option::of(copies())) -> Value {
-    Value { epoch: Epoch(epoch), holder: NodeId(holder), incarnation, copies: copies.unwrap_or_default() } } }
-    prop_compose! { fn sent()(boot: u64, at: u64) -> Sent { Sent { boot, at } } }
-    prop_compose! { fn fenced()(node: u64, incarnation in life()) -> Fenced { Fenced { node: NodeId(node), incarnation } } }
+    prop_compose! { fn copies()(generation in 1..=u64::MAX, rev: u64, nodes in proptest::collection::vec(1..=u64::MAX, 0..=7)) -> InSyncSet {
+    InSyncSet { generation, rev, insync: NodeSet::of(nodes.into_iter().map(NodeId)).unwrap() } } }
+    prop_compose! { fn value()(epoch: u64, holder: u64, incarnation in life(), copies in proptest::option::of(copies())) -> LeaseRecord {
+    LeaseRecord { epoch: Epoch(epoch), holder: NodeId(holder), incarnation, copies: copies.unwrap_or_default() } } }
+    prop_compose! { fn sent()(boot: u64, at: u64) -> SendTime { SendTime { boot, at } } }
+    prop_compose! { fn fenced()(node: u64, incarnation in life()) -> FenceProof { FenceProof { node: NodeId(node), incarnation } } }
     prop_compose! { fn live()(holder: u64, epoch: u64, left: u64) -> LiveLease {
     LiveLease { holder: NodeId(holder), epoch: Epoch(epoch), left: Duration::from_nanos(left) } } }
 
-    fn peer_voter() -> impl Strategy<Value = Body> {
+    fn peer_voter() -> impl Strategy<Value = FrameBody> {
         let recalled = (any::<u64>(), 0..4_u8, ballot(), proptest::option::of((ballot(), value())));
         prop_oneof![
-            (any::<u64>(), any::<u64>()).prop_map(|(round, boot)| Body::Fellow(VoterMessage::Recall { round, boot })),
+            (any::<u64>(), any::<u64>())
+                .prop_map(|(round, boot)| FrameBody::PeerVoter(VoterMessage::Recall { round, boot })),
             recalled.prop_map(|(round, stage, promised, accepted)| {
                 let register = Register { promised, accepted };
-                Body::Fellow(VoterMessage::Recalled { round, stage: stage_of(stage).unwrap(), register, boot: !round })
+                FrameBody::PeerVoter(VoterMessage::Recalled {
+                    round,
+                    stage: stage_of(stage).unwrap(),
+                    register,
+                    boot: !round,
+                })
             }),
         ]
     }
 
-    fn body() -> impl Strategy<Value = Body> {
+    fn body() -> impl Strategy<Value = FrameBody> {
         let accepted = || proptest::option::of((ballot(), value()));
         let live = || proptest::option::of(live());
         prop_oneof![
             peer_voter(),
-            Just(Body::ToVoter(ToVoter::Read)),
+            Just(FrameBody::ToVoter(ToVoter::Read)),
             (ballot(), any::<bool>(), proptest::option::of(fenced()))
-                .prop_map(|(ballot, park, fenced)| Body::ToVoter(ToVoter::Prepare { ballot, park, fenced })),
-            (ballot(), value()).prop_map(|(ballot, value)| Body::ToVoter(ToVoter::Accept { ballot, value })),
-            (any::<u64>(), life(), any::<u64>()).prop_map(|(epoch, incarnation, round)| Body::ToVoter(
+                .prop_map(|(ballot, park, fenced)| FrameBody::ToVoter(ToVoter::Prepare { ballot, park, fenced })),
+            (ballot(), value()).prop_map(|(ballot, value)| FrameBody::ToVoter(ToVoter::Accept { ballot, value })),
+            (any::<u64>(), life(), any::<u64>()).prop_map(|(epoch, incarnation, round)| FrameBody::ToVoter(
                 ToVoter::Renew { epoch: Epoch(epoch), incarnation, round }
             )),
-            (any::<u64>(), life())
-                .prop_map(|(epoch, incarnation)| Body::ToVoter(ToVoter::Release { epoch: Epoch(epoch), incarnation })),
-            (ballot(), accepted(), live()).prop_map(|(promised, accepted, live)| Body::FromVoter(FromVoter::State {
-                promised,
-                accepted,
-                live,
-                fellow: promised.counter.is_multiple_of(2).then_some(promised.counter)
+            (any::<u64>(), life()).prop_map(|(epoch, incarnation)| FrameBody::ToVoter(ToVoter::Release {
+                epoch: Epoch(epoch),
+                incarnation
             })),
-            (ballot(), accepted()).prop_map(|(ballot, accepted)| Body::FromVoter(FromVoter::Promise {
+            (ballot(), accepted(), live()).prop_map(|(promised, accepted, live)| FrameBody::FromVoter(
+                FromVoter::State {
+                    promised,
+                    accepted,
+                    live,
+                    fellow: promised.counter.is_multiple_of(2).then_some(promised.counter)
+                }
+            )),
+            (ballot(), accepted()).prop_map(|(ballot, accepted)| FrameBody::FromVoter(FromVoter::Promise {
                 ballot,
                 accepted,
                 credit: ballot.counter % 2 == 0
             })),
-            (ballot(), ballot(), 0..6_u8, live()).prop_map(|(ballot, promised, why, live)| Body::FromVoter(
+            (ballot(), ballot(), 0..6_u8, live()).prop_map(|(ballot, promised, why, live)| FrameBody::FromVoter(
                 FromVoter::Refused { ballot, promised, why: refusal_of(why).unwrap(), live }
             )),
-            (ballot(), any::<u64>()).prop_map(|(ballot, ns)| Body::FromVoter(FromVoter::Accepted {
+            (ballot(), any::<u64>()).prop_map(|(ballot, ns)| FrameBody::FromVoter(FromVoter::Accepted {
                 ballot,
                 lease: Duration::from_nanos(ns),
                 credit: ns % 2 == 0
             })),
             (any::<u64>(), any::<u64>(), any::<bool>(), ballot()).prop_map(|(round, ns, granted, promised)| {
-                Body::FromVoter(FromVoter::Renewed {
+                FrameBody::FromVoter(FromVoter::Renewed {
                     round,
                     lease: Duration::from_nanos(ns),
                     granted,
@@ -473,14 +488,18 @@ mod tests {
                 .prop_map(|(ready, epoch, version, on, sent)| {
                     let pause = Pause { version, on };
                     let yielding = epoch.map(|epoch| NodeId(epoch ^ version));
-                    Body::Peer(PeerMessage::Hello { ready, holding: epoch.map(Epoch), yielding, pause, sent })
+                    FrameBody::Peer(PeerMessage::Hello { ready, holding: epoch.map(Epoch), yielding, pause, sent })
                 }),
             (any::<u64>(), any::<u64>())
-                .prop_map(|(request, to)| Body::Peer(PeerMessage::Ask { request, to: NodeId(to) })),
-            (any::<u64>(), 0..4_u8)
-                .prop_map(|(request, n)| Body::Peer(PeerMessage::Answer { request, verdict: answer_of(n).unwrap() })),
-            (any::<u64>(), life())
-                .prop_map(|(epoch, incarnation)| Body::Peer(PeerMessage::Handed { epoch: Epoch(epoch), incarnation })),
+                .prop_map(|(request, to)| FrameBody::Peer(PeerMessage::Ask { request, to: NodeId(to) })),
+            (any::<u64>(), 0..4_u8).prop_map(|(request, n)| FrameBody::Peer(PeerMessage::Answer {
+                request,
+                verdict: answer_of(n).unwrap()
+            })),
+            (any::<u64>(), life()).prop_map(|(epoch, incarnation)| FrameBody::Peer(PeerMessage::Handed {
+                epoch: Epoch(epoch),
+                incarnation
+            })),
         ]
     }
 
@@ -509,8 +528,8 @@ mod tests {
 
     #[test]
     fn heartbeats_round_trip() {
-        let stamp = Stamp { boot: 5, raw: 6 };
-        let beat = Beat {
+        let stamp = Timestamp { boot: 5, raw: 6 };
+        let beat = Heartbeat {
             link: 1,
             sequence: 9,
             hears_you: true,

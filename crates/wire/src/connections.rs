@@ -18,9 +18,9 @@ pub type Connection = (SocketAddr, SocketAddr);
 
 /// A range of the sorted connection list. Connections in the range that are not listed have closed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Stretch {
+pub struct ConnectionRange {
     /// The range starts after this connection, or at the start of the list if `None`.
-    pub behind: Option<Connection>,
+    pub after: Option<Connection>,
     /// The range extends to the end of the list. Otherwise, it ends with its last connection.
     pub is_last: bool,
     pub connections: Vec<Connection>,
@@ -28,7 +28,7 @@ pub struct Stretch {
 
 /// Splits a sorted list without duplicates into one or more ranges that each fit in a datagram.
 #[must_use]
-pub fn stretches(list: &[Connection]) -> Vec<Stretch> {
+pub fn split_into_ranges(list: &[Connection]) -> Vec<ConnectionRange> {
     let (mut all, mut rest, mut behind) = (Vec::new(), list, None);
     loop {
         let mut room = PAYLOAD_MAX;
@@ -38,7 +38,7 @@ pub fn stretches(list: &[Connection]) -> Vec<Stretch> {
             left.is_some()
         };
         let (these, others) = rest.split_at(rest.iter().take_while(fits).count());
-        all.push(Stretch { behind, is_last: others.is_empty(), connections: these.to_vec() });
+        all.push(ConnectionRange { after: behind, is_last: others.is_empty(), connections: these.to_vec() });
         if others.is_empty() {
             return all;
         }
@@ -46,17 +46,17 @@ pub fn stretches(list: &[Connection]) -> Vec<Stretch> {
     }
 }
 
-pub(crate) fn write(w: &mut Writer, group: GroupId, stretch: &Stretch) {
+pub(crate) fn write(w: &mut Writer, group: GroupId, stretch: &ConnectionRange) {
     let mut body = Writer(Vec::new());
     body.u64(group.0);
-    body.option(stretch.behind, write_one);
+    body.option(stretch.after, write_one);
     body.bool(stretch.is_last);
     stretch.connections.iter().for_each(|connection| write_one(&mut body, *connection));
     fragments::write(w, MESSAGE_ID, &body.0);
 }
 
 /// Decodes the message from the concatenated fragments of a datagram.
-pub(crate) fn read(fragments: &[u8]) -> Result<(GroupId, Stretch), Malformed> {
+pub(crate) fn read(fragments: &[u8]) -> Result<(GroupId, ConnectionRange), Malformed> {
     let mut r = Reader(fragments::read(fragments)?);
     let group = GroupId(r.u64()?);
     let (behind, is_last) = (r.option(read_one)?, r.bool()?);
@@ -71,7 +71,7 @@ pub(crate) fn read(fragments: &[u8]) -> Result<(GroupId, Stretch), Malformed> {
     if connections.is_empty() && !is_last {
         return Err(Malformed::Short(1)); // The range has no end.
     }
-    Ok((group, Stretch { behind, is_last, connections }))
+    Ok((group, ConnectionRange { after: behind, is_last, connections }))
 }
 
 fn write_one(w: &mut Writer, (local, client): Connection) {

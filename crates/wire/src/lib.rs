@@ -26,14 +26,14 @@ pub mod start;
 pub mod stream;
 
 pub use candidate::CandidateReport;
-pub use codec::{Beat, Body, Frame, decode, decode_beat, encode, encode_beat};
-pub use connections::{Connection, Stretch};
+pub use codec::{Frame, FrameBody, Heartbeat, decode, decode_beat, encode, encode_beat};
+pub use connections::{Connection, ConnectionRange};
 pub use hotspare_core::bytes::Malformed;
 /// The path under which the first release exported the volume codec.
 pub use hotspare_volume::codec as volume;
-pub use report::{CatchingUp, Condition, Failed, Moved, Report};
-pub use session::{Cluster, Endpoint, Key, PublicKey, Service};
-pub use start::{Start, StartState, Word};
+pub use report::{CandidateCondition, FailureReport, GroupReport, ResyncReport, TakeoverReport};
+pub use session::{Endpoint, HandshakeParameters, Key, PublicKey, Service};
+pub use start::{StartMessage, StartProgress, StartState};
 
 /// The wire format version. Messages with another version are rejected.
 ///

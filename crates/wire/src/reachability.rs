@@ -126,7 +126,7 @@ fn read_ip(r: &mut Reader) -> Result<IpAddr, Malformed> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Body, DATAGRAM_MAX, Frame, decode, encode};
+    use crate::{DATAGRAM_MAX, Frame, FrameBody, decode, encode};
 
     #[test]
     fn the_largest_messages_fit_a_datagram_and_round_trip() {
@@ -145,7 +145,7 @@ mod tests {
             Message::EchoRequest { target: v4, reply_to: v6 },
             Message::EchoReply { target: v4 },
         ] {
-            let frames = [Frame { group: GroupId(5), body: Body::Reachability(message) }];
+            let frames = [Frame { group: GroupId(5), body: FrameBody::Reachability(message) }];
             let bytes = encode(&frames);
             assert!(bytes.len() + 64 <= DATAGRAM_MAX);
             assert_eq!(decode(&bytes).unwrap(), frames);

@@ -36,7 +36,7 @@ pub const BYTES: usize = 2 * SLOT;
 
 /// An error from decoding a register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unusable {
+pub enum InvalidRegister {
     /// The register is corrupt, for the given reason.
     Damaged(&'static str),
     /// The register has this unsupported version.
@@ -47,7 +47,7 @@ pub enum Unusable {
 
 /// A register with the voter state that is stored alongside it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Kept {
+pub struct StoredRegister {
     pub register: Register,
     /// The boot ID of the voter's latest start.
     pub boot: u64,
@@ -65,22 +65,22 @@ pub struct Kept {
 ///
 /// # Errors
 /// Fails if the register is corrupt, has another version or does not belong to `owner`.
-pub fn read(bytes: &[u8], owner: u64) -> Result<(u64, Kept), Unusable> {
+pub fn read(bytes: &[u8], owner: u64) -> Result<(u64, StoredRegister), InvalidRegister> {
     if bytes.len() != BYTES {
-        return Err(Unusable::Damaged("wrong file size"));
+        return Err(InvalidRegister::Damaged("wrong file size"));
     }
     let (first, second) = (read_slot(&bytes[..SLOT], owner)?, read_slot(&bytes[SLOT..], owner)?);
     Ok(if first.0 > second.0 { first } else { second })
 }
 
-fn read_slot(slot: &[u8], owner: u64) -> Result<(u64, Kept), Unusable> {
+fn read_slot(slot: &[u8], owner: u64) -> Result<(u64, StoredRegister), InvalidRegister> {
     let (one, other) = (read_copy(&slot[..SECTOR], owner)?, read_copy(&slot[SECTOR..], owner)?);
     let newest = [one, other].into_iter().flatten().max_by_key(|(sequence, _)| *sequence);
-    newest.ok_or(Unusable::Damaged("both copies in a slot have a bad checksum"))
+    newest.ok_or(InvalidRegister::Damaged("both copies in a slot have a bad checksum"))
 }
 
 /// Returns `Ok(None)` if the copy fails its checksum.
-fn read_copy(slot: &[u8], owner: u64) -> Result<Option<(u64, Kept)>, Unusable> {
+fn read_copy(slot: &[u8], owner: u64) -> Result<Option<(u64, StoredRegister)>, InvalidRegister> {
     let word = |at: usize| u64::from_be_bytes(slot[at..at + 8].try_into().expect("8 bytes"));
     let length = usize::from(u16::from_be_bytes([slot[44], slot[45]]));
     let end = HEADER + length;
@@ -89,22 +89,22 @@ fn read_copy(slot: &[u8], owner: u64) -> Result<Option<(u64, Kept)>, Unusable> {
     }
     let found = u32::from_be_bytes(slot[8..12].try_into().expect("4 bytes"));
     if found != REGISTER_VERSION {
-        return Err(Unusable::OtherVersion(found));
+        return Err(InvalidRegister::OtherVersion(found));
     }
     if word(12) != owner {
-        return Err(Unusable::Foreign);
+        return Err(InvalidRegister::Foreign);
     }
     let voters = Some(word(end + 8)).filter(|voters| *voters != 0);
     let sum = voters.map_or(0, |_| fnv1a(&slot[..end + 16]));
     if sum != word(end + 16) {
         return Ok(None);
     }
-    let damaged = Unusable::Damaged("invalid contents");
+    let damaged = InvalidRegister::Damaged("invalid contents");
     let stage = stage_of(slot[46]).map_err(|_| damaged)?;
     let era = u32::from_be_bytes(slot[47..51].try_into().expect("4 bytes"));
     let register = read_state(&slot[HEADER..end]).map_err(|_| damaged)?;
     let (boot, lease) = (word(28), Duration::from_nanos(word(36)));
-    Ok(Some((word(20), Kept { register, boot, lease, stage, era, voters })))
+    Ok(Some((word(20), StoredRegister { register, boot, lease, stage, era, voters })))
 }
 
 /// A constant prefix. Like the trailing zero byte, it only exists for compatibility with the first release.
@@ -132,7 +132,7 @@ fn read_state(bytes: &[u8]) -> Result<Register, Malformed> {
 
 /// Encodes the slot for `sequence`, and returns it with its offset in the register.
 #[must_use]
-pub fn slot(sequence: u64, owner: u64, kept: &Kept) -> (usize, [u8; SLOT]) {
+pub fn slot(sequence: u64, owner: u64, kept: &StoredRegister) -> (usize, [u8; SLOT]) {
     let body = write_state(&kept.register);
     let mut slot = Vec::with_capacity(SLOT);
     slot.extend(MAGIC);

@@ -14,50 +14,50 @@ const TEXT_MAX: usize = 200;
 
 /// The state of a candidate in a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Condition {
+pub enum CandidateCondition {
     /// The node is not eligible.
     #[default]
     Unready,
     Ready,
     Starting,
-    Leads,
+    Primary,
     Stopping,
     /// The node is primary, but part of the group is not running.
-    Lacks,
+    Incomplete,
 }
 
-impl Condition {
-    const ALL: [Condition; 6] = [
-        Condition::Unready,
-        Condition::Ready,
-        Condition::Starting,
-        Condition::Leads,
-        Condition::Stopping,
-        Condition::Lacks,
+impl CandidateCondition {
+    const ALL: [CandidateCondition; 6] = [
+        CandidateCondition::Unready,
+        CandidateCondition::Ready,
+        CandidateCondition::Starting,
+        CandidateCondition::Primary,
+        CandidateCondition::Stopping,
+        CandidateCondition::Incomplete,
     ];
 
     /// Returns the name used in JSON.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
-            Condition::Unready => "unready",
-            Condition::Ready => "ready",
-            Condition::Starting => "starting",
-            Condition::Leads => "leads",
-            Condition::Stopping => "stopping",
-            Condition::Lacks => "lacks",
+            CandidateCondition::Unready => "unready",
+            CandidateCondition::Ready => "ready",
+            CandidateCondition::Starting => "starting",
+            CandidateCondition::Primary => "leads",
+            CandidateCondition::Stopping => "stopping",
+            CandidateCondition::Incomplete => "lacks",
         }
     }
 
     #[must_use]
-    pub fn of(word: &str) -> Option<Condition> {
-        Condition::ALL.into_iter().find(|condition| condition.word() == word)
+    pub fn from_name(word: &str) -> Option<CandidateCondition> {
+        CandidateCondition::ALL.into_iter().find(|condition| condition.as_str() == word)
     }
 }
 
 /// A service failure that systemd did not recover from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failed {
+pub struct FailureReport {
     pub what: String,
     pub ago: Duration,
     /// The remaining back-off time, during which the node does not take over automatically.
@@ -66,7 +66,7 @@ pub struct Failed {
 
 /// The latest takeover by the reporting node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Moved {
+pub struct TakeoverReport {
     pub from: NodeId,
     pub ago: Duration,
     /// An upper bound on the time without a primary.
@@ -75,7 +75,7 @@ pub struct Moved {
 
 /// The progress of a resync from the reporting node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CatchingUp {
+pub struct ResyncReport {
     pub node: NodeId,
     pub percent: u8,
     /// The estimated time remaining, or `None` if the resync has just started or is stalled.
@@ -83,28 +83,28 @@ pub struct CatchingUp {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Report {
-    pub condition: Condition,
+pub struct GroupReport {
+    pub condition: CandidateCondition,
     pub paused: bool,
     /// A bit for each reachable voter, in the order of the voter list.
     pub voters: u64,
     /// A human-readable description of the node's activity or of what blocks it.
     pub state: String,
-    pub failed: Option<Failed>,
-    pub moved: Option<Moved>,
-    pub catching_up: Option<CatchingUp>,
+    pub failed: Option<FailureReport>,
+    pub moved: Option<TakeoverReport>,
+    pub catching_up: Option<ResyncReport>,
 }
 
-pub(crate) fn write(w: &mut Writer, group: GroupId, report: &Report) {
+pub(crate) fn write(w: &mut Writer, group: GroupId, report: &GroupReport) {
     let mut body = Writer(Vec::new());
     body.u64(group.0);
     body.u8(match report.condition {
-        Condition::Unready => 0,
-        Condition::Ready => 1,
-        Condition::Starting => 2,
-        Condition::Leads => 3,
-        Condition::Stopping => 4,
-        Condition::Lacks => 5,
+        CandidateCondition::Unready => 0,
+        CandidateCondition::Ready => 1,
+        CandidateCondition::Starting => 2,
+        CandidateCondition::Primary => 3,
+        CandidateCondition::Stopping => 4,
+        CandidateCondition::Incomplete => 5,
     });
     body.bool(report.paused);
     body.u64(report.voters);
@@ -130,27 +130,27 @@ pub(crate) fn write(w: &mut Writer, group: GroupId, report: &Report) {
 }
 
 /// Decodes the message from the concatenated fragments of a datagram.
-pub(crate) fn read(fragments: &[u8]) -> Result<(GroupId, Report), Malformed> {
+pub(crate) fn read(fragments: &[u8]) -> Result<(GroupId, GroupReport), Malformed> {
     let mut r = Reader(fragments::read(fragments)?);
     let group = GroupId(r.u64()?);
     let condition = match r.u8()? {
-        0 => Condition::Unready,
-        1 => Condition::Ready,
-        2 => Condition::Starting,
-        3 => Condition::Leads,
-        4 => Condition::Stopping,
-        5 => Condition::Lacks,
+        0 => CandidateCondition::Unready,
+        1 => CandidateCondition::Ready,
+        2 => CandidateCondition::Starting,
+        3 => CandidateCondition::Primary,
+        4 => CandidateCondition::Stopping,
+        5 => CandidateCondition::Incomplete,
         value => return Err(Malformed::Unknown { what: "condition", value }),
     };
     let (paused, voters, state) = (r.bool()?, r.u64()?, r.text()?);
-    let failed = r.option(|r| Ok(Failed { what: r.text()?, ago: r.span()?, retry: r.span()? }))?;
-    let moved = r.option(|r| Ok(Moved { from: r.node()?, ago: r.span()?, out: r.span()? }))?;
+    let failed = r.option(|r| Ok(FailureReport { what: r.text()?, ago: r.span()?, retry: r.span()? }))?;
+    let moved = r.option(|r| Ok(TakeoverReport { from: r.node()?, ago: r.span()?, out: r.span()? }))?;
     r.end()?;
     let catching_up = fragments::next(fragments).map(catching_up).transpose()?;
-    Ok((group, Report { condition, paused, voters, state, failed, moved, catching_up }))
+    Ok((group, GroupReport { condition, paused, voters, state, failed, moved, catching_up }))
 }
 
-fn catching_up(fragments: &[u8]) -> Result<CatchingUp, Malformed> {
+fn catching_up(fragments: &[u8]) -> Result<ResyncReport, Malformed> {
     let mut r = Reader(fragments::read(fragments)?);
-    Ok(CatchingUp { node: r.node()?, percent: r.u8()?, left: r.option(Reader::span)? })
+    Ok(ResyncReport { node: r.node()?, percent: r.u8()?, left: r.option(Reader::span)? })
 }

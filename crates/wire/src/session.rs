@@ -4,7 +4,7 @@
 //! Either side can initiate. A session becomes current only when the peer confirms it, by the handshake response or by
 //! the first data packet. A replayed initiation therefore changes nothing ([`inbound`]), and a forged response does not
 //! invalidate the real one. Data packets carry a counter that is checked against a replay window. A session expires
-//! after [`LIFE`] and is replaced halfway through, for forward secrecy.
+//! after [`SESSION_LIFETIME`] and is replaced halfway through, for forward secrecy.
 //!
 //! Both handshake messages repeat the sender's session index in their encrypted payload, because the header is not
 //! authenticated.
@@ -31,7 +31,7 @@ use std::time::Duration;
 
 pub(crate) const PATTERN: &str = "Noise_IKpsk2_25519_ChaChaPoly_BLAKE2s";
 /// The age at which a session stops accepting packets.
-pub const LIFE: Duration = Duration::from_secs(120);
+pub const SESSION_LIFETIME: Duration = Duration::from_secs(120);
 /// The age at which the initiator replaces a session.
 const REKEY: Duration = Duration::from_secs(60);
 /// The retransmission interval of an initiation. It is resent unchanged, so a slow peer processes only one handshake
@@ -85,21 +85,21 @@ pub enum Service {
     /// Between a lease client and an arbiter.
     Vote = 3,
     /// Between two arbiters.
-    Fellow = 4,
+    PeerVoter = 4,
 }
 
 /// The handshake parameters that all nodes of a cluster share.
 #[derive(Clone)]
-pub struct Cluster {
+pub struct HandshakeParameters {
     tag: [u8; 8],
     psk: [u8; 32],
 }
 
-impl Cluster {
+impl HandshakeParameters {
     /// Derives the parameters of cluster `name`. The pre-shared key covers the optional `secret` and `era`, the number
     /// of quorum overrides. Nodes that missed an override thus cannot talk to those that applied it (docs/protocol.md).
     #[must_use]
-    pub fn new(name: &str, secret: &[u8], era: u32) -> Cluster {
+    pub fn new(name: &str, secret: &[u8], era: u32) -> HandshakeParameters {
         let digest = |label: &str, more: &[u8]| -> [u8; 32] {
             let mut hash = Blake2s256::new();
             for part in [label.as_bytes(), &[0], name.as_bytes(), &[0], more] {
@@ -108,7 +108,7 @@ impl Cluster {
             hash.finalize().into()
         };
         let tag = *digest("hotspare cluster tag", &[]).first_chunk().expect("the slice is long enough");
-        Cluster { tag, psk: digest("hotspare psk", &[&era.to_be_bytes(), secret].concat()) }
+        HandshakeParameters { tag, psk: digest("hotspare psk", &[&era.to_be_bytes(), secret].concat()) }
     }
 
     pub(crate) fn tag(&self) -> &[u8; 8] {
@@ -161,7 +161,7 @@ impl Peer {
 
 /// The result of processing a datagram.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Received {
+pub struct ReceiveResult {
     /// The authenticated sender and its message.
     pub message: Option<(NodeId, Vec<u8>)>,
     /// Replies, each to be sent to all addresses of its node.
@@ -172,7 +172,7 @@ pub struct Received {
 pub struct Endpoint {
     key: Key,
     public: PublicKey,
-    cluster: Cluster,
+    cluster: HandshakeParameters,
     service: Service,
     /// How long a message can go unanswered before a new handshake starts alongside the current session.
     reply_timeout: Duration,
@@ -186,7 +186,13 @@ pub struct Endpoint {
 impl Endpoint {
     /// Creates an endpoint without sessions. `seed` only makes session indices hard to guess.
     #[must_use]
-    pub fn new(key: Key, cluster: Cluster, service: Service, reply_timeout: Duration, seed: u32) -> Endpoint {
+    pub fn new(
+        key: Key,
+        cluster: HandshakeParameters,
+        service: Service,
+        reply_timeout: Duration,
+        seed: u32,
+    ) -> Endpoint {
         let public = key.public();
         let (peers, sessions) = (BTreeMap::new(), HashMap::new());
         Endpoint {
@@ -267,7 +273,11 @@ impl Endpoint {
         let Some(peer) = self.peers.get_mut(&to) else { return Vec::new() };
         let waiting_since = *peer.unanswered_since.get_or_insert(now);
         let mut datagrams = Vec::new();
-        match peer.current.and_then(|index| self.sessions.get_mut(&index)).filter(|(_, s)| now < s.created + LIFE) {
+        match peer
+            .current
+            .and_then(|index| self.sessions.get_mut(&index))
+            .filter(|(_, s)| now < s.created + SESSION_LIFETIME)
+        {
             Some((_, session)) => {
                 datagrams.push(encrypt(session, &message));
                 let stale = session.is_initiator && now >= session.created + REKEY;
@@ -287,9 +297,9 @@ impl Endpoint {
     }
 
     /// Encrypts a message that expects no reply. Returns `None` without a session, since requests establish one anyway.
-    pub fn tell(&mut self, now: Duration, to: NodeId, message: &[u8]) -> Option<Vec<u8>> {
+    pub fn send_one_way(&mut self, now: Duration, to: NodeId, message: &[u8]) -> Option<Vec<u8>> {
         let (_, session) = self.sessions.get_mut(&self.peers.get(&to)?.current?)?;
-        (now < session.created + LIFE).then(|| encrypt(session, message))
+        (now < session.created + SESSION_LIFETIME).then(|| encrypt(session, message))
     }
 
     /// Returns an initiation for `to`, unless one was sent recently.
@@ -313,16 +323,16 @@ impl Endpoint {
         let length = state.write_message(&payload, &mut noise).ok()?;
         let head = [&[VERSION, 1], self.cluster.tag.as_slice(), &[self.service as u8], &local.to_be_bytes()].concat();
         let mut datagram = [&head, &noise[..length]].concat();
-        datagram.extend(first_tag(&public, &datagram));
+        datagram.extend(initiation_mac(&public, &datagram));
         let handshake = PendingHandshake { state, local, datagram: datagram.clone(), created: now, sent: now };
         self.peers.get_mut(&to)?.handshake = Some(handshake);
         Some(datagram)
     }
 
     /// Processes a datagram. Datagrams that fail authentication have no effect.
-    pub fn receive(&mut self, now: Duration, datagram: &[u8]) -> Received {
+    pub fn receive(&mut self, now: Duration, datagram: &[u8]) -> ReceiveResult {
         if datagram.len() > DATAGRAM_MAX || datagram.first() != Some(&VERSION) {
-            return Received::default();
+            return ReceiveResult::default();
         }
         match datagram.get(1) {
             Some(1) => self.on_initiate(now, datagram),
@@ -333,16 +343,16 @@ impl Endpoint {
         .unwrap_or_default()
     }
 
-    fn on_initiate(&mut self, now: Duration, datagram: &[u8]) -> Option<Received> {
+    fn on_initiate(&mut self, now: Duration, datagram: &[u8]) -> Option<ReceiveResult> {
         let (signed, tag) = datagram.split_last_chunk::<16>()?;
-        if !self.is_addressed(datagram) || first_tag(&self.public, signed) != *tag {
+        if !self.is_addressed(datagram) || initiation_mac(&self.public, signed) != *tag {
             return None;
         }
         let named = u32::from_be_bytes(signed.get(11..15)?.try_into().ok()?);
         let ephemeral: [u8; 32] = signed.get(15..47)?.try_into().ok()?;
         for (node, peer) in &self.peers {
             if let Some(answer) = peer.inbound.cached_response(&ephemeral) {
-                return Some(Received { message: None, send: vec![(*node, answer.to_vec())] });
+                return Some(ReceiveResult { message: None, send: vec![(*node, answer.to_vec())] });
             }
         }
         let prologue = self.prologue();
@@ -364,10 +374,10 @@ impl Endpoint {
         if let Some(gone) = gone.filter(|gone| !peer.uses(*gone)) {
             self.sessions.remove(&gone);
         }
-        Some(Received { message: None, send: vec![(node, answer)] })
+        Some(ReceiveResult { message: None, send: vec![(node, answer)] })
     }
 
-    fn on_respond(&mut self, now: Duration, datagram: &[u8]) -> Option<Received> {
+    fn on_respond(&mut self, now: Duration, datagram: &[u8]) -> Option<ReceiveResult> {
         let local = u32::from_be_bytes(datagram.get(2..6)?.try_into().ok()?);
         let named = u32::from_be_bytes(datagram.get(6..10)?.try_into().ok()?);
         let opens = |peer: &Peer| peer.handshake.as_ref().is_some_and(|handshake| handshake.local == local);
@@ -388,15 +398,15 @@ impl Endpoint {
         }
         let session = &mut self.sessions.get_mut(&local)?.1;
         let send = waiting.iter().map(|message| (node, encrypt(session, message))).collect();
-        Some(Received { message: None, send })
+        Some(ReceiveResult { message: None, send })
     }
 
-    fn on_data(&mut self, now: Duration, datagram: &[u8]) -> Option<Received> {
+    fn on_data(&mut self, now: Duration, datagram: &[u8]) -> Option<ReceiveResult> {
         let index = u32::from_be_bytes(datagram.get(2..6)?.try_into().ok()?);
         let counter = u64::from_be_bytes(datagram.get(6..14)?.try_into().ok()?);
         let (node, session) = self.sessions.get_mut(&index)?;
         let node = *node;
-        if now >= session.created + LIFE {
+        if now >= session.created + SESSION_LIFETIME {
             return None;
         }
         let mut plain = vec![0; datagram.len()];
@@ -420,7 +430,7 @@ impl Endpoint {
             send = waiting.iter().map(|message| (node, encrypt(session, message))).collect();
         }
         let message = (!plain.is_empty()).then_some((node, plain));
-        Some(Received { message, send })
+        Some(ReceiveResult { message, send })
     }
 
     /// Makes `index` the current session. The previous one stays valid for packets in flight.
@@ -438,7 +448,7 @@ impl Endpoint {
 
     /// Returns the time of the latest authenticated packet from `node`.
     #[must_use]
-    pub fn heard(&self, node: NodeId) -> Option<Duration> {
+    pub fn last_seen(&self, node: NodeId) -> Option<Duration> {
         self.peers.get(&node)?.heard
     }
 
@@ -474,7 +484,7 @@ fn encrypt(session: &mut Session, message: &[u8]) -> Vec<u8> {
 
 /// Computes the MAC of an initiation. It only proves that the sender knows the public key of `receiver`.
 #[must_use]
-pub fn first_tag(receiver: &PublicKey, bytes: &[u8]) -> [u8; 16] {
+pub fn initiation_mac(receiver: &PublicKey, bytes: &[u8]) -> [u8; 16] {
     let mut mac = <Blake2sMac<U16> as Mac>::new_from_slice(receiver).expect("32 bytes are a key");
     Update::update(&mut mac, bytes);
     mac.finalize_fixed().into()

@@ -10,15 +10,15 @@ const TEXT_MAX: usize = 255;
 
 /// A progress query or reply between lease clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Word {
+pub enum StartMessage {
     /// Requests the recipient's start-up progress.
-    Ask,
-    Tell(Start),
+    Query,
+    Progress(StartProgress),
 }
 
 /// The progress of a node's latest start as primary.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Start {
+pub struct StartProgress {
     pub epoch: Epoch,
     pub state: StartState,
     /// The units that are starting or have failed, truncated to fit.
@@ -32,10 +32,10 @@ pub enum StartState {
     Failed,
 }
 
-pub(crate) fn write(w: &mut Writer, word: &Word) {
+pub(crate) fn write(w: &mut Writer, word: &StartMessage) {
     match word {
-        Word::Ask => w.u8(64),
-        Word::Tell(start) => {
+        StartMessage::Query => w.u8(64),
+        StartMessage::Progress(start) => {
             w.u8(65);
             w.u64(start.epoch.0);
             w.u8(match start.state {
@@ -48,7 +48,7 @@ pub(crate) fn write(w: &mut Writer, word: &Word) {
     }
 }
 
-pub(crate) fn read_progress(r: &mut Reader) -> Result<Word, Malformed> {
+pub(crate) fn read_progress(r: &mut Reader) -> Result<StartMessage, Malformed> {
     let epoch = Epoch(r.u64()?);
     let state = match r.u8()? {
         0 => StartState::Starting,
@@ -56,5 +56,5 @@ pub(crate) fn read_progress(r: &mut Reader) -> Result<Word, Malformed> {
         2 => StartState::Failed,
         value => return Err(Malformed::Unknown { what: "start state", value }),
     };
-    Ok(Word::Tell(Start { epoch, state, units: r.text()? }))
+    Ok(StartMessage::Progress(StartProgress { epoch, state, units: r.text()? }))
 }

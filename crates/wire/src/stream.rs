@@ -5,7 +5,7 @@
 //!  response    [length 2][noise message 2]
 //!  record      [length 2][ciphertext]    numbered from zero per direction, so none can be dropped or repeated
 //! ```
-//! Each side announces its features ([`Speaks`]) in a place that older releases leave empty and ignore: the responder
+//! Each side announces its features ([`PeerFeatures`]) in a place that older releases leave empty and ignore: the responder
 //! in Noise message 2, and the initiator in its first record.
 //!
 //! Each direction is rekeyed after [`REKEY`] records (Noise, revision 34, section 11.3), so a compromised key does not
@@ -13,12 +13,12 @@
 //! replayed.
 
 use crate::VERSION;
-use crate::session::{Cluster, Key, PATTERN, PublicKey};
+use crate::session::{HandshakeParameters, Key, PATTERN, PublicKey};
 use snow::{Builder, HandshakeState, StatelessTransportState};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 /// The size of the header that precedes the Noise message of an initiation.
-pub const CALL_HEAD: usize = 2 + 8 + 8 + 2;
+pub const HEADER_BYTES: usize = 2 + 8 + 8 + 2;
 /// The maximum plaintext size of a record.
 pub const RECORD_MAX: usize = 65_535 - 16;
 /// The number of records per key, which covers at most 4 GiB.
@@ -27,19 +27,19 @@ const KIND: u8 = 4;
 
 /// The optional protocol features that a peer supports, as a bit set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Speaks(u8);
+pub struct PeerFeatures(u8);
 
-impl Speaks {
+impl PeerFeatures {
     /// The features of this release: stale replica detection and sector size negotiation.
-    pub const ALL: Speaks = Speaks(1 | 2);
+    pub const ALL: PeerFeatures = PeerFeatures(1 | 2);
 
     #[must_use]
-    pub fn of_sectors(self) -> bool {
+    pub fn has_sector_size(self) -> bool {
         self.0 & 2 != 0
     }
 
     #[must_use]
-    pub fn of_the_past(self) -> bool {
+    pub fn has_history(self) -> bool {
         self.0 & 1 != 0
     }
 
@@ -51,8 +51,8 @@ impl Speaks {
 
     /// Parses the initiator's first record.
     #[must_use]
-    pub fn of_record(record: &[u8]) -> Speaks {
-        Speaks(record.get(1).copied().unwrap_or(0))
+    pub fn from_record(record: &[u8]) -> PeerFeatures {
+        PeerFeatures(record.get(1).copied().unwrap_or(0))
     }
 }
 
@@ -64,7 +64,7 @@ pub enum StreamError {
     #[error("the peer belongs to another cluster or volume")]
     Foreign,
     #[error("authentication failed: the peer's key or the cluster secret does not match, or the data was modified")]
-    NotSealed,
+    Authentication,
 }
 
 /// The cipher state of both directions. The lock is held for one record at a time.
@@ -75,21 +75,21 @@ fn lock(transport: &Transport) -> MutexGuard<'_, StatelessTransportState> {
 }
 
 /// The sending half.
-pub struct Seal {
+pub struct Encryptor {
     transport: Transport,
     next: u64,
 }
 
 /// The receiving half.
-pub struct Unseal {
+pub struct Decryptor {
     transport: Transport,
     next: u64,
 }
 
 /// An initiated handshake that awaits its response.
-pub struct Call(HandshakeState);
+pub struct Initiator(HandshakeState);
 
-fn builder<'a>(key: &'a Key, cluster: &'a Cluster, prologue: &'a [u8]) -> Builder<'a> {
+fn builder<'a>(key: &'a Key, cluster: &'a HandshakeParameters, prologue: &'a [u8]) -> Builder<'a> {
     Builder::new(PATTERN.parse().expect("a valid pattern"))
         .local_private_key(&key.0)
         .and_then(|builder| builder.prologue(prologue))
@@ -97,7 +97,7 @@ fn builder<'a>(key: &'a Key, cluster: &'a Cluster, prologue: &'a [u8]) -> Builde
         .expect("each is set once")
 }
 
-fn head(cluster: &Cluster, volume: u64) -> Vec<u8> {
+fn head(cluster: &HandshakeParameters, volume: u64) -> Vec<u8> {
     [&[VERSION, KIND], cluster.tag().as_slice(), &volume.to_be_bytes()].concat()
 }
 
@@ -110,24 +110,29 @@ fn with_length(noise: &[u8]) -> Vec<u8> {
 ///
 /// # Errors
 /// Fails if the public key is invalid.
-pub fn call(key: &Key, cluster: &Cluster, peer: &PublicKey, volume: u64) -> Result<(Call, Vec<u8>), StreamError> {
+pub fn initiate(
+    key: &Key,
+    cluster: &HandshakeParameters,
+    peer: &PublicKey,
+    volume: u64,
+) -> Result<(Initiator, Vec<u8>), StreamError> {
     let head = head(cluster, volume);
     let state = builder(key, cluster, &head).remote_public_key(peer).and_then(Builder::build_initiator);
-    let mut state = state.map_err(|_| StreamError::NotSealed)?;
+    let mut state = state.map_err(|_| StreamError::Authentication)?;
     let mut noise = [0; 256];
-    let length = state.write_message(&[], &mut noise).map_err(|_| StreamError::NotSealed)?;
-    Ok((Call(state), [head, with_length(&noise[..length])].concat()))
+    let length = state.write_message(&[], &mut noise).map_err(|_| StreamError::Authentication)?;
+    Ok((Initiator(state), [head, with_length(&noise[..length])].concat()))
 }
 
-impl Call {
+impl Initiator {
     /// Completes the handshake with the response, given without its length prefix.
     ///
     /// # Errors
     /// Fails if the response is not from the intended peer.
-    pub fn answered(mut self, noise: &[u8]) -> Result<(Seal, Unseal, Speaks), StreamError> {
+    pub fn finish(mut self, noise: &[u8]) -> Result<(Encryptor, Decryptor, PeerFeatures), StreamError> {
         let mut payload = [0; 256];
-        let length = self.0.read_message(noise, &mut payload).map_err(|_| StreamError::NotSealed)?;
-        let speaks = Speaks(payload[..length].first().copied().unwrap_or(0));
+        let length = self.0.read_message(noise, &mut payload).map_err(|_| StreamError::Authentication)?;
+        let speaks = PeerFeatures(payload[..length].first().copied().unwrap_or(0));
         halves(self.0).map(|(seal, unseal)| (seal, unseal, speaks))
     }
 }
@@ -136,7 +141,7 @@ impl Call {
 ///
 /// # Errors
 /// Fails if the version or cluster does not match.
-pub fn called(cluster: &Cluster, head: &[u8; CALL_HEAD]) -> Result<(u64, usize), StreamError> {
+pub fn parse_header(cluster: &HandshakeParameters, head: &[u8; HEADER_BYTES]) -> Result<(u64, usize), StreamError> {
     if head[0] != VERSION {
         return Err(StreamError::OtherVersion(head[0]));
     }
@@ -151,31 +156,31 @@ pub fn called(cluster: &Cluster, head: &[u8; CALL_HEAD]) -> Result<(u64, usize),
 ///
 /// # Errors
 /// Fails if the initiation is not addressed to this node, cluster and volume.
-pub fn answer(
+pub fn respond(
     key: &Key,
-    cluster: &Cluster,
+    cluster: &HandshakeParameters,
     volume: u64,
     noise: &[u8],
-) -> Result<(PublicKey, Vec<u8>, Seal, Unseal), StreamError> {
+) -> Result<(PublicKey, Vec<u8>, Encryptor, Decryptor), StreamError> {
     let head = head(cluster, volume);
-    let mut state = builder(key, cluster, &head).build_responder().map_err(|_| StreamError::NotSealed)?;
-    state.read_message(noise, &mut [0; 256]).map_err(|_| StreamError::NotSealed)?;
-    let peer = state.get_remote_static().and_then(|key| key.try_into().ok()).ok_or(StreamError::NotSealed)?;
+    let mut state = builder(key, cluster, &head).build_responder().map_err(|_| StreamError::Authentication)?;
+    state.read_message(noise, &mut [0; 256]).map_err(|_| StreamError::Authentication)?;
+    let peer = state.get_remote_static().and_then(|key| key.try_into().ok()).ok_or(StreamError::Authentication)?;
     let mut noise = [0; 256];
-    let length = state.write_message(&[Speaks::ALL.0], &mut noise).map_err(|_| StreamError::NotSealed)?;
+    let length = state.write_message(&[PeerFeatures::ALL.0], &mut noise).map_err(|_| StreamError::Authentication)?;
     let (seal, unseal) = halves(state)?;
     Ok((peer, with_length(&noise[..length]), seal, unseal))
 }
 
-fn halves(state: HandshakeState) -> Result<(Seal, Unseal), StreamError> {
-    let transport = state.into_stateless_transport_mode().map_err(|_| StreamError::NotSealed)?;
+fn halves(state: HandshakeState) -> Result<(Encryptor, Decryptor), StreamError> {
+    let transport = state.into_stateless_transport_mode().map_err(|_| StreamError::Authentication)?;
     let transport = Arc::new(Mutex::new(transport));
-    Ok((Seal { transport: transport.clone(), next: 0 }, Unseal { transport, next: 0 }))
+    Ok((Encryptor { transport: transport.clone(), next: 0 }, Decryptor { transport, next: 0 }))
 }
 
-impl Seal {
+impl Encryptor {
     /// Encrypts `plain` and appends the records to `out`.
-    pub fn seal(&mut self, plain: &[u8], out: &mut Vec<u8>) {
+    pub fn encrypt(&mut self, plain: &[u8], out: &mut Vec<u8>) {
         for piece in plain.chunks(RECORD_MAX) {
             let at = out.len();
             out.resize(at + 2 + piece.len() + 16, 0);
@@ -191,16 +196,16 @@ impl Seal {
     }
 }
 
-impl Unseal {
+impl Decryptor {
     /// Decrypts `record`, given without its length prefix, into `out` and returns the plaintext length.
     ///
     /// # Errors
     /// Fails if the record was modified, reordered, replayed or forged.
-    pub fn open(&mut self, record: &[u8], out: &mut [u8]) -> Result<usize, StreamError> {
+    pub fn decrypt(&mut self, record: &[u8], out: &mut [u8]) -> Result<usize, StreamError> {
         assert!(out.len() >= record.len(), "the buffer must also fit the authentication tag");
         let mut transport = lock(&self.transport);
         let opened = transport.read_message(self.next, record, out);
-        let length = opened.map_err(|_| StreamError::NotSealed)?;
+        let length = opened.map_err(|_| StreamError::Authentication)?;
         self.next += 1;
         if self.next.is_multiple_of(REKEY) {
             transport.rekey_incoming();
@@ -213,18 +218,18 @@ impl Unseal {
 mod tests {
     use super::*;
 
-    fn pair(cluster: &Cluster) -> ((Seal, Unseal), (Seal, Unseal)) {
+    fn pair(cluster: &HandshakeParameters) -> ((Encryptor, Decryptor), (Encryptor, Decryptor)) {
         let (a, b) = (Key::generate(), Key::generate());
-        let (call, first) = call(&a, cluster, &b.public(), 7).unwrap();
-        let head: &[u8; CALL_HEAD] = first.first_chunk().unwrap();
-        let (volume, length) = called(cluster, head).unwrap();
-        assert_eq!((volume, length), (7, first.len() - CALL_HEAD));
-        let (who, second, seal, unseal) = answer(&b, cluster, volume, &first[CALL_HEAD..]).unwrap();
+        let (call, first) = initiate(&a, cluster, &b.public(), 7).unwrap();
+        let head: &[u8; HEADER_BYTES] = first.first_chunk().unwrap();
+        let (volume, length) = parse_header(cluster, head).unwrap();
+        assert_eq!((volume, length), (7, first.len() - HEADER_BYTES));
+        let (who, second, seal, unseal) = respond(&b, cluster, volume, &first[HEADER_BYTES..]).unwrap();
         assert_eq!(who, a.public());
-        let (ours, theirs, speaks) = call.answered(&second[2..]).unwrap();
-        assert!(speaks.of_the_past() && Speaks::of_record(&speaks.first_record()) == speaks);
-        assert!(!Speaks::of_record(&[0]).of_the_past(), "older releases announce no features");
-        assert!(speaks.of_sectors() && !Speaks::of_record(&[0, 1]).of_sectors());
+        let (ours, theirs, speaks) = call.finish(&second[2..]).unwrap();
+        assert!(speaks.has_history() && PeerFeatures::from_record(&speaks.first_record()) == speaks);
+        assert!(!PeerFeatures::from_record(&[0]).has_history(), "older releases announce no features");
+        assert!(speaks.has_sector_size() && !PeerFeatures::from_record(&[0, 1]).has_sector_size());
         ((ours, theirs), (seal, unseal))
     }
 
@@ -238,44 +243,44 @@ mod tests {
         all
     }
 
-    fn opened(unseal: &mut Unseal, record: &[u8]) -> Result<Vec<u8>, StreamError> {
+    fn opened(unseal: &mut Decryptor, record: &[u8]) -> Result<Vec<u8>, StreamError> {
         let mut out = vec![0; record.len()];
-        let length = unseal.open(record, &mut out)?;
+        let length = unseal.decrypt(record, &mut out)?;
         Ok(out[..length].to_vec())
     }
 
     #[test]
     fn records_only_decrypt_in_order() {
-        let cluster = Cluster::new("c", b"", 0);
+        let cluster = HandshakeParameters::new("c", b"", 0);
         let ((mut seal, _), (_, mut unseal)) = pair(&cluster);
         let plain: Vec<u8> = (0..200_000_u32).map(|at| at.to_le_bytes()[1]).collect();
         let mut out = Vec::new();
-        seal.seal(&plain, &mut out);
+        seal.encrypt(&plain, &mut out);
         let all = records(&out);
         assert_eq!(all.len(), 4);
-        assert_eq!(opened(&mut unseal, &all[1]), Err(StreamError::NotSealed), "skipped record");
+        assert_eq!(opened(&mut unseal, &all[1]), Err(StreamError::Authentication), "skipped record");
         let mut came = opened(&mut unseal, &all[0]).unwrap();
-        assert_eq!(opened(&mut unseal, &all[0]), Err(StreamError::NotSealed), "repeated record");
+        assert_eq!(opened(&mut unseal, &all[0]), Err(StreamError::Authentication), "repeated record");
         let mut changed = all[1].clone();
         changed[100] ^= 1;
-        assert_eq!(opened(&mut unseal, &changed), Err(StreamError::NotSealed));
+        assert_eq!(opened(&mut unseal, &changed), Err(StreamError::Authentication));
         all[1..].iter().for_each(|record| came.extend(opened(&mut unseal, record).unwrap()));
         assert_eq!(came, plain);
     }
 
     #[test]
     fn both_directions_rekey_independently() {
-        let cluster = Cluster::new("c", b"", 0);
+        let cluster = HandshakeParameters::new("c", b"", 0);
         let ((mut seal, mut back), (mut answers, mut unseal)) = pair(&cluster);
-        let pass = |seal: &mut Seal, unseal: &mut Unseal, count: u64| {
+        let pass = |seal: &mut Encryptor, unseal: &mut Decryptor, count: u64| {
             for n in 0..count {
                 let mut out = Vec::new();
-                seal.seal(&n.to_be_bytes(), &mut out);
+                seal.encrypt(&n.to_be_bytes(), &mut out);
                 assert_eq!(opened(unseal, &out[2..]), Ok(n.to_be_bytes().to_vec()));
             }
         };
         let mut first = Vec::new();
-        seal.seal(b"recorded", &mut first);
+        seal.encrypt(b"recorded", &mut first);
         opened(&mut unseal, &first[2..]).unwrap();
         unseal.next = 0;
         opened(&mut unseal, &first[2..]).expect("the original key decrypts it");
@@ -285,29 +290,29 @@ mod tests {
         pass(&mut answers, &mut back, REKEY);
         // The current key cannot decrypt earlier traffic.
         unseal.next = 0;
-        assert_eq!(opened(&mut unseal, &first[2..]), Err(StreamError::NotSealed));
+        assert_eq!(opened(&mut unseal, &first[2..]), Err(StreamError::Authentication));
     }
 
     #[test]
     fn wrong_keys_clusters_and_volumes_are_rejected() {
-        let (cluster, other) = (Cluster::new("c", b"", 0), Cluster::new("d", b"", 0));
+        let (cluster, other) = (HandshakeParameters::new("c", b"", 0), HandshakeParameters::new("d", b"", 0));
         let (a, b, c) = (Key::generate(), Key::generate(), Key::generate());
-        let (_, first) = call(&a, &cluster, &b.public(), 7).unwrap();
-        let head: &[u8; CALL_HEAD] = first.first_chunk().unwrap();
-        assert_eq!(called(&other, head), Err(StreamError::Foreign));
+        let (_, first) = initiate(&a, &cluster, &b.public(), 7).unwrap();
+        let head: &[u8; HEADER_BYTES] = first.first_chunk().unwrap();
+        assert_eq!(parse_header(&other, head), Err(StreamError::Foreign));
         let mut newer = *head;
         newer[0] = 99;
-        assert_eq!(called(&cluster, &newer), Err(StreamError::OtherVersion(99)));
-        let noise = &first[CALL_HEAD..];
-        assert!(answer(&b, &cluster, 8, noise).is_err(), "another volume");
-        assert!(answer(&c, &cluster, 7, noise).is_err(), "another recipient");
-        for other in [Cluster::new("c", b"secret", 0), Cluster::new("c", b"", 1)] {
+        assert_eq!(parse_header(&cluster, &newer), Err(StreamError::OtherVersion(99)));
+        let noise = &first[HEADER_BYTES..];
+        assert!(respond(&b, &cluster, 8, noise).is_err(), "another volume");
+        assert!(respond(&c, &cluster, 7, noise).is_err(), "another recipient");
+        for other in [HandshakeParameters::new("c", b"secret", 0), HandshakeParameters::new("c", b"", 1)] {
             // The secret is mixed in by the response, so a mismatch is only detected from then on.
-            let (call, first) = call(&a, &cluster, &b.public(), 7).unwrap();
-            let (_, second, _, mut unseal) = answer(&b, &other, 7, &first[CALL_HEAD..]).unwrap();
-            assert!(call.answered(&second[2..]).is_err());
-            assert!(unseal.open(&[0; 40], &mut [0; 40]).is_err());
+            let (call, first) = initiate(&a, &cluster, &b.public(), 7).unwrap();
+            let (_, second, _, mut unseal) = respond(&b, &other, 7, &first[HEADER_BYTES..]).unwrap();
+            assert!(call.finish(&second[2..]).is_err());
+            assert!(unseal.decrypt(&[0; 40], &mut [0; 40]).is_err());
         }
-        assert!(answer(&b, &cluster, 7, &noise[1..]).is_err() && answer(&b, &cluster, 7, &[]).is_err());
+        assert!(respond(&b, &cluster, 7, &noise[1..]).is_err() && respond(&b, &cluster, 7, &[]).is_err());
     }
 }

@@ -4,13 +4,13 @@ mod common;
 
 use common::{hex, unhex};
 use hotspare_core::NodeId;
-use hotspare_wire::{Cluster, Endpoint, Key, Service};
+use hotspare_wire::{Endpoint, HandshakeParameters, Key, Service};
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(1);
 
 fn endpoint(key: u8, peer: u8, service: Service) -> Endpoint {
-    let cluster = Cluster::new("demo", b"secret", 2);
+    let cluster = HandshakeParameters::new("demo", b"secret", 2);
     let mut endpoint = Endpoint::new(Key([key; 32]), cluster, service, PATIENCE, 7);
     endpoint.add_peer(NodeId(u64::from(peer)), Key([peer; 32]).public());
     endpoint
@@ -20,7 +20,7 @@ fn endpoint(key: u8, peer: u8, service: Service) -> Endpoint {
 #[test]
 fn datagrams() {
     for (service, number) in
-        [(Service::Heartbeat, "01"), (Service::Lease, "02"), (Service::Vote, "03"), (Service::Fellow, "04")]
+        [(Service::Heartbeat, "01"), (Service::Lease, "02"), (Service::Vote, "03"), (Service::PeerVoter, "04")]
     {
         let (mut one, mut other) = (endpoint(1, 2, service), endpoint(2, 1, service));
         let first = one.send(Duration::ZERO, NodeId(2), b"word".to_vec()).remove(0);

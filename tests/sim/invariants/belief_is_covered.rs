@@ -4,9 +4,9 @@
 
 use crate::cluster::World;
 use hotspare_core::Timetable;
-use hotspare_core::lease::Tenure;
+use hotspare_core::lease::LeaseTerm;
 
-pub fn check(world: &World, node: usize, group: usize, tenure: &Tenure) {
+pub fn check(world: &World, node: usize, group: usize, tenure: &LeaseTerm) {
     if !tenure.held || !world.profile.clocks_hold() {
         return;
     }

@@ -6,7 +6,7 @@ pub fn check(world: &World) {
     for group in 0..world.profile.groups {
         let newest = world.ledger[group].newest();
         // New data starts on the node where it was created (D0).
-        let begins = |value: hotspare_core::Value| {
+        let begins = |value: hotspare_core::LeaseRecord| {
             world.profile.data && value.holder == world.nodes[group % world.profile.candidates].id
         };
         let lacks = newest.filter(|value| begins(*value) && value.copies.generation == 0);

@@ -2,7 +2,7 @@
 
 use crate::cluster::World;
 use crate::node::span;
-use hotspare_core::Value;
+use hotspare_core::LeaseRecord;
 
 /// Within one lease; the faults of a storm make five or six.
 const MOST: usize = 15;
@@ -14,4 +14,4 @@ pub fn check(world: &World, group: usize) {
 }
 
 /// A lease acquisition: node, value and time.
-pub type Acquired = (usize, Value, u64);
+pub type Acquired = (usize, LeaseRecord, u64);

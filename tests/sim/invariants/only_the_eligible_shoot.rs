@@ -12,11 +12,11 @@ pub fn check(world: &World, node: usize, group: usize) {
     assert!(part.could || part.could_lead(&world.units), "only_the_eligible_shoot: node {node} does not stand by");
     assert!(!part.paused || part.asked, "only_the_eligible_shoot: node {node} is paused");
     let since = world.now.saturating_sub(2 * span(world.profile.lease));
-    let eligible = world.ledger[group].copies_since(since).any(|copies| copies.may_lead(world.nodes[node].id));
+    let eligible = world.ledger[group].copies_since(since).any(|copies| copies.is_in_sync(world.nodes[node].id));
     let unborn = world.ledger[group].newest().is_none();
     // An accepted value may be chosen later, and a replica is up to date before it is proposed (D4).
     let lets = |voter: &crate::node::Node| voter.parts[group].register.accepted;
-    let recorded = world.nodes.iter().filter_map(lets).any(|(_, value)| value.copies.may_lead(world.nodes[node].id));
+    let recorded = world.nodes.iter().filter_map(lets).any(|(_, value)| value.copies.is_in_sync(world.nodes[node].id));
     let eligible = eligible || recorded;
     assert!(
         eligible || unborn || !world.profile.clocks_hold(),

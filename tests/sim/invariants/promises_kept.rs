@@ -3,8 +3,8 @@
 
 use crate::cluster::World;
 use crate::node::span;
-use hotspare_core::message::{Fenced, FromVoter, ToVoter};
-use hotspare_core::{NodeId, Value};
+use hotspare_core::message::{FenceProof, FromVoter, ToVoter};
+use hotspare_core::{LeaseRecord, NodeId};
 
 /// Records a voter's reply together with the request.
 pub fn note(world: &mut World, node: usize, group: usize, to: NodeId, (asked, said): (Option<ToVoter>, FromVoter)) {
@@ -12,7 +12,7 @@ pub fn note(world: &mut World, node: usize, group: usize, to: NodeId, (asked, sa
     let exact = world.profile.clocks_hold();
     let (part, proofs) = (&mut world.nodes[node].parts[group], &world.proofs);
     let released = part.memory.and_then(|memory| memory.released);
-    let is_released = |value: &Value| released.is_some_and(|over| over.is_of(value));
+    let is_released = |value: &LeaseRecord| released.is_some_and(|over| over.is_of(value));
     let mut grant = |life, lease| {
         let least = u128::from(span(lease)) * 1_000_000 / u128::from(1_000_000 + spread);
         let until = now + u64::try_from(least).expect("fits");
@@ -29,7 +29,7 @@ pub fn note(world: &mut World, node: usize, group: usize, to: NodeId, (asked, sa
             grant((to, incarnation), lease);
         }
         (_, FromVoter::Promise { ballot, .. }) => {
-            let shot = |(node, incarnation)| proofs.contains(&Fenced { node, incarnation });
+            let shot = |(node, incarnation)| proofs.contains(&FenceProof { node, incarnation });
             let owes = part.owes.filter(|(life, until)| life.0 != to && now < *until && !shot(*life));
             assert!(owes.is_none() || !exact, "promises_kept: voter {node} promised {ballot:?}, but owes {owes:?}");
         }
@@ -41,7 +41,7 @@ pub fn note(world: &mut World, node: usize, group: usize, to: NodeId, (asked, sa
 pub fn release(world: &mut World, node: usize, group: usize, from: NodeId, message: &ToVoter) {
     let ToVoter::Release { epoch, incarnation } = *message else { return };
     let part = &mut world.nodes[node].parts[group];
-    let tenure = Value::tenure(epoch, from, incarnation);
+    let tenure = LeaseRecord::tenure(epoch, from, incarnation);
     if part.register.accepted.is_some_and(|(_, value)| value.is_of(&tenure)) {
         part.owes = None;
     }

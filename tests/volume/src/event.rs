@@ -2,7 +2,7 @@
 
 use crate::disk::Cell;
 use crate::record::Change;
-use hotspare_core::{Epoch, NodeSet, Noted};
+use hotspare_core::{Checkpoint, Epoch, NodeSet};
 use hotspare_volume::message::{ToPrimary, ToReplica};
 
 /// A scheduled event.
@@ -55,7 +55,7 @@ pub enum SimEvent {
         ballot: u64,
         seen: Epoch,
         change: Change,
-        chosen: Option<(NodeSet, Noted)>,
+        chosen: Option<(NodeSet, Checkpoint)>,
     },
     /// An in-sync set request in transit to the lease client.
     PendingRequest {
@@ -64,7 +64,7 @@ pub enum SimEvent {
         epoch: Epoch,
         wish: u64,
         set: NodeSet,
-        noted: Noted,
+        noted: Checkpoint,
     },
     InSyncUpdate {
         node: usize,

@@ -2,14 +2,14 @@
 
 use crate::event::{InSyncUpdate, SimEvent};
 use crate::world::{MS, World, id};
-use hotspare_core::lease::CopyState;
-use hotspare_core::{Epoch, NodeSet, Noted};
+use hotspare_core::lease::ReplicaState;
+use hotspare_core::{Checkpoint, Epoch, NodeSet};
 use hotspare_volume::{InSyncRequests, Input};
 
 /// The simulated volume. Its sibling only sends in-sync requests.
 const OWN: &str = "own";
 const SIBLING: &str = "sibling";
-const FIT: CopyState = CopyState { born_here: false, fit: true };
+const FIT: ReplicaState = ReplicaState { is_initial: false, promotable: true };
 
 pub enum Direction {
     ToClient,
@@ -32,7 +32,7 @@ pub struct Socket {
 impl Socket {
     pub fn new(siblings: bool) -> Socket {
         let volumes = [OWN, SIBLING];
-        let wishes = InSyncRequests::of(volumes.into_iter().take(if siblings { 2 } else { 1 }));
+        let wishes = InSyncRequests::new(volumes.into_iter().take(if siblings { 2 } else { 1 }));
         Socket { wishes, told: None, said: None, busy_until: [0; 2], asked: 0 }
     }
 
@@ -54,9 +54,9 @@ impl World {
     }
 
     /// Handles an in-sync request at the lease client.
-    pub fn wish(&mut self, node: usize, epoch: Epoch, (wish, noted): (u64, Noted), set: NodeSet) {
-        self.nodes[node].socket.wishes.wish(OWN, epoch, wish, set);
-        self.nodes[node].socket.wishes.note(OWN, epoch, noted);
+    pub fn wish(&mut self, node: usize, epoch: Epoch, (wish, noted): (u64, Checkpoint), set: NodeSet) {
+        self.nodes[node].socket.wishes.request(OWN, epoch, wish, set);
+        self.nodes[node].socket.wishes.record_checkpoint(OWN, epoch, noted);
         self.decide(node);
     }
 
@@ -66,7 +66,7 @@ impl World {
         if let Some(set) = this.socket.wishes.wanted(client.epoch, client.chosen()) {
             client.want(set);
         }
-        client.note(this.socket.wishes.noted(client.epoch));
+        client.note(this.socket.wishes.checkpoint(client.epoch));
         self.propose(node);
         self.send_in_sync_update(node);
     }
@@ -109,10 +109,10 @@ impl World {
         let socket = &mut self.nodes[node].socket;
         socket.asked += 1;
         if gone {
-            socket.wishes.gone(SIBLING);
+            socket.wishes.detach(SIBLING);
         } else {
-            socket.wishes.wish(SIBLING, epoch, socket.asked, set);
-            socket.wishes.note(SIBLING, epoch, Noted::last_of(epoch)); // its replicas are always current
+            socket.wishes.request(SIBLING, epoch, socket.asked, set);
+            socket.wishes.record_checkpoint(SIBLING, epoch, Checkpoint::last_of(epoch)); // its replicas are always current
         }
         self.decide(node);
     }

@@ -5,7 +5,7 @@
 use crate::disk::{Cell, sectors};
 use hotspare_core::rng::Rng;
 use hotspare_volume::geometry::SECTOR;
-use hotspare_volume::{Op, Range, Request, What};
+use hotspare_volume::{Op, Range, Request, WriteKind};
 use std::collections::BTreeMap;
 
 /// The queue depth.
@@ -55,9 +55,9 @@ impl User {
             0..4 => (Op::Flush, Range { at: 0, len: 0 }),
             4 => (Op::Read, range),
             _ if busy && !overlaps => return None,
-            5 => (Op::Write { what: What::Zeroes, durable: rng.one_in(4) }, range),
-            6 => (Op::Write { what: What::Discard, durable: false }, range),
-            _ => (Op::Write { what: What::Data, durable: rng.one_in(6) }, range),
+            5 => (Op::Write { what: WriteKind::Zeroes, durable: rng.one_in(4) }, range),
+            6 => (Op::Write { what: WriteKind::Discard, durable: false }, range),
+            _ => (Op::Write { what: WriteKind::Data, durable: rng.one_in(6) }, range),
         };
         let request = Request { tag, op, range };
         let seen = if op == Op::Flush { self.at_rest(cells) } else { Vec::new() };

@@ -3,8 +3,8 @@
 use crate::local::active::{deferred_changes, has_voter_mismatch, voters_of};
 use crate::local::process::systemctl;
 use hotspare_config::{Config, PATH};
-use hotspare_daemon::{Exit, Failure, identity, modes, say};
-use hotspare_local::{COPIES, ControlReply, ControlRequest, OTHER_VOTERS};
+use hotspare_daemon::{Exit, Failure, identity, permissions, say};
+use hotspare_local::{ControlReply, ControlRequest, OTHER_VOTERS, REPLICAS_DIR};
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -35,7 +35,7 @@ fn removed_volumes(config: &Config, dir: &Path) -> Vec<String> {
 /// Returns an error message if `config` removes a volume that is in use here. The state of its other replicas could no
 /// longer be recorded.
 pub(crate) fn removed_volume_in_use(config: &Config) -> Option<String> {
-    find_removed_volume_in_use(config, Path::new(COPIES))
+    find_removed_volume_in_use(config, Path::new(REPLICAS_DIR))
 }
 
 fn find_removed_volume_in_use(config: &Config, dir: &Path) -> Option<String> {
@@ -85,10 +85,10 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
     if !nix::unistd::geteuid().is_root() {
         return Err(Failure::new(Exit::NoPerm, "only root can run this command"));
     }
-    if let Some(why) = modes::unreadable(Path::new(PATH)) {
+    if let Some(why) = permissions::unreadable(Path::new(PATH)) {
         return Err(Failure::new(Exit::Config, format!("{why}; no changes were made")));
     }
-    modes::writable(Path::new(PATH)).iter().for_each(|why| eprintln!("hotspare: {why}"));
+    permissions::writable(Path::new(PATH)).iter().for_each(|why| eprintln!("hotspare: {why}"));
     let mut running_digest = None;
     if let Ok(ControlReply::Status(status)) = call(&ControlRequest::Status) {
         running_digest = Some(status.config.clone());
@@ -116,7 +116,7 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
     {
         systemctl(&["start", "--no-block", "hotspare.target"])?; // This node may need other daemons now.
     }
-    for name in removed_volumes(&config, Path::new(COPIES)) {
+    for name in removed_volumes(&config, Path::new(REPLICAS_DIR)) {
         systemctl(&["stop", &format!("hotspare-replicate@{name}.service")])?; // A renamed volume reuses the disk.
     }
     let me = identity::this_node(&config, None)?.name.clone();

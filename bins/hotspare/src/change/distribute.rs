@@ -11,7 +11,7 @@ pub fn distribute(text: &str, dry_run: bool, yes: bool) -> Result<Exit, Failure>
     let config = Config::parse(PATH, text).map_err(|problems| Failure::new(Exit::Config, problems.render(false)))?;
     let (mut reachable, mut unreachable, mut problems) = (Vec::new(), Vec::new(), Vec::new());
     let mut diffs: Vec<(String, Vec<String>)> = Vec::new();
-    for node in config.living() {
+    for node in config.active_nodes() {
         let name = node.name.clone();
         let previous = match call(&name, &NodeRequest::Read) {
             Ok(NodeReply::Text { text }) => Some(text).filter(|text| !text.is_empty()), // Empty on a new node.

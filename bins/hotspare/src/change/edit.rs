@@ -10,7 +10,7 @@ use kdl::{KdlDocument, KdlEntry, KdlEntryFormat};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-pub use hotspare_daemon::typed as plain;
+pub use hotspare_daemon::strip_controls as plain;
 
 /// Loads this node's configuration for a command that changes it. Requires root.
 pub fn load() -> Result<Config, Failure> {
@@ -31,8 +31,8 @@ pub fn change_if(
     approve: impl FnOnce(&str, &str) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let path = Path::new(PATH);
-    let before = hotspare_config::standard(path)?;
-    let mut document = KdlDocument::parse_v2(&before).map_err(Exit::Config.why(format!("cannot read {PATH}")))?;
+    let before = hotspare_config::read_as_standard_kdl(path)?;
+    let mut document = KdlDocument::parse_v2(&before).map_err(Exit::Config.context(format!("cannot read {PATH}")))?;
     edit(&mut document);
     let text = document.to_string();
     if text.len() > limits::FILE {
@@ -54,7 +54,7 @@ pub fn change_if(
         }
         result => result,
     };
-    let generated = written.map_err(Exit::CantCreate.why(format!("cannot write {PATH}")))?;
+    let generated = written.map_err(Exit::CantCreate.context(format!("cannot write {PATH}")))?;
     if let Some(generated) = generated {
         say!("{PATH} now overrides {} until the next boot or nixos-rebuild switch.", generated.display());
         say!("Make the same change in this node's NixOS configuration before then (see {}).", manual::page("nixos.md"));

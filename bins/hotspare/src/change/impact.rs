@@ -3,7 +3,7 @@
 use crate::change::apply::is_safe_voter_change;
 use crate::local::active::{has_voter_mismatch, running_config, voters_of};
 use hotspare_config::{Config, Node, PATH};
-use hotspare_daemon::{Exit, Failure, identity, modes, say};
+use hotspare_daemon::{Exit, Failure, identity, permissions, say};
 use hotspare_local::{ControlReply, ControlRequest, NodeStatus};
 use std::path::Path;
 
@@ -30,8 +30,8 @@ pub fn predict(file: &Path, call: impl Fn(&ControlRequest) -> Result<ControlRepl
     let mut refused = refusals(&before, &after, &me, status.as_ref());
     refused.extend(crate::change::apply::removed_volume_in_use(&after));
     refused.extend(check_volume_ports(file).err().map(|failure| failure.message));
-    refused.extend(modes::unreadable(file).filter(|_| modes::is_in_force(file)));
-    refused.extend(crate::checks::held_by_the_gate(&after, Some(&before)).err().map(|failure| failure.message));
+    refused.extend(permissions::unreadable(file).filter(|_| permissions::is_installed(file)));
+    refused.extend(crate::checks::ensure_gateable(&after, Some(&before)).err().map(|failure| failure.message));
     if !refused.is_empty() {
         return Err(Failure::new(Exit::No, format!("{}: {}", file.display(), refused.join("\n"))));
     }
@@ -45,7 +45,7 @@ pub fn predict(file: &Path, call: impl Fn(&ControlRequest) -> Result<ControlRepl
 /// Refuses a file in which a volume has another port only because of its position. Its replicas would lose contact.
 pub fn check_volume_ports(file: &Path) -> Result<(), Failure> {
     let Some(active) = running_config() else { return Ok(()) };
-    let text = hotspare_config::standard(file)?;
+    let text = hotspare_config::read_as_standard_kdl(file)?;
     let pinned = hotspare_config::keep_volume_ports(&active, &text);
     if pinned == text {
         return Ok(());
@@ -133,7 +133,7 @@ mod tests {
 
     fn primary_status(groups: &[&str]) -> NodeStatus {
         let group = |name: &&str| GroupStatus {
-reachability: Default::default(),
+            reachability: Default::default(),
             summary: String::new(),
             stopping: None,
             name: (*name).to_owned(),

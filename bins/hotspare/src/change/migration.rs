@@ -108,7 +108,7 @@ impl Migration {
                     Account::Group(name) => ("group", "gid", name),
                 };
                 let (found, verb) = found.map_or(("does not exist".into(), "add"), |id| (id.to_string(), "mod"));
-                let fix = format!("{kind}{verb} --{label} {id} {}", hotspare_daemon::shell_word(name));
+                let fix = format!("{kind}{verb} --{label} {id} {}", hotspare_daemon::shell_quote(name));
                 problems.push(format!(
                     "{kind} {name} has {label} {id} on {source} but {found} on {node}; run on {node}: {fix}"
                 ));

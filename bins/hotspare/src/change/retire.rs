@@ -3,7 +3,7 @@
 use crate::checks::properties::LoadedUnits;
 use crate::local::process::output;
 use hotspare_config::Group;
-use hotspare_daemon::{Exit, Failure, shell_word};
+use hotspare_daemon::{Exit, Failure, shell_quote};
 use hotspare_gate::paths;
 use hotspare_generator::membership;
 use std::path::PathBuf;
@@ -32,7 +32,7 @@ pub fn disable_units(groups: &[&Group]) -> Result<Vec<String>, Failure> {
             let path = block(group, unit)?;
             changes.push(format!(
                 "blocked {unit}, because it may be running on another node. To undo: rm {}",
-                shell_word(path.display())
+                shell_quote(path.display())
             ));
         } else {
             changes.push(format!("disabled {unit}, because it may be running on another node"));
@@ -61,6 +61,6 @@ fn block(group: &str, unit: &str) -> Result<PathBuf, Failure> {
         paths::open_file(group).display()
     );
     let written = std::fs::create_dir_all(path.with_file_name("")).and_then(|()| std::fs::write(&path, text));
-    written.map_err(Exit::CantCreate.why(format!("cannot write {}", path.display())))?;
+    written.map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))?;
     Ok(path)
 }

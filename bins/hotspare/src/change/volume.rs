@@ -70,7 +70,7 @@ impl ClusterVolume {
         lines.filter_map(|line| line.strip_prefix(PROGRESS)?.parse().ok()).for_each(&mut report);
         match call.finish().map_err(|error| error.into_failure(node))? {
             NodeReply::Text { text } => {
-                serde_json::from_str(&text).map_err(Exit::Protocol.why(format!("{node}: invalid reply")))
+                serde_json::from_str(&text).map_err(Exit::Protocol.context(format!("{node}: invalid reply")))
             }
             other => Err(Failure::new(Exit::Protocol, format!("{node}: unexpected reply {other:?}"))),
         }

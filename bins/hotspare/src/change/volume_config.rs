@@ -30,7 +30,7 @@ fn append(block: &mut Vec<KdlNode>, text: &str) {
 
 /// Applies `edit` to the lines of a group, and validates the result.
 fn edit_group(text: &str, group: &str, edit: impl FnOnce(&mut Vec<KdlNode>)) -> Result<String, Failure> {
-    let mut document = KdlDocument::parse_v2(text).map_err(Exit::Config.why("cannot parse the configuration"))?;
+    let mut document = KdlDocument::parse_v2(text).map_err(Exit::Config.context("cannot parse the configuration"))?;
     let node = document.nodes_mut().iter_mut().find(|node| is(node, "group") && argument(node) == Some(group));
     let node = node
         .ok_or_else(|| Failure::new(Exit::Usage, format!("there is no group \"{group}\"; choose one with --group")))?;
@@ -44,7 +44,7 @@ fn edit_group(text: &str, group: &str, edit: impl FnOnce(&mut Vec<KdlNode>)) -> 
 pub fn add(text: &str, group: &str, name: &str, options: &DataOptions) -> Result<String, Failure> {
     let (config, dir) = (parse(text)?, options.data.as_deref().unwrap_or_default());
     if let Some((_, volume)) = config.volume(name) {
-        let same = volume.mount.as_ref().is_some_and(|mount| mount.place == dir);
+        let same = volume.mount.as_ref().is_some_and(|mount| mount.mount_point == dir);
         return if same {
             Ok(text.into())
         } else {
@@ -52,8 +52,8 @@ pub fn add(text: &str, group: &str, name: &str, options: &DataOptions) -> Result
         };
     }
     let mut mounts = config.volumes().filter_map(|(_, volume)| volume.mount.as_ref());
-    if let Some(mount) = mounts.find(|mount| Path::new(dir).starts_with(&mount.place)) {
-        return Err(refusal(format!("{dir} is already replicated as part of {}", mount.place)));
+    if let Some(mount) = mounts.find(|mount| Path::new(dir).starts_with(&mount.mount_point)) {
+        return Err(refusal(format!("{dir} is already replicated as part of {}", mount.mount_point)));
     }
     let mut lines = Vec::new();
     for disk in &options.disk {

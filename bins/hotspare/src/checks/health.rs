@@ -11,8 +11,8 @@ mod space;
 use crate::local::node;
 use crate::ui::color::Paint;
 use hotspare_config::{Config, Group, Node};
-use hotspare_daemon::{Exit, Failure, Priority, identity, journal, message_id, whole};
-use hotspare_local::health::{FOUND, Finding, Grade, read};
+use hotspare_daemon::{Exit, Failure, Priority, atomic_file, identity, journal, message_id};
+use hotspare_local::health::{FINDINGS_FILE, Finding, Grade, read};
 use hysteresis::Hysteresis;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -43,10 +43,10 @@ pub fn read_findings() -> Result<Vec<Finding>, Failure> {
                 "the health monitor has no results yet\nRun `systemctl start hotspare-health` and retry in 30 seconds.";
             Failure::new(Exit::Unavailable, why)
         }
-        _ => Failure::new(Exit::Unavailable, format!("cannot read {FOUND}: {error}")),
+        _ => Failure::new(Exit::Unavailable, format!("cannot read {FINDINGS_FILE}: {error}")),
     };
-    let mut found = read(Path::new(FOUND)).map_err(failed)?;
-    let age = std::fs::metadata(FOUND).and_then(|file| file.modified()).ok().and_then(|at| at.elapsed().ok());
+    let mut found = read(Path::new(FINDINGS_FILE)).map_err(failed)?;
+    let age = std::fs::metadata(FINDINGS_FILE).and_then(|file| file.modified()).ok().and_then(|at| at.elapsed().ok());
     if let Some(age) = age.filter(|age| *age > STALE_AFTER) {
         let text = format!("no update for {} s, so the other findings are stale", age.as_secs());
         let next = "check `journalctl -k` for a hung disk, then run `systemctl restart hotspare-health`";
@@ -74,16 +74,16 @@ pub fn render(found: &[Finding], colour: bool) -> String {
 
 pub fn run_monitor(every: Duration) -> Result<Exit, Failure> {
     let directory = std::env::var_os("RUNTIME_DIRECTORY").map(PathBuf::from);
-    let file = directory.map_or_else(|| PathBuf::from(FOUND), |directory| directory.join("found"));
+    let file = directory.map_or_else(|| PathBuf::from(FINDINGS_FILE), |directory| directory.join("found"));
     journal::init();
     let mut previous = read(&file).unwrap_or_default();
     let mut sampler = Sampler::new(&previous);
     loop {
         let found = sampler.sample();
         log_changes(&previous, &found);
-        let text = serde_json::to_vec(&found).map_err(Exit::Software.why("cannot encode"))?;
+        let text = serde_json::to_vec(&found).map_err(Exit::Software.context("cannot encode"))?;
         // Keep running if /run is full, since that must be logged too. Remove the stale file so that it is not trusted.
-        if let Err(error) = whole::write(&file, &text, 0o644)
+        if let Err(error) = atomic_file::write(&file, &text, 0o644)
             && std::fs::remove_file(&file).is_ok()
         {
             eprintln!("cannot write {}: {error}; findings go only to the journal for now", file.display());
@@ -163,7 +163,7 @@ fn mount_points(groups: &[&Group]) -> BTreeMap<String, String> {
         let volumes = group.volumes.iter().flat_map(|volume| volume.file_systems());
         let mounts = volumes.chain(group.shared.iter().filter_map(|disk| disk.mount.as_ref()));
         let name = group.name.clone();
-        mounts.map(|mount| (mount.place.clone(), name.clone())).collect::<Vec<_>>()
+        mounts.map(|mount| (mount.mount_point.clone(), name.clone())).collect::<Vec<_>>()
     };
     groups.iter().flat_map(of).collect()
 }

@@ -4,7 +4,7 @@ use super::Report;
 use crate::local::process::output;
 use hotspare_config::{Config, Node};
 use hotspare_daemon::watchdog::{self, Watchdog};
-use hotspare_daemon::{identity, modes};
+use hotspare_daemon::{identity, permissions};
 use std::io::Write;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -50,7 +50,7 @@ pub fn tools(report: &mut Report) {
 }
 
 pub fn key(config: &Config, me: &Node, report: &mut Report) {
-    match identity::key_of(config, me) {
+    match identity::load_key(config, me) {
         Ok(_) => report.fine("key", format!("matches node \"{}\"", me.name)),
         Err(failure) => report.bad("key", failure.message),
     }
@@ -58,15 +58,17 @@ pub fn key(config: &Config, me: &Node, report: &mut Report) {
 
 /// Checks the permissions of the configuration, keys and hooks.
 pub fn files(report: &mut Report) {
-    let mut texts = modes::of_other_clusters();
+    let mut texts = permissions::other_cluster_files();
     texts.push(hotspare_config::PATH.into());
     let secrets = [Path::new(identity::KEY), Path::new(identity::SECRET)];
-    let of_texts = texts.iter().flat_map(|file| [modes::unreadable(file), modes::writable(file)]);
+    let of_texts = texts.iter().flat_map(|file| [permissions::unreadable(file), permissions::writable(file)]);
     let of_secrets = secrets.into_iter().filter(|file| file.exists());
-    let found = of_texts.chain(of_secrets.flat_map(|file| [modes::writable(file), modes::disclosed(file)]));
-    let trusted_files =
-        texts.iter().flat_map(|file| hotspare_daemon::in_force::kept(file)).chain([crate::local::hook::PROGRAM.into()]);
-    let found = found.chain(trusted_files.filter(|file| file.exists()).map(|file| modes::writable(&file)));
+    let found = of_texts.chain(of_secrets.flat_map(|file| [permissions::writable(file), permissions::disclosed(file)]));
+    let trusted_files = texts
+        .iter()
+        .flat_map(|file| hotspare_daemon::active_config::last_good_paths(file))
+        .chain([crate::local::hook::PROGRAM.into()]);
+    let found = found.chain(trusted_files.filter(|file| file.exists()).map(|file| permissions::writable(&file)));
     let mut found: Vec<String> = found.flatten().collect();
     found.sort();
     found.dedup(); // one directory can cause the same problem for several files
@@ -242,7 +244,7 @@ pub fn run_directory(report: &mut Report) {
 
 /// Checks that systemd feeds a watchdog, which is the only thing that resets a primary with a hung kernel.
 pub fn watchdog(report: &mut Report) {
-    match watchdog::summary(&Watchdog::all(Path::new(watchdog::FOLDER))) {
+    match watchdog::summary(&Watchdog::all(Path::new(watchdog::SYSFS_DIRECTORY))) {
         (true, text) => report.fine("watchdog", text),
         (false, text) => report.warn("watchdog", text),
     }

@@ -9,7 +9,7 @@ use super::components::find_program;
 use crate::local::process::output;
 use hotspare_address::Link;
 use hotspare_config::{Config, Group, Mount, Node};
-use hotspare_daemon::whole;
+use hotspare_daemon::atomic_file;
 use hotspare_generator::membership::{self, MemberKind, Members};
 use hotspare_local::GATES;
 use hotspare_local::health::{Finding, Grade, read};
@@ -58,8 +58,8 @@ fn save(file: &Path, found: &[Finding]) -> std::io::Result<()> {
     if found.is_empty() {
         return if file.exists() { std::fs::remove_file(file) } else { Ok(()) };
     }
-    whole::folder(Path::new(GATES))?;
-    whole::write(file, &serde_json::to_vec(found)?, 0o644)
+    atomic_file::create_directory(Path::new(GATES))?;
+    atomic_file::write(file, &serde_json::to_vec(found)?, 0o644)
 }
 
 /// Returns the problems that the lease client also tracks, and then those that only this check detects.
@@ -78,7 +78,7 @@ fn find_problems(group: &Group, members: &Members, me: &str, report: &mut Report
             // A target may want a unit that is not installed.
             seen.extend(group.units.contains(unit).then(|| bad(unit, problem)));
         } else {
-            let places = mounts.iter().map(|mount| mount.place.clone());
+            let places = mounts.iter().map(|mount| mount.mount_point.clone());
             let primary_only: Vec<String> = places.chain(settings.managed_directories.clone()).collect();
             let is_primary_only = |path: &Path| primary_only.iter().any(|directory| path.starts_with(directory));
             let problem = settings.missing_prerequisite(unit, &is_primary_only).or_else(|| {
@@ -92,7 +92,7 @@ fn find_problems(group: &Group, members: &Members, me: &str, report: &mut Report
     }
     for address in &group.addresses {
         let interface = address.interface_on(me);
-        let text = match Link::of(interface) {
+        let text = match Link::query(interface) {
             Ok(link) if link.carrier => continue,
             Ok(_) => format!("{interface} is down or has no carrier"),
             Err(_) => format!("interface {interface} does not exist"),
@@ -109,7 +109,7 @@ fn find_problems(group: &Group, members: &Members, me: &str, report: &mut Report
         } else if output("modinfo", &[&mount.kind]).is_none() {
             let fix = format!("install a kernel with the {} module", mount.kind);
             found.push(bad(
-                &mount.place,
+                &mount.mount_point,
                 unit::Problem::new(format!("the kernel does not support {}", mount.kind), fix),
             ));
         }

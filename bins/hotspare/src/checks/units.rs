@@ -139,9 +139,10 @@ pub fn check_placement(unit: &str, properties: &Properties, group: &Group, repor
             if properties
                 .list(&[key])
                 .iter()
-                .any(|name| Path::new(&mount.place).starts_with(Path::new(base).join(name)))
+                .any(|name| Path::new(&mount.mount_point).starts_with(Path::new(base).join(name)))
             {
-                let (place, private) = (&mount.place, mount.place.replacen(base, &format!("{base}/private"), 1));
+                let (place, private) =
+                    (&mount.mount_point, mount.mount_point.replacen(base, &format!("{base}/private"), 1));
                 report.bad(
                     "unit",
                     format!(
@@ -155,7 +156,7 @@ pub fn check_placement(unit: &str, properties: &Properties, group: &Group, repor
 
 /// Parses a systemctl time span such as "1min 30s".
 fn span(text: &str) -> Option<Duration> {
-    text.split_whitespace().map(hotspare_config::parse_span).sum()
+    text.split_whitespace().map(hotspare_config::parse_duration).sum()
 }
 
 /// Reports processes that listen on a group's address from outside its slice, such as containers or manually started

@@ -5,7 +5,7 @@ use crate::checks::components;
 use crate::local::active;
 use crate::ui::format;
 use hotspare_config::PATH;
-use hotspare_daemon::{Exit, Failure, block, identity, modes, print};
+use hotspare_daemon::{Exit, Failure, block, identity, permissions, print};
 use std::io::IsTerminal;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -15,14 +15,14 @@ pub fn check(file: &Path) -> Result<Exit, Failure> {
         Ok(config) => {
             // Run the host-specific checks if this host is one of the nodes.
             if let Ok(me) = identity::this_node(&config, None) {
-                block::apart(&config, &me.name)
+                block::check_distinct_storage(&config, &me.name)
                     .map_err(|why| Failure::new(Exit::Config, format!("{}: {why}", file.display())))?;
             }
             let isolating_agents: Vec<String> = isolating_agents(&config).collect();
             if !isolating_agents.is_empty() {
                 return Err(Failure::new(Exit::Config, format!("{}: {}", file.display(), isolating_agents.join("\n"))));
             }
-            checks::held_by_the_gate(&config, active::running_config().as_ref())?;
+            checks::ensure_gateable(&config, active::running_config().as_ref())?;
             let groups: Vec<_> = config.groups.iter().map(|group| group.name.as_str()).collect();
             print(format!(
                 "{}: valid; cluster {}, {} nodes, {} voters, groups: {}\n",
@@ -35,13 +35,13 @@ pub fn check(file: &Path) -> Result<Exit, Failure> {
             print(caveats(&config));
             print(checks::notes(&config).iter().map(|note| format!("note: {note}\n")).collect::<String>());
             let missing = components::missing(&config);
-            if modes::is_in_force(file) && !missing.is_empty() {
+            if permissions::is_installed(file) && !missing.is_empty() {
                 return Err(Failure::new(Exit::Config, missing.join("\nhotspare: ")));
             }
             print(missing.iter().map(|line| format!("note: {line}\n")).collect::<String>());
             Ok(check_permissions(file))
         }
-        Err(hotspare_config::LoadError::Mistakes(problems)) => {
+        Err(hotspare_config::LoadError::Invalid(problems)) => {
             eprint!("{}", problems.render(std::io::stderr().is_terminal()));
             Ok(Exit::Config)
         }
@@ -52,7 +52,7 @@ pub fn check(file: &Path) -> Result<Exit, Failure> {
 /// Reports fence agents that only isolate a node. The daemons accept them but never treat them as proof.
 fn isolating_agents(config: &hotspare_config::Config) -> impl Iterator<Item = String> {
     let describe = |node: &hotspare_config::Node| {
-        let only = node.fences.iter().filter(|fence| fence.cuts_only()).count();
+        let only = node.fences.iter().filter(|fence| fence.is_fabric_fencing()).count();
         (only > 0).then(|| {
             format!(
                 "the fence agent of {} only blocks a port or a storage path, which does not prove that the node is \
@@ -67,7 +67,7 @@ fn isolating_agents(config: &hotspare_config::Config) -> impl Iterator<Item = St
 
 /// Reports who else can write the file and whether the daemons can read it. This is an error only for the active file.
 fn check_permissions(file: &Path) -> Exit {
-    if !modes::is_in_force(file) {
+    if !permissions::is_installed(file) {
         // A draft may have any owner, but copying it preserves its mode.
         if std::fs::metadata(file).is_ok_and(|found| found.is_file() && found.mode() & 0o004 == 0) {
             print(format!(
@@ -76,7 +76,7 @@ fn check_permissions(file: &Path) -> Exit {
         }
         return Exit::Done;
     }
-    let (unreadable, writable) = (modes::unreadable(file), modes::writable(file));
+    let (unreadable, writable) = (permissions::unreadable(file), permissions::writable(file));
     unreadable.iter().chain(&writable).for_each(|why| eprintln!("hotspare: {why}"));
     if unreadable.is_some() { Exit::Config } else { Exit::Done }
 }

@@ -1,7 +1,7 @@
 //! `hotspare doctor`: run the host and unit checks and print the findings.
 
 use crate::checks::{Finding, Grade, Report, check_all, start};
-use hotspare_daemon::{Exit, Failure, identity, in_force, modes, print};
+use hotspare_daemon::{Exit, Failure, active_config, identity, permissions, print};
 use std::path::Path;
 
 /// Checks this host and prints the findings. With `only_start`, checks only that its groups could start.
@@ -9,17 +9,17 @@ use std::path::Path;
 /// # Errors
 /// Fails if there is no usable configuration or this machine is not part of it.
 pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
-    let found = in_force::find(file, hotspare_config::load)?;
+    let found = active_config::find(file, hotspare_config::load)?;
     let config = found.config;
     let me = identity::this_node(&config, None)?.clone();
     let mut report = Report::default();
     if let Some(why) = &found.refused {
-        report.bad("configuration", in_force::not_in_force(file, &found.file, why));
+        report.bad("configuration", active_config::fallback_message(file, &found.file, why));
     }
     if !only_start {
         check_all(&config, &me, &mut report);
     }
-    if modes::is_in_force(file) {
+    if permissions::is_installed(file) {
         start::check(&config, &me, &mut report);
     }
     let worst = report.0.iter().map(|finding| finding.grade).max().unwrap_or(Grade::Fine);

@@ -18,7 +18,7 @@ use crate::state::timeline::{self, Timeline};
 use crate::ui::prompt::confirm;
 use history::{DrillResult, seconds};
 use hotspare_daemon::{Exit, Failure, print};
-use hotspare_wire::Condition;
+use hotspare_wire::CandidateCondition;
 use plan::Plan;
 use std::io::IsTerminal;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -78,7 +78,7 @@ fn run(what: Fault, args: &Drill) -> Result<(Exit, String), Failure> {
     if args.json {
         print(format!(
             "{}\n",
-            serde_json::to_string_pretty(&result).map_err(Exit::Software.why("cannot encode JSON"))?
+            serde_json::to_string_pretty(&result).map_err(Exit::Software.context("cannot encode JSON"))?
         ));
     } else {
         result.story.iter().for_each(|story| print(format!("{story} (hotspare timeline)\n")));
@@ -205,10 +205,9 @@ impl Plan<'_> {
         let facts = snapshot.groups();
         let state = facts.iter().find(|facts| facts.group.name == self.group.name)?;
         let assessment = state.assess(&snapshot.config, &snapshot.me, &clock_time);
-        let eligible = state
-            .candidates
-            .iter()
-            .filter(|candidate| matches!(candidate.condition, Some(Condition::Leads | Condition::Ready)));
+        let eligible = state.candidates.iter().filter(|candidate| {
+            matches!(candidate.condition, Some(CandidateCondition::Primary | CandidateCondition::Ready))
+        });
         Some(RecoveryState {
             primary: state.primary().map(|primary| primary.name.clone()),
             protected: assessment.grade == assessment::Grade::Protected,

@@ -21,7 +21,7 @@ pub fn show(follow: bool, group: Option<&str>, json: bool, explain: bool) -> Res
     let user = User::from_name("hotspare").ok().flatten().map(|user| user.uid.as_raw());
     command.args(matches(user, &units(), group));
     let result = if explain && !json { print_explained(&mut command) } else { Err(command.exec()) };
-    result.map_err(Exit::Unavailable.why("cannot run journalctl"))
+    result.map_err(Exit::Unavailable.context("cannot run journalctl"))
 }
 
 fn print_explained(journalctl: &mut Command) -> std::io::Result<Exit> {

@@ -42,7 +42,7 @@ pub fn explain(config: &Config) -> String {
         }
         text.push('\n');
     }
-    text.push_str(&backstops(config, &Watchdog::all(Path::new(watchdog::FOLDER))));
+    text.push_str(&backstops(config, &Watchdog::all(Path::new(watchdog::SYSFS_DIRECTORY))));
     let beat = config.heartbeat;
     let _ = writeln!(text, "heartbeat (informational, never causes a failover): every {}", ms(beat.interval));
     let _ =

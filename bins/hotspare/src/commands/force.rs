@@ -5,9 +5,9 @@ use crate::change::apply;
 use crate::change::edit::{self, change, load, refusal};
 use crate::local::control::status;
 use hotspare_config::limits::TEXT;
-use hotspare_config::{Forced, PATH};
+use hotspare_config::{PATH, QuorumOverride};
 use hotspare_daemon::{Exit, Failure, Priority, identity, journal, message_id, say};
-use hotspare_local::{ControlReply, ControlRequest, NodeStatus, VoterLine};
+use hotspare_local::{ControlReply, ControlRequest, NodeStatus, VoterSummary};
 use kdl::{KdlDocument, KdlEntry, KdlNode, KdlNodeFormat};
 
 /// The minimum length of a meaningful reason.
@@ -48,12 +48,12 @@ pub fn declare_lost(
     }
     let count = config.era() + 1;
     // A formerly lost node whose vote was restored is an ordinary voter again.
-    let kept = |list: fn(&Forced) -> &Vec<String>| -> Vec<String> {
+    let kept = |list: fn(&QuorumOverride) -> &Vec<String>| -> Vec<String> {
         let former =
             config.forced.iter().flat_map(|forced| list(forced).iter().filter(|name| !forced.votes.contains(name)));
         former.filter(|name| !names.contains(name)).cloned().collect()
     };
-    let forced = Forced {
+    let forced = QuorumOverride {
         count,
         reason: reason.trim().to_owned(),
         lost: kept(|forced| &forced.lost).into_iter().chain(names.iter().cloned()).collect(),
@@ -72,7 +72,7 @@ pub fn declare_lost(
 /// Refuses if a named voter is reachable, if there is quorum already, or if there would still be none. A voter that
 /// rejects this node's voter list is reachable: it may already use the reduced list.
 fn check_unreachable(names: &[String], status: &NodeStatus) -> Result<(), Failure> {
-    let is_reachable = |voter: &VoterLine| voter.answering || voter.refuses;
+    let is_reachable = |voter: &VoterSummary| voter.answering || voter.refuses;
     for group in &status.groups {
         if group.quorum {
             return Err(refusal(format!("group {} has quorum; there is nothing to force", group.name)));
@@ -178,7 +178,7 @@ pub fn promote_replica(
         return Err(refusal(message));
     }
     let former = config.forced.clone();
-    let forced = Forced {
+    let forced = QuorumOverride {
         count: config.era() + 1,
         reason: reason.trim().to_owned(),
         lost: former.iter().flat_map(|forced| forced.lost.clone()).collect(),
@@ -225,11 +225,12 @@ fn check_replicas(seen: &hotspare_local::GroupStatus, name: &str, me: &str, rest
 /// Returns the status of this node's replica.
 fn replica_status(name: &str) -> Result<serde_json::Value, Failure> {
     let asked = std::process::Command::new("hotspare-replicate").args(["status", name, "--json"]).output();
-    let output = asked.map_err(Exit::Unavailable.why("cannot run hotspare-replicate"))?;
+    let output = asked.map_err(Exit::Unavailable.context("cannot run hotspare-replicate"))?;
     if !output.status.success() {
         return Err(Failure::new(Exit::Unavailable, String::from_utf8_lossy(&output.stderr).trim().to_owned()));
     }
-    serde_json::from_slice(&output.stdout).map_err(Exit::Protocol.why("cannot parse the output of hotspare-replicate"))
+    serde_json::from_slice(&output.stdout)
+        .map_err(Exit::Protocol.context("cannot parse the output of hotspare-replicate"))
 }
 
 /// Returns the data generation of this node's replica, which must be consistent.
@@ -270,14 +271,14 @@ pub fn abandon(document: &mut KdlDocument, name: &str, generation: &str, to: &st
 }
 
 /// Writes the `forced` node to the configuration file.
-fn write_forced(forced: &Forced) -> Result<(), Failure> {
+fn write_forced(forced: &QuorumOverride) -> Result<(), Failure> {
     change(|document| {
         document.nodes_mut().retain(|node| node.name().value() != "forced");
         document.nodes_mut().push(forced_node(forced));
     })
 }
 
-pub fn forced_node(forced: &Forced) -> KdlNode {
+pub fn forced_node(forced: &QuorumOverride) -> KdlNode {
     let mut node = KdlNode::new("forced");
     node.push(KdlEntry::new_prop("count", i128::from(forced.count)));
     node.push(edit::reason(&forced.reason));
@@ -295,10 +296,12 @@ pub fn forced_node(forced: &Forced) -> KdlNode {
 }
 
 /// Logs who forced the change and why.
-fn log_decision(forced: &Forced, what: &str) {
+fn log_decision(forced: &QuorumOverride, what: &str) {
     let uid = std::env::var("SUDO_UID").unwrap_or_else(|_| nix::unistd::getuid().to_string());
     let fields = [("UID", uid), ("REASON", forced.reason.clone()), ("LOST", forced.lost.join(" "))];
-    if let Err(error) = journal::keep(message_id::FORCED, Priority::Warning, format!("an operator {what}"), &fields) {
+    if let Err(error) =
+        journal::record_operator_action(message_id::FORCED, Priority::Warning, format!("an operator {what}"), &fields)
+    {
         eprintln!("hotspare: cannot write to the journal: {error}");
     }
 }
@@ -311,7 +314,7 @@ mod tests {
 
     #[test]
     fn nodes_are_declared_lost_only_if_that_restores_quorum() {
-        let voter = |(name, answering): &(&str, bool)| VoterLine {
+        let voter = |(name, answering): &(&str, bool)| VoterSummary {
             name: (*name).into(),
             answering: *answering && *name != "gamma",
             silent_ms: None,

@@ -13,7 +13,7 @@ pub fn health(json: bool, every: Option<Duration>) -> Result<Exit, Failure> {
     }
     let found = read_findings()?;
     if json {
-        print(format!("{}\n", serde_json::to_string(&found).map_err(Exit::Software.why("cannot encode"))?));
+        print(format!("{}\n", serde_json::to_string(&found).map_err(Exit::Software.context("cannot encode"))?));
     } else {
         print(render(&found, std::io::stdout().is_terminal()));
     }

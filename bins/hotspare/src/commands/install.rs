@@ -15,7 +15,7 @@ const POSTINST_COMPONENTS: [&str; 3] = ["core", "monitor", "volumes"];
 /// Installs everything under /usr, or removes it.
 pub fn install(remove: bool) -> Result<Exit, Failure> {
     let from = binary_dir()?;
-    let source = UnpackedFiles::new().map_err(Exit::CantCreate.why("cannot unpack the files"))?;
+    let source = UnpackedFiles::new().map_err(Exit::CantCreate.context("cannot unpack the files"))?;
     if remove {
         source.run_script("packaging/uninstall.sh", &from, None)?;
         say!("uninstalled; /etc/hotspare and /var/lib/hotspare* were kept");
@@ -38,7 +38,7 @@ pub fn install(remove: bool) -> Result<Exit, Failure> {
 
 /// Returns the directory that contains hotspare's binaries.
 fn binary_dir() -> Result<PathBuf, Failure> {
-    let me = std::env::current_exe().map_err(Exit::OsErr.why("cannot find this program"))?;
+    let me = std::env::current_exe().map_err(Exit::OsErr.context("cannot find this program"))?;
     Ok(me.parent().unwrap_or(Path::new("/")).to_owned())
 }
 
@@ -63,7 +63,7 @@ impl UnpackedFiles {
         let mut command = Command::new("sh");
         let result =
             command.arg(path).args(argument).current_dir(&self.0).env("FROM", from).stdout(Stdio::null()).status();
-        match result.map_err(Exit::Unavailable.why("cannot run sh"))? {
+        match result.map_err(Exit::Unavailable.context("cannot run sh"))? {
             status if status.success() => Ok(()),
             status => Err(Failure::new(
                 Exit::CantCreate,

@@ -3,40 +3,44 @@
 
 use crate::local::node::unknown_node_message;
 use hotspare_config::PATH;
-use hotspare_daemon::{Exit, Failure, Priority, identity, in_force, journal, message_id, modes, whole};
+use hotspare_daemon::{
+    Exit, Failure, Priority, active_config, atomic_file, identity, journal, message_id, permissions,
+};
 use std::fs::{Metadata, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 /// Saves the configuration of this node's cluster and of every cluster for which it is a witness.
 pub fn keep() -> Result<Exit, Failure> {
-    let others = modes::of_other_clusters();
+    let others = permissions::other_cluster_files();
     let all = std::iter::once(Path::new(PATH)).chain(others.iter().map(PathBuf::as_path));
     all.map(save_last_good).fold(Ok(Exit::Done), Result::and)
 }
 
 fn save_last_good(file: &Path) -> Result<Exit, Failure> {
-    if !file.exists() && in_force::kept(file).iter().all(|kept| !kept.exists()) {
+    if !file.exists() && active_config::last_good_paths(file).iter().all(|kept| !kept.exists()) {
         return Ok(Exit::Done); // A witness may belong only to other clusters.
     }
-    let found = match in_force::find(file, hotspare_config::load) {
+    let found = match active_config::find(file, hotspare_config::load) {
         Ok(found) => found,
-        Err(error) => return Ok(log_rejection(format!("no units were generated: {}", in_force::brief(&error)))),
+        Err(error) => {
+            return Ok(log_rejection(format!("no units were generated: {}", active_config::truncate_error(&error))));
+        }
     };
     if let Some(why) = &found.refused {
-        log_rejection(in_force::not_in_force(file, &found.file, why));
+        log_rejection(active_config::fallback_message(file, &found.file, why));
     }
     if let Err(failure) = identity::this_node(&found.config, None) {
         return Ok(log_rejection(unknown_node_message(&failure)));
     }
     // A file that the daemons cannot read is not active.
-    if found.refused.is_none() && modes::unreadable(file).is_none() {
-        let unread = || Exit::IoErr.why(format!("cannot read {}", file.display()));
+    if found.refused.is_none() && permissions::unreadable(file).is_none() {
+        let unread = || Exit::IoErr.context(format!("cannot read {}", file.display()));
         let text = hotspare_config::read(file).map_err(unread())?;
         let metadata = std::fs::metadata(file).map_err(unread())?;
         // Skip a file that is being edited; it is not active yet.
         if hotspare_config::load(file).is_ok_and(|again| again.digest == found.config.digest) {
-            write_copies(&text, &metadata, &in_force::kept(file))?;
+            write_copies(&text, &metadata, &active_config::last_good_paths(file))?;
         }
     }
     Ok(Exit::Done)
@@ -55,7 +59,7 @@ fn write_copies(text: &[u8], metadata: &Metadata, places: &[PathBuf]) -> Result<
     let failed: Vec<_> =
         places.iter().filter_map(|place| Some((place, write_copy(place, text, metadata).err()?))).collect();
     if let Some((place, error)) = failed.first().filter(|_| failed.len() == places.len()) {
-        return Err(Exit::CantCreate.why(format!("cannot write {}", place.display()))(error));
+        return Err(Exit::CantCreate.context(format!("cannot write {}", place.display()))(error));
     }
     failed.iter().for_each(|(place, _)| drop(std::fs::remove_file(place)));
     Ok(())
@@ -63,13 +67,13 @@ fn write_copies(text: &[u8], metadata: &Metadata, places: &[PathBuf]) -> Result<
 
 /// Writes a copy that only root can modify. If the original is not world-readable, only the daemons can read it.
 fn write_copy(place: &Path, text: &[u8], metadata: &Metadata) -> std::io::Result<()> {
-    let (mode, group) = if metadata.mode() & 0o004 == 0 { (0o640, modes::group()) } else { (0o644, None) };
+    let (mode, group) = if metadata.mode() & 0o004 == 0 { (0o640, permissions::group()) } else { (0o644, None) };
     let fits = |copy: Metadata| copy.uid() == nix::unistd::geteuid().as_raw() && copy.mode() & 0o7777 == mode;
     if hotspare_config::read(place).is_ok_and(|known| known == text) && std::fs::metadata(place).is_ok_and(fits) {
         return Ok(());
     }
-    place.parent().map_or(Ok(()), whole::folder)?;
-    whole::write_as(place, text, |file| {
+    place.parent().map_or(Ok(()), atomic_file::create_directory)?;
+    atomic_file::write_as(place, text, |file| {
         fchown(file, None, group)?;
         file.set_permissions(Permissions::from_mode(mode))
     })

@@ -20,7 +20,8 @@ pub fn keygen(out: &Path, force: bool) -> Result<Exit, Failure> {
     })?;
     eprintln!("hotspare: wrote the private key to {shown}; add this public key to the configuration:");
     let printed = writeln!(std::io::stdout(), "{public}");
-    printed.map_err(Exit::IoErr.why(format!("the key was created, but its public key {public} cannot be printed")))?;
+    printed
+        .map_err(Exit::IoErr.context(format!("the key was created, but its public key {public} cannot be printed")))?;
     Ok(Exit::Done)
 }
 

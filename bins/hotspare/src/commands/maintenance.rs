@@ -3,7 +3,7 @@
 use crate::change::switchover::wait_for_start;
 use crate::local::control::{call, into_result};
 use crate::state::snapshot::Snapshot;
-use hotspare_daemon::{Exit, Failure, whole};
+use hotspare_daemon::{Exit, Failure, atomic_file};
 use hotspare_local::{ControlReply, ControlRequest, NodeStatus, OUT_FILE};
 use std::io::ErrorKind;
 use std::path::Path;
@@ -18,9 +18,9 @@ pub fn enter() -> Result<Exit, Failure> {
     let status = node_status()?;
     // hotspare-leased reads this file at startup.
     let failed = || format!("cannot write {OUT_FILE}");
-    whole::write(Path::new(OUT_FILE), b"", 0o644).map_err(|error| match error.kind() {
+    atomic_file::write(Path::new(OUT_FILE), b"", 0o644).map_err(|error| match error.kind() {
         ErrorKind::PermissionDenied => Failure::new(Exit::NoPerm, "only root can run this command"),
-        _ => Exit::CantCreate.why(failed())(error),
+        _ => Exit::CantCreate.context(failed())(error),
     })?;
     let noted = call(&ControlRequest::Out { on: true }).and_then(into_result);
     if let Err(failure) = noted.and_then(|_| evacuate(&status)) {
@@ -44,7 +44,7 @@ pub fn leave() -> Result<Exit, Failure> {
             return Err(Failure::new(Exit::NoPerm, "only root can run this command"));
         }
         Err(error) if error.kind() != ErrorKind::NotFound => {
-            return Err(Exit::CantCreate.why(format!("cannot remove {OUT_FILE}"))(error));
+            return Err(Exit::CantCreate.context(format!("cannot remove {OUT_FILE}"))(error));
         }
         _ => {}
     }

@@ -21,8 +21,8 @@ fn usage_error(message: String) -> Failure {
 
 /// Parses the configuration file for editing.
 fn load_document() -> Result<KdlDocument, Failure> {
-    let text = hotspare_config::standard(Path::new(PATH))?;
-    KdlDocument::parse_v2(&text).map_err(Exit::Config.why(format!("cannot read {PATH}")))
+    let text = hotspare_config::read_as_standard_kdl(Path::new(PATH))?;
+    KdlDocument::parse_v2(&text).map_err(Exit::Config.context(format!("cannot read {PATH}")))
 }
 
 fn fetch_public_key(name: &str) -> Result<String, Failure> {
@@ -221,7 +221,7 @@ pub fn dissolve(yes: bool) -> Result<Exit, Failure> {
         )));
     }
     let (mut order, mut problems) = (Vec::new(), Vec::new());
-    for node in config.living() {
+    for node in config.active_nodes() {
         match call(&node.name, &NodeRequest::PrimaryGroups) {
             Ok(NodeReply::Text { text }) => {
                 let primary_groups: Vec<String> = text.lines().map(str::to_owned).collect();

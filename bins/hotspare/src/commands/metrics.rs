@@ -3,9 +3,9 @@
 use crate::state::assessment::{GroupState, LinkSummary};
 use crate::state::snapshot::{Snapshot, links};
 use hotspare_config::Config;
-use hotspare_daemon::{Exit, Failure, plain, print};
-use hotspare_local::health::{FOUND, Grade, read};
-use hotspare_wire::Condition;
+use hotspare_daemon::{Exit, Failure, escape_controls, print};
+use hotspare_local::health::{FINDINGS_FILE, Grade, read};
+use hotspare_wire::CandidateCondition;
 use std::fmt::Write as _;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
@@ -22,7 +22,7 @@ pub fn metrics(http: bool) -> Result<Exit, Failure> {
     }
     let snapshot = Snapshot::collect();
     // The metric is omitted if hotspare-health.service is not running.
-    let health = read(Path::new(FOUND)).ok();
+    let health = read(Path::new(FINDINGS_FILE)).ok();
     let health = health.map(|found| found.iter().map(|finding| finding.grade).max().unwrap_or_default());
     let text = snapshot.as_ref().map(|snapshot| {
         render(&snapshot.config, &snapshot.me, &snapshot.groups(), &links(), health, SystemTime::now())
@@ -57,7 +57,8 @@ impl<'a> Gauge<'a> {
 
     fn line(&mut self, labels: &[(&str, &str)], value: f64) {
         // Escape control characters first, because the resulting backslashes need escaping too.
-        let quoted = |text: &str| plain(text, false).replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+        let quoted =
+            |text: &str| escape_controls(text, false).replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
         let labels: Vec<_> = labels.iter().map(|(name, text)| format!("{name}=\"{}\"", quoted(text))).collect();
         let _ = writeln!(self.text, "hotspare_{}{{{}}} {value}", self.name, labels.join(","));
     }
@@ -78,8 +79,8 @@ fn render(
         gauge.line(&[cluster, ("group", &group.group.name)], f64::from(grade as u8));
     }
     for (name, condition, help) in [
-        ("leads", Condition::Leads, "1 if the node is the primary of the group"),
-        ("ready", Condition::Ready, "1 if the node is an eligible standby"),
+        ("leads", CandidateCondition::Primary, "1 if the node is the primary of the group"),
+        ("ready", CandidateCondition::Ready, "1 if the node is an eligible standby"),
     ] {
         let mut gauge = Gauge::new(&mut text, name, help);
         for group in facts {
@@ -145,7 +146,7 @@ mod tests {
         let moved = Some(Takeover { from: "beta".into(), ms: 60_000, out_ms: 900 });
         let alpha = CandidateState {
             name: "alpha".into(),
-            condition: Some(Condition::Leads),
+            condition: Some(CandidateCondition::Primary),
             state: "leads".into(),
             moved,
             voters,
@@ -193,7 +194,7 @@ mod tests {
         crate::escaping_tests::samples::awkward(2, |words| {
             let mut text = String::new();
             Gauge { text: &mut text, name: "x" }.line(&[("cluster", &words[0]), ("node", &words[1])], 1.0);
-            assert_eq!(plain(&text, false), text, "it is printed as it is");
+            assert_eq!(escape_controls(&text, false), text, "it is printed as it is");
             let inside = text.strip_prefix("hotspare_x{cluster=\"").and_then(|rest| rest.strip_suffix("\"} 1\n"));
             let (mut letters, mut quotes) = (inside.unwrap().chars(), 0);
             while let Some(letter) = letters.next() {

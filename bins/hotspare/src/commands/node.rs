@@ -11,7 +11,7 @@ use crate::local::{active, file, key};
 use crate::remote::{Facts, NodeReply, NodeRequest, firewall};
 use crate::state::timeline;
 use hotspare_config::PATH;
-use hotspare_daemon::{Exit, Failure, identity, in_force, modes, whole};
+use hotspare_daemon::{Exit, Failure, active_config, atomic_file, identity, permissions};
 use std::io::{BufRead, Read};
 use std::path::Path;
 use std::process::Command;
@@ -30,9 +30,9 @@ pub fn serve() -> Result<Exit, Failure> {
         .lock()
         .take(REQUEST_MAX)
         .read_line(&mut text)
-        .map_err(Exit::IoErr.why("cannot read the request"))?;
+        .map_err(Exit::IoErr.context("cannot read the request"))?;
     let request: NodeRequest =
-        serde_json::from_str(&text).map_err(Exit::Usage.why("this version does not support the request"))?;
+        serde_json::from_str(&text).map_err(Exit::Usage.context("this version does not support the request"))?;
     let reply = handle(request).unwrap_or_else(|failure| NodeReply::Refused { reason: failure.message });
     say!("{}", serde_json::to_string(&reply).expect("serialization cannot fail"));
     Ok(Exit::Done)
@@ -50,13 +50,14 @@ fn handle(request: NodeRequest) -> Result<NodeReply, Failure> {
             file::ensure_config_writable()?;
             let config = parse(&text)?;
             identity::this_node(&config, None)?;
-            let _ = checks::held_by_the_gate(&config, None); // Prints warnings; its errors are also among the notes.
+            let _ = checks::ensure_gateable(&config, None); // Prints warnings; its errors are also among the notes.
             Ok(NodeReply::Problems { lines: [components::missing(&config), checks::notes(&config)].concat() })
         }
         NodeRequest::Predict { text } => {
             file::ensure_config_writable()?;
             let draft = Path::new("/run/hotspare-draft.kdl");
-            whole::write(draft, text.as_bytes(), 0o600).map_err(Exit::CantCreate.why("cannot write a draft"))?;
+            atomic_file::write(draft, text.as_bytes(), 0o600)
+                .map_err(Exit::CantCreate.context("cannot write a draft"))?;
             let seen = impact::predict(draft, call);
             let _ = std::fs::remove_file(draft);
             seen.map(|_| NodeReply::Done)
@@ -66,13 +67,14 @@ fn handle(request: NodeRequest) -> Result<NodeReply, Failure> {
             if !path.exists() {
                 key::generate(path)?;
             }
-            let key = identity::read_key(path).map_err(Exit::IoErr.why(format!("cannot read {}", identity::KEY)))?;
+            let key =
+                identity::read_key(path).map_err(Exit::IoErr.context(format!("cannot read {}", identity::KEY)))?;
             let key =
                 key.ok_or_else(|| Failure::new(Exit::DataErr, format!("{} does not hold a key", identity::KEY)))?;
             Ok(NodeReply::Text { text: identity::format_key(&key).1 })
         }
         NodeRequest::Read => {
-            let text = in_force::text(Path::new(PATH), active::digest().as_deref()).unwrap_or_default();
+            let text = active_config::text(Path::new(PATH), active::digest().as_deref()).unwrap_or_default();
             Ok(NodeReply::Text { text: String::from_utf8_lossy(&text).into_owned() })
         }
         NodeRequest::PrimaryGroups => Ok(NodeReply::Text { text: primary_groups().join("\n") }),
@@ -87,8 +89,8 @@ fn handle(request: NodeRequest) -> Result<NodeReply, Failure> {
             Ok(NodeReply::Text { text: serde_json::to_string(&status).expect("serialization cannot fail") })
         }
         NodeRequest::Journal { units } => timeline::journal(&units).map(|text| NodeReply::Text { text }),
-        NodeRequest::Moves { group } => timeline::moves_here(&group).map(|moves| NodeReply::Moves { moves }),
-        NodeRequest::Drill { act } => crate::faults::agent::carry_out(act),
+        NodeRequest::Moves { group } => timeline::local_history(&group).map(|moves| NodeReply::Moves { moves }),
+        NodeRequest::Drill { act } => crate::faults::agent::execute(act),
         NodeRequest::Volume { text, name, action } => {
             crate::storage::handle(&text, &name, action).map(|text| NodeReply::Text { text })
         }
@@ -103,11 +105,12 @@ fn install(text: &str, open: bool) -> Result<NodeReply, Failure> {
     if let Some(firewall) = firewall::blocking(config.port).filter(|_| open) {
         say!("{}", firewall::open(&firewall, &config).map_err(|why| Failure::new(Exit::No, why))?);
     }
-    let failed = || Exit::CantCreate.why(format!("cannot write {PATH}"));
-    path.parent().map_or(Ok(()), whole::folder).map_err(failed())?;
+    let failed = || Exit::CantCreate.context(format!("cannot write {PATH}"));
+    path.parent().map_or(Ok(()), atomic_file::create_directory).map_err(failed())?;
     // Preserve the owner and mode, unless they make the file unreadable for the daemons.
-    let good = path.is_file() && modes::unreadable(path).is_none();
-    let result = if good { file::replace(path, text).map(drop) } else { whole::write(path, text.as_bytes(), 0o644) };
+    let good = path.is_file() && permissions::unreadable(path).is_none();
+    let result =
+        if good { file::replace(path, text).map(drop) } else { atomic_file::write(path, text.as_bytes(), 0o644) };
     result.map_err(failed())?;
     Ok(NodeReply::Done)
 }
@@ -121,10 +124,10 @@ fn primary_groups() -> Vec<String> {
 
 /// Leaves the cluster, after handing this node's groups to another node if one is left.
 fn leave(keep: &[String]) -> Result<NodeReply, Failure> {
-    let config = in_force::find(Path::new(PATH), hotspare_config::load).ok().map(|found| found.config);
+    let config = active_config::find(Path::new(PATH), hotspare_config::load).ok().map(|found| found.config);
     systemctl(&["stop", "hotspare-enter*.service", "cluster-standby*.target", "cluster-primary*.target"])?;
     // A witness may also vote in other clusters.
-    let elsewhere = !modes::of_other_clusters().is_empty();
+    let elsewhere = !permissions::other_cluster_files().is_empty();
     let mut units = vec!["hotspare-leased.service", "hotspare-heartbeat.service", "hotspare-doctor.timer"];
     if !elsewhere {
         units.extend(["hotspare.target", "hotspare-arbiter.service", "hotspare-health.service"]);
@@ -139,7 +142,7 @@ fn leave(keep: &[String]) -> Result<NodeReply, Failure> {
     retire::unblock_units(&kept);
     retire::disable_units(&retired)?.iter().for_each(|line| eprintln!("{line}"));
     hotspare_gate::mount_point::release_except(&[])?;
-    let mut files = in_force::kept(Path::new(PATH));
+    let mut files = active_config::last_good_paths(Path::new(PATH));
     files.extend([PATH, hotspare_generator::membership::DISCOVERED_FILE].map(Into::into));
     files.iter().for_each(|file| drop(std::fs::remove_file(file)));
     for entry in std::fs::read_dir(STATE).into_iter().flatten().flatten() {
@@ -166,7 +169,8 @@ fn leave(keep: &[String]) -> Result<NodeReply, Failure> {
 }
 
 fn systemctl(arguments: &[&str]) -> Result<(), Failure> {
-    let done = Command::new("systemctl").args(arguments).output().map_err(Exit::OsErr.why("cannot run systemctl"))?;
+    let done =
+        Command::new("systemctl").args(arguments).output().map_err(Exit::OsErr.context("cannot run systemctl"))?;
     let stderr = String::from_utf8_lossy(&done.stderr);
     // Ignore the units of components that are not installed.
     let absent = stderr

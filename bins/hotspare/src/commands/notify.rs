@@ -10,8 +10,8 @@ use crate::local::hook::{Hook, Notification};
 use crate::state::assessment::{Grade, GroupState};
 use crate::state::snapshot::Snapshot;
 use hotspare_config::Config;
-use hotspare_core::Stamp;
-use hotspare_daemon::{Exit, Failure, clock, whole};
+use hotspare_core::Timestamp;
+use hotspare_daemon::{Exit, Failure, atomic_file, clock};
 use queue::Queue;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,7 +31,7 @@ struct Transition {
 struct GroupWatch {
     grade: Grade,
     primary: String,
-    observed: Option<(Grade, Stamp)>,
+    observed: Option<(Grade, Timestamp)>,
     /// Whether this node sent the open alert.
     alert_sent: bool,
 }
@@ -43,7 +43,7 @@ impl Default for GroupWatch {
 }
 
 impl GroupWatch {
-    fn poll(&mut self, now: Stamp, grade: Grade, primary: Option<&str>) -> Vec<Transition> {
+    fn poll(&mut self, now: Timestamp, grade: Grade, primary: Option<&str>) -> Vec<Transition> {
         let mut transitions = Vec::new();
         if let Some(primary) = primary.filter(|primary| *primary != self.primary) {
             let from = std::mem::replace(&mut self.primary, primary.to_owned());
@@ -147,7 +147,7 @@ fn poll(snapshot: &Snapshot, hook: Hook, on: &[String], groups: &mut BTreeMap<St
             }
         }
         if watched.serialize() != before
-            && let Err(error) = whole::write(&path, watched.serialize().as_bytes(), 0o644)
+            && let Err(error) = atomic_file::write(&path, watched.serialize().as_bytes(), 0o644)
         {
             eprintln!("cannot write {}: {error}; a restart may repeat a notification", path.display());
         }
@@ -167,10 +167,10 @@ fn elected_sender<'a>(config: &'a Config, me: &str, facts: &[GroupState]) -> Opt
 mod tests {
     use super::*;
     use crate::state::assessment::CandidateState;
-    use hotspare_wire::Condition;
+    use hotspare_wire::CandidateCondition;
 
-    fn at(seconds: u64) -> Stamp {
-        Stamp::default().plus(Duration::from_secs(seconds))
+    fn at(seconds: u64) -> Timestamp {
+        Timestamp::default().plus(Duration::from_secs(seconds))
     }
 
     #[test]
@@ -217,9 +217,12 @@ mod tests {
             elected_sender(&config, me, &[facts]).map(str::to_owned)
         };
         for me in ["alpha", "beta", "witness"] {
-            assert_eq!(sends(me, Some(Condition::Leads), Some(Condition::Ready)).as_deref(), Some("alpha"));
+            assert_eq!(
+                sends(me, Some(CandidateCondition::Primary), Some(CandidateCondition::Ready)).as_deref(),
+                Some("alpha")
+            );
         }
-        assert_eq!(sends("witness", None, Some(Condition::Leads)).as_deref(), Some("beta"));
+        assert_eq!(sends("witness", None, Some(CandidateCondition::Primary)).as_deref(), Some("beta"));
         assert_eq!(sends("witness", None, None).as_deref(), Some("witness"));
     }
 }

@@ -9,14 +9,14 @@ use crate::checks::{Grade, Report, containers};
 use crate::local::node;
 use crate::local::process::systemctl;
 use hotspare_config::{Config, Group};
-use hotspare_daemon::{Exit, Failure, identity, whole};
+use hotspare_daemon::{Exit, Failure, atomic_file, identity};
 use hotspare_gate::{mount_point, paths};
 use hotspare_generator::membership::{self, DISCOVERED_FILE, Members, MembersByGroup};
 use std::path::Path;
 
 /// With `remove`, prepares this node for the removal of hotspare instead.
 pub fn run(remove: bool) -> Result<Exit, Failure> {
-    hotspare_local::strays::reconcile_request().take_back();
+    hotspare_local::strays::reconcile_request().clear();
     let Some(config) = node::config() else { return Ok(Exit::Done) };
     let Ok(me) = identity::this_node(&config, None) else { return Ok(Exit::Done) };
     let groups: Vec<Group> = config.groups_of(&me.name).filter(|group| !group.is_lock()).map(as_generated).collect();
@@ -33,7 +33,7 @@ pub fn run(remove: bool) -> Result<Exit, Failure> {
 
 /// Returns false for a configuration that has been edited but not applied, which the loaded units need not match.
 fn is_active(config: &Config) -> bool {
-    let digest = std::fs::read_to_string(Path::new(hotspare_local::page::FOLDER).join("digest"));
+    let digest = std::fs::read_to_string(Path::new(hotspare_local::page::DIRECTORY).join("digest"));
     digest.is_ok_and(|digest| digest == format!("{:016x}", config.digest))
 }
 
@@ -80,9 +80,9 @@ fn save_and_reload(discovered: &MembersByGroup) -> Result<(), Failure> {
     for (group, units) in discovered {
         units.keys().for_each(|unit| say!("{group}: gating {unit}, which systemd has loaded as part of the group"));
     }
-    let json = serde_json::to_vec(discovered).map_err(Exit::Software.why("cannot encode the group members"))?;
-    whole::write(Path::new(DISCOVERED_FILE), &json, 0o644)
-        .map_err(Exit::CantCreate.why(format!("cannot write {DISCOVERED_FILE}")))?;
+    let json = serde_json::to_vec(discovered).map_err(Exit::Software.context("cannot encode the group members"))?;
+    atomic_file::write(Path::new(DISCOVERED_FILE), &json, 0o644)
+        .map_err(Exit::CantCreate.context(format!("cannot write {DISCOVERED_FILE}")))?;
     systemctl(&["daemon-reload"])
 }
 
@@ -105,8 +105,8 @@ fn publish(group: &Group, problems: &[String]) -> Result<(), Failure> {
         return Ok(());
     }
     problems.iter().for_each(|problem| eprintln!("{}: {problem}", group.name));
-    whole::write(&path, problems.join("\n").as_bytes(), 0o644)
-        .map_err(Exit::CantCreate.why(format!("cannot write {}", path.display())))
+    atomic_file::write(&path, problems.join("\n").as_bytes(), 0o644)
+        .map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))
 }
 
 fn protect_mount_points(loaded: &LoadedUnits, groups: &[&Group]) -> Result<(), Failure> {
@@ -124,5 +124,5 @@ fn protect_mount_points(loaded: &LoadedUnits, groups: &[&Group]) -> Result<(), F
 }
 
 fn outer_mount_points(group: &Group) -> impl Iterator<Item = &Path> {
-    hotspare_generator::mounts::outer(group).map(|mount| Path::new(&mount.place))
+    hotspare_generator::mounts::outer(group).map(|mount| Path::new(&mount.mount_point))
 }

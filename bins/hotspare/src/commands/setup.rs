@@ -97,7 +97,7 @@ pub fn setup(options: &SetupOptions, dry_run: bool, yes: bool) -> Result<Exit, F
         // A node may have been reinstalled. This is how a cluster is rebuilt from a copy of its configuration.
         Some(existing) => {
             let mut document =
-                KdlDocument::parse_v2(&existing).map_err(Exit::Config.why(format!("cannot read {PATH}")))?;
+                KdlDocument::parse_v2(&existing).map_err(Exit::Config.context(format!("cannot read {PATH}")))?;
             set_keys(&mut document, &keys);
             document.to_string()
         }
@@ -139,7 +139,7 @@ fn plan_migration(options: &SetupOptions, draft: &str, plan: &Plan, all: &FactsB
     let configured = || states.iter().find(|(_, state)| state.configured).map(|(node, _)| node.clone());
     let source = interrupted_source(&states).or_else(configured).unwrap_or_else(|| plan.candidates[0].clone());
     if !states.get(&source).is_some_and(|state| state.configured) && all.values().any(|facts| facts.runs) {
-        let dir = hotspare_daemon::shell_word(options.data.data.as_deref().unwrap_or_default());
+        let dir = hotspare_daemon::shell_quote(options.data.data.as_deref().unwrap_or_default());
         return Err(preflight_error(&[format!(
             "the cluster already exists; run: hotspare volume add {VOLUME} --data {dir}"
         )]));

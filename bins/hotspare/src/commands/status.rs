@@ -82,10 +82,10 @@ fn show_details(json: bool, verbose: bool) -> Result<Exit, Failure> {
         let document = StatusJson { status: &status, answers, notes };
         print(format!(
             "{}\n",
-            serde_json::to_string_pretty(&document).map_err(Exit::Software.why("cannot encode JSON"))?
+            serde_json::to_string_pretty(&document).map_err(Exit::Software.context("cannot encode JSON"))?
         ));
     } else {
-        let watchdogs = Watchdog::all(Path::new(watchdog::FOLDER));
+        let watchdogs = Watchdog::all(Path::new(watchdog::SYSFS_DIRECTORY));
         print(verbose::render(
             &status,
             &active::pending(&status),

@@ -7,7 +7,7 @@ use crate::local::control::{call, into_result};
 use crate::local::node;
 use crate::local::process::{output, systemctl};
 use hotspare_config::Group;
-use hotspare_daemon::{Exit, Failure, whole};
+use hotspare_daemon::{Exit, Failure, atomic_file};
 use hotspare_gate::{paths, split_list};
 use hotspare_local::{ControlReply, ControlRequest, GATES};
 use std::path::{Path, PathBuf};
@@ -84,7 +84,8 @@ fn enter(group: &Group, was_paused: bool, owns_pause: bool) -> Result<(), Failur
 }
 
 fn leave(group: &Group, owns_pause: bool) -> Result<(), Failure> {
-    std::fs::remove_file(flag(group)).map_err(Exit::OsErr.why(format!("cannot remove {}", flag(group).display())))?;
+    std::fs::remove_file(flag(group))
+        .map_err(Exit::OsErr.context(format!("cannot remove {}", flag(group).display())))?;
     if !paths::open_file(&group.name).exists() {
         return Ok(());
     }
@@ -103,8 +104,9 @@ fn flag(group: &Group) -> PathBuf {
 
 fn write_flag(group: &Group, owns_pause: bool) -> Result<(), Failure> {
     let content = if owns_pause { RESUME } else { "" };
-    let written = whole::folder(Path::new(GATES)).and_then(|()| whole::write(&flag(group), content.as_bytes(), 0o644));
-    written.map_err(Exit::CantCreate.why(format!("cannot write {}", flag(group).display())))
+    let written = atomic_file::create_directory(Path::new(GATES))
+        .and_then(|()| atomic_file::write(&flag(group), content.as_bytes(), 0o644));
+    written.map_err(Exit::CantCreate.context(format!("cannot write {}", flag(group).display())))
 }
 
 fn set_paused(on: bool) -> Result<(), Failure> {

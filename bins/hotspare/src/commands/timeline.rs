@@ -18,14 +18,14 @@ pub fn show(group: &str, epoch: Option<u64>, json: bool, html: Option<&Path>) ->
         return Err(Failure::new(Exit::No, why));
     };
     if let Some(path) = html {
-        let failed = Exit::CantCreate.why(format!("cannot write {}", path.display()));
+        let failed = Exit::CantCreate.context(format!("cannot write {}", path.display()));
         // Do not replace the file atomically: the path may be /dev/stdout or a pipe.
         std::fs::write(path, page::render(&timeline)).map_err(failed)?;
     }
     if json {
         print(format!(
             "{}\n",
-            serde_json::to_string_pretty(&timeline).map_err(Exit::Software.why("cannot encode JSON"))?
+            serde_json::to_string_pretty(&timeline).map_err(Exit::Software.context("cannot encode JSON"))?
         ));
     } else {
         print(timeline.text());

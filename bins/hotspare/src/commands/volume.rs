@@ -15,7 +15,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 
 pub fn run(command: VolumeCommand) -> Result<Exit, Failure> {
-    let text = hotspare_config::standard(Path::new(PATH))?;
+    let text = hotspare_config::read_as_standard_kdl(Path::new(PATH))?;
     let find = |name: &str| ClusterVolume::new(text.clone(), name);
     match command {
         VolumeCommand::Add { volume, group, data, confirmation } => {

@@ -31,7 +31,7 @@ pub struct PrimaryInfo {
     pub uncut: Option<String>,
 }
 
-pub fn carry_out(act: DrillAction) -> Result<NodeReply, Failure> {
+pub fn execute(act: DrillAction) -> Result<NodeReply, Failure> {
     let unknown = || Failure::new(Exit::Config, "this node or group is not in the active configuration");
     let (config, me) = node::config_and_name().ok_or_else(unknown)?;
     let text = |value: String| NodeReply::Text { text: value };
@@ -133,7 +133,7 @@ fn port(units: &[String]) -> Option<u16> {
     let groups = units
         .iter()
         .filter_map(|unit| output("systemctl", &["show", "--property=ControlGroup", "--value", "--", unit]));
-    let directories = groups.filter_map(|group| cgroup::of_unit(group.trim()));
+    let directories = groups.filter_map(|group| cgroup::unit_directory(group.trim()));
     let processes: BTreeSet<String> = directories.flat_map(|directory| processes(&directory)).collect();
     lowest_public_port(&output("ss", &["-Htlnp"])?, &processes)
 }

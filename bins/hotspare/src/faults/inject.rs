@@ -17,7 +17,7 @@ const TABLE: &str = "hotspare_drill";
 
 /// Starts `hotspare node ARGUMENTS` as a transient unit that reverts the fault after `seconds` at the latest.
 pub fn start(arguments: &[&str], seconds: u64) -> Result<(), Failure> {
-    let own = std::env::current_exe().map_err(Exit::OsErr.why("cannot find this program"))?;
+    let own = std::env::current_exe().map_err(Exit::OsErr.context("cannot find this program"))?;
     let own = own.display().to_string();
     let mut command = Command::new("systemd-run");
     command.args(["--quiet", "--collect", &format!("--unit={UNIT}"), "--description=hotspare drill fault"]);
@@ -27,7 +27,7 @@ pub fn start(arguments: &[&str], seconds: u64) -> Result<(), Failure> {
     let heal = [&own, "node", "heal"].into_iter().chain(arguments.iter().copied()).map(hotspare_generator::text::word);
     command.arg(format!("--property=ExecStopPost={}", heal.collect::<Vec<_>>().join(" ")));
     let done = command.args(["--", &own, "node"]).args(arguments).output();
-    let done = done.map_err(Exit::Unavailable.why("cannot run systemd-run"))?;
+    let done = done.map_err(Exit::Unavailable.context("cannot run systemd-run"))?;
     let printed = String::from_utf8_lossy(&done.stderr);
     if !done.status.success() && output("systemctl", &["is-active", UNIT]).is_some() {
         return Err(Failure::new(Exit::No, format!("another drill is running on this node ({UNIT}.service)")));
@@ -36,7 +36,7 @@ pub fn start(arguments: &[&str], seconds: u64) -> Result<(), Failure> {
 }
 
 /// Implements `hotspare node ARGUMENTS`, which injects or reverts a fault.
-pub fn play(arguments: &[String]) -> Result<Exit, Failure> {
+pub fn run(arguments: &[String]) -> Result<Exit, Failure> {
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let wrong = || Failure::new(Exit::Usage, format!("unknown fault \"{}\"", arguments.join(" ")));
     if !nix::unistd::geteuid().is_root() {
@@ -160,7 +160,7 @@ mod tests {
     fn rejects_unknown_faults() {
         for arguments in [&["poweroff"][..], &["link", "soon", "nft"], &[]] {
             let arguments: Vec<String> = arguments.iter().map(|word| (*word).to_owned()).collect();
-            let exit = play(&arguments).unwrap_err().exit;
+            let exit = run(&arguments).unwrap_err().exit;
             assert!(matches!(exit, Exit::Usage | Exit::NoPerm), "{exit:?}"); // Depends on the user.
         }
     }

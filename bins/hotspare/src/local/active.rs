@@ -1,26 +1,26 @@
 //! The configuration that the daemons are running with, and the changes that are still pending.
 
 use hotspare_config::{Config, PATH};
-use hotspare_daemon::{in_force, modes};
+use hotspare_daemon::{active_config, permissions};
 use hotspare_local::{Client, ControlRequest, GATES, NodeStatus};
 use std::path::Path;
 use std::time::Duration;
 
 /// Returns the configuration that the daemons run with. The file may have been edited since.
 pub fn running_config() -> Option<Config> {
-    let text = in_force::text(Path::new(PATH), Some(&digest()?)).ok()?;
+    let text = active_config::text(Path::new(PATH), Some(&digest()?)).ok()?;
     Config::parse(PATH, &hotspare_config::decode(&text).ok()?.text).ok()
 }
 
 /// Returns the digest of the configuration that hotspare-leased runs with.
 pub fn digest() -> Option<String> {
-    std::fs::read_to_string(Path::new(hotspare_local::page::FOLDER).join("digest")).ok()
+    std::fs::read_to_string(Path::new(hotspare_local::page::DIRECTORY).join("digest")).ok()
 }
 
 /// Loads the configuration file, or explains why it is ignored.
 pub fn load_file() -> Result<Config, String> {
     hotspare_config::load(Path::new(PATH)).map_err(|error| match error {
-        hotspare_config::LoadError::Mistakes(_) => {
+        hotspare_config::LoadError::Invalid(_) => {
             format!("{PATH} has errors and is ignored; run `hotspare check` to list them")
         }
         error => error.to_string(),
@@ -38,7 +38,7 @@ pub fn pending(status: &NodeStatus) -> Vec<String> {
     if format!("{:016x}", config.digest) != status.config {
         lines.push(format!("{PATH} has changed; run `hotspare apply` to activate it"));
     }
-    lines.extend(modes::unreadable(Path::new(PATH)));
+    lines.extend(permissions::unreadable(Path::new(PATH)));
     lines.extend(deferred_changes(&config));
     let other = drift(&status.config).map(|(_, names)| names.join(", ")).filter(|names| !names.is_empty());
     lines.extend(
@@ -85,7 +85,7 @@ pub fn has_voter_mismatch(status: &NodeStatus) -> bool {
 /// `None` if hotspare-heartbeat does not respond.
 pub fn drift(own: &str) -> Option<(usize, Vec<String>)> {
     let mut client = Client::connect(Path::new(hotspare_local::HEARTBEAT), "hotspare-heartbeat").ok()?;
-    let _ = client.patience(Some(Duration::from_secs(1)));
+    let _ = client.set_timeout(Some(Duration::from_secs(1)));
     client.send(&ControlRequest::Status).ok()?;
     let mut other: Vec<String> = Vec::new();
     let mut heard = 0;

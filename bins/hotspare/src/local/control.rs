@@ -110,7 +110,7 @@ fn to_failure(error: ControlError) -> Failure {
     }
     let exit = match &error {
         ControlError::Denied { .. } => Exit::NoPerm,
-        error if error.may_pass() => Exit::TempFail,
+        error if error.is_transient() => Exit::TempFail,
         _ => Exit::Unavailable,
     };
     Failure::new(exit, error)

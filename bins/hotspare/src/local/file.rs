@@ -2,7 +2,7 @@
 
 use super::{manual, process};
 use hotspare_config::PATH;
-use hotspare_daemon::{Exit, Failure, whole};
+use hotspare_daemon::{Exit, Failure, atomic_file};
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access};
 use std::fs::Permissions;
@@ -18,7 +18,7 @@ pub fn replace(path: &Path, text: &str) -> io::Result<Option<PathBuf>> {
     let (target, store_path) =
         if real.starts_with("/nix/store") { (path.to_owned(), Some(real)) } else { (real, None) };
     let mode = if store_path.is_some() { 0o644 } else { before.mode() & 0o7777 };
-    whole::write_as(&target, text.as_bytes(), |file| {
+    atomic_file::write_as(&target, text.as_bytes(), |file| {
         fchown(file, Some(before.uid()), Some(before.gid()))?;
         file.set_permissions(Permissions::from_mode(mode))
     })?;
@@ -48,7 +48,7 @@ pub fn override_read_only(path: &Path, text: &str) -> io::Result<PathBuf> {
     // Each override has its own file, because the kernel cannot mount over a bind mount of a deleted file.
     let copy = format!("/run/hotspare-override-{}.kdl", std::process::id());
     let original = std::fs::metadata(&real)?;
-    whole::write_as(Path::new(&copy), text.as_bytes(), |file| {
+    atomic_file::write_as(Path::new(&copy), text.as_bytes(), |file| {
         fchown(file, Some(original.uid()), Some(original.gid()))?;
         file.set_permissions(original.permissions())
     })?;

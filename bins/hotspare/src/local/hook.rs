@@ -1,7 +1,7 @@
 //! Runs the user's notification hook and passes it the event.
 
 use hotspare_config::Config;
-use hotspare_daemon::{Exit, Failure, plain, whole};
+use hotspare_daemon::{Exit, Failure, atomic_file, escape_controls};
 use nix::unistd::{User, geteuid};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -39,7 +39,7 @@ impl Notification {
         let quoted = |text| {
             ["\\", "\"", "$", "`"]
                 .iter()
-                .fold(plain(text, false), |text, mark| text.replace(mark, &format!("\\{mark}")))
+                .fold(escape_controls(text, false), |text, mark| text.replace(mark, &format!("\\{mark}")))
         };
         self.variables().map(|(name, text)| format!("{name}=\"{}\"\n", quoted(text))).concat()
     }
@@ -69,7 +69,7 @@ impl Hook<'_> {
                 let asked = Command::new("systemctl")
                     .args(["show", "-p", "LoadState,Type,RemainAfterExit", "--", &unit])
                     .output();
-                let asked = asked.map_err(Exit::OsErr.why("cannot run systemctl"))?;
+                let asked = asked.map_err(Exit::OsErr.context("cannot run systemctl"))?;
                 let has = |line: &str| String::from_utf8_lossy(&asked.stdout).lines().any(|said| said == line);
                 if !asked.status.success() {
                     let why = format!("cannot query {unit}: {}", String::from_utf8_lossy(&asked.stderr).trim());
@@ -102,8 +102,8 @@ impl Hook<'_> {
     pub fn run(self, notification: &Notification) -> Result<(), String> {
         let Hook::Unit(name) = self else { return run_to_completion(PROGRAM, &mut program(notification)) };
         let (unit, file) = (format!("{name}.service"), self.state_directory().join("event.env"));
-        let written = whole::folder(&self.state_directory())
-            .and_then(|()| whole::write(&file, notification.file().as_bytes(), 0o644));
+        let written = atomic_file::create_directory(&self.state_directory())
+            .and_then(|()| atomic_file::write(&file, notification.file().as_bytes(), 0o644));
         written.map_err(|error| format!("cannot write {}: {error}", file.display()))?;
         // A node failure raises one event per group, and systemd allows only five starts in ten seconds.
         let _ = Command::new("systemctl").args(["reset-failed", "--", &unit]).output();
@@ -161,7 +161,7 @@ mod tests {
             let script = Notification { text: words[0].clone(), ..Notification::default() }.file()
                 + "printf %s \"$HOTSPARE_TEXT\"";
             let read = Command::new("sh").args(["-c", &script]).output().unwrap();
-            assert_eq!(String::from_utf8(read.stdout).unwrap(), plain(&words[0], false));
+            assert_eq!(String::from_utf8(read.stdout).unwrap(), escape_controls(&words[0], false));
         });
     }
 }

@@ -1,7 +1,7 @@
 //! This node's part in the active configuration, and diagnostics for daemons that are not running.
 
 use hotspare_config::{Config, Node, PATH};
-use hotspare_daemon::{Exit, Failure, identity, in_force};
+use hotspare_daemon::{Exit, Failure, active_config, identity};
 use std::path::Path;
 
 /// Returns the active configuration and this node's name in it.
@@ -13,7 +13,7 @@ pub fn config_and_name() -> Option<(Config, String)> {
 
 /// Returns the active configuration.
 pub fn config() -> Option<Config> {
-    in_force::find(Path::new(PATH), hotspare_config::load).ok().map(|found| found.config)
+    active_config::find(Path::new(PATH), hotspare_config::load).ok().map(|found| found.config)
 }
 
 /// Lists the configured `nodes`, `groups` or `volumes`, one per line.
@@ -71,12 +71,12 @@ pub fn startup_problem() -> Option<String> {
     if nix::unistd::User::from_name("hotspare").is_ok_and(|user| user.is_none()) {
         return Some("the user hotspare does not exist; run `systemd-sysusers` and start the daemon again".into());
     }
-    if !Path::new(PATH).exists() && in_force::kept(Path::new(PATH)).iter().all(|kept| !kept.exists()) {
+    if !Path::new(PATH).exists() && active_config::last_good_paths(Path::new(PATH)).iter().all(|kept| !kept.exists()) {
         return Some(format!("this host is not in a cluster; run `hotspare setup` or create {PATH}"));
     }
     let config = config()?;
     let me = identity::this_node(&config, None).ok()?;
-    identity::key_of(&config, me).err().filter(|failure| failure.exit != Exit::NoPerm).map(|failure| failure.message)
+    identity::load_key(&config, me).err().filter(|failure| failure.exit != Exit::NoPerm).map(|failure| failure.message)
 }
 
 /// Explains why `daemon` is not expected to run on this node.

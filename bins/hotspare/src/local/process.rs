@@ -18,7 +18,7 @@ pub fn systemctl(arguments: &[&str]) -> Result<(), Failure> {
 /// Runs a program and returns its standard output. The error includes its standard error.
 pub fn run(program: &str, arguments: &[&str]) -> Result<String, Failure> {
     let result = Command::new(program).args(arguments).output();
-    let result = result.map_err(Exit::Unavailable.why(format!("cannot run {program}")))?;
+    let result = result.map_err(Exit::Unavailable.context(format!("cannot run {program}")))?;
     if result.status.success() {
         return Ok(String::from_utf8_lossy(&result.stdout).into_owned());
     }

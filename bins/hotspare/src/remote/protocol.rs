@@ -71,7 +71,7 @@ pub enum NodeReply {
         text: String,
     },
     Moves {
-        moves: Vec<hotspare_local::moves::Move>,
+        moves: Vec<hotspare_local::moves::FailoverRecord>,
     },
     #[serde(rename = "wrong")]
     Problems {

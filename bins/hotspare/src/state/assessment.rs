@@ -10,16 +10,16 @@ pub use screen::render;
 use super::legacy;
 use hotspare_config::{Config, Group};
 use hotspare_core::eligibility::{Cause, Reason, describe};
-use hotspare_local::CatchingUp;
+use hotspare_local::ResyncSummary;
 use hotspare_local::reachability::Reachability;
-use hotspare_wire::Condition;
+use hotspare_wire::CandidateCondition;
 
 /// The reported state of a candidate.
 #[derive(Clone, Debug, Default)]
 pub struct CandidateState {
     pub name: String,
     /// `None` if the node has not reported recently.
-    pub condition: Option<Condition>,
+    pub condition: Option<CandidateCondition>,
     /// The node's own description of its state.
     pub state: String,
     /// The node's problems; `None` if it runs an older release.
@@ -27,7 +27,7 @@ pub struct CandidateState {
     pub paused: bool,
     pub failed: Option<UnitFailure>,
     pub moved: Option<Takeover>,
-    pub catching_up: Option<CatchingUp>,
+    pub catching_up: Option<ResyncSummary>,
     /// The voters that the node reaches, if it has reported them.
     pub voters: Option<Vec<String>>,
 }
@@ -124,12 +124,12 @@ impl Assessment {
 type FormatTime<'a> = &'a dyn Fn(u64) -> String;
 
 impl GroupState<'_> {
-    fn with(&self, condition: Condition) -> impl Iterator<Item = &CandidateState> {
+    fn with(&self, condition: CandidateCondition) -> impl Iterator<Item = &CandidateState> {
         self.candidates.iter().filter(move |candidate| candidate.condition == Some(condition))
     }
 
     pub fn primary(&self) -> Option<&CandidateState> {
-        self.with(Condition::Leads).chain(self.with(Condition::Lacks)).next()
+        self.with(CandidateCondition::Primary).chain(self.with(CandidateCondition::Incomplete)).next()
     }
 
     /// Returns the assessment, the node table and the last change of primary as JSON.
@@ -139,7 +139,7 @@ impl GroupState<'_> {
             let candidate = self.candidates.iter().find(|candidate| candidate.name == node.name);
             serde_json::json!({
                 "node": node.name,
-                "condition": candidate.and_then(|candidate| candidate.condition).map(Condition::word),
+                "condition": candidate.and_then(|candidate| candidate.condition).map(CandidateCondition::as_str),
                 "says": candidate.map(CandidateState::legacy_cell),
                 "display": candidate.map(CandidateState::cell),
                 "state": candidate.map(|candidate| &candidate.state),
@@ -201,7 +201,7 @@ impl GroupState<'_> {
         let (name, on) = (&self.group.name, &primary.name);
         let unprotected =
             |word, what, why, next| Assessment { grade: Grade::Unprotected, word, what, why, next: Some(next) };
-        if primary.condition == Some(Condition::Lacks) {
+        if primary.condition == Some(CandidateCondition::Incomplete) {
             let what = format!("{name} is only partly running on {on}");
             let next = Some(format!("on {on}, run `hotspare doctor`"));
             return Assessment { grade: Grade::Down, word: "DOWN", what, why: primary.reason_texts(), next };
@@ -230,7 +230,7 @@ impl GroupState<'_> {
             return assessment;
         }
         let others: Vec<&CandidateState> = self.candidates.iter().filter(|candidate| candidate.name != *on).collect();
-        let ready: Vec<String> = self.with(Condition::Ready).map(|candidate| candidate.name.clone()).collect();
+        let ready: Vec<String> = self.with(CandidateCondition::Ready).map(|candidate| candidate.name.clone()).collect();
         if ready.is_empty() {
             let what = format!("no standby: {name} runs on {on}, and no other node can take over");
             let next = match others.iter().find(|candidate| candidate.condition.is_some()) {
@@ -247,7 +247,7 @@ impl GroupState<'_> {
             );
         }
         let impaired: Vec<&CandidateState> =
-            self.with(Condition::Ready).filter(|standby| !standby.reasons().is_empty()).collect();
+            self.with(CandidateCondition::Ready).filter(|standby| !standby.reasons().is_empty()).collect();
         if let Some(first) = impaired.first() {
             let names: Vec<_> = impaired.iter().map(|standby| standby.name.clone()).collect();
             let what = format!("{name} runs on {on}, but {} unhealthy", are(&names));
@@ -298,9 +298,9 @@ impl GroupState<'_> {
         let name = &self.group.name;
         let of = if name == "default" { String::new() } else { format!(" {name}") };
         let down = |what, why, next| Assessment { grade: Grade::Down, word: "DOWN", what, why, next };
-        if let Some(candidate) = self.with(Condition::Starting).next() {
+        if let Some(candidate) = self.with(CandidateCondition::Starting).next() {
             let away = self
-                .with(Condition::Ready)
+                .with(CandidateCondition::Ready)
                 .next()
                 .map(|other| format!(", or run `hotspare switchover{of} --to {}`", other.name));
             let next = format!(
@@ -353,7 +353,7 @@ impl CandidateState {
         match (&self.failed, self.condition) {
             (Some(failed), _) => format!("{} failed on {}", failed.unit(), self.name),
             (None, None) => format!("{} is unreachable", self.name),
-            (None, Some(condition)) if condition != Condition::Stopping && !self.reasons().is_empty() => {
+            (None, Some(condition)) if condition != CandidateCondition::Stopping && !self.reasons().is_empty() => {
                 format!("{}: {}", self.name, describe(&self.reasons()))
             }
             (None, Some(_)) => format!("{}: {}", self.name, self.state),
@@ -389,28 +389,30 @@ impl CandidateState {
 
     fn cell(&self) -> String {
         match (&self.failed, self.condition) {
-            (Some(failed), Some(Condition::Unready)) => format!("failed; retry in {}", span(failed.retry_ms)),
+            (Some(failed), Some(CandidateCondition::Unready)) => format!("failed; retry in {}", span(failed.retry_ms)),
             _ => self.role().into(),
         }
     }
 
     fn role(&self) -> &'static str {
         match self.condition {
-            Some(Condition::Unready) => "not ready",
-            Some(Condition::Ready) => "standby",
-            Some(Condition::Leads) => "primary",
-            Some(Condition::Lacks) => "primary (partial)",
-            condition => condition.map_or("unreachable", Condition::word),
+            Some(CandidateCondition::Unready) => "not ready",
+            Some(CandidateCondition::Ready) => "standby",
+            Some(CandidateCondition::Primary) => "primary",
+            Some(CandidateCondition::Incomplete) => "primary (partial)",
+            condition => condition.map_or("unreachable", CandidateCondition::as_str),
         }
     }
 
     /// Returns the value of the JSON key `says`, which keeps its released wording.
     fn legacy_cell(&self) -> String {
         match (&self.failed, self.condition) {
-            (Some(failed), Some(Condition::Unready)) => format!("failed; may try in {}", span(failed.retry_ms)),
-            (_, Some(Condition::Unready)) => "not ready".into(),
-            (_, Some(Condition::Lacks)) => "leads in part".into(),
-            (_, condition) => condition.map_or("silent", Condition::word).into(),
+            (Some(failed), Some(CandidateCondition::Unready)) => {
+                format!("failed; may try in {}", span(failed.retry_ms))
+            }
+            (_, Some(CandidateCondition::Unready)) => "not ready".into(),
+            (_, Some(CandidateCondition::Incomplete)) => "leads in part".into(),
+            (_, condition) => condition.map_or("silent", CandidateCondition::as_str).into(),
         }
     }
 }

@@ -7,10 +7,10 @@ use crate::state::assessment::{CandidateState, GroupState, span};
 use hotspare_config::{Config, Group};
 use hotspare_core::eligibility::{self, Cause, Effect, restriction};
 use hotspare_core::lease::{Input, Request};
-use hotspare_core::placement::{self, Plan};
+use hotspare_core::placement::{self, PlacementPlan};
 use hotspare_core::{GroupId, NodeId};
-use hotspare_replicate::DISK_PATIENCE;
-use hotspare_wire::Condition;
+use hotspare_replicate::DISK_TIMEOUT;
+use hotspare_wire::CandidateCondition;
 use simulation::{Outcome, simulate};
 use std::collections::BTreeMap;
 
@@ -51,17 +51,22 @@ fn settled(config: &Config, facts: &[GroupState], event: &WhatIf) -> BTreeMap<Gr
         let lost_nodes = |name: &str| {
             event.lost_nodes().iter().any(|node| node == name) || event.releases_lease(facts) && primary == Some(name)
         };
-        let eligible =
-            |candidate: &&CandidateState| candidate.condition == Some(Condition::Ready) || lacks_only_room(candidate);
+        let eligible = |candidate: &&CandidateState| {
+            candidate.condition == Some(CandidateCondition::Ready) || lacks_only_room(candidate)
+        };
         let remaining = || facts.candidates.iter().filter(|candidate| !lost_nodes(&candidate.name));
         let falls_back = !matches!(event, WhatIf::Switchover { .. }) && !remaining().any(|node| eligible(&node));
         let ready = remaining()
             .filter(|candidate| eligible(candidate) || falls_back && is_last_resort(candidate))
             .map(|candidate| NodeId::of(&candidate.name));
         let primary = primary.filter(|name| !lost_nodes(name)).map(NodeId::of);
-        (group.id, group.wish(), placement::Seen { leader: primary, ready: ready.collect(), up: primary.is_some() })
+        (
+            group.id,
+            group.placement_rules(),
+            placement::ObservedGroup { leader: primary, ready: ready.collect(), up: primary.is_some() },
+        )
     });
-    Plan::new(&candidate.collect::<Vec<_>>(), &config.rooms()).settled()
+    PlacementPlan::new(&candidate.collect::<Vec<_>>(), &config.capacities()).settled()
 }
 
 /// Describes the outcome for a running group whose final primary is `destination`.
@@ -111,7 +116,7 @@ fn describe(
         }
         Some(next) => {
             let (waits, out) = match event {
-                WhatIf::Stalled { node } => (DISK_PATIENCE.as_secs() * 1000, std::slice::from_ref(node)),
+                WhatIf::Stalled { node } => (DISK_TIMEOUT.as_secs() * 1000, std::slice::from_ref(node)),
                 _ => (0, lost_nodes),
             };
             let (after, starts) = (span(waits + outcome.after_ms), describe_start(facts.group));
@@ -133,7 +138,7 @@ fn describe(
 
 /// Returns whether a standby takes over only if no eligible node does.
 fn is_last_resort(candidate: &CandidateState) -> bool {
-    candidate.condition == Some(Condition::Unready)
+    candidate.condition == Some(CandidateCondition::Unready)
         && candidate.reasons.as_deref().and_then(restriction) == Some(Effect::LastResort)
 }
 
@@ -143,7 +148,7 @@ fn lacks_only_room(candidate: &CandidateState) -> bool {
 
 /// Lists why the remaining standbys are not eligible. Capacity and a pause are explained separately.
 fn describe_restrictions(facts: &GroupState, lost_nodes: &[String]) -> String {
-    let standbys = facts.candidates.iter().filter(|node| node.condition == Some(Condition::Unready));
+    let standbys = facts.candidates.iter().filter(|node| node.condition == Some(CandidateCondition::Unready));
     let explain = |node: &CandidateState| {
         let reasons = node.reasons.iter().flatten().filter(|reason| reason.restricts());
         let text = eligibility::describe(reasons.filter(|reason| !matches!(reason.cause, Cause::Full | Cause::Paused)));
@@ -182,7 +187,8 @@ fn describe_fencing(facts: &GroupState, other: Option<&String>, primary: &String
     let data = describe_data_loss(facts, lost_nodes);
     let ready = |name: &str| {
         facts.candidates.iter().any(|candidate| {
-            candidate.name == name && (candidate.condition == Some(Condition::Ready) || is_last_resort(candidate))
+            candidate.name == name
+                && (candidate.condition == Some(CandidateCondition::Ready) || is_last_resort(candidate))
         })
     };
     match other {
@@ -240,7 +246,7 @@ fn describe_data_loss(facts: &GroupState, lost_nodes: &[String]) -> String {
 
 /// Returns a warning if no eligible standby would remain.
 fn standby_warning(facts: &GroupState, lost_nodes: &[String], leads: &str) -> &'static str {
-    let eligible = |condition| matches!(condition, Some(Condition::Ready | Condition::Leads));
+    let eligible = |condition| matches!(condition, Some(CandidateCondition::Ready | CandidateCondition::Primary));
     let left = facts.candidates.iter().any(|candidate| {
         eligible(candidate.condition) && candidate.name != leads && !lost_nodes.contains(&candidate.name)
     });
@@ -251,11 +257,11 @@ fn standby_warning(facts: &GroupState, lost_nodes: &[String], leads: &str) -> &'
 mod tests {
     use super::*;
 
-    fn forecast(event: &WhatIf, beta: Condition) -> String {
+    fn forecast(event: &WhatIf, beta: CandidateCondition) -> String {
         forecast_with(include_str!("../../../../kdl-examples/three-node.kdl"), &[], event, beta)
     }
 
-    fn forecast_with(file: &str, copies: &[&str], event: &WhatIf, beta: Condition) -> String {
+    fn forecast_with(file: &str, copies: &[&str], event: &WhatIf, beta: CandidateCondition) -> String {
         let config = Config::parse("cluster.kdl", file).unwrap();
         let copies = copies.iter().map(|name| (*name).to_owned()).collect();
         let candidate = |name: &str, condition| CandidateState {
@@ -264,7 +270,7 @@ mod tests {
             voters: Some(config.voters.clone()),
             ..CandidateState::default()
         };
-        let candidate = vec![candidate("alpha", Condition::Leads), candidate("beta", beta)];
+        let candidate = vec![candidate("alpha", CandidateCondition::Primary), candidate("beta", beta)];
         let facts = GroupState {
             group: &config.groups[0],
             candidates: candidate,
@@ -283,38 +289,38 @@ mod tests {
 
     #[test]
     fn predicts_the_next_primary() {
-        let text = forecast(&lost(&["alpha"]), Condition::Ready);
+        let text = forecast(&lost(&["alpha"]), CandidateCondition::Ready);
         assert!(
             text.starts_with("default: beta would take over after 1.") && text.ends_with("no standby would remain"),
             "{text}"
         );
-        assert_eq!(forecast(&lost(&["witness"]), Condition::Ready), "default: alpha would remain primary");
+        assert_eq!(forecast(&lost(&["witness"]), CandidateCondition::Ready), "default: alpha would remain primary");
         assert_eq!(
-            forecast(&lost(&["beta"]), Condition::Ready),
+            forecast(&lost(&["beta"]), CandidateCondition::Ready),
             "default: alpha would remain primary; no standby would remain"
         );
         assert_eq!(
-            forecast(&lost(&["alpha"]), Condition::Unready),
+            forecast(&lost(&["alpha"]), CandidateCondition::Unready),
             "default: no node would take over: no other candidate is ready"
         );
-        let text = forecast(&lost(&["beta", "witness"]), Condition::Ready);
+        let text = forecast(&lost(&["beta", "witness"]), CandidateCondition::Ready);
         assert!(text.starts_with("default: no node would take over: no quorum with 1 of 3 voters"), "{text}");
-        let text = forecast(&WhatIf::Fails { group: "default".into() }, Condition::Ready);
+        let text = forecast(&WhatIf::Fails { group: "default".into() }, CandidateCondition::Ready);
         assert!(text.starts_with("default: beta would take over after 0."), "{text}");
-        let text = forecast(&WhatIf::CutOff { nodes: vec!["alpha".into()] }, Condition::Ready);
+        let text = forecast(&WhatIf::CutOff { nodes: vec!["alpha".into()] }, CandidateCondition::Ready);
         assert!(text.contains("alpha would have stopped after 1."), "{text}");
     }
 
     #[test]
     fn a_switchover_lists_what_stops_and_needs_a_successor() {
         let asked = WhatIf::Switchover { group: "default".into() };
-        let text = forecast(&asked, Condition::Ready);
+        let text = forecast(&asked, CandidateCondition::Ready);
         assert!(
             text.starts_with("default: beta would take over after 0.") && text.contains("nginx.service first"),
             "{text}"
         );
         assert_eq!(
-            forecast(&asked, Condition::Unready),
+            forecast(&asked, CandidateCondition::Unready),
             "default: alpha would remain primary: no other candidate is ready"
         );
     }
@@ -333,8 +339,12 @@ mod tests {
             (&["alpha"], lost(&["alpha"]), "without that disk, writes not yet replicated to beta would be lost"),
             (&["alpha"], stalled("alpha"), "alpha would wait for its disk"),
         ] {
-            let text =
-                forecast_with(file, copies, &event, if copies == both { Condition::Ready } else { Condition::Unready });
+            let text = forecast_with(
+                file,
+                copies,
+                &event,
+                if copies == both { CandidateCondition::Ready } else { CandidateCondition::Unready },
+            );
             assert!(text.contains(words), "{event:?}: {text}");
         }
     }
@@ -343,7 +353,7 @@ mod tests {
     fn fencing_does_not_promote_an_ineligible_node() {
         let forecast =
             |beta| forecast_with(include_str!("../../../../kdl-examples/two-nodes.kdl"), &[], &lost(&["alpha"]), beta);
-        assert!(forecast(Condition::Ready).contains("beta would take over once alpha is fenced"));
-        assert!(forecast(Condition::Unready).contains("no node would take over"));
+        assert!(forecast(CandidateCondition::Ready).contains("beta would take over once alpha is fenced"));
+        assert!(forecast(CandidateCondition::Unready).contains("no node would take over"));
     }
 }

@@ -4,17 +4,19 @@
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_local::health::NOT_WELL;
 use hotspare_local::{FULL, OUT};
-use hotspare_wire::Condition;
+use hotspare_wire::CandidateCondition;
 use std::time::Duration;
 
 /// Derives a candidate's reasons from its `state` sentence.
-pub fn reasons(condition: Option<Condition>, state: &str) -> Vec<Reason> {
+pub fn reasons(condition: Option<CandidateCondition>, state: &str) -> Vec<Reason> {
     let (state, health) = state.split_once(NOT_WELL).map_or((state, None), |(state, health)| (state, Some(health)));
     let cause = match (condition, state) {
         (_, OUT) => Some(Cause::Out),
         (_, FULL) => Some(Cause::Full),
         (_, "" | "leads") => None,
-        (Some(Condition::Leads | Condition::Lacks | Condition::Unready), _) => Some(Cause::Other),
+        (Some(CandidateCondition::Primary | CandidateCondition::Incomplete | CandidateCondition::Unready), _) => {
+            Some(Cause::Other)
+        }
         _ => None,
     };
     let health = health.map(|text| Reason::new(Cause::Unhealthy, text));

@@ -6,9 +6,9 @@ use crate::state::assessment::{
     CandidateState, Grade, GroupState, LinkSummary, QuorumLoss, Takeover, UnitFailure, render,
 };
 use hotspare_config::{Config, Group, PATH};
-use hotspare_daemon::{Exit, Failure, modes, print};
+use hotspare_daemon::{Exit, Failure, permissions, print};
 use hotspare_local::{ControlReply, ControlRequest, GroupStatus, NodeStatus};
-use hotspare_wire::Condition;
+use hotspare_wire::CandidateCondition;
 use serde_json::Value;
 use std::io::IsTerminal;
 use std::path::Path;
@@ -104,7 +104,11 @@ impl Snapshot {
             .then(|| format!("hotspare-arbiter is not running, so {me} has no vote: systemctl start hotspare-arbiter"));
         let worse = fences.chain(missing.or(arbiter_note)).map(|note| (Grade::Unprotected, note));
         let wrong = || {
-            crate::local::active::load_file().err().or_else(|| modes::unreadable(Path::new(PATH))).into_iter().collect()
+            crate::local::active::load_file()
+                .err()
+                .or_else(|| permissions::unreadable(Path::new(PATH)))
+                .into_iter()
+                .collect()
         };
         let pending = leased.as_ref().map_or_else(wrong, crate::local::active::pending);
         let waits = leased.iter().flat_map(blocked_writes).map(|(_, line)| line);
@@ -141,7 +145,7 @@ pub fn render_status() -> Result<(Grade, String), Failure> {
 
 /// Returns local health warnings. A candidate's critical findings appear in the group assessment instead.
 fn health_warnings(is_candidate: bool) -> Vec<String> {
-    let found = hotspare_local::health::read(Path::new(hotspare_local::health::FOUND)).unwrap_or_default();
+    let found = hotspare_local::health::read(Path::new(hotspare_local::health::FINDINGS_FILE)).unwrap_or_default();
     let only_here =
         found.into_iter().filter(|finding| !is_candidate || finding.grade < hotspare_local::health::Grade::Bad);
     only_here.map(|finding| format!("warning  {} ({})", finding.sentence(), finding.next)).collect()
@@ -175,7 +179,7 @@ fn facts<'a>(
             (None, Some(here)) => from_lease_client(name, me, here),
             (None, None) => {
                 let holds = arbiter_view.is_some_and(|arbiter_view| arbiter_view["holder"] == *name);
-                let condition = holds.then_some(Condition::Leads);
+                let condition = holds.then_some(CandidateCondition::Primary);
                 CandidateState { name: name.clone(), condition, ..CandidateState::default() }
             }
         });
@@ -216,7 +220,7 @@ fn from_report(name: &str, report: &Value) -> CandidateState {
     let (failed, moved) = (&report["failed"], &report["moved"]);
     CandidateState {
         name: name.into(),
-        condition: Condition::of(report["condition"].as_str().unwrap_or_default()),
+        condition: CandidateCondition::from_name(report["condition"].as_str().unwrap_or_default()),
         state: text(&report["state"]),
         reasons: serde_json::from_value(report["reasons"].clone()).ok(),
         paused: report["paused"] == true,
@@ -240,12 +244,12 @@ fn from_lease_client(name: &str, me: &str, here: &GroupStatus) -> CandidateState
     let line = here.candidates.iter().find(|line| line.name == name);
     let silent = |ms: Option<u64>| ms.is_none_or(|ms| ms >= REPORT_EXPIRY_MS);
     let condition = match line {
-        Some(_) if name == me && here.role == "starting" => Some(Condition::Starting),
-        Some(_) if name == me && here.role == "stopping" => Some(Condition::Stopping),
-        Some(line) if line.holder => Some(Condition::Leads),
-        Some(line) if line.ready => Some(Condition::Ready),
+        Some(_) if name == me && here.role == "starting" => Some(CandidateCondition::Starting),
+        Some(_) if name == me && here.role == "stopping" => Some(CandidateCondition::Stopping),
+        Some(line) if line.holder => Some(CandidateCondition::Primary),
+        Some(line) if line.ready => Some(CandidateCondition::Ready),
         Some(line) if name != me && silent(line.silent_ms) => None,
-        Some(_) => Some(Condition::Unready),
+        Some(_) => Some(CandidateCondition::Unready),
         None => None,
     };
     let state = if name == me { here.state.clone() } else { String::new() };
@@ -321,8 +325,8 @@ mod tests {
             let facts = facts(&config, "witness", &config.groups[0], Some(reply), None).unwrap();
             facts.candidates.iter().map(|candidate| candidate.condition).collect::<Vec<_>>()
         };
-        assert_eq!(conditions(&reply(10)), [Some(Condition::Leads), Some(Condition::Ready)]);
-        assert_eq!(conditions(&reply(4000)), [Some(Condition::Leads), None], "the report is stale");
+        assert_eq!(conditions(&reply(10)), [Some(CandidateCondition::Primary), Some(CandidateCondition::Ready)]);
+        assert_eq!(conditions(&reply(4000)), [Some(CandidateCondition::Primary), None], "the report is stale");
         assert!(facts(&config, "gamma", &config.groups[0], None, None).is_none(), "no local daemon knows the group");
     }
 

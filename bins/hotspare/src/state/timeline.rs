@@ -9,7 +9,7 @@ use crate::state::{assessment, legacy};
 use hotspare_config::{Config, Group};
 use hotspare_daemon::message_id as id;
 use hotspare_daemon::{Exit, Failure};
-use hotspare_local::moves::{self, FILE, Move};
+use hotspare_local::moves::{self, FILE, FailoverRecord};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::process::Command;
@@ -105,12 +105,12 @@ pub fn journal(units: &[String]) -> Result<String, Failure> {
         command.args(["+", "_PID=1"]).args([STARTED, STOPPED, FAILED].map(|id| format!("MESSAGE_ID={id}")));
         command.arg(format!("UNIT={unit}"));
     }
-    let done = command.output().map_err(Exit::Unavailable.why("cannot run journalctl"))?;
+    let done = command.output().map_err(Exit::Unavailable.context("cannot run journalctl"))?;
     Ok(String::from_utf8_lossy(&done.stdout).into_owned())
 }
 
-pub fn moves_here(group: &str) -> Result<Vec<Move>, Failure> {
-    let all = moves::read(Path::new(FILE)).map_err(Exit::IoErr.why(format!("cannot read {FILE}")))?;
+pub fn local_history(group: &str) -> Result<Vec<FailoverRecord>, Failure> {
+    let all = moves::read(Path::new(FILE)).map_err(Exit::IoErr.context(format!("cannot read {FILE}")))?;
     Ok(all.into_iter().filter(|one| one.group == group).collect())
 }
 

@@ -4,7 +4,7 @@ use crate::change::edit::{parse, refusal};
 use crate::local::{node, process};
 use crate::remote::volume::MigrationRole;
 use hotspare_config::{Group, Mount, Volume};
-use hotspare_daemon::{Exit, Failure, identity, whole};
+use hotspare_daemon::{Exit, Failure, atomic_file, identity};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::os::unix::fs::DirBuilderExt;
@@ -59,7 +59,7 @@ impl LocalVolume {
         let path = self.runtime_path("lock");
         let file =
             fs::DirBuilder::new().recursive(true).mode(0o700).create(RUNTIME_DIR).and_then(|()| File::create(&path));
-        let file = file.map_err(Exit::CantCreate.why(format!("cannot create {path}")))?;
+        let file = file.map_err(Exit::CantCreate.context(format!("cannot create {path}")))?;
         file.try_lock().map_err(|_| refusal(format!("another command is working on volume {}", self.volume.name)))?;
         Ok(file)
     }
@@ -67,7 +67,7 @@ impl LocalVolume {
     /// Runs `hotspare-replicate create` with the request's configuration.
     pub fn create_replica(&self, flags: &[&str]) -> Result<(), Failure> {
         let draft = self.runtime_path("kdl");
-        fs::write(&draft, &self.text).map_err(Exit::CantCreate.why(format!("cannot write {draft}")))?;
+        fs::write(&draft, &self.text).map_err(Exit::CantCreate.context(format!("cannot write {draft}")))?;
         let arguments = ["--config", &draft, "--node", &self.node, "create", &self.volume.name];
         process::run("hotspare-replicate", &[&arguments, flags].concat()).map(drop)
     }
@@ -79,18 +79,20 @@ impl LocalVolume {
     /// Returns this node's role in an unfinished migration of the same directory to the same backing.
     pub fn migration(&self) -> Option<MigrationRole> {
         let marker: MigrationMarker = serde_json::from_slice(&fs::read(self.marker_path()).ok()?).ok()?;
-        (marker.directory == self.mount().ok()?.place && marker.backing == self.backing().ok()?).then_some(marker.role)
+        (marker.directory == self.mount().ok()?.mount_point && marker.backing == self.backing().ok()?)
+            .then_some(marker.role)
     }
 
     pub fn mark_migration(&self, role: MigrationRole) -> Result<(), Failure> {
-        let marker = MigrationMarker { role, directory: self.mount()?.place.clone(), backing: self.backing()?.into() };
+        let marker =
+            MigrationMarker { role, directory: self.mount()?.mount_point.clone(), backing: self.backing()?.into() };
         let (path, bytes) = (self.marker_path(), serde_json::to_vec(&marker).expect("serialization cannot fail"));
-        let written = fs::create_dir_all(MARKER_DIR).and_then(|()| whole::write(Path::new(&path), &bytes, 0o600));
-        written.map_err(Exit::CantCreate.why(format!("cannot write {path}")))
+        let written = fs::create_dir_all(MARKER_DIR).and_then(|()| atomic_file::write(Path::new(&path), &bytes, 0o600));
+        written.map_err(Exit::CantCreate.context(format!("cannot write {path}")))
     }
 
     pub fn clear_migration(&self) -> Result<(), Failure> {
         let removed = fs::remove_file(self.marker_path()).and_then(|()| File::open(MARKER_DIR)?.sync_all());
-        removed.map_err(Exit::IoErr.why(format!("cannot remove {}", self.marker_path())))
+        removed.map_err(Exit::IoErr.context(format!("cannot remove {}", self.marker_path())))
     }
 }

@@ -13,7 +13,7 @@ use std::path::Path;
 
 /// Checks that the directory can be replaced by a mount, and describes its data and its service.
 pub fn inspect(local: &LocalVolume, source: bool) -> Result<DataFacts, Failure> {
-    let (dir, kind) = (&local.mount()?.place, &local.mount()?.kind);
+    let (dir, kind) = (&local.mount()?.mount_point, &local.mount()?.kind);
     let mut facts = service::inspect(&local.group, dir);
     let reject = |reason: String| Err(refusal(format!("cannot replicate {dir}: {reason}")));
     if source {
@@ -47,7 +47,7 @@ pub fn inspect(local: &LocalVolume, source: bool) -> Result<DataFacts, Failure> 
 fn mounts_under(dir: &str) -> Result<Vec<String>, Failure> {
     let json = process::run("findmnt", &["--list", "--json", "--output", "TARGET"])?;
     let json: serde_json::Value =
-        serde_json::from_str(&json).map_err(Exit::Protocol.why("cannot parse findmnt's output"))?;
+        serde_json::from_str(&json).map_err(Exit::Protocol.context("cannot parse findmnt's output"))?;
     let targets = json["filesystems"].as_array().into_iter().flatten().filter_map(|mount| mount["target"].as_str());
     Ok(targets.filter(|target| Path::new(target).starts_with(dir)).map(str::to_owned).collect())
 }
@@ -57,7 +57,7 @@ pub fn import(local: &LocalVolume, pass: CopyPass) -> Result<u64, Failure> {
     if local.is_configured() || local.migration() != Some(MigrationRole::Source) {
         return Err(refusal(format!("cannot copy to volume {}: it may hold newer data", local.volume.name)));
     }
-    let dir = &local.mount()?.place;
+    let dir = &local.mount()?.mount_point;
     if pass.last {
         ensure_no_writers(dir)?;
     }
@@ -73,14 +73,14 @@ pub fn import(local: &LocalVolume, pass: CopyPass) -> Result<u64, Failure> {
 
 /// Copies the volume to a sibling of its mount point. The last pass moves that copy into the mount point's place.
 pub fn export(local: &LocalVolume, pass: CopyPass) -> Result<u64, Failure> {
-    let dir = &local.mount()?.place;
+    let dir = &local.mount()?.mount_point;
     let (copy, list) = (format!("{dir}.hotspare-export"), local.runtime_path("list"));
     if !pass.last {
         return rsync::copy(dir, &copy, pass, &list);
     }
     let started = disk::with_mounted(local, "ro", |staging| rsync::copy(staging, &copy, pass, &list))?;
     set_aside(dir)?;
-    fs::rename(&copy, dir).map_err(Exit::IoErr.why(format!("cannot rename {copy} to {dir}")))?;
+    fs::rename(&copy, dir).map_err(Exit::IoErr.context(format!("cannot rename {copy} to {dir}")))?;
     process::run("sync", &["--file-system", dir])?;
     Ok(started)
 }
@@ -90,7 +90,7 @@ pub fn end_migration(local: &LocalVolume) -> Result<Option<String>, Failure> {
     if local.migration().is_none() {
         return Ok(None);
     }
-    let dir = &local.mount()?.place;
+    let dir = &local.mount()?.mount_point;
     // After a reboot in the middle of the command, the volume may be mounted already.
     let kept = if mounts_under(dir)?.is_empty() { set_aside(dir)? } else { Some(format!("{dir}, under the mount")) };
     local.clear_migration()?;
@@ -116,7 +116,7 @@ fn set_aside(dir: &str) -> Result<Option<String>, Failure> {
         fs::set_permissions(dir, original.permissions())?;
         File::open(format!("{dir}/.."))?.sync_all()
     };
-    replace().map_err(Exit::IoErr.why(format!("cannot rename {dir} to {kept}")))?;
+    replace().map_err(Exit::IoErr.context(format!("cannot rename {dir} to {kept}")))?;
     Ok(Some(kept))
 }
 

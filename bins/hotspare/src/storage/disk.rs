@@ -20,7 +20,7 @@ const RESIZE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the size of a block device or file.
 pub fn capacity(path: &str) -> Result<u64, Failure> {
-    let failed = || Exit::IoErr.why(format!("cannot read {path}"));
+    let failed = || Exit::IoErr.context(format!("cannot read {path}"));
     let kind = fs::metadata(path).map_err(failed())?.file_type();
     if !kind.is_file() && !kind.is_block_device() {
         return Err(refusal(format!("{path} is neither a block device nor a file")));
@@ -56,7 +56,7 @@ pub fn check(local: &LocalVolume, size: u64, overwrite: bool) -> Result<u64, Fai
     }
     let mut head = Vec::new();
     let read = File::open(path).and_then(|file| file.take(BLANK_PREFIX).read_to_end(&mut head));
-    read.map_err(Exit::IoErr.why(format!("cannot read {path}")))?;
+    read.map_err(Exit::IoErr.context(format!("cannot read {path}")))?;
     let content = match signatures(path)? {
         found if !found.is_empty() => found.join(", "),
         _ if head.iter().any(|byte| *byte != 0) => "unknown data".into(),
@@ -73,7 +73,7 @@ fn allocate(path: &str, size: u64) -> Result<(), Failure> {
         nix::fcntl::posix_fallocate(&file, 0, size.try_into().map_err(io::Error::other)?)?;
         file.sync_all()
     };
-    attempt().map_err(Exit::CantCreate.why(format!("cannot allocate {} for {path}", bytes(size))))
+    attempt().map_err(Exit::CantCreate.context(format!("cannot allocate {} for {path}", bytes(size))))
 }
 
 pub fn create(
@@ -117,10 +117,10 @@ pub fn with_mounted<T>(
 ) -> Result<T, Failure> {
     // In a private mount namespace, the kernel unmounts the backing even if this process is killed.
     nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS)
-        .map_err(Exit::OsErr.why("cannot create a mount namespace"))?;
+        .map_err(Exit::OsErr.context("cannot create a mount namespace"))?;
     process::run("mount", &["--make-rslave", "/"])?;
     let staging = local.runtime_path("mount");
-    fs::create_dir_all(&staging).map_err(Exit::CantCreate.why(format!("cannot create {staging}")))?;
+    fs::create_dir_all(&staging).map_err(Exit::CantCreate.context(format!("cannot create {staging}")))?;
     process::run("mount", &["-t", &local.mount()?.kind, "-o", mode, local.backing()?, &staging])?;
     let result = work(&staging)?;
     process::run("umount", &[&staging])?;
@@ -170,8 +170,8 @@ pub fn resize(local: &LocalVolume) -> Result<u64, Failure> {
         std::thread::sleep(Duration::from_millis(100));
     }
     match mount.kind.as_str() {
-        "xfs" => process::run("xfs_growfs", &[&mount.place]),
-        "btrfs" => process::run("btrfs", &["filesystem", "resize", "max", &mount.place]),
+        "xfs" => process::run("xfs_growfs", &[&mount.mount_point]),
+        "btrfs" => process::run("btrfs", &["filesystem", "resize", "max", &mount.mount_point]),
         _ => process::run("resize2fs", &[&device]),
     }?;
     Ok(size)
@@ -190,8 +190,8 @@ pub fn write_image(local: &LocalVolume, image: &Path, dry_run: bool) -> Result<(
         return reject(format!("it has {}, and {backing} has {}", bytes(size), bytes(available)));
     }
     let mut mounts = local.group.volumes.iter().filter_map(|volume| volume.mount.as_ref());
-    if let Some(mount) = mounts.find(|mount| Path::new(image).starts_with(&mount.place)) {
-        return reject(format!("{} is unmounted during the restore; copy the image elsewhere", mount.place));
+    if let Some(mount) = mounts.find(|mount| Path::new(image).starts_with(&mount.mount_point)) {
+        return reject(format!("{} is unmounted during the restore; copy the image elsewhere", mount.mount_point));
     }
     if let Ok(mount) = local.mount()
         && !signatures(image)?.contains(&mount.kind)
@@ -212,6 +212,6 @@ pub fn write_image(local: &LocalVolume, image: &Path, dry_run: bool) -> Result<(
         }
         target.sync_all()
     };
-    copy().map_err(Exit::IoErr.why(format!("cannot copy {image} to {backing}")))?;
+    copy().map_err(Exit::IoErr.context(format!("cannot copy {image} to {backing}")))?;
     local.create_replica(&["--first", "--again"])
 }

@@ -50,7 +50,7 @@ fn run(from: &str, to: &str, flags: &[&str], tolerated: &[i32]) -> Result<(), Fa
     rsync.args(["-aHAXS", "--numeric-ids", "--force", "--modify-window=-1", "--no-inc-recursive", "--info=progress2"]);
     rsync.args(flags).arg(format!("{from}/")).arg(format!("{to}/"));
     let child = rsync.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-    let mut child = child.map_err(Exit::Unavailable.why("cannot run rsync"))?;
+    let mut child = child.map_err(Exit::Unavailable.context("cannot run rsync"))?;
     let stdout = BufReader::new(child.stdout.take().expect("stdout is piped"));
     let reporter = std::thread::spawn(move || {
         for update in stdout.split(b'\r').map_while(Result::ok) {
@@ -61,7 +61,7 @@ fn run(from: &str, to: &str, flags: &[&str], tolerated: &[i32]) -> Result<(), Fa
             }
         }
     });
-    let result = child.wait_with_output().map_err(Exit::OsErr.why("cannot wait for rsync"))?;
+    let result = child.wait_with_output().map_err(Exit::OsErr.context("cannot wait for rsync"))?;
     let _ = reporter.join();
     if result.status.success() || result.status.code().is_some_and(|code| tolerated.contains(&code)) {
         return Ok(());

@@ -11,7 +11,7 @@ pub fn confirm(question: &str) -> Result<(), Failure> {
     }
     eprint!("{question} [y/N] ");
     let mut answer = String::new();
-    io::stdin().read_line(&mut answer).map_err(Exit::IoErr.why("cannot read the answer"))?;
+    io::stdin().read_line(&mut answer).map_err(Exit::IoErr.context("cannot read the answer"))?;
     match answer.trim().to_lowercase().as_str() {
         "y" | "yes" => Ok(()),
         _ => Err(Failure::new(Exit::No, "no changes were made")),

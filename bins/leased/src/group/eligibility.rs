@@ -8,7 +8,7 @@ use crate::timers::TimerRuns;
 use hotspare_config::{Config, Node};
 use hotspare_core::eligibility::{Cause, Effect, Reason, describe, restriction};
 use hotspare_core::lease::{Input, PhaseName, Status, Verdict};
-use hotspare_core::{NodeId, Stamp};
+use hotspare_core::{NodeId, Timestamp};
 use hotspare_daemon::clock;
 use hotspare_wire::CandidateReport;
 use std::collections::BTreeMap;
@@ -32,14 +32,14 @@ pub struct Eligibility {
     pub reported: BTreeMap<Caller, Vec<Reason>>,
     /// The reporting client and current failure of each `check`, by its number.
     checks: BTreeMap<usize, (Caller, Option<String>)>,
-    peers: BTreeMap<NodeId, (Stamp, CandidateReport)>,
-    config_differs_since: Option<Stamp>,
-    standby_failed_since: Option<Stamp>,
+    peers: BTreeMap<NodeId, (Timestamp, CandidateReport)>,
+    config_differs_since: Option<Timestamp>,
+    standby_failed_since: Option<Timestamp>,
     /// The primary kept serving after a standby unit failed.
     standby_fell_behind: bool,
     /// The result of the last evaluation, which the state machine has received as its restriction.
     pub(super) observed: Vec<Reason>,
-    sent: Option<(Stamp, CandidateReport)>,
+    sent: Option<(Timestamp, CandidateReport)>,
 }
 
 impl Eligibility {
@@ -62,7 +62,7 @@ impl Eligibility {
     }
 
     /// Returns the latest report of a peer that holds the lease.
-    fn primary(&self) -> Option<(NodeId, Stamp, &CandidateReport)> {
+    fn primary(&self) -> Option<(NodeId, Timestamp, &CandidateReport)> {
         let reports = self.peers.iter().map(|(node, (at, report))| (*node, *at, report));
         reports.filter(|(.., report)| report.primary).max_by_key(|(_, at, _)| at.boot)
     }
@@ -93,7 +93,7 @@ impl GroupDriver {
             add(Cause::NotStandby, (!prepared).then(|| self.standby_problem()));
             add(
                 Cause::Backoff,
-                status.abstains_for.map(|left| format!("backing off for another {} s", left.as_secs() + 1)),
+                status.backoff_left.map(|left| format!("backing off for another {} s", left.as_secs() + 1)),
             );
             add(Cause::Replica, self.replica_problem(status, me));
         }
@@ -121,7 +121,7 @@ impl GroupDriver {
     }
 
     /// Re-evaluates the observations, and returns an input for the state machine if they changed.
-    pub(super) fn evaluate_eligibility(&mut self, config: &Config, now: Stamp) -> Option<Input> {
+    pub(super) fn evaluate_eligibility(&mut self, config: &Config, now: Timestamp) -> Option<Input> {
         let lifetime = REPORT_LIFETIME + self.config.timetable.lease;
         self.eligibility.peers.retain(|_, (at, _)| now.longest_since(*at) < lifetime);
         let mut observed = self.failed_checks();
@@ -155,7 +155,7 @@ impl GroupDriver {
 
     /// A standby unit often replicates data, so a node whose unit has failed may be outdated. But the unit may also
     /// fail because the primary died or stopped, and that must not prevent the failover.
-    fn failed_standby_units(&mut self, now: Stamp) -> Option<Reason> {
+    fn failed_standby_units(&mut self, now: Timestamp) -> Option<Reason> {
         let state = &mut self.eligibility;
         let failed = self.missing.as_ref().map_or(&[][..], |missing| &missing.failed_standby_units);
         if failed.is_empty() || !is_standby(self.lease.phase()) {
@@ -178,7 +178,7 @@ impl GroupDriver {
     }
 
     /// The primary is the reference, so a difference never restricts the primary itself.
-    fn differences_from_primary(&mut self, config: &Config, now: Stamp) -> Vec<Reason> {
+    fn differences_from_primary(&mut self, config: &Config, now: Timestamp) -> Vec<Reason> {
         let state = &mut self.eligibility;
         let since = state.config_differs_since.take().unwrap_or(now);
         let Some((node, _, report)) = state.primary().filter(|_| is_standby(self.lease.phase())) else {
@@ -200,7 +200,7 @@ impl GroupDriver {
     }
 
     /// Returns the report for the other nodes, if it has changed or must be repeated.
-    pub fn candidate_report(&mut self, config: &Config, me: &Node, now: Stamp) -> Option<CandidateReport> {
+    pub fn candidate_report(&mut self, config: &Config, me: &Node, now: Timestamp) -> Option<CandidateReport> {
         if self.config.is_lock() {
             return None;
         }
@@ -215,7 +215,7 @@ impl GroupDriver {
             reasons: self.reasons(&status, me),
         };
         let is_current =
-            |(at, sent): &(Stamp, CandidateReport)| *sent == report && now.longest_since(*at) < REPEAT_INTERVAL;
+            |(at, sent): &(Timestamp, CandidateReport)| *sent == report && now.longest_since(*at) < REPEAT_INTERVAL;
         if self.eligibility.sent.as_ref().is_some_and(is_current) {
             return None;
         }

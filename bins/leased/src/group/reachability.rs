@@ -5,7 +5,7 @@ use crate::messages::span;
 use hotspare_config::{Config, Group, Node};
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_core::lease::PhaseName;
-use hotspare_core::{NodeId, Stamp};
+use hotspare_core::{NodeId, Timestamp};
 use hotspare_daemon::{Priority, message_id, record};
 use hotspare_reachability::{HostNetwork, Monitor, Role};
 use std::time::Duration;
@@ -35,7 +35,7 @@ impl OutageTracker {
 
 impl GroupDriver {
     /// Passes this node's role to the monitor and runs the checks that are due.
-    pub fn check_reachability(&mut self, me: &Node, now: Stamp) {
+    pub fn check_reachability(&mut self, me: &Node, now: Timestamp) {
         let now = Duration::from_nanos(now.boot);
         let held = (!self.config.is_lock() && self.lease.phase() == PhaseName::Held).then(|| self.lease.status());
         let is_primary = held.is_some_and(|status| status.role_up);

@@ -3,11 +3,11 @@
 use super::GroupDriver;
 use crate::control::Caller;
 use hotspare_config::{Config, Node};
-use hotspare_core::lease::Tenure;
-use hotspare_core::{Epoch, NodeId, Stamp};
+use hotspare_core::lease::LeaseTerm;
+use hotspare_core::{Epoch, NodeId, Timestamp};
 use hotspare_daemon::clock;
 use hotspare_local::ControlReply;
-use hotspare_wire::{Start, StartState};
+use hotspare_wire::{StartProgress, StartState};
 use std::time::Duration;
 use tokio::sync::mpsc::Sender;
 
@@ -28,47 +28,47 @@ struct StartWaiter {
     node: NodeId,
     /// Starts in earlier epochs are ignored.
     epoch: Epoch,
-    since: Stamp,
-    asked: Option<Stamp>,
-    heard: Stamp,
-    last_sent: Option<Start>,
+    since: Timestamp,
+    asked: Option<Timestamp>,
+    heard: Timestamp,
+    last_sent: Option<StartProgress>,
 }
 
 /// The last local start and the clients that wait for a start on any node.
 #[derive(Default)]
 pub struct StartTracker {
-    here: Option<Start>,
+    here: Option<StartProgress>,
     /// When the role came up; `None` if that was before this daemon started.
-    up: Option<Stamp>,
+    up: Option<Timestamp>,
     waiting: Vec<StartWaiter>,
 }
 
 impl StartTracker {
     /// Tracks the lease: a new term begins a start, and a term that ends early fails it.
-    pub fn note_tenure(&mut self, tenure: &Tenure, now: Stamp) {
+    pub fn note_tenure(&mut self, tenure: &LeaseTerm, now: Timestamp) {
         let epoch = tenure.value.epoch;
         let begun = self.here.as_ref().is_some_and(|start| start.epoch == epoch);
         if begun && !tenure.held {
             self.has_failed("", now);
         } else if tenure.held && !begun {
-            self.here = Some(Start { epoch, state: StartState::Starting, units: String::new() });
+            self.here = Some(StartProgress { epoch, state: StartState::Starting, units: String::new() });
             self.up = None;
         }
     }
 
-    pub fn is_up(&mut self, now: Stamp) {
+    pub fn is_up(&mut self, now: Timestamp) {
         self.up.get_or_insert(now);
     }
 
     /// Records that `what` failed permanently.
-    pub fn has_failed(&mut self, what: &str, now: Stamp) {
+    pub fn has_failed(&mut self, what: &str, now: Timestamp) {
         self.settle(now);
         if let Some(start) = self.here.as_mut().filter(|start| start.state == StartState::Starting) {
             (start.state, start.units) = (StartState::Failed, what.to_owned());
         }
     }
 
-    fn settle(&mut self, now: Stamp) {
+    fn settle(&mut self, now: Timestamp) {
         let settled = self.up.is_some_and(|up| now.longest_since(up) >= SETTLE_TIME);
         if let Some(start) = self.here.as_mut().filter(|start| settled && start.state == StartState::Starting) {
             start.state = StartState::Up;
@@ -78,7 +78,7 @@ impl StartTracker {
 
 impl GroupDriver {
     /// Returns the last local start, with the units that are still starting.
-    pub fn start_here(&mut self, now: Stamp) -> Option<Start> {
+    pub fn start_here(&mut self, now: Timestamp) -> Option<StartProgress> {
         self.starts.settle(now);
         let mut start = self.starts.here.clone()?;
         if start.state == StartState::Starting {
@@ -104,7 +104,7 @@ impl GroupDriver {
         answer: Sender<ControlReply>,
         node: Option<NodeId>,
         me: &Node,
-        now: Stamp,
+        now: Timestamp,
     ) {
         let status = self.lease.status();
         let holder =
@@ -128,7 +128,7 @@ impl GroupDriver {
     }
 
     /// Handles a start report from `node`.
-    pub fn on_start_report(&mut self, config: &Config, node: NodeId, start: &Start, now: Stamp) {
+    pub fn on_start_report(&mut self, config: &Config, node: NodeId, start: &StartProgress, now: Timestamp) {
         self.starts.waiting.retain_mut(|waiter| {
             if waiter.node != node {
                 return true;
@@ -139,7 +139,7 @@ impl GroupDriver {
     }
 
     /// Updates waiting clients and returns the nodes to query.
-    pub fn poll_starts(&mut self, config: &Config, me: &Node, now: Stamp) -> Vec<NodeId> {
+    pub fn poll_starts(&mut self, config: &Config, me: &Node, now: Timestamp) -> Vec<NodeId> {
         if self.starts.waiting.is_empty() {
             return Vec::new();
         }
@@ -172,7 +172,7 @@ impl GroupDriver {
 
 impl StartWaiter {
     /// Forwards `start` if it changed, and returns whether it is still in progress.
-    fn forward(&mut self, config: &Config, start: &Start) -> bool {
+    fn forward(&mut self, config: &Config, start: &StartProgress) -> bool {
         if self.last_sent.as_ref() != Some(start) {
             let state = match start.state {
                 StartState::Up => "up",
@@ -199,19 +199,19 @@ impl StartWaiter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_core::{Incarnation, Value};
+    use hotspare_core::{Incarnation, LeaseRecord};
 
-    fn tenure(epoch: u64, held: bool) -> Tenure {
-        let value = Value::tenure(Epoch(epoch), NodeId(1), Incarnation { boot: 1, nonce: epoch });
-        Tenure { value, sent: Stamp::default(), lease: Duration::from_secs(2), held }
+    fn tenure(epoch: u64, held: bool) -> LeaseTerm {
+        let value = LeaseRecord::tenure(Epoch(epoch), NodeId(1), Incarnation { boot: 1, nonce: epoch });
+        LeaseTerm { value, sent: Timestamp::default(), lease: Duration::from_secs(2), held }
     }
 
     fn state(starts: &StartTracker) -> Option<(u64, StartState, &str)> {
         starts.here.as_ref().map(|start| (start.epoch.0, start.state, start.units.as_str()))
     }
 
-    fn at(ms: u64) -> Stamp {
-        Stamp::default().plus(Duration::from_millis(ms))
+    fn at(ms: u64) -> Timestamp {
+        Timestamp::default().plus(Duration::from_millis(ms))
     }
 
     #[test]

@@ -6,17 +6,17 @@ use hotspare_bus::lease1::Lease1;
 use hotspare_config::{Config, Group, Node};
 use hotspare_core::eligibility::{Cause, Effect, Reason, restriction};
 use hotspare_core::lease::{PeerStatus, PhaseName, Status};
-use hotspare_core::placement::Seen;
+use hotspare_core::placement::ObservedGroup;
 use hotspare_core::{Epoch, NodeId};
 use hotspare_local::health::NOT_WELL;
-use hotspare_local::{CandidateLine, GroupStatus, VoterLine};
+use hotspare_local::{CandidateSummary, GroupStatus, VoterSummary};
 use std::time::Duration;
 
 const SERVING: &str = "serving";
 
 impl GroupDriver {
     /// Returns the primary and the eligible candidates, for placement.
-    pub fn seen(&self, me: &Node) -> Seen {
+    pub fn seen(&self, me: &Node) -> ObservedGroup {
         let status = self.lease.status();
         let peers = status.peers.iter().filter(|peer| is_peer_ready(&status, peer)).map(|peer| peer.node);
         let has_obstacle =
@@ -26,7 +26,7 @@ impl GroupDriver {
             PhaseName::Watching | PhaseName::Bidding => status.live.map(|live| live.holder),
             _ => Some(me.id),
         };
-        Seen { leader, ready: peers.chain(here.then_some(me.id)).collect(), up: status.role_up }
+        ObservedGroup { leader, ready: peers.chain(here.then_some(me.id)).collect(), up: status.role_up }
     }
 
     pub fn bus_state(&self, config: &Config, me: &Node) -> Lease1 {
@@ -115,7 +115,7 @@ impl GroupDriver {
         // With a long lease the snapshot can be seconds old, which would make a dead node look reachable.
         let age = hotspare_daemon::clock::now().longest_since(status.at);
         let silent = |span: Duration| ms(span + age);
-        let voters = status.voters.iter().map(|voter| VoterLine {
+        let voters = status.voters.iter().map(|voter| VoterSummary {
             name: config.node_name(voter.node).into(),
             answering: voter.answering,
             silent_ms: voter.silent_for.map(silent),
@@ -124,7 +124,7 @@ impl GroupDriver {
         let candidates = self.config.candidates.iter().map(|name| {
             let id = NodeId::of(name);
             let peer = status.peers.iter().find(|peer| peer.node == id);
-            CandidateLine {
+            CandidateSummary {
                 name: name.clone(),
                 ready: if id == me.id {
                     self.is_eligible(&status, me)
@@ -264,7 +264,7 @@ pub(super) fn no_interface(interface: &str) -> String {
 /// Returns whether the peer reports itself ready and its replica is still in sync.
 pub(super) fn is_peer_ready(status: &Status, peer: &PeerStatus) -> bool {
     let copies = status.data.and_then(|data| data.copies);
-    peer.ready && copies.is_none_or(|copies| copies.may_lead(peer.node))
+    peer.ready && copies.is_none_or(|copies| copies.is_in_sync(peer.node))
 }
 
 fn role(group: &Group, status: &Status) -> &'static str {

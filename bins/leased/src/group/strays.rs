@@ -4,7 +4,7 @@ use super::{GroupDriver, file};
 use crate::pause::state_file;
 use crate::strays::Strays;
 use hotspare_config::Group;
-use hotspare_core::{Epoch, Stamp};
+use hotspare_core::{Epoch, Timestamp};
 use hotspare_daemon::clock;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,9 +20,9 @@ const ENDED: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub struct StrayTracker {
     found: Strays,
-    asked: Option<(bool, BTreeSet<String>, Stamp)>,
+    asked: Option<(bool, BTreeSet<String>, Timestamp)>,
     /// When the gate closed.
-    closed: Option<Stamp>,
+    closed: Option<Timestamp>,
     /// The group has had a primary at least once. This survives reboots.
     led: bool,
     /// Units that were added to the configuration during this epoch. They start at the next switchover.
@@ -44,13 +44,13 @@ impl StrayTracker {
         }
     }
 
-    fn note_gate(&mut self, open: bool, now: Stamp) {
+    fn note_gate(&mut self, open: bool, now: Timestamp) {
         self.closed = if open { None } else { self.closed.or(Some(now)) };
     }
 
     /// Returns whether the role stopped so recently that the observed units may belong to it. Cleanup still runs, but
     /// is not reported.
-    fn has_just_ended(&self, now: Stamp) -> bool {
+    fn has_just_ended(&self, now: Timestamp) -> bool {
         self.closed.is_none_or(|since| now.longest_since(since) < ENDED)
     }
 }
@@ -85,7 +85,7 @@ impl GroupDriver {
     }
 
     /// Returns whether the privileged cleanup must run now.
-    pub fn has_strays(&mut self, now: Stamp) -> bool {
+    pub fn has_strays(&mut self, now: Timestamp) -> bool {
         let (led, open) = (self.ever_had_primary(), self.is_open());
         self.strays.note_gate(open, now);
         if self.strays.found.is_empty() {
@@ -97,7 +97,7 @@ impl GroupDriver {
             return false;
         }
         let known = open && file(&self.config.name, "outside").exists(); // the gate knows: there is nothing more to do
-        let waits = |at: Stamp| known || now.longest_since(at) < RETRY_INTERVAL;
+        let waits = |at: Timestamp| known || now.longest_since(at) < RETRY_INTERVAL;
         if self.strays.asked.as_ref().is_some_and(|(o, u, at)| *o == open && *u == units && waits(*at)) {
             return false;
         }
@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn units_of_a_just_stopped_role_are_not_strays() {
-        let (mut watch, start) = (StrayTracker::default(), Stamp { boot: 0, raw: 0 });
+        let (mut watch, start) = (StrayTracker::default(), Timestamp { boot: 0, raw: 0 });
         let after = |ms| start.plus(Duration::from_millis(ms));
         watch.note_gate(true, start);
         watch.note_gate(false, after(100));

@@ -56,7 +56,7 @@ pub fn flush(volume: &str, name: &str, stage: Stage) -> io::Result<()> {
         if stage == Stage::Final {
             notify::extend_timeout(Duration::from_secs(30));
         }
-        if let Some(status) = child::end_within(&mut helper, Duration::from_secs(1))? {
+        if let Some(status) = child::wait_timeout(&mut helper, Duration::from_secs(1))? {
             return if status.success() { Ok(()) } else { Err(io::Error::other(format!("helper failed ({status})"))) };
         }
         let total = sectors().saturating_sub(start);

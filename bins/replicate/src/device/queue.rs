@@ -233,7 +233,7 @@ impl Drop for Queue {
 mod tests {
     use super::*;
     use crate::net::nbd::parse_request;
-    use hotspare_volume::{Op, Range, What};
+    use hotspare_volume::{Op, Range, WriteKind};
 
     #[test]
     fn descriptors_translate_to_nbd_requests() {
@@ -243,12 +243,12 @@ mod tests {
         let write = |what, durable| Some(Op::Write { what, durable });
         let cases = [
             (descriptor(0, 8, 1), Some(Op::Read), range(512, 4096)),
-            (descriptor(1 | 1 << 8, 1, 2), write(What::Data, false), range(1024, 512)),
-            (descriptor(1 | FUA, 1, 2), write(What::Data, true), range(1024, 512)),
+            (descriptor(1 | 1 << 8, 1, 2), write(WriteKind::Data, false), range(1024, 512)),
+            (descriptor(1 | FUA, 1, 2), write(WriteKind::Data, true), range(1024, 512)),
             (descriptor(2, 0, u64::MAX), Some(Op::Flush), range(0, 0)), // as sent by Linux
-            (descriptor(3, 1 << 21, 0), write(What::Discard, false), range(0, 1 << 30)),
-            (descriptor(5 | FUA | NO_UNMAP, 8, 0), write(What::Zeroes, true), range(0, 4096)),
-            (descriptor(5, 8, 0), write(What::Discard, false), range(0, 4096)),
+            (descriptor(3, 1 << 21, 0), write(WriteKind::Discard, false), range(0, 1 << 30)),
+            (descriptor(5 | FUA | NO_UNMAP, 8, 0), write(WriteKind::Zeroes, true), range(0, 4096)),
+            (descriptor(5, 8, 0), write(WriteKind::Discard, false), range(0, 4096)),
         ];
         for (descriptor, op, range) in cases {
             let header = command(descriptor);

@@ -19,7 +19,7 @@ pub fn listen(volume: &str, events: EventSender<EngineEvent>) -> io::Result<()> 
     let pass_on = async move {
         while let Some(call) = calls.recv().await {
             let passed = events.send(match call {
-                Call::Asks { caller, ask, answer, .. } => EngineEvent::Call { caller, ask, answer },
+                Call::Request { caller, ask, answer, .. } => EngineEvent::Call { caller, ask, answer },
                 Call::HungUp { caller } => EngineEvent::CallerClosed { caller },
             });
             if passed.is_err() {

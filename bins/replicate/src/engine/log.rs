@@ -3,7 +3,7 @@
 use hotspare_config::Config;
 use hotspare_core::NodeId;
 use hotspare_daemon::{Priority, message_id, record};
-use hotspare_volume::{Event, NoGrowth, Refusal, Unfit};
+use hotspare_volume::{Event, PromotionError, ResizeError, SessionRefusal};
 
 /// Logs `event` and returns the message.
 pub fn log_event(config: &Config, group: &str, volume: &str, event: Event) -> String {
@@ -57,7 +57,7 @@ fn describe(config: &Config, event: Event) -> (&'static str, Priority, Option<No
             let text = format!("the replica on {} is not responding; disconnected", name(peer));
             (message_id::COPY_SLOW, Warning, Some(peer), text)
         }
-        Event::LeftBehind { peer, lag } => {
+        Event::LagExceeded { peer, lag } => {
             let text = format!(
                 "the replica on {} exceeded its lag limit ({} bytes, {} ms behind) and will be resynced later",
                 name(peer),
@@ -67,7 +67,7 @@ fn describe(config: &Config, event: Event) -> (&'static str, Priority, Option<No
             (message_id::COPY_SLOW, Warning, Some(peer), text)
         }
         Event::Deposed { by } => (message_id::VOLUME_ENDED, Warning, None, format!("superseded by epoch {by}")),
-        Event::Sealed { requests } => {
+        Event::IoShutDown { requests } => {
             let text = format!("I/O revoked: failing {requests} pending requests and all further ones");
             (message_id::VOLUME_ENDED, Info, None, text)
         }
@@ -106,7 +106,7 @@ fn describe(config: &Config, event: Event) -> (&'static str, Priority, Option<No
             };
             (message_id::COPIES_VERIFIED, priority, None, describe_verification(compared, differ, &missed))
         }
-        Event::WentBack { by } => {
+        Event::RolledBack { by } => {
             let text = format!(
                 "the backing disk was rolled back, according to {}, possibly by a restore from backup. This node \
                  is not eligible until a full resync has finished",
@@ -114,7 +114,7 @@ fn describe(config: &Config, event: Event) -> (&'static str, Priority, Option<No
             );
             (message_id::COPY_RESYNC, Error, Some(by), text)
         }
-        Event::NotWhole { peer } => {
+        Event::Inconsistent { peer } => {
             let text = format!("inconsistent until the resync from {} has finished", name(peer));
             (message_id::COPY_RESYNC, Notice, Some(peer), text)
         }
@@ -134,28 +134,28 @@ pub fn describe_verification(compared: u64, differ: u64, missed: &[impl AsRef<st
     }
 }
 
-fn describe_resize_error(config: &Config, why: NoGrowth) -> String {
+fn describe_resize_error(config: &Config, why: ResizeError) -> String {
     let name = |node| config.node_name(node);
     match why {
-        NoGrowth::NotHere => {
+        ResizeError::NotPrimary => {
             "this node is not the primary; run the command on the primary, which `hotspare status` shows".into()
         }
-        NoGrowth::UnderWay => "a resize is already in progress".into(),
-        NoGrowth::Missing(node) => format!("the replica on {} is disconnected or out of date", name(node)),
-        NoGrowth::NoRoom(node) => format!(
+        ResizeError::InProgress => "a resize is already in progress".into(),
+        ResizeError::Missing(node) => format!("the replica on {} is disconnected or out of date", name(node)),
+        ResizeError::NoCapacity(node) => format!(
             "the replica on {} has no spare capacity; enlarge its backing and restart its replication daemon",
             name(node)
         ),
-        NoGrowth::Failed => "I/O error while zeroing the new space".into(),
+        ResizeError::Failed => "I/O error while zeroing the new space".into(),
     }
 }
 
-fn describe_unfit(why: Unfit) -> String {
+fn describe_unfit(why: PromotionError) -> String {
     match why {
-        Unfit::NotWhole => "it is inconsistent, because its last resync did not finish".into(),
-        Unfit::LaterEpoch(epoch) => format!("it has seen the later epoch {epoch}"),
-        Unfit::OtherGeneration(generation) => format!("it holds unrelated data (generation {generation:x})"),
-        Unfit::WentBack => rollback_advice(),
+        PromotionError::Inconsistent => "it is inconsistent, because its last resync did not finish".into(),
+        PromotionError::LaterEpoch(epoch) => format!("it has seen the later epoch {epoch}"),
+        PromotionError::OtherGeneration(generation) => format!("it holds unrelated data (generation {generation:x})"),
+        PromotionError::RolledBack => rollback_advice(),
     }
 }
 
@@ -167,22 +167,24 @@ pub fn rollback_advice() -> String {
         .into()
 }
 
-fn describe_refusal(why: Refusal) -> String {
+fn describe_refusal(why: SessionRefusal) -> String {
     match why {
-        Refusal::LaterEpoch(epoch) => format!("it has seen the later epoch {epoch}"),
-        Refusal::OtherGeneration(generation) => {
+        SessionRefusal::LaterEpoch(epoch) => format!("it has seen the later epoch {epoch}"),
+        SessionRefusal::OtherGeneration(generation) => {
             format!(
                 "it holds unrelated data (generation {generation:x}); recreate it there with `hotspare-replicate \
                  create --again`"
             )
         }
-        Refusal::OtherVolume => "it belongs to another volume".into(),
-        Refusal::NoRoom(room) => {
+        SessionRefusal::OtherVolume => "it belongs to another volume".into(),
+        SessionRefusal::NoCapacity(room) => {
             format!("its capacity is only {room} bytes; enlarge its backing and restart its replication daemon")
         }
-        Refusal::NotWhole => "it is in the in-sync set but inconsistent; check its journal and its disk first".into(),
-        Refusal::WentBack => "its disk was rolled back and needs a full resync".into(),
-        Refusal::YouWentBack => "the local disk was rolled back, and the peer has newer data".into(),
-        Refusal::Busy => "it has not finished its own demotion".into(),
+        SessionRefusal::Inconsistent => {
+            "it is in the in-sync set but inconsistent; check its journal and its disk first".into()
+        }
+        SessionRefusal::RolledBack => "its disk was rolled back and needs a full resync".into(),
+        SessionRefusal::PrimaryRolledBack => "the local disk was rolled back, and the peer has newer data".into(),
+        SessionRefusal::Busy => "it has not finished its own demotion".into(),
     }
 }

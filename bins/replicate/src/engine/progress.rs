@@ -2,7 +2,7 @@
 
 use crate::control::{ReplicaStatus, ResyncProgress};
 use hotspare_core::NodeId;
-use hotspare_local::CatchingUp;
+use hotspare_local::ResyncSummary;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -43,11 +43,11 @@ impl ResyncRates {
 }
 
 /// Returns the synchronous replica that is closest to being in sync, for a volume of `bytes`.
-pub fn closest_to_sync(bytes: u64, copies: &[ReplicaStatus]) -> Option<CatchingUp> {
+pub fn closest_to_sync(bytes: u64, copies: &[ReplicaStatus]) -> Option<ResyncSummary> {
     let coming = copies.iter().filter(|copy| copy.behind.is_none()).filter_map(|copy| Some((copy, copy.resync?)));
     let (copy, resync) = coming.min_by_key(|(_, resync)| resync.bytes_left)?;
     let percent = (u128::from(bytes.saturating_sub(resync.bytes_left)) * 100).checked_div(bytes.into())?;
-    Some(CatchingUp {
+    Some(ResyncSummary {
         node: copy.node.clone(),
         percent: u8::try_from(percent).ok()?,
         seconds_left: resync.seconds_left.and_then(|seconds| seconds.try_into().ok()),

@@ -34,7 +34,7 @@ impl Engine {
     /// detected as a rollback.
     pub(super) fn finish_demotion(&mut self) {
         let Some(demote_by) = self.serving.as_ref().and_then(|serving| serving.demote_by) else { return };
-        if self.volume.is_noted() || self.now() >= demote_by {
+        if self.volume.is_checkpoint_complete() || self.now() >= demote_by {
             self.demote("its unit was stopped");
         }
     }
@@ -47,7 +47,7 @@ impl Engine {
     /// Enforces the stop timetable (R10): suspend completions at 8/12 of the lease and revoke I/O at 9/12.
     pub(super) fn watch_lease(&mut self) {
         let Some(serving) = &mut self.serving else { return };
-        let standing = serving.lease.look(clock::now());
+        let standing = serving.lease.check(clock::now());
         if standing == LeaseState::Expired {
             let _ = serving.answer.try_send(EngineReply::Refused { reason: "the lease expired".into() });
             return self.demote("the lease expired");

@@ -11,7 +11,7 @@ impl Engine {
         let now = self.now();
         if now >= self.next_report {
             self.next_report = now + Duration::from_secs(1);
-            self.progress.sample(now, &self.volume.to_copy());
+            self.progress.sample(now, &self.volume.resync_remaining());
             let status = self.status();
             self.report_resync(&status);
             let new = crate::engine::bus::properties(&status);
@@ -37,7 +37,7 @@ impl Engine {
     }
 
     pub(super) fn status(&self) -> Status {
-        let (status, to_copy, lags) = (self.volume.status(), self.volume.to_copy(), self.volume.lags());
+        let (status, to_copy, lags) = (self.volume.status(), self.volume.resync_remaining(), self.volume.lags());
         let limit = self.config.volume(&self.name).map(|(_, volume)| &volume.asynchronous);
         let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         let behind = |node: &NodeId| {
@@ -64,18 +64,18 @@ impl Engine {
             group: self.group.clone(),
             backing: self.backing.clone(),
             bytes: status.size,
-            room: self.volume.room(),
+            room: self.volume.capacity(),
             role: if status.primary.is_some() { "primary" } else { "replica" }.into(),
             state: self.last_event.clone(),
             epoch: status.primary.unwrap_or(status.min_epoch).0,
-            whole: status.whole,
+            whole: status.consistent,
             generation: format!("{:x}", status.generation),
             requests: status.requests,
             restored: status.restored,
             sectors: Some((self.volume.sectors().logical(), self.volume.sectors().physical())),
             verifying: self.volume.verifying(),
             heard_seconds: self.last_contact.map(|last_contact| self.now().saturating_sub(last_contact).as_secs()),
-            after_a_crash: status.after_a_crash,
+            after_a_crash: status.crash_resync_bytes,
             waits: status.waits_for.map(|(node, span)| WriteStall {
                 node: self.config.node_name(node).to_owned(),
                 milliseconds: millis(span),

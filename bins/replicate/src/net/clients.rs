@@ -4,7 +4,7 @@
 use crate::buffer::{Buffer, Shared};
 use crate::net::nbd::{self, CONNECTIONS_MAX, HEADER_LEN, RequestHeader, protocol_error};
 use crate::net::sockets::{Interest, Poll, RecvBuffer, SendQueue, read_some};
-use hotspare_volume::{Op, Range, What};
+use hotspare_volume::{Op, Range, WriteKind};
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::io;
 use std::os::unix::net::UnixStream;
@@ -175,7 +175,7 @@ impl Clients {
                     (client.in_flight + 1, client.memory_cost + header.memory_cost());
                 self.next += 1;
                 self.requests.insert(self.next, PendingRequest::new(number, &header, failure));
-                if matches!(op, Op::Write { what, .. } if what != What::Data) {
+                if matches!(op, Op::Write { what, .. } if what != WriteKind::Data) {
                     begin(self.next, op, &header, &mut zeroing);
                     self.zeroing.extend(zeroing.drain(..));
                     continue;
@@ -198,7 +198,7 @@ impl Clients {
 
     /// Completes a segment, and its request if it was the last one.
     pub fn complete(&mut self, segment: Segment, ok: bool) {
-        if matches!(segment.op, Op::Write { what, .. } if what != What::Data) {
+        if matches!(segment.op, Op::Write { what, .. } if what != WriteKind::Data) {
             self.zeroing_in_flight = self.zeroing_in_flight.saturating_sub(1);
         }
         let Some(parent) = self.requests.get_mut(&segment.parent) else { return };

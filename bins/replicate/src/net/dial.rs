@@ -5,8 +5,8 @@ use crate::events::EngineEvent;
 use crate::net::peer::PeerConnection;
 use crate::net::sockets::{EventSender, accepted};
 use hotspare_core::NodeId;
-use hotspare_wire::stream::{self, CALL_HEAD, Call, Seal, Speaks, Unseal};
-use hotspare_wire::{Cluster, Key, PublicKey};
+use hotspare_wire::stream::{self, Decryptor, Encryptor, HEADER_BYTES, Initiator, PeerFeatures};
+use hotspare_wire::{HandshakeParameters, Key, PublicKey};
 use socket2::{SockRef, TcpKeepalive};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, Read, Write};
@@ -28,7 +28,7 @@ const MAX_PENDING_HANDSHAKES: usize = 16;
 /// The local identity and the peers to connect to.
 pub struct PeerNetwork {
     pub key: Key,
-    pub cluster: Cluster,
+    pub cluster: HandshakeParameters,
     pub volume: u64,
     pub port: u16,
     pub me: NodeId,
@@ -162,41 +162,41 @@ fn connect(network: &Arc<PeerNetwork>, peer: NodeId, key: &PublicKey, to: Socket
     let socket = TcpStream::connect_timeout(&to, TIMEOUT)?;
     configure_socket(&socket)?;
     socket.set_read_timeout(Some(TIMEOUT))?;
-    let (call, first): (Call, _) =
-        stream::call(&network.key, &network.cluster, key, network.volume).map_err(io::Error::other)?;
+    let (call, first): (Initiator, _) =
+        stream::initiate(&network.key, &network.cluster, key, network.volume).map_err(io::Error::other)?;
     (&socket).write_all(&first)?;
     let noise = read_frame(&mut &socket)?;
-    let (mut seal, unseal, speaks) = call.answered(&noise).map_err(io::Error::other)?;
+    let (mut seal, unseal, speaks) = call.finish(&noise).map_err(io::Error::other)?;
     let mut hello = Vec::new();
-    seal.seal(&Speaks::ALL.first_record(), &mut hello); // the first record authenticates us to the responder
+    seal.encrypt(&PeerFeatures::ALL.first_record(), &mut hello); // the first record authenticates us to the responder
     (&socket).write_all(&hello)?;
     let (call, ended) = channel();
     hand_over(network, socket, (peer, seal, unseal, speaks), Some(call))?;
     Ok(ended.iter().count() > 0)
 }
 
-type Handshake = (NodeId, Seal, Unseal, Speaks);
+type Handshake = (NodeId, Encryptor, Decryptor, PeerFeatures);
 
 fn accept(network: &PeerNetwork, socket: &TcpStream) -> io::Result<Handshake> {
     configure_socket(socket)?;
     socket.set_read_timeout(Some(TIMEOUT))?;
-    let mut head = [0; CALL_HEAD];
+    let mut head = [0; HEADER_BYTES];
     (&*socket).read_exact(&mut head)?;
-    let (volume, length) = stream::called(&network.cluster, &head).map_err(io::Error::other)?;
+    let (volume, length) = stream::parse_header(&network.cluster, &head).map_err(io::Error::other)?;
     if volume != network.volume || length > 256 {
         return Err(io::Error::other("the handshake is for another volume"));
     }
     let mut noise = vec![0; length];
     (&*socket).read_exact(&mut noise)?;
     let (key, second, seal, mut unseal) =
-        stream::answer(&network.key, &network.cluster, volume, &noise).map_err(io::Error::other)?;
+        stream::respond(&network.key, &network.cluster, volume, &noise).map_err(io::Error::other)?;
     let peer = network.peers.iter().find(|(_, (known, _))| *known == key).map(|(peer, _)| *peer);
     let peer = peer.ok_or_else(|| io::Error::other("the peer is not a candidate of this group"))?;
     (&*socket).write_all(&second)?;
     let first = read_frame(&mut &*socket)?;
     let mut seen = vec![0; first.len()];
-    let length = unseal.open(&first, &mut seen).map_err(io::Error::other)?;
-    Ok((peer, seal, unseal, Speaks::of_record(&seen[..length])))
+    let length = unseal.decrypt(&first, &mut seen).map_err(io::Error::other)?;
+    Ok((peer, seal, unseal, PeerFeatures::from_record(&seen[..length])))
 }
 
 /// Reads a frame with a two-byte length prefix.
@@ -219,7 +219,7 @@ fn hand_over(
     socket.set_read_timeout(None)?;
     let session = network.sessions.fetch_add(1, Ordering::Relaxed);
     let line = PeerConnection::new(socket, seal, unseal, speaks, call);
-    let counts = speaks.of_the_past();
+    let counts = speaks.has_history();
     network.sender.send(EngineEvent::Connected { peer, session, counts, line: Box::new(line) })
 }
 

@@ -3,7 +3,7 @@
 use crate::events::EngineEvent;
 use crate::net::nbd::{Export, TIMEOUT, server_handshake};
 use crate::net::sockets::{EventSender, accepted};
-use hotspare_volume::Sectors;
+use hotspare_volume::SectorSizes;
 use std::io;
 use std::os::unix::net::UnixListener;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,14 +11,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// The volume's sector sizes while it is served, and `None` otherwise.
 #[derive(Clone, Default)]
-pub struct ExportState(Arc<Mutex<Option<Sectors>>>);
+pub struct ExportState(Arc<Mutex<Option<SectorSizes>>>);
 
 impl ExportState {
-    pub fn set(&self, sectors: Option<Sectors>) {
+    pub fn set(&self, sectors: Option<SectorSizes>) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = sectors;
     }
 
-    fn get(&self) -> Option<Sectors> {
+    fn get(&self) -> Option<SectorSizes> {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

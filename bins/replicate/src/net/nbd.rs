@@ -2,7 +2,7 @@
 //! write-zeroes.
 
 use hotspare_volume::geometry::{BLOCK, PIECE_BLOCKS, SECTOR};
-use hotspare_volume::{Op, Range, Sectors, What};
+use hotspare_volume::{Op, Range, SectorSizes, WriteKind};
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
@@ -38,7 +38,7 @@ pub struct Export {
     pub size: u64,
     /// Whether the backing supports discard.
     pub trims: bool,
-    pub sectors: Sectors,
+    pub sectors: SectorSizes,
 }
 
 impl Export {
@@ -126,7 +126,7 @@ pub fn client_handshake(wire: &mut &UnixStream) -> io::Result<Export> {
     let flags = 1_u32 | 2; // fixed newstyle, no zeros
     let [flags, go, length] = [flags, 7, 6].map(u32::to_be_bytes);
     wire.write_all(&[flags.as_slice(), b"IHAVEOPT", &go, &length, &[0; 6]].concat())?;
-    let (mut export, mut sectors) = (None, Sectors::default());
+    let (mut export, mut sectors) = (None, SectorSizes::default());
     loop {
         let head: [u8; 20] = read_array(wire)?;
         let word = |at: usize| u32::from_be_bytes(*head[at..].first_chunk().expect("four bytes"));
@@ -144,7 +144,7 @@ pub fn client_handshake(wire: &mut &UnixStream) -> io::Result<Export> {
             }
             (3, _) if data.starts_with(&[0, 3]) => {
                 let [logical, physical, _] = data[2..].as_chunks().0 else { continue };
-                let info = Sectors::new(u32::from_be_bytes(*logical), u32::from_be_bytes(*physical));
+                let info = SectorSizes::new(u32::from_be_bytes(*logical), u32::from_be_bytes(*physical));
                 sectors = info.unwrap_or_default(); // the first release reports its block size here
             }
             (3, _) => {}
@@ -173,7 +173,7 @@ pub struct RequestHeader {
 impl RequestHeader {
     /// Returns the payload length.
     pub fn data(&self) -> u64 {
-        if matches!(self.op, Some(Op::Write { what: What::Data, .. })) { self.range.len } else { 0 }
+        if matches!(self.op, Some(Op::Write { what: WriteKind::Data, .. })) { self.range.len } else { 0 }
     }
 
     /// Returns the memory that the request needs until it is answered.
@@ -214,12 +214,12 @@ pub fn parse_request(head: &[u8; HEADER_LEN]) -> io::Result<Option<RequestHeader
     let write = |what| Some(Op::Write { what, durable });
     let op = match kind {
         0 => Some(Op::Read),
-        1 => write(What::Data),
+        1 => write(WriteKind::Data),
         2 => return Ok(None),
         3 => Some(Op::Flush),
-        4 => write(What::Discard),
-        6 if keeps_space => write(What::Zeroes),
-        6 => write(What::Discard), // discarded ranges read as zeros
+        4 => write(WriteKind::Discard),
+        6 if keeps_space => write(WriteKind::Zeroes),
+        6 => write(WriteKind::Discard), // discarded ranges read as zeros
         _ => None,
     };
     let header = RequestHeader { handle, op, range: Range { at, len: u64::from(length) }, trims: kind == 4 };
@@ -251,7 +251,7 @@ mod tests {
 
     #[test]
     fn handshake_returns_the_export_or_an_error() {
-        let export = Export { size: 12345, trims: false, sectors: Sectors::new(4096, 16384).unwrap() };
+        let export = Export { size: 12345, trims: false, sectors: SectorSizes::new(4096, 16384).unwrap() };
         let meet = |serving| {
             let (client, server) = UnixStream::pair().unwrap();
             let greeting = std::thread::spawn(move || server_handshake(&mut &server, export, serving));
@@ -281,8 +281,8 @@ mod tests {
         assert_eq!([failure(1, 1, 512), failure(0, 0, 7), failure(1, 0, 0), failure(9, 0, 512)], [INVALID; 4]);
         let what = |flags, kind| request(flags, kind, 0, 512).op;
         let write = |what, durable| Some(Op::Write { what, durable });
-        assert_eq!(what(NO_HOLE | 1, 6), write(What::Zeroes, true));
-        assert_eq!([what(0, 6), what(0, 4)], [write(What::Discard, false); 2]);
+        assert_eq!(what(NO_HOLE | 1, 6), write(WriteKind::Zeroes, true));
+        assert_eq!([what(0, 6), what(0, 4)], [write(WriteKind::Discard, false); 2]);
     }
 
     #[test]

@@ -3,8 +3,8 @@
 use crate::buffer::Shared;
 use crate::net::sockets::{Interest, Poll, RecvBuffer, SendQueue};
 use hotspare_volume::codec::{MESSAGE_MAX, Message, decode, encode_to_primary, encode_to_replica};
-use hotspare_volume::{Sectors, ToPrimary, ToReplica};
-use hotspare_wire::stream::{Seal, Speaks, Unseal};
+use hotspare_volume::{SectorSizes, ToPrimary, ToReplica};
+use hotspare_wire::stream::{Decryptor, Encryptor, PeerFeatures};
 use std::io;
 use std::net::TcpStream;
 use std::sync::mpsc::Sender;
@@ -12,10 +12,10 @@ use std::sync::mpsc::Sender;
 /// A peer session, driven by the engine's loop. Dropping it closes the socket.
 pub struct PeerConnection {
     socket: TcpStream,
-    seal: Seal,
-    unseal: Unseal,
+    seal: Encryptor,
+    unseal: Decryptor,
     /// The protocol features that the peer supports.
-    speaks: Speaks,
+    speaks: PeerFeatures,
     inbox: RecvBuffer,
     /// Decrypted bytes that do not yet form a complete message.
     plain: RecvBuffer,
@@ -28,9 +28,9 @@ pub struct PeerConnection {
 impl PeerConnection {
     pub fn new(
         socket: TcpStream,
-        seal: Seal,
-        unseal: Unseal,
-        speaks: Speaks,
+        seal: Encryptor,
+        unseal: Decryptor,
+        speaks: PeerFeatures,
         dialer: Option<Sender<()>>,
     ) -> PeerConnection {
         let (inbox, plain, out) = (RecvBuffer::new(), RecvBuffer::new(), SendQueue::default());
@@ -46,25 +46,25 @@ impl PeerConnection {
 
     pub fn send_to_replica(&mut self, mut message: ToReplica, bytes: Option<&Shared>) {
         if let ToReplica::Hello { sectors, .. } = &mut message
-            && !self.speaks.of_sectors()
+            && !self.speaks.has_sector_size()
             && let Some(unsaid) = sectors.take()
-            && unsaid.logical() != Sectors::default().logical()
+            && unsaid.logical() != SectorSizes::default().logical()
         {
             tracing::warn!(
                 "the volume has {unsaid}, but a peer runs an older release that would expose {}. Upgrade it before \
                  it becomes primary.",
-                Sectors::default()
+                SectorSizes::default()
             );
         }
         let bytes = bytes.map_or([].as_slice(), |bytes| bytes.bytes());
         let head = encode_to_replica(&message, bytes);
-        self.seal.seal(&head, self.out.tail());
-        self.seal.seal(bytes, self.out.tail());
+        self.seal.encrypt(&head, self.out.tail());
+        self.seal.encrypt(bytes, self.out.tail());
         self.out.flush_if_large(bytes.len(), &mut self.socket);
     }
 
     pub fn send_to_primary(&mut self, message: &ToPrimary) {
-        self.seal.seal(&encode_to_primary(message), self.out.tail());
+        self.seal.encrypt(&encode_to_primary(message), self.out.tail());
     }
 
     /// Passes received messages to `take`, in order. Reads at most one buffer per call, for fairness.
@@ -76,7 +76,7 @@ impl PeerConnection {
         while let Some((length, rest)) = self.inbox.rest().split_first_chunk::<2>() {
             let length = usize::from(u16::from_be_bytes(*length));
             let Some(record) = rest.get(..length) else { break };
-            let opened = self.unseal.open(record, self.plain.reserve(length)).map_err(io::Error::other)?;
+            let opened = self.unseal.decrypt(record, self.plain.reserve(length)).map_err(io::Error::other)?;
             self.plain.commit(opened);
             self.inbox.skip(2 + length);
         }

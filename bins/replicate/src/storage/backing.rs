@@ -10,11 +10,11 @@
 use crate::buffer::{ALIGN, Buffer};
 use crate::storage::direct::DirectFile;
 use crate::storage::external::ExternalMetadata;
-use hotspare_config::Place;
+use hotspare_config::BackingConfig;
 use hotspare_daemon::{Exit, Failure};
-use hotspare_volume::bits::Bits;
+use hotspare_volume::bitmap::DirtyBitmaps;
 use hotspare_volume::geometry::BLOCK;
-use hotspare_volume::layout::{self, PAGE_WORDS, PEERS_MAX, SHEET, Superblock, Unusable};
+use hotspare_volume::layout::{self, METADATA_BLOCK, MetadataError, PAGE_WORDS, PEERS_MAX, Superblock};
 use hotspare_volume::{Geometry, Range};
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -49,11 +49,11 @@ impl Backing {
     ///
     /// # Errors
     /// Fails if it is missing, too small or in use.
-    pub fn open(place: &Place) -> Result<Backing, Failure> {
+    pub fn open(place: &BackingConfig) -> Result<Backing, Failure> {
         let path = place.path.as_path();
         let shown = path.display();
         let disk = DirectFile::open(path)?;
-        let total = disk.length().map_err(Exit::IoErr.why(format!("cannot determine the size of {shown}")))?;
+        let total = disk.length().map_err(Exit::IoErr.context(format!("cannot determine the size of {shown}")))?;
         let external = place.metadata.as_ref().map(|file| ExternalMetadata::open(file, path)).transpose();
         let external = external.map_err(|why| Failure::new(Exit::DataErr, why))?;
         let mut backing = Backing { path: path.to_owned(), disk, total, capacity: 0, external };
@@ -116,7 +116,7 @@ impl Backing {
         let geometry = content.geometry(self.capacity);
         // An invalid bitmap page counts as entirely dirty.
         for page in 0..geometry.pages() * content.peer_count() {
-            self.write_meta(layout::page_at(&geometry, 0, 0) + (page * SHEET) as u64, &[0; SHEET])?;
+            self.write_meta(layout::page_at(&geometry, 0, 0) + (page * METADATA_BLOCK) as u64, &[0; METADATA_BLOCK])?;
         }
         for sequence in [last + 1, last + 2] {
             let (at, bytes) = layout::superblock(sequence, content);
@@ -140,9 +140,9 @@ impl Backing {
     /// # Errors
     /// Returns I/O errors from the disk.
     pub fn erase_internal_metadata(&self) -> io::Result<()> {
-        let sheets = Range { at: data_bytes(self.total), len: 2 * SHEET as u64 };
+        let sheets = Range { at: data_bytes(self.total), len: 2 * METADATA_BLOCK as u64 };
         if layout::read_superblocks(self.disk.read(sheets)?.bytes()).is_ok() {
-            self.disk.write(sheets, &[0; 2 * SHEET], true)?;
+            self.disk.write(sheets, &[0; 2 * METADATA_BLOCK], true)?;
         }
         Ok(())
     }
@@ -156,15 +156,15 @@ impl Backing {
         &self.path
     }
 
-    /// Reads the superblock. Returns [`Unusable::Absent`] if there is none.
+    /// Reads the superblock. Returns [`MetadataError::Absent`] if there is none.
     ///
     /// # Errors
     /// The outer error is an I/O error, and the inner one means invalid metadata.
-    pub fn superblock(&self) -> io::Result<Result<(u64, Superblock), Unusable>> {
+    pub fn superblock(&self) -> io::Result<Result<(u64, Superblock), MetadataError>> {
         if self.external.as_ref().is_some_and(|external| !external.exists()) {
-            return Ok(Err(Unusable::Absent));
+            return Ok(Err(MetadataError::Absent));
         }
-        Ok(layout::read_superblocks(self.read_meta(0, 2 * SHEET)?.bytes()))
+        Ok(layout::read_superblocks(self.read_meta(0, 2 * METADATA_BLOCK)?.bytes()))
     }
 
     /// Reads the superblock of a backing that may have grown from `noted` bytes. Returns the newer of those at the old
@@ -172,7 +172,7 @@ impl Backing {
     ///
     /// # Errors
     /// Fails if the backing cannot be read.
-    pub fn find(&mut self, noted: Option<u64>) -> io::Result<Result<(u64, Superblock), Unusable>> {
+    pub fn find(&mut self, noted: Option<u64>) -> io::Result<Result<(u64, Superblock), MetadataError>> {
         let (at_end, end) = (self.superblock()?, self.capacity);
         let former = noted.filter(|noted| *noted < self.total).map(|noted| self.capacity_of(noted));
         let Some(former) = former.filter(|capacity| *capacity >= BLOCK) else {
@@ -213,7 +213,7 @@ impl Backing {
     ///
     /// # Errors
     /// Returns I/O errors from the disk.
-    pub fn rewrite_metadata(&self, sequence: u64, content: &Superblock, former: &Bits) -> io::Result<u64> {
+    pub fn rewrite_metadata(&self, sequence: u64, content: &Superblock, former: &DirtyBitmaps) -> io::Result<u64> {
         let geometry = content.geometry(self.capacity);
         for peer in 0..content.peer_count() {
             for page in 0..geometry.pages() {
@@ -233,13 +233,13 @@ impl Backing {
     }
 
     /// Reads the peers' bitmaps. An unreadable page counts as entirely dirty.
-    pub fn bits(&self, content: &Superblock) -> Bits {
+    pub fn bits(&self, content: &Superblock) -> DirtyBitmaps {
         let geometry = content.geometry(self.capacity);
         let read = |peer, page| {
-            let sheet = self.read_meta(layout::page_at(&geometry, peer, page), SHEET).ok()?;
+            let sheet = self.read_meta(layout::page_at(&geometry, peer, page), METADATA_BLOCK).ok()?;
             layout::read_page(content.volume, peer, page, sheet.bytes())
         };
-        let bits = Bits::new(geometry, content.peer_count(), read);
+        let bits = DirtyBitmaps::new(geometry, content.peer_count(), read);
         if self.external.is_some() { bits.with_samples(self.samples(content)) } else { bits }
     }
 
@@ -263,8 +263,8 @@ impl Backing {
 
 /// Returns a backing location with internal metadata.
 #[cfg(test)]
-pub fn internal_metadata(path: &Path) -> Place {
-    Place { path: path.to_owned(), metadata: None }
+pub fn internal_metadata(path: &Path) -> BackingConfig {
+    BackingConfig { path: path.to_owned(), metadata: None }
 }
 
 #[cfg(test)]
@@ -293,7 +293,7 @@ mod tests {
             Backing::open(&internal_metadata(file.path())).err().map(|failure| failure.exit),
             Some(Exit::TempFail)
         );
-        assert!(matches!(backing.superblock(), Ok(Err(Unusable::Absent))));
+        assert!(matches!(backing.superblock(), Ok(Err(MetadataError::Absent))));
         for (range, durable) in [
             (Range { at: 0, len: 8192 }, false),
             (Range { at: 512, len: 1024 }, true),
@@ -318,10 +318,20 @@ mod tests {
         peers[..2].copy_from_slice(&[NodeId(7), NodeId(8)]);
         let (size, node, min_epoch) = (backing.capacity, NodeId(3), Epoch(5));
         let (volume, block, generation, whole, past) = (1, BLOCK, 9, true, Default::default());
-        let content =
-            Superblock { volume, node, peers, size, block, generation, min_epoch, whole, past, sectors: None };
+        let content = Superblock {
+            volume,
+            node,
+            peers,
+            size,
+            block,
+            generation,
+            min_epoch,
+            consistent: whole,
+            history: past,
+            sectors: None,
+        };
         let geometry = content.geometry(size);
-        let marked = Bits::new(geometry, 2, |peer, _| Some(vec![if peer == 0 { 6 } else { 0 }; PAGE_WORDS]));
+        let marked = DirtyBitmaps::new(geometry, 2, |peer, _| Some(vec![if peer == 0 { 6 } else { 0 }; PAGE_WORDS]));
         for peer in [0, 1] {
             backing.write_meta(layout::page_at(&geometry, peer, 0), &marked.page(1, peer, 0)).unwrap();
         }
@@ -343,7 +353,14 @@ mod tests {
             let end = backing.capacity;
             assert!(end > 590 << 20);
             if cut_off {
-                backing.disk.write(Range { at: end + SHEET as u64, len: SHEET as u64 }, &[0x5a; SHEET], true).unwrap(); // its second superblock
+                backing
+                    .disk
+                    .write(
+                        Range { at: end + METADATA_BLOCK as u64, len: METADATA_BLOCK as u64 },
+                        &[0x5a; METADATA_BLOCK],
+                        true,
+                    )
+                    .unwrap(); // its second superblock
             }
         }
         for noted in [small, large] {
@@ -382,7 +399,7 @@ mod tests {
     fn external_metadata_leaves_the_whole_disk_for_data_and_follows_growth() {
         let dir = tempfile::tempdir().unwrap();
         let (path, metadata) = (dir.path().join("disk"), dir.path().join("data.metadata"));
-        let place = Place { path: path.clone(), metadata: Some(metadata.clone()) };
+        let place = BackingConfig { path: path.clone(), metadata: Some(metadata.clone()) };
         let (small, large) = (4 << 20, 600 << 20);
         File::create(&path).unwrap().set_len(small).unwrap();
         let mut peers = [NodeId::default(); PEERS_MAX];
@@ -396,15 +413,15 @@ mod tests {
             block: BLOCK,
             generation: 9,
             min_epoch,
-            whole: true,
-            past: Default::default(),
+            consistent: true,
+            history: Default::default(),
             sectors: None,
         };
         let mut backing = Backing::open(&place).unwrap();
-        assert_eq!(backing.find(backing.length(None)).unwrap(), Err(Unusable::Absent));
+        assert_eq!(backing.find(backing.length(None)).unwrap(), Err(MetadataError::Absent));
         assert_eq!(backing.capacity, small, "the whole disk is data");
         let geometry = content.geometry(small);
-        let marked = Bits::new(geometry, 1, |_, _| Some([vec![6], vec![0; PAGE_WORDS - 1]].concat()));
+        let marked = DirtyBitmaps::new(geometry, 1, |_, _| Some([vec![6], vec![0; PAGE_WORDS - 1]].concat()));
         backing.begin().unwrap();
         backing.write_meta(layout::page_at(&geometry, 0, 0), &marked.page(1, 0, 0)).unwrap();
         for sequence in [1, 2] {
@@ -449,8 +466,8 @@ mod tests {
             block: BLOCK,
             generation: 9,
             min_epoch: Epoch(5),
-            whole: true,
-            past: Default::default(),
+            consistent: true,
+            history: Default::default(),
             sectors: None,
         };
         for sequence in [1, 2] {
@@ -459,7 +476,7 @@ mod tests {
         }
         assert_eq!(backing.superblock().unwrap(), Ok((2, content)));
         backing.erase_internal_metadata().unwrap();
-        assert_eq!(backing.superblock().unwrap(), Err(Unusable::Absent));
+        assert_eq!(backing.superblock().unwrap(), Err(MetadataError::Absent));
         backing.disk.write(Range { at: backing.capacity, len: 512 }, &[9; 512], true).unwrap(); // user data
         backing.erase_internal_metadata().unwrap();
         assert_eq!(backing.read(Range { at: backing.capacity, len: 512 }).unwrap().bytes(), [9; 512]);

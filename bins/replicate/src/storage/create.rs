@@ -14,12 +14,12 @@ use crate::storage::backing::Backing;
 use crate::storage::length;
 use existing::{ExistingReplica, VoterRecord};
 use hotspare_config::{Group, Node, Volume};
-use hotspare_core::{Epoch, NodeId, Noted};
+use hotspare_core::{Checkpoint, Epoch, NodeId};
 use hotspare_daemon::{Exit, Failure, say};
 use hotspare_volume::geometry::BLOCK;
-use hotspare_volume::layout::{self, PEERS_MAX, Unusable};
-use hotspare_volume::past::Past;
-use hotspare_volume::{Range, Sectors, Superblock};
+use hotspare_volume::history::History;
+use hotspare_volume::layout::{self, MetadataError, PEERS_MAX};
+use hotspare_volume::{Range, SectorSizes, Superblock};
 use signatures::Signature;
 use std::io;
 use std::path::Path;
@@ -50,11 +50,12 @@ impl CreateOptions<'_> {
 
     /// Chooses the volume's sector sizes. Preserved data may come from another disk, so the size that it `needs`, or
     /// had as a volume, takes precedence over that of `disk`.
-    fn sectors(&self, disk: Sectors, existing: &ExistingReplica, needs: Option<u32>) -> Sectors {
-        let had = existing.content().and_then(|content| content.sectors).or(existing.was_used().then(Sectors::default));
+    fn sectors(&self, disk: SectorSizes, existing: &ExistingReplica, needs: Option<u32>) -> SectorSizes {
+        let had =
+            existing.content().and_then(|content| content.sectors).or(existing.was_used().then(SectorSizes::default));
         let usual = had.filter(|_| self.keeps_data()).unwrap_or(disk);
         let logical = self.sector_size.or(needs.filter(|_| self.keeps_data()));
-        logical.and_then(|logical| Sectors::new(logical, usual.physical().max(logical))).unwrap_or(usual)
+        logical.and_then(|logical| SectorSizes::new(logical, usual.physical().max(logical))).unwrap_or(usual)
     }
 
     fn may_destroy(&self, kind: &str) -> bool {
@@ -79,7 +80,7 @@ pub fn create(
     let mut backing = Backing::open(place)?;
     let dir = &length::directory();
     let noted = backing.length(length::recorded(dir, &volume.name));
-    let unread = || Exit::IoErr.why(format!("cannot read {shown}"));
+    let unread = || Exit::IoErr.context(format!("cannot read {shown}"));
     let existing = ExistingReplica::find(&mut backing, noted).map_err(unread())?;
     let record = VoterRecord::query(cluster, group);
     if let (ExistingReplica::None, true, Some(_)) = (&existing, options.first, length::recorded(dir, &volume.name)) {
@@ -112,12 +113,14 @@ pub fn create(
     let epoch = existing.content().map_or(Epoch(0), |content| content.min_epoch).max(Epoch(record.epoch));
     let size = write_metadata(&mut backing, group, volume, me, options.first.then_some((epoch, sectors)))?;
     let noted = if backing.external().is_some() {
-        backing.erase_internal_metadata().map_err(Exit::IoErr.why(format!("{shown}: cannot write the metadata")))?;
+        backing
+            .erase_internal_metadata()
+            .map_err(Exit::IoErr.context(format!("{shown}: cannot write the metadata")))?;
         length::forget(dir, &volume.name)
     } else {
         length::record(dir, &volume.name, backing.total)
     };
-    noted.map_err(Exit::CantCreate.why(format!("cannot write {}", length::path(dir, &volume.name).display())))?;
+    noted.map_err(Exit::CantCreate.context(format!("cannot write {}", length::path(dir, &volume.name).display())))?;
     let what = if options.first {
         "it is the source of the initial sync"
     } else {
@@ -135,7 +138,7 @@ pub fn create(
 
 /// Warns about mount points whose content a new, empty file system would hide.
 fn warn_about_hidden_data(volume: &Volume) {
-    for place in volume.mounts().map(|mount| &mount.place) {
+    for place in volume.mounts().map(|mount| &mount.mount_point) {
         if std::fs::read_dir(place).is_ok_and(|mut entries| entries.next().is_some()) {
             eprintln!(
                 "warning: {place} contains data that the empty volume will hide. To move it to the volume, use `hotspare volume add`."
@@ -160,8 +163,19 @@ pub fn new_superblock(
     peers: [NodeId; PEERS_MAX],
     whole: bool,
 ) -> Superblock {
-    let (size, block, generation, min_epoch, past) = (backing.capacity, BLOCK, 0, Epoch(0), Past::default());
-    Superblock { volume, node, peers, size, block, generation, min_epoch, whole, past, sectors: None }
+    let (size, block, generation, min_epoch, past) = (backing.capacity, BLOCK, 0, Epoch(0), History::default());
+    Superblock {
+        volume,
+        node,
+        peers,
+        size,
+        block,
+        generation,
+        min_epoch,
+        consistent: whole,
+        history: past,
+        sectors: None,
+    }
 }
 
 /// Writes the metadata of a new replica and returns its usable size. With `first`, the operator declares the data
@@ -172,9 +186,9 @@ fn write_metadata(
     group: &Group,
     volume: &Volume,
     me: &Node,
-    first: Option<(Epoch, Sectors)>,
+    first: Option<(Epoch, SectorSizes)>,
 ) -> Result<u64, Failure> {
-    let failed = || Exit::IoErr.why(format!("{}: cannot write the metadata", backing.path().display()));
+    let failed = || Exit::IoErr.context(format!("{}: cannot write the metadata", backing.path().display()));
     let mut peers = [NodeId::default(); PEERS_MAX];
     let others = group.candidates.iter().filter(|name| **name != me.name);
     peers.iter_mut().zip(others).for_each(|(peer, name)| *peer = NodeId::of(name));
@@ -184,7 +198,7 @@ fn write_metadata(
         let mut content = new_superblock(backing, volume.id, me.id, peers, first.is_some());
         let (epoch, sectors) = first.unzip();
         content.sectors = sectors;
-        content.past.noted = epoch.filter(|epoch| epoch.0 > 0).map(Noted::last_of).unwrap_or_default();
+        content.history.checkpoint = epoch.filter(|epoch| epoch.0 > 0).map(Checkpoint::last_of).unwrap_or_default();
         backing.write_all(0, &content)
     })();
     written.map_err(failed)?;
@@ -257,7 +271,7 @@ fn check_existing_replica(
 }
 
 fn summarize(content: &Superblock) -> String {
-    format!("epoch {}, {}", content.min_epoch, if content.whole { "consistent" } else { "inconsistent" })
+    format!("epoch {}, {}", content.min_epoch, if content.consistent { "consistent" } else { "inconsistent" })
 }
 
 /// Returns the signatures that `--destroy` names, and refuses to overwrite any other. Signatures inside a used volume
@@ -338,11 +352,11 @@ fn describe_plan(
 /// authoritative, and the voters assign it a new generation.
 pub fn apply_abandon(content: &mut Superblock, volume: &Volume, me: &Node) -> bool {
     let chosen = volume.abandon.as_ref().filter(|abandon| abandon.to == me.name);
-    let whole = content.whole || content.past.restored;
+    let whole = content.consistent || content.history.restored;
     let takes_over = whole && chosen.is_some_and(|abandon| abandon.generation == content.generation);
     if takes_over {
         // The history of the abandoned generation no longer applies.
-        (content.generation, content.whole, content.past) = (0, true, Past::default());
+        (content.generation, content.consistent, content.history) = (0, true, History::default());
     }
     takes_over
 }
@@ -357,7 +371,7 @@ pub fn make_file_system(kind: &str, path: &Path, size: u64) -> Result<(), Failur
         _ => ("mkfs.btrfs", &["-q", "-f", "--byte-count", &bytes[1]], &[]),
     };
     let made = Command::new(program).args(before).arg(path).args(after).stdin(Stdio::null()).status();
-    match made.map_err(Exit::Unavailable.why(format!("cannot run {program}")))? {
+    match made.map_err(Exit::Unavailable.context(format!("cannot run {program}")))? {
         status if status.success() => Ok(()),
         status => Err(Failure::new(Exit::CantCreate, format!("{program} {}: {status}", path.display()))),
     }
@@ -387,18 +401,18 @@ fn check_fits(shown: &str, signature: &Signature, head: &[u8], capacity: u64) ->
 }
 
 /// Builds the error for unusable metadata, with advice.
-pub fn metadata_error(shown: &str, volume: &str, why: Unusable, noted: bool) -> Failure {
+pub fn metadata_error(shown: &str, volume: &str, why: MetadataError, noted: bool) -> Failure {
     let help = match why {
-        Unusable::Absent | Unusable::Damaged if !noted => format!(
+        MetadataError::Absent | MetadataError::Damaged if !noted => format!(
             "Run `hotspare-replicate create {volume}`, with --first on the node that has the data. If a replica \
              existed and the device has grown since, write its previous size in bytes to {}",
             length::path(&length::directory(), volume).display()
         ),
-        Unusable::Absent => {
+        MetadataError::Absent => {
             format!("Run `hotspare-replicate create {volume}`, with --first on the node that has the data.")
         }
-        Unusable::OtherVersion(_) => "Install the version of hotspare that wrote it.".into(),
-        Unusable::Damaged | Unusable::Nonsense => {
+        MetadataError::OtherVersion(_) => "Install the version of hotspare that wrote it.".into(),
+        MetadataError::Damaged | MetadataError::Invalid => {
             format!(
                 "If `hotspare status` shows another replica in sync, run `hotspare-replicate create {volume} \
                  --again`. Add --first to keep the local data and make it authoritative."
@@ -456,10 +470,10 @@ pub fn add_new_peers(backing: &Backing, content: &mut Superblock, group: &Group,
         let place = place.expect("the configuration limits candidates to the number of slots");
         let geometry = content.geometry(backing.capacity);
         for page in 0..geometry.pages() {
-            backing.write_meta(layout::page_at(&geometry, place, page), &[0; layout::SHEET])?;
+            backing.write_meta(layout::page_at(&geometry, place, page), &[0; layout::METADATA_BLOCK])?;
         }
         content.peers[place] = *newcomer;
-        content.past.forget(place);
+        content.history.forget(place);
     }
     Ok(*content != before)
 }
@@ -484,8 +498,8 @@ mod tests {
             block: BLOCK,
             generation: 0xab,
             min_epoch: Epoch(7),
-            whole: true,
-            past: Past::default(),
+            consistent: true,
+            history: History::default(),
             sectors: None,
         };
         let takes = |config: &hotspare_config::Config, node: &str, change: fn(&mut Superblock)| {
@@ -498,9 +512,9 @@ mod tests {
         let given_up = config("abandon \"ab\" for=\"alpha\" reason=\"beta has burned down\"");
         assert!(takes(&given_up, "alpha", |_| {}));
         assert!(!takes(&given_up, "beta", |_| {}), "another replica was chosen");
-        assert!(!takes(&given_up, "alpha", |content| content.whole = false), "inconsistent");
+        assert!(!takes(&given_up, "alpha", |content| content.consistent = false), "inconsistent");
         assert!(
-            takes(&given_up, "alpha", |content| (content.whole, content.past.restored) = (false, true)),
+            takes(&given_up, "alpha", |content| (content.consistent, content.history.restored) = (false, true)),
             "rolled back but consistent"
         );
         assert!(!takes(&given_up, "alpha", |content| content.generation = 0xac), "a later generation");
@@ -521,10 +535,20 @@ mod tests {
         let mut peers = [NodeId::default(); PEERS_MAX];
         peers[0] = NodeId::of("beta");
         let (size, node) = (backing.capacity, NodeId::of("alpha"));
-        let (generation, min_epoch, past) = (1, Epoch(1), Past::default());
+        let (generation, min_epoch, past) = (1, Epoch(1), History::default());
         let (volume, block, whole) = (1, BLOCK, true);
-        let mut content =
-            Superblock { volume, node, peers, size, block, generation, min_epoch, whole, past, sectors: None };
+        let mut content = Superblock {
+            volume,
+            node,
+            peers,
+            size,
+            block,
+            generation,
+            min_epoch,
+            consistent: whole,
+            history: past,
+            sectors: None,
+        };
         let take = |content: &mut Superblock, candidates: &str| {
             let config = changed(candidates);
             let (group, me) = (config.volume("data").unwrap().0, config.node("alpha").unwrap());
@@ -533,8 +557,8 @@ mod tests {
         assert!(!take(&mut content, "candidates \"alpha\" \"beta\""), "no new candidate");
         // The previous owner of the second slot was in sync.
         let geometry = content.geometry(backing.capacity);
-        let equal =
-            hotspare_volume::bits::Bits::new(geometry, 2, |_, _| Some(vec![0; layout::PAGE_WORDS])).page(1, 1, 0);
+        let equal = hotspare_volume::bitmap::DirtyBitmaps::new(geometry, 2, |_, _| Some(vec![0; layout::PAGE_WORDS]))
+            .page(1, 1, 0);
         backing.write_meta(layout::page_at(&geometry, 1, 0), &equal).unwrap();
         let seen = |content: &Superblock| backing.bits(content).count(1);
         assert!(take(&mut content, "candidates \"alpha\" \"witness\" \"beta\""));

@@ -8,7 +8,7 @@ use crate::buffer::{ALIGN, Buffer};
 use hotspare_daemon::{Exit, Failure, block};
 use hotspare_volume::geometry::SECTOR;
 use hotspare_volume::sectors::LOGICAL_MAX;
-use hotspare_volume::{Range, Sectors};
+use hotspare_volume::{Range, SectorSizes};
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, FcntlArg, OFlag, fallocate, fcntl};
 use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
@@ -70,7 +70,7 @@ impl DirectFile {
     /// Fails if it is missing, in use, or neither a block device nor a file.
     pub fn open(path: &Path) -> Result<DirectFile, Failure> {
         let shown = path.display();
-        let failed = || Exit::IoErr.why(format!("cannot open {shown}"));
+        let failed = || Exit::IoErr.context(format!("cannot open {shown}"));
         let kind = fs::metadata(path).map_err(failed())?.file_type();
         let is_device = kind.is_block_device();
         if !is_device && !kind.is_file() {
@@ -96,7 +96,7 @@ impl DirectFile {
         })?;
         // Devices rely on O_EXCL alone, because flock on a whole disk would stop udev from probing it.
         if !is_device {
-            hotspare_daemon::modes::close_to_others(&file);
+            hotspare_daemon::permissions::close_to_others(&file);
             let lock = || flock(&file, FlockOperation::NonBlockingLockExclusive).map_err(io::Error::from);
             retry_while_busy(lock).map_err(|error| in_use(&error))?;
         }
@@ -105,7 +105,7 @@ impl DirectFile {
         let (busy, free) = (Mutex::default(), Condvar::new());
         let mut direct = DirectFile { file, is_device, in_memory, unit: SECTOR, discards: false, busy, free };
         direct.discards = direct.supports_discard();
-        direct.unit = direct.choose_unit().map_err(Exit::IoErr.why(format!("cannot read {shown}")))?;
+        direct.unit = direct.choose_unit().map_err(Exit::IoErr.context(format!("cannot read {shown}")))?;
         Ok(direct)
     }
 
@@ -113,13 +113,13 @@ impl DirectFile {
     ///
     /// # Errors
     /// Fails if the ioctl fails.
-    pub fn sectors(&self) -> io::Result<Sectors> {
+    pub fn sectors(&self) -> io::Result<SectorSizes> {
         if !self.is_device {
-            return Ok(Sectors::default());
+            return Ok(SectorSizes::default());
         }
         let logical = ioctl_blksszget(&self.file)?.min(LOGICAL_MAX);
-        let sectors = Sectors::new(logical, ioctl_blkpbszget(&self.file)?);
-        Ok(sectors.or(Sectors::new(logical, LOGICAL_MAX)).unwrap_or_default())
+        let sectors = SectorSizes::new(logical, ioctl_blkpbszget(&self.file)?);
+        Ok(sectors.or(SectorSizes::new(logical, LOGICAL_MAX)).unwrap_or_default())
     }
 
     /// Determines the I/O alignment. If a file does not support direct I/O, all access switches to the page cache,

@@ -213,7 +213,7 @@ fn sector_sizes_come_from_the_device_or_the_defaults() {
     for sector in [512_u32, 4096] {
         let disk = Disk::new(MIB, sector.into());
         let reported = |path: &Path| DirectFile::open(path).unwrap().sectors().unwrap();
-        assert_eq!(reported(disk.file.path()), Sectors::default());
+        assert_eq!(reported(disk.file.path()), SectorSizes::default());
         if let Some(device) = &disk.device {
             let sizes = run("blockdev", &["--getss", "--getpbsz", device.to_str().unwrap()]);
             assert_eq!(

@@ -7,7 +7,7 @@ use crate::net::sockets::{EventSender, Poll};
 use crate::storage::backing::Backing;
 use crate::storage::ring::{Outcome, Ring};
 use blake2::{Blake2s256, Digest};
-use hotspare_volume::{Range, What};
+use hotspare_volume::{Range, WriteKind};
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -25,7 +25,7 @@ pub enum Job {
     /// Hashes a range.
     Digest(Range),
     Write {
-        what: What,
+        what: WriteKind,
         range: Range,
         durable: bool,
         bytes: Option<Shared>,
@@ -101,7 +101,7 @@ impl Disk {
         }
         // tmpfs does not block, so run the job inline.
         if self.backing.disk().in_memory
-            && matches!(job, Job::Read(_) | Job::Write { what: What::Data, .. } | Job::Flush)
+            && matches!(job, Job::Read(_) | Job::Write { what: WriteKind::Data, .. } | Job::Flush)
         {
             return self.completions.push((id, Outcome::Done(run_job(&self.backing, job))));
         }
@@ -171,11 +171,11 @@ fn run_worker(jobs: &Mutex<Receiver<(u64, Job)>>, backing: &Backing, sender: &Ev
 fn run_job(backing: &Backing, job: Job) -> io::Result<Option<Shared>> {
     match job {
         Job::Read(range) | Job::Digest(range) => return Ok(Some(Arc::new(backing.read(range)?))),
-        Job::Write { what: What::Data, range, durable, bytes } => {
+        Job::Write { what: WriteKind::Data, range, durable, bytes } => {
             let bytes = bytes.ok_or_else(|| io::Error::other("write request without payload"))?;
             backing.disk().write(range, bytes.bytes(), durable)?;
         }
-        Job::Write { what, range, durable, .. } => backing.disk().zero(range, what == What::Discard, durable)?,
+        Job::Write { what, range, durable, .. } => backing.disk().zero(range, what == WriteKind::Discard, durable)?,
         Job::Flush => backing.disk().flush()?,
         Job::Meta { at, bytes } => backing.write_meta(at, &bytes)?,
     }

@@ -6,7 +6,7 @@
 //! Internal metadata travels with its data. An external file could be applied to a replacement disk and declare it in
 //! sync. The header therefore identifies the disk, and the file is rejected with any other.
 
-use hotspare_volume::layout::SHEET;
+use hotspare_volume::layout::METADATA_BLOCK;
 use nix::sys::stat::{major, minor};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -31,7 +31,7 @@ impl Header {
     fn text(&self, backing: &Path) -> Vec<u8> {
         let lines = format!("{MAGIC}\nbacking {}\ndisk {}\nlength {}\n", backing.display(), self.disk, self.length);
         let mut bytes = lines.into_bytes();
-        bytes.resize(SHEET, 0);
+        bytes.resize(METADATA_BLOCK, 0);
         bytes
     }
 
@@ -58,7 +58,7 @@ pub struct ExternalMetadata {
 
 impl ExternalMetadata {
     /// The offset of the superblocks.
-    pub const BASE: u64 = SHEET as u64;
+    pub const BASE: u64 = METADATA_BLOCK as u64;
 
     /// Opens the metadata of `backing` at `path`, which need not exist yet.
     ///
@@ -77,7 +77,7 @@ impl ExternalMetadata {
         let open = OpenOptions::new().read(true).write(true).custom_flags(nix::libc::O_DSYNC).open(path);
         let (file, header) = match open {
             Ok(file) => {
-                let mut bytes = [0; SHEET];
+                let mut bytes = [0; METADATA_BLOCK];
                 let header = file.read_exact_at(&mut bytes, 0).ok().and_then(|()| Header::read(&bytes));
                 let header = header.ok_or_else(|| {
                     format!(

@@ -4,7 +4,7 @@
 use crate::storage::backing::Backing;
 use blake2::{Blake2s256, Digest};
 use hotspare_volume::Superblock;
-use hotspare_volume::layout::{self, SHEET};
+use hotspare_volume::layout::{self, METADATA_BLOCK};
 use hotspare_volume::samples::Sample;
 use std::io;
 
@@ -14,7 +14,7 @@ impl Backing {
         let geometry = content.geometry(self.capacity);
         let pages = if self.external().is_some() { geometry.pages() } else { 0 };
         let of = |page| {
-            let sheet = self.read_meta(layout::page_at(&geometry, 0, page), SHEET);
+            let sheet = self.read_meta(layout::page_at(&geometry, 0, page), METADATA_BLOCK);
             let samples = sheet.map(|sheet| layout::read_samples(content.volume, &geometry, page, sheet.bytes()));
             samples.unwrap_or_default().into_iter().map(move |sample| (page, sample)) // skip unreadable pages
         };
@@ -47,7 +47,7 @@ impl Backing {
     /// # Errors
     /// Returns I/O errors from the disk.
     pub fn invalidate(&mut self, sequence: u64, content: &mut Superblock) -> io::Result<u64> {
-        content.go_back();
+        content.mark_rolled_back();
         if self.external().is_some() {
             self.begin()?;
         }
@@ -59,9 +59,9 @@ impl Backing {
 mod tests {
     use super::*;
     use crate::storage::create::new_superblock;
-    use hotspare_config::Place;
+    use hotspare_config::BackingConfig;
     use hotspare_core::NodeId;
-    use hotspare_volume::bits::Bits;
+    use hotspare_volume::bitmap::DirtyBitmaps;
     use hotspare_volume::layout::{PAGE_WORDS, PEERS_MAX};
     use hotspare_volume::{Geometry, Range};
     use std::fs::File;
@@ -70,7 +70,7 @@ mod tests {
     const SAMPLED: Range = Range { at: 65536 + 512, len: 1024 };
 
     fn open(dir: &Path) -> Backing {
-        let place = Place { path: dir.join("disk"), metadata: Some(dir.join("data.metadata")) };
+        let place = BackingConfig { path: dir.join("disk"), metadata: Some(dir.join("data.metadata")) };
         Backing::open(&place).unwrap()
     }
 
@@ -92,7 +92,7 @@ mod tests {
     }
 
     fn page(geometry: &Geometry, sample: Sample) -> Vec<u8> {
-        let equal = Bits::new(*geometry, 1, |_, _| Some(vec![0; PAGE_WORDS]));
+        let equal = DirtyBitmaps::new(*geometry, 1, |_, _| Some(vec![0; PAGE_WORDS]));
         layout::with_samples(equal.page(1, 0, 0), geometry, 0, &[sample])
     }
 
@@ -107,7 +107,7 @@ mod tests {
         drop(backing);
         let mut backing = open(dir.path());
         assert_eq!(backing.detect_rollback(2, &mut content).unwrap(), 4);
-        assert!(!content.whole && content.past.restored);
+        assert!(!content.consistent && content.history.restored);
         drop(backing);
         let mut backing = open(dir.path());
         assert_eq!(backing.superblock().unwrap(), Ok((4, content)), "the mark is persistent");
@@ -119,10 +119,10 @@ mod tests {
     fn inconsistent_replica_is_not_marked_as_restored() {
         let dir = tempfile::tempdir().unwrap();
         let (mut backing, mut content) = used(dir.path());
-        content.whole = false;
+        content.consistent = false;
         backing.disk().write(SAMPLED, &[6; 1024], true).unwrap();
         assert_eq!(backing.detect_rollback(2, &mut content).unwrap(), 4);
-        assert!(!content.whole && !content.past.restored);
+        assert!(!content.consistent && !content.history.restored);
     }
 
     #[test]

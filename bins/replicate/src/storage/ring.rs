@@ -3,7 +3,7 @@
 use crate::buffer::{Buffer, Shared};
 use crate::storage::backing::Backing;
 use crate::storage::disk::Job;
-use hotspare_volume::What;
+use hotspare_volume::WriteKind;
 use io_uring::types::{Fd, FsyncFlags};
 use io_uring::{IoUring, opcode, squeue::Entry};
 use std::collections::HashMap;
@@ -61,7 +61,7 @@ impl Ring {
                 let place = buffer.insert(Buffer::for_overwrite(length as usize)).bytes_mut().as_mut_ptr();
                 opcode::Read::new(file, place, length).offset(range.at).build()
             }
-            Job::Write { what: What::Data, range, durable, bytes: Some(bytes) }
+            Job::Write { what: WriteKind::Data, range, durable, bytes: Some(bytes) }
                 if disk.is_aligned(*range) && disk.try_lock(*range) =>
             {
                 let (place, length) =
@@ -167,7 +167,7 @@ mod tests {
         for (id, (at, len, durable)) in (1..).zip(ranges) {
             let bytes = Buffer::from(vec![u8::try_from(id).unwrap(); usize::try_from(len).unwrap()].as_slice());
             let (range, bytes) = (Range { at, len }, Some(Arc::new(bytes)));
-            assert!(ring.enqueue(id, Job::Write { what: What::Data, range, durable, bytes }).is_none());
+            assert!(ring.enqueue(id, Job::Write { what: WriteKind::Data, range, durable, bytes }).is_none());
             assert!(matches!(completions(&mut ring, 1)[0], (done, Outcome::Done(Ok(None))) if done == id));
         }
         assert!(ring.enqueue(9, Job::Flush).is_none());
@@ -218,7 +218,7 @@ mod tests {
                 let sector = u64::from(round) % 8 * 512;
                 for (word, at, len) in [(2 * round, 0, 4096), (2 * round + 1, sector, 512)] {
                     for page in 0..PAGES {
-                        let (range, what) = (Range { at: page * 4096 + at, len }, What::Data);
+                        let (range, what) = (Range { at: page * 4096 + at, len }, WriteKind::Data);
                         let bytes = word.to_le_bytes().repeat(usize::try_from(len / 4).unwrap());
                         let bytes = Some(Arc::new(Buffer::from(bytes.as_slice())));
                         ring.enqueue(page, Job::Write { what, range, durable: false, bytes });

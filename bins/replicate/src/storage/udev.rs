@@ -3,10 +3,10 @@
 
 use crate::storage::backing::data_bytes;
 use crate::storage::length;
-use hotspare_config::{Config, Node, Place, Volume};
+use hotspare_config::{BackingConfig, Config, Node, Volume};
 use hotspare_core::NodeId;
 use hotspare_daemon::{identity, say};
-use hotspare_volume::layout::{SHEET, Unusable, either_superblock, read_superblocks};
+use hotspare_volume::layout::{METADATA_BLOCK, MetadataError, either_superblock, read_superblocks};
 use std::fs::{self, File};
 use std::io::{Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
@@ -71,7 +71,13 @@ fn volume_on<'a>(
     })
 }
 
-fn has_replica(device: &Path, place: &Place, volume: &Volume, owner: Option<NodeId>, noted: Option<u64>) -> bool {
+fn has_replica(
+    device: &Path,
+    place: &BackingConfig,
+    volume: &Volume,
+    owner: Option<NodeId>,
+    noted: Option<u64>,
+) -> bool {
     if let Some(metadata) = &place.metadata {
         // At boot, the file's file system may not be mounted yet. Then even its grandparent directory is missing.
         return metadata.exists() || metadata.ancestors().nth(2).is_some_and(|dir| !dir.exists());
@@ -80,13 +86,13 @@ fn has_replica(device: &Path, place: &Place, volume: &Volume, owner: Option<Node
     let Ok(length) = disk.seek(SeekFrom::End(0)) else { return false };
     // The disk may have grown since the metadata was written.
     [Some(length), noted].into_iter().flatten().any(|length| {
-        let mut sheets = vec![0; 2 * SHEET];
+        let mut sheets = vec![0; 2 * METADATA_BLOCK];
         let read = disk.read_exact_at(&mut sheets, data_bytes(length));
         read.is_ok()
             && match either_superblock(&sheets) {
                 // One valid superblock suffices. If the other is damaged, no daemon holds the disk to prevent a mount.
                 Some(content) => content.volume == volume.id && owner.is_none_or(|node| content.node == node),
-                None => matches!(read_superblocks(&sheets), Err(Unusable::OtherVersion(_))),
+                None => matches!(read_superblocks(&sheets), Err(MetadataError::OtherVersion(_))),
             }
     })
 }
@@ -115,8 +121,18 @@ mod tests {
         let (volume, node) = (config.volume("data").unwrap().1.id, NodeId::of("alpha"));
         let (peers, size, min_epoch) = ([NodeId::default(); layout::PEERS_MAX], backing.capacity, Epoch(1));
         let (block, generation, whole, past) = (BLOCK, 1, true, Default::default());
-        let content =
-            Superblock { volume, node, peers, size, block, generation, min_epoch, whole, past, sectors: None };
+        let content = Superblock {
+            volume,
+            node,
+            peers,
+            size,
+            block,
+            generation,
+            min_epoch,
+            consistent: whole,
+            history: past,
+            sectors: None,
+        };
         for sequence in [1, 2] {
             let (at, bytes) = layout::superblock(sequence, &content);
             backing.write_meta(at, &bytes).unwrap();
@@ -139,7 +155,7 @@ mod tests {
         assert_eq!(found("alpha", &[&disk]), None);
         length::record(dir.path(), "data", 4 << 20).unwrap();
         assert_eq!(found("alpha", &[&disk]), Some("data"), "the disk has grown");
-        backing.write_meta(0, &[0x5a; SHEET]).unwrap();
+        backing.write_meta(0, &[0x5a; METADATA_BLOCK]).unwrap();
         assert_eq!(found("alpha", &[&disk]), Some("data"), "one superblock is damaged");
     }
 }

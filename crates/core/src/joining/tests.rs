@@ -1,14 +1,14 @@
 //! The rules of joining (V8), one test each.
 
 use super::*;
-use crate::ballot::{Ballot, Value};
+use crate::ballot::{Ballot, LeaseRecord};
 use crate::id::{Epoch, Incarnation};
 
 const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const WAIT: Duration = Duration::from_secs(66);
 
-fn at(ms: u64) -> Stamp {
-    Stamp::default().plus(Duration::from_millis(ms))
+fn at(ms: u64) -> Timestamp {
+    Timestamp::default().plus(Duration::from_millis(ms))
 }
 
 fn fresh() -> VoterJoin {
@@ -18,7 +18,7 @@ fn fresh() -> VoterJoin {
 fn knows(counter: u64, accepted: Option<u64>) -> Register {
     let ballot = |counter| Ballot { counter, node: NodeId(2), nonce: 1 };
     let incarnation = Incarnation { boot: 1, nonce: 1 };
-    let value = |epoch| Value::tenure(Epoch(epoch), NodeId(2), incarnation);
+    let value = |epoch| LeaseRecord::tenure(Epoch(epoch), NodeId(2), incarnation);
     Register { promised: ballot(counter), accepted: accepted.map(|epoch| (ballot(epoch), value(epoch))) }
 }
 
@@ -31,11 +31,11 @@ fn a_new_cluster_is_founded_in_two_steps() {
     let mut joining = fresh();
     assert_eq!(hear(&mut joining, 2, JoinStage::Fresh, Register::default()), None);
     let ready = hear(&mut joining, 3, JoinStage::Ready, Register::default());
-    assert_eq!(ready, Some(JoinCommand::Keep(JoinStage::Ready, Register::default())));
+    assert_eq!(ready, Some(JoinCommand::Persist(JoinStage::Ready, Register::default())));
     assert_eq!(joining.stage(), JoinStage::Ready);
     assert_eq!(hear(&mut joining, 3, JoinStage::Ready, Register::default()), None, "2 was fresh when it spoke");
     let joined = hear(&mut joining, 2, JoinStage::Ready, Register::default());
-    assert_eq!(joined, Some(JoinCommand::Keep(JoinStage::Joined, Register::default())));
+    assert_eq!(joined, Some(JoinCommand::Persist(JoinStage::Joined, Register::default())));
 }
 
 #[test]
@@ -43,7 +43,7 @@ fn one_that_was_ready_at_the_founding_joins_when_another_has() {
     let mut joining = VoterJoin::new(VOTERS[0], &VOTERS, JoinStage::Ready, (at(0), WAIT), (1, 7));
     let joined = hear(&mut joining, 2, JoinStage::Joined, knows(9, Some(4)));
     // It has promised nothing, whatever the others did meanwhile: an empty register is the truth.
-    assert_eq!(joined, Some(JoinCommand::Keep(JoinStage::Joined, Register::default())));
+    assert_eq!(joined, Some(JoinCommand::Persist(JoinStage::Joined, Register::default())));
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn one_that_lost_its_register_waits_and_hears_enough_peers() {
     // The highest promise, and the value accepted under the highest ballot.
     let Register { promised, .. } = knows(9, None);
     let Register { accepted, .. } = knows(5, Some(5));
-    assert_eq!(joined, Some(JoinCommand::Keep(JoinStage::Joined, Register { promised, accepted })));
+    assert_eq!(joined, Some(JoinCommand::Persist(JoinStage::Joined, Register { promised, accepted })));
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn it_asks_all_peers_again_and_again() {
 #[test]
 fn an_only_voter_has_nobody_to_ask() {
     let mut joining = VoterJoin::new(VOTERS[0], &VOTERS[..1], JoinStage::Fresh, (at(0), WAIT), (1, 7));
-    assert_eq!(joining.tick(at(0)), [JoinCommand::Keep(JoinStage::Joined, Register::default())]);
+    assert_eq!(joining.tick(at(0)), [JoinCommand::Persist(JoinStage::Joined, Register::default())]);
 }
 
 fn one_of_two(register: Option<Register>) -> VoterJoin {
@@ -122,7 +122,7 @@ fn f4_returning_voter_adopts_peer_value() {
     );
     assert_eq!(hear(&mut joining, 2, JoinStage::Fresh, Register::default()), None, "that one knows nothing");
     let joined = hear(&mut joining, 2, JoinStage::Joined, knows(9, Some(6)));
-    assert_eq!(joined, Some(JoinCommand::Keep(JoinStage::Joined, knows(9, Some(6)))));
+    assert_eq!(joined, Some(JoinCommand::Persist(JoinStage::Joined, knows(9, Some(6)))));
     assert_eq!(joining.boot_of(NodeId(2)), Some(2));
 }
 
@@ -132,7 +132,7 @@ fn f4_two_returning_voters_merge_registers() {
     let Register { promised, .. } = knows(9, None);
     let accepted = knows(9, Some(5)).accepted;
     let joined = hear(&mut joining, 2, JoinStage::Returning, knows(7, Some(5)));
-    assert_eq!(joined, Some(JoinCommand::Keep(JoinStage::Joined, Register { promised, accepted })));
+    assert_eq!(joined, Some(JoinCommand::Persist(JoinStage::Joined, Register { promised, accepted })));
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn f4_one_that_was_ready_at_the_founding_takes_over_what_the_other_chose_alone()
     let mut joining = one_of_two(None);
     assert_eq!(
         hear(&mut joining, 2, JoinStage::Joined, knows(9, Some(4))),
-        Some(JoinCommand::Keep(JoinStage::Joined, knows(9, Some(4))))
+        Some(JoinCommand::Persist(JoinStage::Joined, knows(9, Some(4))))
     );
 }
 
@@ -159,7 +159,7 @@ fn f4_with_a_register_or_without_it_waits_for_every_peer_not_for_one_that_votes(
         let mut joining = VoterJoin::new(VOTERS[0], &VOTERS, stage, (at(0), WAIT), (1, 7)).waits_for_all(own);
         assert_eq!(hear(&mut joining, 2, JoinStage::Joined, knows(9, Some(6))), None, "the third has said nothing");
         let joined = hear(&mut joining, 3, JoinStage::Joined, knows(8, Some(5)));
-        assert_eq!(joined, Some(JoinCommand::Keep(JoinStage::Joined, knows(9, Some(6)))));
+        assert_eq!(joined, Some(JoinCommand::Persist(JoinStage::Joined, knows(9, Some(6)))));
     }
     let mut joining = one_of_two(None);
     assert_eq!(

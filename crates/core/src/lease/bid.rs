@@ -3,12 +3,12 @@
 use super::hold::{Held, Round};
 use super::proposal::Proposal;
 use super::view::LeaseView;
-use super::{Command, Event, Lease, Phase, Tenure, Why};
-use crate::ballot::{Ballot, Value};
-use crate::fault::{Fault, taken_out};
+use super::{Command, Event, Lease, LeaseTerm, Phase, StopReason};
+use crate::ballot::{Ballot, LeaseRecord};
+use crate::fault::{Fault, is_disabled};
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::message::{Refusal, ToVoter};
-use crate::time::Stamp;
+use crate::time::Timestamp;
 use crate::timetable::Timetable;
 use std::time::Duration;
 
@@ -29,10 +29,10 @@ impl Bid {
 /// The register names this node; a renewal by a majority makes it the holder.
 #[derive(Clone, Debug)]
 pub(super) struct Confirm {
-    value: Value,
+    value: LeaseRecord,
     round: Round,
-    since: Stamp,
-    next_send: Stamp,
+    since: Timestamp,
+    next_send: Timestamp,
 }
 
 impl Confirm {
@@ -66,7 +66,7 @@ impl Lease {
                     || self.is_fenced(lease.holder, lease)
             }
         };
-        if let (true, LeaseView::Live(lease)) = (taken_out(Fault::BidAsksHolder) && turn, lease_view) {
+        if let (true, LeaseView::Live(lease)) = (is_disabled(Fault::BidAsksHolder) && turn, lease_view) {
             let message = crate::message::PeerMessage::Ask { request: self.now.boot, to: self.config.me };
             self.out.push(Command::ToPeer { to: lease.holder, message });
         }
@@ -82,7 +82,7 @@ impl Lease {
     }
 
     /// Returns when this node may take a free lease. Less preferred candidates wait longer.
-    fn free_turn(&self) -> Stamp {
+    fn free_turn(&self) -> Timestamp {
         let free = self.free_since.unwrap_or(self.now);
         // At a cold start, allow time to discover a primary that uses a different voter list.
         let others = self.config.candidates.iter().filter(|node| **node != self.config.me);
@@ -116,7 +116,7 @@ impl Lease {
 
     fn start_bid(&mut self, free: bool) {
         let ballot = self.new_ballot();
-        let nonce = if taken_out(Fault::LifeUsedTwice) { self.incarnation.nonce } else { self.rng.bits() };
+        let nonce = if is_disabled(Fault::LifeUsedTwice) { self.incarnation.nonce } else { self.rng.bits() };
         let life = Incarnation { boot: self.boot, nonce };
         self.phase = Phase::Bidding(Bid { proposal: Proposal::new(ballot, self.now), life });
         if free {
@@ -159,7 +159,13 @@ impl Lease {
         self.send_to_voters(message);
     }
 
-    pub(super) fn on_promise(&mut self, from: NodeId, ballot: Ballot, accepted: Option<(Ballot, Value)>, credit: bool) {
+    pub(super) fn on_promise(
+        &mut self,
+        from: NodeId,
+        ballot: Ballot,
+        accepted: Option<(Ballot, LeaseRecord)>,
+        credit: bool,
+    ) {
         let (majority, now, me, life) = (self.majority(), self.now, self.config.me, self.incarnation);
         let lease = self.config.timetable.lease;
         match &mut self.phase {
@@ -184,7 +190,7 @@ impl Lease {
                 }
                 let Some(copies) = self.copies_to_bid(current) else { return self.abandon_bid() };
                 let Phase::Bidding(bid) = &mut self.phase else { return };
-                bid.proposal.propose(Value { epoch, holder: me, incarnation, copies }, now);
+                bid.proposal.propose(LeaseRecord { epoch, holder: me, incarnation, copies }, now);
             }
             Phase::Held(_) => self.on_promise_held(from, ballot, accepted, credit),
             Phase::HandingOver(handover) if handover.proposal.ballot == ballot => {
@@ -240,8 +246,8 @@ impl Lease {
             Phase::Bidding(bid) if bid.proposal.ballot == ballot => {
                 let Some(granted) = bid.proposal.on_accepted(from, lease, credit, majority) else { return };
                 let (began, accept) = (bid.proposal.began, bid.proposal.accept.clone().expect("acknowledged"));
-                let sent = if taken_out(Fault::CountFromAnswer) { self.now } else { accept.first_sent };
-                let tenure = Tenure { value: accept.value, sent, lease: granted, held: true };
+                let sent = if is_disabled(Fault::CountFromAnswer) { self.now } else { accept.first_sent };
+                let tenure = LeaseTerm { value: accept.value, sent, lease: granted, held: true };
                 self.hold(tenure, self.now.longest_since(self.free_since.unwrap_or(began)));
             }
             Phase::Held(held) => {
@@ -267,7 +273,7 @@ impl Lease {
     }
 
     /// Starts acting on a lease that a majority has granted.
-    fn hold(&mut self, tenure: Tenure, took: Duration) {
+    fn hold(&mut self, tenure: LeaseTerm, took: Duration) {
         if self.now.any_past(tenure.sent.plus(Timetable::new(tenure.lease).begin_stop())) {
             self.confirm(tenure.value); // granted, but too long ago: renew first
             return;
@@ -290,7 +296,7 @@ impl Lease {
 
     /// Checks whether the voters' replies name this node as successor.
     pub(super) fn notice_succession(&mut self) {
-        let mine = |value: &Value| value.holder == self.config.me && value.incarnation == self.incarnation;
+        let mine = |value: &LeaseRecord| value.holder == self.config.me && value.incarnation == self.incarnation;
         let named = self.voters.values().filter_map(|view| view.accepted).map(|(_, value)| value).filter(mine);
         let newest = named.max_by_key(|value| value.epoch);
         if let Some(value) = newest {
@@ -298,22 +304,22 @@ impl Lease {
         }
     }
 
-    pub(super) fn on_named(&mut self, value: Value) {
+    pub(super) fn on_named(&mut self, value: LeaseRecord) {
         let idle = match &self.phase {
             Phase::Watching => true,
             Phase::Bidding(bid) => bid.proposal.accept.is_none(),
             _ => false,
         };
         if idle && value.holder == self.config.me && value.incarnation == self.incarnation {
-            if taken_out(Fault::HandedIsHeld) {
+            if is_disabled(Fault::HandedIsHeld) {
                 let (sent, lease) = (self.now, self.config.timetable.lease);
-                return self.hold(Tenure { value, sent, lease, held: true }, Duration::ZERO);
+                return self.hold(LeaseTerm { value, sent, lease, held: true }, Duration::ZERO);
             }
             self.confirm(value);
         }
     }
 
-    fn confirm(&mut self, value: Value) {
+    fn confirm(&mut self, value: LeaseRecord) {
         let round = Round::new(self.now);
         self.phase = Phase::Confirming(Confirm { value, round, since: self.now, next_send: self.now });
         self.step_confirm();
@@ -325,7 +331,7 @@ impl Lease {
         let Phase::Confirming(confirm) = &mut self.phase else { return };
         let value = confirm.value;
         if !able {
-            self.journal(Event::Released { epoch: value.epoch, why: Why::Unwilling });
+            self.journal(Event::Released { epoch: value.epoch, why: StopReason::Unwilling });
             self.release(value); // nothing of it ever ran here
             return;
         }
@@ -338,7 +344,7 @@ impl Lease {
         }
         confirm.round = Round::new(now);
         confirm.next_send = now.plus(timetable.step());
-        let Value { epoch, incarnation, .. } = value;
+        let LeaseRecord { epoch, incarnation, .. } = value;
         let round = confirm.round.number;
         self.send_to_voters(ToVoter::Renew { epoch, incarnation, round });
     }
@@ -349,10 +355,10 @@ impl Lease {
             Phase::Confirming(confirm) => {
                 let Some(lease) = confirm.round.on_ack(from, round, credit, granted, majority) else { return };
                 let (value, mut sent, since) = (confirm.value, confirm.round.sent, confirm.since);
-                if taken_out(Fault::CountFromAnswer) {
+                if is_disabled(Fault::CountFromAnswer) {
                     sent = self.now;
                 }
-                self.hold(Tenure { value, sent, lease, held: true }, self.now.longest_since(since));
+                self.hold(LeaseTerm { value, sent, lease, held: true }, self.now.longest_since(since));
             }
             Phase::Held(_) => self.on_renewed_held(from, round, credit, granted),
             Phase::Watching | Phase::Bidding(_) | Phase::HandingOver(_) | Phase::Lost(_) => {}

@@ -6,10 +6,10 @@
 //! is.
 
 use super::hold::Held;
-use super::{Command, CopyState, Lease, Phase};
-use crate::ballot::Value;
-use crate::copies::{Copies, NodeSet, Noted};
-use crate::fault::{Fault, taken_out};
+use super::{Command, Lease, Phase, ReplicaState};
+use crate::ballot::LeaseRecord;
+use crate::copies::{Checkpoint, InSyncSet, NodeSet};
+use crate::fault::{Fault, is_disabled};
 use crate::id::NodeId;
 
 /// The requested in-sync set and the progress of recording it.
@@ -18,7 +18,7 @@ pub(super) struct RequestedSet {
     /// The set that the volume requested last.
     set: Option<NodeSet>,
     /// The latest checkpoint of the in-sync replicas.
-    noted: Noted,
+    noted: Checkpoint,
     /// The union of all sets proposed since the last known decision.
     maybe: NodeSet,
     /// The outcome of a proposal is unknown.
@@ -29,12 +29,12 @@ pub(super) struct RequestedSet {
 
 impl Held {
     /// Returns the recorded set. It is unknown after a restart or handover until the voters have been queried.
-    fn known(&self) -> Option<Copies> {
+    fn known(&self) -> Option<InSyncSet> {
         Some(self.tenure.value.copies).filter(|copies| copies.generation != 0)
     }
 
     /// Returns whether the recorded set must be read or changed.
-    pub(super) fn set_is_due(&self, data: Option<CopyState>) -> bool {
+    pub(super) fn set_is_due(&self, data: Option<ReplicaState>) -> bool {
         let Some(data) = data else { return false };
         let due = match self.known() {
             Some(copies) => {
@@ -46,17 +46,17 @@ impl Held {
     }
 
     /// Builds the next proposal from `base`, the newest value of a majority. `born` starts a new data generation.
-    pub(super) fn next_value(&mut self, base: Value, born: Option<Copies>) -> Value {
-        let born = born.map(|born| Copies { rev: base.copies.rev + 1, ..born });
-        let base = Value { copies: born.unwrap_or(base.copies), ..base };
+    pub(super) fn next_value(&mut self, base: LeaseRecord, born: Option<InSyncSet>) -> LeaseRecord {
+        let born = born.map(|born| InSyncSet { rev: base.copies.rev + 1, ..born });
+        let base = LeaseRecord { copies: born.unwrap_or(base.copies), ..base };
         let copies = base.copies.changed(self.wanted.set.unwrap_or(base.copies.insync), self.wanted.noted);
         self.wanted.unsure |= copies != self.tenure.value.copies;
         self.wanted.maybe = self.wanted.maybe.union(&copies.insync).union(&base.copies.insync);
-        Value { copies, ..base }
+        LeaseRecord { copies, ..base }
     }
 
     /// Records that `value` was chosen, which supersedes all earlier proposals.
-    pub(super) fn set_is_chosen(&mut self, value: Value) {
+    pub(super) fn set_is_chosen(&mut self, value: LeaseRecord) {
         self.tenure.value = value;
         (self.wanted.maybe, self.wanted.unsure, self.wanted.heard) = (value.copies.insync, false, true);
     }
@@ -69,11 +69,11 @@ impl Lease {
         let leaving =
             matches!(&self.phase, Phase::Held(held) if held.wanted.set.is_some_and(|set| !set.contains(node)));
         let recorded = self.copies().or_else(|| Some(self.newest_accepted()?.copies));
-        !leaving && recorded.is_none_or(|copies| copies.may_lead(node))
+        !leaving && recorded.is_none_or(|copies| copies.is_in_sync(node))
     }
 
     /// Updates the local replica state of a group with volumes.
-    pub(super) fn on_data(&mut self, data: CopyState) {
+    pub(super) fn on_data(&mut self, data: ReplicaState) {
         if self.config.data.is_some_and(|known| known != data) {
             self.config.data = Some(data);
             self.next_hello = self.now; // whether it is ready may have changed with it
@@ -90,7 +90,7 @@ impl Lease {
     }
 
     /// Records a checkpoint that every current or proposed member has stored.
-    pub(super) fn on_noted(&mut self, noted: Noted) {
+    pub(super) fn on_noted(&mut self, noted: Checkpoint) {
         if let (Phase::Held(held), true) = (&mut self.phase, self.config.data.is_some()) {
             held.wanted.noted = held.wanted.noted.max(noted);
             held.refresh_not_before = self.now;
@@ -103,10 +103,10 @@ impl Lease {
         let Phase::Held(held) = &self.phase else { return None };
         let chosen = held.known()?.insync;
         let wanted = held.wanted.set.unwrap_or(chosen);
-        if taken_out(Fault::OnlyChosenCounts) {
+        if is_disabled(Fault::OnlyChosenCounts) {
             return Some(chosen);
         }
-        if taken_out(Fault::DropsAtOnce) {
+        if is_disabled(Fault::DropsAtOnce) {
             return Some(wanted);
         }
         Some(chosen.union(&wanted).union(&held.wanted.maybe))
@@ -114,54 +114,54 @@ impl Lease {
 
     /// Returns the recorded in-sync set, if this node holds the lease and knows it.
     #[must_use]
-    pub fn copies(&self) -> Option<Copies> {
+    pub fn copies(&self) -> Option<InSyncSet> {
         let Phase::Held(held) = &self.phase else { return None };
         held.known()
     }
 
     /// The newest value that any voter is known to have accepted.
-    pub(super) fn newest_accepted(&self) -> Option<Value> {
+    pub(super) fn newest_accepted(&self) -> Option<LeaseRecord> {
         let heard = self.voters.values().filter_map(|view| view.accepted.as_ref());
         heard.max_by_key(|(ballot, _)| *ballot).map(|(_, value)| *value)
     }
 
     /// Returns whether volumes were added to a group that has no recorded data yet (D0).
-    pub(super) fn lacks_data(&self, copies: Copies) -> bool {
+    pub(super) fn lacks_data(&self, copies: InSyncSet) -> bool {
         copies.generation == 0 && self.config.data.is_some()
     }
 
     /// If an operator discarded this generation, returns whether the local replica replaces it.
-    fn abandoned(&self, copies: Copies) -> Option<bool> {
+    fn abandoned(&self, copies: InSyncSet) -> Option<bool> {
         let (generation, here) = self.config.abandoned?;
-        (copies.generation == generation).then_some(here && self.config.data.is_some_and(|data| data.born_here))
+        (copies.generation == generation).then_some(here && self.config.data.is_some_and(|data| data.is_initial))
     }
 
     /// Applies D5, unless an operator has overridden it.
-    pub(super) fn counts(&self, copies: Copies) -> bool {
-        self.abandoned(copies).unwrap_or_else(|| copies.may_lead(self.config.me)) || taken_out(Fault::AnyCopyLeads)
+    pub(super) fn counts(&self, copies: InSyncSet) -> bool {
+        self.abandoned(copies).unwrap_or_else(|| copies.is_in_sync(self.config.me)) || is_disabled(Fault::AnyCopyLeads)
     }
 
     /// Returns whether the local replica is recorded as in sync and can be promoted (D5, H0).
     pub(super) fn is_in_sync(&self) -> bool {
-        if self.config.data.is_some_and(|data| !data.fit) {
+        if self.config.data.is_some_and(|data| !data.promotable) {
             return false;
         }
-        let born_here = self.config.data.is_none_or(|data| data.born_here);
+        let born_here = self.config.data.is_none_or(|data| data.is_initial);
         let known = self.newest_accepted().filter(|value| !self.lacks_data(value.copies));
-        known.map_or(born_here || taken_out(Fault::AnyCopyLeads), |value| self.counts(value.copies))
+        known.map_or(born_here || is_disabled(Fault::AnyCopyLeads), |value| self.counts(value.copies))
     }
 
     /// Returns the in-sync set to bid with, or `None` if this node must not become primary (D0, D5, D8).
-    pub(super) fn copies_to_bid(&mut self, current: Option<Value>) -> Option<Copies> {
+    pub(super) fn copies_to_bid(&mut self, current: Option<LeaseRecord>) -> Option<InSyncSet> {
         let me = self.config.me;
         match (current.filter(|value| !self.lacks_data(value.copies)), self.config.data) {
-            (None, None) => Some(Copies::default()),
-            (None, Some(data)) if data.born_here => Some(Copies::born(self.rng.bits(), me)),
+            (None, None) => Some(InSyncSet::default()),
+            (None, Some(data)) if data.is_initial => Some(InSyncSet::initial(self.rng.bits(), me)),
             (None, Some(_)) => None,
             (Some(value), _) => match (self.counts(value.copies), self.abandoned(value.copies)) {
                 (false, _) => None,
-                (true, None) => Some(value.copies.next_tenure()),
-                (true, Some(_)) => Some(Copies::born(self.rng.bits(), me)),
+                (true, None) => Some(value.copies.next_term()),
+                (true, Some(_)) => Some(InSyncSet::initial(self.rng.bits(), me)),
             },
         }
     }

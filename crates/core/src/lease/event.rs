@@ -33,35 +33,35 @@ pub enum Event {
     /// The lease ended before it could be renewed.
     Lost {
         epoch: Epoch,
-        why: Why,
+        why: StopReason,
     },
     /// The role is stopping for a handover or release.
     Yielding {
         epoch: Epoch,
         to: Option<NodeId>,
-        why: Why,
+        why: StopReason,
     },
     /// A successor was chosen by the voters.
     HandedOver {
         epoch: Epoch,
         to: NodeId,
-        why: Why,
+        why: StopReason,
     },
     /// The lease was released.
     Released {
         epoch: Epoch,
-        why: Why,
+        why: StopReason,
     },
     /// This node will not bid for a while.
-    Abstains {
+    BackoffStarted {
         span: Duration,
     },
     /// The backoff ends early, because the successor is gone and no other node is ready.
-    StandsIn {
+    BackoffCancelled {
         heir: NodeId,
     },
     /// A voter has not answered for a whole lease, or answers again.
-    VoterSilent {
+    VoterUnreachable {
         voter: NodeId,
         answering: usize,
         voters: usize,
@@ -76,7 +76,7 @@ pub enum Event {
         epoch: Epoch,
     },
     /// An operator's request was refused.
-    WishRefused {
+    RequestRefused {
         verdict: super::Verdict,
     },
     /// All units of the primary role have started.
@@ -89,7 +89,7 @@ pub enum Event {
         moves: usize,
     },
     /// A service failed permanently and no other candidate is ready, so the group stays down.
-    NobodyLeft {
+    NoSuccessor {
         epoch: Epoch,
     },
     /// A service failed permanently and stays down, because failover is paused.
@@ -102,7 +102,7 @@ pub enum Event {
     UplinkLost,
     UplinkBack,
     /// Fencing starts for a node that has been unreachable for `silent`, with `left` remaining on its lease.
-    Shoots {
+    FenceStarted {
         node: NodeId,
         silent: Duration,
         left: Option<Duration>,
@@ -116,7 +116,7 @@ pub enum Event {
 
 /// Why a lease term ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Why {
+pub enum StopReason {
     /// No majority of the voters confirmed it in time.
     NoMajority { answering: usize, voters: usize },
     /// Another node holds a later epoch.
@@ -147,7 +147,7 @@ pub enum Why {
 
 /// How a gate ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum GateOutcome {
     /// A systemd job stopped the role.
     Stopped,
     /// By a signal or a watchdog.

@@ -7,10 +7,10 @@
 use super::view::LeaseView;
 use super::{Command, Event, Lease, Phase};
 use crate::copies::NodeSet;
-use crate::fault::{Fault, taken_out};
+use crate::fault::{Fault, is_disabled};
 use crate::id::{Incarnation, NodeId};
-use crate::message::{Fenced, LiveLease};
-use crate::time::Stamp;
+use crate::message::{FenceProof, LiveLease};
+use crate::time::Timestamp;
 use std::time::Duration;
 
 /// When this node may fence another.
@@ -29,9 +29,9 @@ pub struct FenceConfig {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Fencing {
     /// The target of the action in progress.
-    asked: Option<Fenced>,
-    proof: Option<Fenced>,
-    not_before: Stamp,
+    asked: Option<FenceProof>,
+    proof: Option<FenceProof>,
+    not_before: Timestamp,
 }
 
 impl Lease {
@@ -50,12 +50,12 @@ impl Lease {
             Phase::Watching | Phase::Bidding(_) => self.gone_holder(config),
             _ => None,
         };
-        let may = |target: &Fenced| config.devices.contains(target.node) && !self.is_proven(*target);
+        let may = |target: &FenceProof| config.devices.contains(target.node) && !self.is_proven(*target);
         let Some(target) = target.filter(may) else { return };
         let heard = self.peers.get(&target.node).map_or(self.started, |peer| peer.heard);
         let left = self.left_of(target.node);
         self.fencing.asked = Some(target);
-        self.journal(Event::Shoots { node: target.node, silent: self.now.longest_since(heard), left });
+        self.journal(Event::FenceStarted { node: target.node, silent: self.now.longest_since(heard), left });
         self.out.push(Command::Fence(target));
     }
 
@@ -80,19 +80,20 @@ impl Lease {
 
     /// Returns the incarnation that is being fenced.
     #[must_use]
-    pub fn fence_target(&self) -> Option<Fenced> {
+    pub fn fence_target(&self) -> Option<FenceProof> {
         self.fencing.asked
     }
 
     /// Returns whether `target` is already fenced. For a voter, any proof for the same boot suffices.
-    fn is_proven(&self, target: Fenced) -> bool {
-        let of_boot = |proof: Fenced| (proof.node, proof.incarnation.boot) == (target.node, target.incarnation.boot);
+    fn is_proven(&self, target: FenceProof) -> bool {
+        let of_boot =
+            |proof: FenceProof| (proof.node, proof.incarnation.boot) == (target.node, target.incarnation.boot);
         self.fencing.proof.is_some_and(|proof| proof == target || (target.incarnation.nonce == 0 && of_boot(proof)))
     }
 
     fn is_silent(&self, node: NodeId, config: FenceConfig) -> bool {
         let heard = self.peers.get(&node).map_or(self.started, |peer| peer.heard);
-        let long_ago = |stamp: Stamp| self.now.longest_since(stamp) > config.silence + config.delay;
+        let long_ago = |stamp: Timestamp| self.now.longest_since(stamp) > config.silence + config.delay;
         // The local voter sees a returning peer first, and a node whose voter replies is alive.
         let back = self.voters.get(&self.config.me).and_then(|view| view.peer_boot_changed);
         let voted = self.voters.get(&node).and_then(|view| view.heard);
@@ -100,8 +101,8 @@ impl Lease {
     }
 
     /// Returns the holder if it is unreachable and not renewing, and this node is eligible (F2).
-    fn gone_holder(&self, config: FenceConfig) -> Option<Fenced> {
-        let eligible = (self.may_bid() && self.knows_recorded_value()) || taken_out(Fault::IneligibleShoots);
+    fn gone_holder(&self, config: FenceConfig) -> Option<FenceProof> {
+        let eligible = (self.may_bid() && self.knows_recorded_value()) || is_disabled(Fault::IneligibleShoots);
         let target = match self.lease_view() {
             LeaseView::Live(live) if live.left <= self.config.timetable.lease / 2 => self.incarnation_of(live),
             // There is no holder, and the peer voter is missing.
@@ -112,47 +113,47 @@ impl Lease {
     }
 
     /// Returns the peer voter if the holder must fence it to renew in time (F3).
-    fn silent_voter(&self, config: FenceConfig) -> Option<Fenced> {
+    fn silent_voter(&self, config: FenceConfig) -> Option<FenceProof> {
         let Phase::Held(held) = &self.phase else { return None };
         let late = self.now.any_past(held.tenure.sent.plus(held.timetable().lease * 5 / 12));
         self.missing_voter().filter(|target| late && held.ending.is_none() && self.is_silent(target.node, config))
     }
 
     /// Returns the peer voter, unless the local voter already votes on its behalf.
-    fn missing_voter(&self) -> Option<Fenced> {
+    fn missing_voter(&self) -> Option<FenceProof> {
         self.other_voter().filter(|_| !self.voters.values().any(|view| view.credit))
     }
 
     /// Identifies the peer voter by the boot in which it was last seen. If it held the lease in that boot, the recorded
     /// incarnation is used, because a restarted voter may have forgotten the grant.
-    fn other_voter(&self) -> Option<Fenced> {
+    fn other_voter(&self) -> Option<FenceProof> {
         let node = self.config.voters.iter().copied().find(|voter| *voter != self.config.me)?;
         let told = self.voters.get(&self.config.me).and_then(|view| view.fellow);
         let boot = told.or_else(|| Some(self.peers.get(&node)?.sent.boot))?;
         let recorded = self.voters.values().filter_map(|view| view.accepted).map(|(_, value)| value);
         let led = recorded.filter(|value| value.holder == node && value.incarnation.boot == boot);
         let led = led.max_by_key(|value| value.epoch).map(|value| value.incarnation);
-        Some(Fenced { node, incarnation: led.unwrap_or(Incarnation { boot, nonce: 0 }) })
+        Some(FenceProof { node, incarnation: led.unwrap_or(Incarnation { boot, nonce: 0 }) })
     }
 
     /// Returns the recorded incarnation of a live lease.
-    fn incarnation_of(&self, live: LiveLease) -> Option<Fenced> {
+    fn incarnation_of(&self, live: LiveLease) -> Option<FenceProof> {
         let recorded = self.voters.values().filter_map(|view| view.accepted).map(|(_, value)| value);
         let mut lives = recorded.filter(|value| value.holder == live.holder && value.epoch == live.epoch);
-        lives.next().map(|value| Fenced { node: value.holder, incarnation: value.incarnation })
+        lives.next().map(|value| FenceProof { node: value.holder, incarnation: value.incarnation })
     }
 
     /// Handles the result of [`Command::Fence`].
-    pub(super) fn on_fence_ended(&mut self, target: Fenced, proven: bool) {
+    pub(super) fn on_fence_ended(&mut self, target: FenceProof, proven: bool) {
         if self.fencing.asked != Some(target) {
             return;
         }
-        if taken_out(Fault::ProofForWhatCameLater) {
+        if is_disabled(Fault::ProofForWhatCameLater) {
             self.on_fence_begins(target.node);
         }
         let target = self.fencing.asked.unwrap_or(target);
         self.fencing.asked = None;
-        if proven || taken_out(Fault::UnprovenCounts) {
+        if proven || is_disabled(Fault::UnprovenCounts) {
             self.journal(Event::Fenced { node: target.node, left: self.left_of(target.node) });
             self.fencing.proof = Some(target);
             self.bid_not_before = self.now;
@@ -163,7 +164,7 @@ impl Lease {
     }
 
     /// Returns the proof to send with a bid. Voters compare it with the recorded incarnation.
-    pub(super) fn proof(&self) -> Option<Fenced> {
+    pub(super) fn proof(&self) -> Option<FenceProof> {
         self.fencing.proof
     }
 

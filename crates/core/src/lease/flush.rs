@@ -2,10 +2,10 @@
 //! a flush that stalls aborts the handover without an outage.
 
 use super::handover::PendingStop;
-use super::{Command, Lease, Phase, Verdict, Why};
+use super::{Command, Lease, Phase, StopReason, Verdict};
 use crate::id::{Epoch, NodeId};
-use crate::message::{Answer, PeerMessage};
-use crate::time::Stamp;
+use crate::message::{PeerMessage, SwitchoverReply};
+use crate::time::Timestamp;
 use std::time::Duration;
 
 /// How long failback and placement wait after an aborted handover.
@@ -17,7 +17,7 @@ pub(super) struct FlushState {
     pub required: bool,
     /// The stop that waits for the flush, and the epoch in which it was requested.
     waiting: Option<(Epoch, PendingStop)>,
-    retry_at: Stamp,
+    retry_at: Timestamp,
     /// The peer's request that was aborted last. It is resent if the answer is lost.
     pub aborted: Option<(NodeId, u64)>,
 }
@@ -41,7 +41,9 @@ impl Lease {
         if !self.flush.required {
             return self.begin_ending(stop);
         }
-        if !self.is_flushing() && (matches!(stop.why, Why::Asked { .. }) || self.now.any_past(self.flush.retry_at)) {
+        if !self.is_flushing()
+            && (matches!(stop.why, StopReason::Asked { .. }) || self.now.any_past(self.flush.retry_at))
+        {
             self.flush.waiting = Some((held.tenure.value.epoch, stop));
             self.next_hello = self.now;
         }
@@ -51,7 +53,7 @@ impl Lease {
     pub(super) fn on_flushed(&mut self, success: bool) {
         let Some(stop) = self.deferred_stop().cloned() else { return };
         let successor = stop.successor.and_then(|(node, _)| Some((node, self.ready_peer(node)?)));
-        let paused = self.pause.on && !matches!(stop.why, Why::Asked { .. });
+        let paused = self.pause.on && !matches!(stop.why, StopReason::Asked { .. });
         self.flush.waiting = None;
         if success && successor.is_some() && !paused {
             return self.begin_ending(PendingStop { successor, ..stop });
@@ -60,8 +62,8 @@ impl Lease {
         self.flush.aborted = stop.asked_by;
         self.next_hello = self.now;
         let (answer, verdict) = match stop.successor {
-            Some((node, _)) if success => (Answer::NotReady, Verdict::NotReady(node)),
-            _ => (Answer::Busy, Verdict::FlushFailed(self.config.me)),
+            Some((node, _)) if success => (SwitchoverReply::NotReady, Verdict::NotReady(node)),
+            _ => (SwitchoverReply::Busy, Verdict::FlushFailed(self.config.me)),
         };
         if let Some((to, request)) = stop.asked_by {
             self.out.push(Command::ToPeer { to, message: PeerMessage::Answer { request, verdict: answer } });

@@ -2,20 +2,23 @@
 
 use super::proposal::Proposal;
 use super::view::PeerView;
-use super::{ABSTAIN_MAX, ABSTAIN_MIN, Command, Ended, Event, Lease, Phase, Tenure, Verdict, Why, YIELD_AGAIN};
-use crate::ballot::{Ballot, Value};
-use crate::fault::{Fault, taken_out};
+use super::{
+    BACKOFF_MAX, BACKOFF_MIN, Command, Event, GateOutcome, Lease, LeaseTerm, Phase, STOP_RETRY_INTERVAL, StopReason,
+    Verdict,
+};
+use crate::ballot::{Ballot, LeaseRecord};
+use crate::fault::{Fault, is_disabled};
 use crate::id::{Incarnation, NodeId};
-use crate::message::{Answer, LiveLease, PeerMessage, ToVoter};
-use crate::placement::Place;
-use crate::time::Stamp;
+use crate::message::{LiveLease, PeerMessage, SwitchoverReply, ToVoter};
+use crate::placement::GroupPlacement;
+use crate::time::Timestamp;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// A period in which this node does not bid.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Backoff {
-    pub until: Stamp,
+    pub until: Timestamp,
     /// The cause was a permanent service failure.
     failed: bool,
     pub heir: Option<NodeId>,
@@ -24,7 +27,7 @@ pub(super) struct Backoff {
 /// The reason and successor for a stop in progress.
 #[derive(Clone, Debug)]
 pub(super) struct PendingStop {
-    pub why: Why,
+    pub why: StopReason,
     pub successor: Option<(NodeId, Incarnation)>,
     /// The peer and request that asked for it.
     pub asked_by: Option<(NodeId, u64)>,
@@ -34,11 +37,11 @@ pub(super) struct PendingStop {
 #[derive(Clone, Debug)]
 pub(super) struct Handover {
     /// The lease term that has ended.
-    pub value: Value,
+    pub value: LeaseRecord,
     pub successor: (NodeId, Incarnation),
-    pub why: Why,
+    pub why: StopReason,
     pub proposal: Proposal,
-    since: Stamp,
+    since: Timestamp,
 }
 
 impl Handover {
@@ -54,18 +57,18 @@ impl Lease {
         assert!(held.ending.is_none(), "one ending at a time");
         let (epoch, to, why) = (held.tenure.value.epoch, ending.successor.map(|(node, _)| node), ending.why);
         held.ending = Some(ending);
-        held.yield_again = self.now.plus(YIELD_AGAIN);
+        held.yield_again = self.now.plus(STOP_RETRY_INTERVAL);
         self.begin_refresh(); // phase 1 while the services stop: the handover itself is then one round
         self.out.push(Command::StartStandby);
         self.next_hello = self.now; // the successor may make ready
         self.journal(Event::Yielding { epoch, to, why });
-        if taken_out(Fault::HandoverBeforeProof) {
-            self.end_tenure(Ended::Stopped);
+        if is_disabled(Fault::HandoverBeforeProof) {
+            self.end_tenure(GateOutcome::Stopped);
         }
     }
 
     /// The gate has proven that nothing of `incarnation` runs here (docs/design.md, "No release without proof").
-    pub(super) fn on_emptied(&mut self, incarnation: Incarnation, how: Ended) {
+    pub(super) fn on_emptied(&mut self, incarnation: Incarnation, how: GateOutcome) {
         match &self.phase {
             Phase::Held(held) if held.tenure.value.incarnation == incarnation => self.end_tenure(how),
             Phase::Lost(value) if value.incarnation == incarnation => {
@@ -77,13 +80,13 @@ impl Lease {
         }
     }
 
-    fn end_tenure(&mut self, how: Ended) {
+    fn end_tenure(&mut self, how: GateOutcome) {
         let Phase::Held(held) = &mut self.phase else { return };
         let (tenure, role_up) = (held.tenure, held.role_up);
         let ending = held.ending.take();
         let prepared = held.refresh.take().filter(|refresh| refresh.accept.is_none() && ending.is_some());
         let prepared = prepared.filter(|refresh| !refresh.is_stale(self.now, self.config.timetable.lease));
-        self.out.push(Command::Publish(Tenure { held: false, ..tenure }));
+        self.out.push(Command::Publish(LeaseTerm { held: false, ..tenure }));
         let why = ending.as_ref().map_or(why_ended(how), |ending| ending.why);
         let named = ending.as_ref().and_then(|ending| ending.successor);
         // If the named successor's incarnation is outdated, choose another ready node. A successor that stopped
@@ -95,14 +98,14 @@ impl Lease {
         let successor = named.filter(true_still).or_else(|| self.best_peer());
         match (&ending, how) {
             _ if !self.config.automatic => {}
-            (None, Ended::Stopped) if !role_up => self.back_off_after_failure(),
-            (None, Ended::Stopped) => self.back_off(self.config.hold_down, false),
+            (None, GateOutcome::Stopped) if !role_up => self.back_off_after_failure(),
+            (None, GateOutcome::Stopped) => self.back_off(self.config.hold_down, false),
             (None, _) => self.note_interrupted(tenure.value.epoch),
             _ => {}
         }
         let Some(successor) = successor else {
-            if why == Why::ServiceFailed {
-                self.journal(Event::NobodyLeft { epoch: tenure.value.epoch });
+            if why == StopReason::ServiceFailed {
+                self.journal(Event::NoSuccessor { epoch: tenure.value.epoch });
             }
             self.journal(Event::Released { epoch: tenure.value.epoch, why });
             self.release(tenure.value);
@@ -146,13 +149,13 @@ impl Lease {
                 return;
             };
             let (holder, incarnation) = handover.successor;
-            let copies = current.copies.next_tenure();
-            if !copies.may_lead(holder) && !taken_out(Fault::HandedToAnyCopy) {
+            let copies = current.copies.next_term();
+            if !copies.is_in_sync(holder) && !is_disabled(Fault::HandedToAnyCopy) {
                 let why = handover.why;
                 self.journal(Event::Released { epoch: value.epoch, why });
                 return self.release(value); // it has fallen behind meanwhile (D5)
             }
-            proposal.propose(Value { epoch: value.epoch.next(), holder, incarnation, copies }, now);
+            proposal.propose(LeaseRecord { epoch: value.epoch.next(), holder, incarnation, copies }, now);
         }
         if now.boot < proposal.next_send.boot {
             return;
@@ -190,7 +193,7 @@ impl Lease {
     }
 
     /// Records that a voter granted the successor's lease, which would otherwise look free until the next read.
-    fn note_successor(&mut self, from: NodeId, value: Value, lease: Duration) {
+    fn note_successor(&mut self, from: NodeId, value: LeaseRecord, lease: Duration) {
         let live = LiveLease { holder: value.holder, epoch: value.epoch, left: lease };
         if let Some(view) = self.voters.get_mut(&from) {
             (view.read, view.live) = (Some(self.now), Some((live, self.now.plus(lease))));
@@ -203,25 +206,28 @@ impl Lease {
         self.out.push(Command::ToPeer { to: from, message: PeerMessage::Answer { request, verdict } });
     }
 
-    fn decide_request(&mut self, from: NodeId, request: u64, to: NodeId) -> Answer {
+    fn decide_request(&mut self, from: NodeId, request: u64, to: NodeId) -> SwitchoverReply {
         let ready = self.ready_peer(to);
-        let Phase::Held(held) = &self.phase else { return Answer::NotHolder };
+        let Phase::Held(held) = &self.phase else { return SwitchoverReply::NotHolder };
         if let Some(ending) = held.ending.as_ref().or(self.deferred_stop()) {
             let same = ending.successor.is_some_and(|(node, _)| node == to);
-            return if same { Answer::Granted } else { Answer::Busy };
+            return if same { SwitchoverReply::Granted } else { SwitchoverReply::Busy };
         }
         if held.has_just_begun(self.now) || self.flush.aborted == Some((from, request)) {
-            return Answer::Busy;
+            return SwitchoverReply::Busy;
         }
-        let Some(life) = ready else { return Answer::NotReady };
+        let Some(life) = ready else { return SwitchoverReply::NotReady };
         let asked_by = Some((from, request));
-        self.begin_planned_stop(PendingStop { why: Why::Asked { to }, successor: Some((to, life)), asked_by });
-        Answer::Granted
+        self.begin_planned_stop(PendingStop { why: StopReason::Asked { to }, successor: Some((to, life)), asked_by });
+        SwitchoverReply::Granted
     }
 
     pub(super) fn refuse_ask(&mut self, ending: &PendingStop) {
         if let Some((to, request)) = ending.asked_by {
-            self.out.push(Command::ToPeer { to, message: PeerMessage::Answer { request, verdict: Answer::NotHolder } });
+            self.out.push(Command::ToPeer {
+                to,
+                message: PeerMessage::Answer { request, verdict: SwitchoverReply::NotHolder },
+            });
         }
         self.refuse_request(Verdict::Lost);
     }
@@ -235,21 +241,21 @@ impl Lease {
             return self.journal(Event::FailedWhilePaused { epoch });
         }
         if held.ending.is_none() && held.claimed {
-            if held.role_up && self.now.any_past(held.up_since.plus(ABSTAIN_MIN)) {
+            if held.role_up && self.now.any_past(held.up_since.plus(BACKOFF_MIN)) {
                 self.failures = 0; // it ran long enough to reset the backoff
             }
             self.back_off_after_failure();
             let successor = self.best_peer();
-            self.begin_ending(PendingStop { why: Why::ServiceFailed, successor, asked_by: None });
+            self.begin_ending(PendingStop { why: StopReason::ServiceFailed, successor, asked_by: None });
         }
     }
 
     pub(super) fn back_off_after_failure(&mut self) {
-        let span = (ABSTAIN_MIN * 2_u32.saturating_pow(self.failures.min(6))).min(ABSTAIN_MAX);
+        let span = (BACKOFF_MIN * 2_u32.saturating_pow(self.failures.min(6))).min(BACKOFF_MAX);
         self.failures = self.failures.saturating_add(1);
         self.back_off(span, true);
         self.next_hello = self.now;
-        self.journal(Event::Abstains { span });
+        self.journal(Event::BackoffStarted { span });
     }
 
     fn back_off(&mut self, span: Duration, failed: bool) {
@@ -268,7 +274,7 @@ impl Lease {
         if self.is_backing_off() && !self.peers.iter().any(is_there) {
             self.backoff = None;
             self.next_hello = self.now;
-            self.journal(Event::StandsIn { heir });
+            self.journal(Event::BackoffCancelled { heir });
         }
     }
 
@@ -280,7 +286,7 @@ impl Lease {
     }
 
     /// Applies a new candidate order. Safety does not depend on the order, but the set must stay the same.
-    pub(super) fn on_place(&mut self, Place { order, better }: Place) {
+    pub(super) fn on_place(&mut self, GroupPlacement { order, better }: GroupPlacement) {
         let same = |order: &[NodeId]| order.iter().copied().collect::<BTreeSet<_>>();
         if order.len() == self.config.candidates.len() && same(&order) == same(&self.config.candidates) {
             self.config.candidates = order;
@@ -298,16 +304,17 @@ impl Lease {
         let steady = self.better.iter().chain(preferred).filter(|node| self.is_steady(**node));
         let found = steady.filter_map(|node| Some((*node, self.ready_peer(*node)?))).next();
         if let Some((to, life)) = found {
-            let why = if self.better.contains(&to) { Why::BetterPlace { to } } else { Why::Failback { to } };
+            let why =
+                if self.better.contains(&to) { StopReason::BetterPlace { to } } else { StopReason::Failback { to } };
             self.begin_planned_stop(PendingStop { why, successor: Some((to, life)), asked_by: None });
         }
     }
 }
 
-fn why_ended(how: Ended) -> Why {
+fn why_ended(how: GateOutcome) -> StopReason {
     match how {
-        Ended::Stopped => Why::Stopped,
-        Ended::Died => Why::GateDied,
-        Ended::Expired => Why::GateExpired,
+        GateOutcome::Stopped => StopReason::Stopped,
+        GateOutcome::Died => StopReason::GateDied,
+        GateOutcome::Expired => StopReason::GateExpired,
     }
 }

@@ -3,13 +3,13 @@
 use super::copies::RequestedSet;
 use super::handover::PendingStop;
 use super::proposal::{Proposal, votes};
-use super::{CLAIM_TIMEOUT, Command, CopyState, Event, Lease, Phase, Tenure, Why, YIELD_AGAIN};
-use crate::ballot::{Ballot, Value};
-use crate::copies::Copies;
-use crate::fault::{Fault, taken_out};
+use super::{CLAIM_TIMEOUT, Command, Event, Lease, LeaseTerm, Phase, ReplicaState, STOP_RETRY_INTERVAL, StopReason};
+use crate::ballot::{Ballot, LeaseRecord};
+use crate::copies::InSyncSet;
+use crate::fault::{Fault, is_disabled};
 use crate::id::{Incarnation, NodeId};
 use crate::message::ToVoter;
-use crate::time::Stamp;
+use crate::time::Timestamp;
 use crate::timetable::Timetable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,12 +18,12 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub(super) struct Round {
     pub number: u64,
-    pub sent: Stamp,
+    pub sent: Timestamp,
     acks: BTreeMap<NodeId, Duration>,
 }
 
 impl Round {
-    pub fn new(now: Stamp) -> Round {
+    pub fn new(now: Timestamp) -> Round {
         Round { number: now.boot, sent: now, acks: BTreeMap::new() }
     }
 
@@ -36,11 +36,11 @@ impl Round {
         granted: Option<Duration>,
         majority: usize,
     ) -> Option<Duration> {
-        let current = round == self.number || taken_out(Fault::OldRoundsCount);
+        let current = round == self.number || is_disabled(Fault::OldRoundsCount);
         if !current || self.acks.insert(from, granted?).is_some() || votes(self.acks.len(), credit) != majority {
             return None;
         }
-        if taken_out(Fault::OwnLeaseCounts) {
+        if is_disabled(Fault::OwnLeaseCounts) {
             return self.acks.values().copied().max();
         }
         self.acks.values().copied().min()
@@ -49,31 +49,31 @@ impl Round {
 
 #[derive(Clone, Debug)]
 pub(super) struct Held {
-    pub tenure: Tenure,
-    pub since: Stamp,
+    pub tenure: LeaseTerm,
+    pub since: Timestamp,
     pub claimed: bool,
     pub role_up: bool,
     /// When the role came up.
-    pub up_since: Stamp,
+    pub up_since: Timestamp,
     round: Option<Round>,
     attempts: u32,
     /// Voters whose last answer was no: they need the value proposed again.
     stale: BTreeSet<NodeId>,
     pub refresh: Option<Proposal>,
-    pub(super) refresh_not_before: Stamp,
+    pub(super) refresh_not_before: Timestamp,
     pub wanted: RequestedSet,
     pub ending: Option<PendingStop>,
     /// When to repeat the stop request.
-    pub yield_again: Stamp,
+    pub yield_again: Timestamp,
 }
 
 impl Held {
     /// Returns whether a start is too recent to interrupt. A start that hangs can be switched over later.
-    pub fn has_just_begun(&self, now: Stamp) -> bool {
+    pub fn has_just_begun(&self, now: Timestamp) -> bool {
         !(self.role_up || self.claimed && now.any_past(self.since.plus(CLAIM_TIMEOUT)))
     }
 
-    pub fn new(tenure: Tenure, now: Stamp) -> Held {
+    pub fn new(tenure: LeaseTerm, now: Timestamp) -> Held {
         Held {
             tenure,
             since: now,
@@ -92,7 +92,7 @@ impl Held {
     }
 
     /// Like [`Held::new`], for a term that a gate has already claimed.
-    pub fn readopted(tenure: Tenure) -> Held {
+    pub fn readopted(tenure: LeaseTerm) -> Held {
         Held { claimed: true, role_up: true, ..Held::new(tenure, tenure.sent) }
     }
 
@@ -102,7 +102,7 @@ impl Held {
 
     /// Returns the time of the next renewal or retry. NTP slewing can fire a timer microseconds early, so a renewal
     /// sent just before a period boundary counts for that boundary.
-    fn next_attempt(&self) -> Option<Stamp> {
+    fn next_attempt(&self) -> Option<Timestamp> {
         let (sent, table) = (self.tenure.sent, self.timetable());
         match self.attempts {
             0 => Some(sent.plus(table.step() / 10).next_turn(table.attempt(0)?)),
@@ -110,18 +110,18 @@ impl Held {
         }
     }
 
-    pub fn kill_at(&self) -> Stamp {
-        if taken_out(Fault::NoDriftMargin) {
+    pub fn kill_at(&self) -> Timestamp {
+        if is_disabled(Fault::NoDriftMargin) {
             return self.tenure.sent.plus(self.tenure.lease);
         }
         self.tenure.sent.plus(self.timetable().kill())
     }
 
     /// Returns the boot-clock time of the next timer.
-    pub fn wake_at(&self, now: Stamp, data: Option<CopyState>) -> u64 {
+    pub fn wake_at(&self, now: Timestamp, data: Option<ReplicaState>) -> u64 {
         let claim = if self.claimed { u64::MAX } else { now.wake_before(self.since.plus(CLAIM_TIMEOUT)) };
         let attempt = self.next_attempt().map_or(u64::MAX, |at| now.wake_before(at));
-        let due = (!self.stale.is_empty() || self.set_is_due(data)) && !taken_out(Fault::NoRefresh);
+        let due = (!self.stale.is_empty() || self.set_is_due(data)) && !is_disabled(Fault::NoRefresh);
         let not_before = if due { self.refresh_not_before.boot } else { u64::MAX };
         let mut refresh = self.refresh.as_ref().map_or(not_before, |refresh| refresh.next_send.boot);
         if self.ending.is_some() {
@@ -144,13 +144,13 @@ impl Held {
     /// first send time (H2).
     pub fn on_accepted(
         &mut self,
-        now: Stamp,
+        now: Timestamp,
         from: NodeId,
         ballot: Ballot,
         lease: Duration,
         credit: bool,
         majority: usize,
-    ) -> Option<Value> {
+    ) -> Option<LeaseRecord> {
         self.stale.remove(&from); // also the last one, which comes when a majority is complete
         let refresh = self.refresh.as_mut().filter(|refresh| refresh.ballot == ballot)?;
         let granted = refresh.on_accepted(from, lease, credit, majority)?;
@@ -164,14 +164,14 @@ impl Held {
 
     /// Applies a grant for the round sent at `sent`. After the lease was shortened, a slow grant may already be
     /// expired; the earlier grant then still applies (V7).
-    pub fn renewed(&mut self, now: Stamp, sent: Stamp, lease: Duration) {
-        let late = |sent: Stamp, lease| now.any_past(sent.plus(Timetable::new(lease).begin_stop()));
-        let ends = |sent: Stamp, lease| sent.plus(Timetable::new(lease).kill());
+    pub fn renewed(&mut self, now: Timestamp, sent: Timestamp, lease: Duration) {
+        let late = |sent: Timestamp, lease| now.any_past(sent.plus(Timetable::new(lease).begin_stop()));
+        let ends = |sent: Timestamp, lease| sent.plus(Timetable::new(lease).kill());
         let longer = ends(sent, lease).both_past(ends(self.tenure.sent, self.tenure.lease));
         if late(sent, lease) && !(longer && late(self.tenure.sent, self.tenure.lease)) {
             return;
         }
-        self.tenure = Tenure { sent, lease, ..self.tenure };
+        self.tenure = LeaseTerm { sent, lease, ..self.tenure };
         self.attempts = 0;
     }
 }
@@ -180,29 +180,29 @@ impl Lease {
     /// Leaves `Held` when its time is up, whatever else is going on.
     pub(super) fn expire(&mut self) {
         let Phase::Held(held) = &self.phase else { return };
-        let over = if taken_out(Fault::HolderCountsSlow) {
+        let over = if is_disabled(Fault::HolderCountsSlow) {
             self.now.both_past(held.kill_at())
         } else {
             self.now.any_past(held.kill_at())
         };
         if over {
-            let why = Why::NoMajority { answering: self.answering(), voters: self.config.voters.len() };
+            let why = StopReason::NoMajority { answering: self.answering(), voters: self.config.voters.len() };
             self.lose(why);
         }
     }
 
     /// Stops acting at once. The gate sees it on the page and kills; its proof comes in as `Emptied`.
-    pub(super) fn lose(&mut self, why: Why) {
+    pub(super) fn lose(&mut self, why: StopReason) {
         let Phase::Held(held) = &self.phase else { return };
         let (tenure, claimed, ending) = (held.tenure, held.claimed, held.ending.clone());
-        self.out.push(Command::Publish(Tenure { held: false, ..tenure }));
+        self.out.push(Command::Publish(LeaseTerm { held: false, ..tenure }));
         self.journal(Event::Lost { epoch: tenure.value.epoch, why });
         if let Some(ending) = ending {
             self.refuse_ask(&ending);
         } else if claimed {
             self.note_interrupted(tenure.value.epoch);
         }
-        if claimed && !taken_out(Fault::ReleaseWithoutProof) {
+        if claimed && !is_disabled(Fault::ReleaseWithoutProof) {
             self.phase = Phase::Lost(tenure.value);
         } else {
             self.release(tenure.value); // no gate ever opened for it, so nothing of it runs
@@ -211,7 +211,7 @@ impl Lease {
 
     /// Stops because another node holds a later epoch (H6).
     pub(super) fn depose(&mut self, by: NodeId) {
-        self.lose(Why::Deposed { by });
+        self.lose(StopReason::Deposed { by });
     }
 
     pub(super) fn on_claimed(&mut self, incarnation: Incarnation) {
@@ -241,10 +241,10 @@ impl Lease {
     pub(super) fn step_held(&mut self) {
         let now = self.now;
         let Phase::Held(held) = &mut self.phase else { return };
-        if !held.claimed && now.any_past(held.since.plus(CLAIM_TIMEOUT)) && !taken_out(Fault::NoClaimTimeout) {
+        if !held.claimed && now.any_past(held.since.plus(CLAIM_TIMEOUT)) && !is_disabled(Fault::NoClaimTimeout) {
             let tenure = held.tenure;
-            self.out.push(Command::Publish(Tenure { held: false, ..tenure }));
-            self.journal(Event::Released { epoch: tenure.value.epoch, why: Why::Unclaimed });
+            self.out.push(Command::Publish(LeaseTerm { held: false, ..tenure }));
+            self.journal(Event::Released { epoch: tenure.value.epoch, why: StopReason::Unclaimed });
             self.back_off_after_failure();
             self.release(tenure.value);
             return;
@@ -255,7 +255,7 @@ impl Lease {
                 held.attempts += 1;
             }
             let round = Round::new(now);
-            let Value { epoch, incarnation, .. } = held.tenure.value;
+            let LeaseRecord { epoch, incarnation, .. } = held.tenure.value;
             let message = ToVoter::Renew { epoch, incarnation, round: round.number };
             held.round = Some(round);
             self.send_to_voters(message);
@@ -270,7 +270,7 @@ impl Lease {
     fn yield_again(&mut self) {
         let Phase::Held(held) = &mut self.phase else { return };
         if held.ending.is_some() && self.now.any_past(held.yield_again) {
-            held.yield_again = self.now.plus(YIELD_AGAIN);
+            held.yield_again = self.now.plus(STOP_RETRY_INTERVAL);
             self.out.push(Command::StartStandby);
         }
     }
@@ -285,7 +285,7 @@ impl Lease {
         }
         let Some(current) = &mut held.round else { return };
         let Some(lease) = current.on_ack(from, round, credit, granted, majority) else { return };
-        let sent = if taken_out(Fault::CountFromAnswer) { now } else { current.sent };
+        let sent = if is_disabled(Fault::CountFromAnswer) { now } else { current.sent };
         held.renewed(now, sent, lease);
         let tenure = held.tenure;
         self.out.push(Command::Publish(tenure));
@@ -305,7 +305,7 @@ impl Lease {
         if held.refresh.is_none()
             && !prepared_for_handover
             && due
-            && !taken_out(Fault::NoRefresh)
+            && !is_disabled(Fault::NoRefresh)
             && now.any_past(held.refresh_not_before)
         {
             held.refresh_not_before = now.plus(lease / 4);
@@ -329,8 +329,8 @@ impl Lease {
         {
             match current {
                 Some(newest) if newest.is_of(&value) => {
-                    let begins = newest.copies.generation == 0 && self.config.data.is_some_and(CopyState::begins);
-                    let born = begins.then(|| Copies::born(self.rng.bits(), self.config.me));
+                    let begins = newest.copies.generation == 0 && self.config.data.is_some_and(ReplicaState::begins);
+                    let born = begins.then(|| InSyncSet::initial(self.rng.bits(), self.config.me));
                     let next = held.next_value(newest, born);
                     held.refresh.as_mut().expect("it is being dealt with").propose(next, now);
                 }
@@ -363,7 +363,7 @@ impl Lease {
         &mut self,
         from: NodeId,
         ballot: Ballot,
-        accepted: Option<(Ballot, Value)>,
+        accepted: Option<(Ballot, LeaseRecord)>,
         credit: bool,
     ) {
         if let Phase::Held(held) = &mut self.phase

@@ -1,11 +1,11 @@
 //! The inputs and commands of the lease state machine.
 
-use super::{CopyState, Ended, Event, Request, Tenure, Verdict};
-use crate::copies::{Copies, NodeSet, Noted};
+use super::{Event, GateOutcome, LeaseTerm, ReplicaState, Request, Verdict};
+use crate::copies::{Checkpoint, InSyncSet, NodeSet};
 use crate::eligibility::Effect;
 use crate::id::{Incarnation, NodeId};
-use crate::message::{Fenced, FromVoter, Pause, PeerMessage, ToVoter};
-use crate::placement::Place;
+use crate::message::{FenceProof, FromVoter, Pause, PeerMessage, ToVoter};
+use crate::placement::GroupPlacement;
 
 /// An input to the state machine.
 #[derive(Clone, Debug)]
@@ -28,9 +28,9 @@ pub enum Input {
     /// All units of the primary role have started.
     RoleUp(Incarnation),
     /// The stop proof: no process or address of that lease term remains.
-    Emptied {
+    StopProof {
         incarnation: Incarnation,
-        how: Ended,
+        how: GateOutcome,
     },
     /// The gate is gone and has left no proof: stop renewing, and wait for one.
     Abandoned,
@@ -44,17 +44,17 @@ pub enum Input {
     /// Pause or resume automatic failover.
     Pause(bool),
     /// The state of the local replicas changed.
-    Data(CopyState),
+    Data(ReplicaState),
     /// The volume requests this in-sync set (D3, D4).
     InSync(NodeSet),
     /// A checkpoint of the in-sync replicas for the voters to record.
-    Noted(Noted),
+    Noted(Checkpoint),
     /// Whether this node can reach its clients.
     Uplink(bool),
     /// The most severe effect of the failing eligibility checks (H11).
     Restriction(Option<Effect>),
     /// A new candidate order, and the nodes that the group should move to.
-    Place(Place),
+    Place(GroupPlacement),
     /// A fence action starts, after [`Command::Fence`] or by an operator. [`super::Lease::fence_target`] returns what its
     /// proof will cover.
     FenceBegins {
@@ -62,7 +62,7 @@ pub enum Input {
     },
     /// The result of a fence action.
     FenceEnded {
-        target: Fenced,
+        target: FenceProof,
         proven: bool,
     },
 }
@@ -79,7 +79,7 @@ pub enum Command {
         message: PeerMessage,
     },
     /// Put this on the page that the gate reads, before anything else is done.
-    Publish(Tenure),
+    Publish(LeaseTerm),
     /// Queue the start of the primary role: the lease is held.
     StartPrimary,
     /// Queue the start of the primary role: the lease is about to be handed to this node, or nearly over, and a gate should wait for it.
@@ -93,12 +93,12 @@ pub enum Command {
         verdict: Verdict,
     },
     /// Check for failed units and report them with [`Input::GiveUp`].
-    LookForFailures,
+    CheckFailedUnits,
     /// Persist the pause flag.
-    Keep(Pause),
+    PersistPause(Pause),
     /// The voters recorded this in-sync set; [`super::Lease::ack_set`] may have shrunk.
-    Copies(Copies),
+    Copies(InSyncSet),
     /// Fence this incarnation and report [`Input::FenceEnded`].
-    Fence(Fenced),
+    Fence(FenceProof),
     Journal(Event),
 }

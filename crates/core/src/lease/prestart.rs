@@ -4,14 +4,14 @@
 use super::view::LeaseView;
 use super::{CLAIM_TIMEOUT, Command, Event, Lease, Phase};
 use crate::id::{Epoch, NodeId};
-use crate::time::Stamp;
+use crate::time::Timestamp;
 
 /// An early start of the gate, for the end of `epoch`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Prestart {
     pub epoch: Epoch,
     /// The deadline for the gate to attach.
-    until: Stamp,
+    until: Timestamp,
     /// The handover is off, so the starting gate must not be treated as an operator's request.
     pub withdrawn: bool,
 }
@@ -47,7 +47,7 @@ impl Lease {
 
     /// Returns whether the holder has invited this node and only a pause would prevent the handover.
     pub(super) fn is_called(&self) -> bool {
-        let lately = |(_, at): (NodeId, Stamp)| self.now.longest_since(at) <= self.config.timetable.lease;
+        let lately = |(_, at): (NodeId, Timestamp)| self.now.longest_since(at) <= self.config.timetable.lease;
         self.called_by.is_some_and(lately) && self.may_take_over()
     }
 

@@ -1,9 +1,9 @@
 //! One Paxos ballot: collects promises, then proposes a value.
 
-use crate::ballot::{Ballot, Value};
-use crate::fault::{Fault, taken_out};
+use crate::ballot::{Ballot, LeaseRecord};
+use crate::fault::{Fault, is_disabled};
 use crate::id::NodeId;
-use crate::time::Stamp;
+use crate::time::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -16,30 +16,30 @@ pub(super) fn votes(answers: usize, credit: bool) -> usize {
 #[derive(Clone, Debug)]
 pub(super) struct Proposal {
     pub ballot: Ballot,
-    promises: BTreeMap<NodeId, Option<(Ballot, Value)>>,
+    promises: BTreeMap<NodeId, Option<(Ballot, LeaseRecord)>>,
     refused: BTreeSet<NodeId>,
     /// The last promise counts for two (F3).
     credit: bool,
     pub accept: Option<AcceptPhase>,
-    pub next_send: Stamp,
-    pub began: Stamp,
+    pub next_send: Timestamp,
+    pub began: Timestamp,
 }
 
 /// Phase 2. The value of a ballot never changes once it was sent.
 #[derive(Clone, Debug)]
 pub(super) struct AcceptPhase {
-    pub value: Value,
-    pub first_sent: Stamp,
+    pub value: LeaseRecord,
+    pub first_sent: Timestamp,
     acks: BTreeMap<NodeId, Duration>,
 }
 
 impl Proposal {
-    pub fn new(ballot: Ballot, now: Stamp) -> Proposal {
+    pub fn new(ballot: Ballot, now: Timestamp) -> Proposal {
         let (promises, refused) = (BTreeMap::new(), BTreeSet::new());
         Proposal { ballot, promises, refused, credit: false, accept: None, next_send: now, began: now }
     }
 
-    pub fn on_promise(&mut self, from: NodeId, accepted: Option<(Ballot, Value)>, credit: bool) {
+    pub fn on_promise(&mut self, from: NodeId, accepted: Option<(Ballot, LeaseRecord)>, credit: bool) {
         self.credit = credit;
         self.refused.remove(&from);
         self.promises.insert(from, accepted);
@@ -52,16 +52,16 @@ impl Proposal {
     }
 
     /// Returns whether the promises are older than one lease (H10). Register recovery relies on this limit (V8).
-    pub fn is_stale(&self, now: Stamp, lease: Duration) -> bool {
-        self.accept.is_none() && now.any_past(self.began.plus(lease)) && !taken_out(Fault::PromisesCountForEver)
+    pub fn is_stale(&self, now: Timestamp, lease: Duration) -> bool {
+        self.accept.is_none() && now.any_past(self.began.plus(lease)) && !is_disabled(Fault::PromisesCountForEver)
     }
 
     /// The value to build on, once a majority promised in time: the one accepted under the highest ballot.
-    pub fn promised_by(&self, majority: usize, now: Stamp, lease: Duration) -> Option<Option<Value>> {
+    pub fn promised_by(&self, majority: usize, now: Timestamp, lease: Duration) -> Option<Option<LeaseRecord>> {
         if votes(self.promises.len(), self.credit) < majority || self.is_stale(now, lease) {
             return None;
         }
-        let newest = if taken_out(Fault::OldestValueWins) {
+        let newest = if is_disabled(Fault::OldestValueWins) {
             self.promises.values().flatten().min_by_key(|(ballot, _)| *ballot)
         } else {
             self.promises.values().flatten().max_by_key(|(ballot, _)| *ballot)
@@ -69,7 +69,7 @@ impl Proposal {
         Some(newest.map(|(_, value)| *value))
     }
 
-    pub fn propose(&mut self, value: Value, now: Stamp) {
+    pub fn propose(&mut self, value: LeaseRecord, now: Timestamp) {
         assert!(self.accept.is_none(), "a ballot carries one value");
         self.accept = Some(AcceptPhase { value, first_sent: now, acks: BTreeMap::new() });
         self.refused.clear();
@@ -80,7 +80,7 @@ impl Proposal {
     pub fn on_accepted(&mut self, from: NodeId, lease: Duration, credit: bool, majority: usize) -> Option<Duration> {
         let accept = self.accept.as_mut()?;
         let again = accept.acks.insert(from, lease).is_some();
-        let twice = usize::from(again && taken_out(Fault::VotesCountTwice));
+        let twice = usize::from(again && is_disabled(Fault::VotesCountTwice));
         (votes(accept.acks.len(), credit) + twice >= majority)
             .then(|| accept.acks.values().copied().min().expect("not empty"))
     }
@@ -93,13 +93,13 @@ mod tests {
     #[test]
     fn a_ballot_is_hopeless_when_no_majority_is_left() {
         let ballot = Ballot { counter: 1, node: NodeId(1), nonce: 0 };
-        let mut proposal = Proposal::new(ballot, Stamp::default());
+        let mut proposal = Proposal::new(ballot, Timestamp::default());
         assert!(!proposal.on_refused(NodeId(2), 5, 3));
         assert!(!proposal.on_refused(NodeId(3), 5, 3), "three of five are left");
         proposal.on_promise(NodeId(3), None, false);
         assert!(!proposal.on_refused(NodeId(4), 5, 3), "one has thought better of it");
         assert!(proposal.on_refused(NodeId(5), 5, 3));
-        let mut three = Proposal::new(ballot, Stamp::default());
+        let mut three = Proposal::new(ballot, Timestamp::default());
         assert!(!three.on_refused(NodeId(2), 3, 2));
         assert!(three.on_refused(NodeId(3), 3, 2));
     }
@@ -107,9 +107,9 @@ mod tests {
     #[test]
     fn adopts_newest_value_and_shortest_lease_of_a_majority() {
         let life = crate::Incarnation { boot: 1, nonce: 1 };
-        let value = |epoch| Value::tenure(crate::Epoch(epoch), NodeId(1), life);
+        let value = |epoch| LeaseRecord::tenure(crate::Epoch(epoch), NodeId(1), life);
         let ballot = |counter| Ballot { counter, node: NodeId(1), nonce: 0 };
-        let (now, lease) = (Stamp::default(), Duration::from_secs(2));
+        let (now, lease) = (Timestamp::default(), Duration::from_secs(2));
         let mut proposal = Proposal::new(ballot(9), now);
         proposal.on_promise(NodeId(2), Some((ballot(3), value(5))), false);
         assert_eq!(proposal.promised_by(2, now, lease), None);
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn promises_count_for_one_lease() {
-        let (lease, began) = (Duration::from_secs(2), Stamp::default());
+        let (lease, began) = (Duration::from_secs(2), Timestamp::default());
         let ballot = Ballot { counter: 1, node: NodeId(1), nonce: 0 };
         let mut proposal = Proposal::new(ballot, began);
         proposal.on_promise(NodeId(2), None, false);

@@ -4,7 +4,7 @@
 //! machine, no other node takes over, so the same node must acquire a new lease through an ordinary bid.
 
 use super::Lease;
-use crate::ballot::Value;
+use crate::ballot::LeaseRecord;
 use crate::id::Epoch;
 
 impl Lease {
@@ -14,7 +14,7 @@ impl Lease {
     }
 
     /// Returns whether `recorded` is still this node's interrupted lease term.
-    pub(super) fn is_interrupted_term(&self, recorded: Option<Value>) -> bool {
+    pub(super) fn is_interrupted_term(&self, recorded: Option<LeaseRecord>) -> bool {
         recorded.is_some_and(|value| value.holder == self.config.me && Some(value.epoch) <= self.interrupted)
     }
 

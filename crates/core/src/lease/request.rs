@@ -2,10 +2,10 @@
 
 use super::handover::PendingStop;
 use super::view::LeaseView;
-use super::{Command, Event, Lease, Phase, Why};
+use super::{Command, Event, Lease, Phase, StopReason};
 use crate::id::{Epoch, NodeId};
-use crate::message::{Answer, PeerMessage};
-use crate::time::Stamp;
+use crate::message::{PeerMessage, SwitchoverReply};
+use crate::time::Timestamp;
 use std::time::Duration;
 
 /// Timeout for a request. It does not run while the holder is stopping its services.
@@ -60,9 +60,9 @@ pub(super) struct PendingRequest {
     /// The request of the gate that was started early for this handover.
     gate: Option<Request>,
     pub to: NodeId,
-    since: Stamp,
-    deadline: Stamp,
-    next_ask: Stamp,
+    since: Timestamp,
+    deadline: Timestamp,
+    next_ask: Timestamp,
     /// The holder of this epoch has agreed.
     granted: Option<Epoch>,
     /// The request comes from an early gate start, not from an operator.
@@ -170,7 +170,11 @@ impl Lease {
         if let Some(pending) = &mut self.pending {
             pending.granted = Some(epoch);
         }
-        self.begin_planned_stop(PendingStop { why: Why::Asked { to }, successor: Some((to, life)), asked_by: None });
+        self.begin_planned_stop(PendingStop {
+            why: StopReason::Asked { to },
+            successor: Some((to, life)),
+            asked_by: None,
+        });
     }
 
     /// Resends the request to the holder, and fails it when it cannot succeed.
@@ -257,21 +261,21 @@ impl Lease {
         self.free_since.is_some_and(|since| self.now.longest_since(since) > self.config.timetable.lease * 3)
     }
 
-    pub(super) fn on_answer(&mut self, request: u64, answer: Answer) {
+    pub(super) fn on_answer(&mut self, request: u64, answer: SwitchoverReply) {
         let Some(pending) = self.pending.as_mut().filter(|pending| pending.request.id == request) else { return };
         let to = pending.to;
         let newest =
             self.voters.values().filter_map(|view| view.live).map(|(live, _)| live).max_by_key(|live| live.epoch);
         let holder = newest.map(|live| live.holder);
         match answer {
-            Answer::Granted => pending.granted = Some(newest.map_or(Epoch(0), |live| live.epoch)),
-            Answer::NotHolder if pending.granted.is_none() => {} // it changed meanwhile: ask whoever holds now
-            Answer::NotHolder => self.refuse_request(Verdict::Lost),
-            Answer::Busy if pending.granted.is_some() => {
+            SwitchoverReply::Granted => pending.granted = Some(newest.map_or(Epoch(0), |live| live.epoch)),
+            SwitchoverReply::NotHolder if pending.granted.is_none() => {} // it changed meanwhile: ask whoever holds now
+            SwitchoverReply::NotHolder => self.refuse_request(Verdict::Lost),
+            SwitchoverReply::Busy if pending.granted.is_some() => {
                 self.refuse_request(Verdict::FlushFailed(holder.unwrap_or(to)))
             }
-            Answer::Busy => self.refuse_request(Verdict::HolderBusy(holder.unwrap_or(to))),
-            Answer::NotReady => self.refuse_request(Verdict::NotReady(to)),
+            SwitchoverReply::Busy => self.refuse_request(Verdict::HolderBusy(holder.unwrap_or(to))),
+            SwitchoverReply::NotReady => self.refuse_request(Verdict::NotReady(to)),
         }
     }
 
@@ -293,7 +297,7 @@ impl Lease {
                 self.gate_waiting = false; // a gate that waited for it goes
             }
             if !pending.expected {
-                self.journal(Event::WishRefused { verdict });
+                self.journal(Event::RequestRefused { verdict });
             }
             self.answer_pending(&pending, verdict);
         }

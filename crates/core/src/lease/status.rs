@@ -2,8 +2,8 @@
 
 use super::view::LeaseView;
 use super::{Lease, Phase};
-use crate::ballot::Value;
-use crate::copies::Copies;
+use crate::ballot::LeaseRecord;
+use crate::copies::InSyncSet;
 use crate::id::{Epoch, NodeId};
 use crate::message::LiveLease;
 use std::time::Duration;
@@ -24,10 +24,10 @@ pub enum PhaseName {
 #[derive(Clone, Debug)]
 pub struct Status {
     /// The time of the last input. All durations are relative to it.
-    pub at: crate::Stamp,
+    pub at: crate::Timestamp,
     pub phase: PhaseName,
     /// This node's lease term, if any.
-    pub tenure: Option<Value>,
+    pub tenure: Option<LeaseRecord>,
     /// How much longer this node may act.
     pub left: Option<Duration>,
     /// A gate has claimed the lease term.
@@ -45,7 +45,7 @@ pub struct Status {
     pub paused: bool,
     /// The hourly limit on automatic takeovers is reached.
     pub too_many_moves: bool,
-    pub abstains_for: Option<Duration>,
+    pub backoff_left: Option<Duration>,
     /// What is known of the group's data, if it has any.
     pub data: Option<DataStatus>,
     pub voters: Vec<VoterStatus>,
@@ -58,7 +58,7 @@ pub struct Status {
 #[derive(Clone, Copy, Debug)]
 pub struct DataStatus {
     /// The last known in-sync set.
-    pub copies: Option<Copies>,
+    pub copies: Option<InSyncSet>,
     /// Whether the local replica is in that set.
     pub counts: bool,
     /// Whether the local replica reports that it can be promoted.
@@ -142,12 +142,12 @@ impl Lease {
             uplink: self.uplink,
             paused: self.pause.on,
             too_many_moves: self.moved_too_often(),
-            abstains_for: self.backoff.filter(|_| self.is_backing_off()).map(|it| self.now.longest_until(it.until)),
+            backoff_left: self.backoff.filter(|_| self.is_backing_off()).map(|it| self.now.longest_until(it.until)),
             data: self.config.data.map(|data| {
                 let heard = self.newest_accepted().map(|value| value.copies).filter(|copies| copies.generation != 0);
                 let copies = self.copies().or(heard);
-                let counts = copies.map_or(data.born_here, |copies| self.counts(copies));
-                DataStatus { copies, counts, fit: data.fit }
+                let counts = copies.map_or(data.is_initial, |copies| self.counts(copies));
+                DataStatus { copies, counts, fit: data.promotable }
             }),
             voters: self
                 .config

@@ -1,10 +1,10 @@
 //! Tests of individual lease rules on a perfect network. The simulator covers combined faults.
 
 mod copies;
-mod desk;
 mod eligibility;
 mod ending;
 mod fencing;
+mod fixture;
 mod flushing;
 mod holding;
 mod prestart;

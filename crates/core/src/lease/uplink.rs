@@ -2,8 +2,8 @@
 //! neither causes nor prevents a failover (docs/design.md).
 
 use super::handover::PendingStop;
-use super::{Event, Lease, Why};
-use crate::Stamp;
+use super::{Event, Lease, StopReason};
+use crate::Timestamp;
 use crate::eligibility::Effect;
 
 impl Lease {
@@ -46,7 +46,7 @@ impl Lease {
     }
 
     /// Returns the time until which a ready peer may not yet have detected the same failure.
-    pub(super) fn peer_detection_deadline(&self) -> Option<Stamp> {
+    pub(super) fn peer_detection_deadline(&self) -> Option<Timestamp> {
         Some(self.impaired_since.plus(self.config.uplink_lag))
             .filter(|at| self.is_impaired() && !self.now.any_past(*at))
     }
@@ -57,7 +57,7 @@ impl Lease {
             return;
         }
         if let Some((to, life)) = self.best_peer().filter(|(node, _)| self.is_steady(*node)) {
-            let why = if self.uplink { Why::Restricted { to } } else { Why::UplinkLost { to } };
+            let why = if self.uplink { StopReason::Restricted { to } } else { StopReason::UplinkLost { to } };
             self.begin_ending(PendingStop { why, successor: Some((to, life)), asked_by: None });
         }
     }

@@ -1,40 +1,40 @@
 //! What this node knows of the voters and of the other candidates, and how old that is.
 
 use super::{Command, Event, Lease, Phase};
-use crate::ballot::{Ballot, Value};
-use crate::fault::{Fault, taken_out};
+use crate::ballot::{Ballot, LeaseRecord};
+use crate::fault::{Fault, is_disabled};
 use crate::id::{Epoch, Incarnation, NodeId};
-use crate::message::{FromVoter, LiveLease, PeerMessage, Refusal, Sent, ToVoter};
-use crate::time::Stamp;
+use crate::message::{FromVoter, LiveLease, PeerMessage, Refusal, SendTime, ToVoter};
+use crate::time::Timestamp;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct VoterView {
     /// When it last answered anything.
-    pub heard: Option<Stamp>,
+    pub heard: Option<Timestamp>,
     /// When it last answered with its state or a live lease.
-    pub read: Option<Stamp>,
+    pub read: Option<Timestamp>,
     /// When it last reported its accepted value.
-    pub told: Option<Stamp>,
-    pub accepted: Option<(Ballot, Value)>,
-    pub live: Option<(LiveLease, Stamp)>,
+    pub told: Option<Timestamp>,
+    pub accepted: Option<(Ballot, LeaseRecord)>,
+    pub live: Option<(LiveLease, Timestamp)>,
     /// It also votes for its fenced peer (F3).
     pub credit: bool,
     /// The boot in which it last saw its peer (F3).
     pub fellow: Option<u64>,
     /// When that boot id changed.
-    pub peer_boot_changed: Option<Stamp>,
+    pub peer_boot_changed: Option<Timestamp>,
     pub silent: bool,
     /// When it last reported a different voter list (V5).
-    pub other_voters: Option<Stamp>,
+    pub other_voters: Option<Timestamp>,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PeerView {
-    pub heard: Stamp,
+    pub heard: Timestamp,
     pub ready: Option<Incarnation>,
-    pub ready_since: Stamp,
+    pub ready_since: Timestamp,
     pub holding: Option<Epoch>,
-    pub sent: Sent,
+    pub sent: SendTime,
 }
 
 /// The state of the lease according to recent replies from a majority.
@@ -83,7 +83,7 @@ impl Lease {
             view.live = live.map(|lease| (lease, now.plus(lease.left)));
             self.seen_holder |= live.is_some();
         }
-        if !taken_out(Fault::CounterNotRaised) {
+        if !is_disabled(Fault::CounterNotRaised) {
             self.counter = self.counter.max(counter);
         }
         true
@@ -95,7 +95,7 @@ impl Lease {
         from: NodeId,
         ready: Option<Incarnation>,
         holding: Option<Epoch>,
-        sent: Sent,
+        sent: SendTime,
     ) -> bool {
         let now = self.now;
         if self.peers.get(&from).is_some_and(|peer| !sent.is_after(&peer.sent)) {
@@ -106,7 +106,7 @@ impl Lease {
         self.peers.insert(from, PeerView { heard: now, ready, ready_since, holding, sent });
         // Two holders of one epoch use different registers; the node id breaks the tie.
         let twin = holding.is_some() && holding == self.epoch_of_phase() && from > self.config.me;
-        if (twin || holding.is_some() && holding > self.epoch_of_phase()) && !taken_out(Fault::LaterEpochIgnored) {
+        if (twin || holding.is_some() && holding > self.epoch_of_phase()) && !is_disabled(Fault::LaterEpochIgnored) {
             self.seen_holder = true;
             self.depose(from); // H6
         }
@@ -115,7 +115,7 @@ impl Lease {
 
     /// Returns a peer that is primary without being `recorded` by these voters. It uses another voter list, so this
     /// node must not bid (H6).
-    pub(super) fn foreign_primary(&self, recorded: Option<Value>) -> Option<NodeId> {
+    pub(super) fn foreign_primary(&self, recorded: Option<LeaseRecord>) -> Option<NodeId> {
         let known = recorded.map(|value| (value.epoch, value.holder));
         let unknown =
             |peer: NodeId, epoch| known.is_none_or(|(last, holder)| epoch > last || epoch == last && peer != holder);
@@ -168,7 +168,7 @@ impl Lease {
 
     /// Returns whether a new lease has not reached a majority yet. A bid parked now could win the remaining voters.
     pub(super) fn is_being_granted(&self, lease: LiveLease) -> bool {
-        let same = |(known, _): &(LiveLease, Stamp)| (known.holder, known.epoch) == (lease.holder, lease.epoch);
+        let same = |(known, _): &(LiveLease, Timestamp)| (known.holder, known.epoch) == (lease.holder, lease.epoch);
         let granted = self.voters.values().filter_map(|view| view.live).filter(same).count() >= self.majority();
         let bids = self.peers.get(&lease.holder).is_some_and(|peer| peer.holding.is_none());
         bids && !granted && lease.left > self.config.timetable.lease / 2
@@ -176,7 +176,7 @@ impl Lease {
 
     /// Returns whether a majority has recently reported its accepted value.
     pub(super) fn knows_recorded_value(&self) -> bool {
-        let lately = |told: Stamp| self.now.longest_since(told) <= self.config.timetable.lease / 2;
+        let lately = |told: Timestamp| self.now.longest_since(told) <= self.config.timetable.lease / 2;
         let enough = if self.fence_votes() { 1 } else { self.majority() };
         self.voters.values().filter(|view| view.told.is_some_and(lately)).count() >= enough
     }
@@ -205,7 +205,7 @@ impl Lease {
         let (answering, voters) = (self.answering(), self.config.voters.len());
         for (voter, silent) in changed {
             self.journal(if silent {
-                Event::VoterSilent { voter, answering, voters }
+                Event::VoterUnreachable { voter, answering, voters }
             } else {
                 Event::VoterBack { voter, answering, voters }
             });
@@ -251,7 +251,7 @@ impl Lease {
             Phase::Held(held) => Some(held.tenure.value.epoch),
             _ => None,
         };
-        let (pause, sent) = (self.pause, Sent { boot: self.boot, at: self.now.boot });
+        let (pause, sent) = (self.pause, SendTime { boot: self.boot, at: self.now.boot });
         let message = PeerMessage::Hello { ready, holding, yielding: self.yielding(), pause, sent };
         for peer in self.config.candidates.clone() {
             if peer != self.config.me {

@@ -8,21 +8,21 @@ const B: NodeId = NodeId(2);
 const STRANGER: NodeId = NodeId(9);
 const LIFE: Incarnation = Incarnation { boot: 7, nonce: 7 };
 
-fn at(ms: u64) -> Stamp {
-    Stamp::default().plus(Duration::from_millis(ms))
+fn at(ms: u64) -> Timestamp {
+    Timestamp::default().plus(Duration::from_millis(ms))
 }
 
 fn ballot(counter: u64, node: NodeId) -> Ballot {
     Ballot { counter, node, nonce: 0 }
 }
 
-fn value(epoch: u64, holder: NodeId) -> Value {
-    Value::tenure(Epoch(epoch), holder, LIFE)
+fn value(epoch: u64, holder: NodeId) -> LeaseRecord {
+    LeaseRecord::tenure(Epoch(epoch), holder, LIFE)
 }
 
 fn fresh() -> Voter {
     let table = Timetable::new(Duration::from_secs(1));
-    Voter::new(vec![A, B], table, (Register::default(), Memory::default()), None)
+    Voter::new(vec![A, B], table, (Register::default(), VolatileState::default()), None)
 }
 
 /// A voter whose group is held by A in epoch 1, granted at 0 ms.
@@ -47,7 +47,7 @@ fn refusal(commands: &[VoterCommand]) -> Refusal {
     }
 }
 
-fn renewed(voter: &mut Voter, now: Stamp, from: NodeId, epoch: u64) -> bool {
+fn renewed(voter: &mut Voter, now: Timestamp, from: NodeId, epoch: u64) -> bool {
     let message = ToVoter::Renew { epoch: Epoch(epoch), incarnation: LIFE, round: 1 };
     match answer(&voter.handle(now, from, message)) {
         FromVoter::Renewed { granted, .. } => granted,
@@ -122,11 +122,11 @@ fn v1_release_answers_what_is_parked_at_once() {
 fn v2_quarantine_lets_only_the_recorded_holder_through() {
     let register = *held_by_a().register();
     let table = Timetable::new(Duration::from_secs(1));
-    let mut voter = Voter::new(vec![A, B], table, (register, Memory::default()), Some(at(1100)));
+    let mut voter = Voter::new(vec![A, B], table, (register, VolatileState::default()), Some(at(1100)));
     let from_b = voter.handle(at(500), B, ToVoter::Prepare { ballot: ballot(2, B), park: false, fenced: None });
     assert_eq!(refusal(&from_b), Refusal::Quarantine);
     assert!(renewed(&mut voter, at(500), A, 1));
-    let mut voter = Voter::new(vec![A, B], table, (register, Memory::default()), Some(at(1100)));
+    let mut voter = Voter::new(vec![A, B], table, (register, VolatileState::default()), Some(at(1100)));
     let late = voter.handle(at(1100), B, ToVoter::Prepare { ballot: ballot(2, B), park: false, fenced: None });
     assert!(matches!(answer(&late), FromVoter::Promise { .. }));
 }
@@ -134,7 +134,7 @@ fn v2_quarantine_lets_only_the_recorded_holder_through() {
 #[test]
 fn forced_waits_for_leases_of_others_and_lets_not_even_the_recorded_holder_through() {
     let table = Timetable::new(Duration::from_secs(1));
-    let memory = Memory { forced: Some(at(1100)), ..Memory::default() };
+    let memory = VolatileState { forced: Some(at(1100)), ..VolatileState::default() };
     // A voter that has accepted nothing owes nothing itself; what others have granted runs all the same.
     for register in [Register::default(), *held_by_a().register()] {
         let mut voter = Voter::new(vec![A, B], table, (register, memory), None);
@@ -216,7 +216,7 @@ fn rejects_foreign_ballots_and_non_candidates() {
 #[test]
 fn a_suspended_voter_does_not_shorten_its_promise() {
     let mut voter = held_by_a();
-    let woken = Stamp { boot: at(5000).boot, raw: at(100).raw };
+    let woken = Timestamp { boot: at(5000).boot, raw: at(100).raw };
     let from_b = voter.handle(woken, B, ToVoter::Prepare { ballot: ballot(2, B), park: false, fenced: None });
     assert_eq!(refusal(&from_b), Refusal::LeaseLive);
 }
@@ -241,7 +241,7 @@ fn v7_a_shorter_lease_of_a_new_configuration_does_not_shorten_a_promise() {
 }
 
 fn fenced_bid(incarnation: Incarnation, park: bool) -> ToVoter {
-    let fenced = Some(crate::message::Fenced { node: A, incarnation });
+    let fenced = Some(crate::message::FenceProof { node: A, incarnation });
     ToVoter::Prepare { ballot: ballot(2, B), park, fenced }
 }
 
@@ -259,12 +259,12 @@ fn f1_a_proof_ends_the_lease_of_the_incarnation_that_it_names_and_no_other() {
 fn f1_a_proof_ends_what_a_restarted_voter_may_have_forgotten_of_that_incarnation() {
     let register = *held_by_a().register();
     let table = Timetable::new(Duration::from_secs(1));
-    let forgetful = || Voter::new(vec![A, B], table, (register, Memory::default()), Some(at(5000)));
+    let forgetful = || Voter::new(vec![A, B], table, (register, VolatileState::default()), Some(at(5000)));
     let other = Incarnation { boot: 8, nonce: 7 };
     assert_eq!(refusal(&forgetful().handle(at(100), B, fenced_bid(other, false))), Refusal::Quarantine);
     assert!(matches!(answer(&forgetful().handle(at(100), B, fenced_bid(LIFE, false))), FromVoter::Promise { .. }));
     // An operator's wait is for leases of voters that are gone: one proof says nothing of those.
-    let memory = Memory { forced: Some(at(5000)), ..Memory::default() };
+    let memory = VolatileState { forced: Some(at(5000)), ..VolatileState::default() };
     let mut forced = Voter::new(vec![A, B], table, (register, memory), None);
     assert_eq!(refusal(&forced.handle(at(100), B, fenced_bid(LIFE, false))), Refusal::Quarantine);
 }
@@ -281,12 +281,12 @@ fn a_proof_that_is_parked_is_kept_with_the_bid() {
 #[test]
 fn a_change_of_the_replicas_is_the_same_term() {
     let mut voter = held_by_a();
-    let copies = crate::Copies { generation: 1, rev: 1, insync: crate::NodeSet::only(A) };
+    let copies = crate::InSyncSet { generation: 1, rev: 1, insync: crate::NodeSet::only(A) };
     voter.handle(at(100), A, ToVoter::Prepare { ballot: ballot(2, A), park: false, fenced: None });
-    voter.handle(at(100), A, ToVoter::Accept { ballot: ballot(2, A), value: Value { copies, ..value(1, A) } });
+    voter.handle(at(100), A, ToVoter::Accept { ballot: ballot(2, A), value: LeaseRecord { copies, ..value(1, A) } });
     assert!(renewed(&mut voter, at(200), A, 1));
     voter.handle(at(300), A, ToVoter::Release { epoch: Epoch(1), incarnation: LIFE });
-    voter.handle(at(310), A, ToVoter::Accept { ballot: ballot(2, A), value: Value { copies, ..value(1, A) } });
+    voter.handle(at(310), A, ToVoter::Accept { ballot: ballot(2, A), value: LeaseRecord { copies, ..value(1, A) } });
     assert_eq!(voter.live(at(310)), None, "a late copy of the change revives nothing");
 }
 
@@ -313,8 +313,11 @@ fn f3_a_proof_of_the_peers_boot_counts_for_its_vote_until_it_is_back() {
     assert!(remembered, "a restart within the boot must not forget it");
     let accept = ToVoter::Accept { ballot: ballot(2, B), value: value(2, B) };
     assert!(credit(&voter.handle(at(110), B, accept)));
-    let back = voter.fellow_returned(8);
-    assert!(matches!(back[..], [VoterCommand::Remember(Memory { credit: false, fellow_boot: 8, .. })]), "{back:?}");
+    let back = voter.peer_returned(8);
+    assert!(
+        matches!(back[..], [VoterCommand::Remember(VolatileState { credit: false, peer_boot: 8, .. })]),
+        "{back:?}"
+    );
     assert!(!credit(&voter.handle(at(120), B, accept)));
     // The same proof, late: that boot is over, and another runs.
     assert!(!credit(&voter.handle(at(130), B, fenced_bid(LIFE, false))));
@@ -328,14 +331,14 @@ fn f3_nobody_else_counts_as_granted() {
     assert!(!credit(&voter.handle(at(100), B, fenced_bid(LIFE, false))));
     let mut voter = held_by_a().with_fence_vote(A, Some(6));
     assert!(!credit(&voter.handle(at(100), B, fenced_bid(LIFE, false))), "it has been heard in another boot since");
-    assert!(held_by_a().fellow_returned(9).is_empty());
+    assert!(held_by_a().peer_returned(9).is_empty());
 }
 
 #[test]
 fn release_ends_quarantine() {
     let register = *held_by_a().register();
     let table = Timetable::new(Duration::from_secs(1));
-    let mut voter = Voter::new(vec![A, B], table, (register, Memory::default()), Some(at(5000)));
+    let mut voter = Voter::new(vec![A, B], table, (register, VolatileState::default()), Some(at(5000)));
     let bid = ToVoter::Prepare { ballot: ballot(2, B), park: false, fenced: None };
     assert_eq!(refusal(&voter.handle(at(100), B, bid)), Refusal::Quarantine);
     voter.handle(at(110), A, ToVoter::Release { epoch: Epoch(1), incarnation: LIFE });

@@ -2,8 +2,8 @@
 //! action, because the machine may have been frozen for longer than the lease (R10).
 
 use super::{PageError, PageReader, path};
-use hotspare_core::lease::Tenure;
-use hotspare_core::{Epoch, Incarnation, Stamp, Timetable};
+use hotspare_core::lease::LeaseTerm;
+use hotspare_core::{Epoch, Incarnation, Timestamp, Timetable};
 use std::time::Duration;
 
 /// The state of a lease term relative to its deadlines.
@@ -18,7 +18,7 @@ pub enum LeaseState {
 
 pub struct LeaseWatch {
     page: PageReader,
-    last: Tenure,
+    last: LeaseTerm,
 }
 
 impl LeaseWatch {
@@ -39,7 +39,7 @@ impl LeaseWatch {
     }
 
     #[must_use]
-    pub fn life(&self) -> Incarnation {
+    pub fn incarnation(&self) -> Incarnation {
         self.last.value.incarnation
     }
 
@@ -55,7 +55,7 @@ impl LeaseWatch {
     }
 
     /// Reads the page. If it is torn, the previous contents apply.
-    pub fn look(&mut self, now: Stamp) -> LeaseState {
+    pub fn check(&mut self, now: Timestamp) -> LeaseState {
         let current = self.page.read().unwrap_or(self.last);
         if !current.held || current.value.incarnation != self.last.value.incarnation {
             return LeaseState::Expired;
@@ -71,7 +71,7 @@ impl LeaseWatch {
 
     /// Returns the time until the lease expires without renewal or, with `hold`, until it starts expiring.
     #[must_use]
-    pub fn until_step(&self, now: Stamp, hold: bool) -> Duration {
+    pub fn until_step(&self, now: Timestamp, hold: bool) -> Duration {
         let steps = [hold.then(|| self.timetable().begin_stop()), Some(self.timetable().kill())];
         let next = steps.into_iter().flatten().map(|span| self.last.sent.plus(span)).find(|step| !now.any_past(*step));
         let wait = next.map_or(0, |step| now.wake_before(step).saturating_sub(now.boot));
@@ -83,15 +83,15 @@ impl LeaseWatch {
 mod tests {
     use super::*;
     use crate::page::PageWriter;
-    use hotspare_core::{NodeId, Value};
+    use hotspare_core::{LeaseRecord, NodeId};
 
-    fn at(ms: u64) -> Stamp {
-        Stamp::default().plus(Duration::from_millis(ms))
+    fn at(ms: u64) -> Timestamp {
+        Timestamp::default().plus(Duration::from_millis(ms))
     }
 
-    fn tenure(nonce: u64, sent: u64) -> Tenure {
-        let value = Value::tenure(Epoch(nonce), NodeId(1), Incarnation { boot: 1, nonce });
-        Tenure { value, sent: at(sent), lease: Duration::from_millis(1200), held: true }
+    fn tenure(nonce: u64, sent: u64) -> LeaseTerm {
+        let value = LeaseRecord::tenure(Epoch(nonce), NodeId(1), Incarnation { boot: 1, nonce });
+        LeaseTerm { value, sent: at(sent), lease: Duration::from_millis(1200), held: true }
     }
 
     #[test]
@@ -103,7 +103,7 @@ mod tests {
         assert!(follow().is_none(), "nothing is on it yet");
         writer.publish(&tenure(1, 1000));
         let mut watch = follow().unwrap();
-        let mut standing = |now| watch.look(at(now));
+        let mut standing = |now| watch.check(at(now));
         assert_eq!(standing(1799), LeaseState::Valid);
         assert_eq!(standing(1800), LeaseState::Expiring);
         assert_eq!(standing(1900), LeaseState::Expired);
@@ -112,13 +112,13 @@ mod tests {
         assert_eq!(watch.until_step(at(1900), true), Duration::from_millis(750));
         assert_eq!(watch.until_step(at(1900), false), Duration::from_millis(850));
         assert_eq!(
-            watch.look(Stamp { boot: at(9000).boot, raw: at(1900).raw }),
+            watch.check(Timestamp { boot: at(9000).boot, raw: at(1900).raw }),
             LeaseState::Expired,
             "a suspend counts"
         );
         writer.publish(&tenure(2, 1900));
-        assert_eq!(watch.look(at(1950)), LeaseState::Expired, "another tenure is not this one");
-        writer.publish(&Tenure { held: false, ..tenure(2, 1900) });
+        assert_eq!(watch.check(at(1950)), LeaseState::Expired, "another tenure is not this one");
+        writer.publish(&LeaseTerm { held: false, ..tenure(2, 1900) });
         assert!(follow().is_none());
     }
 }

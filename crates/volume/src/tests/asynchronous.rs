@@ -9,15 +9,15 @@ fn with_async_peer() -> Harness {
     harness.promote(A, 1);
     harness.sets(1, &[A], &[A]);
     harness.connect();
-    assert!(harness.copies[&A].is_joined(B) && harness.copies[&B].status().whole);
+    assert!(harness.copies[&A].is_joined(B) && harness.copies[&B].status().consistent);
     harness
 }
 
 fn durable(tag: u64) -> Request {
-    Request { op: Op::Write { what: What::Data, durable: true }, range: range(1 << 20, 4096), tag }
+    Request { op: Op::Write { what: WriteKind::Data, durable: true }, range: range(1 << 20, 4096), tag }
 }
 
-fn begun(harness: &Harness) -> Vec<Task> {
+fn begun(harness: &Harness) -> Vec<DiskTask> {
     harness.stalled_tasks.iter().filter(|(node, ..)| *node == B).map(|(.., task)| *task).collect()
 }
 
@@ -47,7 +47,7 @@ fn a_flush_is_a_barrier() {
     harness.submit(Request { range: range(1 << 20, 4096), ..write(3) });
     assert_eq!(harness.completed.len(), 3, "the primary does not wait");
     assert!(
-        matches!(begun(&harness)[..], [Task::Write { range: Range { at: 4096, .. }, .. }]),
+        matches!(begun(&harness)[..], [DiskTask::Write { range: Range { at: 4096, .. }, .. }]),
         "{:?}",
         begun(&harness)
     );
@@ -56,9 +56,9 @@ fn a_flush_is_a_barrier() {
         harness.stalled.insert(B);
     };
     step(&mut harness);
-    let flushed = harness.tasks.iter().position(|task| *task == (B, Task::Flush)).expect("it was flushed");
-    let second = |(node, task): &(NodeId, Task)| {
-        *node == B && matches!(task, Task::Write { range: Range { at, .. }, .. } if *at == 1 << 20)
+    let flushed = harness.tasks.iter().position(|task| *task == (B, DiskTask::Flush)).expect("it was flushed");
+    let second = |(node, task): &(NodeId, DiskTask)| {
+        *node == B && matches!(task, DiskTask::Write { range: Range { at, .. }, .. } if *at == 1 << 20)
     };
     step(&mut harness);
     step(&mut harness);
@@ -85,20 +85,20 @@ fn a_lagging_replica_is_disconnected_and_resynced_later() {
         harness.submit(write(tag)); // 4 KiB each, and 1 MiB is allowed
     }
     assert_eq!(harness.completed.len(), 299, "no request was delayed");
-    let bytes = |event: &Event| matches!(event, Event::LeftBehind { peer: B, lag } if lag.bytes > 1 << 20);
+    let bytes = |event: &Event| matches!(event, Event::LagExceeded { peer: B, lag } if lag.bytes > 1 << 20);
     assert!(harness.happened(bytes) && !harness.connected);
     harness.events.clear();
     harness.release(B);
     harness.connect();
     assert!(!harness.copies[&A].is_joined(B), "reconnection backs off");
     harness.run(5000);
-    assert!(harness.copies[&A].is_joined(B) && harness.copies[&B].status().whole);
+    assert!(harness.copies[&A].is_joined(B) && harness.copies[&B].status().consistent);
     harness.stalled.insert(B);
     harness.submit(write(400));
     harness.run(9000);
     assert_eq!(harness.copies[&A].lags(), [(B, Lag { bytes: 4096, span: Duration::from_secs(9) })]);
     harness.run(1100);
-    assert!(harness.happened(|event| matches!(event, Event::LeftBehind { lag, .. } if lag.bytes == 4096)));
+    assert!(harness.happened(|event| matches!(event, Event::LagExceeded { lag, .. } if lag.bytes == 4096)));
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn unacknowledged_flushes_count_towards_the_lag() {
         harness.submit(flush(tag));
     }
     assert_eq!(harness.completed.len(), 299, "no request was delayed");
-    assert!(harness.happened(|event| matches!(event, Event::LeftBehind { peer: B, .. })));
+    assert!(harness.happened(|event| matches!(event, Event::LagExceeded { peer: B, .. })));
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn a_former_member_gets_a_new_asynchronous_session() {
     harness.connect();
     assert!(matches!(
         harness.sent.iter().rev().find(|sent| matches!(sent, ToReplica::Hello { .. })),
-        Some(ToReplica::Hello { terms: Terms::Asynchronous, .. })
+        Some(ToReplica::Hello { terms: SessionMode::Asynchronous, .. })
     ));
     assert!(harness.copies[&A].is_joined(B));
 }

@@ -51,14 +51,14 @@ fn a_replica_that_returns_in_time_stays_in_the_set() {
 #[test]
 fn matching_blocks_are_skipped_and_mismatches_reduce_comparisons() {
     let mut harness =
-        Harness::new(replica(A, B, |_| {}), replica(B, A, |block| (block.generation, block.whole) = (0, false)));
+        Harness::new(replica(A, B, |_| {}), replica(B, A, |block| (block.generation, block.consistent) = (0, false)));
     let blocks = SIZE / 65536;
     harness.differing.extend((20..40).map(|block| (B, block * 65536)));
     harness.promote(A, 1);
     harness.sets(1, &[A], &[A]);
     harness.connect();
     harness.run(200);
-    assert!(harness.copies[&A].is_joined(B) && harness.copies[&B].status().whole);
+    assert!(harness.copies[&A].is_joined(B) && harness.copies[&B].status().consistent);
     let count = |like: fn(&ToReplica) -> bool| harness.sent.iter().filter(|message| like(message)).count() as u64;
     let (sent, asked) = (
         count(|message| matches!(message, ToReplica::Copy { .. })),
@@ -83,12 +83,12 @@ fn a_removed_replica_rejoins_after_resync_and_flush() {
     harness.requested_sets.clear();
     harness.stalled.insert(B);
     harness.connect();
-    assert!(!harness.copies[&B].status().whole, "the resync target is inconsistent");
+    assert!(!harness.copies[&B].status().consistent, "the resync target is inconsistent");
     assert_eq!(harness.requested_sets, []);
     harness.submit(write(3));
     assert_eq!(harness.completed.last(), Some(&(3, true)), "B is not in sync yet");
     harness.release(B);
-    assert!(harness.copies[&B].status().whole && harness.copies[&A].is_joined(B));
+    assert!(harness.copies[&B].status().consistent && harness.copies[&A].is_joined(B));
     assert_eq!(harness.requested_sets, [set(&[A, B])]);
     harness.stalled.insert(B);
     harness.submit(write(4));
@@ -134,13 +134,13 @@ fn a_hung_disk_ends_the_term_unless_it_is_the_last_replica() {
     harness.stalled.insert(A);
     harness.submit(write(1));
     harness.run(4900);
-    assert!(!harness.copies[&A].status().sealed && harness.copies[&A].worth().1);
+    assert!(!harness.copies[&A].status().shut_down && harness.copies[&A].promotability().1);
     harness.run(200);
     assert!(harness.happened(|event| matches!(event, Event::DiskHangs { sealed: true, .. })));
     assert_eq!(harness.completed, [(1, false)]);
-    assert!(!harness.copies[&A].worth().1, "a hung replica is not promotable");
+    assert!(!harness.copies[&A].promotability().1, "a hung replica is not promotable");
     harness.release(A);
-    assert!(harness.copies[&A].worth().1);
+    assert!(harness.copies[&A].promotability().1);
 
     let mut alone = Harness::both();
     alone.disconnect();

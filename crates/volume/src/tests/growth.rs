@@ -34,7 +34,7 @@ fn the_volume_grows_to_the_smallest_capacity_over_zeroed_space() {
     assert!(harness.happened(|event| *event == Event::Grown { size: SIZE * 2 }));
     let zeroed = |of: NodeId| -> u64 {
         let discards = harness.tasks.iter().filter_map(|(node, task)| match task {
-            Task::Write { what: What::Discard, range, .. } if *node == of => Some(range.len),
+            DiskTask::Write { what: WriteKind::Discard, range, .. } if *node == of => Some(range.len),
             _ => None,
         });
         discards.sum()
@@ -46,7 +46,7 @@ fn the_volume_grows_to_the_smallest_capacity_over_zeroed_space() {
     assert_eq!(harness.completed.last(), Some(&(2, true)));
     assert!(harness.completed.iter().all(|(tag, _)| *tag <= 2), "internal requests are not reported");
     harness.input(A, Input::Grow);
-    assert_eq!(harness.last_event(A), Some(Event::NotGrown { why: NoGrowth::NoRoom(B) }));
+    assert_eq!(harness.last_event(A), Some(Event::NotGrown { why: ResizeError::NoCapacity(B) }));
 }
 
 #[test]
@@ -57,10 +57,10 @@ fn a_disconnect_aborts_the_resize_before_the_size_changes() {
     harness.submit(beyond(1));
     harness.disconnect();
     harness.run(100);
-    assert!(harness.happened(|event| *event == Event::NotGrown { why: NoGrowth::Missing(B) }));
+    assert!(harness.happened(|event| *event == Event::NotGrown { why: ResizeError::Missing(B) }));
     assert_eq!((harness.completed.as_slice(), harness.copies[&A].status().size), ([(1, false)].as_slice(), SIZE));
     harness.input(A, Input::Grow);
-    assert_eq!(harness.last_event(A), Some(Event::NotGrown { why: NoGrowth::Missing(B) }));
+    assert_eq!(harness.last_event(A), Some(Event::NotGrown { why: ResizeError::Missing(B) }));
     harness.release(B);
     harness.connect();
     harness.run(200);
@@ -88,9 +88,9 @@ fn the_last_partial_block_is_resynced_whole() {
     harness.tasks.clear();
     harness.connect();
     harness.run(200);
-    let whole = |(node, task): &(NodeId, Task)| {
+    let whole = |(node, task): &(NodeId, DiskTask)| {
         *node == A
-            && matches!(task, Task::Digest { range } | Task::Read { range, .. } if *range == self::range(SIZE, 65536))
+            && matches!(task, DiskTask::Digest { range } | DiskTask::Read { range, .. } if *range == self::range(SIZE, 65536))
     };
     assert!(harness.tasks.iter().any(whole), "{:?}", harness.tasks);
     harness.run(2000);
@@ -124,18 +124,18 @@ fn a_standby_adopts_the_size_of_the_primary() {
     harness.connect();
     harness.promote(A, 1);
     harness.sets(1, &[A, B], &[A, B]);
-    assert_eq!(harness.last_event(A), Some(Event::Refused { peer: B, why: Refusal::NoRoom(SIZE - 4096) }));
+    assert_eq!(harness.last_event(A), Some(Event::Refused { peer: B, why: SessionRefusal::NoCapacity(SIZE - 4096) }));
 }
 
 #[test]
 fn only_an_active_primary_can_resize() {
     let mut harness = with_spare_capacity();
     harness.input(B, Input::Grow);
-    assert_eq!(harness.last_event(B), Some(Event::NotGrown { why: NoGrowth::NotHere }));
+    assert_eq!(harness.last_event(B), Some(Event::NotGrown { why: ResizeError::NotPrimary }));
     harness.stalled.insert(B);
     harness.input(A, Input::Grow);
     harness.input(A, Input::Grow);
-    assert_eq!(harness.last_event(A), Some(Event::NotGrown { why: NoGrowth::UnderWay }));
+    assert_eq!(harness.last_event(A), Some(Event::NotGrown { why: ResizeError::InProgress }));
     harness.input(A, Input::Revoke);
     harness.release(B);
     assert!(!harness.happened(|event| matches!(event, Event::Grown { .. })) && harness.completed.is_empty());

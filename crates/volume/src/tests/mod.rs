@@ -11,11 +11,11 @@ mod sessions;
 mod single_replica;
 mod verify;
 
-use crate::bits::Bits;
+use crate::bitmap::DirtyBitmaps;
+use crate::history::{History, HistoryMark};
 use crate::layout::{PEERS_MAX, Superblock};
-use crate::past::{Mark, Past};
 use crate::*;
-use hotspare_core::{Epoch, NodeId, NodeSet, Noted};
+use hotspare_core::{Checkpoint, Epoch, NodeId, NodeSet};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ fn range(at: u64, len: u64) -> Range {
 }
 
 fn write(tag: u64) -> Request {
-    Request { tag, op: Op::Write { what: What::Data, durable: false }, range: range(4096, 4096) }
+    Request { tag, op: Op::Write { what: WriteKind::Data, durable: false }, range: range(4096, 4096) }
 }
 
 fn flush(tag: u64) -> Request {
@@ -57,16 +57,16 @@ fn replica_with_capacity(me: NodeId, other: NodeId, room: u64, change: impl Fn(&
         block: 65536,
         generation: GENERATION,
         min_epoch,
-        whole: true,
-        past: Past::default(),
+        consistent: true,
+        history: History::default(),
         sectors: None,
     };
     // The replicas were in sync before and know each other's marks.
-    block.past.starts.enter(100 + me.0);
-    block.past.known[0] = Mark { epoch: min_epoch, number: 1, start: 100 + other.0 };
+    block.history.starts.enter(100 + me.0);
+    block.history.known[0] = HistoryMark { epoch: min_epoch, number: 1, start: 100 + other.0 };
     change(&mut block);
     let clean = block.generation != 0;
-    let bits = Bits::new(block.geometry(room), 1, |_, _| clean.then(|| vec![0; layout::PAGE_WORDS]));
+    let bits = DirtyBitmaps::new(block.geometry(room), 1, |_, _| clean.then(|| vec![0; layout::PAGE_WORDS]));
     Volume::new(config(vec![other]), Duration::ZERO, (1, block), bits)
 }
 
@@ -75,14 +75,14 @@ fn config(others: Vec<NodeId>) -> VolumeConfig {
         grace: Duration::from_secs(2),
         takeover_grace: Duration::from_millis(200),
         flush_every: Duration::from_secs(1),
-        disk_patience: Duration::from_secs(5),
+        disk_timeout: Duration::from_secs(5),
         cool_after: Duration::from_secs(5),
         others,
         asynchronous: Vec::new(),
         lag: Lag { bytes: 1 << 20, span: Duration::from_secs(10) },
-        count_every: Duration::from_secs(1),
-        note_every: Duration::from_secs(16),
-        start: 1,
+        superblock_interval: Duration::from_secs(1),
+        checkpoint_interval: Duration::from_secs(16),
+        incarnation: 1,
     }
 }
 
@@ -97,7 +97,7 @@ struct Harness {
     stalled: BTreeSet<NodeId>,
     /// A node whose metadata writes are stalled, with their IDs.
     metadata: Option<(NodeId, Vec<u64>)>,
-    stalled_tasks: VecDeque<(NodeId, u64, Task)>,
+    stalled_tasks: VecDeque<(NodeId, u64, DiskTask)>,
     /// Nodes whose disk tasks and metadata writes fail.
     failing: BTreeSet<NodeId>,
     /// The offsets of blocks whose contents differ.
@@ -107,10 +107,10 @@ struct Harness {
     /// The numbers of the in-sync set requests.
     request_numbers: Vec<u64>,
     /// The voters' latest checkpoint.
-    noted: Noted,
+    noted: Checkpoint,
     reported: Option<(NodeSet, NodeSet)>,
     events: Vec<(NodeId, Event)>,
-    tasks: Vec<(NodeId, Task)>,
+    tasks: Vec<(NodeId, DiskTask)>,
     sent: Vec<ToReplica>,
     queue: VecDeque<(NodeId, Command)>,
 }
@@ -131,7 +131,7 @@ impl Harness {
             completed: Vec::new(),
             requested_sets: Vec::new(),
             request_numbers: Vec::new(),
-            noted: Noted::default(),
+            noted: Checkpoint::default(),
             reported: None,
             events: Vec::new(),
             tasks: Vec::new(),
@@ -191,7 +191,7 @@ impl Harness {
             Command::ToPrimary { .. } => {}
             Command::Close { .. } => self.disconnect(),
             Command::Complete { tag, ok } => self.completed.push((tag, ok)),
-            Command::Want { epoch, wish, set, noted } => {
+            Command::RequestInSync { epoch, wish, set, noted } => {
                 let news = std::mem::replace(&mut self.noted, noted) != noted;
                 match self.reported {
                     // Only the checkpoint has changed, which the voters accept immediately.
@@ -210,10 +210,10 @@ impl Harness {
     }
 
     /// Returns the completion of a disk task.
-    fn done(&self, node: NodeId, id: u64, task: Task) -> Input {
+    fn done(&self, node: NodeId, id: u64, task: DiskTask) -> Input {
         let ok = !self.failing.contains(&node);
         match task {
-            Task::Digest { range } if ok => {
+            DiskTask::Digest { range } if ok => {
                 Input::Digested { id, digest: [u8::from(self.differing.contains(&(node, range.at))); 32] }
             }
             _ => Input::Done { id, ok },
@@ -239,7 +239,7 @@ impl Harness {
     fn promote(&mut self, node: NodeId, epoch: u64) {
         self.input(
             node,
-            Input::Promote { epoch: Epoch(epoch), generation: GENERATION, alone: false, noted: Noted::default() },
+            Input::Promote { epoch: Epoch(epoch), generation: GENERATION, alone: false, noted: Checkpoint::default() },
         );
     }
 
@@ -259,8 +259,8 @@ impl Harness {
     /// Restarts the daemon of `node` from `image`, with clean bitmaps.
     fn restart(&mut self, node: NodeId, image: (u64, Superblock)) {
         let old = &self.copies[&node];
-        let bits = Bits::new(old.shape, 1, |_, _| Some(vec![0; layout::PAGE_WORDS]));
-        let config = VolumeConfig { start: old.config.start + 1, ..old.config.clone() };
+        let bits = DirtyBitmaps::new(old.shape, 1, |_, _| Some(vec![0; layout::PAGE_WORDS]));
+        let config = VolumeConfig { incarnation: old.config.incarnation + 1, ..old.config.clone() };
         self.copies.insert(node, Volume::new(config, Duration::ZERO, image, bits));
     }
 

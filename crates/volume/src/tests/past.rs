@@ -1,7 +1,7 @@
 //! Replicas that were restored from a snapshot or an image.
 
 use super::*;
-use crate::past::{Stand, Starts};
+use crate::history::{Incarnations, ReplicaProgress};
 
 fn set(nodes: &[NodeId]) -> NodeSet {
     NodeSet::of(nodes.iter().copied()).unwrap()
@@ -29,8 +29,8 @@ fn a_restored_standby_is_fully_compared_before_it_is_promotable() {
     harness.differing.insert((B, 7 * 65536)); // A block differs without being dirty.
     harness.sent.clear();
     harness.connect();
-    assert!(harness.happened(|event| *event == Event::WentBack { by: A }));
-    assert_eq!(harness.copies[&B].worth(), (false, false));
+    assert!(harness.happened(|event| *event == Event::RolledBack { by: A }));
+    assert_eq!(harness.copies[&B].promotability(), (false, false));
     harness.run(100);
     assert_eq!(harness.requested_sets, [set(&[A])], "B gets no grace period");
     harness.sets(1, &[A], &[A]);
@@ -39,7 +39,7 @@ fn a_restored_standby_is_fully_compared_before_it_is_promotable() {
     assert_eq!(looked_at as u64, SIZE / 65536, "every block is compared");
     let copied = |message: &&ToReplica| matches!(message, ToReplica::Copy { range, .. } if range.at == 7 * 65536);
     assert_eq!(harness.sent.iter().filter(copied).count(), 1);
-    assert!(harness.copies[&A].is_joined(B) && harness.copies[&B].worth().1);
+    assert!(harness.copies[&A].is_joined(B) && harness.copies[&B].promotability().1);
 }
 
 #[test]
@@ -53,10 +53,10 @@ fn a_restored_primary_is_detected_by_its_peer_and_steps_down() {
     harness.promote(A, 2);
     harness.connect();
     harness.sets(2, &[A, B], &[A, B]);
-    assert!(harness.happened(|event| *event == Event::WentBack { by: B }));
+    assert!(harness.happened(|event| *event == Event::RolledBack { by: B }));
     let a = harness.copies[&A].status();
-    assert!(a.sealed && !a.serving && !a.whole);
-    assert!(harness.copies[&B].worth().1, "the peer is still promotable");
+    assert!(a.shut_down && !a.serving && !a.consistent);
+    assert!(harness.copies[&B].promotability().1, "the peer is still promotable");
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn a_lone_restored_replica_is_detected_by_the_checkpoint() {
     let mut harness = Harness::both();
     let image = harness.image(A);
     let first = harness.noted;
-    assert!(first > Noted::default() && first.steps_in(Epoch(2)) == 0);
+    assert!(first > Checkpoint::default() && first.steps_in(Epoch(2)) == 0);
     harness.run(70_000);
     let noted = harness.noted;
     assert!(noted > first, "checkpoints advance without writes");
@@ -74,13 +74,13 @@ fn a_lone_restored_replica_is_detected_by_the_checkpoint() {
     let epoch = Epoch(2);
     let promote = |noted| Input::Promote { epoch, generation: GENERATION, alone: false, noted };
     harness.input(A, promote(noted));
-    assert_eq!(harness.last_event(A), Some(Event::PromotionRefused { epoch, why: Unfit::WentBack }));
+    assert_eq!(harness.last_event(A), Some(Event::PromotionRefused { epoch, why: PromotionError::RolledBack }));
     let (_, block) = harness.image(A);
-    assert!(!block.whole && block.past.restored, "the rollback is recorded");
-    harness.input(A, promote(Noted::default()));
+    assert!(!block.consistent && block.history.restored, "the rollback is recorded");
+    harness.input(A, promote(Checkpoint::default()));
     assert_eq!(
         harness.last_event(A),
-        Some(Event::PromotionRefused { epoch, why: Unfit::WentBack }),
+        Some(Event::PromotionRefused { epoch, why: PromotionError::RolledBack }),
         "the refusal persists"
     );
     harness.restart(A, good);
@@ -93,13 +93,13 @@ fn a_checkpoint_waits_for_every_replica() {
     let mut harness = Harness::both();
     let first = harness.noted;
     harness.metadata = Some((B, Vec::new()));
-    harness.input(A, Input::Note);
+    harness.input(A, Input::Checkpoint);
     harness.run(1200);
     assert_eq!(harness.noted, first);
-    assert!(!harness.copies[&A].is_noted());
+    assert!(!harness.copies[&A].is_checkpoint_complete());
     let (_, stalled_tasks) = harness.metadata.take().expect("set above");
     stalled_tasks.into_iter().for_each(|id| harness.input(B, Input::Done { id, ok: true }));
-    assert!(harness.noted > first && harness.copies[&A].is_noted());
+    assert!(harness.noted > first && harness.copies[&A].is_checkpoint_complete());
 }
 
 /// A peer of the first release neither receives nor sends history.
@@ -110,7 +110,7 @@ fn a_peer_without_history_support_still_replicates() {
     harness.disconnect();
     harness.counts = false;
     let mut image = harness.image(B);
-    image.1.past = Past::default();
+    image.1.history = History::default();
     harness.restart(B, image);
     harness.sent.clear();
     harness.connect();
@@ -119,12 +119,12 @@ fn a_peer_without_history_support_still_replicates() {
     for message in &harness.sent {
         match message {
             ToReplica::Hello { known, starts, .. } => {
-                assert_eq!((*known, *starts), (Mark::default(), Starts::default()))
+                assert_eq!((*known, *starts), (HistoryMark::default(), Incarnations::default()))
             }
             ToReplica::Join { durable, .. } | ToReplica::Durable(durable) => {
                 assert!(
-                    durable.nodes.iter().all(|(.., mark)| *mark == Mark::default())
-                        && durable.noted == Noted::default()
+                    durable.nodes.iter().all(|(.., mark)| *mark == HistoryMark::default())
+                        && durable.noted == Checkpoint::default()
                 );
             }
             _ => {}
@@ -137,11 +137,11 @@ fn a_peer_without_history_support_still_replicates() {
     harness.disconnect();
     harness.counts = true;
     let mut image = harness.image(B);
-    image.1.past = Past::default();
+    image.1.history = History::default();
     harness.restart(B, image);
     harness.connect();
-    assert!(harness.copies[&A].is_joined(B) && !harness.happened(|event| matches!(event, Event::WentBack { .. })));
-    assert_ne!(Stand::default(), harness.copies[&B].stand());
+    assert!(harness.copies[&A].is_joined(B) && !harness.happened(|event| matches!(event, Event::RolledBack { .. })));
+    assert_ne!(ReplicaProgress::default(), harness.copies[&B].stand());
 }
 
 #[test]
@@ -150,8 +150,9 @@ fn a_write_waits_for_the_superblock_that_follows_its_intent() {
     harness.tasks.clear();
     harness.metadata = Some((A, Vec::new()));
     harness.submit(write(1));
-    let wrote =
-        |harness: &Harness| harness.tasks.iter().any(|(node, task)| *node == A && matches!(task, Task::Write { .. }));
+    let wrote = |harness: &Harness| {
+        harness.tasks.iter().any(|(node, task)| *node == A && matches!(task, DiskTask::Write { .. }))
+    };
     let mut orders = 0;
     while let Some(id) = harness
         .metadata
@@ -170,7 +171,7 @@ fn an_image_from_before_an_upgrade_does_not_cover_its_own_term() {
     for (heard_of, leads) in [(1, false), (2, true)] {
         let mut harness = Harness::both();
         let mut image = harness.image(A);
-        (image.1.past, image.1.min_epoch) = (Past::default(), Epoch(heard_of));
+        (image.1.history, image.1.min_epoch) = (History::default(), Epoch(heard_of));
         harness.run(70_000);
         harness.disconnect();
         harness.restart(A, image);

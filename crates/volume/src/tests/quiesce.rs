@@ -19,12 +19,12 @@ fn a_standby_restarts_without_a_resync() {
     let mut harness = Harness::both();
     harness.stalled.insert(B);
     harness.submit(write(1));
-    harness.input(B, Input::Rest);
+    harness.input(B, Input::Quiesce);
     harness.submit(other(2));
-    assert_eq!((harness.completed.len(), harness.connected, harness.copies[&B].is_at_rest()), (0, true, false));
+    assert_eq!((harness.completed.len(), harness.connected, harness.copies[&B].is_quiesced()), (0, true, false));
     harness.release(B);
     assert_eq!(harness.completed, [(1, true)], "pending writes complete and new ones are held");
-    assert!(harness.copies[&B].is_at_rest() && !harness.connected);
+    assert!(harness.copies[&B].is_quiesced() && !harness.connected);
     harness.connect();
     assert!(!harness.copies[&A].is_joined(B), "a quiesced daemon accepts no session");
     harness.disconnect();
@@ -41,14 +41,14 @@ fn a_primary_quiesces_with_clean_bitmaps() {
     assert_ne!(harness.copies[&A].marked(B, 0), 0);
     harness.stalled.insert(A);
     harness.submit(other(2));
-    harness.input(A, Input::Rest);
+    harness.input(A, Input::Quiesce);
     harness.submit(write(3));
-    assert!(!harness.copies[&A].is_at_rest());
+    assert!(!harness.copies[&A].is_quiesced());
     while harness.stalled.contains(&A) || !harness.stalled_tasks.is_empty() {
         harness.release(A);
     }
     assert_eq!(harness.completed, [(1, true), (2, true)], "held requests are left to the next daemon");
-    assert!(harness.copies[&A].is_at_rest());
+    assert!(harness.copies[&A].is_quiesced());
     assert_eq!([harness.copies[&A].marked(B, 0), harness.copies[&B].marked(A, 0)], [0, 0]);
 }
 
@@ -57,11 +57,11 @@ fn quiescing_a_stalled_standby_times_out() {
     let mut harness = Harness::both();
     harness.stalled.insert(B);
     harness.submit(write(1));
-    harness.input(B, Input::Rest);
+    harness.input(B, Input::Quiesce);
     harness.run(400);
     assert!(harness.connected);
     harness.run(200);
-    assert!(!harness.connected && !harness.copies[&B].is_at_rest());
+    assert!(!harness.connected && !harness.copies[&B].is_quiesced());
     harness.stalled_tasks.clear();
     harness.stalled.clear();
     harness.restart(B, harness.image(B));

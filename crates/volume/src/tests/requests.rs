@@ -26,7 +26,7 @@ fn a_flush_completes_when_both_disks_have_flushed() {
         harness.release(slow);
         assert_eq!(harness.completed, [(1, true), (2, true)]);
         let flushed: BTreeSet<NodeId> =
-            harness.tasks.iter().filter(|(_, task)| *task == Task::Flush).map(|(node, _)| *node).collect();
+            harness.tasks.iter().filter(|(_, task)| *task == DiskTask::Flush).map(|(node, _)| *node).collect();
         assert_eq!(flushed, BTreeSet::from([A, B]));
     }
 }
@@ -34,10 +34,12 @@ fn a_flush_completes_when_both_disks_have_flushed() {
 #[test]
 fn write_type_and_fua_are_replicated() {
     let mut harness = Harness::both();
-    for (tag, what, durable) in [(1, What::Data, true), (2, What::Discard, false), (3, What::Zeroes, true)] {
+    for (tag, what, durable) in
+        [(1, WriteKind::Data, true), (2, WriteKind::Discard, false), (3, WriteKind::Zeroes, true)]
+    {
         harness.tasks.clear();
         harness.submit(Request { tag, op: Op::Write { what, durable }, range: range(8192, 1024) });
-        let same = |task: &Task| matches!(task, Task::Write { what: w, durable: d, .. } if (*w, *d) == (what, durable));
+        let same = |task: &DiskTask| matches!(task, DiskTask::Write { what: w, durable: d, .. } if (*w, *d) == (what, durable));
         assert_eq!(harness.tasks.iter().filter(|(_, task)| same(task)).count(), 2, "{what:?}");
     }
     assert_eq!(harness.completed, [(1, true), (2, true), (3, true)]);
@@ -130,7 +132,7 @@ fn revocation_fails_all_requests_permanently() {
     harness.input(A, Input::SuspendCompletions(false));
     harness.submit(read(5));
     assert_eq!(harness.completed, [(5, false)], "late completions are not reported");
-    assert!(harness.happened(|event| *event == Event::Sealed { requests: 4 }));
+    assert!(harness.happened(|event| *event == Event::IoShutDown { requests: 4 }));
     harness.input(A, Input::Demote);
     assert_eq!(harness.last_event(A), Some(Event::Demoted { epoch: Epoch(1) }));
     assert_eq!(harness.copies[&A].status().primary, None);
@@ -143,7 +145,7 @@ fn a_disk_error_ends_the_term_unless_it_is_the_last_replica() {
     harness.failing.insert(A);
     harness.submit(write(2));
     assert_eq!(harness.completed, [(1, true), (2, false)]);
-    assert!(harness.happened(|event| *event == Event::DiskFailed) && harness.copies[&A].status().sealed);
+    assert!(harness.happened(|event| *event == Event::DiskFailed) && harness.copies[&A].status().shut_down);
 
     let mut alone = Harness::new(replica(A, B, |_| {}), replica(B, A, |_| {}));
     alone.promote(A, 1);
@@ -166,7 +168,7 @@ fn reads_never_return_data_that_a_failover_could_lose() {
     harness.submit(self::read(3));
     assert_eq!(harness.completed, [(3, true)], "a read that overlaps no write completes");
     let reads = |harness: &Harness| {
-        harness.tasks.iter().filter(|(_, task)| matches!(task, Task::Read { tag: Some(2), .. })).count()
+        harness.tasks.iter().filter(|(_, task)| matches!(task, DiskTask::Read { tag: Some(2), .. })).count()
     };
     assert_eq!(reads(&harness), 0, "the read waits for the earlier write");
     harness.release(B);

@@ -23,7 +23,7 @@ fn write_to(tag: u64, at: u64) -> Request {
 }
 
 fn writes(harness: &Harness) -> usize {
-    harness.tasks.iter().filter(|(node, task)| *node == A && matches!(task, Task::Write { .. })).count()
+    harness.tasks.iter().filter(|(node, task)| *node == A && matches!(task, DiskTask::Write { .. })).count()
 }
 
 #[test]
@@ -80,15 +80,15 @@ fn quiescing_takes_a_sample_immediately_even_after_demotion() {
             harness.input(A, Input::Demote);
             harness.disconnect();
         }
-        harness.input(A, Input::Rest);
+        harness.input(A, Input::Quiesce);
         harness.run(200);
-        assert!(harness.copies[&A].is_at_rest());
+        assert!(harness.copies[&A].is_quiesced());
         assert_eq!(samples(&harness).len(), 1, "demoted: {demoted}");
     }
 }
 
 /// Samples `range`, and optionally writes its page.
-fn sample(bits: &mut Bits, range: Range, on_disk: bool) {
+fn sample(bits: &mut DirtyBitmaps, range: Range, on_disk: bool) {
     bits.samples.landed(range, Duration::ZERO, &bits.shape());
     bits.samples.flush_begins(1);
     bits.samples.ended(1, true);
@@ -103,7 +103,7 @@ fn sample(bits: &mut Bits, range: Range, on_disk: bool) {
 fn an_evicted_sample_applies_until_its_page_is_written() {
     let shape = Geometry { size: 64 * 65536 * layout::PAGE_WORDS as u64, ..SHAPE };
     assert_eq!(layout::spare_words(&shape, 0), 1, "all bits of the page are in use");
-    let clean = Bits::new(shape, 1, |_, _| Some(vec![0; layout::PAGE_WORDS]));
+    let clean = DirtyBitmaps::new(shape, 1, |_, _| Some(vec![0; layout::PAGE_WORDS]));
     let mut bits = clean.with_samples(Vec::new());
     let [first, second] = [0, 1 << 30].map(|at| Range { at, len: 4096 });
     sample(&mut bits, first, true);
@@ -128,7 +128,7 @@ fn samples_are_a_compatible_extension_of_the_page() {
     assert_eq!(layout::read_page(7, 0, 0, &sheet).unwrap()[..words.len()], words);
     assert_eq!(layout::read_samples(7, &SHAPE, 0, &plain), []);
     let mut torn = sheet;
-    torn[layout::SHEET - 1] ^= 1;
+    torn[layout::METADATA_BLOCK - 1] ^= 1;
     assert_eq!(layout::read_samples(7, &SHAPE, 0, &torn), []);
 }
 

@@ -1,8 +1,8 @@
 //! R3, R6, D6, D7: acceptance of promotions and sessions.
 
 use super::*;
-use crate::Sectors;
-use crate::past::Starts;
+use crate::SectorSizes;
+use crate::history::Incarnations;
 
 fn hello(epoch: u64) -> ToReplica {
     ToReplica::Hello {
@@ -10,9 +10,9 @@ fn hello(epoch: u64) -> ToReplica {
         size: SIZE,
         epoch: Epoch(epoch),
         generation: GENERATION,
-        terms: Terms::Member,
-        known: Mark::default(),
-        starts: Starts::default(),
+        terms: SessionMode::Member,
+        known: HistoryMark::default(),
+        starts: Incarnations::default(),
         sectors: None,
     }
 }
@@ -35,7 +35,7 @@ fn answer(b: Volume, message: ToReplica) -> Vec<ToPrimary> {
     reported
 }
 
-fn refused(why: Refusal) -> Vec<ToPrimary> {
+fn refused(why: SessionRefusal) -> Vec<ToPrimary> {
     vec![ToPrimary::Refused { why }]
 }
 
@@ -43,16 +43,16 @@ fn refused(why: Refusal) -> Vec<ToPrimary> {
 fn invalid_sessions_are_refused() {
     let b = |change: fn(&mut Superblock)| replica(B, A, change);
     assert!(matches!(answer(b(|_| {}), hello(1))[..], [ToPrimary::Welcome { .. }]));
-    assert_eq!(answer(b(|block| block.min_epoch = Epoch(2)), hello(1)), refused(Refusal::LaterEpoch(Epoch(2))));
+    assert_eq!(answer(b(|block| block.min_epoch = Epoch(2)), hello(1)), refused(SessionRefusal::LaterEpoch(Epoch(2))));
     assert!(matches!(answer(b(|block| block.min_epoch = Epoch(1)), hello(1))[..], [ToPrimary::Welcome { .. }]));
-    assert_eq!(answer(b(|block| block.generation = 5), hello(1)), refused(Refusal::OtherGeneration(5)));
-    assert_eq!(answer(b(|block| block.volume = 8), hello(1)), refused(Refusal::OtherVolume));
+    assert_eq!(answer(b(|block| block.generation = 5), hello(1)), refused(SessionRefusal::OtherGeneration(5)));
+    assert_eq!(answer(b(|block| block.volume = 8), hello(1)), refused(SessionRefusal::OtherVolume));
     let small = replica_with_capacity(B, A, SIZE / 2, |block| block.size = SIZE / 2);
-    assert_eq!(answer(small, hello(1)), refused(Refusal::NoRoom(SIZE / 2)));
-    assert_eq!(answer(b(|block| block.whole = false), hello(1)), refused(Refusal::NotWhole));
+    assert_eq!(answer(small, hello(1)), refused(SessionRefusal::NoCapacity(SIZE / 2)));
+    assert_eq!(answer(b(|block| block.consistent = false), hello(1)), refused(SessionRefusal::Inconsistent));
     assert_eq!(
         answer(b(|block| block.generation = 0), hello(1)),
-        refused(Refusal::OtherGeneration(0)),
+        refused(SessionRefusal::OtherGeneration(0)),
         "an in-sync replica has lost its data"
     );
     let stranger = ToReplica::Hello {
@@ -60,12 +60,12 @@ fn invalid_sessions_are_refused() {
         size: SIZE,
         epoch: Epoch(1),
         generation: GENERATION,
-        terms: Terms::Newcomer,
-        known: Mark::default(),
-        starts: Starts::default(),
+        terms: SessionMode::Resync,
+        known: HistoryMark::default(),
+        starts: Incarnations::default(),
         sectors: None,
     };
-    let mut blank = answer(b(|block| (block.generation, block.whole) = (0, false)), stranger);
+    let mut blank = answer(b(|block| (block.generation, block.consistent) = (0, false)), stranger);
     assert!(
         matches!(blank.pop(), Some(ToPrimary::Welcome { differs, .. }) if differs[0] == u64::MAX),
         "a new replica is fully dirty"
@@ -84,31 +84,37 @@ fn invalid_promotions_are_refused() {
         }
     };
     assert_eq!(refusal(|_| {}), None);
-    assert_eq!(refusal(|block| block.whole = false), Some(Unfit::NotWhole));
-    assert_eq!(refusal(|block| block.min_epoch = Epoch(4)), Some(Unfit::LaterEpoch(Epoch(4))));
-    assert_eq!(refusal(|block| block.generation = 5), Some(Unfit::OtherGeneration(5)));
+    assert_eq!(refusal(|block| block.consistent = false), Some(PromotionError::Inconsistent));
+    assert_eq!(refusal(|block| block.min_epoch = Epoch(4)), Some(PromotionError::LaterEpoch(Epoch(4))));
+    assert_eq!(refusal(|block| block.generation = 5), Some(PromotionError::OtherGeneration(5)));
     assert_eq!(
         refusal(|block| block.generation = 0),
-        Some(Unfit::OtherGeneration(0)),
+        Some(PromotionError::OtherGeneration(0)),
         "a new replica has replaced one with data"
     );
-    assert_eq!(refusal(|block| (block.generation, block.whole) = (0, false)), Some(Unfit::OtherGeneration(0)));
+    assert_eq!(
+        refusal(|block| (block.generation, block.consistent) = (0, false)),
+        Some(PromotionError::OtherGeneration(0))
+    );
 }
 
 #[test]
 fn newly_created_data_is_promoted_alone_and_never_overwritten() {
     let mut harness =
         Harness::new(replica(A, B, |block| block.generation = 0), replica(B, A, |block| block.generation = 0));
-    assert_eq!(harness.copies[&A].worth(), (true, true));
+    assert_eq!(harness.copies[&A].promotability(), (true, true));
     harness.connect();
-    harness.input(A, Input::Promote { epoch: Epoch(1), generation: GENERATION, alone: true, noted: Noted::default() });
+    harness.input(
+        A,
+        Input::Promote { epoch: Epoch(1), generation: GENERATION, alone: true, noted: Checkpoint::default() },
+    );
     assert_eq!(harness.copies[&A].status().generation, GENERATION);
     harness.sets(1, &[A], &[A]);
     harness.run(100);
     assert!(harness.copies[&A].status().serving);
-    let refused = Event::Refused { peer: B, why: Refusal::OtherGeneration(0) };
+    let refused = Event::Refused { peer: B, why: SessionRefusal::OtherGeneration(0) };
     assert!(harness.happened(|event| *event == refused), "B was also created with its own data");
-    assert_eq!(harness.copies[&B].worth(), (true, true), "B's data is untouched");
+    assert_eq!(harness.copies[&B].promotability(), (true, true), "B's data is untouched");
 }
 
 #[test]
@@ -165,7 +171,7 @@ fn a_cancelled_promotion_does_not_complete_later() {
         let now = Duration::from_secs(1);
         let asked = volume.handle(
             now,
-            Input::Promote { epoch: Epoch(1), generation: GENERATION, alone: false, noted: Noted::default() },
+            Input::Promote { epoch: Epoch(1), generation: GENERATION, alone: false, noted: Checkpoint::default() },
         );
         let saves = asked.iter().filter_map(|command| match command {
             Command::Meta { id, .. } => Some(*id),
@@ -183,7 +189,7 @@ fn a_cancelled_promotion_does_not_complete_later() {
 
 #[test]
 fn sector_sizes_are_learned_and_never_erased() {
-    let (large, small) = (Sectors::new(4096, 4096), Sectors::new(512, 512));
+    let (large, small) = (SectorSizes::new(4096, 4096), SectorSizes::new(512, 512));
     for (told, had, has) in [(large, None, large), (small, large, small), (None, large, large), (None, None, None)] {
         let mut harness =
             Harness::new(replica(A, B, |block| block.sectors = told), replica(B, A, |block| block.sectors = had));

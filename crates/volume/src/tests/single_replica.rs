@@ -12,19 +12,22 @@ fn only_copy() -> Volume {
         block: BLOCK,
         generation: 0,
         min_epoch: Epoch(0),
-        whole: true,
-        past: Past::default(),
+        consistent: true,
+        history: History::default(),
         sectors: None,
     };
-    let bits = Bits::new(block.geometry(SIZE), 0, |_, _| unreachable!("it has no pages"));
+    let bits = DirtyBitmaps::new(block.geometry(SIZE), 0, |_, _| unreachable!("it has no pages"));
     Volume::new(config(Vec::new()), Duration::ZERO, (1, block), bits)
 }
 
 #[test]
 fn a_single_replica_serves_verifies_and_quiesces() {
     let mut harness = Harness::new(only_copy(), replica(B, A, |_| {}));
-    assert_eq!(harness.copies[&A].status().after_a_crash, 0);
-    harness.input(A, Input::Promote { epoch: Epoch(1), generation: GENERATION, alone: true, noted: Noted::default() });
+    assert_eq!(harness.copies[&A].status().crash_resync_bytes, 0);
+    harness.input(
+        A,
+        Input::Promote { epoch: Epoch(1), generation: GENERATION, alone: true, noted: Checkpoint::default() },
+    );
     harness.sets(1, &[A], &[A]);
     assert!(harness.copies[&A].status().serving);
     harness.submit(write(1));
@@ -35,23 +38,25 @@ fn a_single_replica_serves_verifies_and_quiesces() {
     let missed = NodeSet::default();
     assert!(harness.happened(|event| *event == Event::Verified { compared: 0, differ: 0, missed }));
     harness.run(6000); // Let the extents cool.
-    harness.input(A, Input::Rest);
+    harness.input(A, Input::Quiesce);
     harness.run(200);
-    assert!(harness.copies[&A].is_at_rest());
+    assert!(harness.copies[&A].is_quiesced());
 }
 
 #[test]
 fn a_new_replica_only_covers_checkpoints_from_before_its_creation() {
-    let leads = |made: Noted, alone| {
+    let leads = |made: Checkpoint, alone| {
         let mut new = only_copy();
-        new.superblock.past.noted = made;
+        new.superblock.history.checkpoint = made;
         let mut harness = Harness::new(new, replica(B, A, |_| {}));
-        harness
-            .input(A, Input::Promote { epoch: Epoch(6), generation: GENERATION, alone, noted: Noted::at(Epoch(5), 3) });
+        harness.input(
+            A,
+            Input::Promote { epoch: Epoch(6), generation: GENERATION, alone, noted: Checkpoint::at(Epoch(5), 3) },
+        );
         harness.copies[&A].status().primary == Some(Epoch(6))
     };
-    assert!(leads(Noted::last_of(Epoch(5)), true), "a volume that is added to an existing group");
-    assert!(!leads(Noted::last_of(Epoch(5)), false), "the others have data");
-    assert!(!leads(Noted::last_of(Epoch(4)), true), "an image from before the first promotion");
-    assert!(!leads(Noted::default(), true), "an image from before the cluster existed");
+    assert!(leads(Checkpoint::last_of(Epoch(5)), true), "a volume that is added to an existing group");
+    assert!(!leads(Checkpoint::last_of(Epoch(5)), false), "the others have data");
+    assert!(!leads(Checkpoint::last_of(Epoch(4)), true), "an image from before the first promotion");
+    assert!(!leads(Checkpoint::default(), true), "an image from before the cluster existed");
 }

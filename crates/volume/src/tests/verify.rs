@@ -7,7 +7,7 @@ fn set(nodes: &[NodeId]) -> NodeSet {
 }
 
 fn digested(harness: &Harness, node: NodeId, at: u64) -> bool {
-    harness.tasks.iter().any(|(by, task)| *by == node && matches!(task, Task::Digest { range } if range.at == at))
+    harness.tasks.iter().any(|(by, task)| *by == node && matches!(task, DiskTask::Digest { range } if range.at == at))
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn verification_stops_after_a_local_disk_error() {
     harness.input(A, Input::Verify);
     harness.failing.insert(A);
     harness.release(A);
-    assert!(harness.happened(|event| matches!(event, Event::Sealed { .. })));
+    assert!(harness.happened(|event| matches!(event, Event::IoShutDown { .. })));
     assert!(!harness.sent.iter().any(|message| matches!(message, ToReplica::Check { range, .. } if range.at == 0)));
     assert!(!harness.happened(|event| matches!(event, Event::Verified { .. } | Event::Differs { .. })));
     assert_eq!(harness.copies[&A].verifying(), None);
@@ -89,7 +89,7 @@ fn a_partly_written_page_is_not_durable() {
     let shape = Geometry { size: 8 << 20, block: 65536, page_extents: 1 };
     let of = replica(A, B, |block| (block.size, block.peers[1]) = (shape.size, c));
     let mut volume = of;
-    (volume.shape, volume.bits) = (shape, Bits::new(shape, 2, |_, _| Some(vec![0; 1])));
+    (volume.shape, volume.bits) = (shape, DirtyBitmaps::new(shape, 2, |_, _| Some(vec![0; 1])));
     let now = Duration::from_secs(1);
     let (mut pages, mut begun) = (Vec::new(), Vec::new());
     let mut drive = |volume: &mut Volume, input: Input, pages: &mut Vec<(u64, u64)>| {
@@ -98,7 +98,7 @@ fn a_partly_written_page_is_not_durable() {
             match command {
                 Command::Meta { id, at, .. } if at >= layout::page_at(&shape, 0, 0) => pages.push((id, at)),
                 Command::Meta { id, .. } => queue.extend(volume.handle(now, Input::Done { id, ok: true })),
-                Command::Disk { task: Task::Write { range, .. }, .. } => begun.push(range.at),
+                Command::Disk { task: DiskTask::Write { range, .. }, .. } => begun.push(range.at),
                 Command::Disk { id, .. } => queue.extend(volume.handle(now, Input::Done { id, ok: true })),
                 _ => {}
             }
@@ -108,7 +108,7 @@ fn a_partly_written_page_is_not_durable() {
     let epoch = Epoch(1);
     drive(
         &mut volume,
-        Input::Promote { epoch, generation: GENERATION, alone: true, noted: Noted::default() },
+        Input::Promote { epoch, generation: GENERATION, alone: true, noted: Checkpoint::default() },
         &mut pages,
     );
     drive(&mut volume, Input::AckSet { epoch, wish: 0, acks: set(&[A]), chosen: set(&[A]) }, &mut pages);

@@ -16,7 +16,7 @@ fn amid_replays(now: Duration, a: &mut Endpoint, b: &mut Endpoint, message: &[u8
             {
                 assert_eq!(
                     a.receive(now, &answer),
-                    Received::default(),
+                    ReceiveResult::default(),
                     "responses to replayed initiations are ignored"
                 );
             }
@@ -74,9 +74,9 @@ fn a_forged_response_does_not_abort_the_handshake() {
     let (_, answer) = b.receive(ms(0), &first[0]).send.remove(0);
     for length in 0..answer.len() {
         let mut forged = answer[..length].to_vec();
-        assert_eq!(a.receive(ms(0), &forged), Received::default());
+        assert_eq!(a.receive(ms(0), &forged), ReceiveResult::default());
         forged.resize(answer.len(), 0x55);
-        assert_eq!(a.receive(ms(0), &forged), Received::default());
+        assert_eq!(a.receive(ms(0), &forged), ReceiveResult::default());
     }
     let payload = a.receive(ms(1), &answer).send;
     assert_eq!(b.receive(ms(1), &payload[0].1).message, Some((A, b"hello".to_vec())));
@@ -88,7 +88,7 @@ fn the_session_index_cannot_be_modified_in_transit() {
     let mut first = a.send(ms(0), B, b"hello".to_vec()).remove(0);
     first[11] ^= 1;
     let end = first.len() - 16;
-    let tag = first_tag(&b.public, &first[..end]); // Anyone with the configuration can do this.
+    let tag = initiation_mac(&b.public, &first[..end]); // Anyone with the configuration can do this.
     first[end..].copy_from_slice(&tag);
     let (_, mut answer) = b.receive(ms(0), &first).send.remove(0);
     answer[6] ^= 1;
@@ -126,7 +126,7 @@ fn handshakes_of_the_first_release_are_accepted() {
     let length = state.write_message(&[], &mut noise).unwrap();
     let head = [&[1, 1], a.cluster.tag.as_slice(), &[Service::Lease as u8], &7_u32.to_be_bytes()].concat();
     let mut first = [&head, &noise[..length]].concat();
-    first.extend(first_tag(&b.public, &first));
+    first.extend(initiation_mac(&b.public, &first));
     let (_, answer) = b.receive(ms(0), &first).send.remove(0);
     assert_eq!(answer[2..6], 7_u32.to_be_bytes());
     state.read_message(&answer[10..], &mut [0; 256]).unwrap(); // That release ignores the payload.

@@ -14,7 +14,8 @@ fn key(seed: u8) -> Key {
 }
 
 fn endpoint(me: u8, peers: &[(NodeId, u8)], cluster: &str, service: Service) -> Endpoint {
-    let mut endpoint = Endpoint::new(key(me), Cluster::new(cluster, &[], 0), service, ms(100), u32::from(me));
+    let mut endpoint =
+        Endpoint::new(key(me), HandshakeParameters::new(cluster, &[], 0), service, ms(100), u32::from(me));
     for (node, seed) in peers {
         endpoint.add_peer(*node, key(*seed).public());
     }
@@ -112,7 +113,7 @@ fn unknown_keys_clusters_and_services_are_rejected() {
         assert!(exchange(ms(0), &mut outsider, &mut b, B, b"let me in", &mut Vec::new()).is_empty());
         assert_eq!(b.sessions(), 0);
     }
-    for other in [Cluster::new("demo", b"psk", 0), Cluster::new("demo", &[], 1)] {
+    for other in [HandshakeParameters::new("demo", b"psk", 0), HandshakeParameters::new("demo", &[], 1)] {
         let mut other = Endpoint::new(key(1), other, Service::Lease, ms(100), 1);
         other.add_peer(B, key(2).public());
         let mut b = pair().1;
@@ -156,7 +157,7 @@ fn junk_creates_no_state() {
         if n % 3 == 0 && junk.len() > 2 {
             (junk[0], junk[1]) = (VERSION, u8::try_from(n % 4).unwrap());
         }
-        assert_eq!(b.receive(ms(0), &junk), Received::default());
+        assert_eq!(b.receive(ms(0), &junk), ReceiveResult::default());
     }
     assert_eq!(b.sessions(), 0);
 }

@@ -1,7 +1,7 @@
 //! Detects CPU, memory and I/O pressure, and problems with the wall clock.
 
 use super::{bad, warn};
-use hotspare_core::Stamp;
+use hotspare_core::Timestamp;
 use hotspare_daemon::clock;
 use hotspare_local::health::Finding;
 use std::time::Duration;
@@ -90,17 +90,17 @@ fn reclaimable_arc(arcstats: &str) -> Option<u64> {
 pub struct ClockMonitor {
     /// The wall-clock time of boot at the previous sample, and whether the clock was synchronised then.
     before: Option<(Duration, bool)>,
-    last_step: Option<(Stamp, String)>,
+    last_step: Option<(Timestamp, String)>,
 }
 
 impl ClockMonitor {
     pub fn sample(&mut self) -> Option<Finding> {
-        let (now, set) = (clock::now(), clock::is_set());
+        let (now, set) = (clock::now(), clock::is_synchronized());
         self.evaluate(now, clock::epoch(), set)
     }
 
     /// `set` is whether the clock is synchronised, if known. The step that first synchronises it is not reported.
-    fn evaluate(&mut self, now: Stamp, epoch: Duration, set: Option<bool>) -> Option<Finding> {
+    fn evaluate(&mut self, now: Timestamp, epoch: Duration, set: Option<bool>) -> Option<Finding> {
         if let Some((before, true)) = self.before.replace((epoch, set != Some(false)))
             && epoch.abs_diff(before) > STEP_MIN
         {
@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn reports_clock_steps_except_the_initial_one() {
-        let at = |seconds: u64| Stamp::default().plus(Duration::from_secs(seconds));
+        let at = |seconds: u64| Timestamp::default().plus(Duration::from_secs(seconds));
         let epoch = Duration::from_secs;
         let mut clock = ClockMonitor::default();
         assert_eq!(clock.evaluate(at(10), epoch(5), Some(false)), None);

@@ -27,7 +27,7 @@ impl NetworkMonitor {
         let mut counts = BTreeMap::new();
         for name in named {
             // This is only a warning. The lease client reacts immediately for groups with an address on the interface.
-            if Link::of(&name).is_ok_and(|link| !link.carrier) {
+            if Link::query(&name).is_ok_and(|link| !link.carrier) {
                 let next = format!("check the cable and the switch port, or run `ip link set {name} up`");
                 found.push(warn(&name, "the interface is down or has no carrier", &next));
             }

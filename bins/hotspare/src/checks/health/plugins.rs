@@ -1,9 +1,9 @@
 //! Runs user-defined health checks, which follow the conventions of Nagios plugins.
 
 use super::{bad, warn};
-use hotspare_daemon::child::wait_within;
-use hotspare_daemon::modes;
-use hotspare_daemon::shell_word;
+use hotspare_daemon::child::wait_or_kill;
+use hotspare_daemon::permissions;
+use hotspare_daemon::shell_quote;
 use hotspare_local::health::Finding;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use std::io::{PipeReader, Read};
@@ -55,7 +55,7 @@ fn start_if_safe(
     path: &Path,
     insecure: &dyn Fn(&Path) -> Option<String>,
 ) -> Result<(Child, PipeReader), (String, String)> {
-    let shown = shell_word(path.display());
+    let shown = shell_quote(path.display());
     if insecure(path).is_some() {
         let next =
             format!("run `chown root:root {shown}; chmod go-w {shown}`, and likewise for its parent directories");
@@ -68,9 +68,9 @@ fn start_if_safe(
 }
 
 fn collect(path: &Path, mut child: Child, message: PipeReader, timeout: Duration) -> Option<Finding> {
-    let ended = wait_within(&mut child, timeout);
+    let ended = wait_or_kill(&mut child, timeout);
     let (what, text) = (name(path), first_line(message));
-    let next = format!("runuser -u hotspare -- {}", shell_word(path.display()));
+    let next = format!("runuser -u hotspare -- {}", shell_quote(path.display()));
     let warning = |text: String| Some(warn(&what, text, &next));
     match ended {
         Ok(Some(status)) => match status.code() {
@@ -87,7 +87,7 @@ fn collect(path: &Path, mut child: Child, message: PipeReader, timeout: Duration
 
 /// Runs the installed checks.
 pub fn run_all() -> Vec<Finding> {
-    run_directory(Path::new(DIRECTORY), &modes::writable, TIMEOUT)
+    run_directory(Path::new(DIRECTORY), &permissions::writable, TIMEOUT)
 }
 
 fn start(path: &Path) -> std::io::Result<(Child, PipeReader)> {

@@ -1,7 +1,7 @@
 //! File systems that are full, or that the kernel has made read-only.
 
 use super::{bad, finding};
-use hotspare_daemon::shell_word;
+use hotspare_daemon::shell_quote;
 use hotspare_local::health::{Finding, Grade};
 use nix::sys::statvfs::statvfs;
 use std::collections::BTreeMap;
@@ -97,7 +97,7 @@ pub fn sample(mounts: &[Mount]) -> Vec<Finding> {
         if mount.read_only && mount.kind != "overlay" {
             let next = format!(
                 "check `journalctl -k -g 'error|remount'`, then unmount it and run `fsck {}`",
-                shell_word(&mount.source)
+                shell_quote(&mount.source)
             );
             let text = "remounted read-only by the kernel".into();
             return Some(Finding { group: mount.group.clone(), ..bad(place, text, &next) });
@@ -124,7 +124,7 @@ fn fullness(place: &str, space: (u64, u64), files: (u64, u64)) -> Option<Finding
         percent if percent < PERCENT.0 && left < BYTES.0 => Some(Grade::Warn),
         _ => None,
     };
-    let word = shell_word(place);
+    let word = shell_quote(place);
     let next = format!("free some space or grow the file system; see `du -xh {word} | sort -h | tail`");
     let of_space = full(space).and_then(|full| {
         let text = format!("{full} % full, {} MiB free", space.0 >> 20);

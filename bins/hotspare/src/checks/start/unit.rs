@@ -127,7 +127,7 @@ impl StartSettings {
 
     /// Returns the first missing prerequisite. `is_primary_only` identifies paths that exist only on the primary.
     pub fn missing_prerequisite(&self, unit: &str, is_primary_only: &dyn Fn(&Path) -> bool) -> Option<Problem> {
-        let edit = || format!("see `systemctl cat {}`", hotspare_daemon::shell_word(unit));
+        let edit = || format!("see `systemctl cat {}`", hotspare_daemon::shell_quote(unit));
         let [user, group] = &self.owners;
         if !user.is_empty()
             && user.parse::<u32>().is_err()

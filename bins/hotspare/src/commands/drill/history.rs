@@ -1,6 +1,6 @@
 //! Drill results, stored in a file and in the journal of the node that ran the command.
 
-use hotspare_daemon::{Exit, Failure, Priority, journal, message_id, print, whole};
+use hotspare_daemon::{Exit, Failure, Priority, atomic_file, journal, message_id, print};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 
@@ -54,16 +54,16 @@ impl DrillResult {
             ("REASON", self.summary()),
         ];
         let message = format!("{group}: drill {what}: {}", self.summary());
-        if let Err(error) = journal::keep(message_id::DRILL, priority, message, &fields) {
+        if let Err(error) = journal::record_operator_action(message_id::DRILL, priority, message, &fields) {
             eprintln!("hotspare: cannot log the result to the journal: {error}");
         }
         let path = Path::new(FILE);
         let text = append(&read(path)?, self);
         let put = || {
-            path.parent().map_or(Ok(()), whole::folder)?;
-            whole::write(path, text.as_bytes(), 0o644)
+            path.parent().map_or(Ok(()), atomic_file::create_directory)?;
+            atomic_file::write(path, text.as_bytes(), 0o644)
         };
-        put().map_err(Exit::CantCreate.why(format!("cannot save the result to {FILE}")))
+        put().map_err(Exit::CantCreate.context(format!("cannot save the result to {FILE}")))
     }
 }
 
@@ -77,7 +77,7 @@ pub fn seconds(ms: u64) -> String {
 fn read(file: &Path) -> Result<String, Failure> {
     match std::fs::read(file) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(Exit::IoErr.why(format!("cannot read {}", file.display()))(error))
+            Err(Exit::IoErr.context(format!("cannot read {}", file.display()))(error))
         }
         read => Ok(String::from_utf8_lossy(&read.unwrap_or_default()).into_owned()),
     }
@@ -96,7 +96,10 @@ pub fn list(json: bool) -> Result<Exit, Failure> {
     let text = read(Path::new(FILE))?;
     let all: Vec<DrillResult> = text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
     if json {
-        print(format!("{}\n", serde_json::to_string_pretty(&all).map_err(Exit::Software.why("cannot encode JSON"))?));
+        print(format!(
+            "{}\n",
+            serde_json::to_string_pretty(&all).map_err(Exit::Software.context("cannot encode JSON"))?
+        ));
     } else if all.is_empty() {
         print("no drill has been run from this node\n");
     } else {

@@ -15,7 +15,7 @@ use std::time::Duration;
 /// Time allowed for a reboot.
 const BOOT_TIMEOUT: Duration = Duration::from_secs(600);
 /// Time after which hotspare-replicate treats an unresponsive disk as failed.
-const DISK_TIMEOUT: Duration = hotspare_replicate::DISK_PATIENCE;
+const DISK_TIMEOUT: Duration = hotspare_replicate::DISK_TIMEOUT;
 const STALL_DURATION: Duration = Duration::from_secs(20);
 /// Time allowed for recovery from any fault other than a power cut.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(130);
@@ -74,7 +74,7 @@ impl<'a> Plan<'a> {
         let goes = matches!(what, Fault::Power | Fault::Link) && primary == snapshot.me;
         if goes {
             let others: Vec<&str> =
-                config.living().map(|node| node.name.as_str()).filter(|name| *name != primary).collect();
+                config.active_nodes().map(|node| node.name.as_str()).filter(|name| *name != primary).collect();
             let command = format!("hotspare drill {} {}", fault_name(what), args.group);
             return Err(refusal(format!(
                 "{primary} is the primary of {}, so the fault would interrupt this command\nOn {}, run: {command}",
@@ -238,7 +238,7 @@ fn inspect_primary(primary: &str, group: &str) -> Result<agent::PrimaryInfo, Fai
     let look = NodeRequest::Drill { act: DrillAction::Inspect { group: group.into() } };
     match remote::call(primary, &look).map_err(|error| error.into_failure(primary))? {
         NodeReply::Text { text } => {
-            serde_json::from_str(&text).map_err(Exit::Protocol.why(format!("{primary}: unexpected reply")))
+            serde_json::from_str(&text).map_err(Exit::Protocol.context(format!("{primary}: unexpected reply")))
         }
         other => Err(Failure::new(Exit::Protocol, format!("{primary}: unexpected reply {other:?}"))),
     }
@@ -257,7 +257,7 @@ fn describe_fault(what: Fault, primary: &str, group: &str, cut: Duration) -> Str
 /// Picks the first node that reaches the service: non-candidates first, then candidates from the least preferred.
 fn choose_client_node(config: &Config, group: &Group, primary: &str, client: &str) -> Result<String, Failure> {
     let eligible = |name: &&String| group.candidates.contains(name);
-    let others: Vec<&String> = config.living().map(|node| &node.name).filter(|name| *name != primary).collect();
+    let others: Vec<&String> = config.active_nodes().map(|node| &node.name).filter(|name| *name != primary).collect();
     let apart = others.iter().copied().filter(|name| !eligible(name));
     let mut wrong = Vec::new();
     for name in apart.chain(group.candidates.iter().rev().filter(|name| others.contains(name))) {

@@ -2,7 +2,7 @@
 
 use crate::local::hook::Notification;
 use crate::state::assessment::span;
-use hotspare_daemon::whole;
+use hotspare_daemon::atomic_file;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -86,7 +86,7 @@ impl Queue {
 
     fn save(&self) {
         let bytes = serde_json::to_vec(&self.pending).expect("plain data");
-        if let Err(error) = whole::write(&self.file, &bytes, 0o644) {
+        if let Err(error) = atomic_file::write(&self.file, &bytes, 0o644) {
             eprintln!("cannot write {}: {error}; a restart would lose pending notifications", self.file.display());
         }
     }

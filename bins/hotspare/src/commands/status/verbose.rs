@@ -128,13 +128,17 @@ fn seconds(ms: u64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_local::{CandidateLine, FenceLine, VoterLine};
+    use hotspare_local::{CandidateSummary, FenceStatus, VoterSummary};
 
     #[test]
     fn renders_every_section() {
-        let voter =
-            |name: &str, answering| VoterLine { name: name.into(), answering, silent_ms: Some(4200), refuses: false };
-        let candidate = |name: &str, ready, holder| CandidateLine {
+        let voter = |name: &str, answering| VoterSummary {
+            name: name.into(),
+            answering,
+            silent_ms: Some(4200),
+            refuses: false,
+        };
+        let candidate = |name: &str, ready, holder| CandidateSummary {
             name: name.into(),
             ready,
             holder,
@@ -168,7 +172,7 @@ mod tests {
             config: "0".into(),
             paused: true,
             groups: vec![group],
-            fences: vec![FenceLine { node: "beta".into(), shooting: false, tried_s: Some(7300), wrong: Vec::new() }],
+            fences: vec![FenceStatus { node: "beta".into(), shooting: false, tried_s: Some(7300), wrong: Vec::new() }],
         };
         let expected = "\
 cluster demo, seen from alpha

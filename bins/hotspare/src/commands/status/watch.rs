@@ -1,7 +1,7 @@
 //! `hotspare status --watch`: redraw every second, truncated so that the verdict never scrolls away.
 
 use crate::state::snapshot::{clock_time, render_status};
-use hotspare_daemon::{Exit, Failure, plain, try_print};
+use hotspare_daemon::{Exit, Failure, escape_controls, try_print};
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
@@ -19,9 +19,9 @@ pub fn watch() -> Result<Exit, Failure> {
             let size = terminal_size::terminal_size_of(&out)
                 .map_or(DEFAULT_SIZE, |(wide, high)| (wide.0.into(), high.0.into()));
             // Overwrite line by line, because clearing the screen would flicker.
-            let lines = fit(&plain(&text, true), &clock_time(0), size).join("\n\x1b[K");
+            let lines = fit(&escape_controls(&text, true), &clock_time(0), size).join("\n\x1b[K");
             let shown = out.write_all(format!("\x1b[H\x1b[K{lines}\x1b[J").as_bytes()).and_then(|()| out.flush());
-            shown.map_err(Exit::IoErr.why("cannot write the output"))?;
+            shown.map_err(Exit::IoErr.context("cannot write the output"))?;
         } else if !try_print(format_args!("{text}{}\n\n", clock_time(0)))? {
             return Ok(Exit::Done);
         }

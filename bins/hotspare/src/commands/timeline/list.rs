@@ -3,14 +3,14 @@
 use crate::local::node;
 use crate::remote::{self, NodeReply, NodeRequest};
 use crate::state::assessment::span;
-use crate::state::timeline::{date, find, moves_here};
+use crate::state::timeline::{date, find, local_history};
 use hotspare_daemon::{Exit, Failure, print};
-use hotspare_local::moves::Move;
+use hotspare_local::moves::FailoverRecord;
 
 pub fn list(group: &str, json: bool) -> Result<Exit, Failure> {
     let (me, of) = (node::config_and_name().map(|(_, me)| me), find(group)?.1);
     let ask = |node: &String| match me.as_ref() {
-        Some(me) if me == node => moves_here(group).map_err(|failure| failure.message),
+        Some(me) if me == node => local_history(group).map_err(|failure| failure.message),
         _ => match remote::call(node, &NodeRequest::Moves { group: group.into() }) {
             Ok(NodeReply::Moves { moves }) => Ok(moves),
             Ok(other) => Err(format!("unexpected reply {other:?}")),
@@ -19,7 +19,7 @@ pub fn list(group: &str, json: bool) -> Result<Exit, Failure> {
     };
     let entries =
         |node| ask(node).inspect_err(|why| eprintln!("hotspare: cannot read the history of {node}: {why}")).ok();
-    let entries: Vec<Vec<Move>> = of.candidates.iter().filter_map(entries).collect();
+    let entries: Vec<Vec<FailoverRecord>> = of.candidates.iter().filter_map(entries).collect();
     if entries.is_empty() {
         return Err(Failure::new(
             Exit::Unavailable,
@@ -29,7 +29,10 @@ pub fn list(group: &str, json: bool) -> Result<Exit, Failure> {
     let mut all = entries.concat();
     all.sort_by_key(|one| one.at_ms);
     if json {
-        print(format!("{}\n", serde_json::to_string_pretty(&all).map_err(Exit::Software.why("cannot encode JSON"))?));
+        print(format!(
+            "{}\n",
+            serde_json::to_string_pretty(&all).map_err(Exit::Software.context("cannot encode JSON"))?
+        ));
     } else if all.is_empty() {
         print(format!("no takeover of {group} has been recorded\n"));
     } else {
@@ -38,7 +41,7 @@ pub fn list(group: &str, json: bool) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-fn line(one: &Move) -> String {
+fn line(one: &FailoverRecord) -> String {
     let what = match one.from.as_ref().zip(one.out_ms) {
         Some((from, ms)) => format!("{from} -> {}, outage up to {}", one.to, span(ms)),
         None => format!("started on {}", one.to),

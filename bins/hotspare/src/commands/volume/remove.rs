@@ -20,7 +20,7 @@ pub fn run(cluster: &ClusterVolume, discard: bool, confirmation: Confirmation) -
         Some(mount) if is_last => format!(
             "Volume {name} will be copied to the local directory {} on {primary}.\n\
              Group {group} will restart once, with {primary} as its only candidate: no other node will have the data.\n",
-            mount.place
+            mount.mount_point
         ),
         _ => {
             let reason =

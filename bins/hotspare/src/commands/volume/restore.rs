@@ -18,7 +18,7 @@ pub fn run(cluster: &ClusterVolume, image: &Path, confirmation: Confirmation) ->
     let me = config_and_name().map(|(_, me)| me).filter(|me| cluster.nodes.contains(me));
     let me =
         &me.ok_or_else(|| refusal(format!("this node has no replica; run this on {}", cluster.nodes.join(" or "))))?;
-    let image = image.canonicalize().map_err(Exit::Usage.why(format!("cannot read {}", image.display())))?;
+    let image = image.canonicalize().map_err(Exit::Usage.context(format!("cannot read {}", image.display())))?;
     cluster.run(me, VolumeAction::WriteImage { image: image.clone(), dry_run: true })?;
     let states = cluster.states()?;
     ensure_not_paused(&states)?;

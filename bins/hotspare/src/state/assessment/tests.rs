@@ -2,9 +2,9 @@
 
 use super::*;
 
-fn candidate(name: &str, condition: Condition) -> CandidateState {
+fn candidate(name: &str, condition: CandidateCondition) -> CandidateState {
     let voters = ["alpha", "beta", "witness"].map(str::to_owned).to_vec();
-    let state = if condition == Condition::Leads { "leads".into() } else { "stands by for alpha".into() };
+    let state = if condition == CandidateCondition::Primary { "leads".into() } else { "stands by for alpha".into() };
     CandidateState {
         name: name.into(),
         condition: Some(condition),
@@ -17,7 +17,7 @@ fn candidate(name: &str, condition: Condition) -> CandidateState {
 fn rendered(change: impl Fn(&mut GroupState)) -> (Grade, String) {
     let config = Config::parse("three-node.kdl", include_str!("../../../../../kdl-examples/three-node.kdl")).unwrap();
     let group = &config.groups[0];
-    let candidate = vec![candidate("alpha", Condition::Leads), candidate("beta", Condition::Ready)];
+    let candidate = vec![candidate("alpha", CandidateCondition::Primary), candidate("beta", CandidateCondition::Ready)];
     let mut facts = GroupState {
         group,
         candidates: candidate,
@@ -47,7 +47,7 @@ OK       default runs on alpha, and beta can take over
 fn failed_group_is_down_with_an_action() {
     let failed = |ms| Some(UnitFailure { what: "nginx.service (exit-code)".into(), ms, retry_ms: 122_000 - ms });
     let (grade, text) = rendered(|facts| {
-        facts.candidates.iter_mut().for_each(|candidate| candidate.condition = Some(Condition::Unready));
+        facts.candidates.iter_mut().for_each(|candidate| candidate.condition = Some(CandidateCondition::Unready));
         facts.candidates[0].failed = failed(21_000);
         facts.candidates[1].failed = failed(15_000);
     });
@@ -106,7 +106,7 @@ fn each_degradation_has_a_reason_and_an_action() {
     assert!(grade == Grade::Down && text.contains("CUT OFF  beta reaches 1 of 3 voters"), "{text}");
     let (grade, text) = first(&|facts| {
         facts.candidates[0].paused = true;
-        facts.candidates[0].condition = Some(Condition::Lacks);
+        facts.candidates[0].condition = Some(CandidateCondition::Incomplete);
         facts.candidates[0].state = "leads; web.service does not run".into();
     });
     assert!(grade == Grade::Down && text.contains("reason: leads; web.service does not run"), "{text}");
@@ -151,7 +151,7 @@ fn the_grade_follows_what_other_nodes_observe() {
 #[test]
 fn json_keeps_its_released_values() {
     let config = Config::parse("three-node.kdl", include_str!("../../../../../kdl-examples/three-node.kdl")).unwrap();
-    let mut alpha = candidate("alpha", Condition::Leads);
+    let mut alpha = candidate("alpha", CandidateCondition::Primary);
     alpha.moved = Some(Takeover { from: "beta".into(), ms: 60_000, out_ms: 900 });
     alpha.voters = Some(vec!["alpha".into(), "witness".into()]);
     let silent = CandidateState { name: "beta".into(), ..CandidateState::default() };
@@ -197,7 +197,7 @@ fn many_groups_are_sorted_by_severity_and_summarised() {
     let more = (0..63).map(|n| format!("group \"g{n}\" {{ candidates \"alpha\" \"beta\"; unit \"g{n}.service\"; }}\n"));
     let text = include_str!("../../../../../kdl-examples/three-node.kdl").to_owned() + &more.collect::<String>();
     let config = Config::parse("many.kdl", &text).unwrap();
-    let well = vec![candidate("alpha", Condition::Leads), candidate("beta", Condition::Ready)];
+    let well = vec![candidate("alpha", CandidateCondition::Primary), candidate("beta", CandidateCondition::Ready)];
     let of = |group| GroupState {
         group,
         candidates: well.clone(),
@@ -207,7 +207,7 @@ fn many_groups_are_sorted_by_severity_and_summarised() {
         reachability: None,
     };
     let mut facts: Vec<_> = config.groups.iter().filter(|group| !group.is_lock()).map(of).collect();
-    facts[63].candidates[0].condition = Some(Condition::Unready);
+    facts[63].candidates[0].condition = Some(CandidateCondition::Unready);
     facts[1].candidates[0].moved = Some(Takeover { from: "beta".into(), ms: 1, out_ms: 900 });
     let (grade, text) = render(&config, "beta", &facts, &[], &|_| "12:00".into(), false);
     assert!(grade == Grade::Down && text.starts_with("DOWN     g62 is not running"), "{text}");

@@ -2,11 +2,11 @@
 
 use crate::state::assessment::{CandidateState, GroupState};
 use hotspare_config::{Config, Group};
-use hotspare_core::desk::Desk;
 use hotspare_core::lease::{Input, LeaseConfig, PhaseName};
-use hotspare_core::voter::{Memory, Register, Voter};
+use hotspare_core::virtual_cluster::VirtualCluster;
+use hotspare_core::voter::{Register, VolatileState, Voter};
 use hotspare_core::{Epoch, NodeId};
-use hotspare_wire::Condition;
+use hotspare_wire::CandidateCondition;
 use std::time::Duration;
 
 /// If no node has taken over by then, none will without intervention.
@@ -38,18 +38,19 @@ pub fn simulate(
     // A node's arbiter and lease client can fail independently, so they get separate IDs.
     let vote_of = |node: NodeId| NodeId(!node.0);
     let votes: Vec<NodeId> = config.voter_ids().into_iter().map(vote_of).collect();
-    let voter = || Voter::new(candidates.clone(), group.timetable, (Register::default(), Memory::default()), None);
+    let voter =
+        || Voter::new(candidates.clone(), group.timetable, (Register::default(), VolatileState::default()), None);
     let voters = votes.iter().map(|id| (*id, voter())).collect();
     let configs = candidates.iter().map(|me| lease(group, *me, &candidates, &votes));
-    let mut desk = Desk::on(voters, configs.collect());
+    let mut desk = VirtualCluster::with_voters(voters, configs.collect());
     if let Some(answering) = facts.primary().and_then(|candidate| candidate.voters.as_ref()) {
         let silent = config.voters.iter().filter(|voter| !answering.contains(voter) && *voter != primary);
-        desk.cut.extend(silent.map(|name| vote_of(NodeId::of(name))));
+        desk.partitioned.extend(silent.map(|name| vote_of(NodeId::of(name))));
     }
     desk.input(first, Input::Standby(true));
     desk.run(TIME_LIMIT_MS);
     let eligible = |candidate: &&CandidateState| {
-        candidate.condition == Some(Condition::Ready) || destination == Some(NodeId::of(&candidate.name))
+        candidate.condition == Some(CandidateCondition::Ready) || destination == Some(NodeId::of(&candidate.name))
     };
     for candidate in facts.candidates.iter().filter(|candidate| eligible(candidate) && candidate.name != primary) {
         desk.input(NodeId::of(&candidate.name), Input::Standby(true));
@@ -59,7 +60,7 @@ pub fn simulate(
     }
     desk.run(TIME_LIMIT_MS);
     let began = desk.ms();
-    desk.cut.extend(ids(lost_nodes).into_iter().flat_map(|id| [id, vote_of(id)]));
+    desk.partitioned.extend(ids(lost_nodes).into_iter().flat_map(|id| [id, vote_of(id)]));
     let moves = trigger.is_some() || lost_nodes.iter().any(|name| name == primary);
     if let Some(input) = trigger {
         desk.input(first, input);
@@ -71,7 +72,7 @@ pub fn simulate(
         if desk.phase(first) != PhaseName::Held {
             outcome.stops_ms.get_or_insert(after);
         }
-        let leads = |id: &&NodeId| desk.phase(**id) == PhaseName::Held && !desk.cut.contains(id);
+        let leads = |id: &&NodeId| desk.phase(**id) == PhaseName::Held && !desk.partitioned.contains(id);
         outcome.primary = candidates.iter().find(|id| leads(id) && !(moves && **id == first)).copied();
         outcome.after_ms = after;
         // If no takeover is expected, run to the end to confirm that the primary keeps its lease.

@@ -5,10 +5,10 @@ use super::{CreateOptions, create, signatures};
 use crate::local_backing;
 use crate::storage::backing::data_bytes;
 use crate::storage::length;
-use hotspare_config::{Group, Node, Place, Volume};
+use hotspare_config::{BackingConfig, Group, Node, Volume};
 use hotspare_daemon::{Exit, Failure, say};
 use hotspare_local::Client;
-use hotspare_volume::layout::{self, SHEET};
+use hotspare_volume::layout::{self, METADATA_BLOCK};
 use std::fs::File;
 use std::io::{Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
@@ -18,15 +18,15 @@ use std::time::{Duration, Instant};
 const VOTER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns whether the backing has hotspare metadata, valid or not. Works while the backing is in use.
-pub fn has_metadata(backing: &Place, volume: &str) -> bool {
+pub fn has_metadata(backing: &BackingConfig, volume: &str) -> bool {
     if let Some(file) = &backing.metadata {
         return file.exists();
     }
     let Ok(mut disk) = File::open(&backing.path) else { return false };
     let sizes = [disk.seek(SeekFrom::End(0)).ok(), length::recorded(&length::directory(), volume)];
     sizes.into_iter().flatten().any(|size| {
-        let mut pages = vec![0; 2 * SHEET];
-        disk.read_exact_at(&mut pages, data_bytes(size)).is_ok() && layout::is_ours(&pages)
+        let mut pages = vec![0; 2 * METADATA_BLOCK];
+        disk.read_exact_at(&mut pages, data_bytes(size)).is_ok() && layout::has_signature(&pages)
     })
 }
 

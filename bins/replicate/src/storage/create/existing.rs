@@ -4,7 +4,7 @@ use crate::storage::backing::Backing;
 use crate::storage::external::ExternalMetadata;
 use hotspare_config::{Group, Node, Volume};
 use hotspare_local::{Client, ControlReply, ControlRequest};
-use hotspare_volume::layout::{self, PEERS_MAX, SHEET, Unusable};
+use hotspare_volume::layout::{self, METADATA_BLOCK, MetadataError, PEERS_MAX};
 use hotspare_volume::{Range, Superblock};
 use serde::Deserialize;
 use std::io;
@@ -22,7 +22,7 @@ pub enum ExistingReplica {
     None,
     Valid(Superblock),
     /// Unusable metadata, with the surviving superblock if there is one.
-    Damaged(Unusable, Option<Superblock>),
+    Damaged(MetadataError, Option<Superblock>),
 }
 
 impl ExistingReplica {
@@ -38,7 +38,7 @@ impl ExistingReplica {
         let ends = [Some(backing.total), noted.filter(|noted| *noted < backing.total)];
         for total in ends.into_iter().flatten() {
             let sheets = read_pages(backing, backing.capacity_of(total))?;
-            if backing.external().is_some_and(ExternalMetadata::exists) || layout::is_ours(&sheets) {
+            if backing.external().is_some_and(ExternalMetadata::exists) || layout::has_signature(&sheets) {
                 return Ok(ExistingReplica::Damaged(why, layout::either_superblock(&sheets)));
             }
         }
@@ -62,12 +62,12 @@ impl ExistingReplica {
 fn read_pages(backing: &Backing, at: u64) -> io::Result<Vec<u8>> {
     match backing.external() {
         Some(external) if external.exists() => {
-            let mut bytes = vec![0; 2 * SHEET];
+            let mut bytes = vec![0; 2 * METADATA_BLOCK];
             external.file().read_exact_at(&mut bytes, ExternalMetadata::BASE)?;
             Ok(bytes)
         }
-        Some(_) => Ok(vec![0; 2 * SHEET]),
-        None => Ok(backing.read(Range { at, len: (SHEETS * SHEET) as u64 })?.bytes().to_vec()),
+        Some(_) => Ok(vec![0; 2 * METADATA_BLOCK]),
+        None => Ok(backing.read(Range { at, len: (SHEETS * METADATA_BLOCK) as u64 })?.bytes().to_vec()),
     }
 }
 
@@ -91,7 +91,7 @@ impl VoterRecord {
 
 fn query_lease_client(group: &Group) -> Option<VoterRecord> {
     let mut client = Client::leased().ok()?;
-    client.patience(Some(TIMEOUT)).ok()?;
+    client.set_timeout(Some(TIMEOUT)).ok()?;
     let Ok(ControlReply::Status(status)) = client.call(&ControlRequest::Status) else { return None };
     let seen = status.groups.into_iter().find(|seen| seen.name == group.name)?;
     Some(VoterRecord { copies: seen.copies, epoch: seen.epoch, holder: seen.holder })
@@ -99,7 +99,7 @@ fn query_lease_client(group: &Group) -> Option<VoterRecord> {
 
 fn query_voter(cluster: &str, group: &Group) -> Option<VoterRecord> {
     let mut client = Client::connect(Path::new(hotspare_local::ARBITER), "hotspare-arbiter").ok()?;
-    client.patience(Some(TIMEOUT)).ok()?;
+    client.set_timeout(Some(TIMEOUT)).ok()?;
     parse_record(&client.line().ok()?, cluster, &group.name)
 }
 
@@ -119,7 +119,7 @@ pub fn unique_data_reason(
     record: &VoterRecord,
 ) -> Option<String> {
     let (content, in_sync) = (existing.content(), &record.copies);
-    if !existing.was_used() || content.is_some_and(|content| !content.whole && !content.past.restored) {
+    if !existing.was_used() || content.is_some_and(|content| !content.consistent && !content.history.restored) {
         return None;
     }
     let mine = content.is_none_or(|content| (content.volume, content.node) == (volume.id, me.id));

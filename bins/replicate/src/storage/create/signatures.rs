@@ -107,7 +107,7 @@ pub fn describe<'a>(all: impl IntoIterator<Item = &'a Signature>) -> String {
 fn wipefs(arguments: &[&str], path: &Path) -> Result<Output, Failure> {
     let done = Command::new("wipefs").args(arguments).arg(path).env("LC_ALL", "C").stdin(Stdio::null()).output();
     let help = "cannot run wipefs (from util-linux) to check the disk for existing data";
-    let done = done.map_err(Exit::Unavailable.why(help))?;
+    let done = done.map_err(Exit::Unavailable.context(help))?;
     if done.status.success() {
         return Ok(done);
     }
@@ -121,7 +121,7 @@ fn wipefs(arguments: &[&str], path: &Path) -> Result<Output, Failure> {
 /// Fails if wipefs fails or its output is invalid.
 pub fn scan(path: &Path) -> Result<Vec<Signature>, Failure> {
     let output = wipefs(&["--json", "--output", "TYPE,USAGE,LABEL,UUID"], path)?.stdout;
-    parse(&output).map_err(Exit::Protocol.why("cannot parse the output of wipefs"))
+    parse(&output).map_err(Exit::Protocol.context("cannot parse the output of wipefs"))
 }
 
 fn parse(output: &[u8]) -> serde_json::Result<Vec<Signature>> {

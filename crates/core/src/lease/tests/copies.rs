@@ -1,9 +1,9 @@
 //! Tests of the in-sync set and its effect on eligibility (D0 to D5, D8).
 
-use super::desk::*;
-use crate::lease::{Command, CopyState, Input, LeaseConfig, PhaseName, Verdict};
+use super::fixture::*;
+use crate::lease::{Command, Input, LeaseConfig, PhaseName, ReplicaState, Verdict};
 use crate::message::ToVoter;
-use crate::{Copies, Epoch, NodeId, NodeSet, Noted};
+use crate::{Checkpoint, Epoch, InSyncSet, NodeId, NodeSet};
 
 fn set(nodes: &[NodeId]) -> NodeSet {
     NodeSet::of(nodes.iter().copied()).unwrap()
@@ -11,28 +11,28 @@ fn set(nodes: &[NodeId]) -> NodeSet {
 
 /// Data that was created on A.
 fn with_data(config: &mut LeaseConfig) {
-    config.data = Some(CopyState { born_here: config.me == A, fit: true });
+    config.data = Some(ReplicaState { is_initial: config.me == A, promotable: true });
 }
 
-fn led_by_a() -> Desk {
-    let mut desk = Desk::new(&[A, B], &[A, B], with_data);
+fn led_by_a() -> VirtualCluster {
+    let mut desk = VirtualCluster::new(&[A, B], &[A, B], with_data);
     desk.run(2000);
     assert_eq!(desk.leader(), Some(A));
     desk
 }
 
 /// What the voters agree on, as the first of them has it.
-fn recorded(desk: &Desk) -> Copies {
+fn recorded(desk: &VirtualCluster) -> InSyncSet {
     desk.voters[&VOTERS[0]].register().accepted.expect("something was chosen").1.copies
 }
 
-fn ack_set(desk: &Desk, node: NodeId) -> Option<NodeSet> {
+fn ack_set(desk: &VirtualCluster, node: NodeId) -> Option<NodeSet> {
     desk.leases[&node].ack_set()
 }
 
 #[test]
 fn d0_first_primary_has_the_initial_replica() {
-    let mut desk = Desk::new(&[A, B], &[B], with_data);
+    let mut desk = VirtualCluster::new(&[A, B], &[B], with_data);
     desk.run(20_000);
     assert_eq!(desk.leader(), None, "B has nothing");
     assert_eq!(desk.ask(B, None), [Verdict::NotReady(B)]);
@@ -45,13 +45,13 @@ fn d0_first_primary_has_the_initial_replica() {
 }
 
 /// What a new configuration does to a lease client that is there already.
-fn gets_data(desk: &mut Desk, node: NodeId, born_here: bool) {
-    desk.leases.get_mut(&node).unwrap().config.data = Some(CopyState { born_here, fit: true });
+fn gets_data(desk: &mut VirtualCluster, node: NodeId, born_here: bool) {
+    desk.leases.get_mut(&node).unwrap().config.data = Some(ReplicaState { is_initial: born_here, promotable: true });
 }
 
 #[test]
 fn d0_volume_added_to_running_group() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     gets_data(&mut desk, A, true);
     gets_data(&mut desk, B, false);
     desk.run(2000);
@@ -65,7 +65,7 @@ fn d0_volume_added_to_running_group() {
 
 #[test]
 fn d0_initial_replica_on_standby() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     gets_data(&mut desk, A, false);
     gets_data(&mut desk, B, true);
     desk.run(1000);
@@ -81,15 +81,16 @@ fn d0_initial_replica_on_standby() {
 
 #[test]
 fn h0_a_replica_that_cannot_be_promoted_does_not_lead() {
-    let mut desk =
-        Desk::new(&[A, B], &[A, B], |config| config.data = Some(CopyState { born_here: config.me == A, fit: false }));
+    let mut desk = VirtualCluster::new(&[A, B], &[A, B], |config| {
+        config.data = Some(ReplicaState { is_initial: config.me == A, promotable: false })
+    });
     desk.run(20_000);
     assert_eq!(desk.leader(), None, "its program does not run yet");
-    desk.input(A, Input::Data(CopyState { born_here: true, fit: true }));
+    desk.input(A, Input::Data(ReplicaState { is_initial: true, promotable: true }));
     desk.run(2000);
     assert_eq!(desk.leader(), Some(A));
-    let mut without = Desk::led_by_a();
-    without.input(B, Input::Data(CopyState { born_here: false, fit: false }));
+    let mut without = VirtualCluster::led_by_a();
+    without.input(B, Input::Data(ReplicaState { is_initial: false, promotable: false }));
     assert!(without.leases[&B].status().standby, "a group without data has no such rule");
     without.ask(A, Some(B));
     without.run(500);
@@ -99,11 +100,11 @@ fn h0_a_replica_that_cannot_be_promoted_does_not_lead() {
 #[test]
 fn d4_writes_wait_for_joining_replica_before_vote() {
     let mut desk = led_by_a();
-    desk.cut.extend(VOTERS);
+    desk.partitioned.extend(VOTERS);
     desk.input(A, Input::InSync(set(&[A, B])));
     assert_eq!(ack_set(&desk, A), Some(set(&[A, B])));
     assert_eq!(recorded(&desk).insync, set(&[A]));
-    desk.cut.clear();
+    desk.partitioned.clear();
     desk.run(300);
     assert_eq!((recorded(&desk).rev, recorded(&desk).insync), (1, set(&[A, B])));
     assert!(desk.commands.iter().any(|(.., command)| *command == Command::Copies(recorded(&desk))));
@@ -114,10 +115,10 @@ fn d3_writes_wait_for_leaving_replica_until_vote() {
     let mut desk = led_by_a();
     desk.input(A, Input::InSync(set(&[A, B])));
     desk.run(300);
-    desk.cut.extend(VOTERS);
+    desk.partitioned.extend(VOTERS);
     desk.input(A, Input::InSync(set(&[A])));
     assert_eq!(ack_set(&desk, A), Some(set(&[A, B])), "nobody has agreed yet");
-    desk.cut.clear();
+    desk.partitioned.clear();
     desk.run(400);
     assert_eq!((recorded(&desk).rev, recorded(&desk).insync), (2, set(&[A])));
     assert_eq!(ack_set(&desk, A), Some(set(&[A])));
@@ -132,10 +133,10 @@ fn d1_a_change_whose_fate_is_unknown_counts() {
     desk.input(A, Input::InSync(set(&[A])));
     let before = desk.sent(A, |message| matches!(message, ToVoter::Accept { .. })).len();
     assert!(before >= 2);
-    desk.cut.extend(VOTERS);
+    desk.partitioned.extend(VOTERS);
     desk.input(A, Input::InSync(set(&[A, B])));
     assert_eq!(ack_set(&desk, A), Some(set(&[A, B])));
-    desk.cut.clear();
+    desk.partitioned.clear();
     desk.run(600);
     assert_eq!(recorded(&desk).insync, set(&[A, B]));
 }
@@ -162,7 +163,7 @@ fn unacknowledged_obsolete_change_is_reverted() {
 #[test]
 fn d5_d8_only_in_sync_replica_takes_over_and_keeps_the_set() {
     let mut desk = led_by_a();
-    desk.cut.insert(A);
+    desk.partitioned.insert(A);
     desk.gates = false;
     desk.run(5000);
     assert_eq!(desk.leader(), None, "B has not all that was acknowledged");
@@ -170,11 +171,11 @@ fn d5_d8_only_in_sync_replica_takes_over_and_keeps_the_set() {
     desk.input(A, Input::InSync(set(&[A, B])));
     desk.run(300);
     let before = recorded(&desk);
-    desk.cut.insert(A);
+    desk.partitioned.insert(A);
     desk.leases.remove(&A);
     desk.run(2000);
     assert_eq!(desk.leader(), Some(B));
-    assert_eq!(recorded(&desk), Copies { rev: 0, ..before });
+    assert_eq!(recorded(&desk), InSyncSet { rev: 0, ..before });
     assert_eq!(ack_set(&desk, B), Some(set(&[A, B])), "until B asks for less");
     desk.input(B, Input::InSync(set(&[B])));
     desk.run(300);
@@ -185,15 +186,15 @@ fn d5_d8_only_in_sync_replica_takes_over_and_keeps_the_set() {
 #[test]
 fn checkpoint_carries_over_to_next_term() {
     let mut desk = led_by_a();
-    let noted = Noted::at(Epoch(1), 7);
+    let noted = Checkpoint::at(Epoch(1), 7);
     desk.input(A, Input::Noted(noted));
     desk.input(A, Input::InSync(set(&[A, B])));
     desk.run(300);
     assert_eq!((recorded(&desk).noted(), recorded(&desk).insync), (noted, set(&[A, B])));
-    desk.input(A, Input::Noted(Noted::at(Epoch(1), 6)));
+    desk.input(A, Input::Noted(Checkpoint::at(Epoch(1), 6)));
     desk.run(300);
     assert_eq!(recorded(&desk).noted(), noted, "an older one is no news");
-    desk.cut.insert(A);
+    desk.partitioned.insert(A);
     desk.leases.remove(&A);
     desk.run(2000);
     assert_eq!((desk.leader(), desk.leases[&B].copies().map(|copies| copies.noted())), (Some(B), Some(noted)));
@@ -220,19 +221,19 @@ fn invalid_set_is_not_proposed() {
         desk.input(A, Input::InSync(wrong));
         assert_eq!(ack_set(&desk, A), Some(set(&[A])), "{wrong:?}");
     }
-    let mut without = Desk::led_by_a();
+    let mut without = VirtualCluster::led_by_a();
     without.input(A, Input::InSync(set(&[A])));
     without.run(500);
-    assert_eq!((without.leases[&A].ack_set(), recorded(&without)), (None, Copies::default()));
+    assert_eq!((without.leases[&A].ack_set(), recorded(&without)), (None, InSyncSet::default()));
 }
 
 #[test]
 fn d5_a_successor_that_falls_behind_while_the_role_is_handed_over_does_not_get_it() {
-    let mut desk = Desk::new(&[A, B], &[A, B], with_data);
+    let mut desk = VirtualCluster::new(&[A, B], &[A, B], with_data);
     desk.run(2000);
     desk.input(A, Input::InSync(set(&[A, B])));
     desk.run(800);
-    desk.cut.extend(VOTERS);
+    desk.partitioned.extend(VOTERS);
     desk.ask(A, Some(B));
     assert_eq!(desk.phase(A), PhaseName::HandingOver);
     // A change that A had asked for before, and never heard of again, was chosen after all.
@@ -242,7 +243,7 @@ fn d5_a_successor_that_falls_behind_while_the_role_is_handed_over_does_not_get_i
         value.copies.rev += 1;
         desk.voters.get_mut(&voter).unwrap().handle(desk.now, A, ToVoter::Accept { ballot, value });
     }
-    desk.cut.clear();
+    desk.partitioned.clear();
     desk.run(300);
     assert_eq!(desk.leader(), Some(A), "who else has the data?");
     assert_eq!(recorded(&desk).insync, set(&[A]));
@@ -253,13 +254,13 @@ fn d5_a_successor_that_falls_behind_while_the_role_is_handed_over_does_not_get_i
 fn only_the_forced_replica_replaces_discarded_data() {
     let mut desk = led_by_a();
     let old = recorded(&desk);
-    desk.cut.insert(A);
+    desk.partitioned.insert(A);
     desk.run(5000);
     let life = |config: &mut LeaseConfig, here: bool| {
-        config.data = Some(CopyState { born_here: here, fit: true });
+        config.data = Some(ReplicaState { is_initial: here, promotable: true });
         config.abandoned = Some((old.generation, here));
     };
-    let start = |desk: &mut Desk, node: NodeId, change: &dyn Fn(&mut LeaseConfig)| {
+    let start = |desk: &mut VirtualCluster, node: NodeId, change: &dyn Fn(&mut LeaseConfig)| {
         let mut config = config(node, &[A, B]);
         change(&mut config);
         desk.leases.insert(node, crate::lease::Lease::new(config, desk.now, 77, 77));
@@ -269,7 +270,7 @@ fn only_the_forced_replica_replaces_discarded_data() {
     desk.run(20_000);
     assert_eq!(desk.leader(), None, "its copy does not count");
     // A is back, has heard of it, and does not lead: what it writes would be lost.
-    desk.cut.remove(&A);
+    desk.partitioned.remove(&A);
     start(&mut desk, A, &|config| life(config, false));
     desk.run(20_000);
     assert_eq!(desk.leader(), None, "given up");

@@ -1,14 +1,14 @@
 //! Tests of restricted candidates (H11) and of reclaiming the role during a pause (H12).
 
-use super::desk::*;
+use super::fixture::*;
 use crate::NodeSet;
 use crate::eligibility::Effect::{Ineligible, LastResort};
-use crate::lease::{CopyState, Ended, Event, Input, PhaseName, Verdict};
+use crate::lease::{Event, GateOutcome, Input, PhaseName, ReplicaState, Verdict};
 
 #[test]
 fn h11_restricted_standby_gets_no_handover_and_only_a_last_resort_takes_over() {
     for (effect, successor) in [(LastResort, Some(B)), (Ineligible, None)] {
-        let mut cluster = Desk::led_by_a();
+        let mut cluster = VirtualCluster::led_by_a();
         cluster.input(B, Input::Restriction(Some(effect)));
         assert_eq!(cluster.ask(A, Some(B)), [Verdict::NotReady(B)]);
         assert_eq!(cluster.ask(B, None), [Verdict::NotReady(B)]);
@@ -24,7 +24,7 @@ fn h11_restricted_standby_gets_no_handover_and_only_a_last_resort_takes_over() {
 #[test]
 fn h11_eligible_candidate_wins_over_a_preferred_last_resort() {
     for (restricted, eligible) in [(B, C), (C, B)] {
-        let mut cluster = Desk::new(&[A, B, C], &[A, B, C], |_| {});
+        let mut cluster = VirtualCluster::new(&[A, B, C], &[A, B, C], |_| {});
         cluster.run(2000);
         cluster.input(restricted, Input::Restriction(Some(LastResort)));
         cluster.run(2000);
@@ -37,7 +37,7 @@ fn h11_eligible_candidate_wins_over_a_preferred_last_resort() {
 
 #[test]
 fn h11_restricted_primary_stays_until_another_node_is_eligible() {
-    let mut cluster = Desk::led_by_a();
+    let mut cluster = VirtualCluster::led_by_a();
     cluster.run(3000);
     cluster.input(A, Input::Restriction(Some(Ineligible)));
     cluster.run(200);
@@ -49,9 +49,10 @@ fn h11_restricted_primary_stays_until_another_node_is_eligible() {
     assert_eq!(cluster.leader(), Some(B));
 }
 
-fn replicated() -> Desk {
-    let mut cluster =
-        Desk::new(&[A, B], &[A, B], |config| config.data = Some(CopyState { born_here: config.me == A, fit: true }));
+fn replicated() -> VirtualCluster {
+    let mut cluster = VirtualCluster::new(&[A, B], &[A, B], |config| {
+        config.data = Some(ReplicaState { is_initial: config.me == A, promotable: true })
+    });
     cluster.run(2000);
     cluster.input(A, Input::InSync(NodeSet::of([A, B]).unwrap()));
     cluster.run(1000);
@@ -80,11 +81,11 @@ fn d5_dropped_standby_learns_it_despite_its_parked_bid() {
 #[test]
 fn switchover_fails_promptly_if_the_target_drops_out_during_the_stop() {
     for asked_on in [A, B] {
-        let mut cluster = Desk::led_by_a();
+        let mut cluster = VirtualCluster::led_by_a();
         cluster.gates = false;
         assert_eq!(cluster.ask(asked_on, Some(B)), []);
         cluster.input(B, Input::Restriction(Some(Ineligible)));
-        cluster.stop(A, Ended::Stopped);
+        cluster.stop(A, GateOutcome::Stopped);
         cluster.run(1000);
         assert_eq!(cluster.leader(), Some(A));
         assert_eq!(cluster.last_answer().unwrap().2, Verdict::NotReady(B));
@@ -94,7 +95,7 @@ fn switchover_fails_promptly_if_the_target_drops_out_during_the_stop() {
 #[test]
 fn switchover_outlasts_a_slow_stop() {
     for asked_on in [A, B, C] {
-        let mut cluster = Desk::new(&[A, B, C], &[A, B, C], |_| {});
+        let mut cluster = VirtualCluster::new(&[A, B, C], &[A, B, C], |_| {});
         cluster.run(2000);
         cluster.gates = false;
         cluster.ask(asked_on, Some(B));
@@ -102,18 +103,18 @@ fn switchover_outlasts_a_slow_stop() {
         cluster.input(B, Input::Standby(false));
         cluster.input(B, Input::Standby(true));
         assert_eq!(cluster.last_answer(), None);
-        cluster.stop(A, Ended::Stopped);
+        cluster.stop(A, GateOutcome::Stopped);
         cluster.run(1000);
         assert!(matches!(cluster.last_answer().unwrap().2, Verdict::Held(_) | Verdict::HandedTo(B)));
     }
 }
 
-fn expired_while_paused() -> Desk {
-    let mut cluster = Desk::led_by_a();
+fn expired_while_paused() -> VirtualCluster {
+    let mut cluster = VirtualCluster::led_by_a();
     cluster.input(A, Input::Pause(true));
-    cluster.cut.insert(A);
+    cluster.partitioned.insert(A);
     cluster.run(3000);
-    cluster.stop(A, Ended::Expired);
+    cluster.stop(A, GateOutcome::Expired);
     assert_eq!(cluster.leader(), None);
     cluster
 }
@@ -121,10 +122,10 @@ fn expired_while_paused() -> Desk {
 #[test]
 fn h12_paused_primary_reclaims_an_expired_lease_but_not_a_stopped_role() {
     let mut cluster = expired_while_paused();
-    cluster.cut.clear();
+    cluster.partitioned.clear();
     cluster.run(1000);
     assert_eq!(cluster.leader(), Some(A));
-    cluster.stop(A, Ended::Stopped);
+    cluster.stop(A, GateOutcome::Stopped);
     cluster.run(20_000);
     assert_eq!(cluster.leader(), None);
 }
@@ -135,8 +136,8 @@ fn h12_nothing_is_reclaimed_after_another_node_was_primary() {
     cluster.ask(B, None);
     cluster.run(1000);
     assert_eq!(cluster.leader(), Some(B));
-    cluster.stop(B, Ended::Stopped);
-    cluster.cut.clear();
+    cluster.stop(B, GateOutcome::Stopped);
+    cluster.partitioned.clear();
     cluster.run(20_000);
     assert_eq!(cluster.leader(), None);
 }

@@ -1,38 +1,38 @@
 //! Tests of handover, release and backoff (H5, H9).
 
-use super::desk::*;
-use crate::lease::{ABSTAIN_MAX, Command, Ended, Event, Input, PhaseName, Verdict, Why};
+use super::fixture::*;
+use crate::lease::{BACKOFF_MAX, Command, Event, GateOutcome, Input, PhaseName, StopReason, Verdict};
 use crate::message::{FromVoter, Pause, PeerMessage, ToVoter};
-use crate::{Epoch, Value};
+use crate::{Epoch, LeaseRecord};
 use std::time::Duration;
 
-fn releases(desk: &Desk) -> Vec<u64> {
+fn releases(desk: &VirtualCluster) -> Vec<u64> {
     desk.sent(A, |message| matches!(message, ToVoter::Release { .. }))
 }
 
 #[test]
 fn stopped_role_is_handed_over_or_released_with_retransmission() {
-    let mut desk = Desk::led_by_a();
-    desk.stop(A, Ended::Stopped);
+    let mut desk = VirtualCluster::led_by_a();
+    desk.stop(A, GateOutcome::Stopped);
     desk.run(10);
     assert_eq!(desk.leader(), Some(B));
-    assert!(desk.told(A).contains(&Event::HandedOver { epoch: Epoch(2), to: B, why: Why::Stopped }));
+    assert!(desk.told(A).contains(&Event::HandedOver { epoch: Epoch(2), to: B, why: StopReason::Stopped }));
     assert_eq!(releases(&desk), []);
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     desk.input(B, Input::Standby(false));
     desk.run(500);
-    desk.stop(A, Ended::Died);
+    desk.stop(A, GateOutcome::Died);
     desk.run(500);
-    assert!(desk.told(A).contains(&Event::Released { epoch: Epoch(1), why: Why::GateDied }));
+    assert!(desk.told(A).contains(&Event::Released { epoch: Epoch(1), why: StopReason::GateDied }));
     assert_eq!(releases(&desk), [2500, 2600, 2700], "a lost release costs a lease");
 }
 
 #[test]
 fn manual_stop_backs_off_for_hold_down() {
-    let mut desk = Desk::led_by_a();
-    desk.stop(A, Ended::Stopped);
+    let mut desk = VirtualCluster::led_by_a();
+    desk.stop(A, GateOutcome::Stopped);
     desk.run(1000);
-    desk.cut.insert(B);
+    desk.partitioned.insert(B);
     desk.run(1900); // B's lease is over, and A may not yet
     assert_eq!(desk.leader().filter(|node| *node == A), None);
     desk.run(400);
@@ -41,7 +41,7 @@ fn manual_stop_backs_off_for_hold_down() {
 
 #[test]
 fn permanent_failures_back_off_exponentially() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     for span in [60, 120, 240, 480, 960, 1920, 3600, 3600] {
         let before = desk.events.len();
         desk.input(A, Input::GiveUp);
@@ -49,21 +49,21 @@ fn permanent_failures_back_off_exponentially() {
         let span = Duration::from_secs(span);
         let told: Vec<Event> =
             desk.events[before..].iter().filter(|(node, ..)| *node == A).map(|(.., it)| *it).collect();
-        assert!(told.contains(&Event::Abstains { span }), "{span:?}: {told:?}");
+        assert!(told.contains(&Event::BackoffStarted { span }), "{span:?}: {told:?}");
         assert_eq!(desk.leader(), Some(B));
         desk.ask(A, None);
         desk.run(1000);
         assert_eq!(desk.leader(), Some(A));
     }
-    assert_eq!(ABSTAIN_MAX, Duration::from_secs(3600));
+    assert_eq!(BACKOFF_MAX, Duration::from_secs(3600));
     desk.run(61_000); // it ran for a minute: what comes now is a new trouble
     desk.input(A, Input::GiveUp);
-    assert_eq!(desk.status(A).abstains_for, Some(Duration::from_secs(60)));
+    assert_eq!(desk.status(A).backoff_left, Some(Duration::from_secs(60)));
 }
 
 #[test]
 fn backoff_expires() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     desk.input(A, Input::GiveUp);
     desk.run(59_000);
     assert!(!desk.status(B).peers[0].ready);
@@ -74,61 +74,65 @@ fn backoff_expires() {
 
 #[test]
 fn with_nobody_left_the_group_stays_down_and_says_so() {
-    let mut desk = Desk::new(&[A], &[A], |_| {});
+    let mut desk = VirtualCluster::new(&[A], &[A], |_| {});
     desk.run(500);
     desk.input(A, Input::GiveUp);
     desk.run(1000);
-    assert!(desk.told(A).contains(&Event::NobodyLeft { epoch: Epoch(1) }));
+    assert!(desk.told(A).contains(&Event::NoSuccessor { epoch: Epoch(1) }));
     assert_eq!(desk.leader(), None);
 }
 
 #[test]
 fn failures_before_claim_or_during_stop_are_ignored() {
-    let mut desk = Desk::without_gates(&[A, B]);
+    let mut desk = VirtualCluster::without_gates(&[A, B]);
     desk.run(100);
     desk.input(A, Input::GiveUp);
     assert_eq!(desk.phase(A), PhaseName::Held);
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     desk.gates = false;
     desk.ask(A, None);
     desk.input(A, Input::GiveUp);
-    assert_eq!(desk.status(A).abstains_for, None);
+    assert_eq!(desk.status(A).backoff_left, None);
 }
 
 #[test]
 fn a_role_that_never_came_up_counts_as_a_failure() {
-    let mut desk = Desk::without_gates(&[A, B]);
+    let mut desk = VirtualCluster::without_gates(&[A, B]);
     desk.run(100);
     let life = desk.status(A).tenure.unwrap().incarnation;
     desk.input(A, Input::Claimed(life));
-    desk.stop(A, Ended::Stopped);
-    assert!(desk.told(A).contains(&Event::Abstains { span: Duration::from_secs(60) }));
+    desk.stop(A, GateOutcome::Stopped);
+    assert!(desk.told(A).contains(&Event::BackoffStarted { span: Duration::from_secs(60) }));
 }
 
 #[test]
 fn failback_waits_until_the_preferred_one_has_been_ready_for_the_hold_down() {
-    let mut desk = Desk::new(&[A, B], &[A, B], |config| config.failback = true);
+    let mut desk = VirtualCluster::new(&[A, B], &[A, B], |config| config.failback = true);
     desk.run(500);
-    desk.stop(A, Ended::Stopped); // and A stays away for 3 s
+    desk.stop(A, GateOutcome::Stopped); // and A stays away for 3 s
     desk.run(3100);
     assert_eq!(desk.leader(), Some(B));
     desk.run(2700);
     assert_eq!(desk.leader(), Some(B), "ready again since less than 3 s");
     desk.run(900);
     assert_eq!(desk.leader(), Some(A));
-    assert!(desk.told(B).contains(&Event::Yielding { epoch: Epoch(2), to: Some(A), why: Why::Failback { to: A } }));
+    assert!(desk.told(B).contains(&Event::Yielding {
+        epoch: Epoch(2),
+        to: Some(A),
+        why: StopReason::Failback { to: A }
+    }));
     desk.run(20_000);
     assert_eq!(desk.leader(), Some(A), "the other way round there is no failback");
 }
 
 #[test]
 fn hourly_limit_suspends_automatic_takeover() {
-    let mut desk = Desk::new(&[A, B], &[A, B], |config| config.moves_per_hour = 2);
-    let leave = |desk: &mut Desk, node| {
-        desk.cut.insert(node);
+    let mut desk = VirtualCluster::new(&[A, B], &[A, B], |config| config.moves_per_hour = 2);
+    let leave = |desk: &mut VirtualCluster, node| {
+        desk.partitioned.insert(node);
         desk.run(5000);
-        desk.cut.clear();
-        desk.stop(node, Ended::Expired);
+        desk.partitioned.clear();
+        desk.stop(node, GateOutcome::Expired);
         desk.run(5000);
     };
     for node in [A, B, A, B] {
@@ -141,7 +145,7 @@ fn hourly_limit_suspends_automatic_takeover() {
     desk.run(100);
     assert_eq!(desk.leader(), Some(B), "asked, it counts anew");
     assert!(!desk.status(B).too_many_moves);
-    desk.cut.insert(B);
+    desk.partitioned.insert(B);
     desk.run(3_500_000);
     assert_eq!(desk.phase(A), PhaseName::Watching);
     desk.run(100_000);
@@ -150,11 +154,11 @@ fn hourly_limit_suspends_automatic_takeover() {
 
 #[test]
 fn pause_propagates_and_prevents_failover() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     desk.input(B, Input::Pause(true));
     desk.run(500);
     assert!(desk.status(A).paused && desk.told(A).contains(&Event::Paused));
-    let kept = Command::Keep(Pause { version: 1, on: true });
+    let kept = Command::PersistPause(Pause { version: 1, on: true });
     assert!([A, B].iter().all(|node| desk.commands.iter().any(|(who, _, it)| who == node && *it == kept)));
     let old = PeerMessage::Hello {
         ready: None,
@@ -168,71 +172,74 @@ fn pause_propagates_and_prevents_failover() {
     desk.input(A, Input::GiveUp);
     assert!(desk.told(A).contains(&Event::FailedWhilePaused { epoch: Epoch(1) }));
     assert_eq!(desk.phase(A), PhaseName::Held);
-    desk.cut.insert(A);
+    desk.partitioned.insert(A);
     desk.run(10_000);
     assert_eq!((desk.leader(), desk.phase(B)), (None, PhaseName::Watching));
     desk.ask(B, None);
     desk.run(100);
     assert_eq!(desk.leader(), Some(B), "an operator still moves it");
     desk.input(B, Input::Pause(false));
-    assert!(desk.commands.contains(&(B, desk.ms(), Command::LookForFailures)));
+    assert!(desk.commands.contains(&(B, desk.ms(), Command::CheckFailedUnits)));
 }
 
 #[test]
 fn a_successor_that_is_gone_meanwhile_is_not_named() {
-    let mut desk = Desk::new(&[A, B, C], &[A, B, C], |_| {});
+    let mut desk = VirtualCluster::new(&[A, B, C], &[A, B, C], |_| {});
     desk.run(1000);
     desk.gates = false;
     desk.ask(A, Some(B));
-    desk.cut.insert(B);
+    desk.partitioned.insert(B);
     desk.run(1500); // B has not been heard for a lease
     desk.gates = true;
-    desk.stop(A, Ended::Stopped);
+    desk.stop(A, GateOutcome::Stopped);
     desk.run(100);
     assert_eq!(desk.leader(), Some(C));
 }
 
 #[test]
 fn a_hand_over_that_no_majority_hears_of_ends_with_the_lease() {
-    let mut desk = Desk::led_by_a();
-    desk.cut.extend([VOTERS[0], VOTERS[1]]);
-    desk.stop(A, Ended::Stopped);
+    let mut desk = VirtualCluster::led_by_a();
+    desk.partitioned.extend([VOTERS[0], VOTERS[1]]);
+    desk.stop(A, GateOutcome::Stopped);
     assert_eq!(desk.phase(A), PhaseName::HandingOver);
     desk.run(1190);
     assert_eq!(desk.phase(A), PhaseName::HandingOver);
     desk.run(20);
     assert_eq!(desk.phase(A), PhaseName::Watching);
-    assert!(desk.told(A).contains(&Event::Released { epoch: Epoch(1), why: Why::Stopped }));
+    assert!(desk.told(A).contains(&Event::Released { epoch: Epoch(1), why: StopReason::Stopped }));
 }
 
 #[test]
 fn handover_ignores_promises_for_other_ballots() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     let value = desk.status(A).tenure.unwrap();
-    desk.cut.extend(VOTERS);
-    desk.stop(A, Ended::Stopped);
+    desk.partitioned.extend(VOTERS);
+    desk.stop(A, GateOutcome::Stopped);
     let old = crate::Ballot { counter: 1, node: A, nonce: 0 };
     for from in VOTERS {
         let message = FromVoter::Promise { ballot: old, accepted: Some((old, value)), credit: false };
         desk.input(A, Input::Voter { from, message });
     }
     desk.run(300);
-    assert_eq!(desk.sent(A, |message| matches!(message, ToVoter::Accept { value: Value { holder: B, .. }, .. })), []);
+    assert_eq!(
+        desk.sent(A, |message| matches!(message, ToVoter::Accept { value: LeaseRecord { holder: B, .. }, .. })),
+        []
+    );
 }
 
 /// A has named B, and B hears of it when nobody else can be heard.
-fn named_and_alone() -> (Desk, Value) {
-    let mut desk = Desk::led_by_a();
+fn named_and_alone() -> (VirtualCluster, LeaseRecord) {
+    let mut desk = VirtualCluster::led_by_a();
     desk.gates = false;
-    desk.cut.insert(B);
-    desk.stop(A, Ended::Stopped); // names B by what it said last
+    desk.partitioned.insert(B);
+    desk.stop(A, GateOutcome::Stopped); // names B by what it said last
     let named = desk.voters[&VOTERS[0]].register().accepted.map(|(_, value)| value);
-    let Some(value @ Value { holder: B, .. }) = named else { panic!("{named:?}") };
-    desk.cut = VOTERS.into();
+    let Some(value @ LeaseRecord { holder: B, .. }) = named else { panic!("{named:?}") };
+    desk.partitioned = VOTERS.into();
     (desk, value)
 }
 
-fn handed(Value { epoch, incarnation, .. }: Value) -> Input {
+fn handed(LeaseRecord { epoch, incarnation, .. }: LeaseRecord) -> Input {
     Input::Peer { from: A, message: PeerMessage::Handed { epoch, incarnation } }
 }
 
@@ -251,48 +258,51 @@ fn a_successor_asks_once_a_step_and_for_one_lease() {
 #[test]
 fn ineligible_successor_releases_the_lease() {
     let (mut desk, value) = named_and_alone();
-    desk.cut.clear();
-    desk.own(B, Input::Standby(false));
+    desk.partitioned.clear();
+    desk.local_input(B, Input::Standby(false));
     desk.input(B, handed(value));
     desk.run(100);
-    assert!(desk.told(B).contains(&Event::Released { epoch: Epoch(2), why: Why::Unwilling }));
+    assert!(desk.told(B).contains(&Event::Released { epoch: Epoch(2), why: StopReason::Unwilling }));
 }
 
 #[test]
 fn phase_one_runs_while_the_services_stop_and_the_hand_over_is_one_round() {
     for wait in [50, 2000] {
-        let mut desk = Desk::led_by_a();
+        let mut desk = VirtualCluster::led_by_a();
         desk.gates = false;
         desk.ask(A, None);
         desk.run(wait);
         let before = desk.commands.len();
-        desk.stop(A, Ended::Stopped);
+        desk.stop(A, GateOutcome::Stopped);
         let sent: Vec<&ToVoter> = (desk.commands[before..].iter())
             .filter_map(|(node, _, command)| match command {
                 Command::ToVoter { to, message } if *node == A && *to == VOTERS[0] => Some(message),
                 _ => None,
             })
             .collect();
-        assert!(matches!(sent[0], ToVoter::Accept { value: Value { holder: B, .. }, .. }), "after {wait} ms: {sent:?}");
+        assert!(
+            matches!(sent[0], ToVoter::Accept { value: LeaseRecord { holder: B, .. }, .. }),
+            "after {wait} ms: {sent:?}"
+        );
     }
 }
 
 #[test]
 fn the_proof_of_another_incarnation_releases_nothing() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     desk.gates = false;
     let life = desk.status(A).tenure.unwrap().incarnation;
     desk.input(A, Input::Abandoned);
     let other = crate::Incarnation { nonce: life.nonce + 1, ..life };
-    desk.input(A, Input::Emptied { incarnation: other, how: Ended::Died });
+    desk.input(A, Input::StopProof { incarnation: other, how: GateOutcome::Died });
     assert_eq!((desk.phase(A), releases(&desk)), (PhaseName::Lost, Vec::new()));
-    desk.input(A, Input::Emptied { incarnation: life, how: Ended::Died });
+    desk.input(A, Input::StopProof { incarnation: life, how: GateOutcome::Died });
     assert_eq!((desk.phase(A), releases(&desk)), (PhaseName::Watching, vec![2000]));
 }
 
 #[test]
 fn a_pause_drops_a_bid_and_not_a_request() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     assert_eq!(desk.phase(B), PhaseName::Bidding);
     desk.input(B, Input::Pause(true));
     assert_eq!(desk.phase(B), PhaseName::Watching);
@@ -306,16 +316,16 @@ fn a_pause_drops_a_bid_and_not_a_request() {
 
 #[test]
 fn a_proof_of_another_incarnation_ends_nothing() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     let stranger = crate::Incarnation { boot: A.0, nonce: 1 };
-    desk.input(A, Input::Emptied { incarnation: stranger, how: Ended::Died });
+    desk.input(A, Input::StopProof { incarnation: stranger, how: GateOutcome::Died });
     desk.run(2000);
     assert_eq!((desk.leader(), desk.published(A).unwrap().held), (Some(A), true));
 }
 
 #[test]
 fn without_failback_nothing_moves_back() {
-    let mut desk = Desk::new(&[A, B], &[A, B], |_| {});
+    let mut desk = VirtualCluster::new(&[A, B], &[A, B], |_| {});
     desk.run(1000);
     desk.ask(A, Some(B));
     desk.run(60_000);
@@ -324,14 +334,14 @@ fn without_failback_nothing_moves_back() {
 
 #[test]
 fn backoff_ends_when_successor_dies() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     desk.input(A, Input::GiveUp);
     desk.run(2000);
     assert_eq!(desk.leader(), Some(B));
-    desk.cut.insert(B);
+    desk.partitioned.insert(B);
     desk.run(2000);
     assert_eq!(desk.phase(A), PhaseName::Held, "not after a minute");
-    assert!(desk.told(A).contains(&Event::StandsIn { heir: B }));
+    assert!(desk.told(A).contains(&Event::BackoffCancelled { heir: B }));
     desk.input(A, Input::GiveUp);
     desk.run(100_000);
     assert_eq!(desk.phase(A), PhaseName::Watching, "if it fails again, for twice as long");
@@ -339,31 +349,31 @@ fn backoff_ends_when_successor_dies() {
 
 #[test]
 fn backoff_continues_when_successor_also_failed() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     desk.input(A, Input::GiveUp);
     desk.run(2000);
     desk.input(B, Input::GiveUp);
     desk.run(50_000);
     assert_eq!(desk.leader(), None);
-    assert!(desk.told(B).contains(&Event::NobodyLeft { epoch: Epoch(2) }));
+    assert!(desk.told(B).contains(&Event::NoSuccessor { epoch: Epoch(2) }));
 }
 
 #[test]
 fn backoff_continues_while_another_node_is_ready() {
-    let mut desk = Desk::new(&[A, B, C], &[A, B, C], |_| {});
+    let mut desk = VirtualCluster::new(&[A, B, C], &[A, B, C], |_| {});
     desk.run(2000);
     desk.input(A, Input::GiveUp);
     desk.run(2000);
     assert_eq!(desk.leader(), Some(B));
-    desk.cut.insert(B);
+    desk.partitioned.insert(B);
     desk.run(2000);
     assert_eq!(desk.phase(C), PhaseName::Held);
-    assert!(!desk.told(A).contains(&Event::StandsIn { heir: B }));
+    assert!(!desk.told(A).contains(&Event::BackoffCancelled { heir: B }));
 }
 
 /// A service that takes its time to stop, behind a gate that the test plays.
-fn paused_in_mid_move(late: u64) -> Desk {
-    let mut desk = Desk::led_by_a();
+fn paused_in_mid_move(late: u64) -> VirtualCluster {
+    let mut desk = VirtualCluster::led_by_a();
     desk.gates = false;
     desk.input(A, Input::Pause(true));
     desk.run(late);
@@ -378,7 +388,7 @@ fn a_pause_does_not_keep_an_operator_from_moving_the_role_away() {
     for late in [0, 50, 300, 10_000] {
         let mut desk = paused_in_mid_move(late);
         desk.gates = true;
-        desk.stop(A, Ended::Stopped);
+        desk.stop(A, GateOutcome::Stopped);
         desk.run(500);
         assert_eq!(desk.leader(), Some(B), "asked {late} ms after the pause");
         assert_eq!(desk.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((A, Verdict::HandedTo(B))));
@@ -389,10 +399,10 @@ fn a_pause_does_not_keep_an_operator_from_moving_the_role_away() {
 #[test]
 fn paused_switchover_to_dead_node_is_answered() {
     let mut desk = paused_in_mid_move(300);
-    desk.cut.insert(B);
+    desk.partitioned.insert(B);
     desk.run(2000);
     desk.gates = true;
-    desk.stop(A, Ended::Stopped);
+    desk.stop(A, GateOutcome::Stopped);
     desk.run(10_000);
     assert_eq!(desk.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((A, Verdict::NotReady(B))));
 }

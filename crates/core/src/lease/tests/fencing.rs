@@ -1,10 +1,10 @@
 //! Tests of fencing targets, timing and proofs (F1, F2, F6).
 
-use super::desk::*;
+use super::fixture::*;
 use crate::NodeId;
 use crate::copies::NodeSet;
 use crate::lease::{Command, FenceConfig, Input, LeaseConfig};
-use crate::message::Fenced;
+use crate::message::FenceProof;
 use std::time::Duration;
 
 fn all() -> NodeSet {
@@ -16,15 +16,15 @@ fn armed(config: &mut LeaseConfig) {
     config.fence = Some(FenceConfig { silence: Duration::from_millis(600), delay, votes: false, devices: all() });
 }
 
-fn led_by_a() -> Desk {
-    let mut desk = Desk::new(&[A, B], &[A, B], armed);
+fn led_by_a() -> VirtualCluster {
+    let mut desk = VirtualCluster::new(&[A, B], &[A, B], armed);
     desk.run(2000);
     assert_eq!(desk.leader(), Some(A));
     desk
 }
 
 /// Returns the fence actions and their times.
-fn fence_actions(desk: &Desk) -> Vec<(u64, Fenced)> {
+fn fence_actions(desk: &VirtualCluster) -> Vec<(u64, FenceProof)> {
     let all = desk.commands.iter().filter_map(|(_, ms, command)| match command {
         Command::Fence(target) => Some((*ms, *target)),
         _ => None,
@@ -32,15 +32,15 @@ fn fence_actions(desk: &Desk) -> Vec<(u64, Fenced)> {
     all.collect()
 }
 
-fn power_cut(desk: &mut Desk) -> Fenced {
+fn power_cut(desk: &mut VirtualCluster) -> FenceProof {
     let incarnation = desk.status(A).tenure.unwrap().incarnation;
     lose(desk, A);
-    Fenced { node: A, incarnation }
+    FenceProof { node: A, incarnation }
 }
 
 /// A machine without power.
-fn lose(desk: &mut Desk, node: NodeId) {
-    desk.cut.insert(node);
+fn lose(desk: &mut VirtualCluster, node: NodeId) {
+    desk.partitioned.insert(node);
     desk.leases.remove(&node);
 }
 
@@ -81,7 +81,7 @@ fn renewing_holder_is_never_fenced() {
     desk.commands.clear();
     let peers: Vec<_> = desk.leases.keys().copied().collect();
     assert_eq!(peers, [A, B]);
-    desk.deaf = true; // the candidates hear the voters only
+    desk.drop_peer_messages = true; // the candidates hear the voters only
     desk.run(10_000);
     assert_eq!((fence_actions(&desk), desk.leader()), (Vec::new(), Some(A)));
 }
@@ -95,9 +95,9 @@ fn f2_ineligible_node_does_not_fence() {
         desk.run(5000);
         assert_eq!(fence_actions(&desk), [], "{forbid:?}");
     }
-    let mut desk = Desk::new(&[A, B], &[A, B], |config| {
+    let mut desk = VirtualCluster::new(&[A, B], &[A, B], |config| {
         armed(config);
-        config.data = Some(crate::lease::CopyState { born_here: config.me == A, fit: true });
+        config.data = Some(crate::lease::ReplicaState { is_initial: config.me == A, promotable: true });
     });
     desk.run(2000);
     power_cut(&mut desk);
@@ -107,7 +107,7 @@ fn f2_ineligible_node_does_not_fence() {
 
 #[test]
 fn f2_node_without_device_is_not_fenced() {
-    let mut desk = Desk::new(&[A, B], &[A, B], |config| {
+    let mut desk = VirtualCluster::new(&[A, B], &[A, B], |config| {
         armed(config);
         config.fence.as_mut().unwrap().devices = NodeSet::only(B);
     });
@@ -121,7 +121,7 @@ fn f2_node_without_device_is_not_fenced() {
 #[test]
 fn f1_proof_covers_incarnation_known_at_start() {
     let mut desk = led_by_a();
-    let life = desk.status(A).tenure.map(|value| Fenced { node: A, incarnation: value.incarnation }).unwrap();
+    let life = desk.status(A).tenure.map(|value| FenceProof { node: A, incarnation: value.incarnation }).unwrap();
     desk.input(B, Input::FenceBegins { node: A });
     assert_eq!(desk.leases[&B].fence_target(), Some(life));
     lose(&mut desk, A);
@@ -136,13 +136,13 @@ fn f1_proof_covers_incarnation_known_at_start() {
 
 #[test]
 fn f2_released_lease_needs_no_fencing() {
-    let mut desk = Desk::new(&[A, B], &[A, B], |config| {
+    let mut desk = VirtualCluster::new(&[A, B], &[A, B], |config| {
         armed(config);
         config.voters = vec![A, B, VOTERS[0]];
     });
     desk.run(2000);
     desk.input(B, Input::Standby(false));
-    desk.stop(A, crate::lease::Ended::Stopped);
+    desk.stop(A, crate::lease::GateOutcome::Stopped);
     lose(&mut desk, A);
     desk.run(3000);
     desk.input(B, Input::Standby(true));
@@ -153,7 +153,7 @@ fn f2_released_lease_needs_no_fencing() {
 #[test]
 fn f6_the_less_preferred_waits_longer() {
     let candidates = [A, B, C];
-    let mut desk = Desk::new(&candidates, &candidates, |config| {
+    let mut desk = VirtualCluster::new(&candidates, &candidates, |config| {
         let delay = Duration::from_millis(150 * (config.me.0 - 1));
         config.fence = Some(FenceConfig { silence: Duration::from_millis(600), delay, votes: false, devices: all() });
     });
@@ -171,8 +171,8 @@ fn f6_the_less_preferred_waits_longer() {
 }
 
 /// Two nodes, two votes, and a power switch each (F3).
-fn two() -> Desk {
-    let mut desk = Desk::new(&[A, B], &[A, B], |config| {
+fn two() -> VirtualCluster {
+    let mut desk = VirtualCluster::new(&[A, B], &[A, B], |config| {
         config.voters = vec![A, B];
         let delay = Duration::from_millis(if config.me == A { 0 } else { 100 });
         config.fence = Some(FenceConfig { silence: Duration::from_millis(200), delay, votes: true, devices: all() });
@@ -205,11 +205,11 @@ fn f3_fenced_peer_is_fenced_again_only_after_returning() {
     let target = fence_actions(&desk)[0].1;
     desk.gates = false;
     desk.input(A, Input::FenceEnded { target, proven: true });
-    desk.stop(A, crate::lease::Ended::Stopped); // in the very moment
+    desk.stop(A, crate::lease::GateOutcome::Stopped); // in the very moment
     desk.gates = true;
     desk.run(6000);
     assert_eq!((desk.leader(), fence_actions(&desk).len()), (Some(A), 1), "its voter speaks for both");
-    desk.voters.get_mut(&A).unwrap().fellow_returned(77);
+    desk.voters.get_mut(&A).unwrap().peer_returned(77);
     desk.run(3000);
     let again = fence_actions(&desk);
     assert_eq!((again.len(), again[1].1.incarnation.boot), (2, 77), "it voted again, and is gone again");
@@ -234,7 +234,7 @@ fn f3_one_that_has_just_come_back_is_given_time_to_speak() {
     desk.run(520);
     let target = fence_actions(&desk)[0].1;
     desk.input(A, Input::FenceEnded { target, proven: true });
-    desk.voters.get_mut(&A).unwrap().fellow_returned(77);
+    desk.voters.get_mut(&A).unwrap().peer_returned(77);
     desk.run(190);
     assert_eq!(fence_actions(&desk).len(), 1, "its voter has been heard");
 }
@@ -246,7 +246,8 @@ fn f3_a_proof_ends_what_a_voter_that_was_off_may_owe() {
     let life = power_cut(&mut desk);
     let (register, table) = (*desk.voters[&B].register(), crate::Timetable::new(LEASE));
     let until = desk.now.plus(table.quarantine() * 5);
-    let voter = crate::voter::Voter::new(vec![A, B], table, (register, crate::voter::Memory::default()), Some(until));
+    let voter =
+        crate::voter::Voter::new(vec![A, B], table, (register, crate::voter::VolatileState::default()), Some(until));
     desk.voters.insert(B, voter.with_fence_vote(A, Some(A.0)));
     desk.run(700);
     desk.input(B, Input::FenceEnded { target: fence_actions(&desk)[0].1, proven: false });
@@ -285,7 +286,7 @@ fn f3_missing_peer_is_fenced_without_a_holder() {
     desk.gates = false;
     desk.input(A, Input::FenceEnded { target, proven: false });
     desk.run(600);
-    desk.stop(A, crate::lease::Ended::Expired);
+    desk.stop(A, crate::lease::GateOutcome::Expired);
     desk.gates = true;
     desk.run(3000);
     assert_eq!(desk.leader(), None);
@@ -299,13 +300,13 @@ fn f3_missing_peer_is_fenced_without_a_holder() {
 /// Two nodes were off; they vote again, and the one that leads dies before the other has heard a word of its lease client.
 #[test]
 fn f3_the_boot_that_a_proof_names_is_known_by_the_voter() {
-    let mut desk = Desk::new(&[A, B], &[B], |config| {
+    let mut desk = VirtualCluster::new(&[A, B], &[B], |config| {
         config.voters = vec![A, B];
         let delay = Duration::ZERO;
         config.fence = Some(FenceConfig { silence: Duration::from_millis(200), delay, votes: true, devices: all() });
         config.boot_grace = Duration::from_millis(300);
     });
-    desk.cut.insert(A);
+    desk.partitioned.insert(A);
     desk.run(2000);
     let target = fence_actions(&desk)[0].1;
     assert_eq!((target.node, target.incarnation.boot), (A, A.0), "A's lease client never spoke");

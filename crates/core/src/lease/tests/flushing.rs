@@ -1,12 +1,12 @@
 //! Tests of the flush before a planned handover.
 
-use super::desk::*;
+use super::fixture::*;
 use crate::NodeId;
 use crate::lease::{Input, PhaseName, Request, Verdict};
 
 /// Returns a cluster in which a switchover to B, requested on `node`, has been flushing for ten seconds.
-fn flushing(node: NodeId) -> Desk {
-    let mut desk = Desk::led_by_a();
+fn flushing(node: NodeId) -> VirtualCluster {
+    let mut desk = VirtualCluster::led_by_a();
     desk.input(A, Input::FlushRequired(true));
     desk.input(node, Input::Request(Request { id: 77, to: Some(B), ask: true }));
     desk.run(10_000);
@@ -39,7 +39,7 @@ fn failed_flush_aborts_the_handover() {
 #[test]
 fn losing_the_successor_aborts_the_handover() {
     let mut desk = flushing(A);
-    desk.cut.insert(B);
+    desk.partitioned.insert(B);
     desk.run(5000);
     desk.input(A, Input::Flushed(true));
     assert_eq!(desk.phase(A), PhaseName::Held);

@@ -1,22 +1,23 @@
 //! Tests of renewal, expiry and resuming after a restart (H2, H3, H6, H8).
 
-use super::desk::*;
+use super::fixture::*;
 use crate::lease::hold::Held;
 use crate::lease::{
-    CLAIM_TIMEOUT, Command, Ended, Event, Input, Lease, LeaseConfig, PhaseName, Tenure, Why, YIELD_AGAIN,
+    CLAIM_TIMEOUT, Command, Event, GateOutcome, Input, Lease, LeaseConfig, LeaseTerm, PhaseName, STOP_RETRY_INTERVAL,
+    StopReason,
 };
-use crate::message::{FromVoter, Pause, PeerMessage, Refusal, Sent, ToVoter};
-use crate::voter::{Memory, Voter};
+use crate::message::{FromVoter, Pause, PeerMessage, Refusal, SendTime, ToVoter};
+use crate::voter::{VolatileState, Voter};
 use crate::{Epoch, Timetable};
 use std::time::Duration;
 
-fn renewals(desk: &Desk) -> Vec<u64> {
+fn renewals(desk: &VirtualCluster) -> Vec<u64> {
     desk.sent(A, |message| matches!(message, ToVoter::Renew { .. }))
 }
 
 #[test]
 fn it_renews_every_third_of_the_lease_and_publishes_what_was_granted() {
-    let desk = Desk::led_by_a();
+    let desk = VirtualCluster::led_by_a();
     assert_eq!(renewals(&desk), [400, 800, 1200, 1600, 2000]);
     let tenure = desk.published(A).unwrap();
     assert_eq!((tenure.sent, tenure.lease, tenure.held), (at(START + 2000), LEASE, true));
@@ -26,28 +27,28 @@ fn it_renews_every_third_of_the_lease_and_publishes_what_was_granted() {
 
 #[test]
 fn without_answers_it_tries_on_the_grid_and_stops_believing_at_nine_twelfths() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     desk.gates = false;
-    desk.cut.insert(A);
+    desk.partitioned.insert(A);
     desk.run(1000);
     let tries: Vec<u64> = renewals(&desk).into_iter().filter(|ms| *ms > 2000).map(|ms| ms - 2000).collect();
     assert_eq!(tries, [400, 500, 600, 700, 800, 825, 850, 875]);
     assert_eq!(desk.when(A, |event| matches!(event, Event::Lost { .. })), Some(2900));
-    let why = Why::NoMajority { answering: 3, voters: 3 };
+    let why = StopReason::NoMajority { answering: 3, voters: 3 };
     assert!(desk.told(A).contains(&Event::Lost { epoch: Epoch(1), why }));
     assert_eq!(desk.phase(A), PhaseName::Lost, "until the proof");
     assert!(!desk.published(A).unwrap().held);
-    desk.stop(A, Ended::Expired);
-    assert!(desk.told(A).contains(&Event::Released { epoch: Epoch(1), why: Why::GateExpired }));
+    desk.stop(A, GateOutcome::Expired);
+    assert!(desk.told(A).contains(&Event::Released { epoch: Epoch(1), why: StopReason::GateExpired }));
     assert_eq!(desk.phase(A), PhaseName::Watching);
 }
 
 /// One wake-up and one datagram do for all groups of a node.
 #[test]
 fn all_leases_of_a_node_are_renewed_together_whenever_they_were_won() {
-    let value = crate::Value::tenure(Epoch(1), A, crate::Incarnation { boot: 1, nonce: 1 });
+    let value = crate::LeaseRecord::tenure(Epoch(1), A, crate::Incarnation { boot: 1, nonce: 1 });
     let renewed_at =
-        |won| Held::new(Tenure { value, sent: at(won), lease: LEASE, held: true }, at(won)).wake_at(at(won), None);
+        |won| Held::new(LeaseTerm { value, sent: at(won), lease: LEASE, held: true }, at(won)).wake_at(at(won), None);
     for won in [1200, 1201, 1350, 1589] {
         assert_eq!(renewed_at(won), at(1600).boot, "won at {won}");
     }
@@ -56,17 +57,17 @@ fn all_leases_of_a_node_are_renewed_together_whenever_they_were_won() {
 /// NTP trims the boot clock and not the raw one: by that one the turn would come a moment too early, and then once more.
 #[test]
 fn a_renewal_has_one_turn_also_where_the_clocks_differ() {
-    let value = crate::Value::tenure(Epoch(1), A, crate::Incarnation { boot: 1, nonce: 1 });
-    let early = crate::Stamp { boot: at(1599).boot, raw: at(1601).raw };
-    let held = Held::new(Tenure { value, sent: early, lease: LEASE, held: true }, early);
+    let value = crate::LeaseRecord::tenure(Epoch(1), A, crate::Incarnation { boot: 1, nonce: 1 });
+    let early = crate::Timestamp { boot: at(1599).boot, raw: at(1601).raw };
+    let held = Held::new(LeaseTerm { value, sent: early, lease: LEASE, held: true }, early);
     assert_eq!(held.wake_at(early, None), at(2000).boot);
 }
 
 #[test]
 fn the_shortest_lease_of_the_majority_counts() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     let shorter = Duration::from_millis(600);
-    desk.cut.extend(VOTERS);
+    desk.partitioned.extend(VOTERS);
     desk.run(400);
     let sent = *renewals(&desk).last().unwrap();
     let round = at(START + sent).boot;
@@ -82,8 +83,8 @@ fn the_shortest_lease_of_the_majority_counts() {
 #[test]
 fn a_shorter_lease_that_is_over_before_it_begins_does_not_end_a_longer_one() {
     let (long, short) = (Duration::from_secs(60), Duration::from_millis(500));
-    let value = crate::Value::tenure(Epoch(1), A, crate::Incarnation { boot: 1, nonce: 1 });
-    let mut held = Held::new(Tenure { value, sent: at(0), lease: long, held: true }, at(0));
+    let value = crate::LeaseRecord::tenure(Epoch(1), A, crate::Incarnation { boot: 1, nonce: 1 });
+    let mut held = Held::new(LeaseTerm { value, sent: at(0), lease: long, held: true }, at(0));
     held.renewed(at(5400), at(5000), short);
     assert_eq!(
         (held.tenure.sent, held.tenure.lease),
@@ -94,15 +95,15 @@ fn a_shorter_lease_that_is_over_before_it_begins_does_not_end_a_longer_one() {
     assert_eq!((held.tenure.sent, held.tenure.lease), (at(10_000), short), "it is in force from here on");
     held.renewed(at(10_600), at(10_200), short);
     assert_eq!(held.tenure.sent, at(10_200), "late, and later than what there was");
-    let mut held = Held::new(Tenure { value, sent: at(0), lease: LEASE, held: true }, at(0));
+    let mut held = Held::new(LeaseTerm { value, sent: at(0), lease: LEASE, held: true }, at(0));
     held.renewed(at(820), at(100), short);
     assert_eq!(held.tenure.sent, at(0), "both are late, and of the shorter one nothing is left");
 }
 
 #[test]
 fn an_answer_of_another_round_or_of_one_voter_twice_counts_for_nothing() {
-    let mut desk = Desk::led_by_a();
-    desk.cut.extend(VOTERS);
+    let mut desk = VirtualCluster::led_by_a();
+    desk.partitioned.extend(VOTERS);
     desk.run(400);
     let known = desk.published(A).unwrap();
     let round = at(START + renewals(&desk).last().unwrap()).boot;
@@ -121,19 +122,19 @@ fn an_answer_of_another_round_or_of_one_voter_twice_counts_for_nothing() {
 
 #[test]
 fn a_term_that_no_gate_claims_is_given_back_in_time() {
-    let mut desk = Desk::without_gates(&[A, B]);
+    let mut desk = VirtualCluster::without_gates(&[A, B]);
     desk.run(14_990);
     assert_eq!(desk.leader(), Some(A));
     desk.run(400);
-    let given = desk.when(A, |event| matches!(event, Event::Released { why: Why::Unclaimed, .. })).unwrap();
+    let given = desk.when(A, |event| matches!(event, Event::Released { why: StopReason::Unclaimed, .. })).unwrap();
     assert_eq!(given, u64::try_from(CLAIM_TIMEOUT.as_millis()).unwrap());
-    assert!(desk.told(A).contains(&Event::Abstains { span: Duration::from_secs(60) }));
+    assert!(desk.told(A).contains(&Event::BackoffStarted { span: Duration::from_secs(60) }));
     assert_eq!(desk.leader(), Some(B));
 }
 
 #[test]
 fn ignores_foreign_claim_and_repeated_role_up() {
-    let mut desk = Desk::without_gates(&[A]);
+    let mut desk = VirtualCluster::without_gates(&[A]);
     desk.run(100);
     let life = desk.status(A).tenure.unwrap().incarnation;
     let other = crate::Incarnation { nonce: life.nonce + 1, ..life };
@@ -146,40 +147,40 @@ fn ignores_foreign_claim_and_repeated_role_up() {
     desk.input(A, Input::RoleUp(life));
     let up = Event::RoleUp { epoch: Epoch(1), took: Duration::from_millis(150) };
     assert_eq!(desk.told(A).iter().filter(|event| **event == up).count(), 1);
-    desk.input(A, Input::Emptied { incarnation: other, how: Ended::Died });
+    desk.input(A, Input::StopProof { incarnation: other, how: GateOutcome::Died });
     assert_eq!(desk.phase(A), PhaseName::Held, "the proof of another life proves nothing");
 }
 
 #[test]
 fn a_stop_that_was_undone_is_asked_for_again() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     desk.gates = false;
     desk.input(A, Input::GiveUp);
     desk.run(5000);
     let asked = desk.commands.iter().filter(|(node, _, command)| *node == A && *command == Command::StartStandby);
     let asked: Vec<u64> = asked.map(|(_, ms, _)| ms - 2000).collect();
-    let every = u64::try_from(YIELD_AGAIN.as_millis()).unwrap();
+    let every = u64::try_from(STOP_RETRY_INTERVAL.as_millis()).unwrap();
     assert_eq!(asked.len(), 3);
     assert!(asked[0] == 0 && (every..every + 400).contains(&asked[1]), "{asked:?}");
 }
 
 #[test]
 fn a_later_epoch_anywhere_ends_it_and_an_earlier_one_does_not() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     desk.gates = false;
     let hello = |epoch| PeerMessage::Hello {
         ready: None,
         holding: Some(Epoch(epoch)),
         yielding: None,
         pause: Pause::default(),
-        sent: Sent::default(),
+        sent: SendTime::default(),
     };
     desk.input(A, Input::Peer { from: B, message: hello(0) });
     assert_eq!(desk.phase(A), PhaseName::Held);
     desk.input(A, Input::Peer { from: C, message: hello(9) });
     assert_eq!(desk.phase(A), PhaseName::Held, "C is no candidate here");
     desk.input(A, Input::Peer { from: B, message: hello(2) });
-    assert!(desk.told(A).contains(&Event::Lost { epoch: Epoch(1), why: Why::Deposed { by: B } }));
+    assert!(desk.told(A).contains(&Event::Lost { epoch: Epoch(1), why: StopReason::Deposed { by: B } }));
 }
 
 /// B has a list of voters of its own, with an empty register: by that nobody leads.
@@ -190,14 +191,14 @@ fn does_not_bid_against_primary_with_other_voters() {
             (config.voters, config.boot_grace) = (vec![B], Duration::ZERO);
         }
     };
-    let mut desk = Desk::new(&[A, B], &[A, B], own);
+    let mut desk = VirtualCluster::new(&[A, B], &[A, B], own);
     desk.run(10_000);
     assert_eq!((desk.phase(A), desk.acquired(B)), (PhaseName::Held, None));
     // Where it hears nobody it cannot know; when it does again, one of them ends.
-    desk.deaf = true;
+    desk.drop_peer_messages = true;
     desk.run(10_000);
     assert_eq!((desk.phase(A), desk.phase(B)), (PhaseName::Held, PhaseName::Held));
-    desk.deaf = false;
+    desk.drop_peer_messages = false;
     desk.run(10_000);
     let leading = [A, B].into_iter().filter(|node| desk.phase(*node) == PhaseName::Held);
     assert_eq!(leading.count(), 1);
@@ -206,7 +207,7 @@ fn does_not_bid_against_primary_with_other_voters() {
 /// The same, and B starts while A leads: it waits for A's word.
 #[test]
 fn waits_for_hellos_at_startup() {
-    let mut desk = Desk::new(&[B, A], &[A], |config| config.boot_grace = Duration::ZERO);
+    let mut desk = VirtualCluster::new(&[B, A], &[A], |config| config.boot_grace = Duration::ZERO);
     desk.run(5_000);
     assert_eq!(desk.phase(A), PhaseName::Held);
     let own = LeaseConfig { voters: vec![B], ..config(B, &[B, A]) };
@@ -214,17 +215,17 @@ fn waits_for_hellos_at_startup() {
     desk.input(B, Input::Standby(true));
     desk.run(10_000);
     assert_eq!((desk.phase(A), desk.acquired(B)), (PhaseName::Held, None));
-    desk.cut.insert(A);
+    desk.partitioned.insert(A);
     desk.run(5_000);
     assert_eq!(desk.phase(B), PhaseName::Held, "it hears nobody else");
 }
 
 #[test]
 fn a_voter_that_was_promised_to_another_is_brought_back() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     // It restarts without its memory and without waiting, and the parked bid of B gets its promise.
     let register = *desk.voters[&VOTERS[0]].register();
-    let voter = Voter::new(vec![A, B], Timetable::new(LEASE), (register, Memory::default()), None);
+    let voter = Voter::new(vec![A, B], Timetable::new(LEASE), (register, VolatileState::default()), None);
     desk.voters.insert(VOTERS[0], voter);
     desk.run(1500);
     assert!(desk.told(A).contains(&Event::Refreshed { epoch: Epoch(1) }));
@@ -235,26 +236,29 @@ fn a_voter_that_was_promised_to_another_is_brought_back() {
 
 #[test]
 fn voter_loss_and_return_are_logged_once() {
-    let mut desk = Desk::led_by_a();
-    desk.cut.insert(VOTERS[2]);
+    let mut desk = VirtualCluster::led_by_a();
+    desk.partitioned.insert(VOTERS[2]);
     desk.run(2000);
-    desk.cut.clear();
+    desk.partitioned.clear();
     desk.run(1000);
     let (voter, voters) = (VOTERS[2], 3);
-    let mine =
-        desk.told(A).into_iter().filter(|event| matches!(event, Event::VoterSilent { .. } | Event::VoterBack { .. }));
-    let wanted = [Event::VoterSilent { voter, answering: 2, voters }, Event::VoterBack { voter, answering: 3, voters }];
+    let mine = desk
+        .told(A)
+        .into_iter()
+        .filter(|event| matches!(event, Event::VoterUnreachable { .. } | Event::VoterBack { .. }));
+    let wanted =
+        [Event::VoterUnreachable { voter, answering: 2, voters }, Event::VoterBack { voter, answering: 3, voters }];
     assert_eq!(mine.collect::<Vec<_>>(), wanted);
-    let silent = desk.when(A, |event| matches!(event, Event::VoterSilent { .. })).unwrap();
+    let silent = desk.when(A, |event| matches!(event, Event::VoterUnreachable { .. })).unwrap();
     assert!((3200..3700).contains(&silent), "a lease after its last answer: {silent}");
     assert!(desk.status(A).quorum);
-    desk.cut.extend([VOTERS[0], VOTERS[1]]);
+    desk.partitioned.extend([VOTERS[0], VOTERS[1]]);
     desk.run(2500);
     assert!(!desk.status(A).quorum && desk.status(A).voters.iter().filter(|voter| voter.answering).count() == 1);
 }
 
 /// A client that starts anew at `ms` after `tenure` was published.
-fn restarted(tenure: Tenure, ms: u64, emptied: bool) -> (Lease, Vec<Command>) {
+fn restarted(tenure: LeaseTerm, ms: u64, emptied: bool) -> (Lease, Vec<Command>) {
     let mut lease = Lease::new(config(A, &[A, B]), at(ms), A.0, 99).readopt(tenure, emptied);
     let commands = lease.handle(at(ms), Input::Tick);
     (lease, commands)
@@ -262,13 +266,13 @@ fn restarted(tenure: Tenure, ms: u64, emptied: bool) -> (Lease, Vec<Command>) {
 
 #[test]
 fn restart_resumes_only_a_running_term() {
-    let tenure = Desk::led_by_a().published(A).unwrap();
+    let tenure = VirtualCluster::led_by_a().published(A).unwrap();
     let (lease, commands) = restarted(tenure, START + 2899, false);
     assert_eq!(lease.status().phase, PhaseName::Held);
     assert!(lease.status().claimed && lease.status().role_up);
     assert!(commands.contains(&Command::Journal(Event::Readopted { epoch: Epoch(1) })));
-    assert!(commands.contains(&Command::LookForFailures));
-    let over = |commands: &[Command]| commands.contains(&Command::Publish(Tenure { held: false, ..tenure }));
+    assert!(commands.contains(&Command::CheckFailedUnits));
+    let over = |commands: &[Command]| commands.contains(&Command::Publish(LeaseTerm { held: false, ..tenure }));
     let (lease, commands) = restarted(tenure, START + 2900, false);
     assert_eq!(lease.status().phase, PhaseName::Lost, "nine twelfths of the lease are over");
     assert!(over(&commands));
@@ -278,13 +282,13 @@ fn restart_resumes_only_a_running_term() {
     assert!(
         commands.iter().any(|command| matches!(command, Command::ToVoter { message: ToVoter::Release { .. }, .. }))
     );
-    let (lease, _) = restarted(Tenure { held: false, ..tenure }, START + 2100, false);
+    let (lease, _) = restarted(LeaseTerm { held: false, ..tenure }, START + 2100, false);
     assert_eq!(lease.status().phase, PhaseName::Lost);
 }
 
 #[test]
 fn an_abandoned_term_is_not_renewed() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     desk.gates = false;
     desk.input(A, Input::Abandoned);
     assert_eq!(desk.phase(A), PhaseName::Lost);
@@ -295,10 +299,10 @@ fn an_abandoned_term_is_not_renewed() {
 
 #[test]
 fn a_refresh_that_a_majority_refuses_for_good_is_tried_again_with_a_higher_ballot() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     desk.run(150);
-    desk.cut.extend(VOTERS);
-    let stale = |desk: &mut Desk| {
+    desk.partitioned.extend(VOTERS);
+    let stale = |desk: &mut VirtualCluster| {
         desk.run(300);
         let round = at(START + renewals(desk).last().unwrap()).boot;
         let message = FromVoter::Renewed {
@@ -310,7 +314,7 @@ fn a_refresh_that_a_majority_refuses_for_good_is_tried_again_with_a_higher_ballo
         };
         desk.input(A, Input::Voter { from: VOTERS[0], message });
     };
-    let ballots = |desk: &Desk| {
+    let ballots = |desk: &VirtualCluster| {
         let prepared = desk.commands.iter().filter_map(|(node, _, command)| match command {
             Command::ToVoter { to, message: ToVoter::Prepare { ballot, .. } } if *node == A && *to == VOTERS[0] => {
                 Some(*ballot)
@@ -323,7 +327,7 @@ fn a_refresh_that_a_majority_refuses_for_good_is_tried_again_with_a_higher_ballo
     };
     stale(&mut desk);
     let first = *ballots(&desk).last().unwrap();
-    let refuse = |desk: &mut Desk, why| {
+    let refuse = |desk: &mut VirtualCluster, why| {
         for from in [VOTERS[0], VOTERS[1]] {
             let promised = crate::Ballot { counter: 50, node: B, nonce: 0 };
             let message = FromVoter::Refused { ballot: first, promised, why, live: None };
@@ -340,12 +344,12 @@ fn a_refresh_that_a_majority_refuses_for_good_is_tried_again_with_a_higher_ballo
 
 #[test]
 fn a_lock_that_is_given_back_may_be_had_again_at_once() {
-    let mut desk = Desk::new(&[A, B], &[A, B], |config| config.automatic = false);
+    let mut desk = VirtualCluster::new(&[A, B], &[A, B], |config| config.automatic = false);
     desk.run(100);
     desk.ask(A, None);
     desk.run(500);
-    desk.stop(A, Ended::Stopped);
-    assert_eq!(desk.status(A).abstains_for, None);
+    desk.stop(A, GateOutcome::Stopped);
+    assert_eq!(desk.status(A).backoff_left, None);
     desk.ask(A, None);
     desk.run(1500);
     assert_eq!(desk.leader(), Some(A));

@@ -1,40 +1,40 @@
 //! Tests of starting the successor's gate before the lease arrives.
 
-use super::desk::*;
+use super::fixture::*;
 use crate::ballot::Ballot;
 use crate::lease::view::LeaseView;
-use crate::lease::{CLAIM_TIMEOUT, Command, Ended, Event, Input, PhaseName, Request, Verdict};
-use crate::message::{FromVoter, LiveLease, Pause, PeerMessage, Sent};
+use crate::lease::{CLAIM_TIMEOUT, Command, Event, GateOutcome, Input, PhaseName, Request, Verdict};
+use crate::message::{FromVoter, LiveLease, Pause, PeerMessage, SendTime};
 use crate::timetable::Timetable;
 use crate::voter::Voter;
 use crate::{Epoch, NodeId};
 use std::time::Duration;
 
 /// A leads epoch 1 with everything up; its services, and the gates, are the test's.
-fn slow_to_stop() -> Desk {
-    let mut desk = Desk::led_by_a();
+fn slow_to_stop() -> VirtualCluster {
+    let mut desk = VirtualCluster::led_by_a();
     desk.gates = false;
     desk
 }
 
 /// `from` says that it stops its role for `to`.
-fn says(desk: &mut Desk, from: NodeId, epoch: u64, to: Option<NodeId>) {
-    let sent = Sent { boot: from.0, at: desk.now.boot };
+fn says(desk: &mut VirtualCluster, from: NodeId, epoch: u64, to: Option<NodeId>) {
+    let sent = SendTime { boot: from.0, at: desk.now.boot };
     let (holding, pause) = (Some(Epoch(epoch)), Pause::default());
     let message = PeerMessage::Hello { ready: None, holding, yielding: to, pause, sent };
     desk.input(B, Input::Peer { from, message });
 }
 
-fn prepared(desk: &Desk, node: NodeId) -> usize {
+fn prepared(desk: &VirtualCluster, node: NodeId) -> usize {
     desk.commands.iter().filter(|(who, _, command)| *who == node && *command == Command::PrestartRole).count()
 }
 
-fn forgotten(desk: &Desk, node: NodeId) -> bool {
+fn forgotten(desk: &VirtualCluster, node: NodeId) -> bool {
     desk.commands.iter().any(|(who, _, command)| *who == node && *command == Command::CancelPrestart)
 }
 
 /// Acts as systemd and the gate: stops the standby role, then requests the lease.
-fn gate_comes(desk: &mut Desk, node: NodeId) {
+fn gate_comes(desk: &mut VirtualCluster, node: NodeId) {
     desk.input(node, Input::Standby(false));
     desk.input(node, Input::GateWaiting(true));
     desk.input(node, Input::Request(Request { id: 40, to: None, ask: true }));
@@ -52,14 +52,14 @@ fn the_successors_gate_waits_when_the_lease_comes() {
     assert!(desk.status(B).expects && desk.status(A).peers[0].ready);
     desk.run(3 * 1200);
     assert_eq!((desk.leader(), desk.phase(A)), (None, PhaseName::Yielding), "however long that takes");
-    desk.stop(A, Ended::Stopped);
+    desk.stop(A, GateOutcome::Stopped);
     desk.run(5);
     assert_eq!((desk.leader(), desk.status(B).epoch), (Some(B), Epoch(2)));
     assert!(desk.answers.iter().any(|(node, _, verdict)| (*node, *verdict) == (B, Verdict::Held(Epoch(2)))));
     assert!(!desk.status(B).expects && !forgotten(&desk, B));
 }
 
-fn has_asked(desk: &Desk) -> bool {
+fn has_asked(desk: &VirtualCluster) -> bool {
     let mut all = desk.commands.iter();
     all.any(|(.., command)| matches!(command, Command::ToPeer { message: PeerMessage::Ask { .. }, .. }))
 }
@@ -89,7 +89,7 @@ fn cancelled_handover_sends_no_request() {
 
 #[test]
 fn ignores_announcement_of_other_epoch_or_node() {
-    let mut desk = Desk::new(&[A, B, C], &[A, B, C], |_| {});
+    let mut desk = VirtualCluster::new(&[A, B, C], &[A, B, C], |_| {});
     desk.run(2000);
     desk.gates = false;
     for (from, epoch) in [(A, 0), (A, 2), (C, 1)] {
@@ -114,20 +114,20 @@ fn a_gate_that_does_not_come_is_not_waited_for() {
 
 #[test]
 fn an_announced_gate_goes_when_a_third_leads() {
-    let mut desk = Desk::new(&[A, B, C], &[A, B, C], |_| {});
+    let mut desk = VirtualCluster::new(&[A, B, C], &[A, B, C], |_| {});
     desk.run(2000);
     desk.gates = false;
     desk.ask(A, Some(B));
     gate_comes(&mut desk, B);
-    desk.cut.insert(B);
+    desk.partitioned.insert(B);
     desk.run(1500); // B has not been heard for a lease: A names C instead
     desk.gates = true;
-    desk.stop(A, Ended::Stopped);
-    desk.cut.clear();
+    desk.stop(A, GateOutcome::Stopped);
+    desk.partitioned.clear();
     desk.run(500);
     assert_eq!(desk.leader(), Some(C));
     assert_eq!(desk.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((B, Verdict::Lost)));
-    let refused = desk.told(B).iter().any(|event| matches!(event, Event::WishRefused { .. }));
+    let refused = desk.told(B).iter().any(|event| matches!(event, Event::RequestRefused { .. }));
     assert!(!refused, "it was nobody's wish");
 }
 
@@ -137,7 +137,7 @@ fn holder_death_during_handover_fails_over() {
         let mut desk = slow_to_stop();
         desk.ask(A, Some(B));
         gate_comes(&mut desk, B);
-        desk.cut.insert(A);
+        desk.partitioned.insert(A);
         if paused {
             desk.input(B, Input::Pause(true));
         }
@@ -153,7 +153,7 @@ fn a_request_and_the_gate_that_is_started_for_it_get_one_answer() {
     desk.ask(B, None);
     assert_eq!(prepared(&desk, B), 1);
     gate_comes(&mut desk, B);
-    desk.stop(A, Ended::Stopped);
+    desk.stop(A, GateOutcome::Stopped);
     desk.run(5);
     let held = desk.answers.iter().filter(|(node, _, verdict)| (*node, *verdict) == (B, Verdict::Held(Epoch(2))));
     assert_eq!(held.count(), 2);
@@ -162,7 +162,7 @@ fn a_request_and_the_gate_that_is_started_for_it_get_one_answer() {
     desk.ask(A, Some(B));
     gate_comes(&mut desk, B);
     assert_eq!(desk.ask(B, None), [], "an operator who asks for what is under way waits with the gate");
-    desk.stop(A, Ended::Stopped);
+    desk.stop(A, GateOutcome::Stopped);
     desk.run(5);
     let held = desk.answers.iter().filter(|(node, _, verdict)| (*node, *verdict) == (B, Verdict::Held(Epoch(2))));
     assert_eq!(held.count(), 2);
@@ -213,7 +213,7 @@ fn an_operator_who_waits_for_a_stop_that_is_undone_asks_the_holder() {
 
 #[test]
 fn predecessor_does_not_see_lease_as_free() {
-    let mut desk = Desk::new(&[A, B], &[A, B], |_| {});
+    let mut desk = VirtualCluster::new(&[A, B], &[A, B], |_| {});
     desk.run(100); // what it read before it led is not old yet
     desk.events.clear();
     desk.ask(A, Some(B));
@@ -223,7 +223,7 @@ fn predecessor_does_not_see_lease_as_free() {
 }
 
 /// Lets time pass until a gate is started at `node`, or two leases.
-fn until_prepared(desk: &mut Desk, node: NodeId) {
+fn until_prepared(desk: &mut VirtualCluster, node: NodeId) {
     for _ in 0..480 {
         if prepared(desk, node) > 0 {
             break;
@@ -233,7 +233,7 @@ fn until_prepared(desk: &mut Desk, node: NodeId) {
     assert_eq!(prepared(desk, node), 1);
 }
 
-fn left(desk: &Desk, node: NodeId) -> Duration {
+fn left(desk: &VirtualCluster, node: NodeId) -> Duration {
     match desk.leases[&node].lease_view() {
         LeaseView::Live(live) => live.left,
         other => panic!("{other:?}"),
@@ -242,10 +242,10 @@ fn left(desk: &Desk, node: NodeId) -> Duration {
 
 #[test]
 fn the_gate_waits_when_the_lease_of_a_dead_holder_ends() {
-    let mut desk = Desk::new(&[A, B, C], &[A, B, C], |_| {});
+    let mut desk = VirtualCluster::new(&[A, B, C], &[A, B, C], |_| {});
     desk.run(2000);
     desk.gates = false;
-    desk.cut.insert(A);
+    desk.partitioned.insert(A);
     until_prepared(&mut desk, B);
     let left = left(&desk, B);
     assert!(left <= LEASE * 5 / 24 && left > LEASE / 8, "past the kill step, and early enough to be of use: {left:?}");
@@ -262,16 +262,16 @@ fn promise_counts_as_a_read() {
     let mut desk = slow_to_stop();
     // One has just come back, and the holder dies before it has brought it in line: it promises where the other refuses.
     desk.voters.insert(VOTERS[2], Voter::new(vec![A, B], Timetable::new(LEASE), Default::default(), None));
-    desk.cut.extend([A, VOTERS[0]]);
+    desk.partitioned.extend([A, VOTERS[0]]);
     until_prepared(&mut desk, B);
     assert!(left(&desk, B) > LEASE / 8, "early enough to be of use");
 }
 
 #[test]
 fn where_user_units_run_in_the_standby_role_the_end_is_waited_for() {
-    let mut desk = Desk::new(&[A, B], &[A, B], |config| config.prepares = false);
+    let mut desk = VirtualCluster::new(&[A, B], &[A, B], |config| config.prepares = false);
     desk.run(2000);
-    desk.cut.insert(A);
+    desk.partitioned.insert(A);
     desk.run(2400);
     assert_eq!((prepared(&desk, B), desk.leader()), (0, Some(B)));
 }
@@ -280,7 +280,7 @@ fn where_user_units_run_in_the_standby_role_the_end_is_waited_for() {
 fn a_gate_goes_again_when_the_holder_has_renewed_after_all() {
     for gate_is_there in [true, false] {
         let mut desk = slow_to_stop();
-        desk.cut.insert(A);
+        desk.partitioned.insert(A);
         until_prepared(&mut desk, B);
         if gate_is_there {
             gate_comes(&mut desk, B);
@@ -303,7 +303,7 @@ fn a_gate_goes_again_when_the_holder_has_renewed_after_all() {
 #[test]
 fn an_operators_gate_is_there_already_when_the_lease_of_a_dead_holder_ends() {
     let mut desk = slow_to_stop();
-    desk.cut.insert(A);
+    desk.partitioned.insert(A);
     gate_comes(&mut desk, B);
     desk.run(1500); // and no timer fires without end
     assert_eq!((desk.leader(), prepared(&desk, B)), (Some(B), 0));
@@ -312,10 +312,10 @@ fn an_operators_gate_is_there_already_when_the_lease_of_a_dead_holder_ends() {
 #[test]
 fn missed_renewals_are_logged_once() {
     for prepares in [true, false] {
-        let mut desk = Desk::new(&[A, B], &[A, B], |config| config.prepares = prepares);
+        let mut desk = VirtualCluster::new(&[A, B], &[A, B], |config| config.prepares = prepares);
         desk.run(30_000);
         let cut = desk.ms();
-        desk.cut.insert(A);
+        desk.partitioned.insert(A);
         desk.run(5000);
         let told: Vec<_> = desk.events.iter().filter(|(.., event)| matches!(event, Event::Suspects { .. })).collect();
         let [(B, at, Event::Suspects { holder: A, .. })] = told.as_slice() else { panic!("{told:?}") };

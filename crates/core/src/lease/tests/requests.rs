@@ -1,33 +1,33 @@
 //! Tests of operator requests (H9).
 
-use super::desk::*;
-use crate::lease::{Ended, Event, Input, PhaseName, Request, Verdict, Why};
-use crate::message::{Answer, PeerMessage};
+use super::fixture::*;
+use crate::lease::{Event, GateOutcome, Input, PhaseName, Request, StopReason, Verdict};
+use crate::message::{PeerMessage, SwitchoverReply};
 use crate::{Epoch, NodeId};
 use std::time::Duration;
 
-fn asked_by(node: NodeId, to: NodeId, how: &Desk) -> bool {
+fn asked_by(node: NodeId, to: NodeId, how: &VirtualCluster) -> bool {
     how.told(node)
         .iter()
-        .any(|event| matches!(event, Event::Yielding { why: Why::Asked { to: asked }, .. } if *asked == to))
+        .any(|event| matches!(event, Event::Yielding { why: StopReason::Asked { to: asked }, .. } if *asked == to))
 }
 
 #[test]
 fn the_holder_hands_over_to_the_best_other_and_nothing_waits_for_an_expiry() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     assert_eq!(desk.ask(A, None), [Verdict::HandedTo(B)]);
     desk.run(5);
     assert_eq!((desk.leader(), desk.acquired(B)), (Some(B), Some(2000)));
     assert!(asked_by(A, B, &desk));
-    let handed = Event::HandedOver { epoch: Epoch(2), to: B, why: Why::Asked { to: B } };
+    let handed = Event::HandedOver { epoch: Epoch(2), to: B, why: StopReason::Asked { to: B } };
     assert!(desk.told(A).contains(&handed));
-    assert_eq!(desk.status(A).abstains_for, None, "it was asked to: it may have it back");
+    assert_eq!(desk.status(A).backoff_left, None, "it was asked to: it may have it back");
     assert_eq!(desk.ask(A, None), [Verdict::Held(Epoch(3))], "and asks the other for it");
 }
 
 #[test]
 fn request_is_forwarded_to_holder() {
-    let mut desk = Desk::new(&[A, B, C], &[A, B, C], |_| {});
+    let mut desk = VirtualCluster::new(&[A, B, C], &[A, B, C], |_| {});
     desk.run(1000);
     assert_eq!(desk.ask(C, Some(B)), [], "a bystander may ask for another, and hears of it from that one");
     desk.run(1000);
@@ -40,19 +40,19 @@ fn request_is_forwarded_to_holder() {
 
 #[test]
 fn it_is_refused_with_the_reason() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     desk.input(B, Input::Standby(false));
     desk.run(500);
     assert_eq!(desk.ask(A, None), [Verdict::NoSuccessor]);
     assert_eq!(desk.ask(A, Some(B)), [Verdict::NotReady(B)]);
     assert_eq!(desk.ask(B, None), [Verdict::NotStandby]);
-    assert!(desk.told(A).contains(&Event::WishRefused { verdict: Verdict::NotReady(B) }));
+    assert!(desk.told(A).contains(&Event::RequestRefused { verdict: Verdict::NotReady(B) }));
     assert_eq!(desk.leader(), Some(A), "and nothing has moved");
 }
 
 #[test]
 fn a_holder_in_the_middle_of_something_is_busy() {
-    let mut desk = Desk::without_gates(&[A, B]);
+    let mut desk = VirtualCluster::without_gates(&[A, B]);
     desk.run(500);
     assert_eq!(desk.ask(A, Some(B)), [Verdict::HolderBusy(A)], "its role is starting");
     assert_eq!(desk.ask(B, None), [Verdict::HolderBusy(A)]);
@@ -68,10 +68,10 @@ fn a_holder_in_the_middle_of_something_is_busy() {
 
 #[test]
 fn repeated_request_is_granted_and_conflicting_one_is_busy() {
-    let mut desk = Desk::new(&[A, B, C], &[A, B, C], |_| {});
+    let mut desk = VirtualCluster::new(&[A, B, C], &[A, B, C], |_| {});
     desk.run(1000);
     desk.gates = false;
-    let asks = |desk: &mut Desk, from, to| {
+    let asks = |desk: &mut VirtualCluster, from, to| {
         let before = desk.commands.len();
         desk.input(A, Input::Peer { from, message: PeerMessage::Ask { request: 5, to } });
         desk.commands[before..].iter().find_map(|(node, _, command)| match command {
@@ -81,23 +81,23 @@ fn repeated_request_is_granted_and_conflicting_one_is_busy() {
             _ => None,
         })
     };
-    assert_eq!(asks(&mut desk, B, NodeId(9)), Some(Answer::NotReady));
-    assert_eq!(asks(&mut desk, B, B), Some(Answer::Granted));
-    assert_eq!(asks(&mut desk, B, B), Some(Answer::Granted));
-    assert_eq!(asks(&mut desk, C, C), Some(Answer::Busy));
+    assert_eq!(asks(&mut desk, B, NodeId(9)), Some(SwitchoverReply::NotReady));
+    assert_eq!(asks(&mut desk, B, B), Some(SwitchoverReply::Granted));
+    assert_eq!(asks(&mut desk, B, B), Some(SwitchoverReply::Granted));
+    assert_eq!(asks(&mut desk, C, C), Some(SwitchoverReply::Busy));
     assert_eq!(asks(&mut desk, NodeId(9), C), None, "it is no candidate");
     let before = desk.commands.len();
     desk.input(B, Input::Peer { from: C, message: PeerMessage::Ask { request: 5, to: C } });
     let refused = crate::lease::Command::ToPeer {
         to: C,
-        message: PeerMessage::Answer { request: 5, verdict: Answer::NotHolder },
+        message: PeerMessage::Answer { request: 5, verdict: SwitchoverReply::NotHolder },
     };
     assert!(desk.commands[before..].iter().any(|(_, _, command)| *command == refused));
 }
 
 /// Runs `prepare`, makes a request on B and returns the verdict and its delay.
-fn answered(prepare: impl Fn(&mut Desk), ms: u64) -> Option<(u64, Verdict)> {
-    let mut desk = Desk::led_by_a();
+fn answered(prepare: impl Fn(&mut VirtualCluster), ms: u64) -> Option<(u64, Verdict)> {
+    let mut desk = VirtualCluster::led_by_a();
     prepare(&mut desk);
     let began = desk.ms();
     desk.ask(B, None);
@@ -107,21 +107,21 @@ fn answered(prepare: impl Fn(&mut Desk), ms: u64) -> Option<(u64, Verdict)> {
 
 #[test]
 fn stalled_request_times_out() {
-    let alone = answered(|desk| desk.cut.extend([A, VOTERS[0], VOTERS[1], VOTERS[2]]), 5000).unwrap();
+    let alone = answered(|desk| desk.partitioned.extend([A, VOTERS[0], VOTERS[1], VOTERS[2]]), 5000).unwrap();
     assert_eq!(alone.1, Verdict::NoQuorum { answering: 0, voters: 3 });
     assert!((1200..1500).contains(&alone.0), "a lease after it was made: {} ms", alone.0);
     // The holder renews and does not answer: its process is stopped, or it cannot be reached.
-    let mute = |desk: &mut Desk| {
+    let mute = |desk: &mut VirtualCluster| {
         desk.leases.get_mut(&A).unwrap().config.candidates = vec![A];
     };
     let silent = answered(mute, 5000).unwrap();
     assert_eq!(silent.1, Verdict::HolderSilent(A));
     assert!((2400..2700).contains(&silent.0), "two leases: {} ms", silent.0);
     // The holder has agreed and keeps renewing, but is no longer reachable.
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     desk.gates = false;
     desk.ask(B, None);
-    desk.deaf = true;
+    desk.drop_peer_messages = true;
     desk.run(119_000);
     assert_eq!(desk.last_answer(), None);
     desk.run(3000);
@@ -130,7 +130,7 @@ fn stalled_request_times_out() {
 
 #[test]
 fn free_lease_does_not_satisfy_request_for_absent_node() {
-    let mut desk = Desk::new(&[A, B], &[A], |config| config.automatic = false);
+    let mut desk = VirtualCluster::new(&[A, B], &[A], |config| config.automatic = false);
     desk.run(1000);
     desk.ask(A, Some(B));
     desk.run(3000);
@@ -141,11 +141,11 @@ fn free_lease_does_not_satisfy_request_for_absent_node() {
 
 #[test]
 fn passive_request_waits_for_free_lease_and_can_be_withdrawn() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     desk.input(B, Input::Request(Request { id: 3, to: None, ask: false }));
     desk.run(200_000);
     assert_eq!((desk.leader(), desk.last_answer()), (Some(A), None), "it waits as long as it takes");
-    desk.stop(A, Ended::Stopped);
+    desk.stop(A, GateOutcome::Stopped);
     desk.run(100);
     assert_eq!(desk.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((B, Verdict::Held(Epoch(2)))));
     desk.input(A, Input::Request(Request { id: 4, to: None, ask: false }));
@@ -157,19 +157,19 @@ fn passive_request_waits_for_free_lease_and_can_be_withdrawn() {
 
 #[test]
 fn request_ends_backoff() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     desk.input(A, Input::GiveUp);
     desk.run(1000);
     assert_eq!(desk.leader(), Some(B));
-    assert!(desk.status(A).abstains_for.is_some_and(|left| left > Duration::from_secs(58)));
+    assert!(desk.status(A).backoff_left.is_some_and(|left| left > Duration::from_secs(58)));
     assert!(!desk.status(B).peers[0].ready, "who abstains is not ready");
     assert_eq!(desk.ask(A, None), [Verdict::Held(Epoch(3))]);
-    assert_eq!(desk.status(A).abstains_for, None);
+    assert_eq!(desk.status(A).backoff_left, None);
 }
 
 #[test]
 fn lease_loss_during_request_is_reported() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     desk.gates = false;
     desk.ask(B, None);
     assert_eq!(desk.phase(A), PhaseName::Yielding);
@@ -179,39 +179,39 @@ fn lease_loss_during_request_is_reported() {
 
 #[test]
 fn a_granted_request_is_lost_when_a_third_takes_over_and_one_that_was_not_granted_goes_on() {
-    let mut desk = Desk::new(&[A, B, C], &[A, B, C], |_| {});
+    let mut desk = VirtualCluster::new(&[A, B, C], &[A, B, C], |_| {});
     desk.run(1000);
     desk.gates = false;
     desk.ask(C, None);
-    desk.cut.insert(C);
+    desk.partitioned.insert(C);
     desk.run(1500); // C has not been heard for a lease: A names B instead
     desk.gates = true;
-    desk.stop(A, Ended::Stopped);
-    desk.cut.clear();
+    desk.stop(A, GateOutcome::Stopped);
+    desk.partitioned.clear();
     desk.run(500);
     assert_eq!(desk.leader(), Some(B));
     assert_eq!(desk.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((C, Verdict::Lost)));
-    desk.cut.insert(B); // whom it asks
+    desk.partitioned.insert(B); // whom it asks
     desk.input(C, Input::Request(Request { id: 9, to: None, ask: true }));
-    let answer = PeerMessage::Answer { request: 9, verdict: Answer::NotHolder };
+    let answer = PeerMessage::Answer { request: 9, verdict: SwitchoverReply::NotHolder };
     desk.input(C, Input::Peer { from: A, message: answer });
     assert!(desk.leases[&C].pending.is_some(), "it asks whoever holds now");
-    let stranger = PeerMessage::Answer { request: 8, verdict: Answer::Busy };
+    let stranger = PeerMessage::Answer { request: 8, verdict: SwitchoverReply::Busy };
     desk.input(C, Input::Peer { from: A, message: stranger });
     assert!(desk.leases[&C].pending.is_some(), "the answer to another wish");
-    let busy = PeerMessage::Answer { request: 9, verdict: Answer::Busy };
+    let busy = PeerMessage::Answer { request: 9, verdict: SwitchoverReply::Busy };
     desk.input(C, Input::Peer { from: B, message: busy });
     assert_eq!(desk.last_answer().map(|(.., verdict)| verdict), Some(Verdict::HolderBusy(B)));
 }
 
 #[test]
 fn reordered_hello_is_ignored() {
-    use crate::message::{PeerMessage, Sent};
-    let mut desk = Desk::led_by_a();
-    let ready = |desk: &Desk| desk.status(A).peers[0].ready;
+    use crate::message::{PeerMessage, SendTime};
+    let mut desk = VirtualCluster::led_by_a();
+    let ready = |desk: &VirtualCluster| desk.status(A).peers[0].ready;
     assert!(ready(&desk));
     let says = |boot, at| {
-        let sent = Sent { boot, at };
+        let sent = SendTime { boot, at };
         let message =
             PeerMessage::Hello { ready: None, holding: None, yielding: None, pause: Default::default(), sent };
         Input::Peer { from: B, message }
@@ -224,8 +224,8 @@ fn reordered_hello_is_ignored() {
 
 #[test]
 fn one_voter_of_three_is_no_quorum() {
-    let mut desk = Desk::led_by_a();
-    desk.cut.extend([A, VOTERS[1], VOTERS[2]]);
+    let mut desk = VirtualCluster::led_by_a();
+    desk.partitioned.extend([A, VOTERS[1], VOTERS[2]]);
     desk.input(B, Input::Request(Request { id: 7, to: None, ask: true }));
     desk.run(3000);
     assert_eq!(desk.last_answer().map(|(.., verdict)| verdict), Some(Verdict::NoQuorum { answering: 1, voters: 3 }));
@@ -233,9 +233,9 @@ fn one_voter_of_three_is_no_quorum() {
 
 #[test]
 fn a_successor_that_is_not_told_reads_it_from_the_voters() {
-    let mut desk = Desk::new(&[A, B, C], &[A, B, C], |_| {});
+    let mut desk = VirtualCluster::new(&[A, B, C], &[A, B, C], |_| {});
     desk.run(1000);
-    desk.deaf = true; // C has no bid of its own: B is before it
+    desk.drop_peer_messages = true; // C has no bid of its own: B is before it
     desk.ask(A, Some(C));
     assert_eq!(desk.leader(), None);
     desk.run(LEASE.as_millis() as u64 / 4);
@@ -244,14 +244,14 @@ fn a_successor_that_is_not_told_reads_it_from_the_voters() {
 
 #[test]
 fn moves_that_an_operator_asked_for_do_not_count_as_moves_by_itself() {
-    let mut desk = Desk::new(&[A, B], &[A, B], |config| config.moves_per_hour = 2);
+    let mut desk = VirtualCluster::new(&[A, B], &[A, B], |config| config.moves_per_hour = 2);
     desk.run(1000);
     for _ in 0..6 {
         desk.ask(A, None);
         desk.run(500);
     }
     assert_eq!(desk.leader(), Some(A));
-    desk.cut.insert(A);
+    desk.partitioned.insert(A);
     desk.leases.remove(&A);
     desk.run(3000);
     assert_eq!(desk.leader(), Some(B));
@@ -260,7 +260,7 @@ fn moves_that_an_operator_asked_for_do_not_count_as_moves_by_itself() {
 #[test]
 fn a_role_whose_start_never_ends_can_be_moved() {
     for asks in [A, B] {
-        let mut desk = Desk::without_gates(&[A, B]);
+        let mut desk = VirtualCluster::without_gates(&[A, B]);
         desk.run(500);
         desk.input(A, Input::Claimed(desk.status(A).tenure.unwrap().incarnation));
         assert_eq!(desk.ask(asks, Some(B)), [Verdict::HolderBusy(A)]);

@@ -1,14 +1,14 @@
 //! Who takes a free lease, and when (H0, H7).
 
-use super::desk::*;
+use super::fixture::*;
 use crate::lease::{Event, Input, Lease, PhaseName};
 use crate::message::{FromVoter, LiveLease, Pause, PeerMessage, Refusal, ToVoter};
-use crate::{Ballot, Epoch, Incarnation, Value};
+use crate::{Ballot, Epoch, Incarnation, LeaseRecord};
 use std::time::Duration;
 
 #[test]
 fn the_preferred_candidate_takes_it_at_once_and_the_other_parks_behind_it() {
-    let mut desk = Desk::new(&[A, B], &[A, B], |_| {});
+    let mut desk = VirtualCluster::new(&[A, B], &[A, B], |_| {});
     desk.run(300);
     assert_eq!((desk.acquired(A), desk.phase(B)), (Some(0), PhaseName::Bidding));
     assert_eq!(desk.status(A).tenure.map(|value| value.epoch), Some(Epoch(1)));
@@ -17,7 +17,7 @@ fn the_preferred_candidate_takes_it_at_once_and_the_other_parks_behind_it() {
 
 #[test]
 fn waits_boot_grace_for_unseen_preferred_candidate() {
-    let mut desk = Desk::new(&[A, B], &[B], |config| config.boot_grace = Duration::from_millis(5050));
+    let mut desk = VirtualCluster::new(&[A, B], &[B], |config| config.boot_grace = Duration::from_millis(5050));
     desk.run(5040);
     assert_eq!(desk.leader(), None);
     desk.run(20);
@@ -26,7 +26,7 @@ fn waits_boot_grace_for_unseen_preferred_candidate() {
 
 #[test]
 fn cold_start_allows_preferred_candidate_a_second_bid() {
-    let mut desk = Desk::new(&[A, B], &[B], |_| {});
+    let mut desk = VirtualCluster::new(&[A, B], &[B], |_| {});
     let hello = PeerMessage::Hello {
         ready: Some(Incarnation::default()),
         holding: None,
@@ -44,7 +44,7 @@ fn cold_start_allows_preferred_candidate_a_second_bid() {
 
 #[test]
 fn waits_quarter_lease_per_ready_preferred_candidate() {
-    let mut desk = Desk::new(&[A, B, C], &[B, C], |config| {
+    let mut desk = VirtualCluster::new(&[A, B, C], &[B, C], |config| {
         if config.me == B {
             config.boot_grace = Duration::ZERO;
         }
@@ -68,7 +68,7 @@ fn waits_quarter_lease_per_ready_preferred_candidate() {
         desk.run(50);
         if n == 50 {
             assert_eq!(desk.leader(), Some(B));
-            desk.cut.insert(B);
+            desk.partitioned.insert(B);
             last_renewal = *desk.sent(B, |message| matches!(message, ToVoter::Renew { .. })).last().unwrap();
         }
     }
@@ -78,17 +78,17 @@ fn waits_quarter_lease_per_ready_preferred_candidate() {
 
 #[test]
 fn of_two_only_the_first_in_line_parks() {
-    let mut desk = Desk::new(&[A, B, C], &[A, B, C], |_| {});
+    let mut desk = VirtualCluster::new(&[A, B, C], &[A, B, C], |_| {});
     desk.run(1000);
     assert_eq!([A, B, C].map(|node| desk.phase(node)), [PhaseName::Held, PhaseName::Bidding, PhaseName::Watching]);
 }
 
 #[test]
 fn bidding_needs_standby_or_waiting_gate() {
-    let mut desk = Desk::new(&[A], &[A], |_| {});
+    let mut desk = VirtualCluster::new(&[A], &[A], |_| {});
     desk.run(100);
     desk.gates = false;
-    desk.stop(A, crate::lease::Ended::Stopped);
+    desk.stop(A, crate::lease::GateOutcome::Stopped);
     desk.input(A, Input::Standby(false));
     desk.run(10_000);
     assert_eq!(desk.phase(A), PhaseName::Watching);
@@ -99,14 +99,14 @@ fn bidding_needs_standby_or_waiting_gate() {
 
 #[test]
 fn epochs_begin_above_the_floor() {
-    let mut desk = Desk::new(&[A], &[A], |config| config.epoch_floor = Epoch(1 << 32));
+    let mut desk = VirtualCluster::new(&[A], &[A], |config| config.epoch_floor = Epoch(1 << 32));
     desk.run(10);
     assert_eq!(desk.status(A).epoch, Epoch((1 << 32) + 1));
 }
 
 #[test]
 fn lock_is_acquired_only_on_request() {
-    let mut desk = Desk::new(&[A, B], &[A, B], |config| config.automatic = false);
+    let mut desk = VirtualCluster::new(&[A, B], &[A, B], |config| config.automatic = false);
     desk.run(20_000);
     assert_eq!(desk.leader(), None);
     let reads = desk.sent(A, |message| *message == ToVoter::Read);
@@ -119,21 +119,21 @@ fn lock_is_acquired_only_on_request() {
 
 #[test]
 fn the_lease_moves_as_soon_as_the_voters_may_let_it() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     let last_renewal = *desk.sent(A, |message| matches!(message, ToVoter::Renew { .. })).last().unwrap();
-    desk.cut.insert(A);
+    desk.partitioned.insert(A);
     desk.run(3000);
     assert_eq!(desk.acquired(B), Some(last_renewal + 1200));
-    assert_eq!(desk.status(B).tenure.map(|Value { epoch, .. }| epoch), Some(Epoch(2)));
+    assert_eq!(desk.status(B).tenure.map(|LeaseRecord { epoch, .. }| epoch), Some(Epoch(2)));
     assert!(desk.told(A).iter().any(|event| matches!(event, Event::Lost { .. })));
 }
 
 #[test]
 fn a_bid_that_is_outbid_comes_back_after_a_random_while() {
-    let mut desk = Desk::new(&[A], &[A], |_| {});
+    let mut desk = VirtualCluster::new(&[A], &[A], |_| {});
     desk.run(10);
     let high = crate::Ballot { counter: 100, node: A, nonce: 0 };
-    desk.stop(A, crate::lease::Ended::Stopped);
+    desk.stop(A, crate::lease::GateOutcome::Stopped);
     desk.run(2900); // it let go by itself: it stays away for the hold-down
     for voter in desk.voters.values_mut() {
         voter.handle(desk.now, A, ToVoter::Prepare { ballot: high, park: false, fenced: None });
@@ -168,21 +168,21 @@ fn an_acknowledgement_of_another_ballot_makes_no_holder() {
 
 #[test]
 fn parked_bidder_knows_the_epoch() {
-    let mut desk = Desk::led_by_a();
+    let mut desk = VirtualCluster::led_by_a();
     desk.leases.remove(&B);
     desk.leases.insert(B, Lease::new(config(B, &[A, B]), desk.now, 5, 5));
     let live = desk.voters[&VOTERS[0]].live(desk.now);
     for from in VOTERS {
         let ballot = Ballot { counter: 1, node: B, nonce: 5 };
         let message = FromVoter::Refused { ballot, promised: ballot, why: Refusal::Parked, live };
-        desk.own(B, Input::Voter { from, message });
+        desk.local_input(B, Input::Voter { from, message });
     }
     assert_eq!(desk.status(B).epoch, desk.status(A).epoch);
 }
 
 #[test]
 fn no_bid_is_parked_in_the_way_of_a_proposal_that_one_voter_has_accepted_so_far() {
-    let mut desk = Desk::new(&[A, B], &[B], |_| {});
+    let mut desk = VirtualCluster::new(&[A, B], &[B], |_| {});
     desk.run(100);
     let (ready, pause) = (Some(Incarnation::default()), Pause::default());
     let message = PeerMessage::Hello { ready, holding: None, yielding: None, pause, sent: Default::default() };
@@ -191,7 +191,7 @@ fn no_bid_is_parked_in_the_way_of_a_proposal_that_one_voter_has_accepted_so_far(
     let message = FromVoter::State { promised: Ballot::default(), accepted: None, live, fellow: None };
     desk.input(B, Input::Voter { from: VOTERS[0], message });
     assert_eq!(desk.phase(B), PhaseName::Watching, "the two others would promise, and refuse the preferred one");
-    desk.cut.insert(B);
+    desk.partitioned.insert(B);
     desk.input(B, Input::Voter { from: VOTERS[1], message });
     assert_eq!(desk.phase(B), PhaseName::Bidding);
 }

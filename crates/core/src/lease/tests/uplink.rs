@@ -1,10 +1,10 @@
 //! Tests of failover after uplink loss.
 
-use super::desk::*;
+use super::fixture::*;
 use crate::NodeId;
-use crate::lease::{Event, Input, Why};
+use crate::lease::{Event, Input, StopReason};
 
-fn yielded(desk: &Desk) -> Vec<(NodeId, Why)> {
+fn yielded(desk: &VirtualCluster) -> Vec<(NodeId, StopReason)> {
     let all = desk.events.iter().filter_map(|(node, _, event)| match event {
         Event::Yielding { why, .. } => Some((*node, *why)),
         _ => None,
@@ -18,7 +18,7 @@ fn the_role_goes_to_one_that_reaches_its_clients_and_stays_there() {
     desk.run(3000);
     desk.input(A, Input::Uplink(false));
     desk.run(500);
-    assert_eq!((desk.leader(), yielded(&desk)), (Some(B), vec![(A, Why::UplinkLost { to: B })]));
+    assert_eq!((desk.leader(), yielded(&desk)), (Some(B), vec![(A, StopReason::UplinkLost { to: B })]));
     desk.input(A, Input::Uplink(true));
     desk.run(10_000);
     assert_eq!((desk.leader(), yielded(&desk).len()), (Some(B), 1));
@@ -34,7 +34,7 @@ fn shared_uplink_loss_neither_causes_nor_prevents_failover() {
         desk.input(second, Input::Uplink(false));
         desk.run(10_000);
         assert_eq!((desk.leader(), yielded(&desk)), (Some(A), Vec::new()), "{first:?} noticed first");
-        desk.cut.insert(A);
+        desk.partitioned.insert(A);
         desk.leases.remove(&A);
         desk.run(3000);
         assert_eq!(desk.leader(), Some(B));
@@ -62,6 +62,6 @@ fn not_while_paused_and_not_before_both_have_settled() {
     assert_eq!(desk.leader(), Some(A));
 }
 
-fn led_by_a() -> Desk {
-    Desk::led_by_a()
+fn led_by_a() -> VirtualCluster {
+    VirtualCluster::led_by_a()
 }

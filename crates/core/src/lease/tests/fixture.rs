@@ -1,11 +1,11 @@
 //! Test fixtures: a virtual cluster with a few candidates and three voters.
 
-pub use crate::desk::{Desk, START, at};
+pub use crate::virtual_cluster::{START, VirtualCluster, at};
 
-use crate::lease::{Command, Event, Input, LeaseConfig, Request, Tenure, Verdict};
+use crate::lease::{Command, Event, Input, LeaseConfig, LeaseTerm, Request, Verdict};
 use crate::message::ToVoter;
 use crate::timetable::Timetable;
-use crate::voter::{Memory, Register, Voter};
+use crate::voter::{Register, VolatileState, Voter};
 use crate::{Epoch, NodeId};
 use std::time::Duration;
 
@@ -36,20 +36,20 @@ pub fn config(me: NodeId, candidates: &[NodeId]) -> LeaseConfig {
     }
 }
 
-impl Desk {
+impl VirtualCluster {
     /// All of `up` start now and stand by; `candidates` in order of preference.
-    pub fn new(candidates: &[NodeId], up: &[NodeId], change: impl Fn(&mut LeaseConfig)) -> Desk {
-        Desk::set_up(true, candidates, up, change)
+    pub fn new(candidates: &[NodeId], up: &[NodeId], change: impl Fn(&mut LeaseConfig)) -> VirtualCluster {
+        VirtualCluster::set_up(true, candidates, up, change)
     }
 
     /// Like `new`, but the test acts as the gates.
-    pub fn without_gates(candidates: &[NodeId]) -> Desk {
-        Desk::set_up(false, candidates, candidates, |_| {})
+    pub fn without_gates(candidates: &[NodeId]) -> VirtualCluster {
+        VirtualCluster::set_up(false, candidates, candidates, |_| {})
     }
 
-    fn set_up(gates: bool, candidates: &[NodeId], up: &[NodeId], change: impl Fn(&mut LeaseConfig)) -> Desk {
+    fn set_up(gates: bool, candidates: &[NodeId], up: &[NodeId], change: impl Fn(&mut LeaseConfig)) -> VirtualCluster {
         let table = Timetable::new(LEASE);
-        let voter = || Voter::new(candidates.to_vec(), table, (Register::default(), Memory::default()), None);
+        let voter = || Voter::new(candidates.to_vec(), table, (Register::default(), VolatileState::default()), None);
         // A and B as the only two voters, for the tests that want it so (F3): each has heard the other in its first boot.
         let pair = [(A, B), (B, A)].map(|(id, fellow)| (id, voter().with_fence_vote(fellow, Some(fellow.0))));
         let voters = VOTERS.map(|id| (id, voter())).into_iter().chain(pair).collect();
@@ -58,15 +58,15 @@ impl Desk {
             change(&mut config);
             config
         });
-        let mut desk = Desk::on(voters, configs.collect());
+        let mut desk = VirtualCluster::with_voters(voters, configs.collect());
         desk.gates = gates;
         up.iter().for_each(|node| desk.input(*node, Input::Standby(true)));
         desk
     }
 
     /// Two candidates, A preferred and leading since a while.
-    pub fn led_by_a() -> Desk {
-        let mut desk = Desk::new(&[A, B], &[A, B], |_| {});
+    pub fn led_by_a() -> VirtualCluster {
+        let mut desk = VirtualCluster::new(&[A, B], &[A, B], |_| {});
         desk.run(2000);
         assert_eq!(desk.leader(), Some(A));
         desk
@@ -91,7 +91,7 @@ impl Desk {
         sent.collect()
     }
 
-    pub fn published(&self, node: NodeId) -> Option<Tenure> {
+    pub fn published(&self, node: NodeId) -> Option<LeaseTerm> {
         let mut all = self.commands.iter().rev();
         all.find_map(|(who, _, command)| match command {
             Command::Publish(tenure) if *who == node => Some(*tenure),

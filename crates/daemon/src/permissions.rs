@@ -32,7 +32,7 @@ fn daemon_id(file: &str) -> Option<u32> {
 #[must_use]
 pub fn unreadable(path: &Path) -> Option<String> {
     let (user, group) = (daemon_id("/etc/passwd"), daemon_id("/etc/group"));
-    let all = if is_in_force(path) {
+    let all = if is_installed(path) {
         ancestors_of(path)
     } else {
         ancestors_of(path).into_iter().filter(|(_, found)| !found.is_dir()).collect()
@@ -70,7 +70,7 @@ pub fn close_to_others(file: &File) {
 
 /// Whether `file` is a configuration that the daemons load.
 #[must_use]
-pub fn is_in_force(file: &Path) -> bool {
+pub fn is_installed(file: &Path) -> bool {
     let same = |one: &Path, other: &str| {
         std::fs::canonicalize(one).ok().is_some_and(|one| std::fs::canonicalize(other).ok() == Some(one))
     };
@@ -81,7 +81,7 @@ pub fn is_in_force(file: &Path) -> bool {
 
 /// Returns the configuration files in clusters.d.
 #[must_use]
-pub fn of_other_clusters() -> Vec<PathBuf> {
+pub fn other_cluster_files() -> Vec<PathBuf> {
     let all = std::fs::read_dir(CLUSTERS_DIRECTORY).into_iter().flatten().flatten().map(|entry| entry.path());
     all.filter(|path| path.extension().is_some_and(|kdl| kdl == "kdl")).collect()
 }

@@ -7,7 +7,7 @@
 //!
 //! Invariant: every block that a write may have reached and that is dirty in memory is also dirty on disk.
 
-use crate::fault::{VolumeFault, taken_out};
+use crate::fault::{VolumeFault, is_disabled};
 use crate::geometry::{Geometry, Range};
 use crate::layout;
 use crate::samples::{Sample, Samples};
@@ -83,7 +83,7 @@ impl ResyncQueue {
 
 /// The dirty bitmaps of all peers.
 #[derive(Clone, Debug)]
-pub struct Bits {
+pub struct DirtyBitmaps {
     shape: Geometry,
     hot_max: usize,
     /// One word per peer and extent.
@@ -101,10 +101,10 @@ pub struct Bits {
     pub samples: Samples,
 }
 
-impl Bits {
+impl DirtyBitmaps {
     /// Loads the bitmaps. If `read` returns `None` for a page, all of its blocks are dirty.
     #[must_use]
-    pub fn new(shape: Geometry, peers: usize, mut read: impl FnMut(usize, usize) -> Option<Vec<u64>>) -> Bits {
+    pub fn new(shape: Geometry, peers: usize, mut read: impl FnMut(usize, usize) -> Option<Vec<u64>>) -> DirtyBitmaps {
         let mut words = Vec::with_capacity(peers);
         for peer in 0..peers {
             let mut all = Vec::with_capacity(shape.extents());
@@ -121,12 +121,12 @@ impl Bits {
         let last = vec![0; shape.extents()];
         let marked = (0..shape.extents()).filter(|extent| words.iter().any(|words| words[*extent] != 0)).collect();
         let (hot, deferred_clears, samples) = (BTreeMap::new(), BTreeMap::new(), Samples::default());
-        Bits { shape, hot_max: HOT_MAX, words, marked, last, hot, pages, deferred_clears, samples }
+        DirtyBitmaps { shape, hot_max: HOT_MAX, words, marked, last, hot, pages, deferred_clears, samples }
     }
 
     /// Enables sampling for external metadata, starting with the samples found on disk.
     #[must_use]
-    pub fn with_samples(mut self, found: Vec<(usize, Sample)>) -> Bits {
+    pub fn with_samples(mut self, found: Vec<(usize, Sample)>) -> DirtyBitmaps {
         if !self.words.is_empty() {
             self.samples.begin(found); // Without peers, there are no pages to hold samples.
         }
@@ -142,8 +142,8 @@ impl Bits {
 
     /// Overrides the maximum number of hot extents.
     #[must_use]
-    pub fn with_hot_max(self, hot_max: usize) -> Bits {
-        Bits { hot_max, ..self }
+    pub fn with_hot_max(self, hot_max: usize) -> DirtyBitmaps {
+        DirtyBitmaps { hot_max, ..self }
     }
 
     #[must_use]
@@ -203,7 +203,7 @@ impl Bits {
     }
 
     /// Starts a lease term or a session with a primary. Existing marks have no valid sequence number. On the primary
-    /// they are assigned `at`. On a standby (`None`), nothing is cleared until [`Bits::know`].
+    /// they are assigned `at`. On a standby (`None`), nothing is cleared until [`DirtyBitmaps::know`].
     pub fn begin_session(&mut self, at: Option<u64>) {
         self.last.fill(at.unwrap_or(UNKNOWN));
         self.hot.values_mut().for_each(|hot| hot.users = 0);
@@ -270,7 +270,7 @@ impl Bits {
     }
 
     /// Sets the write intent for `range`. Returns the page versions that must be durable before the write is issued.
-    /// Call [`Bits::leave`] when it completes.
+    /// Call [`DirtyBitmaps::leave`] when it completes.
     pub fn enter(&mut self, range: Range, now: Duration) -> Vec<(usize, u64)> {
         let mut needs = Vec::new();
         if self.words.is_empty() {
@@ -292,7 +292,7 @@ impl Bits {
             }
             hot.users += 1;
             hot.used = now;
-            if self.pages[page].durable < hot.version && !taken_out(VolumeFault::NoIntent) {
+            if self.pages[page].durable < hot.version && !is_disabled(VolumeFault::NoIntent) {
                 needs.push((page, hot.version));
             }
         }
@@ -348,7 +348,7 @@ impl Bits {
         }
     }
 
-    /// Cools all extents for a clean shutdown. The bitmaps on disk are exact once [`Bits::settled`] is true.
+    /// Cools all extents for a clean shutdown. The bitmaps on disk are exact once [`DirtyBitmaps::settled`] is true.
     pub fn cool_all(&mut self) {
         for (extent, _) in std::mem::take(&mut self.hot) {
             self.pages[extent / self.shape.page_extents].lazy = true;
@@ -370,7 +370,7 @@ impl Bits {
         self.deferred_clears.is_empty() && self.pages.iter().all(|page| page.durable == page.wanted)
     }
 
-    /// Returns the pages to write now, with their versions. Finish each with [`Bits::written`] or [`Bits::failed`].
+    /// Returns the pages to write now, with their versions. Finish each with [`DirtyBitmaps::written`] or [`DirtyBitmaps::failed`].
     pub fn due(&mut self) -> Vec<(usize, u64)> {
         let due = |(at, page): (usize, &mut PageState)| {
             let due = page.wanted > page.durable && !page.writing;
@@ -424,11 +424,11 @@ mod tests {
         Range { at: at * 64 * 512, len: 512 }
     }
 
-    fn clean() -> Bits {
-        Bits::new(SHAPE, 1, |_, _| Some(vec![0; 2]))
+    fn clean() -> DirtyBitmaps {
+        DirtyBitmaps::new(SHAPE, 1, |_, _| Some(vec![0; 2]))
     }
 
-    fn write_pages(bits: &mut Bits) -> usize {
+    fn write_pages(bits: &mut DirtyBitmaps) -> usize {
         let due = bits.due();
         due.iter().for_each(|(page, version)| bits.written(*page, *version));
         due.len()
@@ -436,7 +436,7 @@ mod tests {
 
     #[test]
     fn an_unreadable_page_is_fully_dirty() {
-        let bits = Bits::new(SHAPE, 2, |peer, page| (peer == 0 || page == 1).then(|| vec![0; 2]));
+        let bits = DirtyBitmaps::new(SHAPE, 2, |peer, page| (peer == 0 || page == 1).then(|| vec![0; 2]));
         assert_eq!((bits.count(0), bits.count(1)), (0, 128));
     }
 
@@ -545,7 +545,7 @@ mod tests {
         let mut bits = clean();
         bits.mark(extent(0), 7);
         bits.clear_up_to(0, 7, SHAPE.size, 5);
-        let on_disk = |bits: &Bits| layout::read_page(5, 0, 0, &bits.page(5, 0, 0)).unwrap()[0];
+        let on_disk = |bits: &DirtyBitmaps| layout::read_page(5, 0, 0, &bits.page(5, 0, 0)).unwrap()[0];
         assert_eq!((bits.count(0), on_disk(&bits), bits.settled()), (0, 1, false));
         bits.on_superblock_durable(4);
         assert!(bits.has_deferred_clears() && on_disk(&bits) == 1);

@@ -1,7 +1,7 @@
 //! Lets services bind to a floating address before it is added. Addresses are added last, but most services are
 //! configured to listen on them.
 
-use crate::{AddressError, Netlink, Placed};
+use crate::{AddressError, InterfaceAddress, Netlink};
 use ipnetwork::IpNetwork;
 use std::path::{Path, PathBuf};
 
@@ -12,14 +12,14 @@ pub const LOOPBACK: u32 = 1;
 ///
 /// # Errors
 /// Fails if neither `ip_nonlocal_bind` nor a loopback address can be set.
-pub fn let_programs_bind(addresses: &[Placed]) -> Result<(), AddressError> {
+pub fn allow_bind(addresses: &[InterfaceAddress]) -> Result<(), AddressError> {
     let mut done = Ok(());
     for address in addresses {
         let family = if address.net.is_ipv4() { "ipv4" } else { "ipv6" };
         let sysctl = PathBuf::from(format!("/proc/sys/net/{family}/ip_nonlocal_bind"));
         if !enable_sysctl(&sysctl) {
             // The sysctl is read-only in some containers. With this fallback, ARP requests are answered slightly early.
-            let added = Netlink::new().and_then(|mut netlink| netlink.add(LOOPBACK, alone(address.net), None));
+            let added = Netlink::new().and_then(|mut netlink| netlink.add(LOOPBACK, host_prefix(address.net), None));
             done = done.and(added.map(drop));
         }
     }
@@ -32,6 +32,6 @@ fn enable_sysctl(sysctl: &Path) -> bool {
 
 /// Returns the address with a host prefix (/32 or /128).
 #[must_use]
-pub fn alone(net: IpNetwork) -> IpNetwork {
+pub fn host_prefix(net: IpNetwork) -> IpNetwork {
     IpNetwork::from(net.ip())
 }

@@ -42,11 +42,11 @@ pub fn write_as(path: &Path, bytes: &[u8], prepare: impl FnOnce(&File) -> Result
 ///
 /// # Errors
 /// Fails if a directory cannot be created.
-pub fn folder(path: &Path) -> Result<()> {
+pub fn create_directory(path: &Path) -> Result<()> {
     if path.as_os_str().is_empty() || path.is_dir() {
         return Ok(());
     }
-    path.parent().map_or(Ok(()), folder)?;
+    path.parent().map_or(Ok(()), create_directory)?;
     match std::fs::create_dir(path) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
         made => made.and_then(|()| std::fs::set_permissions(path, Permissions::from_mode(0o755))),
@@ -78,7 +78,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let inner = folder.path().join("etc/hotspare");
         let umask = nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
-        let made = super::folder(&inner);
+        let made = super::create_directory(&inner);
         nix::sys::stat::umask(umask);
         made.unwrap();
         for path in [inner.as_path(), inner.parent().unwrap()] {

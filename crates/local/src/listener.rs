@@ -24,7 +24,7 @@ pub const USER_MAX: usize = 32;
 /// Maximum request size for unprivileged users, in bytes.
 pub const USER_LINE_MAX: usize = 4096;
 /// Timeout for the first request and for a client to read a reply.
-pub const PATIENCE: Duration = Duration::from_secs(5);
+pub const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay after a failed `accept`, for example when file descriptors run out.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -68,25 +68,25 @@ impl Drop for QuotaPermit {
 }
 
 /// A listening control socket.
-pub struct Door {
+pub struct ControlListener {
     listener: UnixListener,
     quota: ConnectionQuota,
     /// The last `accept` failed and was logged.
     fails: bool,
 }
 
-impl Door {
+impl ControlListener {
     /// # Errors
     /// If there can be no socket at `path`.
-    pub fn open(path: &Path, mode: u32) -> Result<Door> {
+    pub fn open(path: &Path, mode: u32) -> Result<ControlListener> {
         let _ = std::fs::remove_file(path);
         let listener = UnixListener::bind(path)?;
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))?;
-        Ok(Door { listener, quota: ConnectionQuota::default(), fails: false })
+        Ok(ControlListener { listener, quota: ConnectionQuota::default(), fails: false })
     }
 
     /// Accepts the next client within the quota. Others receive a reason and are disconnected.
-    pub async fn next(&mut self) -> Guest {
+    pub async fn accept(&mut self) -> ControlConnection {
         loop {
             let stream = match self.listener.accept().await {
                 Ok((stream, _)) => stream,
@@ -101,7 +101,7 @@ impl Door {
             self.fails = false;
             let uid = stream.peer_cred().map_or(u32::MAX, |peer| peer.uid());
             match self.quota.take(uid) {
-                Ok(permit) => return Guest::new(stream, uid, permit),
+                Ok(permit) => return ControlConnection::new(stream, uid, permit),
                 Err(reason) => {
                     let reply = serde_json::to_string(&ControlReply::Refused { reason, retry: true })
                         .expect("plain data")
@@ -114,7 +114,7 @@ impl Door {
 }
 
 /// An accepted control connection.
-pub struct Guest {
+pub struct ControlConnection {
     uid: u32,
     stream: Arc<UnixStream>,
     /// Received bytes that have not been consumed.
@@ -123,9 +123,15 @@ pub struct Guest {
     _permit: QuotaPermit,
 }
 
-impl Guest {
-    fn new(stream: UnixStream, uid: u32, permit: QuotaPermit) -> Guest {
-        Guest { uid, stream: Arc::new(stream), buffer: Vec::new(), patience: PATIENCE, _permit: permit }
+impl ControlConnection {
+    fn new(stream: UnixStream, uid: u32, permit: QuotaPermit) -> ControlConnection {
+        ControlConnection {
+            uid,
+            stream: Arc::new(stream),
+            buffer: Vec::new(),
+            patience: CLIENT_TIMEOUT,
+            _permit: permit,
+        }
     }
 
     #[must_use]
@@ -133,7 +139,7 @@ impl Guest {
         self.uid == 0
     }
 
-    /// Returns a handle for [`has_left`].
+    /// Returns a handle for [`is_disconnected`].
     #[must_use]
     pub fn stream(&self) -> Weak<UnixStream> {
         Arc::downgrade(&self.stream)
@@ -170,7 +176,7 @@ impl Guest {
     /// Reads the first line with a timeout.
     ///
     /// # Errors
-    /// As [`Guest::line`], or on timeout.
+    /// As [`ControlConnection::line`], or on timeout.
     pub async fn first_line(&mut self) -> Result<Option<Vec<u8>>> {
         let patience = self.patience;
         let late = |_| Error::new(ErrorKind::TimedOut, format!("no request within {patience:?}"));
@@ -181,7 +187,7 @@ impl Guest {
     ///
     /// # Errors
     /// If the caller is gone.
-    pub async fn tell(&self, mut bytes: &[u8]) -> Result<()> {
+    pub async fn send(&self, mut bytes: &[u8]) -> Result<()> {
         while !bytes.is_empty() {
             self.stream.writable().await?;
             match self.stream.try_write(bytes) {
@@ -193,12 +199,12 @@ impl Guest {
         Ok(())
     }
 
-    /// Like [`Guest::tell`], but with a timeout.
+    /// Like [`ControlConnection::send`], but with a timeout.
     ///
     /// # Errors
     /// Fails if the client disconnects or does not read in time.
     pub async fn answer(&self, bytes: &[u8]) -> Result<()> {
-        timeout(self.patience, self.tell(bytes)).await.map_err(|_| Error::from(ErrorKind::BrokenPipe))?
+        timeout(self.patience, self.send(bytes)).await.map_err(|_| Error::from(ErrorKind::BrokenPipe))?
     }
 
     /// Returns once the caller has hung up.
@@ -207,11 +213,11 @@ impl Guest {
         self.gone().await; // half-closed
     }
 
-    /// Like [`Guest::left`], but does not consume pending requests.
+    /// Like [`ControlConnection::left`], but does not consume pending requests.
     pub fn gone(&self) -> impl Future<Output = ()> + use<> {
         let (stream, patience) = (self.stream(), self.patience);
         async move {
-            while !has_left(&stream) {
+            while !is_disconnected(&stream) {
                 sleep(patience).await; // there is no wakeup for this
             }
         }
@@ -220,7 +226,7 @@ impl Guest {
 
 /// Returns whether the client has disconnected. A half-closed connection (`nc -N`) is still connected.
 #[must_use]
-pub fn has_left(stream: &Weak<UnixStream>) -> bool {
+pub fn is_disconnected(stream: &Weak<UnixStream>) -> bool {
     let Some(stream) = stream.upgrade() else { return true };
     let mut end = [PollFd::new(stream.as_fd(), PollFlags::empty())];
     let hung_up = PollFlags::POLLHUP | PollFlags::POLLERR;
@@ -228,11 +234,11 @@ pub fn has_left(stream: &Weak<UnixStream>) -> bool {
 }
 
 #[cfg(test)]
-impl Guest {
+impl ControlConnection {
     /// Creates a connection for `uid` with a short timeout.
-    pub(crate) fn as_uid(stream: UnixStream, uid: u32) -> Guest {
+    pub(crate) fn as_uid(stream: UnixStream, uid: u32) -> ControlConnection {
         let permit = ConnectionQuota::default().take(uid).expect("the first");
-        Guest { patience: Duration::from_millis(100), ..Guest::new(stream, uid, permit) }
+        ControlConnection { patience: Duration::from_millis(100), ..ControlConnection::new(stream, uid, permit) }
     }
 }
 
@@ -261,13 +267,13 @@ mod tests {
     async fn rejects_clients_over_quota_and_keeps_listening() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("x.sock");
-        let mut door = Door::open(&path, 0o666).unwrap();
+        let mut door = ControlListener::open(&path, 0o666).unwrap();
         let me = nix::unistd::getuid().as_raw();
         let mut taken: Vec<QuotaPermit> = std::iter::from_fn(|| door.quota.take(me).ok()).collect();
         let mut refused = UnixStream::connect(&path).await.unwrap();
         let mut reply = String::new();
         tokio::select! {
-            _ = door.next() => panic!("it has no place"),
+            _ = door.accept() => panic!("it has no place"),
             read = refused.read_to_string(&mut reply) => assert!(read.unwrap() > 0),
         }
         let reply: ControlReply = serde_json::from_str(&reply).unwrap();
@@ -275,7 +281,7 @@ mod tests {
             matches!(reply, ControlReply::Refused { reason, retry: true } if reason.contains("connections here already"))
         );
         taken.pop();
-        let (_next, guest) = (UnixStream::connect(&path).await.unwrap(), door.next().await);
+        let (_next, guest) = (UnixStream::connect(&path).await.unwrap(), door.accept().await);
         assert_eq!(guest.is_root(), me == 0);
     }
 
@@ -283,7 +289,7 @@ mod tests {
     async fn rejects_oversized_line() {
         for (uid, most) in [(1000, USER_LINE_MAX), (0, LINE_MAX)] {
             let (ours, mut theirs) = UnixStream::pair().unwrap();
-            let mut guest = Guest::as_uid(ours, uid);
+            let mut guest = ControlConnection::as_uid(ours, uid);
             let endless = tokio::spawn(async move { while theirs.write_all(&[b'a'; 4096]).await.is_ok() {} });
             let error = guest.first_line().await.unwrap_err();
             assert!(error.to_string().contains(&format!("{most} bytes at most")), "{error}");
@@ -296,7 +302,7 @@ mod tests {
     #[tokio::test]
     async fn idle_client_times_out_but_half_closed_client_stays() {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
-        let mut guest = Guest::as_uid(ours, 1000);
+        let mut guest = ControlConnection::as_uid(ours, 1000);
         assert_eq!(guest.first_line().await.unwrap_err().kind(), ErrorKind::TimedOut);
         theirs.write_all(b"a\nb").await.unwrap();
         theirs.shutdown().await.unwrap();
@@ -304,7 +310,7 @@ mod tests {
         assert_eq!(guest.line().await.unwrap().unwrap(), b"b");
         assert_eq!(guest.line().await.unwrap(), None);
         let long = guest.patience * 2;
-        assert!(!has_left(&guest.stream()) && timeout(long, guest.left()).await.is_err());
+        assert!(!is_disconnected(&guest.stream()) && timeout(long, guest.left()).await.is_err());
         drop(theirs);
         guest.left().await;
     }

@@ -2,24 +2,24 @@
 //!
 //! The superblock sequence number measures a replica's progress. Each daemon incarnation has a random ID, and the
 //! superblock lists the recent incarnations with the sequence number at which each ended. Peers store the latest
-//! [`Mark`] of a replica before they clear its dirty bits on disk. If a peer knows a mark that is not in the replica's
+//! [`HistoryMark`] of a replica before they clear its dirty bits on disk. If a peer knows a mark that is not in the replica's
 //! own history, the replica was rolled back.
 //!
 //! When no peer is reachable, the voters' checkpoint ([`Noted`]) serves the same purpose.
 
 use crate::event::Event;
-use crate::fault::{VolumeFault, taken_out};
+use crate::fault::{VolumeFault, is_disabled};
 use crate::layout::{PEERS_MAX, Superblock};
-use crate::message::Refusal;
+use crate::message::SessionRefusal;
 use crate::volume::Volume;
-use hotspare_core::{Epoch, NodeId, Noted};
+use hotspare_core::{Checkpoint, Epoch, NodeId};
 
 /// The number of incarnations in the history. If a peer's mark is older than these, a full comparison is needed.
-pub const STARTS: usize = 8;
+pub const INCARNATIONS_MAX: usize = 8;
 
 /// A point in a replica's history: its epoch, superblock sequence number and incarnation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Mark {
+pub struct HistoryMark {
     pub epoch: Epoch,
     pub number: u64,
     /// The incarnation ID, or zero if nothing is known.
@@ -28,49 +28,49 @@ pub struct Mark {
 
 /// The history mark and durable checkpoint that a standby reports with each flush.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Stand {
-    pub mark: Mark,
-    pub noted: Noted,
+pub struct ReplicaProgress {
+    pub mark: HistoryMark,
+    pub checkpoint: Checkpoint,
 }
 
 /// The recent daemon incarnations of a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Starts {
+pub struct Incarnations {
     /// Incarnation IDs with their last sequence numbers, newest first.
-    pub all: [(u64, u64); STARTS],
+    pub all: [(u64, u64); INCARNATIONS_MAX],
     /// The epoch of the latest full comparison. Marks from earlier epochs are irrelevant.
     pub compared: Epoch,
 }
 
 /// The history section of the superblock. It is the default value if an older release wrote the superblock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Past {
-    pub starts: Starts,
+pub struct History {
+    pub starts: Incarnations,
     /// The latest known mark of each peer.
-    pub known: [Mark; PEERS_MAX],
+    pub known: [HistoryMark; PEERS_MAX],
     /// The latest checkpoint.
-    pub noted: Noted,
+    pub checkpoint: Checkpoint,
     /// The replica is inconsistent because it was rolled back, and its resync has not started.
     pub restored: bool,
 }
 
-impl Past {
+impl History {
     /// Forgets the mark in a peer slot that is reassigned to another node.
     pub fn forget(&mut self, place: usize) {
-        self.known[place] = Mark::default();
+        self.known[place] = HistoryMark::default();
     }
 }
 
 impl Superblock {
     /// Marks the replica as rolled back, which prevents its promotion. Returns whether it was consistent before.
-    pub fn go_back(&mut self) -> bool {
-        let news = std::mem::replace(&mut self.whole, false);
-        self.past.restored |= news;
+    pub fn mark_rolled_back(&mut self) -> bool {
+        let news = std::mem::replace(&mut self.consistent, false);
+        self.history.restored |= news;
         news
     }
 }
 
-impl Starts {
+impl Incarnations {
     /// Ends the previous incarnation at the sequence number found on disk.
     pub fn close(&mut self, number: u64) {
         self.all[0].1 = self.all[0].1.min(number);
@@ -87,8 +87,8 @@ impl Starts {
     }
 
     /// Adds `mark` to the history, once everything that may have changed since is marked dirty.
-    pub fn take(&mut self, mark: Mark) {
-        if mark.start != 0 && !self.have(mark) {
+    pub fn take(&mut self, mark: HistoryMark) {
+        if mark.start != 0 && !self.contains(mark) {
             self.all[1..].rotate_right(1);
             self.all[1] = (mark.start, mark.number);
         }
@@ -101,7 +101,7 @@ impl Starts {
 
     /// Whether `mark` is part of this history.
     #[must_use]
-    pub fn have(&self, mark: Mark) -> bool {
+    pub fn contains(&self, mark: HistoryMark) -> bool {
         let known = |(start, last): &(u64, u64)| *start == mark.start && mark.number <= *last;
         mark.start == 0 || mark.epoch < self.compared || self.all.iter().any(known)
     }
@@ -110,7 +110,7 @@ impl Starts {
 impl Volume {
     /// Durably marks this replica as rolled back, regardless of how the session continues.
     pub(crate) fn on_rollback(&mut self) {
-        if self.superblock.go_back() {
+        if self.superblock.mark_rolled_back() {
             self.save();
         }
     }
@@ -122,25 +122,25 @@ impl Volume {
         peer: NodeId,
         epoch: Epoch,
         member: bool,
-        mine: Mark,
-        theirs: Starts,
-    ) -> Option<Refusal> {
+        mine: HistoryMark,
+        theirs: Incarnations,
+    ) -> Option<SessionRefusal> {
         let slot = self.slot(peer)?;
         if self.legacy_peers.contains(&peer) {
-            self.superblock.past.known[slot] = Mark::default();
+            self.superblock.history.known[slot] = HistoryMark::default();
             return None;
         }
-        let (heard, starts) = (self.superblock.past.known[slot], &self.superblock.past.starts);
+        let (heard, starts) = (self.superblock.history.known[slot], &self.superblock.history.starts);
         if self.superblock.generation == 0 {
             return None; // A new replica is fully dirty anyway.
         }
-        let now = taken_out(VolumeFault::CountsFromNow);
+        let now = is_disabled(VolumeFault::CountsFromNow);
         // A replica that the primary has no mark for is fully compared, because this invalidates the marks that others
         // hold.
-        let again = starts.compared == epoch && !self.superblock.whole; // The comparison has already started.
+        let again = starts.compared == epoch && !self.superblock.consistent; // The comparison has already started.
         let unknown = mine.start == 0 && !member && !again;
-        let local_rolled_back = if now { mine.number > self.newest() } else { unknown || !starts.have(mine) };
-        let peer_rolled_back = !now && !theirs.have(heard);
+        let local_rolled_back = if now { mine.number > self.newest() } else { unknown || !starts.contains(mine) };
+        let peer_rolled_back = !now && !theirs.contains(heard);
         // Both can appear rolled back if one was restored and resynced earlier, and the other has lost that knowledge.
         // The later mark wins, or else the side that was compared more recently.
         let theirs_later = (mine.epoch, theirs.compared) > (heard.epoch, starts.compared);
@@ -149,33 +149,33 @@ impl Volume {
             peer_rolled_back && !(local_rolled_back && theirs_later),
         );
         if peer_rolled_back && member {
-            return Some(Refusal::YouWentBack);
+            return Some(SessionRefusal::PrimaryRolledBack);
         }
         if !local_rolled_back && !peer_rolled_back {
             return None;
         }
-        let told = self.superblock.past.restored;
+        let told = self.superblock.history.restored;
         self.on_rollback();
         if local_rolled_back && !unknown && !told {
-            self.journal(Event::WentBack { by: peer });
+            self.journal(Event::RolledBack { by: peer });
         }
         // The bitmaps of both sides no longer cover all differences.
         match &self.full_resync_pages {
-            _ if taken_out(VolumeFault::MarksOutliveReturn) => {}
+            _ if is_disabled(VolumeFault::MarksOutliveReturn) => {}
             None => self.full_resync_pages = Some(self.bits.mark_all_dirty()),
             Some(_) => {}
         }
         if member {
-            return Some(Refusal::WentBack);
+            return Some(SessionRefusal::RolledBack);
         }
         if self.full_resync_pages.as_ref().is_some_and(|needs| !self.bits.are_durable(needs)) {
-            return Some(Refusal::Busy);
+            return Some(SessionRefusal::Busy);
         }
         self.full_resync_pages = None;
-        self.superblock.past.known[slot] = Mark::default();
+        self.superblock.history.known[slot] = HistoryMark::default();
         if local_rolled_back {
-            self.superblock.past.starts.compared = epoch;
-            self.superblock.past.starts.take(mine);
+            self.superblock.history.starts.compared = epoch;
+            self.superblock.history.starts.take(mine);
             self.skip_to(mine.number);
         }
         self.save();
@@ -189,23 +189,25 @@ mod tests {
 
     #[test]
     fn a_rolled_back_history_lacks_later_marks() {
-        let mut starts = Starts::default();
-        let mark = |start, number| Mark { epoch: Epoch(3), number, start };
+        let mut starts = Incarnations::default();
+        let mark = |start, number| HistoryMark { epoch: Epoch(3), number, start };
         assert!(starts.enter(7) && !starts.enter(7));
-        assert!(starts.have(mark(7, 100)) && starts.have(Mark::default()) && !starts.have(mark(8, 1)));
+        assert!(
+            starts.contains(mark(7, 100)) && starts.contains(HistoryMark::default()) && !starts.contains(mark(8, 1))
+        );
         let earlier = starts;
         starts.close(100);
         starts.enter(8);
-        assert!(starts.have(mark(7, 100)) && !starts.have(mark(7, 101)) && starts.have(mark(8, 200)));
+        assert!(starts.contains(mark(7, 100)) && !starts.contains(mark(7, 101)) && starts.contains(mark(8, 200)));
         // Restore the disk to sequence 50. Its sequence number alone would soon pass 100 again.
         let mut restored = earlier;
         restored.close(50);
         restored.enter(9);
-        assert!(restored.have(mark(7, 50)) && !restored.have(mark(7, 100)) && !restored.have(mark(8, 101)));
+        assert!(restored.contains(mark(7, 50)) && !restored.contains(mark(7, 100)) && !restored.contains(mark(8, 101)));
         restored.compared = Epoch(4);
-        assert!(restored.have(mark(8, 101)), "a full comparison supersedes older marks");
+        assert!(restored.contains(mark(8, 101)), "a full comparison supersedes older marks");
         (10..18).for_each(|start| _ = restored.enter(start));
         restored.compared = Epoch(0);
-        assert!(!restored.have(mark(7, 50)), "the incarnation has left the history");
+        assert!(!restored.contains(mark(7, 50)), "the incarnation has left the history");
     }
 }

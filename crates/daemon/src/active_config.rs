@@ -13,7 +13,7 @@ const ERROR_MAX: usize = 2000;
 
 /// The active configuration and the file that it was read from.
 #[derive(Clone, Debug)]
-pub struct InForce {
+pub struct ActiveConfig {
     pub config: Config,
     pub file: PathBuf,
     /// The error in the requested file, if a fallback is used.
@@ -23,7 +23,7 @@ pub struct InForce {
 /// Returns the paths of the last good copies of `file`, in search order. For a file in clusters.d, this is
 /// `NAME.last-good`.
 #[must_use]
-pub fn kept(file: &Path) -> Vec<PathBuf> {
+pub fn last_good_paths(file: &Path) -> Vec<PathBuf> {
     let mut places = Vec::new();
     if file == Path::new(hotspare_config::PATH) {
         places.push(STATE_COPY.into());
@@ -40,14 +40,17 @@ pub fn kept(file: &Path) -> Vec<PathBuf> {
 ///
 /// # Errors
 /// Returns the error of `file` if no copy is usable either.
-pub fn find<E: std::fmt::Display>(file: &Path, mut read: impl FnMut(&Path) -> Result<Config, E>) -> Result<InForce, E> {
+pub fn find<E: std::fmt::Display>(
+    file: &Path,
+    mut read: impl FnMut(&Path) -> Result<Config, E>,
+) -> Result<ActiveConfig, E> {
     let error = match read(file) {
-        Ok(config) => return Ok(InForce { config, file: file.into(), refused: None }),
+        Ok(config) => return Ok(ActiveConfig { config, file: file.into(), refused: None }),
         Err(error) => error,
     };
-    let good = kept(file).into_iter().find_map(|kept| Some((read(&kept).ok()?, kept)));
+    let good = last_good_paths(file).into_iter().find_map(|kept| Some((read(&kept).ok()?, kept)));
     let Some((config, good)) = good else { return Err(error) };
-    Ok(InForce { config, file: good, refused: Some(brief(&error)) })
+    Ok(ActiveConfig { config, file: good, refused: Some(truncate_error(&error)) })
 }
 
 /// Loads the active configuration for a daemon, and logs a fallback.
@@ -60,7 +63,7 @@ pub fn load(file: &Path) -> Result<Config, LoadError> {
         journal::record_now(
             message_id::CONFIG_REFUSED,
             Priority::Error,
-            not_in_force(file, &found.file, why),
+            fallback_message(file, &found.file, why),
             &[("REASON", why.clone())],
         );
     }
@@ -78,7 +81,7 @@ pub fn text(file: &Path, digest: Option<&str>) -> std::io::Result<Vec<u8>> {
     if now.as_ref().is_ok_and(has) {
         return now;
     }
-    kept(file).iter().filter_map(|kept| hotspare_config::read(kept).ok()).find(has).map_or(now, Ok)
+    last_good_paths(file).iter().filter_map(|kept| hotspare_config::read(kept).ok()).find(has).map_or(now, Ok)
 }
 
 /// Returns the digest of `text` in the lease client's format.
@@ -89,13 +92,13 @@ pub fn digest_of(text: &[u8]) -> String {
 
 /// Returns the log message for a fallback.
 #[must_use]
-pub fn not_in_force(file: &Path, good: &Path, why: &str) -> String {
+pub fn fallback_message(file: &Path, good: &Path, why: &str) -> String {
     format!("{} is not active; using {} instead: {why}", file.display(), good.display())
 }
 
 /// Formats `error`, truncated for logging.
 #[must_use]
-pub fn brief(error: &impl std::fmt::Display) -> String {
+pub fn truncate_error(error: &impl std::fmt::Display) -> String {
     let mut text = error.to_string();
     if text.len() > ERROR_MAX {
         text.truncate(text.floor_char_boundary(ERROR_MAX));
@@ -152,7 +155,7 @@ mod tests {
 
     #[test]
     fn long_errors_are_truncated_at_a_character_boundary() {
-        let text = brief(&"ä".repeat(ERROR_MAX));
+        let text = truncate_error(&"ä".repeat(ERROR_MAX));
         assert!(text.len() <= ERROR_MAX + 3 && text.ends_with("ä..."), "{text}");
     }
 }

@@ -2,9 +2,9 @@
 //! partitioned, and gates act without delay.
 
 use crate::NodeId;
-use crate::lease::{Command, Ended, Event, Input, Lease, LeaseConfig, PhaseName, Status, Verdict};
+use crate::lease::{Command, Event, GateOutcome, Input, Lease, LeaseConfig, PhaseName, Status, Verdict};
 use crate::message::FromVoter;
-use crate::time::Stamp;
+use crate::time::Timestamp;
 use crate::voter::{Voter, VoterCommand};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -13,18 +13,18 @@ use std::time::Duration;
 pub const START: u64 = 1200;
 
 #[must_use]
-pub fn at(ms: u64) -> Stamp {
-    Stamp::default().plus(Duration::from_millis(ms))
+pub fn at(ms: u64) -> Timestamp {
+    Timestamp::default().plus(Duration::from_millis(ms))
 }
 
-pub struct Desk {
-    pub now: Stamp,
+pub struct VirtualCluster {
+    pub now: Timestamp,
     pub leases: BTreeMap<NodeId, Lease>,
     pub voters: BTreeMap<NodeId, Voter>,
     /// Nodes that are partitioned from all others.
-    pub cut: BTreeSet<NodeId>,
+    pub partitioned: BTreeSet<NodeId>,
     /// Drop all messages between candidates.
-    pub deaf: bool,
+    pub drop_peer_messages: bool,
     /// Drop all `Accepted` replies.
     pub accepted_is_lost: bool,
     /// Whether roles start and stop at once, with the proof.
@@ -37,19 +37,19 @@ pub struct Desk {
     queue: VecDeque<(NodeId, Command)>,
 }
 
-impl Desk {
+impl VirtualCluster {
     /// Creates a cluster whose candidates are not yet standbys.
     #[must_use]
-    pub fn on(voters: BTreeMap<NodeId, Voter>, configs: Vec<LeaseConfig>) -> Desk {
+    pub fn with_voters(voters: BTreeMap<NodeId, Voter>, configs: Vec<LeaseConfig>) -> VirtualCluster {
         let now = at(START);
         let leases =
             configs.into_iter().map(|config| (config.me, Lease::new(config.clone(), now, config.me.0, config.me.0)));
-        Desk {
+        VirtualCluster {
             now,
             leases: leases.collect(),
             voters,
-            cut: BTreeSet::new(),
-            deaf: false,
+            partitioned: BTreeSet::new(),
+            drop_peer_messages: false,
             accepted_is_lost: false,
             gates: true,
             events: Vec::new(),
@@ -75,7 +75,7 @@ impl Desk {
     }
 
     fn feed(&mut self, node: NodeId, input: Input) {
-        let Some(lease) = self.leases.get_mut(&node).filter(|_| !self.cut.contains(&node)) else { return };
+        let Some(lease) = self.leases.get_mut(&node).filter(|_| !self.partitioned.contains(&node)) else { return };
         let commands = lease.handle(self.now, input);
         self.queue.extend(commands.into_iter().map(|command| (node, command)));
     }
@@ -83,11 +83,13 @@ impl Desk {
     fn carry_out(&mut self, from: NodeId, command: Command) {
         let ms = self.ms();
         match command.clone() {
-            Command::ToVoter { to, message } if !self.cut.contains(&from) && !self.cut.contains(&to) => {
+            Command::ToVoter { to, message }
+                if !self.partitioned.contains(&from) && !self.partitioned.contains(&to) =>
+            {
                 let commands = self.voters.get_mut(&to).expect("a voter").handle(self.now, from, message);
                 self.voted(to, commands);
             }
-            Command::ToPeer { to, message } if !self.cut.contains(&from) && !self.deaf => {
+            Command::ToPeer { to, message } if !self.partitioned.contains(&from) && !self.drop_peer_messages => {
                 self.feed(to, Input::Peer { from, message });
             }
             Command::Journal(event) => self.events.push((from, ms, event)),
@@ -95,26 +97,26 @@ impl Desk {
             Command::StartPrimary if self.gates => {
                 let life = self.status(from).tenure.expect("held").incarnation;
                 for input in [Input::Standby(false), Input::Claimed(life), Input::RoleUp(life)] {
-                    self.own(from, input);
+                    self.local_input(from, input);
                 }
             }
-            Command::StartStandby if self.gates => self.stop(from, Ended::Stopped),
+            Command::StartStandby if self.gates => self.stop(from, GateOutcome::Stopped),
             _ => {}
         }
         self.commands.push((from, ms, command));
     }
 
     /// Delivers a local input, even to a partitioned node.
-    pub fn own(&mut self, node: NodeId, input: Input) {
+    pub fn local_input(&mut self, node: NodeId, input: Input) {
         let commands = self.leases.get_mut(&node).expect("is up").handle(self.now, input);
         self.queue.extend(commands.into_iter().map(|command| (node, command)));
     }
 
     /// Stops the role on `node` and delivers the stop proof.
-    pub fn stop(&mut self, node: NodeId, how: Ended) {
+    pub fn stop(&mut self, node: NodeId, how: GateOutcome) {
         let Some(tenure) = self.status(node).tenure else { return };
-        self.own(node, Input::Standby(true));
-        self.input(node, Input::Emptied { incarnation: tenure.incarnation, how });
+        self.local_input(node, Input::Standby(true));
+        self.input(node, Input::StopProof { incarnation: tenure.incarnation, how });
     }
 
     fn voted(&mut self, voter: NodeId, commands: Vec<VoterCommand>) {
@@ -140,12 +142,12 @@ impl Desk {
             let next = leases.chain(voters).min().filter(|(due, ..)| *due <= end.boot);
             let Some((due, node, votes)) = next else { break };
             let due = due.max(self.now.boot);
-            self.now = Stamp { boot: due, raw: due };
+            self.now = Timestamp { boot: due, raw: due };
             if votes {
                 let voter = self.voters.get_mut(&node).expect("it has a timer");
                 let commands = voter.tick(self.now);
                 if commands.is_empty() {
-                    self.now = Stamp { boot: due + 1_000, raw: due + 1_000 };
+                    self.now = Timestamp { boot: due + 1_000, raw: due + 1_000 };
                 }
                 self.voted(node, commands);
                 while let Some((from, command)) = self.queue.pop_front() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// systemd's record of a service's last invocation. Timestamps are monotonic microseconds.
 #[derive(Clone, Debug, Default)]
-pub struct Ended {
+pub struct LastInvocation {
     /// `Result=`
     pub result: String,
     /// `ExecMainStatus=`: the exit code, or the signal that killed it.
@@ -25,17 +25,17 @@ pub struct Ended {
     pub longest: Option<Duration>,
 }
 
-impl Ended {
-    /// The properties that [`Ended::read`] needs.
+impl LastInvocation {
+    /// The properties that [`LastInvocation::read`] needs.
     pub const PROPERTIES: &str = "ActiveState,Job,Result,ExecMainStatus,NotifyAccess,InactiveExitTimestampMonotonic,ActiveEnterTimestampMonotonic,\
                                   ActiveExitTimestampMonotonic,InactiveEnterTimestampMonotonic,StateChangeTimestampMonotonic,ExecMainExitTimestampMonotonic,RuntimeMaxUSec";
 
     /// Parses the output of `systemctl show`.
     #[must_use]
-    pub fn read(shown: &str) -> Ended {
+    pub fn read(shown: &str) -> LastInvocation {
         let get = |key: &str| value(shown, key);
         let number = |key: &str| get(key).parse().unwrap_or(0);
-        Ended {
+        LastInvocation {
             result: get("Result").to_owned(),
             status: get("ExecMainStatus").parse().unwrap_or(0),
             notifies: !matches!(get("NotifyAccess"), "" | "none"),
@@ -45,7 +45,7 @@ impl Ended {
             exited: number("ExecMainExitTimestampMonotonic"),
             rested: number("InactiveEnterTimestampMonotonic"),
             changed: number("StateChangeTimestampMonotonic"),
-            longest: get("RuntimeMaxUSec").split_whitespace().map(hotspare_config::parse_span).sum(),
+            longest: get("RuntimeMaxUSec").split_whitespace().map(hotspare_config::parse_duration).sum(),
         }
     }
 
@@ -83,7 +83,7 @@ mod tests {
         for (key, now) in changes {
             shown = shown.replace(&format!("{key}={}\n", value(&shown, key)), &format!("{key}={now}\n"));
         }
-        Ended::read(&shown).was_stopped()
+        LastInvocation::read(&shown).was_stopped()
     }
 
     #[test]
