@@ -89,5 +89,5 @@ with subtest("each daemon that is dead here is named, and who watches goes on se
     status, said = alpha.execute("hotspare status --check")
     assert status == 3 and "UNKNOWN: hotspare-leased and hotspare-arbiter are not running" in said, said
     alpha.wait_until_succeeds("grep UNKNOWN /tmp/screens")
-    alpha.succeed(re.search("next +(.*); hotspare status on beta", said)[1])
+    alpha.succeed(re.search("action: (.*)", said)[1])
     alpha.wait_until_succeeds("sed '1,/UNKNOWN/d' /tmp/screens | grep 'default runs on'")

@@ -323,14 +323,15 @@ impl GroupState<'_> {
             self.candidates.iter().filter_map(|candidate| Some((candidate, candidate.failed.as_ref()?))).collect();
         failed.sort_by_key(|(_, failed)| std::cmp::Reverse(failed.ms));
         if let Some((last, what_failed)) = failed.last() {
-            let unit = what_failed.unit();
+            let log = what_failed.unit().map_or("hotspare events".into(), |unit| {
+                format!("journalctl -u {}", hotspare_daemon::shell_word(unit))
+            });
             let why = failed.iter().map(|(candidate, failed)| {
-                format!("{} failed on {} ({})", failed.unit(), candidate.name, at(failed.ms))
+                format!("{} failed on {} ({})", failed.subject(), candidate.name, at(failed.ms))
             });
             let (why, node) = (why.collect(), &last.name);
-            let next = format!(
-                "on {node}, check `journalctl -u {unit}` and fix the cause, then run `hotspare switchover{of} --to {node}`"
-            );
+            let next =
+                format!("on {node}, check `{log}` and fix the cause, then run `hotspare switchover{of} --to {node}`");
             return down(what, why, Some(next));
         }
         let heard = self.candidates.iter().find(|candidate| candidate.condition.is_some());
@@ -351,7 +352,7 @@ impl GroupState<'_> {
 impl CandidateState {
     fn problem(&self) -> String {
         match (&self.failed, self.condition) {
-            (Some(failed), _) => format!("{} failed on {}", failed.unit(), self.name),
+            (Some(failed), _) => format!("{} failed on {}", failed.subject(), self.name),
             (None, None) => format!("{} is unreachable", self.name),
             (None, Some(condition)) if condition != CandidateCondition::Stopping && !self.reasons().is_empty() => {
                 format!("{}: {}", self.name, describe(&self.reasons()))
@@ -418,9 +419,14 @@ impl CandidateState {
 }
 
 impl UnitFailure {
-    /// Returns the name of the failed unit.
-    fn unit(&self) -> &str {
-        self.what.split(' ').next().filter(|unit| !unit.is_empty()).unwrap_or("a service")
+    /// Returns the name of the failed unit. For a unit, every release sends `what` as `UNIT` or `UNIT (RESULT)`.
+    fn unit(&self) -> Option<&str> {
+        self.what.split(' ').next().filter(|unit| unit.contains('.'))
+    }
+
+    /// Returns the failed unit or resource, for display.
+    fn subject(&self) -> &str {
+        self.unit().unwrap_or(if self.what.is_empty() { "a service" } else { &self.what })
     }
 }
 

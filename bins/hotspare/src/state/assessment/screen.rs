@@ -44,7 +44,7 @@ fn last_takeover(group: &GroupState, named: bool, at: FormatTime) -> Option<Stri
     let moved = primary.moved.as_ref()?;
     let name = if named { format!("{}: ", group.group.name) } else { String::new() };
     let failed = find_candidate(group, &moved.from).and_then(|candidate| candidate.failed.as_ref());
-    let failed = failed.map(|failed| format!(", {} failed", failed.unit())).unwrap_or_default();
+    let failed = failed.map(|failed| format!(", {} failed", failed.subject())).unwrap_or_default();
     let (at, out) = (at(moved.ms), span(moved.out_ms));
     Some(format!("last takeover  {at} {name}{} -> {}{failed}, outage up to {out}\n", moved.from, primary.name))
 }
