@@ -34,9 +34,9 @@ fn http_accepts_status_200_to_399() {
         let (status, text) = probe(&["--once", "http", &url]);
         assert_eq!(status, code, "{answer}: {text}");
     }
-    let (status, text) = probe(&["--once", "http", "https://127.0.0.1/"]);
+    let (status, text) = probe(&["--once", "http", "ftp://127.0.0.1/"]);
     assert_eq!(status, 64);
-    assert!(text.contains("exec /usr/bin/curl"), "{text}");
+    assert!(text.contains("http:// or https://"), "{text}");
 }
 
 #[test]

@@ -47,7 +47,9 @@ pub enum Kind {
         #[arg(value_name = "ADDRESS")]
         address: std::net::IpAddr,
     },
-    /// Send a GET request and expect a status from 200 to 399. Redirects are not followed.
+    /// Send an HTTP or HTTPS GET request and expect a status from 200 to 399.
+    ///
+    /// Redirects are not followed, and certificates are not verified.
     Http {
         #[arg(value_name = "URL")]
         url: String,

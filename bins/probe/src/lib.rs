@@ -24,9 +24,9 @@ pub fn main() -> ExitCode {
     run(|args: Args| {
         if let Kind::Http { url } = &args.kind
             && !url.starts_with("http://")
+            && !url.starts_with("https://")
         {
-            let help = "for anything else run a program: hotspare-probe exec /usr/bin/curl -sf URL";
-            return Err(Failure::new(Exit::Usage, format!("{url} is not an http:// address; {help}")));
+            return Err(Failure::new(Exit::Usage, format!("{url} is not an http:// or https:// URL")));
         }
         if args.once {
             return match ask(&args.kind, args.timeout) {
@@ -93,7 +93,12 @@ pub fn ask(kind: &Kind, timeout: Duration) -> Result<(), String> {
     match kind {
         Kind::Ping { address } => ping::ping(*address, timeout),
         Kind::Http { url } => {
-            let config = ureq::Agent::config_builder().timeout_global(Some(timeout)).max_redirects(0).build();
+            // The certificate is not verified. It rarely names the local address, and if it has expired,
+            // it has done so on every node, so that a failover would only take the service down.
+            let tls = ureq::tls::TlsConfig::builder().disable_verification(true).build();
+            let _ = rustls::crypto::ring::default_provider().install_default(); // Fails if already installed.
+            let config =
+                ureq::Agent::config_builder().tls_config(tls).timeout_global(Some(timeout)).max_redirects(0).build();
             let agent = ureq::Agent::new_with_config(config);
             agent.get(url).call().map(|_| ()).map_err(|error| error.to_string())
         }

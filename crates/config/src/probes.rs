@@ -89,11 +89,11 @@ fn parse_kind(raw: &RawProbe, kinds: &[&str], problems: &mut Vec<Problem>) -> Op
     }
     match kind.value.as_str() {
         "http" => {
-            let good = target.value.strip_prefix("http://").is_some_and(|rest| !rest.is_empty());
+            let good = matches!(target.value.split_once("://"), Some(("http" | "https", rest)) if !rest.is_empty());
             let blank = target.value.contains(|c: char| c.is_whitespace() || c.is_control());
             if !good || blank {
-                let help = "for example \"http://127.0.0.1/health\"; for https: probe \"exec\" \"/usr/bin/curl\" \"-sf\" \"https://...\"";
-                report(problems, target.span, format!("\"{}\" is not an http:// URL", target.value), help);
+                let help = "for example \"http://127.0.0.1/health\"";
+                report(problems, target.span, format!("\"{}\" is not an http:// or https:// URL", target.value), help);
                 return None;
             }
             Some(ProbeKind::Http(target.value.clone()))

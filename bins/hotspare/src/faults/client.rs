@@ -55,7 +55,7 @@ impl Tally {
 
 /// Parses a target: a URL, an address and port to connect to, or an address to ping.
 pub fn parse(text: &str) -> Result<Kind, Failure> {
-    if text.starts_with("http://") {
+    if text.starts_with("http://") || text.starts_with("https://") {
         return Ok(Kind::Http { url: text.into() });
     }
     let address = || text.parse::<SocketAddr>().map(|address| Kind::Tcp { address });
@@ -71,10 +71,14 @@ pub fn default_target(group: &Group, port: Option<u16>) -> Option<String> {
     let address = group.addresses.first()?.net.ip();
     let probed = group.probes.iter().find_map(|probe| match &probe.kind {
         ProbeKind::Http(url) => {
-            let (_, rest) = url.split_once("://")?;
+            let (scheme, rest) = url.split_once("://")?;
             let (host, path) = rest.find('/').map_or((rest, "/"), |at| rest.split_at(at));
-            let port = host.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(80);
-            Some(format!("http://{}{path}", SocketAddr::new(address, port)))
+            let port = host.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(if scheme == "https" {
+                443
+            } else {
+                80
+            });
+            Some(format!("{scheme}://{}{path}", SocketAddr::new(address, port)))
         }
         ProbeKind::Tcp(place) => Some(SocketAddr::new(address, place.port()).to_string()),
         ProbeKind::Ping(_) | ProbeKind::Exec(_) => None,
@@ -162,6 +166,7 @@ mod tests {
         assert_eq!(with("probe \"http\" \"http://127.0.0.1:8080/health\""), "http://ADDRESS:8080/health");
         assert_eq!(with("probe \"tcp\" \"127.0.0.1:25\""), "ADDRESS:25");
         assert_eq!(with(""), "ADDRESS:5432");
-        assert!(parse("https://192.0.2.10/").is_err() && parse("192.0.2.10:443").is_ok());
+        assert_eq!(with("probe \"http\" \"https://localhost/\""), "https://ADDRESS:443/");
+        assert!(parse("ftp://192.0.2.10/").is_err() && parse("192.0.2.10:443").is_ok());
     }
 }
