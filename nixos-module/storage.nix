@@ -36,7 +36,11 @@ let
       description = "Create the replica of volume ${volume.name} on a blank device";
       wantedBy = [ "multi-user.target" ];
       # The command asks the voters whether the volume already holds data.
-      after = [ "hotspare-leased.service" ];
+      wants = [ "network-online.target" ];
+      after = [
+        "network-online.target"
+        "hotspare-leased.service"
+      ];
       unitConfig.RequiresMountsFor = [
         backing
       ]

@@ -55,7 +55,7 @@ in
     );
     create = flag ''
       Whether to create the replica automatically if the backing device is blank. In a new cluster, the first
-      candidate also creates the file system of {option}`mount`. A device that holds data is never overwritten.'';
+      candidate also creates the file system of {option}`mount`. A device with any known signature, such as a file system or a partition table, is never overwritten.'';
     port = optional types.port ''
       TCP port for replication. Volumes without this option are numbered from {option}`services.hotspare.port` + 3
       in alphabetical order, so set it on every volume that you add to a running cluster.'';

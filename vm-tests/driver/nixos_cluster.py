@@ -24,7 +24,8 @@ DRIVER_UNITS = ("lab-agent.service", "basic.target.wants/lab-agent.service", "mu
 # Debian's integration of hotspare and of the services, which would hide omissions in the module.
 DEBIAN_FILES = """etc/systemd/system usr/lib/systemd/system etc/init.d etc/nginx var/log/nginx var/lib/postgresql usr/share/doc
 usr/lib/systemd/system-generators/[!s]* usr/lib/tmpfiles.d/postgresql* usr/lib/*.d/*hotspare* usr/lib/udev/rules.d/*hotspare*
-usr/lib/systemd/catalog/hotspare* usr/share/dbus-1/system.d/*hotspare*""".split()
+usr/lib/systemd/catalog/hotspare* usr/share/dbus-1/system.d/*hotspare*
+usr/lib/udev/rules.d/*sg3* usr/lib/udev/rules.d/*path* usr/lib/udev/rules.d/*-nm-* usr/lib/udev/rules.d/*iscsi*""".split()
 
 
 def remove_debian_files(root: Path) -> None:
