@@ -49,7 +49,7 @@ impl Accounts {
 pub fn watch(config: &Config, me: &str, events: Sender<(GroupId, GroupEvent)>) {
     let groups: Vec<_> = config
         .groups_of(me)
-        .filter(|group| !group.storage_units().is_empty() || group.units.iter().any(|unit| unit.ends_with(".mount")))
+        .filter(|group| !group.storage_units().is_empty())
         .map(|group| (group.id, cgroup::slice_directory(&format!("cluster-{}.slice", group.name))))
         .collect();
     if groups.is_empty() {
