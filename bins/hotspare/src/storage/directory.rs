@@ -79,6 +79,7 @@ pub fn export(local: &LocalVolume, pass: CopyPass) -> Result<u64, Failure> {
         return rsync::copy(dir, &copy, pass, &list);
     }
     let started = disk::with_mounted(local, "ro", |staging| rsync::copy(staging, &copy, pass, &list))?;
+    service::settle_mount_points();
     set_aside(dir)?;
     fs::rename(&copy, dir).map_err(Exit::IoErr.context(format!("cannot rename {copy} to {dir}")))?;
     process::run("sync", &["--file-system", dir])?;
@@ -91,6 +92,7 @@ pub fn end_migration(local: &LocalVolume) -> Result<Option<String>, Failure> {
         return Ok(None);
     }
     let dir = &local.mount()?.mount_point;
+    service::settle_mount_points();
     // After a reboot in the middle of the command, the volume may be mounted already.
     let kept = if mounts_under(dir)?.is_empty() { set_aside(dir)? } else { Some(format!("{dir}, under the mount")) };
     local.clear_migration()?;

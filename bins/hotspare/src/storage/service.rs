@@ -101,8 +101,20 @@ pub fn stop_group(group: &Group) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Waits until the write protection of mount points matches the configuration. It is otherwise updated in the
+/// background, which would race with renaming a directory or starting a service in it.
+pub fn settle_mount_points() {
+    if is_running("hotspare-leased.service") {
+        // The first start may join a run that began before the last change.
+        for _ in 0..2 {
+            let _ = process::run("systemctl", &["start", "hotspare-reconcile.service"]);
+        }
+    }
+}
+
 /// Starts the group as the active configuration defines it, if this node is still a candidate.
 pub fn start_group(name: &str) -> Result<(), Failure> {
+    settle_mount_points();
     let Some((config, me)) = node::config_and_name() else { return Ok(()) };
     let Some(group) = config.groups_of(&me).find(|group| group.name == name) else { return Ok(()) };
     let replicas = start_replicas(group);
