@@ -41,8 +41,13 @@ impl LocalVolume {
         path.ok_or_else(|| refusal(format!("this node has no replica of {}", self.volume.name)))
     }
 
+    /// Returns the file system that is directly on the volume.
     pub fn mount(&self) -> Result<&Mount, Failure> {
-        self.volume.mount.as_ref().ok_or_else(|| refusal(format!("volume {} has no mount point", self.volume.name)))
+        self.volume
+            .mount
+            .as_ref()
+            .filter(|_| !self.volume.stack.has_devices())
+            .ok_or_else(|| refusal(format!("volume {} is not a plain file system", self.volume.name)))
     }
 
     /// Checks whether this node's own configuration has the volume.

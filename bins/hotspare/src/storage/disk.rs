@@ -189,7 +189,7 @@ pub fn write_image(local: &LocalVolume, image: &Path, dry_run: bool) -> Result<(
     if size == 0 || size > available {
         return reject(format!("it has {}, and {backing} has {}", bytes(size), bytes(available)));
     }
-    let mut mounts = local.group.volumes.iter().filter_map(|volume| volume.mount.as_ref());
+    let mut mounts = local.group.volumes.iter().flat_map(hotspare_config::Volume::mounts);
     if let Some(mount) = mounts.find(|mount| Path::new(image).starts_with(&mount.mount_point)) {
         return reject(format!("{} is unmounted during the restore; copy the image elsewhere", mount.mount_point));
     }
@@ -197,6 +197,12 @@ pub fn write_image(local: &LocalVolume, image: &Path, dry_run: bool) -> Result<(
         && !signatures(image)?.contains(&mount.kind)
     {
         return reject(format!("it contains no {} file system", mount.kind));
+    }
+    if local.volume.stack.has_devices() {
+        let expected = if local.volume.stack.key_file.is_some() { "crypto_LUKS" } else { "LVM2_member" };
+        if !signatures(image)?.iter().any(|kind| kind == expected) {
+            return reject(format!("it has no {expected} signature"));
+        }
     }
     if dry_run {
         return Ok(());

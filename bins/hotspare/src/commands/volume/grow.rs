@@ -33,8 +33,8 @@ pub fn run(cluster: &ClusterVolume, size: Option<u64>, confirmation: Confirmatio
     } else {
         say!("volume {name} now has {}", bytes(after));
     }
-    if cluster.volume.mount.is_none() {
-        say!("It has no file system of its own. Grow whatever is stored on it with its own tools.");
+    if cluster.volume.mount.is_none() || cluster.volume.stack.has_devices() {
+        say!("The volume is not a plain file system. Grow the layers on it with their own tools.");
     }
     Ok(())
 }

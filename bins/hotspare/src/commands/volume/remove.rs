@@ -15,16 +15,17 @@ pub fn run(cluster: &ClusterVolume, discard: bool, confirmation: Confirmation) -
     ensure_not_paused(&states)?;
     let primary = &cluster.primary(&states)?;
     let is_last = cluster.group.volumes.len() == 1;
+    let is_plain = !cluster.volume.stack.has_devices() && cluster.volume.stack.binds.is_empty();
     let plan = match &cluster.volume.mount {
         _ if discard => format!("Group {group} will restart without the data of volume {name}.\n"),
-        Some(mount) if is_last => format!(
+        Some(mount) if is_last && is_plain => format!(
             "Volume {name} will be copied to the local directory {} on {primary}.\n\
              Group {group} will restart once, with {primary} as its only candidate: no other node will have the data.\n",
             mount.mount_point
         ),
         _ => {
             let reason =
-                if is_last { "it is not a single file system" } else { "local data would not follow a failover" };
+                if is_last { "it is not a single plain file system" } else { "local data would not follow a failover" };
             return Err(refusal(format!(
                 "cannot copy volume {name} to a local directory: {reason}\n\
                  Move the data that you need, then run: hotspare volume remove {name} --discard"
