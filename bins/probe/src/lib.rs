@@ -96,6 +96,7 @@ pub fn ask(kind: &Kind, timeout: Duration) -> Result<(), String> {
             // The certificate is not verified. It rarely names the local address, and if it has expired,
             // it has done so on every node, so that a failover would only take the service down.
             let tls = ureq::tls::TlsConfig::builder().disable_verification(true).build();
+            #[allow(deprecated)] // The ring provider lacks post-quantum key exchange, which a probe does not need.
             let _ = rustls::crypto::ring::default_provider().install_default(); // Fails if already installed.
             let config =
                 ureq::Agent::config_builder().tls_config(tls).timeout_global(Some(timeout)).max_redirects(0).build();

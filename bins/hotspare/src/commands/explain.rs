@@ -116,6 +116,6 @@ mod tests {
         assert!(super::backstops(&config, &[dog(false, 10)]).contains("is not armed"));
         let unit = include_str!("../../../../units/system/hotspare-leased.service");
         assert!(unit.contains(&format!("WatchdogSec={}\n", hotspare_config::DAEMON_WATCHDOG.as_secs())));
-        assert!(super::backstops(&config, &[]).contains("there is none"));
+        assert!(super::backstops(&config, &[]).contains("no hardware watchdog"));
     }
 }

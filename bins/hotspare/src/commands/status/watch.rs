@@ -16,10 +16,10 @@ pub fn watch() -> Result<Exit, Failure> {
     loop {
         let text = render_status().map_or_else(|failure| format!("UNKNOWN  {}\n", failure.message), |(_, text)| text);
         if out.is_terminal() {
-            let size = terminal_size::terminal_size_of(&out)
+            let (columns, rows) = terminal_size::terminal_size_of(&out)
                 .map_or(DEFAULT_SIZE, |(wide, high)| (wide.0.into(), high.0.into()));
             // Overwrite line by line, because clearing the screen would flicker.
-            let lines = fit(&escape_controls(&text, true), &clock_time(0), size).join("\n\x1b[K");
+            let lines = fit(&escape_controls(&text, true), &clock_time(0), columns, rows).join("\n\x1b[K");
             let shown = out.write_all(format!("\x1b[H\x1b[K{lines}\x1b[J").as_bytes()).and_then(|()| out.flush());
             shown.map_err(Exit::IoErr.context("cannot write the output"))?;
         } else if !try_print(format_args!("{text}{}\n\n", clock_time(0)))? {
@@ -30,7 +30,7 @@ pub fn watch() -> Result<Exit, Failure> {
 }
 
 /// Wraps and truncates `text`. The last line shows the time, so that a frozen screen is recognisable.
-fn fit(text: &str, time: &str, (columns, rows): (usize, usize)) -> Vec<String> {
+fn fit(text: &str, time: &str, columns: usize, rows: usize) -> Vec<String> {
     let options = textwrap::Options::new(columns)
         .subsequent_indent(INDENT)
         .word_separator(textwrap::WordSeparator::AsciiSpace)
@@ -52,10 +52,10 @@ mod tests {
     fn truncates_to_the_terminal_without_splitting_words() {
         let first = format!("\x1b[1;31mDOWN    \x1b[0m {}", "x".repeat(71));
         let text = format!("{first}\n  next   {} hotspare-arbiter\n{}", "y".repeat(60), "OK       more\n".repeat(63));
-        let lines = fit(&text, "19:31:11", DEFAULT_SIZE);
+        let lines = fit(&text, "19:31:11", 80, 24);
         assert_eq!((lines.len(), &lines[0]), (24, &first), "colour codes have no width");
         assert_eq!(lines[2], "         hotspare-arbiter");
         assert_eq!(lines[23], "19:31:11, Ctrl-C to quit; 43 more lines in hotspare status");
-        assert_eq!(fit(&text, "19:31:11", (5, 1)), ["19:31"]);
+        assert_eq!(fit(&text, "19:31:11", 5, 1), ["19:31"]);
     }
 }
