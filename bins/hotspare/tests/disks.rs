@@ -3,7 +3,7 @@
 
 mod common;
 
-use common::{config, program, said};
+use common::{config, expect_exit, program};
 use hotspare_core::Epoch;
 use hotspare_volume::layout::{self, METADATA_BLOCK, Superblock};
 use std::fs::{self, File};
@@ -39,12 +39,12 @@ fn foreign_data_is_reported_and_preserved() {
         let dir = tempfile::tempdir().unwrap();
         let backing = disk(dir.path(), kind);
         let (config, before) = (config(dir.path(), &backing), fs::read(&backing).unwrap());
-        let text = said(&mut program(&config, &["create", "data"]), 73);
+        let text = expect_exit(&mut program(&config, &["create", "data"]), 73);
         assert!(text.contains(&format!("--destroy {kind}")) && text.contains("--first"), "{text}");
         // The content fills the disk or has an unknown size.
-        let text = said(&mut program(&config, &["create", "data", "--first"]), 65);
+        let text = expect_exit(&mut program(&config, &["create", "data", "--first"]), 65);
         assert!(text.contains(kind) && text.contains("metadata=\"...\""), "{text}");
-        let text = said(&mut program(&config, &["create", "data", "--destroy", "zfs_member"]), 65);
+        let text = expect_exit(&mut program(&config, &["create", "data", "--destroy", "zfs_member"]), 65);
         assert!(text.contains("this is the right disk") && text.contains(kind), "{text}");
         assert!(fs::read(&backing).unwrap() == before, "{kind}: nothing was written");
         // With external metadata, the whole disk is data.
@@ -52,7 +52,7 @@ fn foreign_data_is_reported_and_preserved() {
         let external = format!("{place} metadata=\"{}\"", dir.path().join("metadata").display());
         let text = fs::read_to_string(&config).unwrap().replace(&place, &external);
         fs::write(&config, text).unwrap();
-        let text = said(&mut program(&config, &["create", "data", "--first"]), 0);
+        let text = expect_exit(&mut program(&config, &["create", "data", "--first"]), 0);
         assert!(text.contains(kind) && text.contains("is kept as the data of \"data\""), "{text}");
         assert!(fs::read(&backing).unwrap() == before, "{kind}: the data is unchanged");
     }
@@ -64,7 +64,7 @@ fn destroy_erases_only_the_named_signatures() {
         let dir = tempfile::tempdir().unwrap();
         let backing = disk(dir.path(), kind);
         let config = config(dir.path(), &backing);
-        let text = said(&mut program(&config, &["create", "data", "--destroy", kind]), 0);
+        let text = expect_exit(&mut program(&config, &["create", "data", "--destroy", kind]), 0);
         assert!(text.contains("is destroyed") && text.contains("empty, until"), "{text}");
         let left = std::process::Command::new("wipefs").arg(&backing).output().unwrap();
         assert!(left.status.success() && left.stdout.is_empty(), "{kind}: {left:?}");
@@ -73,10 +73,10 @@ fn destroy_erases_only_the_named_signatures() {
     let backing = disk(dir.path(), "btrfs");
     let config = config(dir.path(), &backing);
     let before = fs::read(&backing).unwrap();
-    let text = said(&mut program(&config, &["create", "data", "--first", "--format", "ext4"]), 73);
+    let text = expect_exit(&mut program(&config, &["create", "data", "--first", "--format", "ext4"]), 73);
     assert!(text.contains("--destroy btrfs"), "{text}");
     assert!(fs::read(&backing).unwrap() == before);
-    said(&mut program(&config, &["create", "data", "--first", "--format", "ext4", "--destroy", "btrfs"]), 0);
+    expect_exit(&mut program(&config, &["create", "data", "--first", "--format", "ext4", "--destroy", "btrfs"]), 0);
     let found = std::process::Command::new("wipefs").args(["--noheadings", "--output", "TYPE"]).arg(&backing).output();
     assert_eq!(String::from_utf8_lossy(&found.unwrap().stdout).trim(), "ext4");
 }
@@ -89,13 +89,13 @@ fn file_system_that_leaves_room_for_metadata_is_kept() {
         let config = config(dir.path(), &backing);
         let before = fs::read(&backing).unwrap();
         File::options().write(true).open(&backing).unwrap().set_len(SIZE + (4 << 20)).unwrap();
-        let text = said(&mut program(&config, &["create", "data", "--first"]), 0);
+        let text = expect_exit(&mut program(&config, &["create", "data", "--first"]), 0);
         assert!(text.contains(&format!("{kind} file system")), "{text}");
         assert!(fs::read(&backing).unwrap().starts_with(&before), "{kind}");
         // The volume was never used, so the data exists only here.
-        let text = said(&mut program(&config, &["create", "data", "--again"]), 73);
+        let text = expect_exit(&mut program(&config, &["create", "data", "--again"]), 73);
         assert!(text.contains(&format!("--destroy {kind}")), "{text}");
-        said(&mut program(&config, &["create", "data", "--again", "--first"]), 0);
+        expect_exit(&mut program(&config, &["create", "data", "--again", "--first"]), 0);
         assert!(fs::read(&backing).unwrap().starts_with(&before), "{kind}");
     }
 }
@@ -105,7 +105,7 @@ fn used_replica(dir: &Path) -> (PathBuf, PathBuf, u64) {
     let backing = dir.join("disk");
     File::create(&backing).unwrap().set_len(1 << 20).unwrap();
     let config = config(dir, &backing);
-    said(&mut program(&config, &["create", "data", "--first"]), 0);
+    expect_exit(&mut program(&config, &["create", "data", "--first"]), 0);
     let bytes = fs::read(&backing).unwrap();
     let at = bytes.windows(8).position(|word| word == b"hotspvol").unwrap();
     let (sequence, content) = layout::read_superblocks(&bytes[at..]).unwrap();
@@ -123,19 +123,19 @@ fn last_up_to_date_replica_is_protected() {
     let dir = tempfile::tempdir().unwrap();
     let (config, backing, at) = used_replica(dir.path());
     let before = fs::read(&backing).unwrap();
-    let text = said(&mut program(&config, &["create", "data", "--again"]), 73);
+    let text = expect_exit(&mut program(&config, &["create", "data", "--again"]), 73);
     assert!(text.contains("the only good copy") && text.contains("the only up-to-date replica"), "{text}");
-    said(&mut program(&config, &["create", "data", "--again", "--first", "--format", "ext4"]), 73);
+    expect_exit(&mut program(&config, &["create", "data", "--again", "--first", "--format", "ext4"]), 73);
     assert!(fs::read(&backing).unwrap() == before);
     // A clean bitmap shows that the peer has every write.
     let config = hotspare_config::load(&config).map(|parsed| (config, parsed.volume("data").unwrap().1.id)).unwrap();
     let (config, id) = config;
     let page = layout::page(id, 0, 0, std::iter::repeat_n(0, layout::PAGE_WORDS));
     File::options().write(true).open(&backing).unwrap().write_all_at(&page, at + 2 * METADATA_BLOCK as u64).unwrap();
-    let text = said(&mut program(&config, &["create", "data", "--again"]), 0);
+    let text = expect_exit(&mut program(&config, &["create", "data", "--again"]), 0);
     assert!(text.contains("will be overwritten"), "{text}");
     let (config, ..) = used_replica(dir.path());
-    said(&mut program(&config, &["create", "data", "--again", "--destroy", "last-copy"]), 0);
+    expect_exit(&mut program(&config, &["create", "data", "--again", "--destroy", "last-copy"]), 0);
 }
 
 #[test]
@@ -150,13 +150,13 @@ fn replica_with_damaged_metadata_is_protected() {
             file.write_all_at(&[0x5a; 100], at + METADATA_BLOCK as u64 + 2048 + 8).unwrap();
         }
         let before = fs::read(&backing).unwrap();
-        let text = said(&mut program(&config, &["create", "data"]), 73);
+        let text = expect_exit(&mut program(&config, &["create", "data"]), 73);
         assert_eq!(text.contains("readable part: epoch 5, consistent"), !both, "{text}");
-        said(&mut program(&config, &["create", "data", "--first"]), 73);
-        let text = said(&mut program(&config, &["create", "data", "--again"]), 73);
+        expect_exit(&mut program(&config, &["create", "data", "--first"]), 73);
+        let text = expect_exit(&mut program(&config, &["create", "data", "--again"]), 73);
         assert!(text.contains("the only up-to-date replica"), "{text}");
         assert!(fs::read(&backing).unwrap() == before);
-        let text = said(&mut program(&config, &["create", "data", "--first", "--again"]), 0);
+        let text = expect_exit(&mut program(&config, &["create", "data", "--first", "--again"]), 0);
         assert!(text.contains("is kept as the data"), "{text}");
         assert!(fs::read(&backing).unwrap()[..at as usize] == before[..at as usize]);
         fs::remove_file(&backing).unwrap();
@@ -182,7 +182,7 @@ fn format_does_not_overwrite_a_file_system_of_the_same_type() {
             make_foreign_ext4(&backing);
         }
         let (config, before) = (config(dir.path(), &backing), fs::read(&backing).unwrap());
-        let text = said(&mut program(&config, &["create", "data", "--first", "--format", kind]), 73);
+        let text = expect_exit(&mut program(&config, &["create", "data", "--first", "--format", kind]), 73);
         assert!(text.contains(&format!("--destroy {kind}")) && fs::read(&backing).unwrap() == before, "{text}");
     }
 }
@@ -195,13 +195,13 @@ fn stale_metadata_does_not_permit_overwriting_newer_data() {
     make_foreign_ext4(&backing);
     File::options().write(true).open(&backing).unwrap().write_all_at(&metadata, at).unwrap();
     let again = ["create", "data", "--again", "--destroy", "last-copy"];
-    assert!(said(&mut program(&config, &again), 73).contains("--destroy ext4"));
-    said(&mut program(&config, &["create", "data", "--again", "--first"]), 65);
+    assert!(expect_exit(&mut program(&config, &again), 73).contains("--destroy ext4"));
+    expect_exit(&mut program(&config, &["create", "data", "--again", "--first"]), 65);
     // The same with external metadata and a replaced disk.
     let (place, file) = (format!("\"{}\"", backing.display()), dir.path().join("metadata"));
     let external = format!("{place} metadata=\"{}\"", file.display());
     fs::write(&config, fs::read_to_string(&config).unwrap().replace(&place, &external)).unwrap();
-    said(&mut program(&config, &["create", "data", "--first"]), 0);
+    expect_exit(&mut program(&config, &["create", "data", "--first"]), 0);
     File::options()
         .write(true)
         .open(&file)
@@ -209,7 +209,7 @@ fn stale_metadata_does_not_permit_overwriting_newer_data() {
         .write_all_at(&metadata[..2 * METADATA_BLOCK], METADATA_BLOCK as u64)
         .unwrap();
     fs::rename(disk(dir.path(), "crypto_LUKS"), &backing).unwrap();
-    assert!(said(&mut program(&config, &again), 73).contains("--destroy crypto_LUKS"));
+    assert!(expect_exit(&mut program(&config, &again), 73).contains("--destroy crypto_LUKS"));
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn preserved_data_keeps_its_sector_size() {
     let dir = tempfile::tempdir().unwrap();
     let (config, backing, at) = used_replica(dir.path());
     let sector_after = |more: &[&str]| {
-        said(&mut program(&config, &[&["create", "data", "--again"], more].concat()), 0);
+        expect_exit(&mut program(&config, &[&["create", "data", "--again"], more].concat()), 0);
         let (_, content) = layout::read_superblocks(&fs::read(&backing).unwrap()[at as usize..]).unwrap();
         content.sectors.map(|sectors| sectors.logical())
     };
@@ -225,7 +225,7 @@ fn preserved_data_keeps_its_sector_size() {
     assert_eq!(sector_after(&["--first", "--sector-size", "4096"]), Some(4096));
     assert_eq!(sector_after(&["--first"]), Some(4096));
     assert_eq!(sector_after(&["--destroy", "last-copy"]), None, "adopted from the primary later");
-    let text = said(&mut program(&config, &["create", "data", "--first", "--sector-size", "520"]), 64);
+    let text = expect_exit(&mut program(&config, &["create", "data", "--first", "--sector-size", "520"]), 64);
     assert!(text.contains("512, 4096"), "{text}");
 }
 
@@ -241,7 +241,7 @@ fn image_of_a_4kn_disk_gets_4096_byte_sectors() {
     let (config, place) = (config(dir.path(), &backing), format!("\"{}\"", backing.display()));
     let external = format!("{place} metadata=\"{}\"", dir.path().join("metadata").display());
     fs::write(&config, fs::read_to_string(&config).unwrap().replace(&place, &external)).unwrap();
-    let text = said(&mut program(&config, &["create", "data", "--first"]), 0);
+    let text = expect_exit(&mut program(&config, &["create", "data", "--first"]), 0);
     assert!(text.contains("sectors of 4096 bytes"), "{text}");
 }
 
@@ -253,7 +253,7 @@ fn label_that_is_not_utf8_is_reported() {
     let label = std::ffi::OsStr::from_bytes(b"B\xfccher");
     let mut mkfs = std::process::Command::new("mkfs.ext4");
     assert!(mkfs.args(["-q", "-F", "-L"]).arg(label).arg(&backing).status().unwrap().success());
-    let text = said(&mut program(&config(dir.path(), &backing), &["create", "data"]), 73);
+    let text = expect_exit(&mut program(&config(dir.path(), &backing), &["create", "data"]), 73);
     assert!(text.contains("cher") && text.contains("--destroy ext4"), "{text}");
 }
 
@@ -262,8 +262,9 @@ fn if_blank_writes_only_to_a_blank_disk() {
     let dir = tempfile::tempdir().unwrap();
     let backing = disk(dir.path(), "xfs");
     let (config, before) = (config(dir.path(), &backing), fs::read(&backing).unwrap());
-    let create =
-        |status| said(&mut program(&config, &["create", "data", "--if-blank", "--first", "--format", "ext4"]), status);
+    let create = |status| {
+        expect_exit(&mut program(&config, &["create", "data", "--if-blank", "--first", "--format", "ext4"]), status)
+    };
     assert!(create(73).contains("not blank") && fs::read(&backing).unwrap() == before);
 
     File::create(&backing).unwrap().set_len(SIZE).unwrap();

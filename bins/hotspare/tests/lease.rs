@@ -1,4 +1,4 @@
-//! Exit codes and messages are an API.
+//! Exit codes and output of hotspare-lease.
 
 use assert_cmd::Command;
 
