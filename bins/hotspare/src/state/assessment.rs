@@ -324,7 +324,7 @@ impl GroupState<'_> {
         failed.sort_by_key(|(_, failed)| std::cmp::Reverse(failed.ms));
         if let Some((last, what_failed)) = failed.last() {
             let log = what_failed.unit().map_or("hotspare events".into(), |unit| {
-                format!("journalctl -u {}", hotspare_daemon::shell_word(unit))
+                format!("journalctl -u {}", hotspare_daemon::shell_quote(unit))
             });
             let why = failed.iter().map(|(candidate, failed)| {
                 format!("{} failed on {} ({})", failed.subject(), candidate.name, at(failed.ms))
