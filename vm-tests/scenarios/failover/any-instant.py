@@ -1,6 +1,7 @@
 # reboot, poweroff, isolate and SIGTERM of any daemon on the primary, when nothing happens and while it is letting go: the role is
 # handed over or stays, nothing hangs, and both nodes end in a role. A node in neither role says so in `status`, with the way out.
-# lab-config: hold-down "1s"
+# The long lease lets a daemon restart on a busy host. No step waits for it to expire.
+# lab-config: hold-down "1s"; outage-budget "6s"
 import json
 
 # More starts in ten seconds than anybody but this scenario makes: process 1 would take that for a service that fails.
