@@ -1,6 +1,7 @@
 # hotspare-gate killed, hotspare-leased killed, both killed, on the primary: at worst a failover, and the services of the
 # old primary are dead before the other side starts.
-# lab-nixos: yes
+# The lease outlasts a restart on a busy host, but ends before the watchdog revives a stopped lease client.
+# lab-config: outage-budget "3500ms"
 import json
 
 start_all()

@@ -1,6 +1,6 @@
 # Uses a lease that outlasts short network outages.
 {
   defaults.services.hotspare.groups.default = {
-    outageBudget = "13s";
+    outageBudget = "26s";
   };
 }

@@ -1,6 +1,6 @@
 # The primary is cut off for a moment. A cut that ends before 8/12 of the lease changes nothing at all; one that ends between
 # 8/12 and 9/12 takes the addresses off and puts them back, and restarts nothing.
-# lab-config: outage-budget "13s"
+# lab-config: outage-budget "26s"
 import json
 
 start_all()
@@ -28,10 +28,10 @@ def unchanged():
 
 with subtest("shorter than 8/12: renewals are missed, and nothing happens"):
     alpha.block()
-    while left() > 5500:  # of 10.7 s that it believes in; 8/12 are over when 2.8 s are left
+    while left() > 11000:  # of 21.4 s; 8/12 of the lease have passed when 5.6 s are left
         pass
     alpha.unblock()
-    while left() < 8000:
+    while left() < 16000:
         pass
     t.assertEqual(told(BEGIN_STOP), 0)
     unchanged()

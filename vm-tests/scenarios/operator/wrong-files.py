@@ -1,5 +1,6 @@
 # Whatever has become of cluster.kdl, what runs goes on, a standby takes over, and somebody is told: another program's file, thousands of mistakes,
 # a pipe, a file that the daemons may not read. Our own commands leave none of these behind.
+# lab-config: outage-budget "6s"
 import json
 import shlex
 

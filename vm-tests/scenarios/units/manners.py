@@ -1,6 +1,7 @@
 # dbus-daemon, systemd-networkd and journald restarted or stopped, daemon-reexec, daemon-reload with the same, a broken, an empty and a changed
 # file, each binary replaced and its unit restarted as a package would: no role moves. A changed file is shown as pending
 # until `hotspare apply`.
+# lab-config: outage-budget "5s"
 start_all()
 alpha.wait_for_unit("cluster-primary.target")
 beta.wait_until_succeeds("hotspare status --json | grep '\"ready\": true'")

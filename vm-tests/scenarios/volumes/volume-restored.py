@@ -49,7 +49,7 @@ with subtest("the primary's disk and its /var/lib are restored while both machin
     alpha.start()
     alpha.wait_for_unit("cluster-up.service", timeout=90)
     nothing_is_lost(alpha, max(before, acknowledged(beta)))
-    wait_equal(alpha, beta)
+    wait_equal(alpha, beta, timeout=150)  # beta backs off for 60 s after its failed promotion
     wait_writes(alpha)
 
 with subtest("all copies go back to the backup: nobody leads before an operator has said so"):

@@ -1,6 +1,6 @@
 # A volume: what was acknowledged is on whoever leads next, whether the role is handed over, the primary loses its power or is cut
 # off; a copy that was away gets what it missed, counts again by itself, and does not lead before.
-# lab-config: volume "data" { backing "/var/lib/data.img"; frontend "socket"; }; unit "writer.service"
+# lab-config: volume "data" { backing "/var/lib/data.img"; frontend "socket"; }; unit "writer.service"; outage-budget "4s"
 import json
 import re
 

@@ -1,6 +1,6 @@
 # The arbiter is lost: a warning and nothing else. A data node is lost as well: the survivor lets go, and says why; when the
 # arbiter is back it goes on.
-# lab-nixos: yes
+# lab-config: outage-budget "5s"
 start_all()
 alpha.wait_for_unit("cluster-primary.target")
 beta.wait_until_succeeds("hotspare status --json | grep '\"ready\": true'")
@@ -20,7 +20,7 @@ with subtest("the arbiter loses its power: a warning, and nothing moves"):
 
 with subtest("its voter is restarted, and so is that of the primary: nothing moves"):
     alpha.succeed("systemctl restart hotspare-arbiter")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep -E 'lease 1[4-8].. of 1818 ms left'")  # both voters that are left have renewed it
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep -E 'lease (39|4[0-5]).. of 4545 ms left'")  # both voters that are left have renewed it
     beta.succeed("systemctl restart hotspare-arbiter")
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'votes       alpha, beta, '")
     t.assertEqual(alpha.get_unit_property("nginx.service", "MainPID"), pid)

@@ -1,0 +1,4 @@
+# Uses a lease that outlasts a daemon restart on a busy host.
+{
+  defaults.services.hotspare.groups.default.outageBudget = "3500ms";
+}
