@@ -108,6 +108,12 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
     if let Some(why) = removed_volume_in_use(&config) {
         return Err(Failure::new(Exit::No, why));
     }
+    // A former mount point must be writable before the services start in it.
+    let mounts = config.groups.iter().flat_map(hotspare_generator::mounts::outer);
+    let mount_points: Vec<&Path> = mounts.map(|mount| Path::new(&mount.mount_point)).collect();
+    if let Err(failure) = hotspare_gate::mount_point::release_except(&mount_points) {
+        eprintln!("hotspare: {}", failure.message);
+    }
     systemctl(&["daemon-reload"])?;
     if Command::new("systemctl")
         .args(["is-active", "-q", "hotspare.target"])

@@ -96,6 +96,8 @@ pub fn end_migration(local: &LocalVolume) -> Result<Option<String>, Failure> {
     // After a reboot in the middle of the command, the volume may be mounted already.
     let kept = if mounts_under(dir)?.is_empty() { set_aside(dir)? } else { Some(format!("{dir}, under the mount")) };
     local.clear_migration()?;
+    // Have the new, empty mount point write-protected. The nightly run repeats this if it fails.
+    let _ = process::run("systemctl", &["start", "--no-block", "hotspare-reconcile.service"]);
     Ok(kept)
 }
 
