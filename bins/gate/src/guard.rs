@@ -40,10 +40,10 @@ pub enum Step {
 
 /// Returns the step that is due at `now` for the given lease term.
 #[must_use]
-pub fn due(now: Timestamp, tenure: &LeaseTerm, incarnation: Incarnation) -> Step {
-    let table = Timetable::new(tenure.lease);
-    let past = |span| now.any_past(tenure.sent.plus(span));
-    let over = !tenure.held || tenure.value.incarnation != incarnation;
+pub fn due(now: Timestamp, term: &LeaseTerm, incarnation: Incarnation) -> Step {
+    let table = Timetable::new(term.lease);
+    let past = |span| now.any_past(term.sent.plus(span));
+    let over = !term.held || term.value.incarnation != incarnation;
     if past(table.self_fence()) {
         Step::SelfFence
     } else if over || past(table.kill()) {
@@ -51,7 +51,7 @@ pub fn due(now: Timestamp, tenure: &LeaseTerm, incarnation: Incarnation) -> Step
     } else if past(table.begin_stop()) {
         Step::BeginStop
     } else {
-        Step::Wait(now.wake_before(tenure.sent.plus(table.begin_stop())))
+        Step::Wait(now.wake_before(term.sent.plus(table.begin_stop())))
     }
 }
 
@@ -121,10 +121,10 @@ pub struct Guard {
 
 /// Receives the guard's state changes, for logging.
 pub trait GuardObserver {
-    fn begin_stop(&mut self, tenure: &LeaseTerm);
-    fn resumed(&mut self, tenure: &LeaseTerm);
-    fn kill(&mut self, tenure: &LeaseTerm);
-    fn self_fence(&mut self, tenure: &LeaseTerm);
+    fn begin_stop(&mut self, term: &LeaseTerm);
+    fn resumed(&mut self, term: &LeaseTerm);
+    fn kill(&mut self, term: &LeaseTerm);
+    fn self_fence(&mut self, term: &LeaseTerm);
 }
 
 impl Guard {
@@ -133,12 +133,12 @@ impl Guard {
         page: PageReader,
         slice: Slice,
         addresses: Addresses,
-        tenure: LeaseTerm,
+        term: LeaseTerm,
         wake: WakeSources,
         gate_file: GateFile,
     ) -> Guard {
-        let incarnation = tenure.value.incarnation;
-        Guard { page, slice, addresses, incarnation, last: tenure, wake, gate_file, addresses_removed: false }
+        let incarnation = term.value.incarnation;
+        Guard { page, slice, addresses, incarnation, last: term, wake, gate_file, addresses_removed: false }
     }
 
     /// Enforces the lease until it expires or a signal arrives, then closes the gate.
@@ -181,8 +181,8 @@ impl Guard {
 
     /// Reads the lease page. If the writer died during an update, the previous deadline applies.
     fn read_page(&mut self) -> LeaseTerm {
-        if let Some(tenure) = self.page.read() {
-            self.last = tenure;
+        if let Some(term) = self.page.read() {
+            self.last = term;
         }
         self.last
     }
@@ -250,14 +250,14 @@ mod tests {
         Timestamp::default().plus(Duration::from_millis(ms))
     }
 
-    fn tenure() -> LeaseTerm {
+    fn term() -> LeaseTerm {
         let value = LeaseRecord::tenure(Epoch(1), NodeId(1), INCARNATION);
         LeaseTerm { value, sent: at(1000), lease: Duration::from_millis(1200), held: true }
     }
 
     #[test]
     fn steps_follow_the_timetable() {
-        let step = |ms: u64| due(at(1000 + ms), &tenure(), INCARNATION);
+        let step = |ms: u64| due(at(1000 + ms), &term(), INCARNATION);
         assert!(matches!(step(0), Step::Wait(_)));
         assert_eq!(step(790), Step::Wait(at(1800).boot), "wakes exactly at 8/12");
         assert_eq!(step(800), Step::BeginStop);
@@ -269,9 +269,9 @@ mod tests {
     #[test]
     fn wakes_by_the_faster_clock() {
         let slewed = Timestamp { boot: at(1600).boot, raw: at(1700).raw };
-        assert_eq!(due(slewed, &tenure(), INCARNATION), Step::Wait(at(1700).boot));
+        assert_eq!(due(slewed, &term(), INCARNATION), Step::Wait(at(1700).boot));
         let slewed = Timestamp { boot: at(1700).boot, raw: at(1600).raw };
-        assert_eq!(due(slewed, &tenure(), INCARNATION), Step::Wait(at(1800).boot));
+        assert_eq!(due(slewed, &term(), INCARNATION), Step::Wait(at(1800).boot));
     }
 
     #[test]
@@ -296,12 +296,12 @@ mod tests {
     #[test]
     fn time_in_suspend_expires_the_lease() {
         let woken = Timestamp { boot: at(60_000).boot, raw: at(1100).raw };
-        assert_eq!(due(woken, &tenure(), INCARNATION), Step::SelfFence);
+        assert_eq!(due(woken, &term(), INCARNATION), Step::SelfFence);
     }
 
     #[test]
     fn kills_on_a_revoked_lease_or_another_incarnation() {
-        assert_eq!(due(at(1000), &tenure(), Incarnation { boot: 1, nonce: 2 }), Step::Kill);
-        assert_eq!(due(at(1000), &LeaseTerm { held: false, ..tenure() }, INCARNATION), Step::Kill);
+        assert_eq!(due(at(1000), &term(), Incarnation { boot: 1, nonce: 2 }), Step::Kill);
+        assert_eq!(due(at(1000), &LeaseTerm { held: false, ..term() }, INCARNATION), Step::Kill);
     }
 }

@@ -130,7 +130,7 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
         return Err(Failure::new(Exit::OsErr, format!("cannot remove leftover addresses: {}", left.join(", "))));
     }
     prove::announce_claim(&args.group)?;
-    let Some((tenure, client)) = acquire_lease(&args.group, &signals)? else { return Ok(Exit::Done) };
+    let Some((term, client)) = acquire_lease(&args.group, &signals)? else { return Ok(Exit::Done) };
     let lease_client = client
         .socket()
         .try_clone()
@@ -139,10 +139,10 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
     let page =
         PageReader::open(&hotspare_local::page::path(&args.group)).map_err(|error| Failure::new(Exit::OsErr, error))?;
     let slice = slice.with_external_cgroups(paths::external_cgroups(&args.group));
-    let life = tenure.value.incarnation;
+    let life = term.value.incarnation;
     let life = hotspare_local::IncarnationJson { boot: life.boot.to_string(), nonce: life.nonce.to_string() };
     prove::write(&paths::file(&args.group, "claim"), &life)?;
-    if clock::now().any_past(tenure.sent.plus(Timetable::new(tenure.lease).begin_stop())) {
+    if clock::now().any_past(term.sent.plus(Timetable::new(term.lease).begin_stop())) {
         return Err(Failure::new(Exit::Unavailable, "the lease expired before the gate was ready"));
     }
     if let Err(error) = prove::save_config(args) {
@@ -156,12 +156,12 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
     }
     seal::unseal(&args.slice())?;
     let mut observer = JournalObserver { group: args.group.clone() };
-    let epoch = tenure.value.epoch;
-    observer.record(message_id::GATE_OPEN, Priority::Info, &format!("open, epoch {epoch}"), &tenure);
+    let epoch = term.value.epoch;
+    observer.record(message_id::GATE_OPEN, Priority::Info, &format!("open, epoch {epoch}"), &term);
     let gate_file =
         GateFile::open(&paths::open_file(&args.group)).map_err(Exit::CantCreate.context("cannot open the gate"))?;
     notify::ready(&format!("guarding epoch {epoch}"));
-    match Guard::new(page, slice, addresses, tenure, WakeSources { signals, timer, lease_client }, gate_file)
+    match Guard::new(page, slice, addresses, term, WakeSources { signals, timer, lease_client }, gate_file)
         .watch(&mut observer)
     {
         StopReason::Stopped => {
@@ -214,10 +214,10 @@ fn acquire_lease(group: &str, signals: &SignalFd) -> Result<Option<(LeaseTerm, C
         ControlReply::Held { .. } => {
             let page = PageReader::open(&hotspare_local::page::path(group))
                 .map_err(|error| Failure::new(Exit::OsErr, error))?;
-            let tenure = page.read().filter(|tenure| tenure.held);
-            let tenure =
-                tenure.ok_or_else(|| Failure::new(Exit::TempFail, "the lease was lost before the gate could open"))?;
-            Ok(Some((tenure, client)))
+            let term = page.read().filter(|term| term.held);
+            let term =
+                term.ok_or_else(|| Failure::new(Exit::TempFail, "the lease was lost before the gate could open"))?;
+            Ok(Some((term, client)))
         }
         ControlReply::Refused { reason, .. } | ControlReply::Error { reason, .. } => {
             let message = format!("{group}: the primary role was refused: {reason}");
@@ -234,42 +234,42 @@ struct JournalObserver {
 }
 
 impl JournalObserver {
-    fn record(&mut self, id: &str, priority: Priority, what: &str, tenure: &LeaseTerm) {
-        let fields = [("GROUP", self.group.clone()), ("EPOCH", tenure.value.epoch.to_string())];
+    fn record(&mut self, id: &str, priority: Priority, what: &str, term: &LeaseTerm) {
+        let fields = [("GROUP", self.group.clone()), ("EPOCH", term.value.epoch.to_string())];
         record(id, priority, format!("{}: gate: {what}", self.group), &fields);
     }
 }
 
 impl GuardObserver for JournalObserver {
-    fn begin_stop(&mut self, tenure: &LeaseTerm) {
+    fn begin_stop(&mut self, term: &LeaseTerm) {
         let what = "the lease was not renewed within 8/12 of its duration; removed the addresses";
-        self.record(message_id::GATE_BEGIN_STOP, Priority::Warning, what, tenure);
+        self.record(message_id::GATE_BEGIN_STOP, Priority::Warning, what, term);
     }
 
-    fn resumed(&mut self, tenure: &LeaseTerm) {
+    fn resumed(&mut self, term: &LeaseTerm) {
         self.record(
             message_id::GATE_RESUMED,
             Priority::Notice,
             "the lease was renewed in time; restoring the addresses",
-            tenure,
+            term,
         );
     }
 
-    fn kill(&mut self, tenure: &LeaseTerm) {
+    fn kill(&mut self, term: &LeaseTerm) {
         self.record(
             message_id::GATE_KILL,
             Priority::Error,
             "the lease expired; killing all processes of the group",
-            tenure,
+            term,
         );
     }
 
-    fn self_fence(&mut self, tenure: &LeaseTerm) {
+    fn self_fence(&mut self, term: &LeaseTerm) {
         self.record(
             message_id::GATE_SELF_FENCE,
             Priority::Emergency,
             "cannot stop the group before the deadline; rebooting now",
-            tenure,
+            term,
         );
     }
 }

@@ -18,8 +18,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-fn incarnation_of(tenure: &LeaseTerm) -> IncarnationJson {
-    let life = tenure.value.incarnation;
+fn incarnation_of(term: &LeaseTerm) -> IncarnationJson {
+    let life = term.value.incarnation;
     IncarnationJson { boot: life.boot.to_string(), nonce: life.nonce.to_string() }
 }
 
@@ -128,8 +128,8 @@ fn prove(args: &Args, how: GateExit, refused: bool) -> Result<Exit, Failure> {
         Addresses::new(addresses).map_err(Exit::OsErr.context("cannot open a netlink socket"))?,
     );
     let page = PageReader::open(&hotspare_local::page::path(group)).ok().and_then(|page| page.read());
-    let table = page.map(|tenure| Timetable::new(tenure.lease));
-    let deadline = page.zip(table).map(|(tenure, table)| tenure.sent.plus(table.believed()));
+    let table = page.map(|term| Timetable::new(term.lease));
+    let deadline = page.zip(table).map(|(term, table)| term.sent.plus(table.believed()));
     // A kill takes milliseconds, so it is always tried before a reboot, even after the deadline.
     let kill_deadline = clock::now().plus(table.map_or(Duration::from_secs(1), Timetable::step));
     let mut killed = false;
@@ -165,7 +165,7 @@ fn prove(args: &Args, how: GateExit, refused: bool) -> Result<Exit, Failure> {
     // If the claim has no incarnation, the gate may have died just after the grant, so take it from the page. A gate that
     // was refused, or stopped before the reply, guarded nothing.
     let unanswered = refused || how == GateExit::Stopped;
-    let on_page = page.filter(|tenure| !unanswered || !tenure.held).map(|tenure| incarnation_of(&tenure));
+    let on_page = page.filter(|term| !unanswered || !term.held).map(|term| incarnation_of(&term));
     let Some(life) = serde_json::from_slice::<IncarnationJson>(&claim).ok().or(on_page) else { return unclaim(group) };
     let known =
         std::fs::read(file(group, "proof")).ok().and_then(|bytes| serde_json::from_slice::<StopProof>(&bytes).ok());
