@@ -95,8 +95,7 @@ fn open_without_blocking(path: &Path) -> io::Result<File> {
 }
 
 fn flush_device(device: &BlockDevice, stage: Stage) -> io::Result<()> {
-    let file = File::open(device.node())?;
-    let synced = ioctl::sync_holder(&file);
+    let synced = ioctl::sync_holder(&File::open(device.node())?);
     let has_holders = !topology::entries(device.sysfs().join("holders")).is_empty();
     // The test claims an idle device for a moment, which could disturb a running service.
     let claim = || File::options().read(true).custom_flags(O_EXCL).open(device.node());
@@ -114,7 +113,7 @@ fn flush_device(device: &BlockDevice, stage: Stage) -> io::Result<()> {
     if busy {
         shut_down(device);
     }
-    file.sync_all()?;
+    File::open(device.node())?.sync_all()?;
     Ok(synced?)
 }
 
