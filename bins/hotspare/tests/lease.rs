@@ -6,14 +6,14 @@ fn program() -> Command {
     Command::new(env!("CARGO_BIN_EXE_hotspare-lease"))
 }
 
-fn said(output: &[u8]) -> String {
+fn utf8(output: &[u8]) -> String {
     String::from_utf8_lossy(output).into_owned()
 }
 
 #[test]
-fn without_the_daemon_it_says_what_to_start() {
+fn a_missing_daemon_is_reported_with_its_unit() {
     for command in [vec!["show", "default"], vec!["hold", "jobs", "--", "true"], vec!["watch", "default"]] {
         let absent = program().args(command).assert().code(69);
-        assert!(said(&absent.get_output().stderr).contains("systemctl start hotspare-leased.service"));
+        assert!(utf8(&absent.get_output().stderr).contains("systemctl start hotspare-leased.service"));
     }
 }
