@@ -151,7 +151,7 @@ fn the_grade_follows_what_other_nodes_observe() {
 #[test]
 fn a_failed_address_is_not_mistaken_for_a_unit() {
     let (_, text) = rendered(|facts| {
-        facts.candidates[0].condition = Some(Condition::Unready);
+        facts.candidates[0].condition = Some(CandidateCondition::Unready);
         facts.candidates[0].failed = Some(UnitFailure { what: "an address (192.0.2.10)".into(), ms: 0, retry_ms: 0 });
     });
     assert!(text.contains("an address (192.0.2.10) failed") && text.contains("`hotspare events`"), "{text}");
