@@ -134,6 +134,7 @@ let
       preStart = lib.mkForce "";
       unitConfig.StartLimitIntervalSec = lib.mkForce 10;
       serviceConfig.PermissionsStartOnly = true;
+      serviceConfig.TimeoutStopSec = 5;
       serviceConfig.Restart = lib.mkForce "no";
     };
     services.nginx = {

@@ -20,11 +20,12 @@ def _poll(self, command, success, timeout):
     """Polls faster than the NixOS driver's one second, which is about as long as a lease."""
     deadline = time.monotonic() + timeout
     while True:
+        started = time.monotonic()
         status, output = self.execute(command, timeout=timeout)
         if (status == 0) == success:
             return output
         assert time.monotonic() < deadline, f"{self.name}: `{command}` still exits with status {status} after {timeout} s\n{output}"
-        time.sleep(0.1)
+        time.sleep(min(2, 0.05 + 2 * (time.monotonic() - started)))  # leaves a slow machine time for its own work
 
 
 def _wait_for_unit(self, unit, timeout=_TIMEOUT):

@@ -1,7 +1,7 @@
 # The PostgreSQL example in docs/nixos.md creates its volume and loses no committed row in a power cut, a switch, a rollback or a disk replacement.
 # lab-machines: alpha beta
 from database import COMMITS
-from nixos_steps import LONG_LEASE, switch_without_failover, wait_until_healthy
+from nixos_steps import switch_without_failover, wait_until_healthy
 from nixos_store import documented
 
 # A directory from tmpfiles and a service with DynamicUser=, both on volumes.
@@ -12,12 +12,13 @@ EXTRAS = """{ config, lib, ... }: {
     serviceConfig = { DynamicUser = true; StateDirectory = "notes"; };
   };
   services.hotspare.groups.default = {
+    outageBudget = "15s"; # one slow processor runs initdb and two initial syncs
     services = [ "notes.service" ];
     volumes.notes = { backing = "/dev/vdc"; port = 7410; create = true; mount.path = "/var/lib/private/notes"; };
   };
 }"""
 keys = testbed.generate_keys()
-modules = [documented("postgresql.nix"), LONG_LEASE, EXTRAS]
+modules = [documented("postgresql.nix"), EXTRAS]
 first = testbed.store.build_documented_flake(keys, modules)
 testbed.store.update_package()
 second = testbed.store.build_documented_flake(keys, [*modules, "{ services.postgresql.settings.max_connections = 42; }"])
