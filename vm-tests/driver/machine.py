@@ -18,6 +18,7 @@ def until(check, timeout: float, pause: float = 0.05):
     deadline = time.monotonic() + timeout
     while (found := check()) is None and time.monotonic() < deadline:
         time.sleep(pause)
+        pause = max(pause, min(pause * 1.1, 0.3))  # back off, so that long waits leave the CPU to the machines
     return found
 
 

@@ -71,7 +71,10 @@ class Uml(Virtual):
             self._write(f"etc/systemd/network/{vlan}.link", f"[Match]\nOriginalName=vec{vlan}\n[Link]\nName=eth{vlan}\n")
 
     def _command(self, line: int) -> list[str]:
-        command = [str(self.root / PROGRAM), f"mem={MEMORY_MB}M", "seccomp=auto", "noreboot", "panic=1", f"uml_dir={self.folder}"]
+        # Every guest system call switches between two host processes, which is much cheaper on one processor.
+        processors = sorted(os.sched_getaffinity(0))
+        pin = ["taskset", "--cpu-list", str(processors[(self.number + hash(self.folder.parent)) % len(processors)])]
+        command = [*pin, str(self.root / PROGRAM), f"mem={MEMORY_MB}M", "seccomp=auto", "noreboot", "panic=1", f"uml_dir={self.folder}"]
         command += [f"ubd{number}={disk}" for number, disk in enumerate(self.disks)]
         command += ["root=/dev/ubda", "rw", "con=null", "con0=null,fd:1", "ssl=null", f"ssl0=fd:{line}"]
         for vlan in NETWORKS:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 import shutil
 import socket
@@ -52,10 +51,7 @@ class VirtualMachine(StockUml):
         pairs = [socket.socketpair() for _ in self.ENDPOINTS]
         guest_ends = [guest.fileno() for _, guest in pairs]
         ports = [f"ssl{number}=fd:{fd}" for number, fd in enumerate(guest_ends, 1)]
-        # Every guest system call switches between two host processes, which is much cheaper on one processor.
-        processors = sorted(os.sched_getaffinity(0))
-        pin = ["taskset", "--cpu-list", str(processors[(self.number + hash(self.folder.parent)) % len(processors)])]
-        super()._launch([*pin, *command, *ports], console, (*pass_fds, *guest_ends))
+        super()._launch([*command, *ports], console, (*pass_fds, *guest_ends))
         self.channels = [host for host, _ in pairs]
         for _, guest in pairs:
             guest.close()
