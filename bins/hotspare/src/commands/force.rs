@@ -361,6 +361,6 @@ mod tests {
         let mut before = Config::parse("volume.kdl", text).unwrap().groups;
         before[0].volumes[0].abandon = Some(abandoned);
         assert_eq!(after.groups, before);
-        assert!(document.to_string().contains("// on every candidate,"), "comments are preserved");
+        assert!(document.to_string().contains("// the default for all"), "comments are preserved");
     }
 }

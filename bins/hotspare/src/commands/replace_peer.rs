@@ -176,7 +176,7 @@ mod tests {
         let third = after(&text, Step::Remove);
         assert_eq!(next_step(&group(&third), old, new, &all, Some("alpha")).unwrap(), Step::Done);
         assert_eq!(third, after(TEXT, Step::Swap), "both paths give the same result");
-        assert!(third.contains("// on every candidate,") && !third.contains("/srv/data.img"), "{third}");
+        assert!(third.contains("// the default for all") && !third.contains("/srv/data.img"), "{third}");
     }
 
     #[test]
