@@ -124,7 +124,7 @@ fn last_up_to_date_replica_is_protected() {
     let (config, backing, at) = used_replica(dir.path());
     let before = fs::read(&backing).unwrap();
     let text = expect_exit(&mut program(&config, &["create", "data", "--again"]), 73);
-    assert!(text.contains("the only good copy") && text.contains("the only up-to-date replica"), "{text}");
+    assert!(text.contains("--destroy last-copy") && text.contains("the only up-to-date replica"), "{text}");
     expect_exit(&mut program(&config, &["create", "data", "--again", "--first", "--format", "ext4"]), 73);
     assert!(fs::read(&backing).unwrap() == before);
     // A clean bitmap shows that the peer has every write.
