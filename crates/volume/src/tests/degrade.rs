@@ -177,3 +177,20 @@ fn a_withdrawn_request_applies_until_it_is_processed() {
     assert!(leaves > joins);
     assert_eq!(harness.completed, [(1, true)]);
 }
+
+#[test]
+fn a_replica_that_works_off_a_backlog_is_not_overdue() {
+    use crate::primary::{Peer, PeerState};
+    let (at, grace) = (Duration::from_secs, Duration::from_secs(2));
+    let mut peer = Peer::new(at(0), false);
+    peer.step = PeerState::Joined;
+    (1..=3).for_each(|number| peer.record_write(number, at(10), 4096));
+    peer.record_write(4, at(11), 4096);
+    peer.record_ack(4, at(11));
+    assert!(peer.is_overdue(at(12), grace), "older writes are stuck");
+    peer.record_ack(1, at(12));
+    assert!(!peer.is_overdue(at(13), grace));
+    assert!(peer.is_overdue(at(14), grace), "progress has stopped");
+    peer.record_ack(2, at(29));
+    assert!(peer.is_overdue(at(30), grace), "the total wait is bounded");
+}
