@@ -30,16 +30,17 @@ def check_files(node, checksum):
 
 
 with subtest("switchover with a shell in the mount: the service runs during the flush"):
-    alpha.succeed("systemd-run -q -p Type=exec -p WorkingDirectory=/srv/data sleep infinity")
+    alpha.succeed("systemd-run -q -p Type=exec env -C /srv/data sleep infinity")
     checksum = write_files(alpha, beta)
     beta.succeed("hotspare switchover", timeout=SLOW)
     check_files(beta, checksum)
     journal = alpha.succeed("journalctl -b -o cat")
+    t.assertRegex(journal, r"is still in use: .*\(sleep\)")
     t.assertLess(journal.index("flushing cached writes"), journal.index("Stopped target cluster-primary"))
 
 with subtest("systemctl stop with a bind mount, a private mount namespace and a process that keeps writing"):
     beta.succeed("mount -m --bind /srv/data /srv/bound; systemd-run -q unshare -m sleep infinity")
-    beta.succeed("systemd-run -q -p WorkingDirectory=/srv/data sh -c 'while echo line >> log; do echo line >> /run/log; sleep 0.05; done'")
+    beta.succeed("systemd-run -q env -C /srv/data sh -c 'while echo line >> log; do echo line >> /run/log; sleep 0.05; done'")
     checksum = write_files(beta, alpha)
     beta.succeed("systemctl stop cluster-primary.target", timeout=SLOW)
     check_files(alpha, checksum)

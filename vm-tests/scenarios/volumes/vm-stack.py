@@ -49,7 +49,7 @@ with subtest("a flush without progress aborts the switchover, and nothing stops"
     wait_equal(alpha, beta, timeout=SLOW)
 
 with subtest("a busy logical volume loses nothing, and keeps its node ineligible until it is released"):
-    alpha.succeed("systemd-run -q --unit=shell -p Type=exec -p WorkingDirectory=/srv/www sleep infinity")
+    alpha.succeed("systemd-run -q --unit=shell -p Type=exec env -C /srv/www sleep infinity")
     write(alpha, "plaintext")
     alpha.succeed("systemctl start cluster-standby.target", timeout=SLOW)
     check(beta, "plaintext")

@@ -16,7 +16,7 @@ wait_writes(alpha)
 
 with subtest("a backup is made on the standby, while the volume is written to"):
     beta.succeed("systemctl stop hotspare-replicate@data")
-    beta.succeed(f"cp --sparse=always {IMAGE} {BACKUP}")
+    beta.succeed(f"cp --sparse=always {IMAGE} {BACKUP}; touch -r {IMAGE} {BACKUP}")
     beta.succeed("mkdir /root/state; cp -a /var/lib/hotspare* /root/state")
     beta.succeed("systemctl start hotspare-replicate@data")
     wait_equal(alpha, beta)
@@ -41,7 +41,7 @@ with subtest("the primary's disk and its /var/lib are restored while both machin
         node.freeze()  # both copies count when the power goes
     for node in (alpha, beta):
         node.crash()
-    shutil.copyfile(beta.root / BACKUP[1:], beta.root / IMAGE[1:])
+    shutil.copy2(beta.root / BACKUP[1:], beta.root / IMAGE[1:])  # a snapshot keeps the time, so only the voters can tell
     shutil.copytree(beta.root / "root/state", beta.root / "var/lib", dirs_exist_ok=True)
     beta.start()
     beta.wait_until_succeeds("journalctl -b -o cat -u hotspare-replicate@data | grep 'cannot promote .* was rolled back'", timeout=90)
