@@ -9,7 +9,7 @@ use hotspare_config::{Frontend, Group, Mount, SharedDisk, Volume};
 /// which could keep the file system on its own device mounted.
 const VOLUME_SANDBOX: &str = "NoNewPrivileges=yes\nLockPersonality=yes\nMemoryDenyWriteExecute=yes\nRestrictNamespaces=yes\n\
                                RestrictSUIDSGID=yes\nRestrictRealtime=yes\nSystemCallArchitectures=native\n\
-                               SystemCallFilter=@system-service umount2\nRestrictAddressFamilies=AF_UNIX AF_NETLINK\n\
+                               SystemCallFilter=@system-service umount2\nIPAddressDeny=any\nRestrictAddressFamilies=AF_UNIX AF_NETLINK\n\
                                CapabilityBoundingSet=CAP_DAC_OVERRIDE CAP_SYS_ADMIN CAP_SYS_RESOURCE CAP_IPC_LOCK CAP_SYS_PTRACE\n";
 
 /// Renders the service that exposes a volume on the primary. It fails if the replication daemon dies, so that the group
