@@ -1,6 +1,6 @@
-complete -c hotspare-arbiter -l config -d 'The configuration; give it once for each cluster to vote in' -r -F
-complete -c hotspare-arbiter -l config-dir -d 'Read every *.kdl file of this folder as well, one cluster each' -r -F
-complete -c hotspare-arbiter -l node -d 'The node of the configuration that this machine is [default: the host name]' -r
-complete -c hotspare-arbiter -l state -d 'Where the registers are kept [default: $STATE_DIRECTORY]' -r -F
-complete -c hotspare-arbiter -l check -d 'Check configuration, key and registers, and exit'
+complete -c hotspare-arbiter -l config -d 'Configuration file; repeat to vote in several clusters' -r -F
+complete -c hotspare-arbiter -l config-dir -d 'Also vote in the cluster of each *.kdl file in this directory' -r -F
+complete -c hotspare-arbiter -l node -d 'Name of this node in the configuration [default: the host name]' -r
+complete -c hotspare-arbiter -l state -d 'Directory for the registers [default: $STATE_DIRECTORY]' -r -F
+complete -c hotspare-arbiter -l check -d 'Check the configuration, key and registers, then exit'
 complete -c hotspare-arbiter -s h -l help -d 'Print help (see more with \'--help\')'

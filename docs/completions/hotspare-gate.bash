@@ -23,7 +23,7 @@ _hotspare__gate() {
 
     case "${cmd}" in
         hotspare__gate)
-            opts="-h --slice --address --config --act --help"
+            opts="-h --slice --address --config --protect --device --fs-type --timer --act --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -41,8 +41,24 @@ _hotspare__gate() {
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
+                --protect)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --device)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --fs-type)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --timer)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 --act)
-                    COMPREPLY=($(compgen -W "guard prove refresh strays up give-up" -- "${cur}"))
+                    COMPREPLY=($(compgen -W "guard prove refresh strays up give-up seal premount unprotect protect timers await-proof" -- "${cur}"))
                     return 0
                     ;;
                 *)

@@ -1,10 +1,20 @@
 complete -c hotspare-gate -l slice -d 'The slice that the group\'s services run in [default: cluster-GROUP.slice]' -r
-complete -c hotspare-gate -l address -d 'An address of the group, as ADDRESS/PREFIX@INTERFACE; give it once for each' -r
-complete -c hotspare-gate -l config -d 'The configuration that the units were made from; a copy of it is kept while the lease is held' -r -F
-complete -c hotspare-gate -l act -d 'What to do' -r -f -a "guard\t'Be the gate (ExecStart=)'
-prove\t'Prove that nothing is left, killing what is (ExecStopPost=)'
-refresh\t'Have process 1 make the units of the configuration in force, for all groups (hotspare-refresh.service)'
-strays\t'End what runs without the role, and move into its slice what runs beside it (hotspare-strays.service)'
-up\t'Say that the whole role is up'
-give-up\t'Say that a unit of the role failed for good'"
+complete -c hotspare-gate -l address -d 'An address of the group, as ADDRESS/PREFIX@INTERFACE; may be repeated' -r
+complete -c hotspare-gate -l config -d 'The configuration that the units were generated from; a copy is saved while the lease is held' -r -F
+complete -c hotspare-gate -l protect -d 'For `premount`: the mount point to write-protect' -r -F
+complete -c hotspare-gate -l device -d 'For `premount`: the device to check' -r -F
+complete -c hotspare-gate -l fs-type -d 'For `premount`: the type of its file system' -r
+complete -c hotspare-gate -l timer -d 'For `timers`: a timer unit of the group; may be repeated' -r
+complete -c hotspare-gate -l act -d 'The action to perform' -r -f -a "guard\t'Open the gate and enforce the lease (ExecStart=)'
+prove\t'Kill remaining processes and record that the group has stopped (ExecStopPost=)'
+refresh\t'Regenerate all units from the active configuration (hotspare-refresh.service)'
+strays\t'Stop a group\'s units on a standby, or move them into its slice on the primary (hotspare-strays.service)'
+up\t'Report that the group has started'
+give-up\t'Report that a unit of the group has failed permanently'
+seal\t'Prevent new cgroups in the slice while the gate is closed (hotspare-seal@.service)'
+premount\t'Write-protect a mount point and check its file system (hotspare-fsck@.service)'
+unprotect\t'Make the unmounted mount points writable for a package operation'
+protect\t'Write-protect them again'
+timers\t'Tell systemd when the group\'s timers last ran on another node (hotspare-timers@.service)'
+await-proof\t'Wait until the stop proof after a lost lease is complete (ExecStop= of cluster-up.service)'"
 complete -c hotspare-gate -s h -l help -d 'Print help (see more with \'--help\')'

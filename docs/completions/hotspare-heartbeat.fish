@@ -24,18 +24,18 @@ function __fish_hotspare_heartbeat_using_subcommand
     contains -- $cmd[1] $argv
 end
 
-complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_needs_command" -l config -d 'The configuration' -r -F
-complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_needs_command" -l node -d 'The node of the configuration that this machine is [default: the host name]' -r
-complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_needs_command" -l check -d 'Check configuration and key, and exit'
+complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_needs_command" -l config -d 'Path of the configuration file' -r -F
+complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_needs_command" -l node -d 'Name of this node in the configuration [default: the host name]' -r
+complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_needs_command" -l check -d 'Validate the configuration and the key, then exit'
 complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_needs_command" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_needs_command" -f -a "listen" -d 'Print what the daemon hears: the state of every link first, then each change as it happens'
-complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_needs_command" -f -a "format" -d 'Make places for the nodes of the configuration on the disk that it names for heartbeats. Once, on one node, as root; and again when there is another node'
+complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_needs_command" -f -a "listen" -d 'Print the state of every link, then follow changes'
+complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_needs_command" -f -a "format" -d 'Initialise the heartbeat disk with one slot per node'
 complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_needs_command" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_using_subcommand listen" -l json -d 'One JSON object per line'
-complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_using_subcommand listen" -l once -d 'End after the state of every link'
+complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_using_subcommand listen" -l json -d 'Print one JSON object per line'
+complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_using_subcommand listen" -l once -d 'Exit after printing the current state'
 complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_using_subcommand listen" -s h -l help -d 'Print help'
-complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_using_subcommand format" -l again -d 'Also where something is on it already'
-complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_using_subcommand format" -s h -l help -d 'Print help'
-complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_using_subcommand help; and not __fish_seen_subcommand_from listen format help" -f -a "listen" -d 'Print what the daemon hears: the state of every link first, then each change as it happens'
-complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_using_subcommand help; and not __fish_seen_subcommand_from listen format help" -f -a "format" -d 'Make places for the nodes of the configuration on the disk that it names for heartbeats. Once, on one node, as root; and again when there is another node'
+complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_using_subcommand format" -l again -d 'Overwrite the disk even if it contains data'
+complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_using_subcommand format" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_using_subcommand help; and not __fish_seen_subcommand_from listen format help" -f -a "listen" -d 'Print the state of every link, then follow changes'
+complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_using_subcommand help; and not __fish_seen_subcommand_from listen format help" -f -a "format" -d 'Initialise the heartbeat disk with one slot per node'
 complete -c hotspare-heartbeat -n "__fish_hotspare_heartbeat_using_subcommand help; and not __fish_seen_subcommand_from listen format help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'

@@ -53,7 +53,7 @@ _hotspare__probe() {
 
     case "${cmd}" in
         hotspare__probe)
-            opts="-h --interval --timeout --rise --fall --group --uplink --once --help ping http tcp exec help"
+            opts="-h --interval --timeout --rise --fall --group --uplink --check --once --help ping http tcp exec help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -76,6 +76,10 @@ _hotspare__probe() {
                     return 0
                     ;;
                 --group)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --check)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

@@ -16,6 +16,12 @@ _hotspare__replicate() {
             ",$1")
                 cmd="hotspare__replicate"
                 ;;
+            hotspare__replicate,activate)
+                cmd="hotspare__replicate__subcmd__activate"
+                ;;
+            hotspare__replicate,cleanup)
+                cmd="hotspare__replicate__subcmd__cleanup"
+                ;;
             hotspare__replicate,create)
                 cmd="hotspare__replicate__subcmd__create"
                 ;;
@@ -42,6 +48,12 @@ _hotspare__replicate() {
                 ;;
             hotspare__replicate,verify)
                 cmd="hotspare__replicate__subcmd__verify"
+                ;;
+            hotspare__replicate__subcmd__help,activate)
+                cmd="hotspare__replicate__subcmd__help__subcmd__activate"
+                ;;
+            hotspare__replicate__subcmd__help,cleanup)
+                cmd="hotspare__replicate__subcmd__help__subcmd__cleanup"
                 ;;
             hotspare__replicate__subcmd__help,create)
                 cmd="hotspare__replicate__subcmd__help__subcmd__create"
@@ -77,7 +89,7 @@ _hotspare__replicate() {
 
     case "${cmd}" in
         hotspare__replicate)
-            opts="-h --config --node --help create run serve end verify resize stall status help"
+            opts="-h --config --node --help create run serve end activate cleanup verify resize stall status help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -98,8 +110,36 @@ _hotspare__replicate() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hotspare__subcmd__replicate__subcmd__activate)
+            opts="-h --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__replicate__subcmd__cleanup)
+            opts="-h --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hotspare__subcmd__replicate__subcmd__create)
-            opts="-h --first --again --format --destroy --sector-size --help"
+            opts="-h --first --again --if-blank --format --destroy --sector-size --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -139,8 +179,36 @@ _hotspare__replicate() {
             return 0
             ;;
         hotspare__subcmd__replicate__subcmd__help)
-            opts="create run serve end verify resize stall status help"
+            opts="create run serve end activate cleanup verify resize stall status help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__replicate__subcmd__help__subcmd__activate)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__replicate__subcmd__help__subcmd__cleanup)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi

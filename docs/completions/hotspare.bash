@@ -61,6 +61,9 @@ _hotspare() {
             hotspare,keygen)
                 cmd="hotspare__subcmd__keygen"
                 ;;
+            hotspare,maintenance)
+                cmd="hotspare__subcmd__maintenance"
+                ;;
             hotspare,metrics)
                 cmd="hotspare__subcmd__metrics"
                 ;;
@@ -81,6 +84,9 @@ _hotspare() {
                 ;;
             hotspare,push)
                 cmd="hotspare__subcmd__push"
+                ;;
+            hotspare,reconcile)
+                cmd="hotspare__subcmd__reconcile"
                 ;;
             hotspare,remove-node)
                 cmd="hotspare__subcmd__remove__subcmd__node"
@@ -169,6 +175,9 @@ _hotspare() {
             hotspare__subcmd__help,keygen)
                 cmd="hotspare__subcmd__help__subcmd__keygen"
                 ;;
+            hotspare__subcmd__help,maintenance)
+                cmd="hotspare__subcmd__help__subcmd__maintenance"
+                ;;
             hotspare__subcmd__help,metrics)
                 cmd="hotspare__subcmd__help__subcmd__metrics"
                 ;;
@@ -189,6 +198,9 @@ _hotspare() {
                 ;;
             hotspare__subcmd__help,push)
                 cmd="hotspare__subcmd__help__subcmd__push"
+                ;;
+            hotspare__subcmd__help,reconcile)
+                cmd="hotspare__subcmd__help__subcmd__reconcile"
                 ;;
             hotspare__subcmd__help,remove-node)
                 cmd="hotspare__subcmd__help__subcmd__remove__subcmd__node"
@@ -223,6 +235,21 @@ _hotspare() {
             hotspare__subcmd__help__subcmd__explain,timing)
                 cmd="hotspare__subcmd__help__subcmd__explain__subcmd__timing"
                 ;;
+            hotspare__subcmd__help__subcmd__volume,add)
+                cmd="hotspare__subcmd__help__subcmd__volume__subcmd__add"
+                ;;
+            hotspare__subcmd__help__subcmd__volume,grow)
+                cmd="hotspare__subcmd__help__subcmd__volume__subcmd__grow"
+                ;;
+            hotspare__subcmd__help__subcmd__volume,remove)
+                cmd="hotspare__subcmd__help__subcmd__volume__subcmd__remove"
+                ;;
+            hotspare__subcmd__help__subcmd__volume,replace-disk)
+                cmd="hotspare__subcmd__help__subcmd__volume__subcmd__replace__subcmd__disk"
+                ;;
+            hotspare__subcmd__help__subcmd__volume,restore)
+                cmd="hotspare__subcmd__help__subcmd__volume__subcmd__restore"
+                ;;
             hotspare__subcmd__help__subcmd__what__subcmd__if,cut-off)
                 cmd="hotspare__subcmd__help__subcmd__what__subcmd__if__subcmd__cut__subcmd__off"
                 ;;
@@ -237,6 +264,21 @@ _hotspare() {
                 ;;
             hotspare__subcmd__help__subcmd__what__subcmd__if,switchover)
                 cmd="hotspare__subcmd__help__subcmd__what__subcmd__if__subcmd__switchover"
+                ;;
+            hotspare__subcmd__volume,add)
+                cmd="hotspare__subcmd__volume__subcmd__add"
+                ;;
+            hotspare__subcmd__volume,grow)
+                cmd="hotspare__subcmd__volume__subcmd__grow"
+                ;;
+            hotspare__subcmd__volume,remove)
+                cmd="hotspare__subcmd__volume__subcmd__remove"
+                ;;
+            hotspare__subcmd__volume,replace-disk)
+                cmd="hotspare__subcmd__volume__subcmd__replace__subcmd__disk"
+                ;;
+            hotspare__subcmd__volume,restore)
+                cmd="hotspare__subcmd__volume__subcmd__restore"
                 ;;
             hotspare__subcmd__what__subcmd__if,cut-off)
                 cmd="hotspare__subcmd__what__subcmd__if__subcmd__cut__subcmd__off"
@@ -281,7 +323,7 @@ _hotspare() {
 
     case "${cmd}" in
         hotspare)
-            opts="-h --help setup push add-node remove-node replace-node dissolve install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume out back what-if drill keep explain timeline events help"
+            opts="-h --help setup push add-node remove-node replace-node dissolve install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume out back maintenance what-if drill keep reconcile explain timeline events help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -545,7 +587,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help)
-            opts="setup push add-node remove-node replace-node dissolve install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume out back what-if drill keep explain timeline events help"
+            opts="setup push add-node remove-node replace-node dissolve install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume out back maintenance what-if drill keep reconcile explain timeline events help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -782,6 +824,20 @@ _hotspare() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hotspare__subcmd__help__subcmd__maintenance)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hotspare__subcmd__help__subcmd__metrics)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
@@ -867,6 +923,20 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help__subcmd__push)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__reconcile)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -993,8 +1063,78 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help__subcmd__volume)
-            opts=""
+            opts="add grow restore remove replace-disk"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__volume__subcmd__add)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__volume__subcmd__grow)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__volume__subcmd__remove)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__volume__subcmd__replace__subcmd__disk)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__volume__subcmd__restore)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
@@ -1136,6 +1276,20 @@ _hotspare() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hotspare__subcmd__maintenance)
+            opts="-h --help on off"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hotspare__subcmd__metrics)
             opts="-h --http --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
@@ -1201,7 +1355,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__out)
-            opts="-h --help"
+            opts="-h --check --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1230,6 +1384,20 @@ _hotspare() {
             ;;
         hotspare__subcmd__push)
             opts="-h --dry-run --yes --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__reconcile)
+            opts="-h --remove --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1299,7 +1467,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__setup)
-            opts="-h --address --unit --witness --name --dry-run --by-hand --yes --help"
+            opts="-h --address --unit --witness --name --data --disk --size --format --overwrite --ignore-differences --dry-run --by-hand --yes --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1319,6 +1487,22 @@ _hotspare() {
                     ;;
                 --name)
                     COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --data)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --disk)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --size)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --format)
+                    COMPREPLY=($(compgen -W "ext4 xfs btrfs" -- "${cur}"))
                     return 0
                     ;;
                 *)
@@ -1383,12 +1567,114 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__volume)
-            opts=""
+            opts="-h --help add grow restore remove replace-disk"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__volume__subcmd__add)
+            opts="-h --group --disk --size --format --overwrite --ignore-differences --dry-run --yes --data --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --group)
+                    COMPREPLY=($(compgen -W "$(hotspare names groups 2>/dev/null)" -- "${cur}"))
+                    return 0
+                    ;;
+                --disk)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --size)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --format)
+                    COMPREPLY=($(compgen -W "ext4 xfs btrfs" -- "${cur}"))
+                    return 0
+                    ;;
+                --data)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__volume__subcmd__grow)
+            opts="-h --size --dry-run --yes --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --size)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__volume__subcmd__remove)
+            opts="-h --discard --dry-run --yes --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__volume__subcmd__replace__subcmd__disk)
+            opts="-h --disk --overwrite --dry-run --yes --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --disk)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__volume__subcmd__restore)
+            opts="-h --from --dry-run --yes --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --from)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 *)
                     COMPREPLY=()
                     ;;

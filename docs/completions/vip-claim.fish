@@ -1,8 +1,8 @@
-complete -c vip-claim -s i -l interface -d 'The interface to put it on' -r
-complete -c vip-claim -l also -d 'One more address for the same program, as ADDRESS/PREFIX@INTERFACE; with UNIT= before it, the journal has what is said of it under that unit' -r
-complete -c vip-claim -l group -d 'Hold the address only while this node holds the lease of GROUP; without this, as long as the program runs' -r
-complete -c vip-claim -l lifetime -d 'Seconds until the kernel removes the address by itself [default: 3, or what the lease asks for]' -r
-complete -c vip-claim -l when -d 'Be ready, and wait until FILE is there' -r -F
-complete -c vip-claim -l no-probe -d 'Take the address without asking the neighbours first'
-complete -c vip-claim -l once -d 'Add, announce and exit at once; the kernel removes the address when its lifetime is over'
+complete -c vip-claim -s i -l interface -d 'Interface to add the address to' -r
+complete -c vip-claim -l also -d 'Additional address, as ADDRESS/PREFIX@INTERFACE. With a UNIT= prefix, its messages are logged under that unit' -r
+complete -c vip-claim -l group -d 'Hold the address only while this node holds the lease of GROUP' -r
+complete -c vip-claim -l lifetime -d 'Lifetime of the address in the kernel [default: 3, or derived from the lease]' -r
+complete -c vip-claim -l when -d 'Prepare, then wait for FILE to exist before adding the address' -r -F
+complete -c vip-claim -l no-probe -d 'Skip duplicate address detection'
+complete -c vip-claim -l once -d 'Add and announce the address, then exit. The kernel removes it when its lifetime expires'
 complete -c vip-claim -s h -l help -d 'Print help (see more with \'--help\')'
