@@ -40,11 +40,11 @@ with subtest("switchover with a shell in the mount: the service runs during the 
 
 with subtest("systemctl stop with a bind mount, a private mount namespace and a process that keeps writing"):
     beta.succeed("mount -m --bind /srv/data /srv/bound; systemd-run -q unshare -m sleep infinity")
-    beta.succeed("systemd-run -q env -C /srv/data sh -c 'while echo line >> log; do echo line >> /run/log; sleep 0.05; done'")
+    beta.succeed("systemd-run -q env -C /srv/data sh -c 'while echo line >> log; do echo line >> /run/written; sleep 0.05; done'")
     checksum = write_files(beta, alpha)
     beta.succeed("systemctl stop cluster-primary.target", timeout=SLOW)
     check_files(alpha, checksum)
-    t.assertEqual(alpha.succeed("wc -l < /srv/data/log"), beta.succeed("wc -l < /run/log"))
+    t.assertEqual(alpha.succeed("wc -l < /srv/data/log"), beta.succeed("wc -l < /run/written"))
     beta.fail("findmnt /srv/bound")
     beta.succeed("systemctl start cluster-standby.target")
 
