@@ -7,13 +7,15 @@ machines = driver.machines
 _Machine = type(machines[0])
 _driver_execute = _Machine.execute
 _TIMEOUT = 120
+# Scenarios run shell commands as transient units, which have no usable default PATH on NixOS.
+_INHERIT_PATH = 'systemd-run() { command systemd-run --setenv=PATH "$@"; }'
 
 
 def _execute(self, command, *args, **kwargs):
     """Includes standard error in the output, and flushes the journal before a command reads it."""
     if "journalctl" in command or "hotspare events" in command:
         command = f"timeout 5 journalctl --sync || true\n{command}"
-    return _driver_execute(self, f"exec 2>&1; {command}", *args, **kwargs)
+    return _driver_execute(self, f"exec 2>&1; {_INHERIT_PATH}; {command}", *args, **kwargs)
 
 
 def _poll(self, command, success, timeout):

@@ -15,7 +15,7 @@ OWN_FILE = """{ config, pkgs, ... }: {
   };
 }"""
 ADDED_VOLUME = '{ services.hotspare.groups.default.volumes.cache = { backing = "/persist/cache.img"; frontend = "socket"; port = %s; }; }'
-FORCED = '{ services.hotspare.forced = { count = 1; reason = "fire"; lost = [ "beta" "witness" ]; }; }'
+FORCED = '{ services.hotspare.forced = { count = 1; reason = "a fire destroyed both machines"; lost = [ "beta" "witness" ]; }; }'
 nodes = (witness, alpha, beta)
 keys = testbed.generate_keys(KEY)
 
@@ -65,7 +65,7 @@ with subtest("force restores service on a read-only /etc"):
     beta.crash()
     witness.crash()
     alpha.wait_for_unit("cluster-standby.target")
-    alpha.succeed("mount --bind -o ro /etc /etc; hotspare force --lost beta --lost witness --reason fire")
+    alpha.succeed("mount --bind -o ro /etc /etc; hotspare force --lost beta --lost witness --reason 'a fire destroyed both machines'")
     alpha.wait_for_unit("cluster-primary.target")
 
 with subtest("the option `forced` makes that permanent"):

@@ -4,7 +4,10 @@ let
   specialisations = {
     system.switch.enable = true;
     specialisation.changed.configuration.services = {
-      hotspare.groups.tasks.candidates = [ "alpha" ];
+      hotspare.groups.tasks.candidates = [
+        "alpha"
+        "beta"
+      ];
       nginx.virtualHosts.default.locations."= /new".return = "204";
     };
     specialisation.without-alpha.configuration.services.hotspare.groups.default.candidates =
