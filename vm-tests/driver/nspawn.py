@@ -141,7 +141,7 @@ class Nspawn(Machine):
             done = subprocess.run(
                 ["nsenter", "-t", str(self.leader), "-a", "bash", "-c", script],
                 stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                env=environment, timeout=timeout, check=False,
+                env=environment, timeout=timeout, check=False, process_group=0,  # so that `kill 0` cannot reach the runner
             )
         except subprocess.TimeoutExpired as late:
             return 124, (late.stdout or b"").decode(errors="replace")
