@@ -9,8 +9,9 @@ pid = alpha.get_unit_property("nginx.service", "MainPID")
 client.succeed("systemd-run -q --unit=watcher -p Type=notify lab-client 192.0.2.100:80 --out /tmp/seen")
 
 
-def nothing_moved():
-    beta.wait_until_succeeds("hotspare status --json | grep '\"ready\": true'")
+def nothing_moved(same_config=True):
+    expected = '"ready": true' if same_config else "its configuration differs from that of alpha"
+    beta.wait_until_succeeds(f"(hotspare status --json || true) | grep '{expected}'")
     for node in (alpha, beta):
         node.wait_until_succeeds("(hotspare status -v || true) | grep 'primary     alpha (epoch 1'")
     t.assertEqual(alpha.get_unit_property("nginx.service", "MainPID"), pid)
@@ -81,12 +82,12 @@ with subtest("a changed file is pending until it is applied, and what concerns t
     for node in (alpha, beta, witness):
         node.succeed("sed -i 's/hold-down \"3s\"/hold-down \"4s\"/; s|address \"2001:db8:1::100/64\" interface=\"eth1\"||' /etc/hotspare/cluster.kdl")
         node.succeed("hotspare check; systemctl daemon-reload")
-        nothing_moved()
+        nothing_moved(same_config=node is not beta)
         if node is not witness:
             node.succeed("(hotspare status -v || true) | grep 'pending: /etc/hotspare/cluster.kdl has changed'")
         leased = node.get_unit_property("hotspare-leased.service", "MainPID")
         node.succeed("hotspare apply")
-        nothing_moved()
+        nothing_moved(same_config=node is not alpha)
         # It begins again in its own process: process 1, which may have too much to do, is not waited for.
         t.assertEqual(node.get_unit_property("hotspare-leased.service", "MainPID"), leased)
         node.fail("(hotspare status -v || true) | grep 'has changed'")

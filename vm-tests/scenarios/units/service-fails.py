@@ -5,7 +5,7 @@ start_all()
 for node in (alpha, beta):
     node.succeed("mkdir -p /run/systemd/system/nginx.service.d")
     # Starts unless /run/broken is there; a crash is restarted, twice at most.
-    node.succeed("printf '[Unit]\\nStartLimitIntervalSec=60\\nStartLimitBurst=3\\n[Service]\\nExecStartPre=/bin/sh -c \"! test -e /run/broken\"\\nRestart=on-failure\\nRestartSec=10ms\\n' > /run/systemd/system/nginx.service.d/crash.conf")
+    node.succeed("printf '[Unit]\\nStartLimitIntervalSec=60\\nStartLimitBurst=3\\n[Service]\\nExecStartPre=/bin/sh -c \"! test -e /run/broken\"\\nRestart=on-failure\\nRestartSec=1s\\n' > /run/systemd/system/nginx.service.d/crash.conf")
     node.succeed("systemctl daemon-reload")
 alpha.wait_for_unit("cluster-primary.target")
 beta.wait_until_succeeds("hotspare status --json | grep '\"ready\": true'")
