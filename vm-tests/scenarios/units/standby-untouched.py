@@ -62,12 +62,15 @@ with subtest("started by a socket"):
     beta.succeed("systemctl stop web.socket web.timer; rm /run/systemd/system/web.*; systemctl daemon-reload")
 
 with subtest("started past the gate, or left behind by a stop: found within seconds, told, and stopped"):
-    beta.succeed("mkdir -p /run/systemd/system/nginx.service.d; printf '[Unit]\\nConditionPathExists=\\nAssertPathExists=\\n[Service]\\nRestart=always\\n' > /run/systemd/system/nginx.service.d/90-past.conf")
+    beta.succeed("mkdir -p /run/systemd/system/nginx.service.d; printf '[Unit]\\nConditionPathExists=\\nAssertPathExists=\\n[Service]\\n' > /run/systemd/system/nginx.service.d/90-past.conf")
+    beta.succeed("systemctl daemon-reload")
+    beta.fail("systemctl start nginx.service")  # the slice is sealed
+    beta.succeed("systemctl reset-failed nginx.service; printf 'Slice=system.slice\\nRestart=always\\n' >> /run/systemd/system/nginx.service.d/90-past.conf")
     beta.succeed("systemctl daemon-reload; systemctl start nginx.service")
     beta.wait_until_fails("pgrep -x nginx", timeout=10)
     beta.succeed("(hotspare status -v || true) | grep 'nginx.service ran here without the role'")
     beta.succeed("(hotspare doctor || true) | grep 'stopped nginx.service because'")
-    beta.succeed("printf '[Unit]\\nConditionPathExists=\\nAssertPathExists=\\n[Service]\\nKillMode=process\\nExecStartPost=/bin/sh -c \"setsid sleep 4321 & true\"\\n' > /run/systemd/system/nginx.service.d/90-past.conf")
+    beta.succeed("printf '[Unit]\\nConditionPathExists=\\nAssertPathExists=\\n[Service]\\nSlice=system.slice\\nKillMode=process\\nExecStartPost=/bin/sh -c \"setsid sleep 4321 & true\"\\n' > /run/systemd/system/nginx.service.d/90-past.conf")
     beta.succeed("systemctl daemon-reload; systemctl start nginx.service; systemctl stop nginx.service")
     beta.wait_until_fails("pgrep -f 'sleep 4321'", timeout=15)
     beta.succeed("rm /run/systemd/system/nginx.service.d/90-past.conf; systemctl daemon-reload")
