@@ -5,6 +5,8 @@ STUBS = {
     "cluster-lease.service": "Type=notify\\nNotifyAccess=all\\nExecStart=\\nExecStart=/bin/sh -c \\'touch /run/hotspare-gate/default.open; systemd-notify --ready; exec sleep infinity\\'\\nExecStopPost=\\nExecStopPost=rm -f /run/hotspare-gate/default.open\\nWatchdogSec=0",
     "cluster-prove.service": "NotifyAccess=none\\nExecStart=\\nExecStart=true",
     "cluster-up.service": "ExecStart=\\nExecStart=true",
+    "hotspare-seal@default.service": "ExecStart=\\nExecStart=true",
+    "hotspare-timers@default.service": "ExecStart=\\nExecStart=true",
     "cluster-address-1.service": "Type=exec\\nExecStart=\\nExecStart=sleep infinity\\nRestart=no\\nWatchdogSec=0",
     "hotspare-enter.service": "ConditionPathExists=\\nExecStart=\\nExecStart=true",
 }
