@@ -78,7 +78,7 @@ impl MessageContext<'_> {
                 message_id::SUSPECTS,
                 Warning,
                 format!(
-                    "suspects {}: it stopped renewing its lease, which expires in {}",
+                    "{} stopped renewing its lease, which expires in {}",
                     self.name(holder),
                     span(left)
                 ),

@@ -13,7 +13,7 @@
 //!   |   Held Yielding        |            +---------------------+
 //!   |   HandingOver Lost     |
 //!   +-----------------------+ --PeerMessage--> the other candidates
-//!        | Publish(Tenure)         timetable::Timetable says what the gate does when
+//!        | Publish(LeaseTerm)         timetable::Timetable says what the gate does when
 //!        v
 //!   hotspare-gate (reads the deadline, kills on time)
 //! ```

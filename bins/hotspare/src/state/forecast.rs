@@ -224,7 +224,7 @@ fn describe_stop(group: &Group, primary: &String, event: &WhatIf, outcome: &Outc
         (_, Some(_)) if event.lost_nodes().is_empty() => {
             format!("; {primary} would stop {resources} first, which adds to the time")
         }
-        (_, Some(ms)) => format!("; {primary} would have stopped after {}: {resources}", span(ms)),
+        (_, Some(ms)) => format!("; {primary} would stop {resources} within {}", span(ms)),
     }
 }
 

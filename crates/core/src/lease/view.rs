@@ -68,7 +68,7 @@ impl Lease {
             FromVoter::Renewed { promised, .. } => (promised.counter, None),
             FromVoter::Promise { accepted, .. } => {
                 (view.accepted, view.told) = (accepted, Some(now));
-                (0, Some(None)) // it owes nobody else anything, or it would not promise (V1)
+                (0, Some(None)) // a promise implies no live grant to another node (V1)
             }
             FromVoter::Accepted { .. } => (0, None),
         };
