@@ -79,9 +79,9 @@ impl World {
             part.paused = part.pause.on;
             // As in bins/leased, a term without a claim has no gate, and one with a stop proof has ended.
             part.lease = Some(match part.page {
-                Some(tenure) => {
-                    let proven = part.proof.is_some_and(|(life, _)| life == tenure.value.incarnation);
-                    lease.readopt(tenure, proven || part.claim.is_none())
+                Some(lease_term) => {
+                    let proven = part.proof.is_some_and(|(life, _)| life == lease_term.value.incarnation);
+                    lease.readopt(lease_term, proven || part.claim.is_none())
                 }
                 None => lease,
             });

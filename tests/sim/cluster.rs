@@ -462,14 +462,18 @@ impl World {
                 self.send(node, to, group, FrameBody::ToVoter(message));
             }
             Command::ToPeer { to, message } => self.send(node, to, group, FrameBody::Peer(message)),
-            Command::Publish(tenure) => {
-                crate::invariants::belief_is_covered::check(self, node, group, &tenure);
+            Command::Publish(lease_term) => {
+                crate::invariants::belief_is_covered::check(self, node, group, &lease_term);
                 let part = &mut self.nodes[node].parts[group];
                 // The lease page identifies the holder. A restarted daemon must query the in-sync set again.
-                let value = LeaseRecord::tenure(tenure.value.epoch, tenure.value.holder, tenure.value.incarnation);
-                part.show(LeaseTerm { value, ..tenure });
-                part.take &= tenure.held;
-                part.ordered &= tenure.held;
+                let value = LeaseRecord::lease_term(
+                    lease_term.value.epoch,
+                    lease_term.value.holder,
+                    lease_term.value.incarnation,
+                );
+                part.show(LeaseTerm { value, ..lease_term });
+                part.take &= lease_term.held;
+                part.ordered &= lease_term.held;
             }
             // A waiting gate will be notified, and its target is already starting.
             Command::StartPrimary if self.nodes[node].parts[group].shell.waiting.is_some() => {}

@@ -147,14 +147,14 @@ impl World {
 
     /// D3, D4: requests a smaller set when a replica falls behind, and a larger one when it has caught up.
     fn adjust(&mut self, node: usize, group: usize) {
-        let (now, patience) = (self.now, span(self.profile.lease) / 2);
+        let (now, wait_limit) = (self.now, span(self.profile.lease) / 2);
         let part = &self.nodes[node].parts[group];
         let Some(chosen) = part.lease.as_ref().and_then(|lease| lease.copies()) else { return };
         let length = part.replica.log.len();
         let keeps = |member: &hotspare_core::NodeId| {
             let (has, since) = part.writer.has.get(&index(*member)).copied().unwrap_or((0, part.writer.since));
             let whole = has + 1 >= length && has >= part.writer.acked; // D4: everything that is acknowledged, first
-            *member == id(node) || whole || (chosen.insync.contains(*member) && now.saturating_sub(since) < patience)
+            *member == id(node) || whole || (chosen.insync.contains(*member) && now.saturating_sub(since) < wait_limit)
         };
         let members = (0..self.profile.candidates).map(id).filter(keeps);
         let wanted = NodeSet::of(members).expect("few candidates");

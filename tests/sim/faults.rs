@@ -346,7 +346,7 @@ fn pause(world: &mut World, any: usize, group: usize) {
 
 /// Reports an uplink result. Every second node reports it as a restriction, which must behave the same (H11).
 pub fn impairment(node: usize, good: bool) -> Input {
-    let restriction = (!good).then_some(hotspare_core::eligibility::Effect::LastResort);
+    let restriction = (!good).then_some(hotspare_core::eligibility::EligibilityImpact::LastResort);
     if node.is_multiple_of(2) { Input::Uplink(good) } else { Input::Restriction(restriction) }
 }
 

@@ -29,7 +29,7 @@ pub fn overdue(part: &GroupState, now: Timestamp) -> Option<Input> {
         let how = part.proof.filter(|(life, _)| *life == incarnation).map_or(GateOutcome::Died, |(_, how)| how);
         return (!out(ModelFault::ClaimNotMissed)).then_some(Input::StopProof { incarnation, how });
     }
-    let (since, tenure) = (part.gate_gone()?, part.page?);
+    let (since, lease_term) = (part.gate_gone()?, part.page?);
     let holds = matches!(part.phase(), Some(PhaseName::Held | PhaseName::Yielding));
-    (holds && now.longest_since(since) >= tenure.lease * 2).then_some(Input::Abandoned)
+    (holds && now.longest_since(since) >= lease_term.lease * 2).then_some(Input::Abandoned)
 }

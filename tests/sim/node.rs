@@ -290,12 +290,12 @@ impl GroupState {
     }
 
     /// Publishes the lease state on the lease page.
-    pub fn show(&mut self, tenure: LeaseTerm) {
-        let end = tenure.sent.plus(Timetable::new(tenure.lease).believed());
-        let goes_on = self.page.is_some_and(|page| page.value.incarnation == tenure.value.incarnation);
+    pub fn show(&mut self, lease_term: LeaseTerm) {
+        let end = lease_term.sent.plus(Timetable::new(lease_term.lease).believed());
+        let goes_on = self.page.is_some_and(|page| page.value.incarnation == lease_term.value.incarnation);
         self.shown.retain(|known| goes_on && !end.both_past(*known));
         self.shown.push(end);
-        self.page = Some(tenure);
+        self.page = Some(lease_term);
     }
 
     /// When the gate of this very lease term hung up.

@@ -145,7 +145,7 @@ impl World {
                 let voters = self.nodes[node].voters.clone();
                 let wait = Timetable::new(self.longest_lease()).quarantine();
                 let stage = if returns { JoinStage::Fresh } else { kept.stage };
-                let mut joining = VoterJoin::new(id(node), &voters, stage, (stamp, wait), (boot, self.rng.bits()));
+                let mut joining = VoterJoin::new(id(node), &voters, stage, stamp, wait, boot, self.rng.bits());
                 if alone {
                     joining = joining.waits_for_all(returns.then_some(kept.register));
                 }
@@ -170,7 +170,7 @@ impl World {
             part.disk_lease = owed.lease;
             part.disk.write(&StoredRegister { boot, lease: owed.lease, ..kept }, SLOT);
             let memory = part.memory.filter(|_| !out(ModelFault::MemoryForgotten)).unwrap_or_default();
-            let mut voter = Voter::new(candidates.clone(), table, (kept.register, memory), quarantine);
+            let mut voter = Voter::new(candidates.clone(), table, kept.register, memory, quarantine);
             if alone {
                 let heard = out(ModelFault::VotesUnjoined).then_some(fellow_boot);
                 voter = voter.with_fence_vote(id(1 - node), heard.filter(|_| part.memory.is_none()));
@@ -215,7 +215,7 @@ impl World {
         part.owes.take_if(|((holder, _), _)| register.accepted.is_some_and(|(_, value)| value.holder != *holder));
         let peer_voter = id(1 - node.min(1));
         let heard = part.joining.take().and_then(|joining| joining.boot_of(peer_voter));
-        let mut voter = Voter::new(candidates, table, (register, VolatileState::default()), part.owed_until.take());
+        let mut voter = Voter::new(candidates, table, register, VolatileState::default(), part.owed_until.take());
         if self.profile.fence_votes {
             voter = voter.with_fence_vote(peer_voter, heard);
         }

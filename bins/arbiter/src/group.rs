@@ -65,7 +65,7 @@ impl GroupVoter {
             VolatileStore::new(run.join(format!("{}.json", group.name)), StateScope { boot, voters: list.digest() });
         let wait = Timetable::new(LEASE_MAX).quarantine(); // An earlier configuration may have had a longer lease.
         let unjoined = if stage == JoinStage::Joined { JoinStage::Fresh } else { stage };
-        let mut joining = VoterJoin::new(me.id, &voters, unjoined, (clock::now(), wait), (boot, clock::seed()));
+        let mut joining = VoterJoin::new(me.id, &voters, unjoined, clock::now(), wait, boot, clock::seed());
         let peer_voter = voters.iter().copied().find(|voter| config.fence_votes() && *voter != me.id);
         let returns = peer_voter.is_some() && stage == JoinStage::Joined && volatile.load().is_none();
         if peer_voter.is_some() {
@@ -138,7 +138,7 @@ impl GroupVoter {
         };
         let memory = memory.unwrap_or_default();
         let memory = VolatileState { forced: self.forced.or(memory.forced), ..memory };
-        let mut voter = Voter::new(self.candidates(), self.group.timetable, (stored.register, memory), quarantine);
+        let mut voter = Voter::new(self.candidates(), self.group.timetable, stored.register, memory, quarantine);
         if let Some(peer_voter) = self.peer_voter {
             voter = voter.with_fence_vote(peer_voter, None);
         }
@@ -172,7 +172,7 @@ impl GroupVoter {
         }
         let memory = VolatileState { forced: self.forced, ..VolatileState::default() };
         let mut voter =
-            Voter::new(self.candidates(), self.group.timetable, (register, memory), self.quarantine_until.take());
+            Voter::new(self.candidates(), self.group.timetable, register, memory, self.quarantine_until.take());
         if let (Some(peer_voter), VoterState::Joining(joining)) = (self.peer_voter, &self.state) {
             voter = voter.with_fence_vote(peer_voter, joining.boot_of(peer_voter));
         }
@@ -278,7 +278,7 @@ mod tests {
     fn accepts(group_voter: &mut GroupVoter, now: Timestamp, counter: u64) {
         let alpha = NodeId::of("alpha");
         let ballot = Ballot { counter, node: alpha, nonce: 0 };
-        let value = LeaseRecord::tenure(Epoch(1), alpha, Incarnation { boot: 1, nonce: 1 });
+        let value = LeaseRecord::lease_term(Epoch(1), alpha, Incarnation { boot: 1, nonce: 1 });
         let VoterState::Voting(voter) = &mut group_voter.state else { panic!("the voter is not voting") };
         for command in voter.handle(now, alpha, ToVoter::Accept { ballot, value }) {
             match command {

@@ -61,7 +61,7 @@ impl VolatileStore {
         }
         let value = |json: &Json| {
             let incarnation = Incarnation { boot: number(&json[2])?, nonce: number(&json[3])? };
-            Some(LeaseRecord::tenure(Epoch(number(&json[0])?), NodeId(number(&json[1])?), incarnation))
+            Some(LeaseRecord::lease_term(Epoch(number(&json[0])?), NodeId(number(&json[1])?), incarnation))
         };
         let stamp = |json: &Json| Some(Timestamp { boot: number(&json[0])?, raw: number(&json[1])? });
         let grant = match &json["grant"] {
@@ -101,7 +101,7 @@ fn serialize(StateScope { boot, voters }: StateScope, memory: &VolatileState) ->
     let stamp = |stamp: &Timestamp| json!([stamp.boot.to_string(), stamp.raw.to_string()]);
     let grant = memory.grant.map(|grant| {
         let Grant { holder, incarnation, epoch, until } = grant;
-        json!({"value": value(&LeaseRecord::tenure(epoch, holder, incarnation)), "until": stamp(&until)})
+        json!({"value": value(&LeaseRecord::lease_term(epoch, holder, incarnation)), "until": stamp(&until)})
     });
     let (quarantine, forced) = (memory.quarantine.as_ref().map(stamp), memory.forced.as_ref().map(stamp));
     let released = memory.released.as_ref().map(value);
@@ -117,7 +117,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("default.json");
         let incarnation = Incarnation { boot: u64::MAX, nonce: u64::MAX - 1 };
-        let value = LeaseRecord::tenure(Epoch(3), NodeId(u64::MAX - 2), incarnation);
+        let value = LeaseRecord::lease_term(Epoch(3), NodeId(u64::MAX - 2), incarnation);
         let until = Timestamp { boot: u64::MAX - 3, raw: 5 };
         let grant = Grant { holder: value.holder, incarnation, epoch: value.epoch, until };
         let memory = VolatileState {

@@ -41,7 +41,14 @@ impl PillDisk {
         let help = "hotspare-heartbeat format";
         let places = decode_slot_table(self.cluster, &first).map_err(|why| failed(format!("{why} (run: {help})")))?;
         let place = places.iter().position(|node| *node == self.node);
-        Ok((disk, beat_block(place.ok_or_else(|| failed(format!("the node has no slot on the heartbeat disk (run: {help} --again)")))?)))
+        Ok((
+            disk,
+            beat_block(
+                place.ok_or_else(|| {
+                    failed(format!("the node has no slot on the heartbeat disk (run: {help} --again)"))
+                })?,
+            ),
+        ))
     }
 
     fn beat(&self) -> Result<DiskHeartbeat, String> {

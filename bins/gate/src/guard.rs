@@ -251,7 +251,7 @@ mod tests {
     }
 
     fn term() -> LeaseTerm {
-        let value = LeaseRecord::tenure(Epoch(1), NodeId(1), INCARNATION);
+        let value = LeaseRecord::lease_term(Epoch(1), NodeId(1), INCARNATION);
         LeaseTerm { value, sent: at(1000), lease: Duration::from_millis(1200), held: true }
     }
 

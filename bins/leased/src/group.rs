@@ -51,7 +51,7 @@ pub struct GroupDriver {
     pub config: Group,
     lease: Lease,
     page: PageWriter,
-    tenure: Option<LeaseTerm>,
+    lease_term: Option<LeaseTerm>,
     gate: Option<(Caller, Sender<ControlReply>)>,
     /// The incarnation whose gate disconnected, and when. Later unit failures are a consequence, and a stop proof is
     /// due.
@@ -145,17 +145,17 @@ impl GroupDriver {
             clock::seed(),
         )
         .with_pause(crate::pause::load(&group.name));
-        let former = former.filter(|tenure| tenure.value.incarnation.boot == boot);
+        let former = former.filter(|lease_term| lease_term.value.incarnation.boot == boot);
         let lease = match former {
             // Without a claim file there is no gate, so nothing runs. A gate creates the file before it requests the
             // lease, which rules out a race.
-            Some(tenure) => {
-                let life = tenure.value.incarnation;
+            Some(lease_term) => {
+                let life = lease_term.value.incarnation;
                 let claimed = file(&group.name, "claim").exists();
                 let proof = read_proof(&group.name).filter(|(proven, _)| *proven == life);
-                let mut lease = lease.readopt(tenure, proof.is_some() || !claimed);
+                let mut lease = lease.readopt(lease_term, proof.is_some() || !claimed);
                 if lease.phase() != PhaseName::Held && proof.map_or(claimed, |(_, how)| how != GateOutcome::Stopped) {
-                    lease.note_interrupted(tenure.value.epoch);
+                    lease.note_interrupted(lease_term.value.epoch);
                 }
                 lease
             }
@@ -165,7 +165,7 @@ impl GroupDriver {
             config: group.clone(),
             lease,
             page,
-            tenure: former,
+            lease_term: former,
             gate: None,
             gate_gone: None,
             waiting: BTreeMap::new(),
@@ -181,11 +181,11 @@ impl GroupDriver {
             only_unhealthy: false,
             replicas: VolumeClients::of(group),
             eligibility: eligibility::Eligibility::default(),
-            strays: strays::StrayTracker::new(group, former.map(|tenure| tenure.value.epoch)),
+            strays: strays::StrayTracker::new(group, former.map(|lease_term| lease_term.value.epoch)),
             starts: start::StartTracker::default(),
             addresses: addresses::AddressProblems::default(),
             outages: reachability::OutageTracker::new(config, group, me),
-            reported: report::ReportState::after(former.map(|tenure| tenure.value.epoch)),
+            reported: report::ReportState::after(former.map(|lease_term| lease_term.value.epoch)),
             connections: PeerConnections::default(),
             flushers: Flushers::default(),
         };
@@ -211,10 +211,10 @@ impl GroupDriver {
     /// Detects that no gate is connected and no claim file remains. The gate either never opened or delivered its proof
     /// while this daemon was down, so nothing runs.
     fn left_behind(&self) -> Option<Input> {
-        let tenure = self.tenure.filter(|_| self.gate.is_none() && !self.config.is_lock())?;
-        let waits = (tenure.held && self.lease.is_claimed()) || self.lease.phase() == PhaseName::Lost;
+        let lease_term = self.lease_term.filter(|_| self.gate.is_none() && !self.config.is_lock())?;
+        let waits = (lease_term.held && self.lease.is_claimed()) || self.lease.phase() == PhaseName::Lost;
         let gone = waits && !file(&self.config.name, "claim").exists();
-        let incarnation = tenure.value.incarnation;
+        let incarnation = lease_term.value.incarnation;
         let how = read_proof(&self.config.name)
             .filter(|(life, _)| *life == incarnation)
             .map_or(GateOutcome::Died, |(_, how)| how);
@@ -228,25 +228,25 @@ impl GroupDriver {
             && self.lease.is_claimed()
             && !cgroup::is_gate_running(&self.config.unit_name("cluster-lease", "service"))
         {
-            self.gate_gone = self.tenure.map(|tenure| (tenure.value.incarnation, now));
+            self.gate_gone = self.lease_term.map(|lease_term| (lease_term.value.incarnation, now));
         }
     }
 
     /// Returns when the gate of the current lease term disconnected.
     fn gate_gone(&self) -> Option<Timestamp> {
-        let life = self.tenure?.value.incarnation;
+        let life = self.lease_term?.value.incarnation;
         self.gate_gone.filter(|(gone, _)| *gone == life).map(|(_, since)| since)
     }
 
     fn unproven(&self, now: Timestamp) -> Option<Input> {
-        let (since, tenure) = (self.gate_gone()?, self.tenure?);
+        let (since, lease_term) = (self.gate_gone()?, self.lease_term?);
         let waited = now.longest_since(since);
         let holds = matches!(self.lease.phase(), PhaseName::Held | PhaseName::Yielding);
-        if self.config.is_lock() && waited > tenure.lease {
-            return Some(Input::StopProof { incarnation: tenure.value.incarnation, how: GateOutcome::Died });
+        if self.config.is_lock() && waited > lease_term.lease {
+            return Some(Input::StopProof { incarnation: lease_term.value.incarnation, how: GateOutcome::Died });
         }
-        let patience = if self.config.is_lock() { Duration::ZERO } else { tenure.lease * PROOF_TIMEOUT_LEASES };
-        (holds && waited >= patience).then_some(Input::Abandoned)
+        let wait_limit = if self.config.is_lock() { Duration::ZERO } else { lease_term.lease * PROOF_TIMEOUT_LEASES };
+        (holds && waited >= wait_limit).then_some(Input::Abandoned)
     }
 
     /// Feeds `input` to the state machine, executes local commands and returns the remaining actions.
@@ -286,11 +286,11 @@ impl GroupDriver {
 
     fn execute(&mut self, config: &Config, me: &Node, command: Command, actions: &mut Vec<GroupAction>) {
         match command {
-            Command::Publish(tenure) => {
-                self.page.publish(&tenure);
-                self.starts.note_tenure(&tenure, clock::now());
-                self.tenure = Some(tenure);
-                if !tenure.held {
+            Command::Publish(lease_term) => {
+                self.page.publish(&lease_term);
+                self.starts.record_term(&lease_term, clock::now());
+                self.lease_term = Some(lease_term);
+                if !lease_term.held {
                     self.set_trigger("take", false);
                     if !self.config.is_lock() {
                         self.notify_gate("the lease has ended"); // a script would treat this as a release request
@@ -358,11 +358,11 @@ impl GroupDriver {
             restrictions: &[],
         };
         let text = self.explain_refusal(config, me, verdict).unwrap_or_else(|| words.verdict(verdict));
-        let tell = match (verdict, self.tenure) {
-            (Verdict::Held(epoch), Some(tenure)) if waiting.gate => {
+        let tell = match (verdict, self.lease_term) {
+            (Verdict::Held(epoch), Some(lease_term)) if waiting.gate => {
                 self.gate = Some((waiting.caller, waiting.answer.clone()));
                 self.gate_gone = None;
-                ControlReply::Held { epoch: epoch.0, life: encode_incarnation(tenure.value.incarnation) }
+                ControlReply::Held { epoch: epoch.0, life: encode_incarnation(lease_term.value.incarnation) }
             }
             (Verdict::Held(_) | Verdict::HandedTo(_), _) => ControlReply::Done { text },
             _ => ControlReply::Refused { reason: text, retry: may_retry(verdict) },
@@ -386,11 +386,11 @@ impl GroupDriver {
         if self.gate.is_some() || self.lease.is_claimed() {
             return refuse("the lease of this group is in use on this node already");
         }
-        let held = self.tenure.filter(|tenure| tenure.held && self.lease.phase() == PhaseName::Held);
-        if let Some(tenure) = held {
-            let life = tenure.value.incarnation;
+        let held = self.lease_term.filter(|lease_term| lease_term.held && self.lease.phase() == PhaseName::Held);
+        if let Some(lease_term) = held {
+            let life = lease_term.value.incarnation;
             let reported =
-                answer.try_send(ControlReply::Held { epoch: tenure.value.epoch.0, life: encode_incarnation(life) });
+                answer.try_send(ControlReply::Held { epoch: lease_term.value.epoch.0, life: encode_incarnation(life) });
             self.gate = Some((caller, answer));
             self.gate_gone = None;
             self.set_trigger("take", false);
@@ -405,7 +405,7 @@ impl GroupDriver {
             return refuse(hotspare_local::OUT);
         }
         if self.full {
-            return refuse(hotspare_local::FULL);
+            return refuse("no room here: this node is at its `room` limit");
         }
         let id = self.request(PendingReply { caller, answer, gate: true });
         vec![Input::GateWaiting(true), Input::Request(Request { id, to: None, ask })]
@@ -418,8 +418,8 @@ impl GroupDriver {
 
     /// Returns the input that reports that a waiting gate has received the lease.
     pub fn claimed(&self) -> Option<Input> {
-        let tenure = self.tenure.filter(|tenure| tenure.held && self.gate.is_some())?;
-        Some(Input::Claimed(tenure.value.incarnation))
+        let lease_term = self.lease_term.filter(|lease_term| lease_term.held && self.gate.is_some())?;
+        Some(Input::Claimed(lease_term.value.incarnation))
     }
 
     pub fn switchover(&mut self, caller: Caller, answer: Sender<ControlReply>, to: Option<NodeId>) -> Input {
@@ -455,7 +455,7 @@ impl GroupDriver {
     pub fn role_up(&mut self) -> Option<Input> {
         self.starts.is_up(clock::now());
         self.reported.failed = None;
-        self.tenure.map(|tenure| Input::RoleUp(tenure.value.incarnation))
+        self.lease_term.map(|lease_term| Input::RoleUp(lease_term.value.incarnation))
     }
 
     /// Withdraws the requests of a disconnected client. A gate's disconnect is not a stop proof; its `ExecStopPost=`
@@ -480,7 +480,7 @@ impl GroupDriver {
         }
         if self.gate.as_ref().is_some_and(|(gate, _)| *gate == caller) {
             self.gate = None;
-            self.gate_gone = self.tenure.map(|tenure| (tenure.value.incarnation, clock::now()));
+            self.gate_gone = self.lease_term.map(|lease_term| (lease_term.value.incarnation, clock::now()));
         }
         inputs
     }
@@ -543,7 +543,7 @@ impl GroupDriver {
             return None;
         }
         if full && self.lease.phase() == PhaseName::Held {
-            tracing::warn!("{}: {}; the role is stopped here", self.config.name, hotspare_local::FULL);
+            tracing::warn!("{}: no room here: stopping for a group with a higher priority", self.config.name);
             self.set_trigger("yield", true);
         }
         Some(self.stands_by())
@@ -573,7 +573,7 @@ impl GroupDriver {
 
     /// Returns whether this node holds the lease and is not handing it over.
     pub fn stays(&self) -> bool {
-        self.tenure.is_some_and(|tenure| tenure.held) && !self.is_handing_over()
+        self.lease_term.is_some_and(|lease_term| lease_term.held) && !self.is_handing_over()
     }
 
     pub fn paused(&self) -> bool {

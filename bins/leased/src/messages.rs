@@ -77,11 +77,7 @@ impl MessageContext<'_> {
             Event::Suspects { holder, left, .. } => (
                 message_id::SUSPECTS,
                 Warning,
-                format!(
-                    "{} stopped renewing its lease, which expires in {}",
-                    self.name(holder),
-                    span(left)
-                ),
+                format!("{} stopped renewing its lease, which expires in {}", self.name(holder), span(left)),
             ),
             Event::Acquired { epoch, took, .. } => (
                 message_id::ACQUIRED,

@@ -80,8 +80,8 @@ impl Daemon {
             let since = *self.placement.waits.entry(*id).or_insert(now);
             let before = wish.candidates.iter().take_while(|node| **node != me).count();
             let turns = PREEMPT_AFTER_LEASES * (1 + u32::try_from(before).expect("few candidates"));
-            let patience = self.groups[id].config.timetable.lease * turns;
-            due.extend((now.longest_since(since) >= patience).then_some(*id));
+            let wait_limit = self.groups[id].config.timetable.lease * turns;
+            due.extend((now.longest_since(since) >= wait_limit).then_some(*id));
         }
         due
     }

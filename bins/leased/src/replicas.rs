@@ -97,7 +97,7 @@ impl VolumeClients {
 
     /// Returns the change to propose to the voters, if it is new or was requested again.
     pub fn wanted(&mut self, lease: &Lease) -> Option<[Input; 2]> {
-        let (chosen, epoch) = (lease.copies()?.insync, lease.status().tenure?.epoch);
+        let (chosen, epoch) = (lease.copies()?.insync, lease.status().lease_term?.epoch);
         let wanted = (epoch, self.requests.wanted(epoch, chosen)?, self.requests.checkpoint(epoch));
         let due = std::mem::take(&mut self.again) || self.asked != Some(wanted);
         self.asked = Some(wanted);
@@ -107,12 +107,12 @@ impl VolumeClients {
     /// Sends the current in-sync set to each daemon that does not have it yet.
     pub fn send_updates(&mut self, config: &Config, lease: &Lease) {
         let (Some(copies), Some(acks)) = (lease.copies(), lease.ack_set()) else { return };
-        let Some(tenure) = lease.status().tenure else { return };
+        let Some(lease_term) = lease.status().lease_term else { return };
         let names = |set: &NodeSet| set.iter().map(|node| config.node_name(node).to_owned()).collect();
         for (volume, client) in &mut self.connected {
-            let (wish, acks) = self.requests.answer(volume, tenure.epoch, acks);
+            let (wish, acks) = self.requests.answer(volume, lease_term.epoch, acks);
             let update = ControlReply::Copies {
-                epoch: tenure.epoch.0,
+                epoch: lease_term.epoch.0,
                 wish,
                 generation: copies.generation.to_string(),
                 acks: names(&acks),

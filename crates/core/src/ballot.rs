@@ -45,7 +45,7 @@ impl LeaseRecord {
 
     /// Creates the value of a lease term without replica information.
     #[must_use]
-    pub fn tenure(epoch: Epoch, holder: NodeId, incarnation: Incarnation) -> LeaseRecord {
+    pub fn lease_term(epoch: Epoch, holder: NodeId, incarnation: Incarnation) -> LeaseRecord {
         LeaseRecord { epoch, holder, incarnation, copies: InSyncSet::default() }
     }
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// What a [`Reason`] does to a node, in increasing severity. The numbers are part of the wire format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Effect {
+pub enum EligibilityImpact {
     /// The problem is reported but does not affect failover.
     Warning = 0,
     /// The node receives no handover, but takes a free lease if no eligible node does.
@@ -36,9 +36,9 @@ macro_rules! causes {
                 }
             }
 
-            fn default_effect(self) -> Effect {
+            fn default_effect(self) -> EligibilityImpact {
                 match self {
-                    $(Cause::$name => Effect::$effect,)*
+                    $(Cause::$name => EligibilityImpact::$effect,)*
                 }
             }
         }
@@ -87,7 +87,7 @@ causes! {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reason {
     pub cause: Cause,
-    pub effect: Effect,
+    pub effect: EligibilityImpact,
     /// The explanation for people. Programs use `cause` and `effect`.
     pub text: String,
 }
@@ -101,13 +101,13 @@ impl Reason {
     /// Returns whether this is more than a warning.
     #[must_use]
     pub fn restricts(&self) -> bool {
-        self.effect > Effect::Warning
+        self.effect > EligibilityImpact::Warning
     }
 }
 
 /// Returns the most severe restriction among `reasons`, or `None` for an eligible node.
 #[must_use]
-pub fn restriction(reasons: &[Reason]) -> Option<Effect> {
+pub fn restriction(reasons: &[Reason]) -> Option<EligibilityImpact> {
     reasons.iter().filter(|reason| reason.restricts()).map(|reason| reason.effect).max()
 }
 

@@ -75,8 +75,10 @@ impl VoterJoin {
         me: NodeId,
         voters: &[NodeId],
         stage: JoinStage,
-        (now, quarantine): (Timestamp, Duration),
-        (boot, nonce): (u64, u64),
+        now: Timestamp,
+        quarantine: Duration,
+        boot: u64,
+        nonce: u64,
     ) -> VoterJoin {
         assert!(matches!(stage, JoinStage::Fresh | JoinStage::Ready));
         let peers: Vec<NodeId> = voters.iter().copied().filter(|voter| *voter != me).collect();

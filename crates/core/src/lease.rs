@@ -37,7 +37,7 @@ pub use request::{Request, Verdict};
 pub use status::{DataStatus, PeerStatus, PhaseName, Status, VoterStatus};
 
 use crate::ballot::{Ballot, LeaseRecord};
-use crate::eligibility::Effect;
+use crate::eligibility::EligibilityImpact;
 use crate::fault::{Fault, is_disabled};
 use crate::id::{Epoch, Incarnation, NodeId};
 use crate::message::{FromVoter, Pause, PeerMessage, ToVoter};
@@ -158,7 +158,7 @@ pub struct Lease {
     /// This node can reach its clients, as far as is known.
     uplink: bool,
     /// The effect of the eligibility checks that the daemon runs (H11).
-    restriction: Option<Effect>,
+    restriction: Option<EligibilityImpact>,
     /// When this node last became impaired.
     impaired_since: Timestamp,
     /// The epoch of a local lease term that ended involuntarily (H12).
@@ -253,25 +253,25 @@ impl Lease {
     /// Resumes the lease term that a previous daemon instance published in this boot. `emptied` means that its gate has
     /// left a stop proof.
     #[must_use]
-    pub fn readopt(mut self, tenure: LeaseTerm, emptied: bool) -> Lease {
-        assert_eq!(tenure.value.incarnation.boot, self.boot, "a lease belongs to one boot");
+    pub fn readopt(mut self, lease_term: LeaseTerm, emptied: bool) -> Lease {
+        assert_eq!(lease_term.value.incarnation.boot, self.boot, "a lease belongs to one boot");
         self.seen_holder = true;
-        let timetable = Timetable::new(tenure.lease);
-        let late = self.now.any_past(tenure.sent.plus(timetable.kill())) && !is_disabled(Fault::ReadoptTooLate);
+        let timetable = Timetable::new(lease_term.lease);
+        let late = self.now.any_past(lease_term.sent.plus(timetable.kill())) && !is_disabled(Fault::ReadoptTooLate);
         let in_time = !late;
         let emptied = emptied && !is_disabled(Fault::ReadoptAfterTeardown);
         if emptied || !in_time {
             // Invalidate the page first, or a new gate would trust it.
-            self.out.push(Command::Publish(LeaseTerm { held: false, ..tenure }));
+            self.out.push(Command::Publish(LeaseTerm { held: false, ..lease_term }));
         }
         if emptied {
-            self.release(tenure.value);
-        } else if tenure.held && in_time {
-            self.phase = Phase::Held(Held::readopted(tenure));
-            self.journal(Event::Readopted { epoch: tenure.value.epoch });
+            self.release(lease_term.value);
+        } else if lease_term.held && in_time {
+            self.phase = Phase::Held(Held::readopted(lease_term));
+            self.journal(Event::Readopted { epoch: lease_term.value.epoch });
             self.out.push(Command::CheckFailedUnits); // failures may have been missed
         } else {
-            self.phase = Phase::Lost(tenure.value);
+            self.phase = Phase::Lost(lease_term.value);
         }
         self
     }
@@ -371,7 +371,7 @@ impl Lease {
             PeerMessage::Ask { request, to } => self.on_ask(from, request, to),
             PeerMessage::Answer { request, verdict } => self.on_answer(request, verdict),
             PeerMessage::Handed { epoch, incarnation } => {
-                self.on_named(LeaseRecord::tenure(epoch, self.config.me, incarnation))
+                self.on_named(LeaseRecord::lease_term(epoch, self.config.me, incarnation))
             }
         }
     }
@@ -476,10 +476,10 @@ impl Lease {
         for voter in self.config.voters.clone() {
             self.retransmit(&Command::ToVoter { to: voter, message });
         }
-        self.forget_tenure();
+        self.clear_term();
     }
 
-    fn forget_tenure(&mut self) {
+    fn clear_term(&mut self) {
         self.incarnation = Incarnation { boot: self.boot, nonce: self.rng.bits() };
         self.phase = Phase::Watching;
         self.free_since = None;
@@ -514,7 +514,7 @@ impl Lease {
 
     fn epoch_of_phase(&self) -> Option<Epoch> {
         match &self.phase {
-            Phase::Held(held) => Some(held.tenure.value.epoch),
+            Phase::Held(held) => Some(held.lease_term.value.epoch),
             Phase::HandingOver(handover) => Some(handover.value.epoch),
             Phase::Lost(value) => Some(value.epoch),
             Phase::Watching | Phase::Bidding(_) | Phase::Confirming(_) => None,

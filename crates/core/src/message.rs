@@ -43,7 +43,12 @@ impl FenceProof {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FromVoter {
     /// The reply to a read. In a fence pair, it includes the boot in which the peer voter was last seen (F3).
-    State { promised: Ballot, accepted: Option<(Ballot, LeaseRecord)>, live: Option<LiveLease>, fellow: Option<u64> },
+    State {
+        promised: Ballot,
+        accepted: Option<(Ballot, LeaseRecord)>,
+        live: Option<LiveLease>,
+        peer_voter: Option<u64>,
+    },
     /// Phase 1 granted.
     Promise { ballot: Ballot, accepted: Option<(Ballot, LeaseRecord)>, credit: bool },
     /// Phase 1 or 2 refused.

@@ -95,7 +95,7 @@ impl VirtualCluster {
             Command::Journal(event) => self.events.push((from, ms, event)),
             Command::Answer { verdict, .. } => self.answers.push((from, ms, verdict)),
             Command::StartPrimary if self.gates => {
-                let life = self.status(from).tenure.expect("held").incarnation;
+                let life = self.status(from).lease_term.expect("held").incarnation;
                 for input in [Input::Standby(false), Input::Claimed(life), Input::RoleUp(life)] {
                     self.local_input(from, input);
                 }
@@ -114,9 +114,9 @@ impl VirtualCluster {
 
     /// Stops the role on `node` and delivers the stop proof.
     pub fn stop(&mut self, node: NodeId, how: GateOutcome) {
-        let Some(tenure) = self.status(node).tenure else { return };
+        let Some(lease_term) = self.status(node).lease_term else { return };
         self.local_input(node, Input::Standby(true));
-        self.input(node, Input::StopProof { incarnation: tenure.incarnation, how });
+        self.input(node, Input::StopProof { incarnation: lease_term.incarnation, how });
     }
 
     fn voted(&mut self, voter: NodeId, commands: Vec<VoterCommand>) {

@@ -74,7 +74,7 @@ pub struct Voter {
     memory: VolatileState,
     parked: Option<Parked>,
     /// The other voter of a fence pair.
-    fellow: Option<NodeId>,
+    peer_voter: Option<NodeId>,
 }
 
 impl Voter {
@@ -83,26 +83,27 @@ impl Voter {
     pub fn new(
         candidates: Vec<NodeId>,
         timetable: Timetable,
-        (register, mut memory): (Register, VolatileState),
+        register: Register,
+        mut memory: VolatileState,
         quarantine: Option<Timestamp>,
     ) -> Voter {
         memory.quarantine = quarantine.or(memory.quarantine);
         // A voter that never accepted a value never granted a lease: it owes nothing, whatever it forgot.
         memory.quarantine.take_if(|_| register.accepted.is_none() || is_disabled(Fault::NoQuarantine));
-        Voter { candidates, timetable, register, memory, parked: None, fellow: None }
+        Voter { candidates, timetable, register, memory, parked: None, peer_voter: None }
     }
 
     /// Enables fence pair mode (F3, F4). `boot` is the peer's boot id if it was just observed.
     #[must_use]
-    pub fn with_fence_vote(mut self, fellow: NodeId, boot: Option<u64>) -> Voter {
-        self.fellow = Some(fellow);
+    pub fn with_fence_vote(mut self, peer_voter: NodeId, boot: Option<u64>) -> Voter {
+        self.peer_voter = Some(peer_voter);
         self.memory.peer_boot = boot.unwrap_or(self.memory.peer_boot);
         self
     }
 
     /// Requires the returning peer's own vote again, before its query is answered (F4).
     pub fn peer_returned(&mut self, boot: u64) -> Vec<VoterCommand> {
-        if self.fellow.is_none() || is_disabled(Fault::CreditOutlivesReturn) {
+        if self.peer_voter.is_none() || is_disabled(Fault::CreditOutlivesReturn) {
             return Vec::new();
         }
         (self.memory.credit, self.memory.peer_boot) = (false, boot);
@@ -111,12 +112,12 @@ impl Voter {
 
     /// Returns whether a reply to `from` also counts for the fenced peer.
     fn credit(&self, from: NodeId) -> bool {
-        self.memory.credit && Some(from) != self.fellow
+        self.memory.credit && Some(from) != self.peer_voter
     }
 
     /// Accepts a fence proof as the peer's vote, if it matches the boot in which the peer was last seen (F3).
     fn note_proof(&mut self, fenced: Option<FenceProof>) -> Option<VoterCommand> {
-        let proof = fenced.filter(|proof| Some(proof.node) == self.fellow && !self.memory.credit)?;
+        let proof = fenced.filter(|proof| Some(proof.node) == self.peer_voter && !self.memory.credit)?;
         if proof.incarnation.boot != self.memory.peer_boot && !is_disabled(Fault::CreditForAnyBoot) {
             return None;
         }
@@ -192,8 +193,8 @@ impl Voter {
         match message {
             ToVoter::Read => {
                 let Register { promised, accepted } = self.register;
-                let fellow = self.fellow.map(|_| self.memory.peer_boot);
-                vec![reply(from, FromVoter::State { promised, accepted, live: self.live(now), fellow })]
+                let peer_voter = self.peer_voter.map(|_| self.memory.peer_boot);
+                vec![reply(from, FromVoter::State { promised, accepted, live: self.live(now), peer_voter })]
             }
             ToVoter::Prepare { ballot, park, fenced } => self.prepare(now, from, ballot, park, fenced),
             ToVoter::Accept { ballot, value } => self.accept(now, from, ballot, value),
@@ -317,7 +318,7 @@ impl Voter {
     fn may_renew(&self, from: NodeId, epoch: Epoch, incarnation: Incarnation) -> bool {
         let Some((ballot, value)) = self.register.accepted else { return false };
         let promised = self.register.promised;
-        (value.is_of(&LeaseRecord::tenure(epoch, from, incarnation)) || is_disabled(Fault::RenewAnyHolder))
+        (value.is_of(&LeaseRecord::lease_term(epoch, from, incarnation)) || is_disabled(Fault::RenewAnyHolder))
             && (!self.is_released(&value) || is_disabled(Fault::ReleasedIsRenewed))
             && (promised == ballot || promised.node == from || is_disabled(Fault::RenewDespitePromise))
     }
@@ -327,14 +328,14 @@ impl Voter {
     }
 
     fn release(&mut self, now: Timestamp, from: NodeId, epoch: Epoch, incarnation: Incarnation) -> Vec<VoterCommand> {
-        let tenure = LeaseRecord::tenure(epoch, from, incarnation);
-        if self.register.accepted.is_none_or(|(_, value)| !value.is_of(&tenure))
+        let lease_term = LeaseRecord::lease_term(epoch, from, incarnation);
+        if self.register.accepted.is_none_or(|(_, value)| !value.is_of(&lease_term))
             && !is_disabled(Fault::ReleaseOfAnything)
         {
             return Vec::new();
         }
         // Any forgotten grant was this lease, which has now ended.
-        self.memory = VolatileState { grant: None, released: Some(tenure), quarantine: None, ..self.memory };
+        self.memory = VolatileState { grant: None, released: Some(lease_term), quarantine: None, ..self.memory };
         let mut commands = vec![VoterCommand::Remember(self.memory)];
         commands.extend(self.tick(now));
         commands

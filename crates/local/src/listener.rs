@@ -119,7 +119,7 @@ pub struct ControlConnection {
     stream: Arc<UnixStream>,
     /// Received bytes that have not been consumed.
     buffer: Vec<u8>,
-    patience: Duration,
+    wait_limit: Duration,
     _permit: QuotaPermit,
 }
 
@@ -129,7 +129,7 @@ impl ControlConnection {
             uid,
             stream: Arc::new(stream),
             buffer: Vec::new(),
-            patience: CLIENT_TIMEOUT,
+            wait_limit: CLIENT_TIMEOUT,
             _permit: permit,
         }
     }
@@ -178,9 +178,9 @@ impl ControlConnection {
     /// # Errors
     /// As [`ControlConnection::line`], or on timeout.
     pub async fn first_line(&mut self) -> Result<Option<Vec<u8>>> {
-        let patience = self.patience;
-        let late = |_| Error::new(ErrorKind::TimedOut, format!("no request within {patience:?}"));
-        timeout(patience, self.line()).await.map_err(late)?
+        let wait_limit = self.wait_limit;
+        let late = |_| Error::new(ErrorKind::TimedOut, format!("no request within {wait_limit:?}"));
+        timeout(wait_limit, self.line()).await.map_err(late)?
     }
 
     /// Sends `bytes` without a timeout.
@@ -204,7 +204,7 @@ impl ControlConnection {
     /// # Errors
     /// Fails if the client disconnects or does not read in time.
     pub async fn answer(&self, bytes: &[u8]) -> Result<()> {
-        timeout(self.patience, self.send(bytes)).await.map_err(|_| Error::from(ErrorKind::BrokenPipe))?
+        timeout(self.wait_limit, self.send(bytes)).await.map_err(|_| Error::from(ErrorKind::BrokenPipe))?
     }
 
     /// Returns once the caller has hung up.
@@ -215,10 +215,10 @@ impl ControlConnection {
 
     /// Like [`ControlConnection::left`], but does not consume pending requests.
     pub fn gone(&self) -> impl Future<Output = ()> + use<> {
-        let (stream, patience) = (self.stream(), self.patience);
+        let (stream, wait_limit) = (self.stream(), self.wait_limit);
         async move {
             while !is_disconnected(&stream) {
-                sleep(patience).await; // there is no wakeup for this
+                sleep(wait_limit).await; // there is no wakeup for this
             }
         }
     }
@@ -238,7 +238,7 @@ impl ControlConnection {
     /// Creates a connection for `uid` with a short timeout.
     pub(crate) fn as_uid(stream: UnixStream, uid: u32) -> ControlConnection {
         let permit = ConnectionQuota::default().take(uid).expect("the first");
-        ControlConnection { patience: Duration::from_millis(100), ..ControlConnection::new(stream, uid, permit) }
+        ControlConnection { wait_limit: Duration::from_millis(100), ..ControlConnection::new(stream, uid, permit) }
     }
 }
 
@@ -309,7 +309,7 @@ mod tests {
         assert_eq!(guest.line().await.unwrap().unwrap(), b"a\n");
         assert_eq!(guest.line().await.unwrap().unwrap(), b"b");
         assert_eq!(guest.line().await.unwrap(), None);
-        let long = guest.patience * 2;
+        let long = guest.wait_limit * 2;
         assert!(!is_disconnected(&guest.stream()) && timeout(long, guest.left()).await.is_err());
         drop(theirs);
         guest.left().await;

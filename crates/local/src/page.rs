@@ -122,17 +122,17 @@ impl PageWriter {
         Ok((PageWriter(map), None))
     }
 
-    /// Puts `tenure` on the page.
-    pub fn publish(&mut self, tenure: &LeaseTerm) {
+    /// Puts `lease_term` on the page.
+    pub fn publish(&mut self, lease_term: &LeaseTerm) {
         let words = [
-            u64::from(tenure.held),
-            tenure.value.epoch.0,
-            tenure.value.holder.0,
-            tenure.value.incarnation.boot,
-            tenure.value.incarnation.nonce,
-            tenure.sent.boot,
-            tenure.sent.raw,
-            hotspare_core::time::nanos(tenure.lease),
+            u64::from(lease_term.held),
+            lease_term.value.epoch.0,
+            lease_term.value.holder.0,
+            lease_term.value.incarnation.boot,
+            lease_term.value.incarnation.nonce,
+            lease_term.sent.boot,
+            lease_term.sent.raw,
+            hotspare_core::time::nanos(lease_term.lease),
         ];
         let sequence = self.0.word(1);
         sequence.fetch_add(1, Ordering::AcqRel);
@@ -186,7 +186,7 @@ fn read_words(map: &Map) -> Option<LeaseTerm> {
         fence(Ordering::Acquire);
         if before.is_multiple_of(2) && map.word(1).load(Ordering::Acquire) == before {
             let [held, epoch, holder, boot, nonce, sent_boot, sent_raw, lease] = words;
-            let value = LeaseRecord::tenure(Epoch(epoch), NodeId(holder), Incarnation { boot, nonce });
+            let value = LeaseRecord::lease_term(Epoch(epoch), NodeId(holder), Incarnation { boot, nonce });
             let sent = Timestamp { boot: sent_boot, raw: sent_raw };
             return Some(LeaseTerm { value, sent, lease: Duration::from_nanos(lease), held: held == 1 });
         }
@@ -199,10 +199,10 @@ fn read_words(map: &Map) -> Option<LeaseTerm> {
 mod tests {
     use super::*;
 
-    fn tenure(n: u64) -> LeaseTerm {
+    fn lease_term(n: u64) -> LeaseTerm {
         let incarnation = Incarnation { boot: n, nonce: n };
         LeaseTerm {
-            value: LeaseRecord::tenure(Epoch(n), NodeId(n), incarnation),
+            value: LeaseRecord::lease_term(Epoch(n), NodeId(n), incarnation),
             sent: Timestamp { boot: n, raw: n },
             lease: Duration::from_secs(2),
             held: true,
@@ -222,17 +222,17 @@ mod tests {
             scope.spawn(|| {
                 while stop.load(Ordering::Relaxed) == 0 {
                     let Some(seen) = reader.read() else { continue };
-                    assert_eq!(seen, tenure(seen.value.epoch.0), "a torn page was read");
+                    assert_eq!(seen, lease_term(seen.value.epoch.0), "a torn page was read");
                 }
             });
             for n in 1..200_000 {
-                writer.publish(&tenure(n));
+                writer.publish(&lease_term(n));
             }
             stop.store(1, Ordering::Relaxed);
         });
         drop(writer);
         let (_, after) = PageWriter::open(&path).unwrap();
-        assert_eq!(after, Some(tenure(199_999)), "a restarted writer finds what it wrote");
+        assert_eq!(after, Some(lease_term(199_999)), "a restarted writer finds what it wrote");
     }
 
     #[test]
@@ -240,14 +240,14 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("default.page");
         let (mut writer, _) = PageWriter::open(&path).unwrap();
-        writer.publish(&tenure(1));
+        writer.publish(&lease_term(1));
         writer.0.word(1).fetch_add(1, Ordering::AcqRel);
         let reader = PageReader::open(&path).unwrap();
         assert_eq!(reader.read(), None);
         let (mut writer, known) = PageWriter::open(&path).unwrap();
         assert_eq!(known, None);
-        writer.publish(&tenure(2));
-        assert_eq!(reader.read(), Some(tenure(2)));
+        writer.publish(&lease_term(2));
+        assert_eq!(reader.read(), Some(lease_term(2)));
     }
 
     #[test]

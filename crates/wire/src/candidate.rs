@@ -5,7 +5,7 @@
 use crate::fragments;
 use hotspare_core::GroupId;
 use hotspare_core::bytes::{Malformed, Reader, Writer};
-use hotspare_core::eligibility::{Cause, Effect, Reason};
+use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason};
 use std::collections::BTreeMap;
 
 /// A reserved group id that identifies this message.
@@ -90,9 +90,9 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(GroupId, CandidateReport), Malformed
     for _ in 0..r.u8()? {
         let cause = Cause::from_code(r.u8()?);
         let effect = match r.u8()? {
-            0 => Effect::Warning,
-            1 => Effect::LastResort,
-            _ => Effect::Ineligible,
+            0 => EligibilityImpact::Warning,
+            1 => EligibilityImpact::LastResort,
+            _ => EligibilityImpact::Ineligible,
         };
         report.reasons.push(Reason { cause, effect, text: r.text()? });
     }

@@ -236,13 +236,13 @@ fn read_to_voter(r: &mut Reader, tag: u8) -> Result<ToVoter, Malformed> {
 
 fn from_voter(w: &mut Writer, message: &FromVoter) {
     match *message {
-        FromVoter::State { promised, accepted, live, fellow } => {
+        FromVoter::State { promised, accepted, live, peer_voter } => {
             // The peer voter's boot ID is only sent in two-voter clusters.
-            w.u8(if fellow.is_some() { 21 } else { 16 });
+            w.u8(if peer_voter.is_some() { 21 } else { 16 });
             w.ballot(promised);
             w.accepted(accepted);
             w.live(live);
-            if let Some(boot) = fellow {
+            if let Some(boot) = peer_voter {
                 w.u64(boot);
             }
         }
@@ -278,10 +278,10 @@ fn from_voter(w: &mut Writer, message: &FromVoter) {
 
 fn read_from_voter(r: &mut Reader, tag: u8) -> Result<FromVoter, Malformed> {
     Ok(match tag {
-        16 => FromVoter::State { promised: r.ballot()?, accepted: r.accepted()?, live: r.live()?, fellow: None },
+        16 => FromVoter::State { promised: r.ballot()?, accepted: r.accepted()?, live: r.live()?, peer_voter: None },
         21 => {
             let (promised, accepted, live) = (r.ballot()?, r.accepted()?, r.live()?);
-            FromVoter::State { promised, accepted, live, fellow: Some(r.u64()?) }
+            FromVoter::State { promised, accepted, live, peer_voter: Some(r.u64()?) }
         }
         17 => FromVoter::Promise { ballot: r.ballot()?, accepted: r.accepted()?, credit: r.bool()? },
         18 => FromVoter::Refused {
@@ -459,7 +459,7 @@ mod tests {
                     promised,
                     accepted,
                     live,
-                    fellow: promised.counter.is_multiple_of(2).then_some(promised.counter)
+                    peer_voter: promised.counter.is_multiple_of(2).then_some(promised.counter)
                 }
             )),
             (ballot(), accepted()).prop_map(|(ballot, accepted)| FrameBody::FromVoter(FromVoter::Promise {

@@ -27,7 +27,7 @@ fn life(boot: u64) -> Incarnation {
 }
 
 fn value(epoch: u64) -> LeaseRecord {
-    LeaseRecord::tenure(Epoch(epoch), NodeId(epoch + 1), life(epoch + 2))
+    LeaseRecord::lease_term(Epoch(epoch), NodeId(epoch + 1), life(epoch + 2))
 }
 
 fn with_copies(epoch: u64) -> LeaseRecord {
@@ -69,7 +69,7 @@ fn voter_requests() {
 #[test]
 fn voter_replies() {
     let accepted = Some((ballot(11), value(5)));
-    let state = |accepted, live, fellow| FromVoter::State { promised: ballot(1), accepted, live, fellow };
+    let state = |accepted, live, peer_voter| FromVoter::State { promised: ballot(1), accepted, live, peer_voter };
     let (lease, promised) = (Duration::from_nanos(90), ballot(21));
     pinned(vec![
         ("x10 1 2 3 x00 x00", FrameBody::FromVoter(state(None, None, None))),

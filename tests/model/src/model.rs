@@ -343,9 +343,9 @@ impl Register {
                 });
                 joining.waited = true;
             }
-            Action::PeerState(fellow) if joining.waited => {
-                let fellow_knows = &state.voters[usize::from(*fellow)];
-                joining.told.insert(*fellow, (fellow_knows.promised, fellow_knows.accepted));
+            Action::PeerState(peer_voter) if joining.waited => {
+                let fellow_knows = &state.voters[usize::from(*peer_voter)];
+                joining.told.insert(*peer_voter, (fellow_knows.promised, fellow_knows.accepted));
             }
             Action::Join if joining.told.len() >= rules.words => {
                 let promised = joining.told.values().map(|(promised, _)| *promised).max().unwrap_or_default();

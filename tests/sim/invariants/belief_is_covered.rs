@@ -6,14 +6,14 @@ use crate::cluster::World;
 use hotspare_core::Timetable;
 use hotspare_core::lease::LeaseTerm;
 
-pub fn check(world: &World, node: usize, group: usize, tenure: &LeaseTerm) {
-    if !tenure.held || !world.profile.clocks_hold() {
+pub fn check(world: &World, node: usize, group: usize, lease_term: &LeaseTerm) {
+    if !lease_term.held || !world.profile.clocks_hold() {
         return;
     }
     let holder = &world.nodes[node];
-    let end = tenure.sent.plus(Timetable::new(tenure.lease).believed());
+    let end = lease_term.sent.plus(Timetable::new(lease_term.lease).believed());
     // The first instant of real time at which either clock has reached the end, to a microsecond.
-    let (mut before, mut after) = (world.now, world.now + 2 * crate::node::span(tenure.lease));
+    let (mut before, mut after) = (world.now, world.now + 2 * crate::node::span(lease_term.lease));
     while after - before > 1_000 {
         let middle = before.midpoint(after);
         if holder.clock.read(middle).any_past(end) {

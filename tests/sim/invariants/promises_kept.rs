@@ -41,8 +41,8 @@ pub fn note(world: &mut World, node: usize, group: usize, to: NodeId, (asked, sa
 pub fn release(world: &mut World, node: usize, group: usize, from: NodeId, message: &ToVoter) {
     let ToVoter::Release { epoch, incarnation } = *message else { return };
     let part = &mut world.nodes[node].parts[group];
-    let tenure = LeaseRecord::tenure(epoch, from, incarnation);
-    if part.register.accepted.is_some_and(|(_, value)| value.is_of(&tenure)) {
+    let lease_term = LeaseRecord::lease_term(epoch, from, incarnation);
+    if part.register.accepted.is_some_and(|(_, value)| value.is_of(&lease_term)) {
         part.owes = None;
     }
 }

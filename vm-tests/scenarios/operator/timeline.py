@@ -13,7 +13,7 @@ client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who | grep -x beta"
 with subtest("while the old primary is off, the others know enough"):
     said = beta.succeed("hotspare timeline 2>&1", timeout=60)
     assert "cannot read the journal of alpha" in said and "default: alpha -> beta" in said, said
-    assert "last sign of life" in said and "suspects alpha" in said, said
+    assert "last sign of life" in said and "alpha stopped renewing" in said, said
     log.info(said)
 
 with subtest("the witness tells the same when all are there, and a client agrees"):
@@ -25,7 +25,7 @@ with subtest("the witness tells the same when all are there, and a client agrees
     log.info(f"a client saw an outage of {seen['outage_ms']} ms; by the journals the first answer came after {story['answered_ms']} ms, and everything was up after {story['out_ms']} ms")
     t.assertEqual((story["from"], story["to"], story["away"]), ("alpha", "beta", []))
     whats = [moment["what"] for moment in story["moments"]]
-    for word in ("last sign of life", "suspects alpha", "holds the lease", "nginx.service has started", "claimed", "first response sent to a client", "everything is up"):
+    for word in ("last sign of life", "alpha stopped renewing", "holds the lease", "nginx.service has started", "claimed", "first response sent to a client", "everything is up"):
         assert any(word in what for what in whats), (word, whats)
     assert story["granted_ms"] < story["answered_ms"], story
     witness.succeed("grep '<svg' /root/story.html")

@@ -220,7 +220,7 @@ impl Plan<'_> {
     fn evaluate(&self, result: &mut DrillResult, client: remote::PendingCall) {
         let text = client.finish().map_err(|error| error.reason).and_then(|reply| match reply {
             NodeReply::Text { text } => {
-                serde_json::from_str::<client::Measurement>(&text).map_err(|error| error.to_string())
+                serde_json::from_str::<client::ClientOutage>(&text).map_err(|error| error.to_string())
             }
             other => Err(format!("unexpected reply {other:?}")),
         });

@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The test client's measurement.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Measurement {
+pub struct ClientOutage {
     pub asked: u64,
     pub failed: u64,
     /// The longest interval without a successful response.
@@ -27,7 +27,7 @@ pub struct Measurement {
 }
 
 struct Tally {
-    measurement: Measurement,
+    measurement: ClientOutage,
     last_success: Instant,
 }
 
@@ -93,8 +93,8 @@ pub fn check_once(client: &Kind) -> Result<(), String> {
 }
 
 /// Polls the target until `over` returns true.
-pub fn sample(client: &Kind, mut over: impl FnMut() -> bool) -> Measurement {
-    let tally = Arc::new(Mutex::new(Tally { measurement: Measurement::default(), last_success: Instant::now() }));
+pub fn sample(client: &Kind, mut over: impl FnMut() -> bool) -> ClientOutage {
+    let tally = Arc::new(Mutex::new(Tally { measurement: ClientOutage::default(), last_success: Instant::now() }));
     let mut next = Instant::now();
     while !over() {
         let (client, shared) = (client.clone(), tally.clone());
@@ -122,14 +122,14 @@ mod tests {
     fn outage_is_the_longest_gap_between_successes() {
         let began = Instant::now();
         let at = |ms| began + Duration::from_millis(ms);
-        let mut tally = Tally { measurement: Measurement::default(), last_success: began };
+        let mut tally = Tally { measurement: ClientOutage::default(), last_success: began };
         tally.record(at(10), Ok(()));
         tally.record(at(500), Err("refused".into()));
         tally.record(at(900), Err("no answer".into()));
         tally.record(at(1310), Ok(()));
         tally.record(at(1300), Ok(())); // overtaken
         tally.close_gap(at(1400));
-        assert_eq!(tally.measurement, Measurement { asked: 5, failed: 2, outage_ms: 1300, why: "refused".into() });
+        assert_eq!(tally.measurement, ClientOutage { asked: 5, failed: 2, outage_ms: 1300, why: "refused".into() });
         tally.close_gap(at(3000));
         assert_eq!(tally.measurement.outage_ms, 1600, "it did not come back");
     }

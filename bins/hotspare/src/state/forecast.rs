@@ -5,7 +5,7 @@ mod simulation;
 use crate::args::WhatIf;
 use crate::state::assessment::{CandidateState, GroupState, span};
 use hotspare_config::{Config, Group};
-use hotspare_core::eligibility::{self, Cause, Effect, restriction};
+use hotspare_core::eligibility::{self, Cause, EligibilityImpact, restriction};
 use hotspare_core::lease::{Input, Request};
 use hotspare_core::placement::{self, PlacementPlan};
 use hotspare_core::{GroupId, NodeId};
@@ -139,7 +139,7 @@ fn describe(
 /// Returns whether a standby takes over only if no eligible node does.
 fn is_last_resort(candidate: &CandidateState) -> bool {
     candidate.condition == Some(CandidateCondition::Unready)
-        && candidate.reasons.as_deref().and_then(restriction) == Some(Effect::LastResort)
+        && candidate.reasons.as_deref().and_then(restriction) == Some(EligibilityImpact::LastResort)
 }
 
 fn lacks_only_room(candidate: &CandidateState) -> bool {
@@ -308,7 +308,7 @@ mod tests {
         let text = forecast(&WhatIf::Fails { group: "default".into() }, CandidateCondition::Ready);
         assert!(text.starts_with("default: beta would take over after 0."), "{text}");
         let text = forecast(&WhatIf::CutOff { nodes: vec!["alpha".into()] }, CandidateCondition::Ready);
-        assert!(text.contains("alpha would have stopped after 1."), "{text}");
+        assert!(text.contains("alpha would stop ") && text.contains(" within 1."), "{text}");
     }
 
     #[test]

@@ -6,7 +6,7 @@ use crate::control::Caller;
 use crate::messages;
 use crate::timers::TimerRuns;
 use hotspare_config::{Config, Node};
-use hotspare_core::eligibility::{Cause, Effect, Reason, describe, restriction};
+use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason, describe, restriction};
 use hotspare_core::lease::{Input, PhaseName, Status, Verdict};
 use hotspare_core::{NodeId, Timestamp};
 use hotspare_daemon::clock;
@@ -108,7 +108,8 @@ impl GroupDriver {
         reasons.extend(self.address_problems().into_iter().map(|text| Reason::new(Cause::Address, text)));
         reasons.extend(self.eligibility.observed.iter().cloned());
         if !self.unhealthy.is_empty() {
-            let effect = if self.config.health_moves { Effect::LastResort } else { Effect::Warning };
+            let effect =
+                if self.config.health_moves { EligibilityImpact::LastResort } else { EligibilityImpact::Warning };
             reasons.push(Reason { effect, ..Reason::new(Cause::Unhealthy, &self.unhealthy) });
         }
         reasons.sort_by_key(|reason| std::cmp::Reverse(reason.effect));
@@ -145,7 +146,11 @@ impl GroupDriver {
             Some((_, failure)) => failure.as_ref().map(|text| Reason::new(Cause::CheckFailed, text)),
             None => {
                 // Checks restart with this daemon, which must not cause a handover.
-                let effect = if is_standby(self.lease.phase()) { Effect::Ineligible } else { Effect::Warning };
+                let effect = if is_standby(self.lease.phase()) {
+                    EligibilityImpact::Ineligible
+                } else {
+                    EligibilityImpact::Warning
+                };
                 let text = format!("{} has not passed yet", self.config.check_unit(index));
                 Some(Reason { cause: Cause::CheckFailed, effect, text })
             }
@@ -169,9 +174,9 @@ impl GroupDriver {
         state.standby_fell_behind |=
             state.primary().is_some_and(|(_, at, report)| serving(report) && at.any_past(confirmed_at));
         let effect = match state.primary() {
-            _ if state.standby_fell_behind => Effect::Ineligible,
-            Some((.., report)) if report.stopping.is_some() => Effect::Warning,
-            _ => Effect::LastResort,
+            _ if state.standby_fell_behind => EligibilityImpact::Ineligible,
+            Some((.., report)) if report.stopping.is_some() => EligibilityImpact::Warning,
+            _ => EligibilityImpact::LastResort,
         };
         let text = format!("standby unit {} has failed (systemctl status {})", failed.join(", "), failed.join(" "));
         Some(Reason { cause: Cause::StandbyUnitFailed, effect, text })
@@ -190,7 +195,7 @@ impl GroupDriver {
             if now.longest_since(since) >= ROLLOUT_GRACE {
                 // A primary that has to leave, for example for its own update, may hand over to an updated node.
                 let leaving = report.stopping.is_some() || restriction(&report.reasons).is_some();
-                let effect = if leaving { Effect::Warning } else { Effect::LastResort };
+                let effect = if leaving { EligibilityImpact::Warning } else { EligibilityImpact::LastResort };
                 let text = format!("its configuration differs from that of {primary}");
                 reasons.push(Reason { cause: Cause::ConfigDiffers, effect, text });
             }

@@ -45,12 +45,12 @@ pub struct StartTracker {
 
 impl StartTracker {
     /// Tracks the lease: a new term begins a start, and a term that ends early fails it.
-    pub fn note_tenure(&mut self, tenure: &LeaseTerm, now: Timestamp) {
-        let epoch = tenure.value.epoch;
+    pub fn record_term(&mut self, lease_term: &LeaseTerm, now: Timestamp) {
+        let epoch = lease_term.value.epoch;
         let begun = self.here.as_ref().is_some_and(|start| start.epoch == epoch);
-        if begun && !tenure.held {
+        if begun && !lease_term.held {
             self.has_failed("", now);
-        } else if tenure.held && !begun {
+        } else if lease_term.held && !begun {
             self.here = Some(StartProgress { epoch, state: StartState::Starting, units: String::new() });
             self.up = None;
         }
@@ -83,7 +83,7 @@ impl GroupDriver {
         let mut start = self.starts.here.clone()?;
         if start.state == StartState::Starting {
             let status = self.lease.status();
-            let is_up = status.role_up && status.tenure.is_some_and(|value| value.epoch == start.epoch);
+            let is_up = status.role_up && status.lease_term.is_some_and(|value| value.epoch == start.epoch);
             match self.starts.up.is_none() && is_up || self.config.is_lock() {
                 true => start.state = StartState::Up, // started before a daemon restart, or a lock
                 false => start.units = self.starting(),
@@ -108,7 +108,7 @@ impl GroupDriver {
     ) {
         let status = self.lease.status();
         let holder =
-            status.tenure.map(|value| (me.id, value.epoch)).or(status.live.map(|live| (live.holder, live.epoch)));
+            status.lease_term.map(|value| (me.id, value.epoch)).or(status.live.map(|live| (live.holder, live.epoch)));
         let node = node.or(holder.map(|(node, _)| node)).unwrap_or(me.id);
         let epoch = holder.filter(|(holder, _)| *holder == node).map_or(status.epoch, |(_, epoch)| epoch);
         self.starts.waiting.push(StartWaiter {
@@ -201,8 +201,8 @@ mod tests {
     use super::*;
     use hotspare_core::{Incarnation, LeaseRecord};
 
-    fn tenure(epoch: u64, held: bool) -> LeaseTerm {
-        let value = LeaseRecord::tenure(Epoch(epoch), NodeId(1), Incarnation { boot: 1, nonce: epoch });
+    fn lease_term(epoch: u64, held: bool) -> LeaseTerm {
+        let value = LeaseRecord::lease_term(Epoch(epoch), NodeId(1), Incarnation { boot: 1, nonce: epoch });
         LeaseTerm { value, sent: Timestamp::default(), lease: Duration::from_secs(2), held }
     }
 
@@ -217,30 +217,30 @@ mod tests {
     #[test]
     fn start_has_exactly_one_outcome() {
         let mut starts = StartTracker::default();
-        starts.note_tenure(&tenure(1, false), at(0));
+        starts.record_term(&lease_term(1, false), at(0));
         assert_eq!(state(&starts), None, "nothing was held");
-        starts.note_tenure(&tenure(2, true), at(1));
-        starts.note_tenure(&tenure(2, true), at(2));
+        starts.record_term(&lease_term(2, true), at(1));
+        starts.record_term(&lease_term(2, true), at(2));
         assert_eq!(state(&starts), Some((2, StartState::Starting, "")));
         starts.is_up(at(100));
         starts.has_failed("web.service (exit-code)", at(150));
         starts.settle(at(9000));
-        starts.note_tenure(&tenure(2, false), at(9000));
+        starts.record_term(&lease_term(2, false), at(9000));
         assert_eq!(
             state(&starts),
             Some((2, StartState::Failed, "web.service (exit-code)")),
             "what is up so briefly is not"
         );
-        starts.note_tenure(&tenure(4, true), at(10_000));
+        starts.record_term(&lease_term(4, true), at(10_000));
         starts.settle(at(19_000));
         assert_eq!(state(&starts), Some((4, StartState::Starting, "")), "that of epoch 2 was up");
         starts.is_up(at(20_000));
         starts.is_up(at(20_900));
         starts.has_failed("later", at(21_001));
-        starts.note_tenure(&tenure(4, false), at(22_000));
+        starts.record_term(&lease_term(4, false), at(22_000));
         assert_eq!(state(&starts), Some((4, StartState::Up, "")), "what ends later did start");
-        starts.note_tenure(&tenure(5, true), at(30_000));
-        starts.note_tenure(&tenure(5, false), at(30_001));
+        starts.record_term(&lease_term(5, true), at(30_000));
+        starts.record_term(&lease_term(5, false), at(30_001));
         assert_eq!(state(&starts), Some((5, StartState::Failed, "")), "it was lost on the way");
     }
 }

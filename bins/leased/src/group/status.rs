@@ -4,7 +4,7 @@ use super::GroupDriver;
 use crate::messages;
 use hotspare_bus::lease1::Lease1;
 use hotspare_config::{Config, Group, Node};
-use hotspare_core::eligibility::{Cause, Effect, Reason, restriction};
+use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason, restriction};
 use hotspare_core::lease::{PeerStatus, PhaseName, Status};
 use hotspare_core::placement::ObservedGroup;
 use hotspare_core::{Epoch, NodeId};
@@ -55,7 +55,7 @@ impl GroupDriver {
         let mut reasons = self.reasons(status, me);
         reasons.retain(|reason| reason.cause != Cause::Unhealthy);
         match reasons.first().map(|reason| reason.cause) {
-            Some(Cause::Out) if status.tenure.is_none() => return hotspare_local::OUT.into(),
+            Some(Cause::Out) if status.lease_term.is_none() => return hotspare_local::OUT.into(),
             Some(Cause::Full) => return hotspare_local::FULL.into(),
             _ => {}
         }
@@ -82,7 +82,7 @@ impl GroupDriver {
 
     /// Describes what this node is doing, unless it is only waiting for one of `reasons` to clear.
     fn activity(&self, config: &Config, status: &Status, reasons: &[Reason]) -> Option<String> {
-        let blocks = |reason: &Reason| reason.effect == Effect::Ineligible && reason.cause != Cause::Replica;
+        let blocks = |reason: &Reason| reason.effect == EligibilityImpact::Ineligible && reason.cause != Cause::Replica;
         Some(match status.phase {
             PhaseName::Held if !status.quorum => "holds the lease but cannot renew it".into(),
             PhaseName::Held if self.config.is_lock() => "held by a script".into(),
@@ -229,7 +229,7 @@ impl GroupDriver {
         let within = messages::span(self.config.outage_budget);
         let is_last_resort = |peer: &&PeerStatus| {
             self.reasons_of(peer.node, status, me)
-                .is_some_and(|reasons| restriction(&reasons) == Some(Effect::LastResort))
+                .is_some_and(|reasons| restriction(&reasons) == Some(EligibilityImpact::LastResort))
         };
         let eligible = status.peers.iter().find(|peer| is_peer_ready(status, peer));
         let successor =

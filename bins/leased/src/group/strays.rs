@@ -121,7 +121,7 @@ impl GroupDriver {
     /// Lists the units that are not running although the role has been up for a while.
     pub(super) fn stopped(&self) -> Vec<String> {
         let found = self.strays.found.stopped.iter().filter(|_| self.is_up_for(LATE));
-        let epoch = self.tenure.map(|tenure| tenure.value.epoch);
+        let epoch = self.lease_term.map(|lease_term| lease_term.value.epoch);
         let deferred = self.strays.deferred.as_ref().filter(|(during, _)| Some(*during) == epoch);
         found.filter(|unit| deferred.is_none_or(|(_, units)| !units.contains(*unit))).cloned().collect()
     }

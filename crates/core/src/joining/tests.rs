@@ -12,13 +12,13 @@ fn at(ms: u64) -> Timestamp {
 }
 
 fn fresh() -> VoterJoin {
-    VoterJoin::new(VOTERS[0], &VOTERS, JoinStage::Fresh, (at(0), WAIT), (1, 7))
+    VoterJoin::new(VOTERS[0], &VOTERS, JoinStage::Fresh, at(0), WAIT, 1, 7)
 }
 
 fn knows(counter: u64, accepted: Option<u64>) -> Register {
     let ballot = |counter| Ballot { counter, node: NodeId(2), nonce: 1 };
     let incarnation = Incarnation { boot: 1, nonce: 1 };
-    let value = |epoch| LeaseRecord::tenure(Epoch(epoch), NodeId(2), incarnation);
+    let value = |epoch| LeaseRecord::lease_term(Epoch(epoch), NodeId(2), incarnation);
     Register { promised: ballot(counter), accepted: accepted.map(|epoch| (ballot(epoch), value(epoch))) }
 }
 
@@ -40,7 +40,7 @@ fn a_new_cluster_is_founded_in_two_steps() {
 
 #[test]
 fn one_that_was_ready_at_the_founding_joins_when_another_has() {
-    let mut joining = VoterJoin::new(VOTERS[0], &VOTERS, JoinStage::Ready, (at(0), WAIT), (1, 7));
+    let mut joining = VoterJoin::new(VOTERS[0], &VOTERS, JoinStage::Ready, at(0), WAIT, 1, 7);
     let joined = hear(&mut joining, 2, JoinStage::Joined, knows(9, Some(4)));
     // It has promised nothing, whatever the others did meanwhile: an empty register is the truth.
     assert_eq!(joined, Some(JoinCommand::Persist(JoinStage::Joined, Register::default())));
@@ -77,7 +77,7 @@ fn two_that_lost_their_registers_do_not_found_anew_beside_the_third() {
 fn enough_meets_every_majority() {
     for n in 1..9_usize {
         let voters: Vec<NodeId> = (1..=n as u64).map(NodeId).collect();
-        let joining = VoterJoin::new(voters[0], &voters, JoinStage::Fresh, (at(0), WAIT), (1, 7));
+        let joining = VoterJoin::new(voters[0], &voters, JoinStage::Fresh, at(0), WAIT, 1, 7);
         let majority = crate::id::majority(n);
         // A majority with the new voter in it has this many others; they and `enough` do not fit beside each other.
         assert!(n == 1 || joining.enough + (majority - 1) > n - 1, "{n} voters");
@@ -103,13 +103,13 @@ fn it_asks_all_peers_again_and_again() {
 
 #[test]
 fn an_only_voter_has_nobody_to_ask() {
-    let mut joining = VoterJoin::new(VOTERS[0], &VOTERS[..1], JoinStage::Fresh, (at(0), WAIT), (1, 7));
+    let mut joining = VoterJoin::new(VOTERS[0], &VOTERS[..1], JoinStage::Fresh, at(0), WAIT, 1, 7);
     assert_eq!(joining.tick(at(0)), [JoinCommand::Persist(JoinStage::Joined, Register::default())]);
 }
 
 fn one_of_two(register: Option<Register>) -> VoterJoin {
     let stage = if register.is_some() { JoinStage::Fresh } else { JoinStage::Ready };
-    VoterJoin::new(VOTERS[0], &VOTERS[..2], stage, (at(0), WAIT), (1, 7)).waits_for_all(register)
+    VoterJoin::new(VOTERS[0], &VOTERS[..2], stage, at(0), WAIT, 1, 7).waits_for_all(register)
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn returning_voter_does_not_count_for_recovery() {
 fn f4_with_a_register_or_without_it_waits_for_every_peer_not_for_one_that_votes() {
     for own in [None, Some(knows(4, Some(4)))] {
         let stage = if own.is_some() { JoinStage::Fresh } else { JoinStage::Ready };
-        let mut joining = VoterJoin::new(VOTERS[0], &VOTERS, stage, (at(0), WAIT), (1, 7)).waits_for_all(own);
+        let mut joining = VoterJoin::new(VOTERS[0], &VOTERS, stage, at(0), WAIT, 1, 7).waits_for_all(own);
         assert_eq!(hear(&mut joining, 2, JoinStage::Joined, knows(9, Some(6))), None, "the third has said nothing");
         let joined = hear(&mut joining, 3, JoinStage::Joined, knows(8, Some(5)));
         assert_eq!(joined, Some(JoinCommand::Persist(JoinStage::Joined, knows(9, Some(6)))));

@@ -1,6 +1,6 @@
 //! Acquires the lease by bidding or by confirming a handover (H0, H1, H7).
 
-use super::hold::{Held, Round};
+use super::hold::{Held, RenewalRound};
 use super::proposal::Proposal;
 use super::view::LeaseView;
 use super::{Command, Event, Lease, LeaseTerm, Phase, StopReason};
@@ -30,7 +30,7 @@ impl Bid {
 #[derive(Clone, Debug)]
 pub(super) struct Confirm {
     value: LeaseRecord,
-    round: Round,
+    round: RenewalRound,
     since: Timestamp,
     next_send: Timestamp,
 }
@@ -188,7 +188,7 @@ impl Lease {
                 if self.interrupted.is_none() && !self.may_bid() {
                     return self.drop_bid();
                 }
-                let Some(copies) = self.copies_to_bid(current) else { return self.abandon_bid() };
+                let Some(copies) = self.proposed_in_sync_set(current) else { return self.abandon_bid() };
                 let Phase::Bidding(bid) = &mut self.phase else { return };
                 bid.proposal.propose(LeaseRecord { epoch, holder: me, incarnation, copies }, now);
             }
@@ -247,18 +247,18 @@ impl Lease {
                 let Some(granted) = bid.proposal.on_accepted(from, lease, credit, majority) else { return };
                 let (began, accept) = (bid.proposal.began, bid.proposal.accept.clone().expect("acknowledged"));
                 let sent = if is_disabled(Fault::CountFromAnswer) { self.now } else { accept.first_sent };
-                let tenure = LeaseTerm { value: accept.value, sent, lease: granted, held: true };
-                self.hold(tenure, self.now.longest_since(self.free_since.unwrap_or(began)));
+                let lease_term = LeaseTerm { value: accept.value, sent, lease: granted, held: true };
+                self.hold(lease_term, self.now.longest_since(self.free_since.unwrap_or(began)));
             }
             Phase::Held(held) => {
-                let before = held.tenure.sent;
+                let before = held.lease_term.sent;
                 let chosen = held.on_accepted(self.now, from, ballot, lease, credit, majority);
                 let Some(chosen) = chosen else { return };
-                let changed = held.tenure.value.copies != chosen.copies;
+                let changed = held.lease_term.value.copies != chosen.copies;
                 held.set_is_chosen(chosen);
-                let tenure = held.tenure;
-                if tenure.sent != before {
-                    self.out.push(Command::Publish(tenure));
+                let lease_term = held.lease_term;
+                if lease_term.sent != before {
+                    self.out.push(Command::Publish(lease_term));
                 }
                 self.forget_proof();
                 if changed {
@@ -273,9 +273,9 @@ impl Lease {
     }
 
     /// Starts acting on a lease that a majority has granted.
-    fn hold(&mut self, tenure: LeaseTerm, took: Duration) {
-        if self.now.any_past(tenure.sent.plus(Timetable::new(tenure.lease).begin_stop())) {
-            self.confirm(tenure.value); // granted, but too long ago: renew first
+    fn hold(&mut self, lease_term: LeaseTerm, took: Duration) {
+        if self.now.any_past(lease_term.sent.plus(Timetable::new(lease_term.lease).begin_stop())) {
+            self.confirm(lease_term.value); // granted, but too long ago: renew first
             return;
         }
         self.free_since = None;
@@ -284,14 +284,14 @@ impl Lease {
         self.seen_holder = true;
         let asked = self.is_requested_here() || matches!(self.phase, Phase::Confirming(_)) || !self.config.automatic;
         self.note_move(asked);
-        self.phase = Phase::Held(Held::new(tenure, self.now));
+        self.phase = Phase::Held(Held::new(lease_term, self.now));
         self.next_hello = self.now;
-        self.out.push(Command::Publish(tenure));
+        self.out.push(Command::Publish(lease_term));
         self.out.push(Command::StartPrimary);
         self.forget_proof();
         self.publish_in_sync_set();
-        self.journal(Event::Acquired { epoch: tenure.value.epoch, from: None, took });
-        self.complete_request(tenure.value.epoch);
+        self.journal(Event::Acquired { epoch: lease_term.value.epoch, from: None, took });
+        self.complete_request(lease_term.value.epoch);
     }
 
     /// Checks whether the voters' replies name this node as successor.
@@ -320,7 +320,7 @@ impl Lease {
     }
 
     fn confirm(&mut self, value: LeaseRecord) {
-        let round = Round::new(self.now);
+        let round = RenewalRound::new(self.now);
         self.phase = Phase::Confirming(Confirm { value, round, since: self.now, next_send: self.now });
         self.step_confirm();
     }
@@ -336,13 +336,13 @@ impl Lease {
             return;
         }
         if now.any_past(confirm.since.plus(timetable.lease)) {
-            self.forget_tenure(); // nobody confirms it: the value was not chosen, or is over
+            self.clear_term(); // nobody confirms it: the value was not chosen, or is over
             return;
         }
         if now.boot < confirm.next_send.boot {
             return;
         }
-        confirm.round = Round::new(now);
+        confirm.round = RenewalRound::new(now);
         confirm.next_send = now.plus(timetable.step());
         let LeaseRecord { epoch, incarnation, .. } = value;
         let round = confirm.round.number;

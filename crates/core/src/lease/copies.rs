@@ -30,7 +30,7 @@ pub(super) struct RequestedSet {
 impl Held {
     /// Returns the recorded set. It is unknown after a restart or handover until the voters have been queried.
     fn known(&self) -> Option<InSyncSet> {
-        Some(self.tenure.value.copies).filter(|copies| copies.generation != 0)
+        Some(self.lease_term.value.copies).filter(|copies| copies.generation != 0)
     }
 
     /// Returns whether the recorded set must be read or changed.
@@ -50,14 +50,14 @@ impl Held {
         let born = born.map(|born| InSyncSet { rev: base.copies.rev + 1, ..born });
         let base = LeaseRecord { copies: born.unwrap_or(base.copies), ..base };
         let copies = base.copies.changed(self.wanted.set.unwrap_or(base.copies.insync), self.wanted.noted);
-        self.wanted.unsure |= copies != self.tenure.value.copies;
+        self.wanted.unsure |= copies != self.lease_term.value.copies;
         self.wanted.maybe = self.wanted.maybe.union(&copies.insync).union(&base.copies.insync);
         LeaseRecord { copies, ..base }
     }
 
     /// Records that `value` was chosen, which supersedes all earlier proposals.
     pub(super) fn set_is_chosen(&mut self, value: LeaseRecord) {
-        self.tenure.value = value;
+        self.lease_term.value = value;
         (self.wanted.maybe, self.wanted.unsure, self.wanted.heard) = (value.copies.insync, false, true);
     }
 }
@@ -152,7 +152,7 @@ impl Lease {
     }
 
     /// Returns the in-sync set to bid with, or `None` if this node must not become primary (D0, D5, D8).
-    pub(super) fn copies_to_bid(&mut self, current: Option<LeaseRecord>) -> Option<InSyncSet> {
+    pub(super) fn proposed_in_sync_set(&mut self, current: Option<LeaseRecord>) -> Option<InSyncSet> {
         let me = self.config.me;
         match (current.filter(|value| !self.lacks_data(value.copies)), self.config.data) {
             (None, None) => Some(InSyncSet::default()),

@@ -46,7 +46,7 @@ impl Lease {
             return;
         }
         let target = match &self.phase {
-            Phase::Held(_) if config.votes => self.silent_voter(config),
+            Phase::Held(_) if config.votes => self.unreachable_voter(config),
             Phase::Watching | Phase::Bidding(_) => self.gone_holder(config),
             _ => None,
         };
@@ -91,7 +91,7 @@ impl Lease {
         self.fencing.proof.is_some_and(|proof| proof == target || (target.incarnation.nonce == 0 && of_boot(proof)))
     }
 
-    fn is_silent(&self, node: NodeId, config: FenceConfig) -> bool {
+    fn is_peer_unreachable(&self, node: NodeId, config: FenceConfig) -> bool {
         let heard = self.peers.get(&node).map_or(self.started, |peer| peer.heard);
         let long_ago = |stamp: Timestamp| self.now.longest_since(stamp) > config.silence + config.delay;
         // The local voter sees a returning peer first, and a node whose voter replies is alive.
@@ -109,14 +109,15 @@ impl Lease {
             LeaseView::Free if config.votes => self.missing_voter(),
             LeaseView::Live(_) | LeaseView::Free | LeaseView::Unknown => None,
         };
-        target.filter(|target| eligible && self.is_silent(target.node, config))
+        target.filter(|target| eligible && self.is_peer_unreachable(target.node, config))
     }
 
     /// Returns the peer voter if the holder must fence it to renew in time (F3).
-    fn silent_voter(&self, config: FenceConfig) -> Option<FenceProof> {
+    fn unreachable_voter(&self, config: FenceConfig) -> Option<FenceProof> {
         let Phase::Held(held) = &self.phase else { return None };
-        let late = self.now.any_past(held.tenure.sent.plus(held.timetable().lease * 5 / 12));
-        self.missing_voter().filter(|target| late && held.ending.is_none() && self.is_silent(target.node, config))
+        let late = self.now.any_past(held.lease_term.sent.plus(held.timetable().lease * 5 / 12));
+        self.missing_voter()
+            .filter(|target| late && held.ending.is_none() && self.is_peer_unreachable(target.node, config))
     }
 
     /// Returns the peer voter, unless the local voter already votes on its behalf.
@@ -128,7 +129,7 @@ impl Lease {
     /// incarnation is used, because a restarted voter may have forgotten the grant.
     fn other_voter(&self) -> Option<FenceProof> {
         let node = self.config.voters.iter().copied().find(|voter| *voter != self.config.me)?;
-        let told = self.voters.get(&self.config.me).and_then(|view| view.fellow);
+        let told = self.voters.get(&self.config.me).and_then(|view| view.peer_voter);
         let boot = told.or_else(|| Some(self.peers.get(&node)?.sent.boot))?;
         let recorded = self.voters.values().filter_map(|view| view.accepted).map(|(_, value)| value);
         let led = recorded.filter(|value| value.holder == node && value.incarnation.boot == boot);

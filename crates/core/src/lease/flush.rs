@@ -32,7 +32,7 @@ impl Lease {
     /// Returns the stop that waits for a flush, unless a failure has overtaken it.
     pub(super) fn deferred_stop(&self) -> Option<&PendingStop> {
         let (Phase::Held(held), Some((epoch, stop))) = (&self.phase, &self.flush.waiting) else { return None };
-        (held.ending.is_none() && held.tenure.value.epoch == *epoch).then_some(stop)
+        (held.ending.is_none() && held.lease_term.value.epoch == *epoch).then_some(stop)
     }
 
     /// Begins a stop that is not urgent, after a flush if one is required.
@@ -44,7 +44,7 @@ impl Lease {
         if !self.is_flushing()
             && (matches!(stop.why, StopReason::Asked { .. }) || self.now.any_past(self.flush.retry_at))
         {
-            self.flush.waiting = Some((held.tenure.value.epoch, stop));
+            self.flush.waiting = Some((held.lease_term.value.epoch, stop));
             self.next_hello = self.now;
         }
     }

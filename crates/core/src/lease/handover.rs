@@ -55,7 +55,7 @@ impl Lease {
     pub(super) fn begin_ending(&mut self, ending: PendingStop) {
         let Phase::Held(held) = &mut self.phase else { return };
         assert!(held.ending.is_none(), "one ending at a time");
-        let (epoch, to, why) = (held.tenure.value.epoch, ending.successor.map(|(node, _)| node), ending.why);
+        let (epoch, to, why) = (held.lease_term.value.epoch, ending.successor.map(|(node, _)| node), ending.why);
         held.ending = Some(ending);
         held.yield_again = self.now.plus(STOP_RETRY_INTERVAL);
         self.begin_refresh(); // phase 1 while the services stop: the handover itself is then one round
@@ -63,14 +63,14 @@ impl Lease {
         self.next_hello = self.now; // the successor may make ready
         self.journal(Event::Yielding { epoch, to, why });
         if is_disabled(Fault::HandoverBeforeProof) {
-            self.end_tenure(GateOutcome::Stopped);
+            self.end_term(GateOutcome::Stopped);
         }
     }
 
     /// The gate has proven that nothing of `incarnation` runs here (docs/design.md, "No release without proof").
     pub(super) fn on_emptied(&mut self, incarnation: Incarnation, how: GateOutcome) {
         match &self.phase {
-            Phase::Held(held) if held.tenure.value.incarnation == incarnation => self.end_tenure(how),
+            Phase::Held(held) if held.lease_term.value.incarnation == incarnation => self.end_term(how),
             Phase::Lost(value) if value.incarnation == incarnation => {
                 let (value, why) = (*value, why_ended(how));
                 self.journal(Event::Released { epoch: value.epoch, why });
@@ -80,13 +80,13 @@ impl Lease {
         }
     }
 
-    fn end_tenure(&mut self, how: GateOutcome) {
+    fn end_term(&mut self, how: GateOutcome) {
         let Phase::Held(held) = &mut self.phase else { return };
-        let (tenure, role_up) = (held.tenure, held.role_up);
+        let (lease_term, role_up) = (held.lease_term, held.role_up);
         let ending = held.ending.take();
         let prepared = held.refresh.take().filter(|refresh| refresh.accept.is_none() && ending.is_some());
         let prepared = prepared.filter(|refresh| !refresh.is_stale(self.now, self.config.timetable.lease));
-        self.out.push(Command::Publish(LeaseTerm { held: false, ..tenure }));
+        self.out.push(Command::Publish(LeaseTerm { held: false, ..lease_term }));
         let why = ending.as_ref().map_or(why_ended(how), |ending| ending.why);
         let named = ending.as_ref().and_then(|ending| ending.successor);
         // If the named successor's incarnation is outdated, choose another ready node. A successor that stopped
@@ -100,22 +100,22 @@ impl Lease {
             _ if !self.config.automatic => {}
             (None, GateOutcome::Stopped) if !role_up => self.back_off_after_failure(),
             (None, GateOutcome::Stopped) => self.back_off(self.config.hold_down, false),
-            (None, _) => self.note_interrupted(tenure.value.epoch),
+            (None, _) => self.note_interrupted(lease_term.value.epoch),
             _ => {}
         }
         let Some(successor) = successor else {
             if why == StopReason::ServiceFailed {
-                self.journal(Event::NoSuccessor { epoch: tenure.value.epoch });
+                self.journal(Event::NoSuccessor { epoch: lease_term.value.epoch });
             }
-            self.journal(Event::Released { epoch: tenure.value.epoch, why });
-            self.release(tenure.value);
+            self.journal(Event::Released { epoch: lease_term.value.epoch, why });
+            self.release(lease_term.value);
             return;
         };
         let proposal = match prepared {
             Some(proposal) => proposal,
             None => Proposal::new(self.new_ballot(), self.now),
         };
-        let value = tenure.value;
+        let value = lease_term.value;
         self.phase = Phase::HandingOver(Handover { value, successor, why, proposal, since: self.now });
         self.step_handover();
     }
@@ -128,7 +128,7 @@ impl Lease {
             let (why, asked) = (handover.why, handover.proposal.accept.is_some());
             self.journal(Event::Released { epoch: value.epoch, why });
             if asked {
-                self.forget_tenure(); // the successor may hold already: our own lease is over by now anyway
+                self.clear_term(); // the successor may hold already: our own lease is over by now anyway
             } else {
                 self.release(value);
             }
@@ -145,7 +145,7 @@ impl Lease {
             && let Some(current) = proposal.promised_by(majority, now, timetable.lease)
         {
             let Some(current) = current.filter(|current| current.is_of(&value)) else {
-                self.forget_tenure(); // deposed meanwhile: nothing left to hand over
+                self.clear_term(); // deposed meanwhile: nothing left to hand over
                 return;
             };
             let (holder, incarnation) = handover.successor;
@@ -189,7 +189,7 @@ impl Lease {
         self.out.push(handed);
         self.journal(Event::HandedOver { epoch: value.epoch, to: value.holder, why });
         self.fulfil_handover(value.holder);
-        self.forget_tenure();
+        self.clear_term();
     }
 
     /// Records that a voter granted the successor's lease, which would otherwise look free until the next read.
@@ -237,7 +237,7 @@ impl Lease {
         // Failures after the lease ended or before the gate opened are not the service's fault.
         let Phase::Held(held) = &mut self.phase else { return };
         if self.pause.on && held.ending.is_none() && held.claimed {
-            let epoch = held.tenure.value.epoch;
+            let epoch = held.lease_term.value.epoch;
             return self.journal(Event::FailedWhilePaused { epoch });
         }
         if held.ending.is_none() && held.claimed {

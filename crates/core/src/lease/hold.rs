@@ -16,15 +16,15 @@ use std::time::Duration;
 
 /// One renewal sent to all voters; answers count only for the round that is current.
 #[derive(Clone, Debug)]
-pub(super) struct Round {
+pub(super) struct RenewalRound {
     pub number: u64,
     pub sent: Timestamp,
     acks: BTreeMap<NodeId, Duration>,
 }
 
-impl Round {
-    pub fn new(now: Timestamp) -> Round {
-        Round { number: now.boot, sent: now, acks: BTreeMap::new() }
+impl RenewalRound {
+    pub fn new(now: Timestamp) -> RenewalRound {
+        RenewalRound { number: now.boot, sent: now, acks: BTreeMap::new() }
     }
 
     /// Counts a reply. Returns the shortest granted lease when this reply completes a majority.
@@ -49,13 +49,13 @@ impl Round {
 
 #[derive(Clone, Debug)]
 pub(super) struct Held {
-    pub tenure: LeaseTerm,
+    pub lease_term: LeaseTerm,
     pub since: Timestamp,
     pub claimed: bool,
     pub role_up: bool,
     /// When the role came up.
     pub up_since: Timestamp,
-    round: Option<Round>,
+    round: Option<RenewalRound>,
     attempts: u32,
     /// Voters whose last answer was no: they need the value proposed again.
     stale: BTreeSet<NodeId>,
@@ -73,9 +73,9 @@ impl Held {
         !(self.role_up || self.claimed && now.any_past(self.since.plus(CLAIM_TIMEOUT)))
     }
 
-    pub fn new(tenure: LeaseTerm, now: Timestamp) -> Held {
+    pub fn new(lease_term: LeaseTerm, now: Timestamp) -> Held {
         Held {
-            tenure,
+            lease_term,
             since: now,
             claimed: false,
             role_up: false,
@@ -92,18 +92,18 @@ impl Held {
     }
 
     /// Like [`Held::new`], for a term that a gate has already claimed.
-    pub fn readopted(tenure: LeaseTerm) -> Held {
-        Held { claimed: true, role_up: true, ..Held::new(tenure, tenure.sent) }
+    pub fn readopted(lease_term: LeaseTerm) -> Held {
+        Held { claimed: true, role_up: true, ..Held::new(lease_term, lease_term.sent) }
     }
 
     pub fn timetable(&self) -> Timetable {
-        Timetable::new(self.tenure.lease)
+        Timetable::new(self.lease_term.lease)
     }
 
     /// Returns the time of the next renewal or retry. NTP slewing can fire a timer microseconds early, so a renewal
     /// sent just before a period boundary counts for that boundary.
     fn next_attempt(&self) -> Option<Timestamp> {
-        let (sent, table) = (self.tenure.sent, self.timetable());
+        let (sent, table) = (self.lease_term.sent, self.timetable());
         match self.attempts {
             0 => Some(sent.plus(table.step() / 10).next_turn(table.attempt(0)?)),
             n => Some(sent.plus(table.attempt(n)?)),
@@ -112,9 +112,9 @@ impl Held {
 
     pub fn kill_at(&self) -> Timestamp {
         if is_disabled(Fault::NoDriftMargin) {
-            return self.tenure.sent.plus(self.tenure.lease);
+            return self.lease_term.sent.plus(self.lease_term.lease);
         }
-        self.tenure.sent.plus(self.timetable().kill())
+        self.lease_term.sent.plus(self.timetable().kill())
     }
 
     /// Returns the boot-clock time of the next timer.
@@ -155,7 +155,7 @@ impl Held {
         let refresh = self.refresh.as_mut().filter(|refresh| refresh.ballot == ballot)?;
         let granted = refresh.on_accepted(from, lease, credit, majority)?;
         let accept = self.refresh.take()?.accept?;
-        if accept.first_sent.both_past(self.tenure.sent) {
+        if accept.first_sent.both_past(self.lease_term.sent) {
             self.renewed(now, accept.first_sent, granted);
             self.round = None; // it was sent before, and its answers would turn the time back
         }
@@ -167,11 +167,11 @@ impl Held {
     pub fn renewed(&mut self, now: Timestamp, sent: Timestamp, lease: Duration) {
         let late = |sent: Timestamp, lease| now.any_past(sent.plus(Timetable::new(lease).begin_stop()));
         let ends = |sent: Timestamp, lease| sent.plus(Timetable::new(lease).kill());
-        let longer = ends(sent, lease).both_past(ends(self.tenure.sent, self.tenure.lease));
-        if late(sent, lease) && !(longer && late(self.tenure.sent, self.tenure.lease)) {
+        let longer = ends(sent, lease).both_past(ends(self.lease_term.sent, self.lease_term.lease));
+        if late(sent, lease) && !(longer && late(self.lease_term.sent, self.lease_term.lease)) {
             return;
         }
-        self.tenure = LeaseTerm { sent, lease, ..self.tenure };
+        self.lease_term = LeaseTerm { sent, lease, ..self.lease_term };
         self.attempts = 0;
     }
 }
@@ -194,18 +194,18 @@ impl Lease {
     /// Stops acting at once. The gate sees it on the page and kills; its proof comes in as `Emptied`.
     pub(super) fn lose(&mut self, why: StopReason) {
         let Phase::Held(held) = &self.phase else { return };
-        let (tenure, claimed, ending) = (held.tenure, held.claimed, held.ending.clone());
-        self.out.push(Command::Publish(LeaseTerm { held: false, ..tenure }));
-        self.journal(Event::Lost { epoch: tenure.value.epoch, why });
+        let (lease_term, claimed, ending) = (held.lease_term, held.claimed, held.ending.clone());
+        self.out.push(Command::Publish(LeaseTerm { held: false, ..lease_term }));
+        self.journal(Event::Lost { epoch: lease_term.value.epoch, why });
         if let Some(ending) = ending {
             self.refuse_ask(&ending);
         } else if claimed {
-            self.note_interrupted(tenure.value.epoch);
+            self.note_interrupted(lease_term.value.epoch);
         }
         if claimed && !is_disabled(Fault::ReleaseWithoutProof) {
-            self.phase = Phase::Lost(tenure.value);
+            self.phase = Phase::Lost(lease_term.value);
         } else {
-            self.release(tenure.value); // no gate ever opened for it, so nothing of it runs
+            self.release(lease_term.value); // no gate ever opened for it, so nothing of it runs
         }
     }
 
@@ -217,7 +217,7 @@ impl Lease {
     pub(super) fn on_claimed(&mut self, incarnation: Incarnation) {
         let lock = !self.config.automatic;
         if let Phase::Held(held) = &mut self.phase
-            && held.tenure.value.incarnation == incarnation
+            && held.lease_term.value.incarnation == incarnation
         {
             held.claimed = true;
             held.role_up |= lock; // a script needs nothing more than the lease
@@ -228,12 +228,12 @@ impl Lease {
     pub(super) fn on_role_up(&mut self, incarnation: Incarnation) {
         let now = self.now;
         if let Phase::Held(held) = &mut self.phase
-            && held.tenure.value.incarnation == incarnation
+            && held.lease_term.value.incarnation == incarnation
             && !held.role_up
         {
             held.role_up = true;
             held.up_since = now;
-            let (epoch, took) = (held.tenure.value.epoch, now.longest_since(held.since));
+            let (epoch, took) = (held.lease_term.value.epoch, now.longest_since(held.since));
             self.journal(Event::RoleUp { epoch, took });
         }
     }
@@ -242,11 +242,11 @@ impl Lease {
         let now = self.now;
         let Phase::Held(held) = &mut self.phase else { return };
         if !held.claimed && now.any_past(held.since.plus(CLAIM_TIMEOUT)) && !is_disabled(Fault::NoClaimTimeout) {
-            let tenure = held.tenure;
-            self.out.push(Command::Publish(LeaseTerm { held: false, ..tenure }));
-            self.journal(Event::Released { epoch: tenure.value.epoch, why: StopReason::Unclaimed });
+            let lease_term = held.lease_term;
+            self.out.push(Command::Publish(LeaseTerm { held: false, ..lease_term }));
+            self.journal(Event::Released { epoch: lease_term.value.epoch, why: StopReason::Unclaimed });
             self.back_off_after_failure();
-            self.release(tenure.value);
+            self.release(lease_term.value);
             return;
         }
         if held.next_attempt().is_some_and(|at| now.any_past(at)) {
@@ -254,8 +254,8 @@ impl Lease {
             while held.next_attempt().is_some_and(|at| now.any_past(at)) {
                 held.attempts += 1;
             }
-            let round = Round::new(now);
-            let LeaseRecord { epoch, incarnation, .. } = held.tenure.value;
+            let round = RenewalRound::new(now);
+            let LeaseRecord { epoch, incarnation, .. } = held.lease_term.value;
             let message = ToVoter::Renew { epoch, incarnation, round: round.number };
             held.round = Some(round);
             self.send_to_voters(message);
@@ -287,8 +287,8 @@ impl Lease {
         let Some(lease) = current.on_ack(from, round, credit, granted, majority) else { return };
         let sent = if is_disabled(Fault::CountFromAnswer) { now } else { current.sent };
         held.renewed(now, sent, lease);
-        let tenure = held.tenure;
-        self.out.push(Command::Publish(tenure));
+        let lease_term = held.lease_term;
+        self.out.push(Command::Publish(lease_term));
     }
 
     /// Proposes the value again under a higher ballot, for voters that missed it or promised another node (H8). V1 does
@@ -322,7 +322,7 @@ impl Lease {
         }
         let Phase::Held(held) = &mut self.phase else { return };
         let Some(refresh) = &mut held.refresh else { return };
-        let (value, ballot) = (held.tenure.value, refresh.ballot);
+        let (value, ballot) = (held.lease_term.value, refresh.ballot);
         if refresh.accept.is_none()
             && !prepared_for_handover
             && let Some(current) = refresh.promised_by(majority, now, lease)

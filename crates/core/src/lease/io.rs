@@ -2,7 +2,7 @@
 
 use super::{Event, GateOutcome, LeaseTerm, ReplicaState, Request, Verdict};
 use crate::copies::{Checkpoint, InSyncSet, NodeSet};
-use crate::eligibility::Effect;
+use crate::eligibility::EligibilityImpact;
 use crate::id::{Incarnation, NodeId};
 use crate::message::{FenceProof, FromVoter, Pause, PeerMessage, ToVoter};
 use crate::placement::GroupPlacement;
@@ -52,7 +52,7 @@ pub enum Input {
     /// Whether this node can reach its clients.
     Uplink(bool),
     /// The most severe effect of the failing eligibility checks (H11).
-    Restriction(Option<Effect>),
+    Restriction(Option<EligibilityImpact>),
     /// A new candidate order, and the nodes that the group should move to.
     Place(GroupPlacement),
     /// A fence action starts, after [`Command::Fence`] or by an operator. [`super::Lease::fence_target`] returns what its

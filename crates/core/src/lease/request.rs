@@ -156,7 +156,7 @@ impl Lease {
         if held.ending.is_some() || self.is_flushing() || held.has_just_begun(self.now) {
             return self.refuse_request(Verdict::HolderBusy(self.config.me));
         }
-        let epoch = held.tenure.value.epoch;
+        let epoch = held.lease_term.value.epoch;
         let Some(life) = self.ready_peer(to) else {
             let since = self.pending.as_ref().map_or(self.now, |pending| pending.since);
             if self.pause.on && self.is_reachable(to) && self.now.longest_since(since) <= self.config.timetable.lease {

@@ -27,7 +27,7 @@ pub struct Status {
     pub at: crate::Timestamp,
     pub phase: PhaseName,
     /// This node's lease term, if any.
-    pub tenure: Option<LeaseRecord>,
+    pub lease_term: Option<LeaseRecord>,
     /// How much longer this node may act.
     pub left: Option<Duration>,
     /// A gate has claimed the lease term.
@@ -109,10 +109,10 @@ impl Lease {
     /// Returns a snapshot of the group as this node sees it.
     #[must_use]
     pub fn status(&self) -> Status {
-        let (tenure, left) = match &self.phase {
+        let (lease_term, left) = match &self.phase {
             Phase::Held(held) => {
-                let end = held.tenure.sent.plus(held.timetable().believed());
-                (Some(held.tenure.value), Some(self.now.longest_until(end)))
+                let end = held.lease_term.sent.plus(held.timetable().believed());
+                (Some(held.lease_term.value), Some(self.now.longest_until(end)))
             }
             Phase::HandingOver(handover) => (Some(handover.value), None),
             Phase::Lost(value) => (Some(*value), None),
@@ -123,11 +123,11 @@ impl Lease {
         // Replies to a parked bid carry the grant but not the register.
         let granted = self.voters.values().filter_map(|view| view.live).map(|(lease, _)| lease.epoch);
         let recorded = self.voters.values().filter_map(|view| view.accepted).map(|(_, value)| value.epoch);
-        let epoch = tenure.map(|value| value.epoch).into_iter().chain(granted).chain(recorded).max();
+        let epoch = lease_term.map(|value| value.epoch).into_iter().chain(granted).chain(recorded).max();
         Status {
             at: self.now,
             phase: self.phase(),
-            tenure,
+            lease_term,
             left,
             claimed: self.is_claimed(),
             role_up: matches!(&self.phase, Phase::Held(held) if held.role_up),

@@ -4,17 +4,17 @@
 use super::handover::PendingStop;
 use super::{Event, Lease, StopReason};
 use crate::Timestamp;
-use crate::eligibility::Effect;
+use crate::eligibility::EligibilityImpact;
 
 impl Lease {
     /// Returns whether this node is at best a last resort.
     pub(super) fn is_impaired(&self) -> bool {
-        !self.uplink || self.restriction >= Some(Effect::LastResort)
+        !self.uplink || self.restriction >= Some(EligibilityImpact::LastResort)
     }
 
     /// Returns whether this node's data and checks allow it to become primary at all.
     pub(super) fn is_promotable(&self) -> bool {
-        self.is_in_sync() && self.restriction != Some(Effect::Ineligible)
+        self.is_in_sync() && self.restriction != Some(EligibilityImpact::Ineligible)
     }
 
     /// Returns whether this node leaves a failover to an eligible peer.
@@ -29,7 +29,7 @@ impl Lease {
         self.next_hello = self.now;
     }
 
-    pub(super) fn on_restriction(&mut self, effect: Option<Effect>) {
+    pub(super) fn on_restriction(&mut self, effect: Option<EligibilityImpact>) {
         if effect != self.restriction {
             self.before_impairment_change();
             self.restriction = effect;

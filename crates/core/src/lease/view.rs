@@ -20,7 +20,7 @@ pub(super) struct VoterView {
     /// It also votes for its fenced peer (F3).
     pub credit: bool,
     /// The boot in which it last saw its peer (F3).
-    pub fellow: Option<u64>,
+    pub peer_voter: Option<u64>,
     /// When that boot id changed.
     pub peer_boot_changed: Option<Timestamp>,
     pub silent: bool,
@@ -57,11 +57,11 @@ impl Lease {
         }
         view.heard = Some(now);
         let (counter, live) = match *message {
-            FromVoter::State { promised, accepted, live, fellow } => {
-                if fellow != view.fellow {
+            FromVoter::State { promised, accepted, live, peer_voter } => {
+                if peer_voter != view.peer_voter {
                     (view.credit, view.peer_boot_changed) = (false, Some(now)); // it is back, in another boot
                 }
-                (view.accepted, view.told, view.fellow) = (accepted, Some(now), fellow);
+                (view.accepted, view.told, view.peer_voter) = (accepted, Some(now), peer_voter);
                 (promised.counter, Some(live))
             }
             FromVoter::Refused { promised, live, .. } => (promised.counter, Some(live)),
@@ -248,7 +248,7 @@ impl Lease {
         self.next_hello = self.now.next_turn(every);
         let ready = ((self.may_bid() || self.is_called()) && !self.is_impaired()).then_some(self.incarnation);
         let holding = match &self.phase {
-            Phase::Held(held) => Some(held.tenure.value.epoch),
+            Phase::Held(held) => Some(held.lease_term.value.epoch),
             _ => None,
         };
         let (pause, sent) = (self.pause, SendTime { boot: self.boot, at: self.now.boot });

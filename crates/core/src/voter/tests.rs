@@ -17,12 +17,12 @@ fn ballot(counter: u64, node: NodeId) -> Ballot {
 }
 
 fn value(epoch: u64, holder: NodeId) -> LeaseRecord {
-    LeaseRecord::tenure(Epoch(epoch), holder, LIFE)
+    LeaseRecord::lease_term(Epoch(epoch), holder, LIFE)
 }
 
 fn fresh() -> Voter {
     let table = Timetable::new(Duration::from_secs(1));
-    Voter::new(vec![A, B], table, (Register::default(), VolatileState::default()), None)
+    Voter::new(vec![A, B], table, Register::default(), VolatileState::default(), None)
 }
 
 /// A voter whose group is held by A in epoch 1, granted at 0 ms.
@@ -122,11 +122,11 @@ fn v1_release_answers_what_is_parked_at_once() {
 fn v2_quarantine_lets_only_the_recorded_holder_through() {
     let register = *held_by_a().register();
     let table = Timetable::new(Duration::from_secs(1));
-    let mut voter = Voter::new(vec![A, B], table, (register, VolatileState::default()), Some(at(1100)));
+    let mut voter = Voter::new(vec![A, B], table, register, VolatileState::default(), Some(at(1100)));
     let from_b = voter.handle(at(500), B, ToVoter::Prepare { ballot: ballot(2, B), park: false, fenced: None });
     assert_eq!(refusal(&from_b), Refusal::Quarantine);
     assert!(renewed(&mut voter, at(500), A, 1));
-    let mut voter = Voter::new(vec![A, B], table, (register, VolatileState::default()), Some(at(1100)));
+    let mut voter = Voter::new(vec![A, B], table, register, VolatileState::default(), Some(at(1100)));
     let late = voter.handle(at(1100), B, ToVoter::Prepare { ballot: ballot(2, B), park: false, fenced: None });
     assert!(matches!(answer(&late), FromVoter::Promise { .. }));
 }
@@ -137,7 +137,7 @@ fn forced_waits_for_leases_of_others_and_lets_not_even_the_recorded_holder_throu
     let memory = VolatileState { forced: Some(at(1100)), ..VolatileState::default() };
     // A voter that has accepted nothing owes nothing itself; what others have granted runs all the same.
     for register in [Register::default(), *held_by_a().register()] {
-        let mut voter = Voter::new(vec![A, B], table, (register, memory), None);
+        let mut voter = Voter::new(vec![A, B], table, register, memory, None);
         assert!(voter.in_quarantine(at(1099)));
         let early = voter.handle(at(1099), A, ToVoter::Prepare { ballot: ballot(2, A), park: false, fenced: None });
         assert_eq!(refusal(&early), Refusal::Quarantine);
@@ -225,7 +225,7 @@ fn a_suspended_voter_does_not_shorten_its_promise() {
 fn v7_a_shorter_lease_of_a_new_configuration_does_not_shorten_a_promise() {
     let before = held_by_a();
     let table = Timetable::new(Duration::from_millis(500));
-    let mut voter = Voter::new(vec![A, B], table, (*before.register(), *before.memory()), None);
+    let mut voter = Voter::new(vec![A, B], table, *before.register(), *before.memory(), None);
     assert!(renewed(&mut voter, at(300), A, 1));
     assert!(voter.owes_longer(at(300)), "what a register keeps for a power cut says so too");
     let bid = |voter: &mut Voter, now| {
@@ -259,13 +259,13 @@ fn f1_a_proof_ends_the_lease_of_the_incarnation_that_it_names_and_no_other() {
 fn f1_a_proof_ends_what_a_restarted_voter_may_have_forgotten_of_that_incarnation() {
     let register = *held_by_a().register();
     let table = Timetable::new(Duration::from_secs(1));
-    let forgetful = || Voter::new(vec![A, B], table, (register, VolatileState::default()), Some(at(5000)));
+    let forgetful = || Voter::new(vec![A, B], table, register, VolatileState::default(), Some(at(5000)));
     let other = Incarnation { boot: 8, nonce: 7 };
     assert_eq!(refusal(&forgetful().handle(at(100), B, fenced_bid(other, false))), Refusal::Quarantine);
     assert!(matches!(answer(&forgetful().handle(at(100), B, fenced_bid(LIFE, false))), FromVoter::Promise { .. }));
     // An operator's wait is for leases of voters that are gone: one proof says nothing of those.
     let memory = VolatileState { forced: Some(at(5000)), ..VolatileState::default() };
-    let mut forced = Voter::new(vec![A, B], table, (register, memory), None);
+    let mut forced = Voter::new(vec![A, B], table, register, memory, None);
     assert_eq!(refusal(&forced.handle(at(100), B, fenced_bid(LIFE, false))), Refusal::Quarantine);
 }
 
@@ -338,7 +338,7 @@ fn f3_nobody_else_counts_as_granted() {
 fn release_ends_quarantine() {
     let register = *held_by_a().register();
     let table = Timetable::new(Duration::from_secs(1));
-    let mut voter = Voter::new(vec![A, B], table, (register, VolatileState::default()), Some(at(5000)));
+    let mut voter = Voter::new(vec![A, B], table, register, VolatileState::default(), Some(at(5000)));
     let bid = ToVoter::Prepare { ballot: ballot(2, B), park: false, fenced: None };
     assert_eq!(refusal(&voter.handle(at(100), B, bid)), Refusal::Quarantine);
     voter.handle(at(110), A, ToVoter::Release { epoch: Epoch(1), incarnation: LIFE });

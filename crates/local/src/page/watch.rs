@@ -34,7 +34,7 @@ impl LeaseWatch {
     /// Watches the lease term on `page`, if it is held.
     #[must_use]
     pub fn on(page: PageReader) -> Option<LeaseWatch> {
-        let last = page.read().filter(|tenure| tenure.held)?;
+        let last = page.read().filter(|lease_term| lease_term.held)?;
         Some(LeaseWatch { page, last })
     }
 
@@ -89,8 +89,8 @@ mod tests {
         Timestamp::default().plus(Duration::from_millis(ms))
     }
 
-    fn tenure(nonce: u64, sent: u64) -> LeaseTerm {
-        let value = LeaseRecord::tenure(Epoch(nonce), NodeId(1), Incarnation { boot: 1, nonce });
+    fn lease_term(nonce: u64, sent: u64) -> LeaseTerm {
+        let value = LeaseRecord::lease_term(Epoch(nonce), NodeId(1), Incarnation { boot: 1, nonce });
         LeaseTerm { value, sent: at(sent), lease: Duration::from_millis(1200), held: true }
     }
 
@@ -101,13 +101,13 @@ mod tests {
         let (mut writer, _) = PageWriter::open(&path).unwrap();
         let follow = || LeaseWatch::on(PageReader::open(&path).unwrap());
         assert!(follow().is_none(), "nothing is on it yet");
-        writer.publish(&tenure(1, 1000));
+        writer.publish(&lease_term(1, 1000));
         let mut watch = follow().unwrap();
         let mut standing = |now| watch.check(at(now));
         assert_eq!(standing(1799), LeaseState::Valid);
         assert_eq!(standing(1800), LeaseState::Expiring);
         assert_eq!(standing(1900), LeaseState::Expired);
-        writer.publish(&tenure(1, 1850));
+        writer.publish(&lease_term(1, 1850));
         assert_eq!(standing(1900), LeaseState::Valid, "renewed in time");
         assert_eq!(watch.until_step(at(1900), true), Duration::from_millis(750));
         assert_eq!(watch.until_step(at(1900), false), Duration::from_millis(850));
@@ -116,9 +116,9 @@ mod tests {
             LeaseState::Expired,
             "a suspend counts"
         );
-        writer.publish(&tenure(2, 1900));
+        writer.publish(&lease_term(2, 1900));
         assert_eq!(watch.check(at(1950)), LeaseState::Expired, "another tenure is not this one");
-        writer.publish(&LeaseTerm { held: false, ..tenure(2, 1900) });
+        writer.publish(&LeaseTerm { held: false, ..lease_term(2, 1900) });
         assert!(follow().is_none());
     }
 }

@@ -38,8 +38,7 @@ pub fn simulate(
     // A node's arbiter and lease client can fail independently, so they get separate IDs.
     let vote_of = |node: NodeId| NodeId(!node.0);
     let votes: Vec<NodeId> = config.voter_ids().into_iter().map(vote_of).collect();
-    let voter =
-        || Voter::new(candidates.clone(), group.timetable, (Register::default(), VolatileState::default()), None);
+    let voter = || Voter::new(candidates.clone(), group.timetable, Register::default(), VolatileState::default(), None);
     let voters = votes.iter().map(|id| (*id, voter())).collect();
     let configs = candidates.iter().map(|me| lease(group, *me, &candidates, &votes));
     let mut desk = VirtualCluster::with_voters(voters, configs.collect());

@@ -2,7 +2,7 @@
 
 use super::fixture::*;
 use crate::NodeSet;
-use crate::eligibility::Effect::{Ineligible, LastResort};
+use crate::eligibility::EligibilityImpact::{Ineligible, LastResort};
 use crate::lease::{Event, GateOutcome, Input, PhaseName, ReplicaState, Verdict};
 
 #[test]

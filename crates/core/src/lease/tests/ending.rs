@@ -99,7 +99,7 @@ fn failures_before_claim_or_during_stop_are_ignored() {
 fn a_role_that_never_came_up_counts_as_a_failure() {
     let mut desk = VirtualCluster::without_gates(&[A, B]);
     desk.run(100);
-    let life = desk.status(A).tenure.unwrap().incarnation;
+    let life = desk.status(A).lease_term.unwrap().incarnation;
     desk.input(A, Input::Claimed(life));
     desk.stop(A, GateOutcome::Stopped);
     assert!(desk.told(A).contains(&Event::BackoffStarted { span: Duration::from_secs(60) }));
@@ -212,7 +212,7 @@ fn a_hand_over_that_no_majority_hears_of_ends_with_the_lease() {
 #[test]
 fn handover_ignores_promises_for_other_ballots() {
     let mut desk = VirtualCluster::led_by_a();
-    let value = desk.status(A).tenure.unwrap();
+    let value = desk.status(A).lease_term.unwrap();
     desk.partitioned.extend(VOTERS);
     desk.stop(A, GateOutcome::Stopped);
     let old = crate::Ballot { counter: 1, node: A, nonce: 0 };
@@ -291,7 +291,7 @@ fn phase_one_runs_while_the_services_stop_and_the_hand_over_is_one_round() {
 fn the_proof_of_another_incarnation_releases_nothing() {
     let mut desk = VirtualCluster::led_by_a();
     desk.gates = false;
-    let life = desk.status(A).tenure.unwrap().incarnation;
+    let life = desk.status(A).lease_term.unwrap().incarnation;
     desk.input(A, Input::Abandoned);
     let other = crate::Incarnation { nonce: life.nonce + 1, ..life };
     desk.input(A, Input::StopProof { incarnation: other, how: GateOutcome::Died });
@@ -329,7 +329,7 @@ fn without_failback_nothing_moves_back() {
     desk.run(1000);
     desk.ask(A, Some(B));
     desk.run(60_000);
-    assert_eq!((desk.leader(), desk.status(B).tenure.map(|value| value.epoch)), (Some(B), Some(Epoch(2))));
+    assert_eq!((desk.leader(), desk.status(B).lease_term.map(|value| value.epoch)), (Some(B), Some(Epoch(2))));
 }
 
 #[test]

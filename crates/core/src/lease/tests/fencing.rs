@@ -33,7 +33,7 @@ fn fence_actions(desk: &VirtualCluster) -> Vec<(u64, FenceProof)> {
 }
 
 fn power_cut(desk: &mut VirtualCluster) -> FenceProof {
-    let incarnation = desk.status(A).tenure.unwrap().incarnation;
+    let incarnation = desk.status(A).lease_term.unwrap().incarnation;
     lose(desk, A);
     FenceProof { node: A, incarnation }
 }
@@ -121,7 +121,7 @@ fn f2_node_without_device_is_not_fenced() {
 #[test]
 fn f1_proof_covers_incarnation_known_at_start() {
     let mut desk = led_by_a();
-    let life = desk.status(A).tenure.map(|value| FenceProof { node: A, incarnation: value.incarnation }).unwrap();
+    let life = desk.status(A).lease_term.map(|value| FenceProof { node: A, incarnation: value.incarnation }).unwrap();
     desk.input(B, Input::FenceBegins { node: A });
     assert_eq!(desk.leases[&B].fence_target(), Some(life));
     lose(&mut desk, A);
@@ -247,7 +247,7 @@ fn f3_a_proof_ends_what_a_voter_that_was_off_may_owe() {
     let (register, table) = (*desk.voters[&B].register(), crate::Timetable::new(LEASE));
     let until = desk.now.plus(table.quarantine() * 5);
     let voter =
-        crate::voter::Voter::new(vec![A, B], table, (register, crate::voter::VolatileState::default()), Some(until));
+        crate::voter::Voter::new(vec![A, B], table, register, crate::voter::VolatileState::default(), Some(until));
     desk.voters.insert(B, voter.with_fence_vote(A, Some(A.0)));
     desk.run(700);
     desk.input(B, Input::FenceEnded { target: fence_actions(&desk)[0].1, proven: false });

@@ -49,9 +49,10 @@ impl VirtualCluster {
 
     fn set_up(gates: bool, candidates: &[NodeId], up: &[NodeId], change: impl Fn(&mut LeaseConfig)) -> VirtualCluster {
         let table = Timetable::new(LEASE);
-        let voter = || Voter::new(candidates.to_vec(), table, (Register::default(), VolatileState::default()), None);
+        let voter = || Voter::new(candidates.to_vec(), table, Register::default(), VolatileState::default(), None);
         // A and B as the only two voters, for the tests that want it so (F3): each has heard the other in its first boot.
-        let pair = [(A, B), (B, A)].map(|(id, fellow)| (id, voter().with_fence_vote(fellow, Some(fellow.0))));
+        let pair =
+            [(A, B), (B, A)].map(|(id, peer_voter)| (id, voter().with_fence_vote(peer_voter, Some(peer_voter.0))));
         let voters = VOTERS.map(|id| (id, voter())).into_iter().chain(pair).collect();
         let configs = up.iter().map(|node| {
             let mut config = config(*node, candidates);
@@ -94,7 +95,7 @@ impl VirtualCluster {
     pub fn published(&self, node: NodeId) -> Option<LeaseTerm> {
         let mut all = self.commands.iter().rev();
         all.find_map(|(who, _, command)| match command {
-            Command::Publish(tenure) if *who == node => Some(*tenure),
+            Command::Publish(lease_term) if *who == node => Some(*lease_term),
             _ => None,
         })
     }

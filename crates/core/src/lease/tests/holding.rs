@@ -19,8 +19,8 @@ fn renewals(desk: &VirtualCluster) -> Vec<u64> {
 fn it_renews_every_third_of_the_lease_and_publishes_what_was_granted() {
     let desk = VirtualCluster::led_by_a();
     assert_eq!(renewals(&desk), [400, 800, 1200, 1600, 2000]);
-    let tenure = desk.published(A).unwrap();
-    assert_eq!((tenure.sent, tenure.lease, tenure.held), (at(START + 2000), LEASE, true));
+    let lease_term = desk.published(A).unwrap();
+    assert_eq!((lease_term.sent, lease_term.lease, lease_term.held), (at(START + 2000), LEASE, true));
     let left = desk.status(A).left.unwrap();
     assert_eq!(left, Timetable::new(LEASE).believed());
 }
@@ -46,7 +46,7 @@ fn without_answers_it_tries_on_the_grid_and_stops_believing_at_nine_twelfths() {
 /// One wake-up and one datagram do for all groups of a node.
 #[test]
 fn all_leases_of_a_node_are_renewed_together_whenever_they_were_won() {
-    let value = crate::LeaseRecord::tenure(Epoch(1), A, crate::Incarnation { boot: 1, nonce: 1 });
+    let value = crate::LeaseRecord::lease_term(Epoch(1), A, crate::Incarnation { boot: 1, nonce: 1 });
     let renewed_at =
         |won| Held::new(LeaseTerm { value, sent: at(won), lease: LEASE, held: true }, at(won)).wake_at(at(won), None);
     for won in [1200, 1201, 1350, 1589] {
@@ -57,7 +57,7 @@ fn all_leases_of_a_node_are_renewed_together_whenever_they_were_won() {
 /// NTP trims the boot clock and not the raw one: by that one the turn would come a moment too early, and then once more.
 #[test]
 fn a_renewal_has_one_turn_also_where_the_clocks_differ() {
-    let value = crate::LeaseRecord::tenure(Epoch(1), A, crate::Incarnation { boot: 1, nonce: 1 });
+    let value = crate::LeaseRecord::lease_term(Epoch(1), A, crate::Incarnation { boot: 1, nonce: 1 });
     let early = crate::Timestamp { boot: at(1599).boot, raw: at(1601).raw };
     let held = Held::new(LeaseTerm { value, sent: early, lease: LEASE, held: true }, early);
     assert_eq!(held.wake_at(early, None), at(2000).boot);
@@ -76,28 +76,28 @@ fn the_shortest_lease_of_the_majority_counts() {
             FromVoter::Renewed { round, lease, granted: true, promised: crate::Ballot::default(), credit: false };
         desk.input(A, Input::Voter { from: voter, message });
     }
-    let tenure = desk.published(A).unwrap();
-    assert_eq!((tenure.sent, tenure.lease), (at(START + sent), shorter));
+    let lease_term = desk.published(A).unwrap();
+    assert_eq!((lease_term.sent, lease_term.lease), (at(START + sent), shorter));
 }
 
 #[test]
 fn a_shorter_lease_that_is_over_before_it_begins_does_not_end_a_longer_one() {
     let (long, short) = (Duration::from_secs(60), Duration::from_millis(500));
-    let value = crate::LeaseRecord::tenure(Epoch(1), A, crate::Incarnation { boot: 1, nonce: 1 });
+    let value = crate::LeaseRecord::lease_term(Epoch(1), A, crate::Incarnation { boot: 1, nonce: 1 });
     let mut held = Held::new(LeaseTerm { value, sent: at(0), lease: long, held: true }, at(0));
     held.renewed(at(5400), at(5000), short);
     assert_eq!(
-        (held.tenure.sent, held.tenure.lease),
+        (held.lease_term.sent, held.lease_term.lease),
         (at(0), long),
         "the answers took longer than the first step of it"
     );
     held.renewed(at(10_100), at(10_000), short);
-    assert_eq!((held.tenure.sent, held.tenure.lease), (at(10_000), short), "it is in force from here on");
+    assert_eq!((held.lease_term.sent, held.lease_term.lease), (at(10_000), short), "it is in force from here on");
     held.renewed(at(10_600), at(10_200), short);
-    assert_eq!(held.tenure.sent, at(10_200), "late, and later than what there was");
+    assert_eq!(held.lease_term.sent, at(10_200), "late, and later than what there was");
     let mut held = Held::new(LeaseTerm { value, sent: at(0), lease: LEASE, held: true }, at(0));
     held.renewed(at(820), at(100), short);
-    assert_eq!(held.tenure.sent, at(0), "both are late, and of the shorter one nothing is left");
+    assert_eq!(held.lease_term.sent, at(0), "both are late, and of the shorter one nothing is left");
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn a_term_that_no_gate_claims_is_given_back_in_time() {
 fn ignores_foreign_claim_and_repeated_role_up() {
     let mut desk = VirtualCluster::without_gates(&[A]);
     desk.run(100);
-    let life = desk.status(A).tenure.unwrap().incarnation;
+    let life = desk.status(A).lease_term.unwrap().incarnation;
     let other = crate::Incarnation { nonce: life.nonce + 1, ..life };
     desk.input(A, Input::Claimed(other));
     desk.input(A, Input::RoleUp(other));
@@ -225,7 +225,7 @@ fn a_voter_that_was_promised_to_another_is_brought_back() {
     let mut desk = VirtualCluster::led_by_a();
     // It restarts without its memory and without waiting, and the parked bid of B gets its promise.
     let register = *desk.voters[&VOTERS[0]].register();
-    let voter = Voter::new(vec![A, B], Timetable::new(LEASE), (register, VolatileState::default()), None);
+    let voter = Voter::new(vec![A, B], Timetable::new(LEASE), register, VolatileState::default(), None);
     desk.voters.insert(VOTERS[0], voter);
     desk.run(1500);
     assert!(desk.told(A).contains(&Event::Refreshed { epoch: Epoch(1) }));
@@ -257,32 +257,32 @@ fn voter_loss_and_return_are_logged_once() {
     assert!(!desk.status(A).quorum && desk.status(A).voters.iter().filter(|voter| voter.answering).count() == 1);
 }
 
-/// A client that starts anew at `ms` after `tenure` was published.
-fn restarted(tenure: LeaseTerm, ms: u64, emptied: bool) -> (Lease, Vec<Command>) {
-    let mut lease = Lease::new(config(A, &[A, B]), at(ms), A.0, 99).readopt(tenure, emptied);
+/// A client that starts anew at `ms` after `lease_term` was published.
+fn restarted(lease_term: LeaseTerm, ms: u64, emptied: bool) -> (Lease, Vec<Command>) {
+    let mut lease = Lease::new(config(A, &[A, B]), at(ms), A.0, 99).readopt(lease_term, emptied);
     let commands = lease.handle(at(ms), Input::Tick);
     (lease, commands)
 }
 
 #[test]
 fn restart_resumes_only_a_running_term() {
-    let tenure = VirtualCluster::led_by_a().published(A).unwrap();
-    let (lease, commands) = restarted(tenure, START + 2899, false);
+    let lease_term = VirtualCluster::led_by_a().published(A).unwrap();
+    let (lease, commands) = restarted(lease_term, START + 2899, false);
     assert_eq!(lease.status().phase, PhaseName::Held);
     assert!(lease.status().claimed && lease.status().role_up);
     assert!(commands.contains(&Command::Journal(Event::Readopted { epoch: Epoch(1) })));
     assert!(commands.contains(&Command::CheckFailedUnits));
-    let over = |commands: &[Command]| commands.contains(&Command::Publish(LeaseTerm { held: false, ..tenure }));
-    let (lease, commands) = restarted(tenure, START + 2900, false);
+    let over = |commands: &[Command]| commands.contains(&Command::Publish(LeaseTerm { held: false, ..lease_term }));
+    let (lease, commands) = restarted(lease_term, START + 2900, false);
     assert_eq!(lease.status().phase, PhaseName::Lost, "nine twelfths of the lease are over");
     assert!(over(&commands));
-    let (lease, commands) = restarted(tenure, START + 2100, true);
+    let (lease, commands) = restarted(lease_term, START + 2100, true);
     assert_eq!(lease.status().phase, PhaseName::Watching, "its gate has proven that nothing runs");
     assert!(over(&commands));
     assert!(
         commands.iter().any(|command| matches!(command, Command::ToVoter { message: ToVoter::Release { .. }, .. }))
     );
-    let (lease, _) = restarted(LeaseTerm { held: false, ..tenure }, START + 2100, false);
+    let (lease, _) = restarted(LeaseTerm { held: false, ..lease_term }, START + 2100, false);
     assert_eq!(lease.status().phase, PhaseName::Lost);
 }
 

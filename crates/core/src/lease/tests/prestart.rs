@@ -261,7 +261,8 @@ fn the_gate_waits_when_the_lease_of_a_dead_holder_ends() {
 fn promise_counts_as_a_read() {
     let mut desk = slow_to_stop();
     // One has just come back, and the holder dies before it has brought it in line: it promises where the other refuses.
-    desk.voters.insert(VOTERS[2], Voter::new(vec![A, B], Timetable::new(LEASE), Default::default(), None));
+    desk.voters
+        .insert(VOTERS[2], Voter::new(vec![A, B], Timetable::new(LEASE), Default::default(), Default::default(), None));
     desk.partitioned.extend([A, VOTERS[0]]);
     until_prepared(&mut desk, B);
     assert!(left(&desk, B) > LEASE / 8, "early enough to be of use");
@@ -287,7 +288,7 @@ fn a_gate_goes_again_when_the_holder_has_renewed_after_all() {
         }
         // The news of it was late; the holder itself is not heard.
         let live = Some(LiveLease { holder: A, epoch: Epoch(1), left: LEASE * 5 / 6 });
-        let message = FromVoter::State { promised: Ballot::default(), accepted: None, live, fellow: None };
+        let message = FromVoter::State { promised: Ballot::default(), accepted: None, live, peer_voter: None };
         for from in VOTERS {
             desk.input(B, Input::Voter { from, message });
         }

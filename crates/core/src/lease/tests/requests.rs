@@ -56,7 +56,7 @@ fn a_holder_in_the_middle_of_something_is_busy() {
     desk.run(500);
     assert_eq!(desk.ask(A, Some(B)), [Verdict::HolderBusy(A)], "its role is starting");
     assert_eq!(desk.ask(B, None), [Verdict::HolderBusy(A)]);
-    let life = desk.status(A).tenure.unwrap().incarnation;
+    let life = desk.status(A).lease_term.unwrap().incarnation;
     desk.input(A, Input::Claimed(life));
     desk.input(A, Input::RoleUp(life));
     assert_eq!(desk.ask(A, Some(B)), []);
@@ -262,7 +262,7 @@ fn a_role_whose_start_never_ends_can_be_moved() {
     for asks in [A, B] {
         let mut desk = VirtualCluster::without_gates(&[A, B]);
         desk.run(500);
-        desk.input(A, Input::Claimed(desk.status(A).tenure.unwrap().incarnation));
+        desk.input(A, Input::Claimed(desk.status(A).lease_term.unwrap().incarnation));
         assert_eq!(desk.ask(asks, Some(B)), [Verdict::HolderBusy(A)]);
         desk.run(15_000);
         assert_eq!(desk.phase(A), PhaseName::Held, "nothing moves by itself");

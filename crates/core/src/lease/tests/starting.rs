@@ -11,7 +11,7 @@ fn the_preferred_candidate_takes_it_at_once_and_the_other_parks_behind_it() {
     let mut desk = VirtualCluster::new(&[A, B], &[A, B], |_| {});
     desk.run(300);
     assert_eq!((desk.acquired(A), desk.phase(B)), (Some(0), PhaseName::Bidding));
-    assert_eq!(desk.status(A).tenure.map(|value| value.epoch), Some(Epoch(1)));
+    assert_eq!(desk.status(A).lease_term.map(|value| value.epoch), Some(Epoch(1)));
     assert_eq!(desk.status(B).live.map(|live| live.holder), Some(A));
 }
 
@@ -124,7 +124,7 @@ fn the_lease_moves_as_soon_as_the_voters_may_let_it() {
     desk.partitioned.insert(A);
     desk.run(3000);
     assert_eq!(desk.acquired(B), Some(last_renewal + 1200));
-    assert_eq!(desk.status(B).tenure.map(|LeaseRecord { epoch, .. }| epoch), Some(Epoch(2)));
+    assert_eq!(desk.status(B).lease_term.map(|LeaseRecord { epoch, .. }| epoch), Some(Epoch(2)));
     assert!(desk.told(A).iter().any(|event| matches!(event, Event::Lost { .. })));
 }
 
@@ -154,7 +154,7 @@ fn an_acknowledgement_of_another_ballot_makes_no_holder() {
     let now = at(1000);
     let mut lease = Lease::new(config(A, &[A]), now, 1, 1);
     lease.handle(now, Input::Standby(true));
-    let free = FromVoter::State { promised: Ballot::default(), accepted: None, live: None, fellow: None };
+    let free = FromVoter::State { promised: Ballot::default(), accepted: None, live: None, peer_voter: None };
     for from in VOTERS {
         lease.handle(now, Input::Voter { from, message: free });
     }
@@ -188,7 +188,7 @@ fn no_bid_is_parked_in_the_way_of_a_proposal_that_one_voter_has_accepted_so_far(
     let message = PeerMessage::Hello { ready, holding: None, yielding: None, pause, sent: Default::default() };
     desk.input(B, Input::Peer { from: A, message });
     let live = Some(LiveLease { holder: A, epoch: Epoch(1), left: LEASE });
-    let message = FromVoter::State { promised: Ballot::default(), accepted: None, live, fellow: None };
+    let message = FromVoter::State { promised: Ballot::default(), accepted: None, live, peer_voter: None };
     desk.input(B, Input::Voter { from: VOTERS[0], message });
     assert_eq!(desk.phase(B), PhaseName::Watching, "the two others would promise, and refuse the preferred one");
     desk.partitioned.insert(B);
