@@ -368,6 +368,9 @@ fn implicit_member_drop_in(names: &UnitNames, unit: &str) -> String {
     );
     if unit.ends_with(".service") {
         text.push_str(&format!("\n[Service]\nSlice={}\n", names.slice()));
+    } else if unit.ends_with(".target") {
+        // By default a target is ordered after the units in its PartOf=, which would form a cycle here.
+        text.push_str(&format!("Before={}\n", names.primary()));
     }
     text
 }
