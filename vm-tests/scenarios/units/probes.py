@@ -27,7 +27,7 @@ with subtest("one bad answer moves nothing"):
 
 with subtest("a package stops the service and starts it later: the probe finds nobody, and nothing moves"):
     alpha.succeed("systemctl stop nginx.service")
-    alpha.wait_until_succeeds("journalctl -o cat --no-pager | grep 'somebody has stopped a service of the role'")
+    alpha.wait_until_succeeds("journalctl -o cat --no-pager | grep 'failed while a service was manually stopped'")
     alpha.succeed("systemctl start nginx.service")
     alpha.wait_until_succeeds("systemctl is-active cluster-probe-1.service")
     assert "primary     alpha (epoch 1" in alpha.succeed("hotspare status -v || true")
