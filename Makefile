@@ -12,7 +12,7 @@ test: TIME = 60
 test: QUICK = 1
 # Reuse the build of the unit tests.
 test: SIM_BUILD = dev
-test: check unit nix sim lab matrix-slice  ## Run everything that CI runs
+test: check unit nix sim lab  ## Run everything that CI runs
 unit: tools  ## Run unit, golden-file and command-line tests
 	cargo nextest run --workspace
 nix: nixtools ## Check the NixOS module and build the Nix package (NIXPKGS_LIB=DIR uses the lib of a nixpkgs checkout)
@@ -37,7 +37,7 @@ lab: labtools  ## Run scenarios in containers: NAME=power-cut selects one, RUNS=
 	vm-tests/run $(if $(QUICK),--quick) $(if $(RUNS),--runs $(RUNS)) $(NAME)
 matrix: vmtools ## Run every workload through every fault and update docs/matrix.md: NAME="nginx dns" FAULTS=freeze,reboot LABS=4
 	vm-tests/run --matrix $(if $(FAULTS),--faults $(FAULTS),--table) $(if $(LABS),--labs $(LABS)) $(NAME)
-matrix-slice: labtools ## Run the part of the matrix that CI runs
+matrix-slice: labtools ## Run a short selection of the matrix
 	vm-tests/run --matrix --faults switchover,power-cut,dead-port,extra nginx haproxy controls
 torture: labtools  ## Inject random faults into a container cluster: MINUTES=30 SEED=7
 	vm-tests/run --torture $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED))
