@@ -50,6 +50,8 @@ let
         RemainAfterExit = true;
         ExecStartPre = lib.optional (lib.hasPrefix "/dev/" backing) "udevadm wait --timeout=90 ${lib.escapeShellArg backing}";
         ExecStart = "${lib.getExe' cfg.package "hotspare-replicate"} create ${toString arguments}";
+        # The daemon fails if it finds a blank replacement disk before this service has run.
+        ExecStartPost = "systemctl start --no-block hotspare-replicate@${volume.name}.service";
       };
     };
 in

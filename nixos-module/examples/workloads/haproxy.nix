@@ -8,7 +8,13 @@ in
 
   services.hotspare.cluster = "haproxy";
   services.hotspare.groups.default = {
-    checks = [ { http = "http://127.0.0.1/haproxy-alive"; } ];
+    checks = [
+      {
+        http = "http://127.0.0.1/haproxy-alive";
+        interval = "500ms";
+        timeout = "500ms";
+      }
+    ];
     addresses = [
       {
         address = "192.0.2.100/24";

@@ -9,7 +9,12 @@
       "poll.timer"
       "report.timer"
     ];
-    uplinks = [ { tcp = "192.0.2.4:80"; } ];
+    uplinks = [
+      {
+        tcp = "192.0.2.4:80";
+        interval = "1s";
+      }
+    ];
   };
 
   systemd.timers.poll.timerConfig.OnCalendar = "minutely";

@@ -65,6 +65,7 @@ with subtest("force restores service on a read-only /etc"):
     beta.crash()
     witness.crash()
     alpha.wait_for_unit("cluster-standby.target")
+    alpha.wait_until_fails("(hotspare status -v || true) | grep '(quorum)'")
     alpha.succeed("mount --bind -o ro /etc /etc; hotspare force --lost beta --lost witness --reason 'a fire destroyed both machines'")
     alpha.wait_for_unit("cluster-primary.target")
 
