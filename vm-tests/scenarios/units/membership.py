@@ -74,7 +74,7 @@ with subtest("nothing starts when the standby boots, and it can still take over"
 with subtest("nothing starts on a standby from which hotspare was removed"):
     output = beta.succeed("hotspare reconcile --remove")
     assert "disabled nginx.service" in output, output
-    beta.succeed("rm /usr/lib/systemd/system-generators/hotspare-generator /usr/bin/hotspare*")
+    beta.succeed("rm -r /usr/lib/systemd/system{,-generators}/hotspare* /usr/bin/hotspare*")
     beta.shutdown()
     beta.start()
     beta.wait_for_unit("multi-user.target")
