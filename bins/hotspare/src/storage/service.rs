@@ -89,10 +89,10 @@ pub fn stop_units(group: &Group) -> Result<Vec<String>, Failure> {
 }
 
 pub fn stop_group(group: &Group) -> Result<(), Failure> {
-    systemctl("stop", &[group.unit_name("primary", "target"), group.unit_name("standby", "target")])?;
+    systemctl("stop", &[group.unit_name("cluster-primary", "target"), group.unit_name("cluster-standby", "target")])?;
     // The gate stops last, once it has proved that nothing of the group is left.
     let started = Instant::now();
-    while is_running(&group.unit_name("lease", "service")) {
+    while is_running(&group.unit_name("cluster-lease", "service")) {
         if started.elapsed() > STOP_TIMEOUT {
             return Err(refusal(format!("group {} did not stop\nSee: systemctl list-jobs", group.name)));
         }
@@ -119,8 +119,8 @@ pub fn start_group(name: &str) -> Result<(), Failure> {
     let Some(group) = config.groups_of(&me).find(|group| group.name == name) else { return Ok(()) };
     let replicas = start_replicas(group);
     // Starting the standby target would demote a primary.
-    if !is_running(&group.unit_name("lease", "service")) {
-        systemctl("start", &[group.unit_name("standby", "target")])?;
+    if !is_running(&group.unit_name("cluster-lease", "service")) {
+        systemctl("start", &[group.unit_name("cluster-standby", "target")])?;
     }
     replicas
 }
