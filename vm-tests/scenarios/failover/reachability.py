@@ -85,3 +85,8 @@ with subtest("a newly applied probe is pending, and the status stays OK"):
     time.sleep(5)
     wait_for(HEALTHY)
     assert "pending" in beta.succeed("hotspare status")
+
+with subtest("the start and the end of an outage are journal events"):
+    events = alpha.succeed("hotspare events --json") + beta.succeed("hotspare events --json")
+    for message_id in ("95c65934293e466788c6fed93c0f840b", "399876f6921042d699f6d525b54952f8"):
+        assert message_id in events, message_id
