@@ -1,6 +1,6 @@
 # What clients are told about data on a volume is what one register would have told them, whichever node answers: handed over, killed, without
 # power, cut off, frozen, while it waits for a standby that is gone (R1). The same checker refuses the same history with one answer changed.
-# lab-config: volume "data" { backing "/var/lib/data.img"; frontend "socket"; }; unit "register.service"
+# lab-config: volume "data" { backing "/var/lib/data.img"; frontend "socket"; }; unit "register.service"; outage-budget "6s"
 from volumes import REGISTER, make_copies, registers_are_linearizable, wait_equal, watch_registers
 
 make_copies(alpha, beta, user="register", unit=REGISTER)
@@ -40,11 +40,6 @@ with subtest("the primary stands still, and wakes up when another one leads"):
     beta.freeze()
     alpha.wait_for_unit("cluster-up.service")
     beta.thaw()
-    # The gate reboots the node unless all processes exit within 75 ms, which the device server can miss on a busy host.
-    if beta.execute("until systemctl -q is-active cluster-standby.target; do sleep 0.1; done; sleep 1", timeout=30)[0] != 0:
-        beta.wait_for_shutdown()
-        beta.start()
-        beta.succeed("journalctl -o cat -u cluster-lease | grep 'rebooting now'")
     wait_equal(alpha, beta)
 
 with subtest("the standby is cut off, and the primary loses its power while it waits for it: what only its disk has nobody was told"):
