@@ -178,9 +178,9 @@ pub fn register(bytes: &[u8]) -> bool {
     const OWNER: u64 = 7;
     let _ = read(bytes, OWNER);
     // Correct the header and checksum so that the fuzzer reaches the rest of the decoder.
-    let mut mended = bytes.to_vec();
-    mended.resize(BYTES, 0);
-    for copy in mended.chunks_mut(SLOT / 2) {
+    let mut repaired = bytes.to_vec();
+    repaired.resize(BYTES, 0);
+    for copy in repaired.chunks_mut(SLOT / 2) {
         copy[..8].copy_from_slice(b"hotspreg");
         copy[8..12].copy_from_slice(&REGISTER_VERSION.to_be_bytes());
         copy[12..20].copy_from_slice(&OWNER.to_be_bytes());
@@ -194,7 +194,7 @@ pub fn register(bytes: &[u8]) -> bool {
             copy[end + 16..end + 24].copy_from_slice(&sum);
         }
     }
-    let Ok((sequence, kept)) = read(&mended, OWNER) else { return false };
+    let Ok((sequence, kept)) = read(&repaired, OWNER) else { return false };
     if sequence > 0 {
         let (place, bytes) = slot(sequence, OWNER, &kept);
         let mut again = vec![0; BYTES];

@@ -236,10 +236,10 @@ impl Model for Copies {
             state.log[usize::from(node)] & state.acked == state.acked
         }
         vec![
-            Property::always("I4 whoever may lead has what was acknowledged", |_, state: &State| {
+            Property::always("I4 in-sync replicas have all acknowledged writes", |_, state: &State| {
                 (0..NODES).filter(|node| state.chosen.set & only(*node) != 0).all(|node| whole(state, node))
             }),
-            Property::always("I5 whoever leads has what was acknowledged before", |_, state: &State| {
+            Property::always("I5 the primary has all acknowledged writes", |_, state: &State| {
                 let newest = state.leads.iter().flatten().map(|leads| leads.epoch).max();
                 (0..NODES)
                     .filter(|node| state.leads[usize::from(*node)].is_some_and(|leads| Some(leads.epoch) == newest))

@@ -126,7 +126,7 @@ fn register(limit: Duration) -> bool {
     well &= exhaust(&replaced(Replace::RIGHT, 3, 0, 0), &[joins, "the lease moves by expiry"], limit);
     for (what, replace) in [
         ("the wait of V8", Replace { waits: false, ..Replace::RIGHT }),
-        ("V8's second fellow", Replace { words: 1, ..Replace::RIGHT }),
+        ("V8's second peer", Replace { words: 1, ..Replace::RIGHT }),
         ("V8's newest value", Replace { takes_value: false, ..Replace::RIGHT }),
         ("H10 (promises count for ever)", Replace { promises_end: false, ..Replace::RIGHT }),
     ] {

@@ -269,7 +269,7 @@ impl Lease {
         let holder = newest.map(|live| live.holder);
         match answer {
             SwitchoverReply::Granted => pending.granted = Some(newest.map_or(Epoch(0), |live| live.epoch)),
-            SwitchoverReply::NotHolder if pending.granted.is_none() => {} // it changed meanwhile: ask whoever holds now
+            SwitchoverReply::NotHolder if pending.granted.is_none() => {} // retry with the new holder
             SwitchoverReply::NotHolder => self.refuse_request(Verdict::Lost),
             SwitchoverReply::Busy if pending.granted.is_some() => {
                 self.refuse_request(Verdict::FlushFailed(holder.unwrap_or(to)))

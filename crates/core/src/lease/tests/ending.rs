@@ -311,7 +311,7 @@ fn a_pause_drops_a_bid_and_not_a_request() {
     desk.input(B, Input::Request(crate::lease::Request { id: 1, to: None, ask: false }));
     assert_eq!(desk.phase(B), PhaseName::Bidding);
     desk.input(B, Input::Pause(true));
-    assert_eq!(desk.phase(B), PhaseName::Bidding, "somebody wants it");
+    assert_eq!(desk.phase(B), PhaseName::Bidding, "a request is open");
 }
 
 #[test]

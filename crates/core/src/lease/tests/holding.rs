@@ -92,7 +92,7 @@ fn a_shorter_lease_that_is_over_before_it_begins_does_not_end_a_longer_one() {
         "the answers took longer than the first step of it"
     );
     held.renewed(at(10_100), at(10_000), short);
-    assert_eq!((held.lease_term.sent, held.lease_term.lease), (at(10_000), short), "it is in force from here on");
+    assert_eq!((held.lease_term.sent, held.lease_term.lease), (at(10_000), short), "the shorter lease is active");
     held.renewed(at(10_600), at(10_200), short);
     assert_eq!(held.lease_term.sent, at(10_200), "late, and later than what there was");
     let mut held = Held::new(LeaseTerm { value, sent: at(0), lease: LEASE, held: true }, at(0));

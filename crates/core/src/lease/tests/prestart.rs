@@ -191,7 +191,7 @@ fn a_role_that_is_stopped_by_hand_is_announced_to_the_next_once() {
     desk.input(A, Input::Standby(true));
     assert_eq!(prepared(&desk, B), 1);
     gate_comes(&mut desk, B);
-    desk.input(A, Input::Standby(false)); // somebody has started it again
+    desk.input(A, Input::Standby(false)); // an operator restarted it
     desk.run(700);
     assert_eq!(desk.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((B, Verdict::Lost)));
     desk.input(B, Input::Standby(true));

@@ -195,7 +195,7 @@ fn a_granted_request_is_lost_when_a_third_takes_over_and_one_that_was_not_grante
     desk.input(C, Input::Request(Request { id: 9, to: None, ask: true }));
     let answer = PeerMessage::Answer { request: 9, verdict: SwitchoverReply::NotHolder };
     desk.input(C, Input::Peer { from: A, message: answer });
-    assert!(desk.leases[&C].pending.is_some(), "it asks whoever holds now");
+    assert!(desk.leases[&C].pending.is_some(), "it asks the current holder");
     let stranger = PeerMessage::Answer { request: 8, verdict: SwitchoverReply::Busy };
     desk.input(C, Input::Peer { from: A, message: stranger });
     assert!(desk.leases[&C].pending.is_some(), "the answer to another wish");
