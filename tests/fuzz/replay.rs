@@ -6,8 +6,8 @@ use std::path::Path;
 
 /// Returns the number of inputs for `target` and how many of them reach its end.
 fn play(target: &str, body: impl Fn(&[u8]) -> bool) -> (usize, usize) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus").join(target);
-    let files = std::fs::read_dir(&folder).expect("a folder").map(|entry| entry.expect("readable").path());
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus").join(target);
+    let files = std::fs::read_dir(&directory).expect("a folder").map(|entry| entry.expect("readable").path());
     let inputs: Vec<Vec<u8>> = files.map(|file| std::fs::read(file).expect("readable")).collect();
     let through = inputs.iter().filter(|input| body(input)).count();
     (inputs.len(), through)

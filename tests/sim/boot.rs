@@ -80,7 +80,8 @@ impl World {
             // As in bins/leased, a term without a claim has no gate, and one with a stop proof has ended.
             part.lease = Some(match part.page {
                 Some(lease_term) => {
-                    let proven = part.proof.is_some_and(|(life, _)| life == lease_term.value.incarnation);
+                    let proven =
+                        part.proof.is_some_and(|(incarnation_id, _)| incarnation_id == lease_term.value.incarnation);
                     lease.readopt(lease_term, proven || part.claim.is_none())
                 }
                 None => lease,

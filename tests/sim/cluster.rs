@@ -47,7 +47,7 @@ pub enum SimEvent {
         group: usize,
         boot: u64,
     },
-    LookForFailures {
+    CheckFailedUnits {
         node: usize,
         group: usize,
         boot: u64,
@@ -91,14 +91,14 @@ pub enum SimEvent {
         frame: crate::data::Frame,
     },
     /// A fence agent is done.
-    Shot {
+    FenceAction {
         by: usize,
         boot: u64,
         group: usize,
         target: FenceProof,
         outcome: u64,
     },
-    ShotTold {
+    FenceResult {
         by: usize,
         boot: u64,
         group: usize,
@@ -274,11 +274,11 @@ impl World {
                     crate::faults::restart_voter(self, node);
                 }
             }
-            SimEvent::LookForFailures { node, group, boot } => self.scan_failed_units((node, group), boot),
+            SimEvent::CheckFailedUnits { node, group, boot } => self.scan_failed_units((node, group), boot),
             SimEvent::OperatorHelps { node, group } => {
                 let leads = |node: &Node| node.parts[group].phase() == Some(PhaseName::Held);
-                let abstains = self.nodes[node].parts[group].backoff_until > self.now;
-                if abstains && !self.nodes.iter().any(leads) {
+                let backs_off = self.nodes[node].parts[group].backoff_until > self.now;
+                if backs_off && !self.nodes.iter().any(leads) {
                     self.operator_asks(node, group, None);
                 }
             }
@@ -287,8 +287,10 @@ impl World {
             SimEvent::PowerOn(node) => self.power_on(node),
             SimEvent::Write { node, group, boot } => self.write(node, group, boot),
             SimEvent::Data { from, to, group, boots, frame } => self.data((from, to), group, boots, frame),
-            SimEvent::Shot { by, boot, group, target, outcome } => self.shot((by, boot), group, target, outcome),
-            SimEvent::ShotTold { by, boot, group, target, proven } => {
+            SimEvent::FenceAction { by, boot, group, target, outcome } => {
+                self.fence_action((by, boot), group, target, outcome)
+            }
+            SimEvent::FenceResult { by, boot, group, target, proven } => {
                 self.report_fence_result((by, boot), group, target, proven);
             }
             SimEvent::StartLease { node, boot } => self.start_lease(node, boot),
@@ -433,7 +435,7 @@ impl World {
         self.depth -= 1;
         let units = self.units.clone();
         let part = &mut self.nodes[node].parts[group];
-        part.could = part.could_lead(&units);
+        part.could = part.could_take_over(&units);
     }
 
     pub fn wake_lease_at(&mut self, node: usize, group: usize, when: u64) {
@@ -499,10 +501,10 @@ impl World {
             }
             Command::CheckFailedUnits => {
                 let (boot, delay) = (self.nodes[node].boot, self.rng.below(ms(50)));
-                self.at(self.now + delay, SimEvent::LookForFailures { node, group, boot });
+                self.at(self.now + delay, SimEvent::CheckFailedUnits { node, group, boot });
             }
             Command::Copies(copies) => self.copies(node, group, copies),
-            Command::Fence(target) => self.shoot(node, group, target),
+            Command::Fence(target) => self.start_fence(node, group, target),
             Command::PersistPause(pause) => self.nodes[node].parts[group].pause = pause,
             Command::Journal(event) => self.journal(node, group, event),
         }
@@ -529,7 +531,8 @@ impl World {
             }
             CoreEvent::Readopted { .. } => {
                 let part = &self.nodes[node].parts[group];
-                let over = part.proof.map(|(life, _)| life) == part.page.map(|page| page.value.incarnation);
+                let over = part.proof.map(|(incarnation_id, _)| incarnation_id)
+                    == part.page.map(|page| page.value.incarnation);
                 assert!(!over, "readopts_the_living: node {node} takes up a tenure that is proven over");
                 assert!(!self.nodes[node].past_belief(group, self.now), "readopts_the_living: node {node}, past U");
             }

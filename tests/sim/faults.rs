@@ -39,7 +39,7 @@ pub fn inject(world: &mut World) {
         21 => kill_and_restart(world, victim, group),
         22 => boot_job(world, any, group),
         28 => fails_while_paused(world, victim, group),
-        29 => kill_unheard(world, victim, group, lease),
+        29 => kill_unreported(world, victim, group, lease),
         25 => impostor(world, any),
         27 => fill_run(world, victim, group),
         26 => world.nodes[victim].parts[group].gate_broken_until = world.now + lease * 15,
@@ -227,7 +227,7 @@ fn kill_and_restart(world: &mut World, node: usize, group: usize) {
 }
 
 /// Kills the gate while the lease client is stopped and cannot receive the stop proof.
-fn kill_unheard(world: &mut World, node: usize, group: usize, lease: u64) {
+fn kill_unreported(world: &mut World, node: usize, group: usize, lease: u64) {
     stop_process(world, node, lease);
     kill_gate(world, node, group);
 }
@@ -291,9 +291,9 @@ pub fn rejoin(world: &mut World, node: usize, group: usize) {
     let off = !manager.is_active(units.primary) && !manager.is_active(units.standby);
     let idle = [units.primary, units.standby, units.gate].into_iter().all(|unit| !manager.has_job(unit));
     let booted = manager.state(units.multi_user) == State::Active && manager.state(units.enter) == State::Active;
-    let told = world.nodes[node].parts[group].stopped_by_operator;
+    let reported = world.nodes[node].parts[group].stopped_by_operator;
     let settled = off && idle && booted && manager.state(units.gate) != State::Deactivating;
-    assert!(told || !settled || !awake(world, node), "off_only_by_wish: node {node} is off, and nobody stopped it");
+    assert!(reported || !settled || !awake(world, node), "off_only_by_wish: node {node} is off, and nobody stopped it");
     if awake(world, node) && off && manager.state(units.multi_user) == State::Active {
         world.job((node, group), units.standby, Kind::Start, Mode::Fail);
     }

@@ -19,21 +19,21 @@ impl World {
     }
 
     /// Starts a fence action.
-    pub fn shoot(&mut self, by: usize, group: usize, target: FenceProof) {
+    pub fn start_fence(&mut self, by: usize, group: usize, target: FenceProof) {
         crate::invariants::only_the_eligible_shoot::check(self, by, group);
         self.begin_fence_action(by, group, target);
     }
 
     pub fn begin_fence_action(&mut self, by: usize, group: usize, target: FenceProof) {
         self.log(|| format!("node {by}.{group}: shoots {target:?}"));
-        self.stats.shots += 1;
+        self.stats.fence_actions += 1;
         let (boot, takes) = (self.nodes[by].boot, self.rng.below(span(self.profile.lease)));
         let outcome = self.rng.below(6);
-        self.at(self.now + takes, SimEvent::Shot { by, boot, group, target, outcome });
+        self.at(self.now + takes, SimEvent::FenceAction { by, boot, group, target, outcome });
     }
 
     /// The agent is done: it failed (0), had an effect that it could not confirm (1), or has the proof.
-    pub fn shot(&mut self, (by, boot): (usize, u64), group: usize, target: FenceProof, outcome: u64) {
+    pub fn fence_action(&mut self, (by, boot): (usize, u64), group: usize, target: FenceProof, outcome: u64) {
         if outcome != 0 {
             self.power_off(index(target.node));
         }
@@ -46,7 +46,7 @@ impl World {
         }
         // Reading the state back is slow, and the node may be powered on meanwhile.
         let after = self.rng.below(span(self.profile.lease) * 6);
-        self.at(self.now + after, SimEvent::ShotTold { by, boot, group, target, proven });
+        self.at(self.now + after, SimEvent::FenceResult { by, boot, group, target, proven });
     }
 
     /// Delivers the result to the node that requested the fence action.
@@ -57,7 +57,7 @@ impl World {
             return;
         }
         if self.now < goes_on {
-            return self.at(goes_on + 1, SimEvent::ShotTold { by, boot, group, target, proven });
+            return self.at(goes_on + 1, SimEvent::FenceResult { by, boot, group, target, proven });
         }
         self.log(|| format!("node {by}.{group}: the shot at {:?} is proven: {proven}", index(target.node)));
         self.lease(by, group, Input::FenceEnded { target, proven });

@@ -26,7 +26,10 @@ pub fn overdue(part: &GroupState, now: Timestamp) -> Option<Input> {
     let unclaimed = !part.shell.attached && part.claim.is_none();
     if let Some(page) = part.page.filter(|page| unclaimed && waits(page)) {
         let incarnation = page.value.incarnation;
-        let how = part.proof.filter(|(life, _)| *life == incarnation).map_or(GateOutcome::Died, |(_, how)| how);
+        let how = part
+            .proof
+            .filter(|(incarnation_id, _)| *incarnation_id == incarnation)
+            .map_or(GateOutcome::Died, |(_, how)| how);
         return (!out(ModelFault::ClaimNotMissed)).then_some(Input::StopProof { incarnation, how });
     }
     let (since, lease_term) = (part.gate_gone()?, part.page?);

@@ -151,7 +151,7 @@ const OWNER: u64 = 1;
 /// The gate process of a lease term.
 #[derive(Clone, Copy, Debug)]
 pub struct Gate {
-    pub life: Incarnation,
+    pub incarnation_id: Incarnation,
     pub serial: u64,
 }
 
@@ -194,7 +194,7 @@ pub struct GroupState {
     pub populated: Vec<Unit>,
     pub address: bool,
     /// The incarnation in which the running units were started.
-    pub life: Option<Incarnation>,
+    pub incarnation_id: Option<Incarnation>,
     pub keeper_runs: bool,
     /// A serial number for each unit's jobs, used to discard stale events.
     pub begun: BTreeMap<Unit, u64>,
@@ -261,7 +261,7 @@ impl GroupState {
             gate: None,
             populated: Vec::new(),
             address: false,
-            life: None,
+            incarnation_id: None,
             keeper_runs: false,
             begun: BTreeMap::new(),
             serial: 0,
@@ -291,7 +291,7 @@ impl GroupState {
 
     /// Publishes the lease state on the lease page.
     pub fn show(&mut self, lease_term: LeaseTerm) {
-        let end = lease_term.sent.plus(Timetable::new(lease_term.lease).believed());
+        let end = lease_term.sent.plus(Timetable::new(lease_term.lease).holder_validity());
         let goes_on = self.page.is_some_and(|page| page.value.incarnation == lease_term.value.incarnation);
         self.shown.retain(|known| goes_on && !end.both_past(*known));
         self.shown.push(end);
@@ -300,8 +300,8 @@ impl GroupState {
 
     /// When the gate of this very lease term hung up.
     pub fn gate_gone(&self) -> Option<Timestamp> {
-        let life = self.page?.value.incarnation;
-        let bound = |gone: &Incarnation| *gone == life || out(ModelFault::OldGateHauntsNewTenure);
+        let incarnation_id = self.page?.value.incarnation;
+        let bound = |gone: &Incarnation| *gone == incarnation_id || out(ModelFault::OldGateHauntsNewTenure);
         self.shell.gone.filter(|(gone, _)| bound(gone)).map(|(_, since)| since)
     }
 
@@ -315,7 +315,7 @@ impl GroupState {
     }
 
     /// H0: returns whether the node is a standby or has a gate that is waiting or about to start.
-    pub fn could_lead(&self, units: &Units) -> bool {
+    pub fn could_take_over(&self, units: &Units) -> bool {
         let waits = self.manager.state(units.gate) == State::Activating;
         let comes = self.ordered || (self.prepared && self.manager.has_job(units.primary));
         self.manager.is_active(units.standby) || waits || comes
@@ -428,7 +428,7 @@ impl Node {
     pub fn gate_must_kill(&self, group: usize, now: u64) -> bool {
         let part = &self.parts[group];
         let (Some(gate), Some(page)) = (&part.gate, &part.page) else { return false };
-        let over = page.value.incarnation != gate.life || !page.held;
+        let over = page.value.incarnation != gate.incarnation_id || !page.held;
         let late = self.clock.read(now).any_past(page.sent.plus(Timetable::new(page.lease).kill()));
         over || (late && !crate::seeded::out(crate::seeded::ModelFault::GateIgnoresDeadline))
     }
@@ -436,16 +436,15 @@ impl Node {
     /// Whether this node believes at `now` that it may act.
     pub fn believes(&self, group: usize, now: u64) -> Option<Incarnation> {
         let page = self.parts[group].page.as_ref().filter(|page| self.powered && page.held)?;
-        let end = page.sent.plus(Timetable::new(page.lease).believed());
+        let end = page.sent.plus(Timetable::new(page.lease).holder_validity());
         (!self.clock.read(now).any_past(end)).then_some(page.value.incarnation)
     }
 
     /// Returns whether the last granted round has expired.
     pub fn past_belief(&self, group: usize, now: u64) -> bool {
-        self.parts[group]
-            .page
-            .as_ref()
-            .is_none_or(|page| self.clock.read(now).any_past(page.sent.plus(Timetable::new(page.lease).believed())))
+        self.parts[group].page.as_ref().is_none_or(|page| {
+            self.clock.read(now).any_past(page.sent.plus(Timetable::new(page.lease).holder_validity()))
+        })
     }
 
     /// Returns whether every deadline published in this term has passed.

@@ -204,7 +204,7 @@ impl World {
                 self.settle(node, group);
             }
             Step::GateAsks { tries } => self.gate_asks(node, group, tries),
-            Step::GateOpens(life) => self.gate_opens(node, group, life),
+            Step::GateOpens(incarnation_id) => self.gate_opens(node, group, incarnation_id),
             Step::Proves { how, refused, own, began } => self.proves(node, group, unit, (how, refused, own, began)),
         }
     }
@@ -241,9 +241,9 @@ impl World {
         }
         self.nodes[node].parts[group].manager.started(&units.graph, unit, well);
         if unit == units.up && well {
-            let life = self.nodes[node].parts[group].page.map(|page| page.value.incarnation);
-            if let Some(life) = life {
-                self.lease(node, group, Input::RoleUp(life));
+            let incarnation_id = self.nodes[node].parts[group].page.map(|page| page.value.incarnation);
+            if let Some(incarnation_id) = incarnation_id {
+                self.lease(node, group, Input::RoleUp(incarnation_id));
             }
         }
         if units.give_up.contains(&unit) {
@@ -265,7 +265,7 @@ impl World {
         if self.now < goes_on && self.nodes[node].parts[group].lease.is_some() {
             // A stopped daemon finds the message in its socket, and a restarted one queries systemd.
             let boot = self.nodes[node].boot;
-            return self.at(goes_on + 1, SimEvent::LookForFailures { node, group, boot });
+            return self.at(goes_on + 1, SimEvent::CheckFailedUnits { node, group, boot });
         }
         let gate_gone = self.nodes[node].parts[group].gate_gone().is_some();
         if !gate_gone {
@@ -308,11 +308,11 @@ impl World {
         }
         let held = part.page.filter(|page| page.held && lease.phase() == PhaseName::Held);
         if let Some(page) = held {
-            let life = page.value.incarnation;
+            let incarnation_id = page.value.incarnation;
             (part.shell.attached, part.shell.gone, part.take) = (true, None, false);
-            self.lease(node, group, Input::Claimed(life));
+            self.lease(node, group, Input::Claimed(incarnation_id));
             let delay = self.gate_delay();
-            return self.step_in((node, group), units.gate, delay, Step::GateOpens(life));
+            return self.step_in((node, group), units.gate, delay, Step::GateOpens(incarnation_id));
         }
         let expects = lease.expects();
         (part.take, part.prepared, part.ordered) = (false, false, false);
@@ -343,11 +343,11 @@ impl World {
         part.shell.waiting = None;
         match (verdict, part.page) {
             (Verdict::Held(_), Some(page)) if page.held => {
-                let life = page.value.incarnation;
+                let incarnation_id = page.value.incarnation;
                 (part.shell.attached, part.shell.gone, part.take) = (true, None, false);
-                self.lease(node, group, Input::Claimed(life));
+                self.lease(node, group, Input::Claimed(incarnation_id));
                 let (gate, delay) = (self.units.gate, self.gate_delay());
-                self.step_in((node, group), gate, delay, Step::GateOpens(life));
+                self.step_in((node, group), gate, delay, Step::GateOpens(incarnation_id));
             }
             _ => self.gate_fails(node, group, true),
         }
@@ -369,18 +369,18 @@ impl World {
         self.prove_in((node, group), gate, if refused { GateOutcome::Died } else { GateOutcome::Expired }, refused);
     }
 
-    fn gate_opens(&mut self, node: usize, group: usize, life: Incarnation) {
+    fn gate_opens(&mut self, node: usize, group: usize, incarnation_id: Incarnation) {
         let stamp = self.nodes[node].clock.read(self.now);
         let part = &mut self.nodes[node].parts[group];
-        part.claim = Some(Some(life));
-        let open = part.page.filter(|page| page.held && page.value.incarnation == life);
+        part.claim = Some(Some(incarnation_id));
+        let open = part.page.filter(|page| page.held && page.value.incarnation == incarnation_id);
         let open = open.filter(|page| {
             let late = stamp.any_past(page.sent.plus(Timetable::new(page.lease).begin_stop()));
             !late || out(ModelFault::GateOpensLate)
         });
         if let Some(page) = open {
             self.nodes[node].parts[group].started_by_operator = false;
-            let late = stamp.any_past(page.sent.plus(Timetable::new(page.lease).believed()));
+            let late = stamp.any_past(page.sent.plus(Timetable::new(page.lease).holder_validity()));
             assert!(!late, "opens_in_time: the gate of node {node} opens on a deadline that is past");
             assert!(!self.nodes[node].parts[group].acts(), "opens_in_time: something of a former life runs on {node}");
         }
@@ -391,9 +391,9 @@ impl World {
         let units = self.units.clone();
         let part = &mut self.nodes[node].parts[group];
         let serial = part.begun[&units.gate];
-        part.gate = Some(Gate { life, serial });
+        part.gate = Some(Gate { incarnation_id, serial });
         part.manager.open = true;
-        part.life = Some(life);
+        part.incarnation_id = Some(incarnation_id);
         part.manager.started(&units.graph, units.gate, true);
         self.log(|| format!("node {node}.{group}: the gate is open"));
         let look = self.nodes[node].next_gate_poll(group, self.now);
@@ -481,18 +481,18 @@ impl World {
         }
         let part = &mut self.nodes[node].parts[group];
         // Without a claim there is nothing to prove: the other of the two did it, or no gate was ever here.
-        let life = part.claim.take().and_then(|claim| {
+        let incarnation_id = part.claim.take().and_then(|claim| {
             let on_page = part.page.filter(|page| !refused || !page.held).map(|page| page.value.incarnation);
             claim.or(on_page)
         });
-        if let Some(life) = life {
-            let how = part.proof.filter(|(known, _)| *known == life).map_or(how, |(_, how)| how);
-            part.proof = Some((life, how));
+        if let Some(incarnation_id) = incarnation_id {
+            let how = part.proof.filter(|(known, _)| *known == incarnation_id).map_or(how, |(_, how)| how);
+            part.proof = Some((incarnation_id, how));
             self.log(|| format!("node {node}.{group}: proven ({how:?})"));
             crate::invariants::proof_is_true::check(self, node, group);
             self.nodes[node].parts[group].shell.gone = None;
             self.nodes[node].parts[group].shell.attached = false;
-            self.lease(node, group, Input::StopProof { incarnation: life, how });
+            self.lease(node, group, Input::StopProof { incarnation: incarnation_id, how });
         }
         let manager = &mut self.nodes[node].parts[group].manager;
         if own {

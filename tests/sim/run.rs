@@ -22,7 +22,7 @@ pub struct Stats {
     /// Acknowledged writes. The next fields count in-sync set changes and fence actions.
     pub writes: u64,
     pub sets: u64,
-    pub shots: u64,
+    pub fence_actions: u64,
     pub fsyncs: u64,
     pub answers: u64,
     /// Simulated time, in seconds.
@@ -41,7 +41,7 @@ impl Stats {
         self.rejoined += other.rejoined;
         self.writes += other.writes;
         self.sets += other.sets;
-        self.shots += other.shots;
+        self.fence_actions += other.fence_actions;
         self.fsyncs += other.fsyncs;
         self.answers += other.answers;
         self.seconds += other.seconds;
@@ -60,13 +60,13 @@ impl std::fmt::Display for Stats {
             rejoined,
             writes,
             sets,
-            shots,
+            fence_actions,
             fsyncs,
             seconds,
             ..
         } = self;
         write!(f, "runs {runs}, failovers {acquisitions}, faults {faults}, crashes {crashes}, kills {kills}, ")?;
-        write!(f, "voters replaced {rejoined}, shots {shots}, writes {writes}, sets of copies {sets}, ")?;
+        write!(f, "voters replaced {rejoined}, shots {fence_actions}, writes {writes}, sets of copies {sets}, ")?;
         write!(f, "fsyncs {fsyncs}, events {events}, hours {};", seconds / 3600)
     }
 }

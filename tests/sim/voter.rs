@@ -84,7 +84,7 @@ impl World {
         let stamp = self.nodes[node].clock.read(self.now);
         let part = &mut self.nodes[node].parts[group];
         let only_promise = part.register.accepted == register.accepted;
-        let longer = part.voter.as_ref().is_some_and(|voter| voter.owes_longer(stamp));
+        let longer = part.voter.as_ref().is_some_and(|voter| voter.has_longer_grant(stamp));
         if !only_promise {
             // The new value's lease replaces the old one once the reply is sent.
             part.owes.take_if(|((holder, _), _)| register.accepted.is_none_or(|(_, value)| value.holder != *holder));
@@ -113,10 +113,10 @@ impl World {
         }
         let (candidates, table) = (self.candidates(), self.timetable(node));
         let stamp = self.nodes[node].clock.read(self.now);
-        let fellow_boot = self.nodes.get(1 - node.min(1)).map_or(0, |peer_voter| peer_voter.boot);
+        let peer_voter_boot = self.nodes.get(1 - node.min(1)).map_or(0, |peer_voter| peer_voter.boot);
         for group in 0..self.profile.groups {
             let part = &mut self.nodes[node].parts[group];
-            let told = part.register;
+            let reported = part.register;
             let kept = match part.open_disk() {
                 Ok(kept) => kept,
                 Err(why) => {
@@ -125,7 +125,7 @@ impl World {
                     continue;
                 }
             };
-            crate::invariants::registers_grow::check(&told, &kept.register);
+            crate::invariants::registers_grow::check(&reported, &kept.register);
             let list = self.list(node);
             if kept.stage == JoinStage::Joined && !list.is_compatible(kept.voters) {
                 self.log(|| format!("node {node}.{group}: does not vote: its register names other voters"));
@@ -137,7 +137,7 @@ impl World {
                 self.ledger[group].note((node, self.now), ballot, value, hotspare_core::majority(self.profile.voters));
             }
             let part = &mut self.nodes[node].parts[group];
-            let owed = Timetable::new(kept.lease.max(table.lease));
+            let active_grant = Timetable::new(kept.lease.max(table.lease));
             let alone = self.profile.fence_votes;
             let returns =
                 alone && part.memory.is_none() && kept.stage == JoinStage::Joined && !out(ModelFault::VotesUnjoined);
@@ -151,11 +151,11 @@ impl World {
                 }
                 let began = if kept.boot == boot { stamp } else { Timestamp::default() };
                 let part = &mut self.nodes[node].parts[group];
-                part.owed_until = returns.then(|| began.plus(owed.quarantine()));
-                part.disk_lease = owed.lease;
+                part.owed_until = returns.then(|| began.plus(active_grant.quarantine()));
+                part.disk_lease = active_grant.lease;
                 if returns {
                     // Every start rewrites the register, which repairs a corrupt byte.
-                    part.disk.write(&StoredRegister { boot, lease: owed.lease, ..kept }, SLOT);
+                    part.disk.write(&StoredRegister { boot, lease: active_grant.lease, ..kept }, SLOT);
                 }
                 self.nodes[node].parts[group].joining = Some(joining);
                 self.wake_voter_at(node, group, self.now);
@@ -164,16 +164,16 @@ impl World {
             let quarantine = match part.memory {
                 Some(_) => None,
                 None if out(ModelFault::MemoryForgotten) => None,
-                None if kept.boot == boot => Some(stamp.plus(owed.quarantine())),
-                None => Some(Timestamp::default().plus(owed.quarantine())),
+                None if kept.boot == boot => Some(stamp.plus(active_grant.quarantine())),
+                None => Some(Timestamp::default().plus(active_grant.quarantine())),
             };
-            part.disk_lease = owed.lease;
-            part.disk.write(&StoredRegister { boot, lease: owed.lease, ..kept }, SLOT);
+            part.disk_lease = active_grant.lease;
+            part.disk.write(&StoredRegister { boot, lease: active_grant.lease, ..kept }, SLOT);
             let memory = part.memory.filter(|_| !out(ModelFault::MemoryForgotten)).unwrap_or_default();
             let mut voter = Voter::new(candidates.clone(), table, kept.register, memory, quarantine);
             if alone {
-                let heard = out(ModelFault::VotesUnjoined).then_some(fellow_boot);
-                voter = voter.with_fence_vote(id(1 - node), heard.filter(|_| part.memory.is_none()));
+                let last_seen = out(ModelFault::VotesUnjoined).then_some(peer_voter_boot);
+                voter = voter.with_fence_vote(id(1 - node), last_seen.filter(|_| part.memory.is_none()));
             }
             part.memory = Some(*voter.memory());
             part.voter = Some(voter);
@@ -192,9 +192,9 @@ impl World {
 
     fn keep(&mut self, node: usize, group: usize, stage: JoinStage, register: Register) {
         let (candidates, table, boot) = (self.candidates(), self.timetable(node), self.nodes[node].boot);
-        let owed = self.nodes[node].parts[group].owed_until;
+        let active_grant = self.nodes[node].parts[group].owed_until;
         let voters = Some(self.list(node).digest());
-        let lease = if owed.is_some() { self.nodes[node].parts[group].disk_lease } else { table.lease };
+        let lease = if active_grant.is_some() { self.nodes[node].parts[group].disk_lease } else { table.lease };
         self.stats.fsyncs += 1;
         // A corrupt byte plus a torn write is a double fault that makes the register unusable. That case is tested
         // separately.
@@ -214,10 +214,10 @@ impl World {
         // A new recorded holder ends any forgotten lease of its predecessor.
         part.owes.take_if(|((holder, _), _)| register.accepted.is_some_and(|(_, value)| value.holder != *holder));
         let peer_voter = id(1 - node.min(1));
-        let heard = part.joining.take().and_then(|joining| joining.boot_of(peer_voter));
+        let last_seen = part.joining.take().and_then(|joining| joining.boot_of(peer_voter));
         let mut voter = Voter::new(candidates, table, register, VolatileState::default(), part.owed_until.take());
         if self.profile.fence_votes {
-            voter = voter.with_fence_vote(peer_voter, heard);
+            voter = voter.with_fence_vote(peer_voter, last_seen);
         }
         part.memory = Some(*voter.memory());
         part.voter = Some(voter);

@@ -161,7 +161,7 @@ fn answer(wire: &TcpStream, device: &str, turns: &[Mutex<u64>]) -> io::Result<()
     wire.set_nodelay(true)?;
     let direct =
         |write: bool| OpenOptions::new().read(true).write(write).custom_flags(OFlag::O_DIRECT.bits()).open(device);
-    let (mut disk, mut life) = (direct(false)?, 0);
+    let (mut disk, mut incarnation_id) = (direct(false)?, 0);
     loop {
         let request = Request::receive(wire)?;
         // Serialise each client's requests, including those from a closed connection.
@@ -169,15 +169,15 @@ fn answer(wire: &TcpStream, device: &str, turns: &[Mutex<u64>]) -> io::Result<()
             turns.get(usize::try_from(request.client).unwrap_or(usize::MAX)).ok_or(io::ErrorKind::InvalidData)?;
         let mut newest = turn.lock().expect("not poisoned");
         if request.act == Operation::Begin {
-            life = request.number;
+            incarnation_id = request.number;
             if request.client > 0 {
                 disk = direct(true)?;
             }
         }
-        if life < *newest {
+        if incarnation_id < *newest {
             return Ok(());
         }
-        *newest = life;
+        *newest = incarnation_id;
         let said = act(&disk, device, request)?;
         drop(newest);
         let mut wire = wire;

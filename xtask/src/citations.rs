@@ -48,7 +48,7 @@ fn comment(line: &str) -> Option<&str> {
 
 /// Each rule names a check or a seeded fault, and there is one of that name.
 fn cited_tests(root: &Path, protocol: &str, errors: &mut Vec<String>) -> Result<()> {
-    let sources = NAMES.iter().flat_map(|folder| files(&root.join(folder), "rs"));
+    let sources = NAMES.iter().flat_map(|directory| files(&root.join(directory), "rs"));
     let known = sources.map(std::fs::read_to_string).collect::<std::io::Result<String>>()?;
     let known: BTreeSet<&str> = known.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').collect();
     for (rule, cell) in protocol.lines().filter_map(row) {

@@ -81,7 +81,7 @@ fn sizes(root: &Path, errors: &mut Vec<String>) -> Result<()> {
 }
 
 fn core_is_pure(root: &Path, errors: &mut Vec<String>) -> Result<()> {
-    let pure = ["crates/core/src", "crates/volume/src"].map(|folder| files(&root.join(folder), "rs"));
+    let pure = ["crates/core/src", "crates/volume/src"].map(|directory| files(&root.join(directory), "rs"));
     for path in pure.into_iter().flatten() {
         let text = std::fs::read_to_string(&path)?;
         for word in IO_APIS.iter().filter(|word| text.contains(**word)) {

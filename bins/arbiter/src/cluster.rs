@@ -310,7 +310,7 @@ fn execute_voter_commands(
                 group_voter.persist(now, register)?;
                 // Replica progress is recorded every few seconds and is not worth logging.
                 let same = |value: &LeaseRecord| {
-                    before.is_some_and(|(_, old)| old.is_of(value) && old.copies.insync == value.copies.insync)
+                    before.is_some_and(|(_, old)| old.is_same_term(value) && old.copies.insync == value.copies.insync)
                 };
                 if let Some((_, value)) = register.accepted.filter(|(_, value)| !same(value)) {
                     log_holder_change(config, &group_voter.group.name, value);

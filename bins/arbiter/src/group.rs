@@ -213,7 +213,7 @@ impl GroupVoter {
     /// # Errors
     /// Fails if the write fails. No reply may be sent then.
     pub fn persist(&mut self, now: Timestamp, register: Register) -> Result<(), Failure> {
-        let longer = matches!(&self.state, VoterState::Voting(voter) if voter.owes_longer(now));
+        let longer = matches!(&self.state, VoterState::Voting(voter) if voter.has_longer_grant(now));
         let lease = match register.accepted == self.store.stored.register.accepted || longer {
             true => self.store.stored.lease,
             false => self.group.timetable.lease, // This value's lease supersedes all earlier ones.

@@ -159,13 +159,13 @@ async fn any_datagram(sockets: &[(u16, UdpSockets)], buffer: &mut [u8; 2048]) ->
 
 /// Opens the status socket. Voting works without it.
 fn listen_for_status() -> Option<ControlListener> {
-    let door = ControlListener::open(Path::new(hotspare_local::ARBITER), 0o666);
-    door.inspect_err(|error| tracing::warn!("cannot open the status socket: {error}")).ok()
+    let control_listener = ControlListener::open(Path::new(hotspare_local::ARBITER), 0o666);
+    control_listener.inspect_err(|error| tracing::warn!("cannot open the status socket: {error}")).ok()
 }
 
-async fn answer_status(door: Option<&mut ControlListener>, clusters: &[ClusterVoter]) {
-    let Some(door) = door else { return std::future::pending().await };
-    let client = door.accept().await;
+async fn answer_status(control_listener: Option<&mut ControlListener>, clusters: &[ClusterVoter]) {
+    let Some(control_listener) = control_listener else { return std::future::pending().await };
+    let client = control_listener.accept().await;
     let now = clock::now();
     let status: Vec<_> = clusters.iter().map(|cluster| cluster.status(now)).collect();
     let status = format!("{}\n", serde_json::Value::from(status));

@@ -83,9 +83,9 @@ impl VolatileStore {
         };
         let (quarantine, forced) = (end(&json["quarantine"])?, end(&json["forced"])?);
         // Older versions did not write these fields, and never voted on behalf of a fenced peer.
-        let (credit, fellow_boot) =
+        let (credit, peer_voter_boot) =
             (json["credit"].as_bool().unwrap_or_default(), number(&json["fellow_boot"]).unwrap_or_default());
-        Some(VolatileState { grant, released, quarantine, forced, credit, peer_boot: fellow_boot })
+        Some(VolatileState { grant, released, quarantine, forced, credit, peer_boot: peer_voter_boot })
     }
 }
 

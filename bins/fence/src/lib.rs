@@ -124,13 +124,13 @@ fn off(config: &Config, node: &Node) -> Result<Exit, Failure> {
     // A lease client that requests fencing has already waited, and in a two-voter cluster a proof that takes two rounds
     // costs the survivor its lease.
     let urgent = config.fence_votes() || hotspare_local::Trigger::new(&node.name, "fence").is_set();
-    let heard =
+    let last_seen =
         || if urgent { live_link_quick(&node.name, config.heartbeat.interval) } else { live_link(&node.name, config) };
     let action = FenceAction::begin(&node.name)
         .inspect_err(|why| eprintln!("hotspare-fence: fencing will not shorten the failover: {why}"));
     let ended = plan::off(&devices(config, node)).and_then(|(level, proof)| {
         // A node that was reset soon sends again, but one that is powered off must not.
-        let link = (proof == FenceProofKind::PowerOff).then(heard).flatten();
+        let link = (proof == FenceProofKind::PowerOff).then(last_seen).flatten();
         let wrong = |link| {
             format!(
                 "level {level}: the device reports power off, but {} is still reachable over {link}. The device \

@@ -139,9 +139,12 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
     let page =
         PageReader::open(&hotspare_local::page::path(&args.group)).map_err(|error| Failure::new(Exit::OsErr, error))?;
     let slice = slice.with_external_cgroups(paths::external_cgroups(&args.group));
-    let life = term.value.incarnation;
-    let life = hotspare_local::IncarnationJson { boot: life.boot.to_string(), nonce: life.nonce.to_string() };
-    prove::write(&paths::file(&args.group, "claim"), &life)?;
+    let incarnation_id = term.value.incarnation;
+    let incarnation_id = hotspare_local::IncarnationJson {
+        boot: incarnation_id.boot.to_string(),
+        nonce: incarnation_id.nonce.to_string(),
+    };
+    prove::write(&paths::file(&args.group, "claim"), &incarnation_id)?;
     if clock::now().any_past(term.sent.plus(Timetable::new(term.lease).begin_stop())) {
         return Err(Failure::new(Exit::Unavailable, "the lease expired before the gate was ready"));
     }

@@ -19,8 +19,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 fn incarnation_of(term: &LeaseTerm) -> IncarnationJson {
-    let life = term.value.incarnation;
-    IncarnationJson { boot: life.boot.to_string(), nonce: life.nonce.to_string() }
+    let incarnation_id = term.value.incarnation;
+    IncarnationJson { boot: incarnation_id.boot.to_string(), nonce: incarnation_id.nonce.to_string() }
 }
 
 /// Records that a gate is about to guard a lease term that it does not know yet. From now on, a restarted lease client
@@ -129,7 +129,7 @@ fn prove(args: &Args, how: GateExit, refused: bool) -> Result<Exit, Failure> {
     );
     let page = PageReader::open(&hotspare_local::page::path(group)).ok().and_then(|page| page.read());
     let table = page.map(|term| Timetable::new(term.lease));
-    let deadline = page.zip(table).map(|(term, table)| term.sent.plus(table.believed()));
+    let deadline = page.zip(table).map(|(term, table)| term.sent.plus(table.holder_validity()));
     // A kill takes milliseconds, so it is always tried before a reboot, even after the deadline.
     let kill_deadline = clock::now().plus(table.map_or(Duration::from_secs(1), Timetable::step));
     let mut killed = false;
@@ -166,14 +166,16 @@ fn prove(args: &Args, how: GateExit, refused: bool) -> Result<Exit, Failure> {
     // was refused, or stopped before the reply, guarded nothing.
     let unanswered = refused || how == GateExit::Stopped;
     let on_page = page.filter(|term| !unanswered || !term.held).map(|term| incarnation_of(&term));
-    let Some(life) = serde_json::from_slice::<IncarnationJson>(&claim).ok().or(on_page) else { return unclaim(group) };
+    let Some(incarnation_id) = serde_json::from_slice::<IncarnationJson>(&claim).ok().or(on_page) else {
+        return unclaim(group);
+    };
     let known =
         std::fs::read(file(group, "proof")).ok().and_then(|bytes| serde_json::from_slice::<StopProof>(&bytes).ok());
-    if let Some(proof) = known.filter(|proof| proof.life == life) {
+    if let Some(proof) = known.filter(|proof| proof.incarnation_id == incarnation_id) {
         send_proof(group, proof); // an earlier run already wrote it
         return unclaim(group);
     }
-    let proof = StopProof { life, how };
+    let proof = StopProof { incarnation_id, how };
     // If /run is full, fail without notifying the lease client. This node could not open a gate, so it must stay
     // ineligible instead of acquiring leases that it cannot use.
     write(&file(group, "proof"), &proof)?;

@@ -192,8 +192,8 @@ impl DiskLink {
 fn accept() -> Receiver<(bool, ControlConnection)> {
     let (sender, receiver) = channel(LISTENERS_MAX);
     let path = Path::new(HEARTBEAT);
-    let mut door = match ControlListener::open(path, 0o666) {
-        Ok(door) => door,
+    let mut control_listener = match ControlListener::open(path, 0o666) {
+        Ok(control_listener) => control_listener,
         Err(error) => {
             tracing::warn!("cannot open the control socket {}: {error}", path.display());
             return receiver;
@@ -201,7 +201,7 @@ fn accept() -> Receiver<(bool, ControlConnection)> {
     };
     tokio::spawn(async move {
         loop {
-            let (mut connection, sender) = (door.accept().await, sender.clone());
+            let (mut connection, sender) = (control_listener.accept().await, sender.clone());
             tokio::spawn(async move {
                 let once = match connection.first_line().await {
                     Ok(None) => return,
@@ -330,9 +330,9 @@ fn format_event(line: &str) -> String {
     }
     let text = |key: &str| event[key].as_str().unwrap_or("-").to_owned();
     let rtt = event["round_trip_usec"].as_u64().map_or("-".into(), |usec| format!("{usec} us"));
-    let heard =
+    let last_seen =
         if event["hears_us"].as_bool() == Some(true) { "receives our heartbeats" } else { "misses our heartbeats" };
     let was = event["was"].as_str().map(|was| format!(" (was {was})")).unwrap_or_default();
     let loss = event["loss_percent"].as_u64().unwrap_or(0);
-    format!("{} {} {}{was}, {heard}, round trip {rtt}, loss {loss} %\n", text("peer"), text("link"), text("state"))
+    format!("{} {} {}{was}, {last_seen}, round trip {rtt}, loss {loss} %\n", text("peer"), text("link"), text("state"))
 }

@@ -79,7 +79,7 @@ impl Peers {
                     sequence: peer.sequence,
                     hears_you: link.detector.health() == Health::Alive,
                     sent: now,
-                    echo: link.last.map(|(sent, heard)| (sent, now.longest_since(heard))),
+                    echo: link.last.map(|(sent, last_seen)| (sent, now.longest_since(last_seen))),
                     config: self.digest,
                 };
                 beats.push((*id, address, beat));
@@ -105,8 +105,8 @@ impl Peers {
     /// Returns the next heartbeat to write to the disk.
     pub fn disk_beat(&mut self, node: NodeId, boot: u64) -> DiskHeartbeat {
         self.sequence += 1;
-        let heard = |peer: &Peer| peer.links.iter().any(|link| link.address.is_none() && alive(link));
-        let hears = self.peers.iter().filter(|(_, peer)| heard(peer)).map(|(id, _)| *id).collect();
+        let last_seen = |peer: &Peer| peer.links.iter().any(|link| link.address.is_none() && alive(link));
+        let hears = self.peers.iter().filter(|(_, peer)| last_seen(peer)).map(|(id, _)| *id).collect();
         DiskHeartbeat { node, boot, sequence: self.sequence, config: self.digest, hears }
     }
 
@@ -207,7 +207,7 @@ fn describe(peer: &str, link: &Link, was: Option<Health>, now: Timestamp) -> Jso
         "loss_percent": detector.loss_percent(),
         "hears_us": detector.hears_us,
         "silent_ms": detector.silence(now).map(milliseconds),
-        "heard_ms": detector.heard_ago(now).map(milliseconds),
+        "heard_ms": detector.last_seen_ago(now).map(milliseconds),
     })
 }
 

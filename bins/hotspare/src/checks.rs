@@ -24,7 +24,7 @@ use std::path::Path;
 /// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Grade {
-    Fine,
+    Passed,
     /// Works, but carries a risk.
     Warn,
     /// Does not work, or would not work during a failover.
@@ -51,8 +51,8 @@ impl Report {
     pub fn texts(&self, grade: Grade) -> Vec<String> {
         self.0.iter().filter(|finding| finding.grade == grade).map(|finding| finding.text.clone()).collect()
     }
-    pub fn fine(&mut self, what: &str, text: impl Into<String>) {
-        self.add(Grade::Fine, what, text);
+    pub fn passed(&mut self, what: &str, text: impl Into<String>) {
+        self.add(Grade::Passed, what, text);
     }
     pub fn warn(&mut self, what: &str, text: impl Into<String>) {
         self.add(Grade::Warn, what, text);

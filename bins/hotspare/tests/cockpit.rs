@@ -16,8 +16,8 @@ fn installed(to: &Path) -> PathBuf {
 
 #[test]
 fn page_has_all_assets_and_no_inline_code() {
-    let folder = tempfile::tempdir().unwrap();
-    let page = installed(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let page = installed(directory.path());
     let read = |name: &str| fs::read_to_string(page.join(name)).unwrap();
     let manifest: serde_json::Value = serde_json::from_str(&read("manifest.json")).unwrap();
     assert!(manifest["menu"]["index"]["label"].is_string(), "index.html is in the menu");

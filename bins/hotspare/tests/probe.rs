@@ -65,8 +65,8 @@ fn exec_requires_status_0_within_the_timeout() {
 
 #[test]
 fn exits_with_the_reason_after_consecutive_failures() {
-    let folder = tempfile::tempdir().unwrap();
-    let count = folder.path().join("count");
+    let directory = tempfile::tempdir().unwrap();
+    let count = directory.path().join("count");
     // Succeeds twice, fails once, succeeds once, then always fails.
     let script = format!("echo >> {0}; n=$(wc -l < {0}); test $n -le 2 -o $n -eq 4", count.display());
     let (status, text) = probe(&["--interval", "10ms", "--rise", "2", "--fall", "3", "exec", "/bin/sh", "-c", &script]);

@@ -31,8 +31,8 @@ enum HoldOutcome {
 pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exit, Failure> {
     nix::sys::prctl::set_child_subreaper(true).map_err(Exit::OsErr.context("cannot become a subreaper"))?;
     let signals = signals()?;
-    let (mut client, epoch, life) = acquire(&signals, group, timeout)?;
-    let mine = Incarnation { boot: number(&life.boot)?, nonce: number(&life.nonce)? };
+    let (mut client, epoch, incarnation_id) = acquire(&signals, group, timeout)?;
+    let mine = Incarnation { boot: number(&incarnation_id.boot)?, nonce: number(&incarnation_id.nonce)? };
     let page =
         PageReader::open(&hotspare_local::page::path(group)).map_err(|error| Failure::new(Exit::OsErr, error))?;
     let outcome = match LeaseWatch::on(page).filter(|lease| lease.incarnation() == mine) {
@@ -41,7 +41,7 @@ pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exi
     };
     let how = if matches!(outcome, HoldOutcome::Lost) { GateExit::Expired } else { GateExit::Stopped };
     kill_all();
-    let _ = client.send(&ControlRequest::Emptied { group: group.into(), proof: StopProof { life, how } });
+    let _ = client.send(&ControlRequest::Emptied { group: group.into(), proof: StopProof { incarnation_id, how } });
     let _ = client.set_timeout(Some(Duration::from_secs(1))).and_then(|()| client.receive().map(drop));
     match outcome {
         HoldOutcome::Ended(0) | HoldOutcome::ReleaseRequested => Ok(Exit::Done),
@@ -155,7 +155,7 @@ fn ask(
     }
     while !pause(Some(&client), signals, group, end)? {}
     match client.receive() {
-        Ok(ControlReply::Held { epoch, life }) => Ok(Some((client, epoch, life))),
+        Ok(ControlReply::Held { epoch, incarnation_id }) => Ok(Some((client, epoch, incarnation_id))),
         Ok(ControlReply::Refused { reason, .. }) => Err(Failure::new(Exit::TempFail, format!("not held: {reason}"))),
         Ok(ControlReply::Error { reason, denied: true }) => Err(Failure::new(Exit::NoPerm, reason)),
         Ok(ControlReply::Error { reason, .. }) => Err(Failure::new(Exit::Usage, reason)),

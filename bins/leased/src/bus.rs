@@ -39,7 +39,7 @@ pub enum BusRequest {
     /// Publish the state of the named group.
     Publish(String, Lease1),
     /// Check whether a unit of the primary role has failed.
-    LookForFailures(GroupId),
+    CheckFailedUnits(GroupId),
 }
 
 /// The units and interfaces to watch for one group.
@@ -69,7 +69,7 @@ impl PendingState {
     fn note(&mut self, request: BusRequest) {
         match request {
             BusRequest::Publish(name, state) => drop(self.states.insert(name, state)),
-            BusRequest::LookForFailures(group) => drop(self.pending_checks.insert(group)),
+            BusRequest::CheckFailedUnits(group) => drop(self.pending_checks.insert(group)),
         }
     }
 }

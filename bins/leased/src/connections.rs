@@ -179,39 +179,39 @@ mod tests {
 
     #[test]
     fn announces_new_connections_at_once_and_withdraws_closed_ones() {
-        let (mut announced, mut heard) = (AnnouncedConnections::default(), PeerConnections::default());
-        let mut scan = |found: &BTreeSet<Connection>, heard: &mut PeerConnections| {
+        let (mut announced, mut last_seen) = (AnnouncedConnections::default(), PeerConnections::default());
+        let mut scan = |found: &BTreeSet<Connection>, last_seen: &mut PeerConnections| {
             let updates = announced.updates(found.clone());
-            updates.iter().cloned().for_each(|stretch| heard.update(stretch));
+            updates.iter().cloned().for_each(|stretch| last_seen.update(stretch));
             updates.len()
         };
         for few in [of([1, 3]), of([2, 3]), of([])] {
-            assert_eq!((scan(&few, &mut heard), &heard.0), (1, &few));
+            assert_eq!((scan(&few, &mut last_seen), &last_seen.0), (1, &few));
         }
         let many = of(1..=400);
-        assert_eq!((scan(&many, &mut heard), &heard.0), (8, &many));
-        assert_eq!(scan(&many, &mut heard), 1, "stretches without news are told in turns");
+        assert_eq!((scan(&many, &mut last_seen), &last_seen.0), (8, &many));
+        assert_eq!(scan(&many, &mut last_seen), 1, "stretches without news are told in turns");
         let more = of((1..=400).chain([500]));
-        assert_eq!((scan(&more, &mut heard), &heard.0), (2, &more));
+        assert_eq!((scan(&more, &mut last_seen), &last_seen.0), (2, &more));
         // A receiver that lost its state recovers.
-        heard = PeerConnections::default();
-        assert_eq!((0..REPEAT_SCANS).map(|_| scan(&more, &mut heard)).sum::<usize>(), REPEAT_SCANS);
-        assert_eq!(heard.0, more);
+        last_seen = PeerConnections::default();
+        assert_eq!((0..REPEAT_SCANS).map(|_| scan(&more, &mut last_seen)).sum::<usize>(), REPEAT_SCANS);
+        assert_eq!(last_seen.0, more);
     }
 
     #[test]
     fn announces_large_sets_in_bounded_bursts() {
-        let (mut announced, mut heard) = (AnnouncedConnections::default(), PeerConnections::default());
+        let (mut announced, mut last_seen) = (AnnouncedConnections::default(), PeerConnections::default());
         let crowd = of(1..=5000);
         for scan in 1..=5 {
             let updates = announced.updates(crowd.clone());
             assert!(updates.len() <= BURST);
-            updates.into_iter().for_each(|stretch| heard.update(stretch));
-            assert!(heard.0.len() >= MAX_CONNECTIONS.min(scan * 800), "each look tells others");
+            updates.into_iter().for_each(|stretch| last_seen.update(stretch));
+            assert!(last_seen.0.len() >= MAX_CONNECTIONS.min(scan * 800), "each look tells others");
         }
-        assert_eq!(heard.0, of(1..=4096));
+        assert_eq!(last_seen.0, of(1..=4096));
         let one = of([9999]).pop_first().unwrap();
-        heard.update(ConnectionRange { after: heard.0.last().copied(), is_last: true, connections: vec![one] });
-        assert_eq!(heard.0.len(), MAX_CONNECTIONS, "whatever anybody tells");
+        last_seen.update(ConnectionRange { after: last_seen.0.last().copied(), is_last: true, connections: vec![one] });
+        assert_eq!(last_seen.0.len(), MAX_CONNECTIONS, "whatever anybody tells");
     }
 }

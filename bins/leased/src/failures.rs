@@ -57,7 +57,7 @@ async fn ended(manager: &ManagerProxy<'_>, service: &str) -> zbus::Result<LastIn
         entered: unit.active_enter_timestamp_monotonic().await?,
         left: unit.active_exit_timestamp_monotonic().await?,
         exited: service.exec_main_exit_timestamp_monotonic().await?,
-        rested: unit.inactive_enter_timestamp_monotonic().await?,
+        last_state_change: unit.inactive_enter_timestamp_monotonic().await?,
         changed: unit.state_change_timestamp_monotonic().await?,
         longest: (longest != u64::MAX).then(|| Duration::from_micros(longest)),
     })

@@ -143,14 +143,14 @@ impl Daemon {
             node.id != self.me.id && self.groups.values().any(|run| run.config.candidates.contains(&node.name))
         };
         let line = |node: &Node| {
-            let shooting =
+            let in_progress =
                 self.groups.values().filter_map(GroupDriver::fence_target).any(|target| target.node == node.id);
             let test = std::fs::read(Path::new(FENCE_TESTS).join(&node.name)).ok();
             let test: Option<FenceTest> = test.and_then(|text| serde_json::from_slice(&text).ok());
             let tried_s = test.as_ref().map(|test| now.saturating_sub(test.at_s));
             FenceStatus {
                 node: node.name.clone(),
-                shooting,
+                in_progress,
                 tried_s,
                 wrong: test.map_or_else(Vec::new, |test| test.wrong),
             }

@@ -43,7 +43,7 @@ struct PendingReply {
 pub enum GroupAction {
     ToVoter { to: NodeId, message: ToVoter },
     ToPeer { to: NodeId, message: PeerMessage },
-    LookForFailures,
+    CheckFailedUnits,
     Fence(FenceProof),
 }
 
@@ -93,8 +93,8 @@ pub fn encode_incarnation(incarnation: Incarnation) -> IncarnationJson {
     IncarnationJson { boot: incarnation.boot.to_string(), nonce: incarnation.nonce.to_string() }
 }
 
-fn decode_incarnation(life: &IncarnationJson) -> Option<Incarnation> {
-    Some(Incarnation { boot: life.boot.parse().ok()?, nonce: life.nonce.parse().ok()? })
+fn decode_incarnation(incarnation_id: &IncarnationJson) -> Option<Incarnation> {
+    Some(Incarnation { boot: incarnation_id.boot.parse().ok()?, nonce: incarnation_id.nonce.parse().ok()? })
 }
 
 /// Returns whether the gate has marked the group's units as older than the active configuration.
@@ -150,9 +150,9 @@ impl GroupDriver {
             // Without a claim file there is no gate, so nothing runs. A gate creates the file before it requests the
             // lease, which rules out a race.
             Some(lease_term) => {
-                let life = lease_term.value.incarnation;
+                let incarnation_id = lease_term.value.incarnation;
                 let claimed = file(&group.name, "claim").exists();
-                let proof = read_proof(&group.name).filter(|(proven, _)| *proven == life);
+                let proof = read_proof(&group.name).filter(|(proven, _)| *proven == incarnation_id);
                 let mut lease = lease.readopt(lease_term, proof.is_some() || !claimed);
                 if lease.phase() != PhaseName::Held && proof.map_or(claimed, |(_, how)| how != GateOutcome::Stopped) {
                     lease.note_interrupted(lease_term.value.epoch);
@@ -205,18 +205,18 @@ impl GroupDriver {
     /// Handles a gate that exited without a stop proof: renewal stops and the proof remains outstanding. A script's
     /// cgroup cannot be inspected, so its processes count as stopped once its lease has expired.
     pub fn overdue(&self, now: Timestamp) -> Option<Input> {
-        self.left_behind().or_else(|| self.unproven(now))
+        self.orphaned_stop_proof().or_else(|| self.unproven(now))
     }
 
     /// Detects that no gate is connected and no claim file remains. The gate either never opened or delivered its proof
     /// while this daemon was down, so nothing runs.
-    fn left_behind(&self) -> Option<Input> {
+    fn orphaned_stop_proof(&self) -> Option<Input> {
         let lease_term = self.lease_term.filter(|_| self.gate.is_none() && !self.config.is_lock())?;
         let waits = (lease_term.held && self.lease.is_claimed()) || self.lease.phase() == PhaseName::Lost;
         let gone = waits && !file(&self.config.name, "claim").exists();
         let incarnation = lease_term.value.incarnation;
         let how = read_proof(&self.config.name)
-            .filter(|(life, _)| *life == incarnation)
+            .filter(|(incarnation_id, _)| *incarnation_id == incarnation)
             .map_or(GateOutcome::Died, |(_, how)| how);
         gone.then_some(Input::StopProof { incarnation, how })
     }
@@ -234,8 +234,8 @@ impl GroupDriver {
 
     /// Returns when the gate of the current lease term disconnected.
     fn gate_gone(&self) -> Option<Timestamp> {
-        let life = self.lease_term?.value.incarnation;
-        self.gate_gone.filter(|(gone, _)| *gone == life).map(|(_, since)| since)
+        let incarnation_id = self.lease_term?.value.incarnation;
+        self.gate_gone.filter(|(gone, _)| *gone == incarnation_id).map(|(_, since)| since)
     }
 
     fn unproven(&self, now: Timestamp) -> Option<Input> {
@@ -265,7 +265,7 @@ impl GroupDriver {
             let stale = is_stale(&self.config.name);
             if std::mem::replace(&mut self.stale, stale) != stale {
                 inputs.retain(|input| !matches!(input, Input::Standby(_))); // computed from outdated state
-                inputs.insert(0, self.stands_by());
+                inputs.insert(0, self.standby_input());
             }
         }
         let mut actions = Vec::new();
@@ -320,7 +320,7 @@ impl GroupDriver {
             }
             Command::ToVoter { to, message } => actions.push(GroupAction::ToVoter { to, message }),
             Command::ToPeer { to, message } => actions.push(GroupAction::ToPeer { to, message }),
-            Command::CheckFailedUnits => actions.push(GroupAction::LookForFailures),
+            Command::CheckFailedUnits => actions.push(GroupAction::CheckFailedUnits),
             Command::Fence(target) => actions.push(GroupAction::Fence(target)),
         }
     }
@@ -362,7 +362,7 @@ impl GroupDriver {
             (Verdict::Held(epoch), Some(lease_term)) if waiting.gate => {
                 self.gate = Some((waiting.caller, waiting.answer.clone()));
                 self.gate_gone = None;
-                ControlReply::Held { epoch: epoch.0, life: encode_incarnation(lease_term.value.incarnation) }
+                ControlReply::Held { epoch: epoch.0, incarnation_id: encode_incarnation(lease_term.value.incarnation) }
             }
             (Verdict::Held(_) | Verdict::HandedTo(_), _) => ControlReply::Done { text },
             _ => ControlReply::Refused { reason: text, retry: may_retry(verdict) },
@@ -388,13 +388,15 @@ impl GroupDriver {
         }
         let held = self.lease_term.filter(|lease_term| lease_term.held && self.lease.phase() == PhaseName::Held);
         if let Some(lease_term) = held {
-            let life = lease_term.value.incarnation;
-            let reported =
-                answer.try_send(ControlReply::Held { epoch: lease_term.value.epoch.0, life: encode_incarnation(life) });
+            let incarnation_id = lease_term.value.incarnation;
+            let reported = answer.try_send(ControlReply::Held {
+                epoch: lease_term.value.epoch.0,
+                incarnation_id: encode_incarnation(incarnation_id),
+            });
             self.gate = Some((caller, answer));
             self.gate_gone = None;
             self.set_trigger("take", false);
-            return if reported.is_ok() { vec![Input::Claimed(life)] } else { Vec::new() };
+            return if reported.is_ok() { vec![Input::Claimed(incarnation_id)] } else { Vec::new() };
         }
         self.set_trigger("take", false);
         if self.stale {
@@ -436,7 +438,7 @@ impl GroupDriver {
     }
 
     pub fn emptied(&mut self, proof: &StopProof) -> Option<Input> {
-        let incarnation = decode_incarnation(&proof.life)?;
+        let incarnation = decode_incarnation(&proof.incarnation_id)?;
         self.gate = None;
         self.gate_gone = None;
         Some(Input::StopProof { incarnation, how: ended(proof.how) })
@@ -528,13 +530,13 @@ impl GroupDriver {
             tracing::warn!("{}: {}", self.config.name, status::no_interface(interface));
         }
         self.missing = Some(lacks);
-        self.stands_by()
+        self.standby_input()
     }
 
     /// Enters or leaves maintenance. Locks held by scripts are not affected.
     pub fn set_out(&mut self, out: bool) -> Input {
         self.out = out && !self.config.is_lock();
-        self.stands_by()
+        self.standby_input()
     }
 
     /// Records whether the node is at capacity. A group that no longer fits is handed over or stopped.
@@ -546,7 +548,7 @@ impl GroupDriver {
             tracing::warn!("{}: no room here: stopping for a group with a higher priority", self.config.name);
             self.set_trigger("yield", true);
         }
-        Some(self.stands_by())
+        Some(self.standby_input())
     }
 
     pub fn is_full(&self) -> bool {
@@ -557,7 +559,7 @@ impl GroupDriver {
         self.missing.as_ref().is_some_and(MissingPrerequisites::is_empty)
     }
 
-    fn stands_by(&self) -> Input {
+    fn standby_input(&self) -> Input {
         Input::Standby(!self.full && !self.stale && !self.out && self.has_prerequisites())
     }
 
@@ -572,7 +574,7 @@ impl GroupDriver {
     }
 
     /// Returns whether this node holds the lease and is not handing it over.
-    pub fn stays(&self) -> bool {
+    pub fn is_stable_primary(&self) -> bool {
         self.lease_term.is_some_and(|lease_term| lease_term.held) && !self.is_handing_over()
     }
 
@@ -593,5 +595,5 @@ fn file(group: &str, what: &str) -> PathBuf {
 
 fn read_proof(group: &str) -> Option<(Incarnation, GateOutcome)> {
     let proof: StopProof = serde_json::from_slice(&std::fs::read(file(group, "proof")).ok()?).ok()?;
-    Some((decode_incarnation(&proof.life)?, ended(proof.how)))
+    Some((decode_incarnation(&proof.incarnation_id)?, ended(proof.how)))
 }

@@ -13,14 +13,14 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Reports each group's worst finding whenever it changes.
 pub async fn follow(groups: Vec<(GroupId, String)>, changes: Sender<(GroupId, GroupEvent)>) {
-    let mut told: BTreeMap<GroupId, String> = BTreeMap::new();
+    let mut reported: BTreeMap<GroupId, String> = BTreeMap::new();
     loop {
         // Without the health service, the node counts as healthy.
         let found = read(Path::new(FINDINGS_FILE)).unwrap_or_default();
         for (id, name) in &groups {
             let bad = bad_for(name, &found);
-            if told.get(id).map_or("", String::as_str) != bad {
-                told.insert(*id, bad.clone());
+            if reported.get(id).map_or("", String::as_str) != bad {
+                reported.insert(*id, bad.clone());
                 if changes.send((*id, GroupEvent::Unhealthy(bad))).await.is_err() {
                     return;
                 }

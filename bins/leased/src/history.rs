@@ -19,13 +19,13 @@ pub struct History {
 
 impl History {
     pub fn open() -> History {
-        let (writer, news) = sync_channel(WAITING);
+        let (writer, records) = sync_channel(WAITING);
         let former = Arc::new(OnceLock::new());
         let recalled = former.clone();
         let run = move || match moves::read(Path::new(moves::FILE)) {
             Ok(all) => {
                 let _ = recalled.set(all.iter().map(|one| (one.group.clone(), one.clone())).collect());
-                write(all, &news);
+                write(all, &records);
             }
             Err(error) => {
                 tracing::warn!("cannot read {}: {error}; failovers are recorded only in the journal", moves::FILE)
@@ -53,9 +53,9 @@ pub fn now() -> Duration {
 }
 
 /// Writes queued records. A failed write is retried with the next record.
-fn write(mut all: Vec<FailoverRecord>, news: &Receiver<FailoverRecord>) {
-    while let Ok(first) = news.recv() {
-        std::iter::once(first).chain(news.try_iter()).for_each(|new| moves::add(&mut all, new));
+fn write(mut all: Vec<FailoverRecord>, records: &Receiver<FailoverRecord>) {
+    while let Ok(first) = records.recv() {
+        std::iter::once(first).chain(records.try_iter()).for_each(|new| moves::add(&mut all, new));
         if let Err(error) = atomic_file::write(Path::new(moves::FILE), moves::text(&all).as_bytes(), 0o644) {
             tracing::warn!("cannot write {}: {error}; the last failover is recorded only in the journal", moves::FILE);
         }

@@ -257,7 +257,7 @@ async fn serve(
             }
         }
         node.tick(&mut out);
-        tracker.set_groups(node.groups.iter().filter(|(_, run)| run.stays()).map(|(id, _)| *id).collect());
+        tracker.set_groups(node.groups.iter().filter(|(_, run)| run.is_stable_primary()).map(|(id, _)| *id).collect());
         node.send(out, &mut socket);
         notify::ping_watchdog();
     }
@@ -362,8 +362,8 @@ impl Daemon {
                     out.peers.entry(to).or_default().push(Frame { group, body: FrameBody::Peer(message) });
                 }
                 GroupAction::Fence(target) => self.request_fence(target.node),
-                GroupAction::LookForFailures => {
-                    if self.bus.try_send(BusRequest::LookForFailures(group)).is_err() {
+                GroupAction::CheckFailedUnits => {
+                    if self.bus.try_send(BusRequest::CheckFailedUnits(group)).is_err() {
                         tracing::warn!("cannot check for failed services: the D-Bus queue is full");
                     }
                 }
@@ -418,10 +418,10 @@ impl Daemon {
         match word {
             StartMessage::Progress(start) => run.on_start_report(&self.config, from, start, clock::now()),
             StartMessage::Query => {
-                let told = run
+                let reported = run
                     .start_here(clock::now())
                     .map(|start| Frame { group, body: FrameBody::Start(StartMessage::Progress(start)) });
-                out.unbatched.extend(told.map(|frame| (from, frame)));
+                out.unbatched.extend(reported.map(|frame| (from, frame)));
             }
         }
     }

@@ -21,7 +21,7 @@ fn journal_fields(event: Event) -> (Option<Epoch>, Option<NodeId>, Option<StopRe
         Event::HandedOver { epoch, to, why } => (Some(epoch), Some(to), Some(why), None),
         Event::VoterUnreachable { voter, .. } | Event::VoterBack { voter, .. } => (None, Some(voter), None, None),
         Event::FenceStarted { node, silent, .. } => (None, Some(node), None, Some(silent)),
-        Event::Fenced { node, .. } | Event::BackoffCancelled { heir: node } => (None, Some(node), None, None),
+        Event::Fenced { node, .. } | Event::BackoffCancelled { successor: node } => (None, Some(node), None, None),
         Event::BidLost { wait: span } | Event::BackoffStarted { span } => (None, None, None, Some(span)),
         Event::BidStarted { .. }
         | Event::RequestRefused { .. }
@@ -75,7 +75,7 @@ impl MessageContext<'_> {
                 (message_id::BID_LOST, Info, format!("failed to acquire the lease, retrying in {}", span(wait)))
             }
             Event::Suspects { holder, left, .. } => (
-                message_id::SUSPECTS,
+                message_id::HOLDER_NOT_RENEWING,
                 Warning,
                 format!("{} stopped renewing its lease, which expires in {}", self.name(holder), span(left)),
             ),
@@ -85,7 +85,7 @@ impl MessageContext<'_> {
                 format!("holds the lease, epoch {epoch}, granted by a majority after {}", span(took)),
             ),
             Event::Readopted { epoch } => {
-                (message_id::READOPTED, Notice, format!("resumed the lease of epoch {epoch} after a restart"))
+                (message_id::LEASE_RESUMED, Notice, format!("resumed the lease of epoch {epoch} after a restart"))
             }
             Event::Lost { epoch, why } => (
                 message_id::LOST,
@@ -95,7 +95,7 @@ impl MessageContext<'_> {
             Event::Yielding { epoch, to, why } => {
                 let to = to.map_or("any eligible node".into(), |node| self.name(node).to_owned());
                 (
-                    message_id::YIELDING,
+                    message_id::SWITCHOVER_STARTED,
                     Notice,
                     format!("stopping the primary role of epoch {epoch} to hand over to {to}: {}", self.why(why)),
                 )
@@ -112,18 +112,18 @@ impl MessageContext<'_> {
                 (message_id::RELEASED, Notice, format!("released the lease of epoch {epoch}: {}", self.why(why)))
             }
             Event::BackoffStarted { span: time } => {
-                (message_id::ABSTAINS, Warning, format!("backing off: no automatic takeover for {}", span(time)))
+                (message_id::BACKOFF_STARTED, Warning, format!("backing off: no automatic takeover for {}", span(time)))
             }
-            Event::BackoffCancelled { heir } => (
-                message_id::STANDS_IN,
+            Event::BackoffCancelled { successor } => (
+                message_id::BACKOFF_CANCELLED,
                 Warning,
-                format!("ending the backoff early: {} took over and is now unreachable", self.name(heir)),
+                format!("ending the backoff early: {} took over and is now unreachable", self.name(successor)),
             ),
             Event::VoterUnreachable { voter, answering, voters } => {
                 let (name, enough) = (self.name(voter), answering * 2 > voters);
                 let so = if enough { "still a majority" } else { "no majority" };
                 (
-                    message_id::VOTER_SILENT,
+                    message_id::VOTER_UNREACHABLE,
                     Warning,
                     format!("voter {name} is unreachable; {answering} of {voters} are reachable, {so}"),
                 )
@@ -136,7 +136,7 @@ impl MessageContext<'_> {
                 (message_id::REFRESHED, Info, format!("updated a lagging voter to epoch {epoch}"))
             }
             Event::RequestRefused { verdict } => {
-                (message_id::WISH_REFUSED, Warning, format!("refused: {}", self.verdict(verdict)))
+                (message_id::REQUEST_REFUSED, Warning, format!("refused: {}", self.verdict(verdict)))
             }
             Event::RoleUp { epoch, took } => (
                 message_id::ROLE_UP,
@@ -144,12 +144,12 @@ impl MessageContext<'_> {
                 format!("primary in epoch {epoch}: everything is up after {}", span(took)),
             ),
             Event::TooManyMoves { moves } => (
-                message_id::TOO_MANY_MOVES,
+                message_id::FAILOVER_LIMIT,
                 Warning,
                 format!("took over {moves} times within an hour: automatic failover to this node is suspended"),
             ),
             Event::NoSuccessor { epoch } => (
-                message_id::NOBODY_LEFT,
+                message_id::NO_ELIGIBLE_CANDIDATE,
                 Priority::Critical,
                 format!(
                     "{} in epoch {epoch} and no other candidate is ready: the group stays down",
@@ -170,14 +170,16 @@ impl MessageContext<'_> {
                 "automatic failover is paused on all candidates until `hotspare resume`".into(),
             ),
             Event::Resumed => (message_id::RESUMED, Notice, "automatic failover resumed".into()),
-            Event::UplinkLost if let Some(what) = self.unhealthy => {
-                (message_id::UNWELL, Warning, format!("this node is not eligible while it is unhealthy: {what}"))
-            }
+            Event::UplinkLost if let Some(what) = self.unhealthy => (
+                message_id::HEALTH_PROBLEM,
+                Warning,
+                format!("this node is not eligible while it is unhealthy: {what}"),
+            ),
             Event::UplinkLost => {
                 (message_id::UPLINK_LOST, Warning, format!("this node cannot reach its clients: {}", self.cut))
             }
             Event::UplinkBack if self.unhealthy.is_some() => {
-                (message_id::WELL_AGAIN, Notice, "this node is healthy and eligible again".into())
+                (message_id::HEALTH_RESTORED, Notice, "this node is healthy and eligible again".into())
             }
             Event::UplinkBack => (message_id::UPLINK_BACK, Notice, "this node reaches its clients again".into()),
             Event::FenceStarted { node, silent, left } => {
@@ -186,14 +188,14 @@ impl MessageContext<'_> {
                     Some(left) => format!("its lease would run for another {}", span(left)),
                     None => "there is no quorum without its vote".into(),
                 };
-                (message_id::SHOOTS, Warning, format!("fencing {name}: unreachable for {silent}, and {why}"))
+                (message_id::FENCE_STARTED, Warning, format!("fencing {name}: unreachable for {silent}, and {why}"))
             }
             Event::Fenced { node, left } => {
                 let so = match left {
                     Some(left) => format!("its lease ends {} early", span(left)),
                     None => "continuing without it".into(),
                 };
-                (message_id::SHOT, Warning, format!("{} is fenced: {so}", self.name(node)))
+                (message_id::LEASE_FENCED, Warning, format!("{} is fenced: {so}", self.name(node)))
             }
         }
     }
@@ -215,7 +217,7 @@ impl MessageContext<'_> {
                 format!("{} failed permanently", if self.failed.is_empty() { "a service" } else { self.failed })
             }
             StopReason::Failback { to } => format!("{} is preferred and has been ready for a while", self.name(to)),
-            StopReason::BetterPlace { to } => {
+            StopReason::BetterPlacement { to } => {
                 format!("{} satisfies the placement rules better and has been ready for a while", self.name(to))
             }
             StopReason::UplinkLost { to } if let Some(what) = self.unhealthy => {
@@ -227,7 +229,7 @@ impl MessageContext<'_> {
             StopReason::Restricted { to } => {
                 format!("{} is eligible and this node is not: {}", self.name(to), describe(self.restrictions))
             }
-            StopReason::Unwilling => "this node was named as successor but is no longer a standby".into(),
+            StopReason::NoLongerStandby => "this node was named as successor but is no longer a standby".into(),
         }
     }
 

@@ -48,8 +48,8 @@ impl Daemon {
         }
         // Keep configuration order.
         let known = self.config.groups.iter().filter_map(|group| {
-            let wish = self.placement.rules.get(&group.id)?.clone();
-            Some((group.id, wish, self.groups.get(&group.id)?.seen(&self.me)))
+            let rules = self.placement.rules.get(&group.id)?.clone();
+            Some((group.id, rules, self.groups.get(&group.id)?.seen(&self.me)))
         });
         let seen: Vec<(GroupId, PlacementRules, ObservedGroup)> = known.collect();
         let preempting = self.preempting(&seen, now);
@@ -71,14 +71,14 @@ impl Daemon {
     fn preempting(&mut self, seen: &[(GroupId, PlacementRules, ObservedGroup)], now: Timestamp) -> Vec<GroupId> {
         let me = self.me.id;
         let down = |(id, _, seen): &&(GroupId, PlacementRules, ObservedGroup)| {
-            seen.leader.is_none() && seen.ready == [me] && self.groups[id].is_full()
+            seen.primary_node.is_none() && seen.ready == [me] && self.groups[id].is_full()
         };
         let down: Vec<_> = seen.iter().filter(down).collect();
         self.placement.waits.retain(|id, _| down.iter().any(|(other, ..)| other == id));
         let mut due = Vec::new();
-        for (id, wish, _) in down {
+        for (id, rules, _) in down {
             let since = *self.placement.waits.entry(*id).or_insert(now);
-            let before = wish.candidates.iter().take_while(|node| **node != me).count();
+            let before = rules.candidates.iter().take_while(|node| **node != me).count();
             let turns = PREEMPT_AFTER_LEASES * (1 + u32::try_from(before).expect("few candidates"));
             let wait_limit = self.groups[id].config.timetable.lease * turns;
             due.extend((now.longest_since(since) >= wait_limit).then_some(*id));

@@ -110,10 +110,10 @@ impl VolumeClients {
         let Some(lease_term) = lease.status().lease_term else { return };
         let names = |set: &NodeSet| set.iter().map(|node| config.node_name(node).to_owned()).collect();
         for (volume, client) in &mut self.connected {
-            let (wish, acks) = self.requests.answer(volume, lease_term.epoch, acks);
+            let (set_request, acks) = self.requests.answer(volume, lease_term.epoch, acks);
             let update = ControlReply::Copies {
                 epoch: lease_term.epoch.0,
-                wish,
+                set_request,
                 generation: copies.generation.to_string(),
                 acks: names(&acks),
                 chosen: names(&copies.insync),
@@ -131,7 +131,7 @@ impl VolumeClients {
     }
 
     /// Returns the first volume whose local replica is unusable.
-    pub fn unfit(&self) -> Option<&str> {
+    pub fn promotion_blocker(&self) -> Option<&str> {
         self.requests.first_unpromotable()
     }
 }

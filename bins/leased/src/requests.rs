@@ -24,7 +24,7 @@ enum GroupRequest {
     Uplink { good: bool },
     Check { number: usize, failure: Option<String> },
     Reasons(Vec<Reason>),
-    Unclaimed { what: Vec<String>, rivals: Vec<String> },
+    Unclaimed { what: Vec<String>, conflicts: Vec<String> },
     Connections,
     Volume { volume: String, state: ReplicaState },
     InSync { volume: String, epoch: Epoch, sequence: u64, noted: Checkpoint, set: Vec<String> },
@@ -93,14 +93,16 @@ impl Daemon {
             ControlRequest::Uplink { group, good } => (group, GroupRequest::Uplink { good }),
             ControlRequest::Check { group, number, failure } => (group, GroupRequest::Check { number, failure }),
             ControlRequest::Reasons { group, reasons } => (group, GroupRequest::Reasons(reasons)),
-            ControlRequest::Unclaimed { group, what, rivals } => (group, GroupRequest::Unclaimed { what, rivals }),
+            ControlRequest::Unclaimed { group, what, conflicts } => {
+                (group, GroupRequest::Unclaimed { what, conflicts })
+            }
             ControlRequest::Connections { group } => (group, GroupRequest::Connections),
             ControlRequest::Volume { group, volume, born, fit } => {
                 (group, GroupRequest::Volume { volume, state: ReplicaState { is_initial: born, promotable: fit } })
             }
-            ControlRequest::InSync { group, volume, epoch, wish, set, noted } => {
+            ControlRequest::InSync { group, volume, epoch, set_request, set, noted } => {
                 let noted = noted.map(Checkpoint::from_bits).unwrap_or_default();
-                (group, GroupRequest::InSync { volume, epoch: Epoch(epoch), sequence: wish, noted, set })
+                (group, GroupRequest::InSync { volume, epoch: Epoch(epoch), sequence: set_request, noted, set })
             }
             ControlRequest::CatchingUp { group, volume, copy } => (group, GroupRequest::CatchingUp { volume, copy }),
             ControlRequest::Start { group, node } => (group, GroupRequest::Start { node }),
@@ -166,9 +168,9 @@ impl GroupDriver {
                 self.eligibility.reported.insert(caller, reasons);
                 vec![Input::Tick]
             }
-            GroupRequest::Unclaimed { what, rivals } => {
+            GroupRequest::Unclaimed { what, conflicts } => {
                 done(answer, "noted");
-                self.note_unclaimed(caller, what, rivals);
+                self.note_unclaimed(caller, what, conflicts);
                 Vec::new()
             }
             GroupRequest::Connections => {

@@ -147,7 +147,7 @@ mod tests {
         let server = server.serve_at("/org/freedesktop/systemd1", MockManager(active.clone()));
         let server = server.serve_at(UNIT, MockUnit(active.clone())).build();
         let (_server, client) = tokio::try_join!(server, Builder::unix_stream(ours).p2p().build()).unwrap();
-        let (changes, mut news) = tokio::sync::mpsc::channel(1);
+        let (changes, mut updates) = tokio::sync::mpsc::channel(1);
         let item = WatchedGroup {
             group: GroupId(1),
             name: "one".into(),
@@ -161,13 +161,14 @@ mod tests {
         let mut last = Vec::new();
         // The initial state also arrives as a change.
         while let Ok(Some((_, GroupEvent::Prerequisites(lacks)))) =
-            tokio::time::timeout(RETRY_INTERVAL / 2, news.recv()).await
+            tokio::time::timeout(RETRY_INTERVAL / 2, updates.recv()).await
         {
             last = lacks.inactive;
         }
         assert_eq!(last, ["cluster-yield.path"]);
         active.store(true, Ordering::Relaxed);
-        let Ok(Some((_, GroupEvent::Prerequisites(lacks)))) = tokio::time::timeout(RETRY_INTERVAL, news.recv()).await
+        let Ok(Some((_, GroupEvent::Prerequisites(lacks)))) =
+            tokio::time::timeout(RETRY_INTERVAL, updates.recv()).await
         else {
             panic!("it does not look again")
         };

@@ -180,11 +180,11 @@ pub fn bind(path: &Path, mode: u32) -> io::Result<UnixListener> {
 impl RequestType for EngineRequest {
     type Answer = EngineReply;
 
-    fn complaint(reason: String) -> EngineReply {
+    fn error_reply(reason: String) -> EngineReply {
         EngineReply::Refused { reason }
     }
 
-    fn is_wish(&self) -> bool {
+    fn is_cancellable(&self) -> bool {
         true
     }
 }

@@ -80,7 +80,7 @@ struct Promotion {
 /// The in-sync set that the voters last reported.
 struct InSyncSet {
     epoch: Epoch,
-    wish: u64,
+    set_request: u64,
     generation: u64,
     acks: NodeSet,
     chosen: NodeSet,
@@ -376,11 +376,11 @@ impl Engine {
                     self.on_connection_closed(peer, session, &error);
                 }
             }
-            EngineEvent::InSyncSet { epoch, wish, generation, acks, chosen, noted } => {
+            EngineEvent::InSyncSet { epoch, set_request, generation, acks, chosen, noted } => {
                 let set = |names: &[String]| NodeSet::of(names.iter().map(|name| NodeId::of(name)));
                 let (Some(acks), Some(chosen)) = (set(&acks), set(&chosen)) else { return };
                 let noted = noted.map(Checkpoint::from_bits);
-                self.copies = Some(InSyncSet { epoch: Epoch(epoch), wish, generation, acks, chosen, noted });
+                self.copies = Some(InSyncSet { epoch: Epoch(epoch), set_request, generation, acks, chosen, noted });
                 self.try_promote();
                 self.apply_in_sync_set();
             }
@@ -438,7 +438,7 @@ impl Engine {
                     self.clients.complete(segment, ok);
                 }
             }
-            Command::RequestInSync { epoch, wish, set, noted } => {
+            Command::RequestInSync { epoch, set_request, set, noted } => {
                 let set = set.iter().map(|node| self.config.node_name(node).to_owned()).collect();
                 let (group, volume) = (self.group.clone(), self.name.clone());
                 let noted = self.copies.as_ref().and_then(|copies| copies.noted).map(|_| noted.to_bits());
@@ -446,7 +446,7 @@ impl Engine {
                     group,
                     volume,
                     epoch: epoch.0,
-                    wish,
+                    set_request,
                     set,
                     noted,
                 });
@@ -559,9 +559,9 @@ impl Engine {
     }
 
     fn apply_in_sync_set(&mut self) {
-        if let Some(InSyncSet { epoch, wish, acks, chosen, .. }) = &self.copies {
-            let (epoch, wish, acks, chosen) = (*epoch, *wish, *acks, *chosen);
-            self.handle(Input::AckSet { epoch, wish, acks, chosen });
+        if let Some(InSyncSet { epoch, set_request, acks, chosen, .. }) = &self.copies {
+            let (epoch, set_request, acks, chosen) = (*epoch, *set_request, *acks, *chosen);
+            self.handle(Input::AckSet { epoch, set_request, acks, chosen });
         }
     }
 }

@@ -9,12 +9,39 @@ use tokio::sync::mpsc::Sender as ReplySender;
 
 /// An input to the engine's loop.
 pub enum EngineEvent {
-    Client { stream: UnixStream },
-    Done { id: u64, ok: bool, bytes: Option<Shared> },
-    Digested { id: u64, digest: hotspare_volume::Digest },
-    Connected { peer: NodeId, session: u64, counts: bool, line: Box<PeerConnection> },
-    InSyncSet { epoch: u64, wish: u64, generation: u64, acks: Vec<String>, chosen: Vec<String>, noted: Option<u64> },
-    Call { caller: u64, ask: EngineRequest, answer: ReplySender<EngineReply> },
-    CallerClosed { caller: u64 },
+    Client {
+        stream: UnixStream,
+    },
+    Done {
+        id: u64,
+        ok: bool,
+        bytes: Option<Shared>,
+    },
+    Digested {
+        id: u64,
+        digest: hotspare_volume::Digest,
+    },
+    Connected {
+        peer: NodeId,
+        session: u64,
+        counts: bool,
+        line: Box<PeerConnection>,
+    },
+    InSyncSet {
+        epoch: u64,
+        set_request: u64,
+        generation: u64,
+        acks: Vec<String>,
+        chosen: Vec<String>,
+        noted: Option<u64>,
+    },
+    Call {
+        caller: u64,
+        ask: EngineRequest,
+        answer: ReplySender<EngineReply>,
+    },
+    CallerClosed {
+        caller: u64,
+    },
     Terminate,
 }

@@ -301,7 +301,7 @@ impl Claim {
         let Some((response_watch, until)) = &self.response_watch else { return };
         let readable = response_watch.has_responded();
         if readable {
-            self.log(context, message_id::ADDRESS_ANSWERS, Priority::Info, "first response sent to a client");
+            self.log(context, message_id::ADDRESS_FIRST_RESPONSE, Priority::Info, "first response sent to a client");
         }
         if readable || clock::now().boot > *until {
             self.close_response_watch();
@@ -368,7 +368,7 @@ impl Claim {
             let what = format!(
                 "also claimed by {conflict}; announcing again. If this persists, remove the address from that host"
             );
-            self.log(context, message_id::ADDRESS_RIVAL, Priority::Warning, &what);
+            self.log(context, message_id::ADDRESS_CONFLICT, Priority::Warning, &what);
         }
         self.announce_at.insert(0, now.boot);
     }

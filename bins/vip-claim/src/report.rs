@@ -27,14 +27,14 @@ impl ProblemReport {
         let errors = claims.iter().filter_map(|claim| Some((claim, claim.error.as_ref().filter(lasts)?)));
         let what = errors.map(|(claim, error)| format!("{}: {}", claim.address, error.failure.message));
         let what: Vec<String> = what.collect();
-        let rivals = claims.iter().filter_map(|claim| Some(format!("{}: {}", claim.address, claim.conflict()?)));
-        let rivals: Vec<String> = rivals.collect();
+        let conflicts = claims.iter().filter_map(|claim| Some(format!("{}: {}", claim.address, claim.conflict()?)));
+        let conflicts: Vec<String> = conflicts.collect();
         self.has_failed |= !what.is_empty();
-        if what.is_empty() && rivals.is_empty() {
+        if what.is_empty() && conflicts.is_empty() {
             self.connection = None;
         } else if let Some(group) = group.filter(|_| now >= self.repeat_at) {
             self.repeat_at = now + nanos(REPEAT_INTERVAL);
-            let request = ControlRequest::Unclaimed { group: group.into(), what, rivals };
+            let request = ControlRequest::Unclaimed { group: group.into(), what, conflicts };
             // The reply is not needed, so do not block on it.
             self.connection = Client::leased().and_then(|mut leased| leased.send(&request).map(|()| leased)).ok();
         }

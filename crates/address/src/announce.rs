@@ -299,7 +299,7 @@ mod tests {
         let ip = "2001:db8::9".parse().unwrap();
         let (mut here, there) =
             (Announcer::new(index("one"), ip).unwrap(), Announcer::new(index("other"), ip).unwrap());
-        let heard = || {
+        let last_seen = || {
             let mut frame = [0; 100];
             wait_for_frame(&there);
             let length = recv(there.socket.as_raw_fd(), &mut frame, MsgFlags::empty()).unwrap();
@@ -307,13 +307,13 @@ mod tests {
         };
         wait_for_carrier(&mut here, true);
         here.announce().unwrap();
-        assert_eq!(heard(), (1, OVERRIDE));
+        assert_eq!(last_seen(), (1, OVERRIDE));
         assert!(!here.refresh_link().unwrap());
         std::fs::write("/proc/sys/net/ipv6/conf/one/forwarding", "1\n").unwrap();
         run("link set one address 02:00:00:00:00:02");
         here.announce().unwrap();
         assert!(here.refresh_link().unwrap());
-        assert_eq!(heard(), (2, ROUTER | OVERRIDE));
+        assert_eq!(last_seen(), (2, ROUTER | OVERRIDE));
         here.probe().unwrap();
         std::thread::sleep(std::time::Duration::from_millis(50));
         assert_eq!(here.read_conflict(), None, "the address is unused");

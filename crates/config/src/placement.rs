@@ -84,7 +84,7 @@ fn check_follows(raw: &[RawGroup], groups: &[Group], problems: &mut Vec<Problem>
     for (raw, group) in raw.iter().zip(groups) {
         let (Some(written), Some(follows)) = (&raw.follows, &group.follows) else { continue };
         let Some(other) = groups.iter().find(|other| other.name == *follows) else { continue };
-        let complaint = if let Some(third) = &other.follows {
+        let error_reply = if let Some(third) = &other.follows {
             Some((
                 format!("`follows` cannot be chained: \"{follows}\" already follows \"{third}\""),
                 "make both groups follow the same group".to_owned(),
@@ -97,7 +97,7 @@ fn check_follows(raw: &[RawGroup], groups: &[Group], problems: &mut Vec<Problem>
         } else {
             None
         };
-        if let Some((message, help)) = complaint {
+        if let Some((message, help)) = error_reply {
             report(problems, written.span, message, help);
         }
     }

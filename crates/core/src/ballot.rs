@@ -39,7 +39,7 @@ pub struct LeaseRecord {
 impl LeaseRecord {
     /// Returns whether both values belong to the same lease term, ignoring the in-sync set.
     #[must_use]
-    pub fn is_of(&self, other: &LeaseRecord) -> bool {
+    pub fn is_same_term(&self, other: &LeaseRecord) -> bool {
         (self.epoch, self.holder, self.incarnation) == (other.epoch, other.holder, other.incarnation)
     }
 

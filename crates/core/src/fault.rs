@@ -111,7 +111,7 @@ pub enum Fault {
 
 /// Defines `is_disabled` and, with the calling crate's `faults` feature, `disable_rule` for a set of rules.
 #[macro_export]
-macro_rules! rules_can_be_taken_out {
+macro_rules! define_fault_switch {
     ($fault:ident) => {
         #[cfg(feature = "faults")]
         mod switch {
@@ -144,4 +144,4 @@ macro_rules! rules_can_be_taken_out {
     };
 }
 
-rules_can_be_taken_out!(Fault);
+define_fault_switch!(Fault);

@@ -53,7 +53,7 @@ pub struct Detector {
     times: HeartbeatTimes,
     started: Timestamp,
     last_tick: Timestamp,
-    heard: Option<Timestamp>,
+    last_seen: Option<Timestamp>,
     /// Local scheduling gaps since the last heartbeat.
     slept: Duration,
     sequence: u64,
@@ -75,7 +75,7 @@ impl Detector {
             times,
             started: now,
             last_tick: now,
-            heard: None,
+            last_seen: None,
             slept: Duration::ZERO,
             sequence: 0,
             window: 0,
@@ -94,13 +94,13 @@ impl Detector {
     /// Returns the time since the last heartbeat, excluding local scheduling gaps.
     #[must_use]
     pub fn silence(&self, now: Timestamp) -> Option<Duration> {
-        self.heard_ago(now).map(|ago| ago.saturating_sub(self.slept))
+        self.last_seen_ago(now).map(|ago| ago.saturating_sub(self.slept))
     }
 
     /// Returns the time since the last heartbeat.
     #[must_use]
-    pub fn heard_ago(&self, now: Timestamp) -> Option<Duration> {
-        self.heard.map(|heard| now.longest_since(heard))
+    pub fn last_seen_ago(&self, now: Timestamp) -> Option<Duration> {
+        self.last_seen.map(|last_seen| now.longest_since(last_seen))
     }
 
     /// Lost beats among the last 64, in percent.
@@ -116,14 +116,14 @@ impl Detector {
     /// Processes a heartbeat, ignoring old and duplicate ones. Returns the health if it changed.
     pub fn on_beat(&mut self, now: Timestamp, beat: Beat) -> Option<Health> {
         let restarted = beat.sequence + 1000 < self.sequence;
-        if beat.sequence <= self.sequence && !restarted && self.heard.is_some() {
+        if beat.sequence <= self.sequence && !restarted && self.last_seen.is_some() {
             return None;
         }
-        let step = if self.heard.is_none() || restarted { 1 } else { beat.sequence - self.sequence };
+        let step = if self.last_seen.is_none() || restarted { 1 } else { beat.sequence - self.sequence };
         self.window = if step >= 64 { 1 } else { (self.window << step) | 1 };
         self.expected = self.expected.saturating_add(u32::try_from(step.min(64)).expect("bounded")).min(64);
         self.sequence = beat.sequence;
-        self.heard = Some(now);
+        self.last_seen = Some(now);
         self.slept = Duration::ZERO;
         self.hears_us = beat.hears_us;
         if let Some((sent, held)) = beat.echo {
@@ -139,7 +139,7 @@ impl Detector {
         if gap > self.times.interval {
             // This process was stalled, so heartbeats may be queued in the socket. Only the part of the gap after the
             // last heartbeat is discounted.
-            self.slept = (self.slept + gap).min(self.heard_ago(now).unwrap_or_default());
+            self.slept = (self.slept + gap).min(self.last_seen_ago(now).unwrap_or_default());
             self.started = self.started.plus(gap);
         }
         self.last_tick = now;
@@ -190,8 +190,8 @@ mod tests {
     fn late_then_suspect_then_dead_then_alive_again() {
         let mut detector = Detector::new(TIMES, at(0));
         assert_eq!(detector.on_beat(at(0), beat(1)), Some(Health::Alive));
-        let story = tick(&mut detector, 100, 1200);
-        assert_eq!(story, [(300, Health::Late), (700, Health::Suspect), (1000, Health::Dead)]);
+        let timeline_view = tick(&mut detector, 100, 1200);
+        assert_eq!(timeline_view, [(300, Health::Late), (700, Health::Suspect), (1000, Health::Dead)]);
         assert_eq!(detector.on_beat(at(1250), beat(13)), Some(Health::Alive));
         assert!(detector.loss_percent() > 80, "{}", detector.loss_percent());
     }
@@ -218,8 +218,8 @@ mod tests {
         detector.on_beat(at(0), beat(1));
         tick(&mut detector, 100, 100);
         detector.on_beat(at(7_100), beat(72)); // it lay in the socket, and is read first
-        let story = tick(&mut detector, 7_100, 8_200);
-        assert_eq!(story, [(7_400, Health::Late), (7_800, Health::Suspect), (8_100, Health::Dead)]);
+        let timeline_view = tick(&mut detector, 7_100, 8_200);
+        assert_eq!(timeline_view, [(7_400, Health::Late), (7_800, Health::Suspect), (8_100, Health::Dead)]);
     }
 
     #[test]

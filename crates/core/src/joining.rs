@@ -182,8 +182,8 @@ impl VoterJoin {
         }
         self.answers.insert(from, (stage, register, boot));
         let all = |wanted: fn(JoinStage) -> bool| {
-            let told = self.peers.iter().filter_map(|peer| self.answers.get(peer));
-            told.filter(|(stage, ..)| wanted(*stage)).count() == self.peers.len()
+            let reported = self.peers.iter().filter_map(|peer| self.answers.get(peer));
+            reported.filter(|(stage, ..)| wanted(*stage)).count() == self.peers.len()
         };
         match self.stage {
             JoinStage::Returning if all(|stage| matches!(stage, JoinStage::Joined | JoinStage::Returning)) => {
@@ -215,8 +215,8 @@ impl VoterJoin {
 
     /// Merges the registers of all voters, including this one (F4).
     fn merged(&self) -> JoinCommand {
-        let told = self.answers.values().map(|(_, register, _)| *register);
-        newest(&told.chain(self.own).collect::<Vec<_>>())
+        let reported = self.answers.values().map(|(_, register, _)| *register);
+        newest(&reported.chain(self.own).collect::<Vec<_>>())
     }
 }
 

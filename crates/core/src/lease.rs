@@ -108,7 +108,7 @@ pub struct ReplicaState {
 
 impl ReplicaState {
     /// Returns whether a new data generation can start from this replica (D0).
-    fn begins(self) -> bool {
+    fn can_start_generation(self) -> bool {
         self.is_initial && self.promotable
     }
 }

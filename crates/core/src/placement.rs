@@ -19,7 +19,7 @@ pub struct PlacementRules {
 /// The observed state of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObservedGroup {
-    pub leader: Option<NodeId>,
+    pub primary_node: Option<NodeId>,
     /// The eligible candidates.
     pub ready: Vec<NodeId>,
     /// Whether its units are up. Only the primary uses this.
@@ -87,8 +87,8 @@ impl<'a> PlacementPlan<'a> {
 
     /// Returns each group's primary, omitting groups on `gone`.
     fn primaries(&self, gone: Option<NodeId>) -> BTreeMap<GroupId, NodeId> {
-        let primaries = self.groups.iter().filter_map(|(id, _, seen)| Some((*id, seen.leader?)));
-        primaries.filter(|(_, leader)| Some(*leader) != gone).collect()
+        let primaries = self.groups.iter().filter_map(|(id, _, seen)| Some((*id, seen.primary_node?)));
+        primaries.filter(|(_, primary_node)| Some(*primary_node) != gone).collect()
     }
 
     fn is_full(&self, node: NodeId, primaries: &BTreeMap<GroupId, NodeId>) -> bool {
@@ -103,7 +103,7 @@ impl<'a> PlacementPlan<'a> {
         places: &mut BTreeMap<GroupId, GroupPlacement>,
     ) -> BTreeMap<GroupId, NodeId> {
         let mut primaries = self.primaries(gone);
-        for (id, rules, seen) in self.groups.iter().filter(|(_, _, seen)| seen.leader == gone) {
+        for (id, rules, seen) in self.groups.iter().filter(|(_, _, seen)| seen.primary_node == gone) {
             let mut order = rules.candidates.clone();
             order.sort_by_cached_key(|node| (Some(*node) == gone, self.cost((*id, rules), *node, &primaries)));
             let able =
@@ -119,14 +119,14 @@ impl<'a> PlacementPlan<'a> {
     #[must_use]
     pub fn places(&self) -> BTreeMap<GroupId, GroupPlacement> {
         let mut places = BTreeMap::new();
-        let mut leaders: Vec<Option<NodeId>> = self.groups.iter().map(|(_, _, seen)| seen.leader).collect();
+        let mut leaders: Vec<Option<NodeId>> = self.groups.iter().map(|(_, _, seen)| seen.primary_node).collect();
         leaders.sort_unstable();
         leaders.dedup();
-        leaders.into_iter().for_each(|leader| drop(self.assign(leader, &mut places)));
+        leaders.into_iter().for_each(|primary_node| drop(self.assign(primary_node, &mut places)));
         // Higher priorities choose first, and later groups see the result.
         let mut primaries = self.primaries(None);
         for (n, (id, rules, seen)) in self.groups.iter().enumerate() {
-            let Some(here) = seen.leader else { continue };
+            let Some(here) = seen.primary_node else { continue };
             // A follower does not move to make way for this group.
             let stays = |other: &GroupId| self.rank[other] < n || self.groups[self.rank[other]].1.follows.is_some();
             let before = primaries.iter().filter(|(other, there)| **there != here || stays(other));
@@ -147,7 +147,7 @@ impl<'a> PlacementPlan<'a> {
     pub fn settled(&self) -> BTreeMap<GroupId, NodeId> {
         let mut places = BTreeMap::new();
         let mut primaries = self.assign(None, &mut places);
-        for (n, (id, _, seen)) in self.groups.iter().enumerate().filter(|(_, (.., seen))| seen.leader.is_none()) {
+        for (n, (id, _, seen)) in self.groups.iter().enumerate().filter(|(_, (.., seen))| seen.primary_node.is_none()) {
             if primaries.contains_key(id) {
                 continue;
             }
@@ -181,7 +181,7 @@ impl<'a> PlacementPlan<'a> {
     pub fn with_room(&self, me: NodeId, squeezed: &[GroupId]) -> Vec<GroupId> {
         let all = self.groups.iter().map(|(id, ..)| *id);
         let Some(room) = self.rooms.get(&me) else { return all.collect() };
-        let here = |seen: &ObservedGroup| seen.leader == Some(me);
+        let here = |seen: &ObservedGroup| seen.primary_node == Some(me);
         let stay = self.groups.iter().filter(|(id, _, seen)| here(seen) || squeezed.contains(id));
         let stay: Vec<GroupId> = stay.map(|(id, ..)| *id).take(*room).collect();
         let primaries = self.assign(None, &mut BTreeMap::new());
@@ -205,13 +205,13 @@ mod tests {
 
     fn group(
         n: u64,
-        leader: Option<NodeId>,
+        primary_node: Option<NodeId>,
         change: impl Fn(&mut PlacementRules),
     ) -> (GroupId, PlacementRules, ObservedGroup) {
         let mut rules = PlacementRules { candidates: vec![A, B, C], ..PlacementRules::default() };
         change(&mut rules);
-        let ready = rules.candidates.iter().filter(|node| Some(**node) != leader).copied().collect();
-        (GroupId(n), rules, ObservedGroup { leader, ready, up: false })
+        let ready = rules.candidates.iter().filter(|node| Some(**node) != primary_node).copied().collect();
+        (GroupId(n), rules, ObservedGroup { primary_node, ready, up: false })
     }
 
     fn places(groups: &[(GroupId, PlacementRules, ObservedGroup)]) -> Vec<GroupPlacement> {
@@ -341,10 +341,10 @@ mod tests {
                     let apart = (0..count).filter(|other| *other != n && pick(2) == 0).map(GroupId).collect();
                     let apart = (pick(3) > 0).then_some(apart);
                     let follows = (n > 0 && pick(4) == 0).then_some(GroupId(0));
-                    let leader = Some(candidates[0]);
+                    let primary_node = Some(candidates[0]);
                     let rules =
                         PlacementRules { candidates, follows, apart, priority: i32::try_from(pick(3)).unwrap() };
-                    (GroupId(n), rules, ObservedGroup { leader, ready: nodes.clone(), up: true })
+                    (GroupId(n), rules, ObservedGroup { primary_node, ready: nodes.clone(), up: true })
                 })
                 .collect();
             let rooms = nodes.iter().filter(|_| pick(3) == 0).map(|node| (*node, 2)).collect();
@@ -367,7 +367,7 @@ mod tests {
                     break;
                 }
                 for (id, _, seen) in &mut groups {
-                    seen.leader = moves.get(id).copied().or(seen.leader);
+                    seen.primary_node = moves.get(id).copied().or(seen.primary_node);
                 }
             }
         }

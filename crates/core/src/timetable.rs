@@ -83,13 +83,13 @@ impl Timetable {
 
     /// The remaining lease at a voter once the holder is past its kill deadline and last retry.
     #[must_use]
-    pub fn nearly_over(self) -> Duration {
+    pub fn expiry_margin(self) -> Duration {
         self.step() * 5 / 2
     }
 
     /// U: a holder believes in its lease until this long after it sent the round that was granted (H2).
     #[must_use]
-    pub fn believed(self) -> Duration {
+    pub fn holder_validity(self) -> Duration {
         self.lease * (100 - RHO_PERCENT) / (100 + RHO_PERCENT)
     }
 
@@ -136,14 +136,14 @@ mod tests {
                 t.attempt(7).unwrap(),
                 t.kill(),
                 t.self_fence(),
-                t.believed(),
+                t.holder_validity(),
                 t.lease,
             ];
             assert!(steps.is_sorted_by(|a, b| a < b), "{steps:?}");
             assert_eq!(t.attempt(4), Some(t.begin_stop()));
             assert_eq!(t.attempt(8), None);
             // The whole argument: the slowest holder's belief ends before the fastest voter's promise does.
-            assert!(t.believed() * (100 + RHO_PERCENT) <= t.lease * (100 - RHO_PERCENT));
+            assert!(t.holder_validity() * (100 + RHO_PERCENT) <= t.lease * (100 - RHO_PERCENT));
         }
     }
 
@@ -156,7 +156,7 @@ mod tests {
         assert_eq!(attempts, [&wanted[..], &[None]].concat());
         assert_eq!([t.step(), t.begin_stop(), t.kill(), t.self_fence()], [100, 800, 900, 1000].map(ms));
         assert_eq!([t.quarantine(), t.read_every(), t.hello_every()], [1320, 200, 400].map(ms));
-        assert_eq!(t.believed().as_micros(), 1_085_714);
+        assert_eq!(t.holder_validity().as_micros(), 1_085_714);
         let lifetime = |lease| Timetable::new(ms(lease)).address_lifetime().as_secs();
         assert_eq!([500, 1000, 1818, 2000].map(lifetime), [2, 2, 3, 3], "whole seconds, and one to spare");
     }

@@ -95,8 +95,8 @@ impl VirtualCluster {
             Command::Journal(event) => self.events.push((from, ms, event)),
             Command::Answer { verdict, .. } => self.answers.push((from, ms, verdict)),
             Command::StartPrimary if self.gates => {
-                let life = self.status(from).lease_term.expect("held").incarnation;
-                for input in [Input::Standby(false), Input::Claimed(life), Input::RoleUp(life)] {
+                let incarnation_id = self.status(from).lease_term.expect("held").incarnation;
+                for input in [Input::Standby(false), Input::Claimed(incarnation_id), Input::RoleUp(incarnation_id)] {
                     self.local_input(from, input);
                 }
             }
@@ -169,7 +169,7 @@ impl VirtualCluster {
     }
 
     /// Returns the lease holder, if any.
-    pub fn leader(&self) -> Option<NodeId> {
+    pub fn primary_node(&self) -> Option<NodeId> {
         self.leases.keys().copied().find(|node| self.phase(*node) == PhaseName::Held)
     }
 

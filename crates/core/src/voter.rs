@@ -140,11 +140,11 @@ impl Voter {
     /// The lease this voter is bound by at `now`.
     #[must_use]
     pub fn live(&self, now: Timestamp) -> Option<LiveLease> {
-        let grant = self.owed(now)?;
+        let grant = self.active_grant(now)?;
         Some(LiveLease { holder: grant.holder, epoch: grant.epoch, left: now.longest_until(grant.until) })
     }
 
-    fn owed(&self, now: Timestamp) -> Option<Grant> {
+    fn active_grant(&self, now: Timestamp) -> Option<Grant> {
         let over = |until| if is_disabled(Fault::VoterCountsFast) { now.any_past(until) } else { now.both_past(until) };
         self.memory.grant.filter(|grant| !over(grant.until))
     }
@@ -152,7 +152,7 @@ impl Voter {
     /// Returns whether a forgotten or earlier grant may outlast a new one. The register must then keep the longer
     /// quarantine time.
     #[must_use]
-    pub fn owes_longer(&self, now: Timestamp) -> bool {
+    pub fn has_longer_grant(&self, now: Timestamp) -> bool {
         let granted = now.plus(self.timetable.lease);
         self.in_quarantine(now) || self.memory.grant.is_some_and(|grant| !granted.both_past(grant.until))
     }
@@ -214,8 +214,9 @@ impl Voter {
         if is_ahead(self.memory.forced, now) || (self.in_quarantine(now) && !recorded) {
             return Some(Refusal::Quarantine);
         }
-        let owed = self.owed(now).filter(|grant| grant.holder != from && !ended(grant.holder, grant.incarnation));
-        owed.filter(|_| !is_disabled(Fault::PrepareIgnoresLease)).map(|_| Refusal::LeaseLive)
+        let active_grant =
+            self.active_grant(now).filter(|grant| grant.holder != from && !ended(grant.holder, grant.incarnation));
+        active_grant.filter(|_| !is_disabled(Fault::PrepareIgnoresLease)).map(|_| Refusal::LeaseLive)
     }
 
     fn refuse(&self, now: Timestamp, to: NodeId, ballot: Ballot, why: Refusal) -> VoterCommand {
@@ -318,18 +319,18 @@ impl Voter {
     fn may_renew(&self, from: NodeId, epoch: Epoch, incarnation: Incarnation) -> bool {
         let Some((ballot, value)) = self.register.accepted else { return false };
         let promised = self.register.promised;
-        (value.is_of(&LeaseRecord::lease_term(epoch, from, incarnation)) || is_disabled(Fault::RenewAnyHolder))
+        (value.is_same_term(&LeaseRecord::lease_term(epoch, from, incarnation)) || is_disabled(Fault::RenewAnyHolder))
             && (!self.is_released(&value) || is_disabled(Fault::ReleasedIsRenewed))
             && (promised == ballot || promised.node == from || is_disabled(Fault::RenewDespitePromise))
     }
 
     fn is_released(&self, value: &LeaseRecord) -> bool {
-        self.memory.released.is_some_and(|released| released.is_of(value))
+        self.memory.released.is_some_and(|released| released.is_same_term(value))
     }
 
     fn release(&mut self, now: Timestamp, from: NodeId, epoch: Epoch, incarnation: Incarnation) -> Vec<VoterCommand> {
         let lease_term = LeaseRecord::lease_term(epoch, from, incarnation);
-        if self.register.accepted.is_none_or(|(_, value)| !value.is_of(&lease_term))
+        if self.register.accepted.is_none_or(|(_, value)| !value.is_same_term(&lease_term))
             && !is_disabled(Fault::ReleaseOfAnything)
         {
             return Vec::new();

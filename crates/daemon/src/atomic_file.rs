@@ -34,8 +34,8 @@ pub fn write_as(path: &Path, bytes: &[u8], prepare: impl FnOnce(&File) -> Result
         std::fs::rename(&fresh, path)
     };
     put().inspect_err(|_| drop(std::fs::remove_file(&fresh)))?;
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
+    let directory = path.parent().filter(|directory| !directory.as_os_str().is_empty());
+    File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
 }
 
 /// Creates a directory and any missing parents with mode 0755.
@@ -60,23 +60,23 @@ mod tests {
 
     #[test]
     fn a_failed_write_leaves_only_the_old_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("a.state");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("a.state");
         write(&path, b"old", 0o640).unwrap();
         assert_eq!(std::fs::metadata(&path).unwrap().mode() & 0o7777, 0o640);
         let full = |_: &File| Err(ErrorKind::StorageFull.into());
         assert_eq!(write_as(&path, b"new", full).unwrap_err().kind(), ErrorKind::StorageFull);
         assert_eq!(std::fs::read(&path).unwrap(), b"old");
-        assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
-        let device = folder.path().join("null");
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 1);
+        let device = directory.path().join("null");
         std::os::unix::fs::symlink("/dev/null", &device).unwrap();
         assert!(write(&device, b"new", 0o644).is_err() && device.is_symlink(), "a device must not be replaced");
     }
 
     #[test]
     fn directory_modes_ignore_the_umask() {
-        let folder = tempfile::tempdir().unwrap();
-        let inner = folder.path().join("etc/hotspare");
+        let directory = tempfile::tempdir().unwrap();
+        let inner = directory.path().join("etc/hotspare");
         let umask = nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
         let made = super::create_directory(&inner);
         nix::sys::stat::umask(umask);

@@ -19,7 +19,7 @@ pub struct LastInvocation {
     /// When the main process exited.
     pub exited: u64,
     /// When the unit became inactive, and its last state change. The latter is later if the start rate limit was hit.
-    pub rested: u64,
+    pub last_state_change: u64,
     pub changed: u64,
     /// `RuntimeMaxSec=`
     pub longest: Option<Duration>,
@@ -43,7 +43,7 @@ impl LastInvocation {
             entered: number("ActiveEnterTimestampMonotonic"),
             left: number("ActiveExitTimestampMonotonic"),
             exited: number("ExecMainExitTimestampMonotonic"),
-            rested: number("InactiveEnterTimestampMonotonic"),
+            last_state_change: number("InactiveEnterTimestampMonotonic"),
             changed: number("StateChangeTimestampMonotonic"),
             longest: get("RuntimeMaxUSec").split_whitespace().map(hotspare_config::parse_duration).sum(),
         }
@@ -61,7 +61,7 @@ impl LastInvocation {
             "signal" | "core-dump" | "timeout" => true,
             _ => false, // Watchdog, OOM kill or resource limit.
         };
-        was_up && self.changed <= self.rested && self.exited > self.left && by_signal && !too_long
+        was_up && self.changed <= self.last_state_change && self.exited > self.left && by_signal && !too_long
     }
 }
 

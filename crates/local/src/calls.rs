@@ -19,10 +19,10 @@ pub trait RequestType: DeserializeOwned + Send + 'static {
     type Answer: Serialize + Send + Sync + 'static;
 
     /// Builds the reply to an invalid request.
-    fn complaint(reason: String) -> Self::Answer;
+    fn error_reply(reason: String) -> Self::Answer;
 
     /// Returns whether the request is dropped when its client has disconnected. Notifications are always delivered.
-    fn is_wish(&self) -> bool;
+    fn is_cancellable(&self) -> bool;
 }
 
 /// A request or a disconnect.
@@ -42,8 +42,8 @@ impl<Q: RequestType> CallQueue<Q> {
         loop {
             let (stream, call) = self.0.recv().await?;
             match &call {
-                Call::Request { ask, answer, .. } if ask.is_wish() && is_disconnected(&stream) => {
-                    let _ = answer.try_send(Q::complaint("the client disconnected".into())); // the failed write ends the connection task
+                Call::Request { ask, answer, .. } if ask.is_cancellable() && is_disconnected(&stream) => {
+                    let _ = answer.try_send(Q::error_reply("the client disconnected".into())); // the failed write ends the connection task
                 }
                 _ => return Some(call),
             }
@@ -56,11 +56,11 @@ impl<Q: RequestType> CallQueue<Q> {
 /// # Errors
 /// Fails if the socket cannot be created.
 pub fn listen<Q: RequestType>(path: &Path, mode: u32) -> Result<CallQueue<Q>> {
-    let mut door = ControlListener::open(path, mode)?;
+    let mut control_listener = ControlListener::open(path, mode)?;
     let (calls, receiver) = channel(CALLS_MAX);
     tokio::spawn(async move {
         for caller in 1.. {
-            let guest = door.accept().await;
+            let guest = control_listener.accept().await;
             tokio::spawn(serve(guest, caller, calls.clone()));
         }
     });
@@ -69,11 +69,11 @@ pub fn listen<Q: RequestType>(path: &Path, mode: u32) -> Result<CallQueue<Q>> {
 
 async fn serve<Q: RequestType>(mut guest: ControlConnection, caller: u64, calls: Sender<QueuedCall<Q>>) {
     let (answer, mut answers) = channel(ANSWERS_MAX);
-    let heard = read_requests(&mut guest, caller, &calls, answer, &mut answers).await;
+    let last_seen = read_requests(&mut guest, caller, &calls, answer, &mut answers).await;
     let _ = calls.send((guest.stream(), Call::HungUp { caller })).await;
-    if let Err(error) = heard {
+    if let Err(error) = last_seen {
         if matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::TimedOut) {
-            let _ = guest.answer(&line(&Q::complaint(error.to_string()))).await;
+            let _ = guest.answer(&line(&Q::error_reply(error.to_string()))).await;
         }
         return;
     }
@@ -122,7 +122,7 @@ async fn read_requests<Q: RequestType>(
             }
             Err(error) => {
                 let reason = format!("invalid request: {error}");
-                guest.answer(&line(&Q::complaint(reason))).await?;
+                guest.answer(&line(&Q::error_reply(reason))).await?;
             }
         }
     }

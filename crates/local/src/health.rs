@@ -37,7 +37,7 @@ pub struct Finding {
 impl Finding {
     /// Formats the finding on one line.
     #[must_use]
-    pub fn sentence(&self) -> String {
+    pub fn describe(&self) -> String {
         format!("{}: {}", self.what, self.text)
     }
 }
@@ -55,7 +55,7 @@ pub fn read(file: &Path) -> io::Result<Vec<Finding>> {
 pub fn bad_for(group: &str, found: &[Finding]) -> String {
     let concerns = |finding: &&Finding| finding.group.as_ref().is_none_or(|only| only == group);
     let bad = found.iter().filter(|finding| finding.grade == Grade::Bad).find(concerns);
-    bad.map(Finding::sentence).unwrap_or_default()
+    bad.map(Finding::describe).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -70,10 +70,10 @@ impl Trigger {
     /// # Errors
     /// Fails if the file cannot be written.
     pub fn set(&self) -> io::Result<()> {
-        self.give_with("")
+        self.fire_with("")
     }
 
-    fn give_with(&self, text: &str) -> io::Result<()> {
+    fn fire_with(&self, text: &str) -> io::Result<()> {
         self.prepare()?;
         std::fs::write(&self.0, text).map_err(|error| write_error(&self.0, &error))
     }
@@ -167,7 +167,8 @@ pub enum ControlRequest {
         what: Vec<String>,
         /// Addresses that another host also uses. The first release does not accept this field.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        rivals: Vec<String>,
+        #[serde(rename = "rivals")]
+        conflicts: Vec<String>,
     },
     /// Queries the TCP connections that the previous primary announced. The reply is [`ControlReply::Connections`].
     Connections {
@@ -191,12 +192,13 @@ pub enum ControlRequest {
         fit: bool,
     },
     /// Requests a new in-sync set (`hotspare_volume::InSyncRequests`) on the [`ControlRequest::Volume`] connection.
-    /// `wish` is an increasing sequence number.
+    /// `set_request` is an increasing sequence number.
     InSync {
         group: String,
         volume: String,
         epoch: u64,
-        wish: u64,
+        #[serde(rename = "wish")]
+        set_request: u64,
         set: Vec<String>,
         /// The checkpoint that all in-sync replicas have stored. Sent only if [`ControlReply::Copies`] had this field,
         /// because older lease clients reject it.
@@ -224,11 +226,11 @@ pub enum ControlRequest {
 impl calls::RequestType for ControlRequest {
     type Answer = ControlReply;
 
-    fn complaint(reason: String) -> ControlReply {
+    fn error_reply(reason: String) -> ControlReply {
         ControlReply::Error { reason, denied: false }
     }
 
-    fn is_wish(&self) -> bool {
+    fn is_cancellable(&self) -> bool {
         !matches!(
             self,
             ControlRequest::Up { .. }
@@ -258,7 +260,8 @@ pub struct IncarnationJson {
 /// The gate's stop proof: which incarnation ended, and how.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StopProof {
-    pub life: IncarnationJson,
+    #[serde(rename = "life")]
+    pub incarnation_id: IncarnationJson,
     pub how: GateExit,
 }
 
@@ -282,7 +285,8 @@ pub enum ControlReply {
     },
     Held {
         epoch: u64,
-        life: IncarnationJson,
+        #[serde(rename = "life")]
+        incarnation_id: IncarnationJson,
     },
     /// `retry` means that the same request may succeed later.
     Refused {
@@ -293,7 +297,8 @@ pub enum ControlReply {
     Copies {
         epoch: u64,
         /// The last [`ControlRequest::InSync`] processed on this connection, or 0.
-        wish: u64,
+        #[serde(rename = "wish")]
+        set_request: u64,
         generation: String,
         /// Each of these must have a write before it is acknowledged.
         acks: Vec<String>,
@@ -340,7 +345,8 @@ pub struct NodeStatus {
 pub struct FenceStatus {
     pub node: String,
     /// A fence action is requested or in progress.
-    pub shooting: bool,
+    #[serde(rename = "shooting")]
+    pub in_progress: bool,
     /// Seconds since the last test; `None` if there was none since boot.
     pub tried_s: Option<u64>,
     /// The errors found by that test.

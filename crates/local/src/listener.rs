@@ -267,13 +267,13 @@ mod tests {
     async fn rejects_clients_over_quota_and_keeps_listening() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("x.sock");
-        let mut door = ControlListener::open(&path, 0o666).unwrap();
+        let mut control_listener = ControlListener::open(&path, 0o666).unwrap();
         let me = nix::unistd::getuid().as_raw();
-        let mut taken: Vec<QuotaPermit> = std::iter::from_fn(|| door.quota.take(me).ok()).collect();
+        let mut taken: Vec<QuotaPermit> = std::iter::from_fn(|| control_listener.quota.take(me).ok()).collect();
         let mut refused = UnixStream::connect(&path).await.unwrap();
         let mut reply = String::new();
         tokio::select! {
-            _ = door.accept() => panic!("it has no place"),
+            _ = control_listener.accept() => panic!("it has no place"),
             read = refused.read_to_string(&mut reply) => assert!(read.unwrap() > 0),
         }
         let reply: ControlReply = serde_json::from_str(&reply).unwrap();
@@ -281,7 +281,7 @@ mod tests {
             matches!(reply, ControlReply::Refused { reason, retry: true } if reason.contains("connections here already"))
         );
         taken.pop();
-        let (_next, guest) = (UnixStream::connect(&path).await.unwrap(), door.accept().await);
+        let (_next, guest) = (UnixStream::connect(&path).await.unwrap(), control_listener.accept().await);
         assert_eq!(guest.is_root(), me == 0);
     }
 

@@ -41,7 +41,7 @@ pub fn prepare() -> io::Result<()> {
 /// # Errors
 /// If it cannot be written.
 pub fn name(groups: &[String]) -> io::Result<()> {
-    order().give_with(&groups.join("\n"))
+    order().fire_with(&groups.join("\n"))
 }
 
 /// Returns the groups of the last request. The writer is unprivileged, so only valid group names are accepted.

@@ -16,15 +16,16 @@ fn pinned<T: Serialize + DeserializeOwned + PartialEq + Debug>(text: &str, value
 }
 
 fn proof(how: GateExit) -> StopProof {
-    StopProof { life: IncarnationJson { boot: "18446744073709551615".into(), nonce: "2".into() }, how }
+    StopProof { incarnation_id: IncarnationJson { boot: "18446744073709551615".into(), nonce: "2".into() }, how }
 }
 
 #[test]
 fn request_format() {
     let (group, volume) = (|| "default".to_owned(), || "data".to_owned());
     let ended = |how, word: &str| {
-        let life = r#"{"boot":"18446744073709551615","nonce":"2"}"#;
-        let text = format!(r#"{{"op":"emptied","group":"default","proof":{{"life":{life},"how":"{word}"}}}}"#);
+        let incarnation_id = r#"{"boot":"18446744073709551615","nonce":"2"}"#;
+        let text =
+            format!(r#"{{"op":"emptied","group":"default","proof":{{"life":{incarnation_id},"how":"{word}"}}}}"#);
         pinned(&text, &ControlRequest::Emptied { group: group(), proof: proof(how) });
     };
     ended(GateExit::Stopped, "stopped");
@@ -46,7 +47,7 @@ fn request_format() {
         (r#"{"op":"uplink","group":"default","good":true}"#, ControlRequest::Uplink { group: group(), good: true }),
         (
             r#"{"op":"unclaimed","group":"default","what":["a"]}"#,
-            ControlRequest::Unclaimed { group: group(), what: vec!["a".into()], rivals: Vec::new() },
+            ControlRequest::Unclaimed { group: group(), what: vec!["a".into()], conflicts: Vec::new() },
         ),
         (r#"{"op":"connections","group":"default"}"#, ControlRequest::Connections { group: group() }),
         (r#"{"op":"fence","node":"beta"}"#, ControlRequest::Fence { node: "beta".into() }),
@@ -61,7 +62,7 @@ fn request_format() {
                 group: group(),
                 volume: volume(),
                 epoch: 3,
-                wish: 4,
+                set_request: 4,
                 set: vec!["alpha".into()],
                 noted: None,
             },
@@ -81,12 +82,12 @@ fn reply_format() {
         (r#"{"is":"done","text":"a"}"#, ControlReply::Done { text: "a".into() }),
         (
             r#"{"is":"held","epoch":3,"life":{"boot":"18446744073709551615","nonce":"2"}}"#,
-            ControlReply::Held { epoch: 3, life: proof(GateExit::Died).life },
+            ControlReply::Held { epoch: 3, incarnation_id: proof(GateExit::Died).incarnation_id },
         ),
         (r#"{"is":"refused","reason":"a","retry":true}"#, ControlReply::Refused { reason: "a".into(), retry: true }),
         (
             r#"{"is":"copies","epoch":3,"wish":4,"generation":"5","acks":["alpha"],"chosen":[]}"#,
-            ControlReply::Copies { epoch: 3, wish: 4, generation: "5".into(), acks, chosen, noted: None },
+            ControlReply::Copies { epoch: 3, set_request: 4, generation: "5".into(), acks, chosen, noted: None },
         ),
         (
             r#"{"is":"connections","all":[["192.0.2.10:80","192.0.2.3:4000"],["[::1]:80","[::2]:1"]]}"#,

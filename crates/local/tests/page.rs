@@ -7,8 +7,8 @@ use std::time::Duration;
 
 #[test]
 fn layout_is_sixteen_native_endian_words() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("default.page");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("default.page");
     let (mut writer, _) = PageWriter::open(&path).unwrap();
     let value = LeaseRecord::lease_term(Epoch(1), NodeId(2), Incarnation { boot: 3, nonce: 4 });
     let lease_term =
@@ -20,7 +20,7 @@ fn layout_is_sixteen_native_endian_words() {
     assert_eq!(std::fs::read(&path).unwrap(), words(2, 1));
     writer.publish(&LeaseTerm { held: false, ..lease_term });
     assert_eq!(std::fs::read(&path).unwrap(), words(4, 0));
-    let other = folder.path().join("other.page");
+    let other = directory.path().join("other.page");
     std::fs::write(&other, words(2, 1)).unwrap();
     assert_eq!(PageReader::open(&other).unwrap().read(), Some(lease_term));
 }

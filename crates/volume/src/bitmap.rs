@@ -279,15 +279,15 @@ impl DirtyBitmaps {
         self.samples.cancel_pending(range);
         for (extent, _) in self.shape.touched(range) {
             let page = extent / self.shape.page_extents;
-            let (anew, told) = self.samples.forget(page, range);
+            let (anew, reported) = self.samples.forget(page, range);
             let cold = !self.hot.contains_key(&extent);
             if cold {
-                self.cool_one();
+                self.evict_extent();
             }
             self.pages[page].wanted += u64::from(anew || cold);
             let version = self.pages[page].wanted;
             let hot = self.hot.entry(extent).or_insert(HotExtent { version, users: 0, used: now });
-            if told {
+            if reported {
                 hot.version = version;
             }
             hot.users += 1;
@@ -337,7 +337,7 @@ impl DirtyBitmaps {
     }
 
     /// Evicts the least recently used idle extent if the hot set is full.
-    fn cool_one(&mut self) {
+    fn evict_extent(&mut self) {
         if self.hot.len() < self.hot_max {
             return;
         }

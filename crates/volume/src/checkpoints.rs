@@ -38,8 +38,8 @@ impl Volume {
     pub(crate) fn confirm_checkpoint(&mut self) {
         let Role::Replica(Replica { link: Some(link), .. }) = &self.role else { return };
         if link.is_joined() {
-            let (session, stand) = (link.session, self.stand());
-            self.answer(session, ToPrimary::Joined { stand });
+            let (session, replica_progress) = (link.session, self.replica_progress());
+            self.answer(session, ToPrimary::Joined { replica_progress });
         }
     }
 
@@ -59,7 +59,7 @@ impl Volume {
         let others = primary
             .required_peers(self.superblock.node)?
             .into_iter()
-            .map(|node| of(node).map(|peer| peer.stand.checkpoint));
+            .map(|node| of(node).map(|peer| peer.replica_progress.checkpoint));
         early.or_else(|| others.chain([Some(self.noted)]).collect::<Option<Vec<_>>>()?.into_iter().min())
     }
 

@@ -102,9 +102,9 @@ fn put_mark(w: &mut Writer, mark: HistoryMark) {
     [mark.epoch.0, mark.number, mark.start].into_iter().for_each(|word| w.u64(word));
 }
 
-fn put_progress(w: &mut Writer, stand: ReplicaProgress) {
-    put_mark(w, stand.mark);
-    w.u64(stand.checkpoint.to_bits());
+fn put_progress(w: &mut Writer, replica_progress: ReplicaProgress) {
+    put_mark(w, replica_progress.mark);
+    w.u64(replica_progress.checkpoint.to_bits());
 }
 
 fn has_history(durable: &FlushProgress) -> bool {
@@ -168,19 +168,19 @@ pub fn encode_to_primary(message: &ToPrimary) -> Vec<u8> {
             w.u8(19);
             w.u64(*copy);
         }
-        ToPrimary::Flushed { flush, stand } if *stand == ReplicaProgress::default() => {
+        ToPrimary::Flushed { flush, replica_progress } if *replica_progress == ReplicaProgress::default() => {
             w.u8(20);
             w.u64(*flush);
         }
-        ToPrimary::Flushed { flush, stand } => {
+        ToPrimary::Flushed { flush, replica_progress } => {
             w.u8(25);
             w.u64(*flush);
-            put_progress(&mut w, *stand);
+            put_progress(&mut w, *replica_progress);
         }
-        ToPrimary::Joined { stand } if *stand == ReplicaProgress::default() => w.u8(21),
-        ToPrimary::Joined { stand } => {
+        ToPrimary::Joined { replica_progress } if *replica_progress == ReplicaProgress::default() => w.u8(21),
+        ToPrimary::Joined { replica_progress } => {
             w.u8(26);
-            put_progress(&mut w, *stand);
+            put_progress(&mut w, *replica_progress);
         }
         ToPrimary::Restarting => w.u8(24),
         ToPrimary::Grown { size } => {
@@ -335,10 +335,10 @@ fn decode_to_primary(kind: u8, mut r: Reader<'_>, extents: usize) -> Result<ToPr
         }
         18 => ToPrimary::Wrote { number: r.u64()? },
         19 => ToPrimary::Copied { copy: r.u64()? },
-        20 => ToPrimary::Flushed { flush: r.u64()?, stand: ReplicaProgress::default() },
-        25 => ToPrimary::Flushed { flush: r.u64()?, stand: read_progress(&mut r)? },
-        21 => ToPrimary::Joined { stand: ReplicaProgress::default() },
-        26 => ToPrimary::Joined { stand: read_progress(&mut r)? },
+        20 => ToPrimary::Flushed { flush: r.u64()?, replica_progress: ReplicaProgress::default() },
+        25 => ToPrimary::Flushed { flush: r.u64()?, replica_progress: read_progress(&mut r)? },
+        21 => ToPrimary::Joined { replica_progress: ReplicaProgress::default() },
+        26 => ToPrimary::Joined { replica_progress: read_progress(&mut r)? },
         24 => ToPrimary::Restarting,
         22 => ToPrimary::Checked { check: r.u64()?, same: r.bool()? },
         23 => ToPrimary::Grown { size: r.u64()? },
@@ -374,7 +374,7 @@ mod tests {
         prop_oneof![Just(Checkpoint::default()), any::<u64>().prop_map(Checkpoint::from_bits)]
     }
 
-    fn stand() -> impl Strategy<Value = ReplicaProgress> {
+    fn replica_progress() -> impl Strategy<Value = ReplicaProgress> {
         (mark(), noted()).prop_map(|(mark, noted)| ReplicaProgress { mark, checkpoint: noted })
     }
 
@@ -435,9 +435,10 @@ mod tests {
             why.prop_map(|why| ToPrimary::Refused { why }),
             any::<u64>().prop_map(|number| ToPrimary::Wrote { number }),
             any::<u64>().prop_map(|copy| ToPrimary::Copied { copy }),
-            (any::<u64>(), stand()).prop_map(|(flush, stand)| ToPrimary::Flushed { flush, stand }),
+            (any::<u64>(), replica_progress())
+                .prop_map(|(flush, replica_progress)| ToPrimary::Flushed { flush, replica_progress }),
             any::<u64>().prop_map(|size| ToPrimary::Grown { size }),
-            stand().prop_map(|stand| ToPrimary::Joined { stand }),
+            replica_progress().prop_map(|replica_progress| ToPrimary::Joined { replica_progress }),
             Just(ToPrimary::Restarting),
             (any::<u64>(), any::<bool>()).prop_map(|(check, same)| ToPrimary::Checked { check, same }),
         ]
@@ -474,9 +475,12 @@ mod tests {
         let [size, node, number] = [2_u64, 3, 4].map(u64::to_be_bytes);
         let same = [&[0, 0, 0, 26, 6], size.as_slice(), &[1], &node, &number].concat();
         assert_eq!(encode_to_replica(&ToReplica::Durable(durable), &[]), same);
-        let flushed = ToPrimary::Flushed { flush: 7, stand: ReplicaProgress::default() };
+        let flushed = ToPrimary::Flushed { flush: 7, replica_progress: ReplicaProgress::default() };
         assert_eq!(encode_to_primary(&flushed), [0, 0, 0, 9, 20, 0, 0, 0, 0, 0, 0, 0, 7]);
-        assert_eq!(encode_to_primary(&ToPrimary::Joined { stand: ReplicaProgress::default() }), [0, 0, 0, 1, 21]);
+        assert_eq!(
+            encode_to_primary(&ToPrimary::Joined { replica_progress: ReplicaProgress::default() }),
+            [0, 0, 0, 1, 21]
+        );
         let (epoch, known, starts) = (Epoch(0), HistoryMark::default(), Incarnations::default());
         let terms = SessionMode::Member;
         let hello = ToReplica::Hello { volume: 0, size: 0, epoch, generation: 0, terms, known, starts, sectors: None };

@@ -142,11 +142,11 @@ impl Volume {
         match &mut growth.stage {
             ResizeStage::Zeroing { in_flight, .. } => *in_flight = false,
             stage @ ResizeStage::Flushing => {
-                let unheard = is_disabled(VolumeFault::GrowsUnheard);
-                *stage = ResizeStage::Announcing(counts.into_iter().filter(|_| !unheard).collect());
+                let unreported = is_disabled(VolumeFault::GrowsUnheard);
+                *stage = ResizeStage::Announcing(counts.into_iter().filter(|_| !unreported).collect());
                 let size = growth.to;
                 for (peer, state) in
-                    primary.peers.iter().filter(|(_, state)| state.step == PeerState::Joined && !unheard)
+                    primary.peers.iter().filter(|(_, state)| state.step == PeerState::Joined && !unreported)
                 {
                     let (peer, session, message) = (*peer, state.session, ToReplica::Grow { size });
                     self.out.push(Command::ToReplica { peer, session, message, bytes: None });

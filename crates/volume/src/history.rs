@@ -64,9 +64,9 @@ impl History {
 impl Superblock {
     /// Marks the replica as rolled back, which prevents its promotion. Returns whether it was consistent before.
     pub fn mark_rolled_back(&mut self) -> bool {
-        let news = std::mem::replace(&mut self.consistent, false);
-        self.history.restored |= news;
-        news
+        let updates = std::mem::replace(&mut self.consistent, false);
+        self.history.restored |= updates;
+        updates
     }
 }
 
@@ -130,7 +130,7 @@ impl Volume {
             self.superblock.history.known[slot] = HistoryMark::default();
             return None;
         }
-        let (heard, starts) = (self.superblock.history.known[slot], &self.superblock.history.starts);
+        let (last_seen, starts) = (self.superblock.history.known[slot], &self.superblock.history.starts);
         if self.superblock.generation == 0 {
             return None; // A new replica is fully dirty anyway.
         }
@@ -140,10 +140,10 @@ impl Volume {
         let again = starts.compared == epoch && !self.superblock.consistent; // The comparison has already started.
         let unknown = mine.start == 0 && !member && !again;
         let local_rolled_back = if now { mine.number > self.newest() } else { unknown || !starts.contains(mine) };
-        let peer_rolled_back = !now && !theirs.contains(heard);
+        let peer_rolled_back = !now && !theirs.contains(last_seen);
         // Both can appear rolled back if one was restored and resynced earlier, and the other has lost that knowledge.
         // The later mark wins, or else the side that was compared more recently.
-        let theirs_later = (mine.epoch, theirs.compared) > (heard.epoch, starts.compared);
+        let theirs_later = (mine.epoch, theirs.compared) > (last_seen.epoch, starts.compared);
         let (local_rolled_back, peer_rolled_back) = (
             local_rolled_back && (!peer_rolled_back || theirs_later),
             peer_rolled_back && !(local_rolled_back && theirs_later),
@@ -154,9 +154,9 @@ impl Volume {
         if !local_rolled_back && !peer_rolled_back {
             return None;
         }
-        let told = self.superblock.history.restored;
+        let reported = self.superblock.history.restored;
         self.on_rollback();
-        if local_rolled_back && !unknown && !told {
+        if local_rolled_back && !unknown && !reported {
             self.journal(Event::RolledBack { by: peer });
         }
         // The bitmaps of both sides no longer cover all differences.

@@ -15,14 +15,14 @@ use std::collections::BTreeMap;
 struct VolumeReports {
     data: ReplicaState,
     /// The epoch, number and set of the latest request.
-    wish: Option<(Epoch, u64, NodeSet)>,
+    set_request: Option<(Epoch, u64, NodeSet)>,
     /// The latest checkpoint and its epoch.
     noted: Option<(Epoch, Checkpoint)>,
 }
 
 /// A volume without a running daemon, which cannot be promoted.
 const DETACHED: VolumeReports =
-    VolumeReports { data: ReplicaState { is_initial: false, promotable: false }, wish: None, noted: None };
+    VolumeReports { data: ReplicaState { is_initial: false, promotable: false }, set_request: None, noted: None };
 
 /// The requests of a group's volumes, by volume name.
 #[derive(Clone, Debug)]
@@ -54,7 +54,7 @@ impl InSyncRequests {
     /// Records a request. `number` increases with each one.
     pub fn request(&mut self, volume: &str, epoch: Epoch, number: u64, set: NodeSet) {
         if let Some(reports) = self.0.get_mut(volume) {
-            reports.wish = Some((epoch, number, set));
+            reports.set_request = Some((epoch, number, set));
         }
     }
 
@@ -93,13 +93,16 @@ impl InSyncRequests {
     /// request.
     #[must_use]
     pub fn wanted(&self, epoch: Epoch, chosen: NodeSet) -> Option<NodeSet> {
-        let requests =
-            || self.0.values().map(|reports| reports.wish.filter(|wish| wish.0 == epoch).map(|(_, _, set)| set));
+        let requests = || {
+            self.0
+                .values()
+                .map(|reports| reports.set_request.filter(|set_request| set_request.0 == epoch).map(|(_, _, set)| set))
+        };
         if is_disabled(VolumeFault::OneWishIsEnough) {
             return requests().flatten().reduce(|all, set| all.union(&set));
         }
-        requests().any(|wish| wish.is_some()).then(|| {
-            let all = |node: &_| requests().all(|wish| wish.unwrap_or(chosen).contains(*node));
+        requests().any(|set_request| set_request.is_some()).then(|| {
+            let all = |node: &_| requests().all(|set_request| set_request.unwrap_or(chosen).contains(*node));
             NodeSet::of(requests().flatten().next().iter().flat_map(NodeSet::iter).filter(all)).expect("a subset fits")
         })
     }
@@ -108,7 +111,7 @@ impl InSyncRequests {
     /// includes the peers that it requested, because the other volumes may request them at any time.
     #[must_use]
     pub fn answer(&self, volume: &str, epoch: Epoch, acks: NodeSet) -> (u64, NodeSet) {
-        match self.0.get(volume).and_then(|reports| reports.wish).filter(|wish| wish.0 == epoch) {
+        match self.0.get(volume).and_then(|reports| reports.set_request).filter(|set_request| set_request.0 == epoch) {
             Some((_, number, _)) if is_disabled(VolumeFault::OwnWishIsForgotten) => (number, acks),
             Some((_, number, set)) => (number, acks.union(&set)),
             None => (0, acks),

@@ -35,11 +35,11 @@ pub(crate) struct OrderedQueue {
     waiting: VecDeque<QueuedOp>,
     barrier: Option<Barrier>,
     /// A new size, and the sequence number of the superblock that stores it.
-    pub grows: Option<(u64, u64)>,
+    pub pending_resize: Option<(u64, u64)>,
 }
 
 impl OrderedQueue {
-    pub(crate) fn landed(&mut self, work: u64) {
+    pub(crate) fn write_completed(&mut self, work: u64) {
         self.barrier = self.barrier.filter(|barrier| *barrier != Barrier::ReplicaOp(work));
     }
 

@@ -43,7 +43,7 @@ impl Volume {
     /// Whether the daemon can exit without causing a resync.
     #[must_use]
     pub fn is_quiesced(&self) -> bool {
-        self.quiesce == QuiesceState::Cooled && self.bits.settled() && !self.bits.samples.is_taking()
+        self.quiesce == QuiesceState::Cooled && self.bits.settled() && !self.bits.samples.is_sampling()
     }
 
     /// Handles a peer's restart announcement. An asynchronous or resyncing peer is disconnected immediately.
@@ -75,7 +75,7 @@ impl Volume {
             self.close(peer, session);
         }
         if quiet && quiescing {
-            self.cool();
+            self.clear_intents();
         }
     }
 
@@ -83,11 +83,11 @@ impl Volume {
     pub(crate) fn step_quiesce_standby(&mut self) {
         let Role::Replica(replica) = &self.role else { return };
         if self.quiesce != QuiesceState::No && replica.link.is_none() && !self.has_writes_in_flight() {
-            self.cool();
+            self.clear_intents();
         }
     }
 
-    fn cool(&mut self) {
+    fn clear_intents(&mut self) {
         if self.quiesce == QuiesceState::Wanted {
             self.quiesce = QuiesceState::Cooled;
             self.bits.cool_all();
@@ -98,7 +98,7 @@ impl Volume {
     }
 
     /// Writes the bitmap clears that a newly durable superblock allows.
-    pub(crate) fn cool_again(&mut self) {
+    pub(crate) fn clear_deferred_intents(&mut self) {
         if self.quiesce == QuiesceState::Cooled {
             self.bits.cool_all();
         }

@@ -67,7 +67,7 @@ impl Sample {
 #[derive(Clone, Copy, Debug)]
 struct PendingSample {
     range: Range,
-    landed: Duration,
+    write_completed: Duration,
     /// The range is written frequently, so any other range replaces it.
     busy: bool,
     step: SampleStage,
@@ -129,14 +129,15 @@ impl Samples {
     }
 
     /// Considers a completed write for the next sample.
-    pub fn landed(&mut self, range: Range, now: Duration, shape: &Geometry) {
+    pub fn write_completed(&mut self, range: Range, now: Duration, shape: &Geometry) {
         if self.on && self.pending.is_none_or(|pending| pending.busy) {
             let block = shape.block - range.at % shape.block; // Stay within one extent and page.
             let range = Range { at: range.at, len: range.len.min(LENGTH).min(block) };
             let step =
                 if is_disabled(VolumeFault::SampledUnflushed) { SampleStage::Flushed } else { SampleStage::Landed };
             let busy = self.busy.iter().any(|busy| busy.overlaps(&range));
-            self.pending = self.pending.filter(|_| busy).or(Some(PendingSample { range, landed: now, busy, step }));
+            self.pending =
+                self.pending.filter(|_| busy).or(Some(PendingSample { range, write_completed: now, busy, step }));
         }
     }
 
@@ -160,7 +161,7 @@ impl Samples {
     /// Returns the next task for a pending sample that has been idle since `before`. It flushes first if nothing else
     /// has.
     fn due(&self, before: Duration) -> Option<DiskTask> {
-        let pending = self.pending.filter(|pending| pending.landed <= before)?;
+        let pending = self.pending.filter(|pending| pending.write_completed <= before)?;
         match pending.step {
             SampleStage::Landed => Some(DiskTask::Flush),
             SampleStage::Flushed => Some(DiskTask::Digest { range: pending.range }),
@@ -215,7 +216,7 @@ impl Samples {
 
     /// Whether a sample is pending.
     #[must_use]
-    pub fn is_taking(&self) -> bool {
+    pub fn is_sampling(&self) -> bool {
         self.pending.is_some()
     }
 }

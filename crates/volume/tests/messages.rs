@@ -75,7 +75,7 @@ fn messages_from_the_primary() {
 #[test]
 fn messages_from_a_standby() {
     let refused = |why| ToPrimary::Refused { why };
-    let stand = ReplicaProgress { mark: MARK, checkpoint: Checkpoint::from_bits(13) };
+    let replica_progress = ReplicaProgress { mark: MARK, checkpoint: Checkpoint::from_bits(13) };
     let messages = [
         ("x10 1 5 2 0 3 7", ToPrimary::Welcome { room: 1, differs: vec![0, 0, 7, 7, 7] }),
         ("x11 x00 3", refused(SessionRefusal::LaterEpoch(Epoch(3)))),
@@ -86,16 +86,16 @@ fn messages_from_a_standby() {
         ("x11 x05 6", refused(SessionRefusal::NoCapacity(6))),
         ("x12 1", ToPrimary::Wrote { number: 1 }),
         ("x13 1", ToPrimary::Copied { copy: 1 }),
-        ("x14 1", ToPrimary::Flushed { flush: 1, stand: ReplicaProgress::default() }),
-        ("x15", ToPrimary::Joined { stand: ReplicaProgress::default() }),
+        ("x14 1", ToPrimary::Flushed { flush: 1, replica_progress: ReplicaProgress::default() }),
+        ("x15", ToPrimary::Joined { replica_progress: ReplicaProgress::default() }),
         ("x16 1 x01", ToPrimary::Checked { check: 1, same: true }),
         ("x17 1", ToPrimary::Grown { size: 1 }),
         ("x18", ToPrimary::Restarting),
         // Only sent to peers that announce support.
         ("x11 x06 0", refused(SessionRefusal::RolledBack)),
         ("x11 x07 0", refused(SessionRefusal::PrimaryRolledBack)),
-        ("x19 1 5 6 7 13", ToPrimary::Flushed { flush: 1, stand }),
-        ("x1a 5 6 7 13", ToPrimary::Joined { stand }),
+        ("x19 1 5 6 7 13", ToPrimary::Flushed { flush: 1, replica_progress }),
+        ("x1a 5 6 7 13", ToPrimary::Joined { replica_progress }),
     ];
     for (text, message) in messages {
         let wanted = with_length(text, 0);

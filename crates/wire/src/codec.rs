@@ -411,13 +411,13 @@ mod tests {
     use proptest::prelude::*;
 
     prop_compose! { fn ballot()(counter: u64, node: u64, nonce: u64) -> Ballot { Ballot { counter, node: NodeId(node), nonce } } }
-    prop_compose! { fn life()(boot: u64, nonce: u64) -> Incarnation { Incarnation { boot, nonce } } }
+    prop_compose! { fn incarnation_id()(boot: u64, nonce: u64) -> Incarnation { Incarnation { boot, nonce } } }
     prop_compose! { fn copies()(generation in 1..=u64::MAX, rev: u64, nodes in proptest::collection::vec(1..=u64::MAX, 0..=7)) -> InSyncSet {
     InSyncSet { generation, rev, insync: NodeSet::of(nodes.into_iter().map(NodeId)).unwrap() } } }
-    prop_compose! { fn value()(epoch: u64, holder: u64, incarnation in life(), copies in proptest::option::of(copies())) -> LeaseRecord {
+    prop_compose! { fn value()(epoch: u64, holder: u64, incarnation in incarnation_id(), copies in proptest::option::of(copies())) -> LeaseRecord {
     LeaseRecord { epoch: Epoch(epoch), holder: NodeId(holder), incarnation, copies: copies.unwrap_or_default() } } }
     prop_compose! { fn sent()(boot: u64, at: u64) -> SendTime { SendTime { boot, at } } }
-    prop_compose! { fn fenced()(node: u64, incarnation in life()) -> FenceProof { FenceProof { node: NodeId(node), incarnation } } }
+    prop_compose! { fn fenced()(node: u64, incarnation in incarnation_id()) -> FenceProof { FenceProof { node: NodeId(node), incarnation } } }
     prop_compose! { fn live()(holder: u64, epoch: u64, left: u64) -> LiveLease {
     LiveLease { holder: NodeId(holder), epoch: Epoch(epoch), left: Duration::from_nanos(left) } } }
 
@@ -447,10 +447,10 @@ mod tests {
             (ballot(), any::<bool>(), proptest::option::of(fenced()))
                 .prop_map(|(ballot, park, fenced)| FrameBody::ToVoter(ToVoter::Prepare { ballot, park, fenced })),
             (ballot(), value()).prop_map(|(ballot, value)| FrameBody::ToVoter(ToVoter::Accept { ballot, value })),
-            (any::<u64>(), life(), any::<u64>()).prop_map(|(epoch, incarnation, round)| FrameBody::ToVoter(
+            (any::<u64>(), incarnation_id(), any::<u64>()).prop_map(|(epoch, incarnation, round)| FrameBody::ToVoter(
                 ToVoter::Renew { epoch: Epoch(epoch), incarnation, round }
             )),
-            (any::<u64>(), life()).prop_map(|(epoch, incarnation)| FrameBody::ToVoter(ToVoter::Release {
+            (any::<u64>(), incarnation_id()).prop_map(|(epoch, incarnation)| FrameBody::ToVoter(ToVoter::Release {
                 epoch: Epoch(epoch),
                 incarnation
             })),
@@ -484,7 +484,13 @@ mod tests {
                     credit: !granted,
                 })
             }),
-            (proptest::option::of(life()), proptest::option::of(any::<u64>()), any::<u64>(), any::<bool>(), sent())
+            (
+                proptest::option::of(incarnation_id()),
+                proptest::option::of(any::<u64>()),
+                any::<u64>(),
+                any::<bool>(),
+                sent()
+            )
                 .prop_map(|(ready, epoch, version, on, sent)| {
                     let pause = Pause { version, on };
                     let yielding = epoch.map(|epoch| NodeId(epoch ^ version));
@@ -496,7 +502,7 @@ mod tests {
                 request,
                 verdict: answer_of(n).unwrap()
             })),
-            (any::<u64>(), life()).prop_map(|(epoch, incarnation)| FrameBody::Peer(PeerMessage::Handed {
+            (any::<u64>(), incarnation_id()).prop_map(|(epoch, incarnation)| FrameBody::Peer(PeerMessage::Handed {
                 epoch: Epoch(epoch),
                 incarnation
             })),

@@ -147,7 +147,7 @@ struct Peer {
     /// Sessions that the peer initiated, whether confirmed or not.
     inbound: InboundSessions,
     queue: VecDeque<Vec<u8>>,
-    heard: Option<Duration>,
+    last_seen: Option<Duration>,
     /// When the first message since the peer's latest packet was sent.
     unanswered_since: Option<Duration>,
 }
@@ -388,7 +388,7 @@ impl Endpoint {
         let length = peer.handshake.as_mut()?.state.read_message(datagram.get(10..)?, &mut payload).ok()?;
         let remote = payload[..length].first_chunk().map_or(named, |index| u32::from_be_bytes(*index));
         let session = new_session(peer.handshake.take()?.state, remote, now, true)?;
-        peer.heard = Some(now);
+        peer.last_seen = Some(now);
         peer.unanswered_since = None;
         self.sessions.insert(local, (node, session));
         self.promote(node, local);
@@ -417,7 +417,7 @@ impl Endpoint {
         plain.truncate(length);
         let created = session.created;
         let peer = self.peers.get_mut(&node)?;
-        peer.heard = Some(now);
+        peer.last_seen = Some(now);
         peer.unanswered_since = None;
         let mut send = Vec::new();
         // A delayed packet must not revive a session that its sender has since replaced.
@@ -449,7 +449,7 @@ impl Endpoint {
     /// Returns the time of the latest authenticated packet from `node`.
     #[must_use]
     pub fn last_seen(&self, node: NodeId) -> Option<Duration> {
-        self.peers.get(&node)?.heard
+        self.peers.get(&node)?.last_seen
     }
 
     /// Returns the number of sessions, which is at most [`SESSIONS_MAX`] per peer.

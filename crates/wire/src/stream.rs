@@ -132,8 +132,8 @@ impl Initiator {
     pub fn finish(mut self, noise: &[u8]) -> Result<(Encryptor, Decryptor, PeerFeatures), StreamError> {
         let mut payload = [0; 256];
         let length = self.0.read_message(noise, &mut payload).map_err(|_| StreamError::Authentication)?;
-        let speaks = PeerFeatures(payload[..length].first().copied().unwrap_or(0));
-        halves(self.0).map(|(seal, unseal)| (seal, unseal, speaks))
+        let protocol_features = PeerFeatures(payload[..length].first().copied().unwrap_or(0));
+        halves(self.0).map(|(seal, unseal)| (seal, unseal, protocol_features))
     }
 }
 
@@ -226,10 +226,13 @@ mod tests {
         assert_eq!((volume, length), (7, first.len() - HEADER_BYTES));
         let (who, second, seal, unseal) = respond(&b, cluster, volume, &first[HEADER_BYTES..]).unwrap();
         assert_eq!(who, a.public());
-        let (ours, theirs, speaks) = call.finish(&second[2..]).unwrap();
-        assert!(speaks.has_history() && PeerFeatures::from_record(&speaks.first_record()) == speaks);
+        let (ours, theirs, protocol_features) = call.finish(&second[2..]).unwrap();
+        assert!(
+            protocol_features.has_history()
+                && PeerFeatures::from_record(&protocol_features.first_record()) == protocol_features
+        );
         assert!(!PeerFeatures::from_record(&[0]).has_history(), "older releases announce no features");
-        assert!(speaks.has_sector_size() && !PeerFeatures::from_record(&[0, 1]).has_sector_size());
+        assert!(protocol_features.has_sector_size() && !PeerFeatures::from_record(&[0, 1]).has_sector_size());
         ((ours, theirs), (seal, unseal))
     }
 

@@ -22,12 +22,12 @@ fn ballot(counter: u64) -> Ballot {
     Ballot { counter, node: NodeId(counter + 1), nonce: counter + 2 }
 }
 
-fn life(boot: u64) -> Incarnation {
+fn incarnation_id(boot: u64) -> Incarnation {
     Incarnation { boot, nonce: boot + 1 }
 }
 
 fn value(epoch: u64) -> LeaseRecord {
-    LeaseRecord::lease_term(Epoch(epoch), NodeId(epoch + 1), life(epoch + 2))
+    LeaseRecord::lease_term(Epoch(epoch), NodeId(epoch + 1), incarnation_id(epoch + 2))
 }
 
 fn with_copies(epoch: u64) -> LeaseRecord {
@@ -51,7 +51,7 @@ fn pinned(messages: Vec<(&str, FrameBody)>) {
 
 #[test]
 fn voter_requests() {
-    let fenced = Some(FenceProof { node: NodeId(40), incarnation: life(41) });
+    let fenced = Some(FenceProof { node: NodeId(40), incarnation: incarnation_id(41) });
     pinned(vec![
         ("x01", FrameBody::ToVoter(ToVoter::Read)),
         ("x02 1 2 3 x00 x00", FrameBody::ToVoter(ToVoter::Prepare { ballot: ballot(1), park: false, fenced: None })),
@@ -61,8 +61,11 @@ fn voter_requests() {
             "x03 1 2 3 5 6 7 8 60 61 x02 70 71",
             FrameBody::ToVoter(ToVoter::Accept { ballot: ballot(1), value: with_copies(5) }),
         ),
-        ("x04 5 7 8 9", FrameBody::ToVoter(ToVoter::Renew { epoch: Epoch(5), incarnation: life(7), round: 9 })),
-        ("x05 5 7 8", FrameBody::ToVoter(ToVoter::Release { epoch: Epoch(5), incarnation: life(7) })),
+        (
+            "x04 5 7 8 9",
+            FrameBody::ToVoter(ToVoter::Renew { epoch: Epoch(5), incarnation: incarnation_id(7), round: 9 }),
+        ),
+        ("x05 5 7 8", FrameBody::ToVoter(ToVoter::Release { epoch: Epoch(5), incarnation: incarnation_id(7) })),
     ]);
 }
 
@@ -109,7 +112,7 @@ fn voter_refusals() {
 #[test]
 fn messages_between_lease_clients() {
     let hello = |on: bool| PeerMessage::Hello {
-        ready: on.then(|| life(1)),
+        ready: on.then(|| incarnation_id(1)),
         holding: on.then_some(Epoch(5)),
         yielding: on.then_some(NodeId(6)),
         pause: Pause { version: 7, on },
@@ -124,23 +127,23 @@ fn messages_between_lease_clients() {
         ("x22 4 x01", answer(SwitchoverReply::Busy)),
         ("x22 4 x02", answer(SwitchoverReply::NotHolder)),
         ("x22 4 x03", answer(SwitchoverReply::NotReady)),
-        ("x23 5 7 8", FrameBody::Peer(PeerMessage::Handed { epoch: Epoch(5), incarnation: life(7) })),
+        ("x23 5 7 8", FrameBody::Peer(PeerMessage::Handed { epoch: Epoch(5), incarnation: incarnation_id(7) })),
     ]);
 }
 
 #[test]
 fn start_progress() {
-    let told = |state, units: &str| {
+    let reported = |state, units: &str| {
         FrameBody::Start(StartMessage::Progress(StartProgress { epoch: Epoch(5), state, units: units.into() }))
     };
     pinned(vec![
         ("x40", FrameBody::Start(StartMessage::Query)),
-        ("x41 5 x00 x00", told(StartState::Starting, "")),
-        ("x41 5 x01 x00", told(StartState::Up, "")),
-        ("x41 5 x02 x02 x64 x62", told(StartState::Failed, "db")),
+        ("x41 5 x00 x00", reported(StartState::Starting, "")),
+        ("x41 5 x01 x00", reported(StartState::Up, "")),
+        ("x41 5 x02 x02 x64 x62", reported(StartState::Failed, "db")),
     ]);
-    let long = Frame { group: GroupId(9), body: told(StartState::Failed, &"\u{e4}".repeat(200)) };
-    let cut = Frame { group: GroupId(9), body: told(StartState::Failed, &"\u{e4}".repeat(127)) };
+    let long = Frame { group: GroupId(9), body: reported(StartState::Failed, &"\u{e4}".repeat(200)) };
+    let cut = Frame { group: GroupId(9), body: reported(StartState::Failed, &"\u{e4}".repeat(127)) };
     assert_eq!(decode(&encode(&[long])), Ok(vec![cut]));
 }
 
@@ -184,18 +187,22 @@ fn heartbeats() {
 /// The first release ignores each fragment as a request for an unknown group.
 #[test]
 fn status_reports() {
-    let told = |report| vec![Frame { group: GroupId(9), body: FrameBody::Report(Box::new(report)) }];
+    let reported = |report| vec![Frame { group: GroupId(9), body: FrameBody::Report(Box::new(report)) }];
     let piece = |text: &str| [bytes("18446744073709551614 x21"), bytes(text)].concat();
-    let short = told(GroupReport { condition: CandidateCondition::Primary, voters: 5, ..GroupReport::default() });
+    let short = reported(GroupReport { condition: CandidateCondition::Primary, voters: 5, ..GroupReport::default() });
     let wanted = [piece("x0017 9 x03 x00 x00000000"), piece("x0000000500 x00 x00 x000000000000000000")].concat();
     assert_eq!(encode(&short), wanted);
     assert_eq!(decode(&wanted), Ok(short));
     let catching_up = Some(ResyncReport { node: NodeId(7), percent: 72, left: None });
-    let grown =
-        told(GroupReport { condition: CandidateCondition::Primary, voters: 5, catching_up, ..GroupReport::default() });
+    let grown = reported(GroupReport {
+        condition: CandidateCondition::Primary,
+        voters: 5,
+        catching_up,
+        ..GroupReport::default()
+    });
     assert_eq!(encode(&grown), [wanted, piece("x000c 7 x48 x00 x00000000")].concat());
     let second = Duration::from_secs(1);
-    let full = told(GroupReport {
+    let full = reported(GroupReport {
         condition: CandidateCondition::Ready,
         paused: true,
         voters: u64::MAX,
@@ -206,14 +213,14 @@ fn status_reports() {
     });
     assert_eq!(decode(&encode(&full)), Ok(full));
     let long = GroupReport { state: "\u{e4}".repeat(200), ..GroupReport::default() };
-    assert!(encode(&told(long)).len() < 500, "it fits into a datagram");
+    assert!(encode(&reported(long)).len() < 500, "it fits into a datagram");
     assert!(decode(&piece("xffff 9 x03 x00 x00000000")).is_err());
 }
 
 /// The expected bytes are written as the requests that the first release sees.
 #[test]
 fn connection_lists() {
-    let told = |behind, is_last, connections| {
+    let reported = |behind, is_last, connections| {
         vec![Frame {
             group: GroupId(9),
             body: FrameBody::Connections(ConnectionRange { after: behind, is_last, connections }),
@@ -222,7 +229,7 @@ fn connection_lists() {
     let piece = |text: &str| [bytes("18446744073709551613 x21"), bytes(text)].concat();
     let v4 = |port: u16| -> Connection { (([192, 0, 2, 10], 80).into(), ([192, 0, 2, 3], port).into()) };
     let v6: Connection = ((Ipv6Addr::LOCALHOST, 80).into(), (Ipv6Addr::from(2), 1).into());
-    let (none, one) = (told(None, true, vec![]), told(Some(v4(1)), false, vec![v4(2)]));
+    let (none, one) = (reported(None, true, vec![]), reported(Some(v4(1)), false, vec![v4(2)]));
     assert_eq!(encode(&none), piece("x000c 9 x00 x01 x00000000"));
     let wanted = ["x0026 9 x0104c000020a", "x0050c000020300010004c000020a0050", "xc0000203000200000000000000000000"];
     assert_eq!(encode(&one), wanted.map(piece).concat());
@@ -230,16 +237,16 @@ fn connection_lists() {
     let cut = split_into_ranges(&all);
     assert_eq!(cut.iter().flat_map(|stretch| stretch.connections.clone()).collect::<Vec<_>>(), all);
     let cut = cut.into_iter().map(|stretch| vec![Frame { group: GroupId(9), body: FrameBody::Connections(stretch) }]);
-    for frames in [none, one, told(Some(v4(2)), true, vec![v6])].into_iter().chain(cut) {
+    for frames in [none, one, reported(Some(v4(2)), true, vec![v6])].into_iter().chain(cut) {
         let written = encode(&frames);
         assert!(written.len() + 64 <= DATAGRAM_MAX, "{}", written.len());
         assert_eq!(decode(&written), Ok(frames));
     }
     for garbled in [
-        told(None, false, vec![]),
-        told(None, true, vec![v4(2), v4(1)]),
-        told(None, true, vec![v4(1), v4(1)]),
-        told(Some(v4(1)), false, vec![v4(1)]),
+        reported(None, false, vec![]),
+        reported(None, true, vec![v4(2), v4(1)]),
+        reported(None, true, vec![v4(1), v4(1)]),
+        reported(Some(v4(1)), false, vec![v4(1)]),
     ] {
         assert!(decode(&encode(&garbled)).is_err(), "{garbled:?}");
     }

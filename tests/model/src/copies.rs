@@ -30,7 +30,7 @@ pub struct PrimaryState {
     epoch: u8,
     /// The last set known to be chosen. The next fields are the possibly chosen and the requested set.
     known: Set,
-    maybe: Set,
+    possibly_chosen: Set,
     wanted: Set,
     /// The writes that each replica has confirmed.
     has: [Set; NODES as usize],
@@ -43,7 +43,7 @@ pub struct State {
     open: Option<(u8, Value)>,
     leads: [Option<PrimaryState>; NODES as usize],
     /// Chosen values that their proposers have not learned yet.
-    told: [Option<Value>; NODES as usize],
+    reported: [Option<Value>; NODES as usize],
     /// The durable writes. The next field is the lowest epoch that each replica accepts (D6).
     log: [Set; NODES as usize],
     fence: [u8; NODES as usize],
@@ -71,7 +71,7 @@ pub struct Copies {
     pub ballots: u8,
     pub writes: u8,
     /// D1: writes wait for every set that may be chosen.
-    pub maybe: bool,
+    pub possibly_chosen: bool,
     /// D3: writes wait for a lost replica until it has left the set.
     pub waits: bool,
     /// D4: a joining replica is up to date first, and writes wait for it from the time of the request.
@@ -84,13 +84,13 @@ pub struct Copies {
 
 impl Copies {
     pub const RIGHT: Copies =
-        Copies { ballots: 3, writes: 2, maybe: true, waits: true, copied: true, whole: true, fenced: true };
+        Copies { ballots: 3, writes: 2, possibly_chosen: true, waits: true, copied: true, whole: true, fenced: true };
 
     fn ack_set(&self, leads: &PrimaryState) -> Set {
-        let maybe = if self.maybe { leads.maybe } else { 0 };
+        let possibly_chosen = if self.possibly_chosen { leads.possibly_chosen } else { 0 };
         let known = if self.waits { leads.known } else { 0 };
         let wanted = if self.copied || !self.waits { leads.wanted } else { 0 };
-        known | maybe | wanted
+        known | possibly_chosen | wanted
     }
 
     fn ballot(&self, state: &mut State, me: u8, sees: bool) -> Option<()> {
@@ -103,32 +103,32 @@ impl Copies {
         let value = match &mut state.leads[usize::from(me)] {
             Some(leads) if (base.epoch, base.holder) == (leads.epoch, me) => {
                 let changed = leads.wanted != base.set;
-                leads.maybe |= leads.wanted | base.set;
+                leads.possibly_chosen |= leads.wanted | base.set;
                 Value { rev: base.rev + u8::from(changed), set: leads.wanted, ..base }
             }
             Some(_) => return None, // a later epoch demotes this node
             None if base.set & only(me) == 0 && self.whole => return None,
             None => Value { epoch: base.epoch + 1, holder: me, rev: 0, set: base.set },
         };
-        state.told[usize::from(me)] = None; // answers to earlier ballots do not count any more
+        state.reported[usize::from(me)] = None; // answers to earlier ballots do not count any more
         state.open = Some((me, value));
         Some(())
     }
 
     fn learn(state: &mut State, me: u8) -> Option<()> {
-        let value = state.told[usize::from(me)].take()?;
+        let value = state.reported[usize::from(me)].take()?;
         if state.fence[usize::from(me)] > value.epoch {
             return None; // D6: the local replica has seen a later epoch
         }
         let own = &mut state.leads[usize::from(me)];
         match own {
-            Some(leads) => (leads.known, leads.maybe) = (value.set, value.set),
+            Some(leads) => (leads.known, leads.possibly_chosen) = (value.set, value.set),
             None => {
                 let has = [0; NODES as usize];
                 *own = Some(PrimaryState {
                     epoch: value.epoch,
                     known: value.set,
-                    maybe: value.set,
+                    possibly_chosen: value.set,
                     wanted: value.set,
                     has,
                 });
@@ -145,12 +145,13 @@ impl Model for Copies {
 
     fn init_states(&self) -> Vec<State> {
         let born = only(0);
-        let first = PrimaryState { epoch: 1, known: born, maybe: born, wanted: born, has: [0; NODES as usize] };
+        let first =
+            PrimaryState { epoch: 1, known: born, possibly_chosen: born, wanted: born, has: [0; NODES as usize] };
         vec![State {
             chosen: Value { epoch: 1, holder: 0, rev: 0, set: born },
             open: None,
             leads: [Some(first), None, None],
-            told: [None; NODES as usize],
+            reported: [None; NODES as usize],
             log: [0; NODES as usize],
             fence: [1, 0, 0],
             acked: 0,
@@ -180,8 +181,8 @@ impl Model for Copies {
             Action::Choose => {
                 let (proposer, value) = state.open.take()?;
                 state.chosen = value;
-                if let Some(told) = state.told.get_mut(usize::from(proposer)) {
-                    *told = Some(value);
+                if let Some(reported) = state.reported.get_mut(usize::from(proposer)) {
+                    *reported = Some(value);
                 }
             }
             Action::Learn(me) => Copies::learn(&mut state, me)?,
@@ -221,7 +222,7 @@ impl Model for Copies {
             }
             Action::Crash(me) => {
                 state.leads[usize::from(me)] = None;
-                state.told[usize::from(me)] = None;
+                state.reported[usize::from(me)] = None;
                 // The proposer is gone, so the replies are discarded.
                 if let Some((proposer, _)) = state.open.as_mut().filter(|(proposer, _)| *proposer == me) {
                     *proposer = NODES;

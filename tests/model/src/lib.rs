@@ -26,8 +26,8 @@ impl<M: Model<State: ModelValue, Action: ModelValue> + Send + Sync> SharedModel 
 
 /// Checks the register model exhaustively.
 fn exhaust(bounds: &Register, must_see: &[&str], limit: Duration) -> bool {
-    let Register { ballots, rounds, lives, .. } = bounds;
-    let name = format!("ballots up to {ballots}, rounds up to {rounds}, lives up to {lives}");
+    let Register { ballots, rounds, incarnations, .. } = bounds;
+    let name = format!("ballots up to {ballots}, rounds up to {rounds}, lives up to {incarnations}");
     check_exhaustively(&name, bounds.clone(), must_see, limit)
 }
 
@@ -95,10 +95,10 @@ pub fn main() -> ExitCode {
 
 /// Register, lease, parking, handover, and the replacement of a voter.
 fn register(limit: Duration) -> bool {
-    let right = |ballots, rounds, lives| Register {
+    let right = |ballots, rounds, incarnations| Register {
         ballots,
         rounds,
-        lives,
+        incarnations,
         v4: true,
         confirm: true,
         newest: true,
@@ -118,8 +118,10 @@ fn register(limit: Duration) -> bool {
         limit,
     );
     well &= is_detected("H1 (an older value is built on)", Register { newest: false, ..successions }, limit);
-    let replaced =
-        |replace, ballots, rounds, lives| Register { replace: Some(replace), ..right(ballots, rounds, lives) };
+    let replaced = |replace, ballots, rounds, incarnations| Register {
+        replace: Some(replace),
+        ..right(ballots, rounds, incarnations)
+    };
     let joins = "a replaced voter makes a majority";
     well &= exhaust(&replaced(Replace::RIGHT, 2, 0, 1), &[joins], limit);
     well &= exhaust(&replaced(Replace::RIGHT, 2, 1, 0), &[joins, parks], limit);
@@ -150,8 +152,8 @@ fn copies(limit: Duration) -> bool {
         well &= check_exhaustively(&name, bounds, must_see, limit);
     }
     for (what, wrong) in [
-        ("D1 (what may be chosen does not count)", Copies { maybe: false, ..right.clone() }),
-        ("D3 (a copy that goes is not waited for)", Copies { waits: false, maybe: false, ..right.clone() }),
+        ("D1 (what may be chosen does not count)", Copies { possibly_chosen: false, ..right.clone() }),
+        ("D3 (a copy that goes is not waited for)", Copies { waits: false, possibly_chosen: false, ..right.clone() }),
         ("D4 (a copy comes before it has everything)", Copies { copied: false, ..right.clone() }),
         ("D5 (any copy leads)", Copies { whole: false, ..right.clone() }),
         ("D6 (an old epoch writes)", Copies { fenced: false, ..right }),

@@ -46,10 +46,10 @@ pub struct Voter {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct VoterJoin {
     /// The outstanding lease that the voter has forgotten.
-    owed: Option<(Value, u8)>,
+    active_grant: Option<(Value, u8)>,
     /// All replies from before the disk loss have expired.
     waited: bool,
-    told: BTreeMap<u8, (Ballot, Option<(Ballot, Value)>)>,
+    reported: BTreeMap<u8, (Ballot, Option<(Ballot, Value)>)>,
 }
 
 type Promises = BTreeMap<u8, Option<(Ballot, Value)>>;
@@ -95,7 +95,7 @@ pub enum Phase {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Proposer {
     phase: Phase,
-    life: u8,
+    incarnation_id: u8,
     /// The value in which a predecessor designated this node.
     named: Option<Value>,
 }
@@ -153,7 +153,7 @@ pub enum Action {
 pub struct Register {
     pub ballots: u8,
     pub rounds: u8,
-    pub lives: u8,
+    pub incarnations: u8,
     /// V4: no renewal after a higher promise to another node.
     pub v4: bool,
     /// A successor renews the lease before it acts.
@@ -272,7 +272,7 @@ impl Register {
         match own.phase.clone() {
             Phase::Bidding { ballot, promises } => {
                 let epoch = self.build_on(&promises, one, other)?.map_or(0, |value| value.0) + 1;
-                let value = Value(epoch, me, own.life);
+                let value = Value(epoch, me, own.incarnation_id);
                 state.asked.insert(Request::Accept(ballot, value));
                 own.phase = Phase::Proposing { ballot, value, acks: BTreeSet::new() };
             }
@@ -300,7 +300,7 @@ impl Register {
                 if self.build_on(&promises, one, other)? != Some(value) {
                     own.phase = Phase::Idle;
                 } else {
-                    let next = Value(value.0 + 1, 1 - me, state.proposers[usize::from(1 - me)].life);
+                    let next = Value(value.0 + 1, 1 - me, state.proposers[usize::from(1 - me)].incarnation_id);
                     state.asked.insert(Request::Accept(ballot, next));
                     own.phase = Phase::Naming { ballot, value: next, acks: BTreeSet::new() };
                 }
@@ -308,7 +308,7 @@ impl Register {
             Phase::Naming { value, acks, .. } if both(&acks) => {
                 state.proposers[usize::from(1 - me)].named = Some(value);
                 own.phase = Phase::Idle;
-                own.life += 1;
+                own.incarnation_id += 1;
             }
             _ => return None,
         }
@@ -323,8 +323,8 @@ impl Register {
             if std::mem::replace(&mut state.wiped, true) {
                 return None;
             }
-            let owed = state.voters[REPLACED].lease;
-            let joining = VoterJoin { owed, waited: !rules.waits, told: BTreeMap::new() };
+            let active_grant = state.voters[REPLACED].lease;
+            let joining = VoterJoin { active_grant, waited: !rules.waits, reported: BTreeMap::new() };
             state.voters[REPLACED] = Voter { joining: Some(joining), ..Voter::default() };
             return Some(());
         }
@@ -332,7 +332,7 @@ impl Register {
         match step {
             Action::Wait if joining.waited => return None,
             Action::Wait => {
-                if let Some(lease) = joining.owed.take() {
+                if let Some(lease) = joining.active_grant.take() {
                     end(state, lease)?;
                 }
                 state.proposers.iter_mut().for_each(|own| forget(&mut own.phase, rules.promises_end));
@@ -344,12 +344,12 @@ impl Register {
                 joining.waited = true;
             }
             Action::PeerState(peer_voter) if joining.waited => {
-                let fellow_knows = &state.voters[usize::from(*peer_voter)];
-                joining.told.insert(*peer_voter, (fellow_knows.promised, fellow_knows.accepted));
+                let peer_knows = &state.voters[usize::from(*peer_voter)];
+                joining.reported.insert(*peer_voter, (peer_knows.promised, peer_knows.accepted));
             }
-            Action::Join if joining.told.len() >= rules.words => {
-                let promised = joining.told.values().map(|(promised, _)| *promised).max().unwrap_or_default();
-                let accepted = joining.told.values().filter_map(|(_, accepted)| *accepted).max();
+            Action::Join if joining.reported.len() >= rules.words => {
+                let promised = joining.reported.values().map(|(promised, _)| *promised).max().unwrap_or_default();
+                let accepted = joining.reported.values().filter_map(|(_, accepted)| *accepted).max();
                 let accepted = accepted.filter(|_| rules.takes_value);
                 state.voters[REPLACED] = Voter { promised, accepted, ..Voter::default() };
                 return Some(());
@@ -429,7 +429,7 @@ impl Model for Register {
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
-        let proposer = Proposer { phase: Phase::Idle, life: 0, named: None };
+        let proposer = Proposer { phase: Phase::Idle, incarnation_id: 0, named: None };
         vec![State {
             voters: vec![Voter::default(); VOTERS],
             proposers: vec![proposer; PROPOSERS],
@@ -484,7 +484,7 @@ impl Model for Register {
             }
             Action::Confirm(me) => {
                 let own = &mut state.proposers[usize::from(me)];
-                let value = own.named.take().filter(|value| value.2 == own.life)?;
+                let value = own.named.take().filter(|value| value.2 == own.incarnation_id)?;
                 own.phase =
                     if self.confirm { Phase::Confirming { value, acks: BTreeSet::new() } } else { held(value, 1) };
                 if self.confirm {
@@ -520,14 +520,14 @@ impl Model for Register {
                 let own = &mut state.proposers[usize::from(me)];
                 let Phase::Held { value, .. } = own.phase else { return None };
                 own.phase = Phase::Idle;
-                own.life += 1;
+                own.incarnation_id += 1;
                 state.asked.insert(Request::Release(value));
             }
             Action::Restart(me) => {
                 let own = &mut state.proposers[usize::from(me)];
                 own.phase = Phase::Idle;
                 own.named = None;
-                own.life += 1;
+                own.incarnation_id += 1;
             }
             Action::Expire(voter) => {
                 let lease = state.voters[usize::from(voter)].lease?;
@@ -541,7 +541,7 @@ impl Model for Register {
     }
 
     fn within_boundary(&self, state: &State) -> bool {
-        state.proposers.iter().all(|own| own.life <= self.lives)
+        state.proposers.iter().all(|own| own.incarnation_id <= self.incarnations)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
@@ -572,7 +572,9 @@ impl Model for Register {
             }),
             Property::sometimes("a replaced voter makes a majority", |_, state: &State| {
                 let voter = &state.voters[REPLACED];
-                let renewed = voter.accepted.filter(|(_, value)| voter.lease.is_some_and(|(owed, _)| owed == *value));
+                let renewed = voter
+                    .accepted
+                    .filter(|(_, value)| voter.lease.is_some_and(|(active_grant, _)| active_grant == *value));
                 state.wiped && voter.joining.is_none() && renewed.is_some()
             }),
             Property::sometimes("a parked bid waits behind a lease", |_, state: &State| {

@@ -11,7 +11,7 @@ pub fn check(world: &World, node: usize, group: usize, lease_term: &LeaseTerm) {
         return;
     }
     let holder = &world.nodes[node];
-    let end = lease_term.sent.plus(Timetable::new(lease_term.lease).believed());
+    let end = lease_term.sent.plus(Timetable::new(lease_term.lease).holder_validity());
     // The first instant of real time at which either clock has reached the end, to a microsecond.
     let (mut before, mut after) = (world.now, world.now + 2 * crate::node::span(lease_term.lease));
     while after - before > 1_000 {
@@ -22,11 +22,11 @@ pub fn check(world: &World, node: usize, group: usize, lease_term: &LeaseTerm) {
             before = middle;
         }
     }
-    let owed = |owes: Option<(_, u64)>| owes.is_some_and(|((to, _), until)| to == holder.id && until >= before);
-    let voters = world.nodes.iter().filter(|voter| owed(voter.parts[group].owes)).count();
+    let active_grant = |owes: Option<(_, u64)>| owes.is_some_and(|((to, _), until)| to == holder.id && until >= before);
+    let voters = world.nodes.iter().filter(|voter| active_grant(voter.parts[group].owes)).count();
     if world.profile.fence_votes {
         // F3: in a fence pair, every majority includes the holder's voter unless the holder was fenced.
-        let own = owed(holder.parts[group].owes);
+        let own = active_grant(holder.parts[group].owes);
         assert!(own, "belief_is_covered: node {node} believes, and its own voter does not owe it so much");
         return;
     }

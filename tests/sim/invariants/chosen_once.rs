@@ -27,7 +27,7 @@ impl Ledger {
 
     fn check(&self) {
         for ((one_ballot, one), (other_ballot, other)) in self.chosen.iter().zip(self.chosen.iter().skip(1)) {
-            let later = other.is_of(one) && other.copies.rev > one.copies.rev;
+            let later = other.is_same_term(one) && other.copies.rev > one.copies.rev;
             let follows = one == other || other.epoch > one.epoch || later;
             assert!(follows, "chosen_once: {one:?} ({one_ballot:?}), then {other:?} ({other_ballot:?})");
         }
@@ -36,7 +36,7 @@ impl Ledger {
     /// Whether the lease term of `value` has been chosen, under one ballot: a majority put together from two is none.
     #[must_use]
     pub fn is_chosen(&self, value: LeaseRecord) -> bool {
-        self.chosen.values().any(|chosen| chosen.is_of(&value))
+        self.chosen.values().any(|chosen| chosen.is_same_term(&value))
     }
 
     /// Returns the in-sync sets that were current at any time after `since`.

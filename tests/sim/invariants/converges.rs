@@ -6,10 +6,10 @@ pub fn check(world: &World) {
     for group in 0..world.profile.groups {
         let newest = world.ledger[group].newest();
         // New data starts on the node where it was created (D0).
-        let begins = |value: hotspare_core::LeaseRecord| {
+        let can_start_generation = |value: hotspare_core::LeaseRecord| {
             world.profile.data && value.holder == world.nodes[group % world.profile.candidates].id
         };
-        let lacks = newest.filter(|value| begins(*value) && value.copies.generation == 0);
+        let lacks = newest.filter(|value| can_start_generation(*value) && value.copies.generation == 0);
         assert!(lacks.is_none(), "converges: {lacks:?} has led without its data");
         if world.profile.data {
             continue; // a missed change of the set is repaired only when needed (H8)

@@ -22,9 +22,9 @@ pub fn check(world: &World) {
         let all = || (0..world.profile.candidates).map(describe).collect::<Vec<_>>().join("; ");
         assert!(serving.len() == 1, "heals: {serving:?} serve group {group} at the end: {}", all());
         for node in 0..world.profile.candidates {
-            let stands_by = world.nodes[node].parts[group].manager.is_active(world.units.standby);
+            let standby_input = world.nodes[node].parts[group].manager.is_active(world.units.standby);
             let excused = world.nodes[node].run_full; // it cannot write its stop proof
-            assert!(serving == [node] || stands_by || excused, "heals: node {node} does nothing: {}", all());
+            assert!(serving == [node] || standby_input || excused, "heals: node {node} does nothing: {}", all());
         }
     }
 }

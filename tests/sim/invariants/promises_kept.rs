@@ -12,13 +12,13 @@ pub fn note(world: &mut World, node: usize, group: usize, to: NodeId, (asked, sa
     let exact = world.profile.clocks_hold();
     let (part, proofs) = (&mut world.nodes[node].parts[group], &world.proofs);
     let released = part.memory.and_then(|memory| memory.released);
-    let is_released = |value: &LeaseRecord| released.is_some_and(|over| over.is_of(value));
-    let mut grant = |life, lease| {
+    let is_released = |value: &LeaseRecord| released.is_some_and(|over| over.is_same_term(value));
+    let mut grant = |incarnation_id, lease| {
         let least = u128::from(span(lease)) * 1_000_000 / u128::from(1_000_000 + spread);
         let until = now + u64::try_from(least).expect("fits");
         // A shorter grant to the same incarnation does not shorten the lease.
-        let before = part.owes.filter(|(known, _)| *known == life).map_or(0, |(_, until)| until);
-        part.owes = Some((life, until.max(before)));
+        let before = part.owes.filter(|(known, _)| *known == incarnation_id).map_or(0, |(_, until)| until);
+        part.owes = Some((incarnation_id, until.max(before)));
     };
     match (asked, said) {
         // A late accept of a lease term that is over grants nothing.
@@ -29,8 +29,10 @@ pub fn note(world: &mut World, node: usize, group: usize, to: NodeId, (asked, sa
             grant((to, incarnation), lease);
         }
         (_, FromVoter::Promise { ballot, .. }) => {
-            let shot = |(node, incarnation)| proofs.contains(&FenceProof { node, incarnation });
-            let owes = part.owes.filter(|(life, until)| life.0 != to && now < *until && !shot(*life));
+            let fence_action = |(node, incarnation)| proofs.contains(&FenceProof { node, incarnation });
+            let owes = part.owes.filter(|(incarnation_id, until)| {
+                incarnation_id.0 != to && now < *until && !fence_action(*incarnation_id)
+            });
             assert!(owes.is_none() || !exact, "promises_kept: voter {node} promised {ballot:?}, but owes {owes:?}");
         }
         _ => {}
@@ -42,7 +44,7 @@ pub fn release(world: &mut World, node: usize, group: usize, from: NodeId, messa
     let ToVoter::Release { epoch, incarnation } = *message else { return };
     let part = &mut world.nodes[node].parts[group];
     let lease_term = LeaseRecord::lease_term(epoch, from, incarnation);
-    if part.register.accepted.is_some_and(|(_, value)| value.is_of(&lease_term)) {
+    if part.register.accepted.is_some_and(|(_, value)| value.is_same_term(&lease_term)) {
         part.owes = None;
     }
 }

@@ -7,7 +7,7 @@ pub fn check(world: &World, node: usize, group: usize, message: &ToVoter) {
     let part = &world.nodes[node].parts[group];
     let gives_up = match message {
         // A delayed duplicate for an earlier term has no effect.
-        ToVoter::Release { incarnation, .. } => part.life == Some(*incarnation),
+        ToVoter::Release { incarnation, .. } => part.incarnation_id == Some(*incarnation),
         ToVoter::Accept { value, .. } => value.holder != world.nodes[node].id,
         _ => false,
     };

@@ -62,7 +62,7 @@ pub enum SimEvent {
         node: usize,
         boot: u64,
         epoch: Epoch,
-        wish: u64,
+        set_request: u64,
         set: NodeSet,
         noted: Checkpoint,
     },
@@ -106,7 +106,7 @@ pub enum SimEvent {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InSyncUpdate {
     pub epoch: Epoch,
-    pub wish: u64,
+    pub set_request: u64,
     pub acks: NodeSet,
     pub chosen: NodeSet,
 }

@@ -18,9 +18,9 @@ pub enum Direction {
 
 /// The connection state on one node.
 pub struct Socket {
-    wishes: InSyncRequests,
+    set_requests: InSyncRequests,
     /// The last update received, which is applied when the engine is running.
-    told: Option<InSyncUpdate>,
+    reported: Option<InSyncUpdate>,
     /// The last update sent.
     said: Option<InSyncUpdate>,
     /// The arrival time of the last message in each direction, which preserves their order.
@@ -32,14 +32,14 @@ pub struct Socket {
 impl Socket {
     pub fn new(siblings: bool) -> Socket {
         let volumes = [OWN, SIBLING];
-        let wishes = InSyncRequests::new(volumes.into_iter().take(if siblings { 2 } else { 1 }));
-        Socket { wishes, told: None, said: None, busy_until: [0; 2], asked: 0 }
+        let set_requests = InSyncRequests::new(volumes.into_iter().take(if siblings { 2 } else { 1 }));
+        Socket { set_requests, reported: None, said: None, busy_until: [0; 2], asked: 0 }
     }
 
     /// Connects a restarted engine.
     pub fn attach(&mut self) {
-        self.wishes.attach(OWN, FIT);
-        (self.told, self.said) = (None, None);
+        self.set_requests.attach(OWN, FIT);
+        (self.reported, self.said) = (None, None);
     }
 }
 
@@ -54,19 +54,19 @@ impl World {
     }
 
     /// Handles an in-sync request at the lease client.
-    pub fn wish(&mut self, node: usize, epoch: Epoch, (wish, noted): (u64, Checkpoint), set: NodeSet) {
-        self.nodes[node].socket.wishes.request(OWN, epoch, wish, set);
-        self.nodes[node].socket.wishes.record_checkpoint(OWN, epoch, noted);
+    pub fn set_request(&mut self, node: usize, epoch: Epoch, (set_request, noted): (u64, Checkpoint), set: NodeSet) {
+        self.nodes[node].socket.set_requests.request(OWN, epoch, set_request, set);
+        self.nodes[node].socket.set_requests.record_checkpoint(OWN, epoch, noted);
         self.decide(node);
     }
 
     fn decide(&mut self, node: usize) {
         let this = &mut self.nodes[node];
         let Some(client) = &mut this.client else { return };
-        if let Some(set) = this.socket.wishes.wanted(client.epoch, client.chosen()) {
+        if let Some(set) = this.socket.set_requests.wanted(client.epoch, client.chosen()) {
             client.want(set);
         }
-        client.note(this.socket.wishes.checkpoint(client.epoch));
+        client.note(this.socket.set_requests.checkpoint(client.epoch));
         self.propose(node);
         self.send_in_sync_update(node);
     }
@@ -75,8 +75,8 @@ impl World {
     pub fn send_in_sync_update(&mut self, node: usize) {
         let this = &mut self.nodes[node];
         let Some(client) = &this.client else { return };
-        let (wish, acks) = this.socket.wishes.answer(OWN, client.epoch, client.acks());
-        let sets = InSyncUpdate { epoch: client.epoch, wish, acks, chosen: client.chosen() };
+        let (set_request, acks) = this.socket.set_requests.answer(OWN, client.epoch, client.acks());
+        let sets = InSyncUpdate { epoch: client.epoch, set_request, acks, chosen: client.chosen() };
         if this.socket.said != Some(sets) {
             this.socket.said = Some(sets);
             let (boot, at) = (this.boot, self.socket_delay(node, Direction::ToVolume));
@@ -85,15 +85,15 @@ impl World {
     }
 
     /// Receives the in-sync state at the engine.
-    pub fn told(&mut self, node: usize, sets: InSyncUpdate) {
-        self.nodes[node].socket.told = Some(sets);
+    pub fn reported(&mut self, node: usize, sets: InSyncUpdate) {
+        self.nodes[node].socket.reported = Some(sets);
         self.apply_in_sync_update(node);
     }
 
     /// Applies the last update, as the engine does in every iteration.
     pub fn apply_in_sync_update(&mut self, node: usize) {
-        if let Some(InSyncUpdate { epoch, wish, acks, chosen }) = self.nodes[node].socket.told {
-            self.handle(node, Input::AckSet { epoch, wish, acks, chosen });
+        if let Some(InSyncUpdate { epoch, set_request, acks, chosen }) = self.nodes[node].socket.reported {
+            self.handle(node, Input::AckSet { epoch, set_request, acks, chosen });
         }
     }
 
@@ -109,10 +109,10 @@ impl World {
         let socket = &mut self.nodes[node].socket;
         socket.asked += 1;
         if gone {
-            socket.wishes.detach(SIBLING);
+            socket.set_requests.detach(SIBLING);
         } else {
-            socket.wishes.request(SIBLING, epoch, socket.asked, set);
-            socket.wishes.record_checkpoint(SIBLING, epoch, Checkpoint::last_of(epoch)); // its replicas are always current
+            socket.set_requests.request(SIBLING, epoch, socket.asked, set);
+            socket.set_requests.record_checkpoint(SIBLING, epoch, Checkpoint::last_of(epoch)); // its replicas are always current
         }
         self.decide(node);
     }

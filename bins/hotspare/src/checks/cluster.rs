@@ -15,7 +15,7 @@ pub fn daemons(config: &Config, me: &Node, report: &mut Report) {
     if loaded("hotspare-heartbeat.service") {
         wanted.push("hotspare-heartbeat.service");
     } else {
-        report.fine("daemon", "hotspare-heartbeat (component monitor) is not installed, so links are not monitored");
+        report.passed("daemon", "hotspare-heartbeat (component monitor) is not installed, so links are not monitored");
     }
     wanted.extend(config.voters.contains(&me.name).then_some("hotspare-arbiter.service"));
     wanted.extend(config.groups_of(&me.name).next().map(|_| "hotspare-leased.service"));
@@ -32,7 +32,7 @@ pub fn daemons(config: &Config, me: &Node, report: &mut Report) {
         if words.first() != Some(&"active") {
             report.bad("daemon", format!("{unit} is not running: systemctl enable --now hotspare.target"));
         } else if enabled {
-            report.fine("daemon", format!("{unit} is running"));
+            report.passed("daemon", format!("{unit} is running"));
         } else {
             report.warn(
                 "daemon",
@@ -104,7 +104,7 @@ pub fn reachable(report: &mut Report) {
         );
     }
     if unreachable.is_empty() && !crate::local::active::has_voter_mismatch(&status) {
-        report.fine("voter", "all voters are reachable");
+        report.passed("voter", "all voters are reachable");
     }
     for line in &status.fences {
         match (line.tried_s, line.wrong.is_empty()) {
@@ -113,7 +113,7 @@ pub fn reachable(report: &mut Report) {
                 format!("the fence devices of {} have not been tested since boot: hotspare-fence test", line.node),
             ),
             (Some(_), true) => {
-                report.fine("fence", format!("the fence devices of {} passed their last test", line.node))
+                report.passed("fence", format!("the fence devices of {} passed their last test", line.node))
             }
             (Some(_), false) => report.bad("fence", format!("{}: {}", line.node, line.wrong.join("; "))),
         }
@@ -125,10 +125,10 @@ pub fn reachable(report: &mut Report) {
 
 /// Checks that all nodes run the same configuration.
 pub fn same_config(config: &Config, report: &mut Report) {
-    let Some((heard, other)) = drift(&format!("{:016x}", config.digest)) else { return };
-    match (heard, other.is_empty()) {
+    let Some((last_seen, other)) = drift(&format!("{:016x}", config.digest)) else { return };
+    match (last_seen, other.is_empty()) {
         (0, _) => report.warn("configuration", "cannot compare configurations, because no other node is reachable"),
-        (_, true) => report.fine("configuration", "identical on all reachable nodes"),
+        (_, true) => report.passed("configuration", "identical on all reachable nodes"),
         (_, false) => {
             let names = other.join(", ");
             report.warn(

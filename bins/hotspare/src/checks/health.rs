@@ -101,7 +101,7 @@ fn same(one: &Finding, other: &Finding) -> bool {
 fn log_changes(before: &[Finding], now: &[Finding]) {
     let record = |id, priority, finding: &Finding, text: String| {
         let node = identity::host_name().unwrap_or_default();
-        let mut fields = vec![("NODE", node), ("REASON", finding.sentence())];
+        let mut fields = vec![("NODE", node), ("REASON", finding.describe())];
         fields.extend(finding.group.clone().map(|group| ("GROUP", group)));
         journal::record(id, priority, text, &fields);
     };
@@ -111,10 +111,15 @@ fn log_changes(before: &[Finding], now: &[Finding]) {
             Grade::Bad => (Priority::Error, "critical"),
             _ => (Priority::Warning, "warning"),
         };
-        record(message_id::UNWELL, priority, finding, format!("{word}: {} ({})", finding.sentence(), finding.next));
+        record(
+            message_id::HEALTH_PROBLEM,
+            priority,
+            finding,
+            format!("{word}: {} ({})", finding.describe(), finding.next),
+        );
     }
     for finding in before.iter().filter(|before| !now.iter().any(|now| same(before, now))) {
-        record(message_id::WELL_AGAIN, Priority::Notice, finding, format!("{}: recovered", finding.what));
+        record(message_id::HEALTH_RESTORED, Priority::Notice, finding, format!("{}: recovered", finding.what));
     }
 }
 

@@ -36,7 +36,7 @@ pub fn systemd(config: &Config, report: &mut Report) {
         Some(version) if version < SYSTEMD_DISK && config.disk.is_some() => {
             report.bad("systemd", format!("version {version}; disk heartbeats require {SYSTEMD_DISK} or later"));
         }
-        Some(version) if version >= SYSTEMD_MIN => report.fine("systemd", format!("version {version}")),
+        Some(version) if version >= SYSTEMD_MIN => report.passed("systemd", format!("version {version}")),
         Some(version) => report.bad("systemd", format!("version {version}; hotspare requires {SYSTEMD_MIN} or later")),
         None => report.bad("systemd", "`systemctl --version` failed; hotspare requires systemd"),
     }
@@ -51,7 +51,7 @@ pub fn tools(report: &mut Report) {
 
 pub fn key(config: &Config, me: &Node, report: &mut Report) {
     match identity::load_key(config, me) {
-        Ok(_) => report.fine("key", format!("matches node \"{}\"", me.name)),
+        Ok(_) => report.passed("key", format!("matches node \"{}\"", me.name)),
         Err(failure) => report.bad("key", failure.message),
     }
 }
@@ -74,7 +74,7 @@ pub fn files(report: &mut Report) {
     found.dedup(); // one directory can cause the same problem for several files
     found.iter().for_each(|why| report.bad("files", why.as_str()));
     if found.is_empty() {
-        report.fine("files", "the daemons can read the configuration, and only root can change it or the key");
+        report.passed("files", "the daemons can read the configuration, and only root can change it or the key");
     }
 }
 
@@ -113,7 +113,7 @@ pub fn links(config: &Config, me: &Node, report: &mut Report) {
             Some(mtu) if mtu < MTU_MIN => {
                 report.bad("link", format!("{interface} ({link}) has an MTU of {mtu}; datagrams need {MTU_MIN}"));
             }
-            Some(mtu) => report.fine("link", format!("{link} on {interface}, MTU {mtu}")),
+            Some(mtu) => report.passed("link", format!("{link} on {interface}, MTU {mtu}")),
             None => report.warn("link", format!("{link} on {interface}; its MTU cannot be read")),
         }
     }
@@ -135,7 +135,7 @@ pub fn links(config: &Config, me: &Node, report: &mut Report) {
 pub fn clocks(report: &mut Report) {
     let source = read("/sys/devices/system/clocksource/clocksource0/current_clocksource").unwrap_or_default();
     if GOOD_CLOCKS.iter().any(|good| source.starts_with(good)) {
-        report.fine("clock", format!("source {source}"));
+        report.passed("clock", format!("source {source}"));
     } else {
         report.warn(
             "clock",
@@ -150,7 +150,7 @@ pub fn clocks(report: &mut Report) {
     if millionths.abs() > 5_000 {
         report.warn("clock", format!("slewing by {millionths} ppm against the raw clock; let NTP step the clock once"));
     } else {
-        report.fine("clock", format!("{millionths} ppm off the raw clock"));
+        report.passed("clock", format!("{millionths} ppm off the raw clock"));
     }
 }
 
@@ -177,7 +177,7 @@ pub fn pauses(config: &Config, report: &mut Report) {
     } else if longest > step / 4 {
         report.warn("pauses", format!("{text}; the limit is {step_ms} ms, 1/12 of the shortest lease"));
     } else {
-        report.fine("pauses", text);
+        report.passed("pauses", text);
     }
     if kind.trim() != "none" {
         report.warn("pauses", "pausing or migrating a virtual machine for longer than the lease causes a failover; the node stops its services when it resumes");
@@ -220,7 +220,7 @@ pub fn disk(config: &Config, me: &Node, report: &mut Report) {
                     ),
                 );
             } else {
-                report.fine("disk", text);
+                report.passed("disk", text);
             }
         }
         Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
@@ -238,14 +238,14 @@ pub fn run_directory(report: &mut Report) {
         let text = format!("only {} KiB free; this node cannot become primary if /run fills up", left >> 10);
         report.bad("/run", text);
     } else {
-        report.fine("/run", format!("{} MiB free", left >> 20));
+        report.passed("/run", format!("{} MiB free", left >> 20));
     }
 }
 
 /// Checks that systemd feeds a watchdog, which is the only thing that resets a primary with a hung kernel.
 pub fn watchdog(report: &mut Report) {
     match watchdog::summary(&Watchdog::all(Path::new(watchdog::SYSFS_DIRECTORY))) {
-        (true, text) => report.fine("watchdog", text),
+        (true, text) => report.passed("watchdog", text),
         (false, text) => report.warn("watchdog", text),
     }
 }
@@ -254,7 +254,7 @@ pub fn watchdog(report: &mut Report) {
 pub fn firewall(config: &Config, report: &mut Report) {
     let ports = (config.port, config.port + 2);
     let Some(rules) = output("nft", &["list", "ruleset"]) else {
-        return report.fine("firewall", "not checked: nft is not installed or requires root");
+        return report.passed("firewall", "not checked: nft is not installed or requires root");
     };
     let drops = rules.split("chain ").any(|chain| chain.contains("hook input") && chain.contains("policy drop"));
     let range = format!("{}-{}", ports.0, ports.1);
@@ -268,6 +268,6 @@ pub fn firewall(config: &Config, report: &mut Report) {
     if drops && !missing.is_empty() {
         report.bad("firewall", format!("the input policy is drop and these rules are missing: {}", missing.join("; ")));
     } else {
-        report.fine("firewall", format!("found no policy that drops UDP {range} or a volume's TCP port"));
+        report.passed("firewall", format!("found no policy that drops UDP {range} or a volume's TCP port"));
     }
 }

@@ -21,7 +21,9 @@ pub fn check_paths(config: &Config, me: &Node, group: &Group, report: &mut Repor
             let Some(sent) = interface_mtu(*link) else { continue };
             match find_path_mtu(sent, |size| ping(*link, size)) {
                 Some(limit) if limit < sent => report.bad("network", describe(&node.name, *link, limit, sent)),
-                Some(_) => report.fine("network", format!("packets of {sent} bytes arrive at {} ({link})", node.name)),
+                Some(_) => {
+                    report.passed("network", format!("packets of {sent} bytes arrive at {} ({link})", node.name))
+                }
                 None => {}
             }
         }

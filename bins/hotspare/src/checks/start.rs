@@ -42,11 +42,13 @@ pub fn check(config: &Config, me: &Node, report: &mut Report) {
         let (seen, found) =
             if is_primary(group) { Default::default() } else { find_problems(group, &members[name], &me.name, report) };
         for finding in seen.iter().chain(&found) {
-            report.bad("start", format!("{}; {}", finding.sentence(), finding.next));
+            report.bad("start", format!("{}; {}", finding.describe(), finding.next));
         }
         if seen.is_empty() && found.is_empty() {
-            report
-                .fine("start", format!("{name} {}", if is_primary(group) { "runs here" } else { "could start here" }));
+            report.passed(
+                "start",
+                format!("{name} {}", if is_primary(group) { "runs here" } else { "could start here" }),
+            );
         }
         if let Err(error) = save(&file(group, "unfit"), &found) {
             report.warn("start", format!("cannot save the result for `hotspare health`: {error}"));

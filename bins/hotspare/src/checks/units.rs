@@ -107,7 +107,7 @@ fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &mut R
     }
     let wanted: Vec<&str> = get("WantedBy").split_whitespace().filter(|by| !by.starts_with("cluster-")).collect();
     if !wanted.is_empty() {
-        report.fine(
+        report.passed(
             "unit",
             format!("{unit} is enabled in {}: its start at boot is skipped, which is harmless", wanted.join(", ")),
         );
@@ -122,7 +122,7 @@ fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &mut R
         );
     }
     if report.0.len() == before {
-        report.fine("unit", format!("{unit} is suitable for a group"));
+        report.passed("unit", format!("{unit} is suitable for a group"));
     }
 }
 
@@ -234,8 +234,8 @@ mod tests {
         let docker = "{ path=/usr/bin/docker ; argv[]=/usr/bin/docker run -d shop ; }";
         let run = "{ path=systemd-run ; argv[]=systemd-run --unit=apart sleep 9 ; }";
         let cases: [Case<'_>; 23] = [
-            (&[("ExecStartPost", "argv[]=docker exec app npm run migrate")], Grade::Fine, "suitable for a group"),
-            (&[("ExecStartPre", "argv[]=systemctl start docker")], Grade::Fine, "suitable for a group"),
+            (&[("ExecStartPost", "argv[]=docker exec app npm run migrate")], Grade::Passed, "suitable for a group"),
+            (&[("ExecStartPre", "argv[]=systemctl start docker")], Grade::Passed, "suitable for a group"),
             (&[("ExecStart", "argv[]=docker run --cgroup-parent=${SLICE} x")], Grade::Warn, "if the variables expand"),
             (&[("ExecStartPost", route)], Grade::Bad, "WantedBy=cluster-address-1.service"),
             (&[("ExecStart", docker), ("ExecStart", "argv[]=sleep 1")], Grade::Bad, "--cgroup-parent"),
@@ -244,26 +244,30 @@ mod tests {
                 Grade::Bad,
                 "--cgroups=split",
             ),
-            (&[("ExecStart", "argv[]=podman run --cgroups split x")], Grade::Fine, "suitable for a group"),
-            (&[("ExecStartPre", "argv[]=docker network create x")], Grade::Fine, "suitable for a group"),
+            (&[("ExecStart", "argv[]=podman run --cgroups split x")], Grade::Passed, "suitable for a group"),
+            (&[("ExecStartPre", "argv[]=docker network create x")], Grade::Passed, "suitable for a group"),
             (
                 &[
                     ("ExecStartPre", "argv[]=docker create --cgroup-parent=cluster-default.slice x"),
                     ("ExecStart", "argv[]=docker start x"),
                 ],
-                Grade::Fine,
+                Grade::Passed,
                 "suitable for a group",
             ),
             (&[("ExecStart", "argv[]=virsh start x")], Grade::Warn, "<partition>/cluster/default"),
             (&[("ExecStart", run)], Grade::Bad, "--slice-inherit"),
             (&[("ExecStart", docker)], Grade::Bad, "--cgroup-parent=cluster-default.slice"),
             (&[("ExecStart", route)], Grade::Bad, "WantedBy=cluster-address-1.service"),
-            (&[], Grade::Fine, "suitable for a group"),
-            (&[("WantedBy", "multi-user.target cluster-primary.target")], Grade::Fine, "enabled in multi-user.target:"),
+            (&[], Grade::Passed, "suitable for a group"),
+            (
+                &[("WantedBy", "multi-user.target cluster-primary.target")],
+                Grade::Passed,
+                "enabled in multi-user.target:",
+            ),
             (&[("TriggeredBy", "web.socket")], Grade::Warn, "add unit \"web.socket\""),
-            (&[("TriggeredBy", "nginx.service")], Grade::Fine, "suitable for a group"),
+            (&[("TriggeredBy", "nginx.service")], Grade::Passed, "suitable for a group"),
             (&[("Type", "oneshot")], Grade::Bad, "RemainAfterExit=yes"),
-            (&[("Type", "oneshot"), ("RemainAfterExit", "yes")], Grade::Fine, "suitable for a group"),
+            (&[("Type", "oneshot"), ("RemainAfterExit", "yes")], Grade::Passed, "suitable for a group"),
             (&[("ExecStart", "{ path=/bin/true ; argv[]=/bin/true }")], Grade::Bad, "list the unit that does the work"),
             (&[("Type", "dbus")], Grade::Warn, "activated by D-Bus"),
             (&[("TimeoutStopUSec", "infinity")], Grade::Warn, "TimeoutStopSec="),

@@ -22,7 +22,7 @@ pub fn check_group(config: &Config, me: &Node, group: &Group, report: &mut Repor
                 let help = "stop these processes and unmount it before this node can become primary";
                 report.bad("disk", format!("{device} is still in use on this standby: {}; {help}", users.join(", ")));
             }
-            Ok(found) if found.file_type().is_block_device() => report.fine("disk", format!("{device} is present")),
+            Ok(found) if found.file_type().is_block_device() => report.passed("disk", format!("{device} is present")),
             Ok(_) => report.bad("disk", format!("{device} is not a block device")),
             Err(error) => report.bad("disk", format!("{device}: {error}; the group cannot start on this node")),
         }
@@ -108,7 +108,7 @@ fn check_replicas(config: &Config, volume: &Volume, status: &Value, report: &mut
                 format!("{name}: the replica on {node} is resyncing ({} bytes remaining)", copy["differs"]),
             );
         } else {
-            report.fine("volume", format!("{name}: the replica on {node} is up to date"));
+            report.passed("volume", format!("{name}: the replica on {node} is up to date"));
         }
     }
 }
@@ -133,6 +133,6 @@ mod tests {
         let behind = check(true, false, false);
         assert!(behind[0].0 == Grade::Warn && behind[0].1.contains("inconsistent"), "{behind:?}");
         assert!(behind[1].0 == Grade::Warn && behind[1].1.contains("4096 bytes"), "{behind:?}");
-        assert_eq!(check(true, true, true)[0].0, Grade::Fine);
+        assert_eq!(check(true, true, true)[0].0, Grade::Passed);
     }
 }

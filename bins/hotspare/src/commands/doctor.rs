@@ -22,11 +22,11 @@ pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
     if permissions::is_installed(file) {
         start::check(&config, &me, &mut report);
     }
-    let worst = report.0.iter().map(|finding| finding.grade).max().unwrap_or(Grade::Fine);
+    let worst = report.0.iter().map(|finding| finding.grade).max().unwrap_or(Grade::Passed);
     if json {
         let line = |finding: &Finding| {
             let grade = match finding.grade {
-                Grade::Fine => "fine",
+                Grade::Passed => "fine",
                 Grade::Warn => "warn",
                 Grade::Bad => "bad",
             };
@@ -36,7 +36,7 @@ pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
     } else {
         let line = |finding: &Finding| {
             let grade = match finding.grade {
-                Grade::Fine => "ok  ",
+                Grade::Passed => "ok  ",
                 Grade::Warn => "warn",
                 Grade::Bad => "BAD ",
             };

@@ -81,7 +81,7 @@ fn run(what: Fault, args: &Drill) -> Result<(Exit, String), Failure> {
             serde_json::to_string_pretty(&result).map_err(Exit::Software.context("cannot encode JSON"))?
         ));
     } else {
-        result.story.iter().for_each(|story| print(format!("{story} (hotspare timeline)\n")));
+        result.timeline_view.iter().for_each(|timeline_view| print(format!("{timeline_view} (hotspare timeline)\n")));
         print(format!("{}\n", result.summary()));
     }
     written?;
@@ -110,14 +110,15 @@ impl Plan<'_> {
             allowed_ms: self.allowed_ms,
             ..DrillResult::default()
         };
-        let story = self.inject_and_recover(&mut result).unwrap_or_else(|why| {
+        let timeline_view = self.inject_and_recover(&mut result).unwrap_or_else(|why| {
             result.why = Some(why);
             None
         });
         result.protected = result.why.is_none() || self.recovery_state().is_some_and(|candidate| candidate.protected);
         std::thread::sleep(SAMPLE_MARGIN);
         self.evaluate(&mut result, client);
-        result.story = story.map(|story| self.describe_phases(&story, result.outage_ms));
+        result.timeline_view =
+            timeline_view.map(|timeline_view| self.describe_phases(&timeline_view, result.outage_ms));
         Ok(result)
     }
 
@@ -138,7 +139,7 @@ impl Plan<'_> {
             self.wait_for_recovery(&result.to, true, Duration::ZERO, self.timeout)?;
             timelines.push(self.last_timeline());
         }
-        Ok(timelines.into_iter().flatten().max_by_key(|story| story.out_ms))
+        Ok(timelines.into_iter().flatten().max_by_key(|timeline_view| timeline_view.out_ms))
     }
 
     /// Returns the timeline of the last takeover.
@@ -147,13 +148,13 @@ impl Plan<'_> {
     }
 
     /// Splits the outage that the client measured into its phases.
-    fn describe_phases(&self, story: &Timeline, outage_ms: u64) -> String {
-        match story.start_ms() {
+    fn describe_phases(&self, timeline_view: &Timeline, outage_ms: u64) -> String {
+        match timeline_view.start_ms() {
             Some(start) if self.what != Fault::Switchover => {
                 let (lead, start) = (seconds(outage_ms.saturating_sub(start)), seconds(start));
-                format!("{lead} until {} acquired the lease, {start} to start the group", story.to)
+                format!("{lead} until {} acquired the lease, {start} to start the group", timeline_view.to)
             }
-            _ => story.summary(),
+            _ => timeline_view.summary(),
         }
     }
 

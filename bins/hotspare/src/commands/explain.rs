@@ -27,7 +27,7 @@ pub fn explain(config: &Config) -> String {
         line(table.begin_stop(), "the addresses are removed; a late renewal still restores them without a restart");
         line(table.kill(), "all processes of the group are killed");
         line(table.self_fence(), "if any process remains, the node reboots");
-        line(table.believed(), &format!("the group has stopped, even if clock rates differ by {RHO_PERCENT} %"));
+        line(table.holder_validity(), &format!("the group has stopped, even if clock rates differ by {RHO_PERCENT} %"));
         line(table.lease, "the voters may grant the lease to another node");
         let rest: [(Duration, &str); 6] = [
             (table.lease * 2 / 3, "minimum time from a power cut to the next lease grant"),
@@ -67,13 +67,14 @@ fn backstops(config: &Config, watchdogs: &[Watchdog]) -> String {
     let (armed, words) = watchdog::summary(watchdogs);
     let _ = writeln!(text, "    {}  systemd or the kernel hangs: {words}", if armed { "hardware" } else { "   never" });
     let timeout = watchdogs.iter().find(|dog| dog.armed).map(|dog| dog.timeout);
-    let late = |group: &&hotspare_config::Group| timeout.is_some_and(|timeout| timeout > group.timetable.believed());
+    let late =
+        |group: &&hotspare_config::Group| timeout.is_some_and(|timeout| timeout > group.timetable.holder_validity());
     for group in config.groups.iter().filter(late) {
         let _ = writeln!(
             text,
             "              this is longer than the stop deadline of {} ({}): it recovers a hung node, but failover does not rely on it",
             group.name,
-            ms(group.timetable.believed())
+            ms(group.timetable.holder_validity())
         );
     }
     text.push('\n');

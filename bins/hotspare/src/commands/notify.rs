@@ -121,11 +121,11 @@ pub fn notify(args: &Notify) -> Result<Exit, Failure> {
 
 /// Checks every group once. `on` lists the events to send, or is empty for all.
 fn poll(snapshot: &Snapshot, hook: Hook, on: &[String], groups: &mut BTreeMap<String, GroupWatch>, queue: &mut Queue) {
-    let (folder, cluster) = (hook.state_directory(), &snapshot.config.cluster);
+    let (directory, cluster) = (hook.state_directory(), &snapshot.config.cluster);
     let facts = snapshot.groups();
     let sends = elected_sender(&snapshot.config, &snapshot.me, &facts) == Some(snapshot.me.as_str());
     for group in &facts {
-        let (name, path) = (&group.group.name, folder.join(&group.group.name));
+        let (name, path) = (&group.group.name, directory.join(&group.group.name));
         let assessment = group.assess(&snapshot.config, &snapshot.me, &crate::state::snapshot::clock_time);
         let primary = group.primary().map(|candidate| candidate.name.as_str());
         let recall = || GroupWatch::parse(&std::fs::read_to_string(&path).unwrap_or_default());
@@ -157,10 +157,11 @@ fn poll(snapshot: &Snapshot, hook: Hook, on: &[String], groups: &mut BTreeMap<St
 /// Returns the first reachable candidate, or else the first reachable voter.
 fn elected_sender<'a>(config: &'a Config, me: &str, facts: &[GroupState]) -> Option<&'a str> {
     let candidate = || facts.iter().flat_map(|group| &group.candidates);
-    let speaks = |name: &str| candidate().any(|candidate| candidate.name == name && candidate.condition.is_some());
+    let protocol_features =
+        |name: &str| candidate().any(|candidate| candidate.name == name && candidate.condition.is_some());
     let votes = |name: &str| candidate().any(|candidate| candidate.voters.iter().flatten().any(|voter| voter == name));
     let names = || config.nodes.iter().map(|node| node.name.as_str());
-    names().find(|name| speaks(name)).or_else(|| names().find(|name| *name == me || votes(name)))
+    names().find(|name| protocol_features(name)).or_else(|| names().find(|name| *name == me || votes(name)))
 }
 
 #[cfg(test)]

@@ -28,7 +28,8 @@ pub struct PrimaryInfo {
     /// Whether a disk needs a passphrase at boot.
     pub locked: bool,
     /// The reason why a link fault cannot be injected, if any.
-    pub uncut: Option<String>,
+    #[serde(rename = "uncut")]
+    pub link_fault_error: Option<String>,
 }
 
 pub fn execute(act: DrillAction) -> Result<NodeReply, Failure> {
@@ -100,7 +101,7 @@ fn inspect(config: &Config, me: &str, group: &Group) -> PrimaryInfo {
         start_ms: units.iter().filter_map(|unit| start_ms(unit)).sum(),
         port: port(&group.units),
         locked: needs_passphrase(&crypttab),
-        uncut: config
+        link_fault_error: config
             .node(me)
             .and_then(|me| inject::link_fault_arguments(config, me).err())
             .map(|failure| failure.message),

@@ -88,15 +88,15 @@ pub fn drift(own: &str) -> Option<(usize, Vec<String>)> {
     let _ = client.set_timeout(Some(Duration::from_secs(1)));
     client.send(&ControlRequest::Status).ok()?;
     let mut other: Vec<String> = Vec::new();
-    let mut heard = 0;
+    let mut last_seen = 0;
     while let Ok(line) = client.line() {
         let Ok(link) = serde_json::from_str::<serde_json::Value>(&line) else { break };
         let Some(digest) = link["config"].as_str() else { continue };
-        heard += 1;
+        last_seen += 1;
         let name = link["peer"].as_str().unwrap_or_default().to_owned();
         if digest != own && !other.contains(&name) {
             other.push(name);
         }
     }
-    Some((heard, other))
+    Some((last_seen, other))
 }

@@ -334,8 +334,8 @@ impl GroupState<'_> {
                 format!("on {node}, check `{log}` and fix the cause, then run `hotspare switchover{of} --to {node}`");
             return down(what, why, Some(next));
         }
-        let heard = self.candidates.iter().find(|candidate| candidate.condition.is_some());
-        let next = match heard {
+        let last_seen = self.candidates.iter().find(|candidate| candidate.condition.is_some());
+        let next = match last_seen {
             _ if self.candidates.iter().any(|candidate| candidate.paused) => {
                 format!("run `hotspare resume` or `hotspare switchover{of}`")
             }

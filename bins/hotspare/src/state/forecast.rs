@@ -63,7 +63,7 @@ fn settled(config: &Config, facts: &[GroupState], event: &WhatIf) -> BTreeMap<Gr
         (
             group.id,
             group.placement_rules(),
-            placement::ObservedGroup { leader: primary, ready: ready.collect(), up: primary.is_some() },
+            placement::ObservedGroup { primary_node: primary, ready: ready.collect(), up: primary.is_some() },
         )
     });
     PlacementPlan::new(&candidate.collect::<Vec<_>>(), &config.capacities()).settled()
@@ -73,11 +73,11 @@ fn settled(config: &Config, facts: &[GroupState], event: &WhatIf) -> BTreeMap<Gr
 fn describe(
     config: &Config,
     facts: &GroupState,
-    leads: &CandidateState,
+    is_primary_now: &CandidateState,
     event: &WhatIf,
     destination: Option<NodeId>,
 ) -> String {
-    let (lost_nodes, primary, releases_lease) = (event.lost_nodes(), &leads.name, event.releases_lease(facts));
+    let (lost_nodes, primary, releases_lease) = (event.lost_nodes(), &is_primary_now.name, event.releases_lease(facts));
     let asked = releases_lease && matches!(event, WhatIf::Switchover { .. });
     let full =
         facts.candidates.iter().any(|candidate| lacks_only_room(candidate) && !lost_nodes.contains(&candidate.name));
@@ -91,7 +91,7 @@ fn describe(
             };
         }
         None if stays => return "would be displaced by a higher-priority group and stop".into(),
-        None if asked && leads.paused => {
+        None if asked && is_primary_now.paused => {
             return "failover is paused, so eligibility is only checked during the switchover".into();
         }
         None if asked => return format!("{primary} would remain primary: no other candidate is ready{restrictions}"),
@@ -129,7 +129,7 @@ fn describe(
         None => {
             format!(
                 "no node would take over: {}{restrictions}{stops}{}",
-                no_takeover_reason(config, lost_nodes, leads.paused),
+                no_takeover_reason(config, lost_nodes, is_primary_now.paused),
                 describe_data_loss(facts, lost_nodes)
             )
         }
@@ -245,10 +245,10 @@ fn describe_data_loss(facts: &GroupState, lost_nodes: &[String]) -> String {
 }
 
 /// Returns a warning if no eligible standby would remain.
-fn standby_warning(facts: &GroupState, lost_nodes: &[String], leads: &str) -> &'static str {
+fn standby_warning(facts: &GroupState, lost_nodes: &[String], is_primary_now: &str) -> &'static str {
     let eligible = |condition| matches!(condition, Some(CandidateCondition::Ready | CandidateCondition::Primary));
     let left = facts.candidates.iter().any(|candidate| {
-        eligible(candidate.condition) && candidate.name != leads && !lost_nodes.contains(&candidate.name)
+        eligible(candidate.condition) && candidate.name != is_primary_now && !lost_nodes.contains(&candidate.name)
     });
     if left { "" } else { "; no standby would remain" }
 }

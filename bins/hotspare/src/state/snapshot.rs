@@ -148,7 +148,7 @@ fn health_warnings(is_candidate: bool) -> Vec<String> {
     let found = hotspare_local::health::read(Path::new(hotspare_local::health::FINDINGS_FILE)).unwrap_or_default();
     let only_here =
         found.into_iter().filter(|finding| !is_candidate || finding.grade < hotspare_local::health::Grade::Bad);
-    only_here.map(|finding| format!("warning  {} ({})", finding.sentence(), finding.next)).collect()
+    only_here.map(|finding| format!("warning  {} ({})", finding.describe(), finding.next)).collect()
 }
 
 /// Merges the arbiter's and the lease client's view of a group. Returns `None` if neither knows it.
@@ -202,8 +202,9 @@ fn facts<'a>(
 
 /// Returns whether `report` comes from a former primary: it has not expired, but another primary has reported since.
 fn is_superseded<'a>(report: &Value, mut all: impl Iterator<Item = &'a Value>) -> bool {
-    let leads = |report: &Value| report["condition"] == "leads" || report["condition"] == "lacks";
-    leads(report) && all.any(|other| leads(other) && other["heard_ms"].as_u64() < report["heard_ms"].as_u64())
+    let is_primary_now = |report: &Value| report["condition"] == "leads" || report["condition"] == "lacks";
+    is_primary_now(report)
+        && all.any(|other| is_primary_now(other) && other["heard_ms"].as_u64() < report["heard_ms"].as_u64())
 }
 
 fn voters_of(here: &GroupStatus) -> Vec<String> {

@@ -91,7 +91,8 @@ pub struct Timeline {
     pub out_ms: Option<u64>,
     /// Time until the first response to a client, if there was one within a minute.
     pub answered_ms: Option<u64>,
-    pub moments: Vec<TimelineEvent>,
+    #[serde(rename = "moments")]
+    pub timeline_events: Vec<TimelineEvent>,
     /// Nodes whose journal could not be read.
     pub away: Vec<String>,
 }
@@ -170,7 +171,9 @@ fn build(config: &Config, group: &Group, epoch: Option<u64>, records: &[Record])
     let next =
         own().find(|record| record.id == id::ACQUIRED && record.at > granted.at).map_or(u64::MAX, |next| next.at);
     let answered = own().find(|record| {
-        record.id == id::ADDRESS_ANSWERS && record.node == granted.node && (granted.at..next).contains(&record.at)
+        record.id == id::ADDRESS_FIRST_RESPONSE
+            && record.node == granted.node
+            && (granted.at..next).contains(&record.at)
     });
     let restored = own().find(|record| {
         record.id == id::SERVICE_RESTORED
@@ -193,15 +196,15 @@ fn build(config: &Config, group: &Group, epoch: Option<u64>, records: &[Record])
     let end = up.map_or(granted.at + SEARCH_WINDOW_US, |up| up.at);
     let ms =
         |at: u64| i64::try_from(at).unwrap_or(i64::MAX).saturating_sub(i64::try_from(began).unwrap_or(i64::MAX)) / 1000;
-    let mut moments = vec![TimelineEvent { ms: 0, node: from.clone(), what: first }];
+    let mut timeline_events = vec![TimelineEvent { ms: 0, node: from.clone(), what: first }];
     let entries = records.iter().filter(|record| (began..=end).contains(&record.at) && is_relevant(record, group));
     let entries = entries.chain(answered.filter(|record| record.at > end));
-    moments.extend(entries.map(|record| TimelineEvent {
+    timeline_events.extend(entries.map(|record| TimelineEvent {
         ms: ms(record.at),
         node: record.node.clone(),
         what: describe(record, &group.name),
     }));
-    moments.dedup_by(|next, before| next.what == before.what && next.node == before.node);
+    timeline_events.dedup_by(|next, before| next.what == before.what && next.node == before.node);
     let since = |at: u64| at.saturating_sub(began) / 1000;
     Some(Timeline {
         cluster: config.cluster.clone(),
@@ -215,7 +218,7 @@ fn build(config: &Config, group: &Group, epoch: Option<u64>, records: &[Record])
         granted_ms: since(granted.at),
         out_ms: up.map(|up| since(up.at)),
         answered_ms: answered.map(|record| since(record.at)),
-        moments,
+        timeline_events,
         away: Vec::new(),
     })
 }
@@ -224,7 +227,7 @@ fn build(config: &Config, group: &Group, epoch: Option<u64>, records: &[Record])
 fn outage_start<'a>(group: &Group, records: &'a [Record], granted: &Record, from: &str) -> (u64, Option<&'a Record>) {
     let near = |record: &&Record| record.at + SEARCH_WINDOW_US > granted.at;
     let before = || records.iter().filter(near).filter(|record| record.at <= granted.at && record.node == from);
-    let ends = [id::YIELDING, id::LOST, id::GATE_BEGIN_STOP, id::RELEASED];
+    let ends = [id::SWITCHOVER_STARTED, id::LOST, id::GATE_BEGIN_STOP, id::RELEASED];
     let last_up = before().rfind(|record| record.group == group.name && record.id == id::ROLE_UP).map_or(0, |up| up.at);
     let end = before().find(|record| {
         record.at > last_up && record.group == group.name && ends.contains(&record.id.as_str())
@@ -237,15 +240,17 @@ fn outage_start<'a>(group: &Group, records: &'a [Record], granted: &Record, from
         record.at.checked_sub(record.silent_us.parse().ok().or_else(|| legacy::silence_us(&record.reason))?)
     };
     let late = [id::PEER_LATE, id::PEER_DEAD];
-    let heard = records.iter().filter(|record| record.peer == from && late.contains(&record.id.as_str()));
-    let heard = heard.filter_map(silent).filter(|at| *at <= granted.at && at + SEARCH_WINDOW_US > granted.at).max();
+    let last_seen = records.iter().filter(|record| record.peer == from && late.contains(&record.id.as_str()));
+    let last_seen =
+        last_seen.filter_map(silent).filter(|at| *at <= granted.at && at + SEARCH_WINDOW_US > granted.at).max();
     let wrote = before().map(|record| record.at).max();
     // Heartbeats are optional. A suspicion is logged a fixed time after the last renewal that reached the voters.
-    let suspects = |record: &&Record| record.id == id::SUSPECTS && record.group == group.name && record.peer == from;
+    let suspects =
+        |record: &&Record| record.id == id::HOLDER_NOT_RENEWING && record.group == group.name && record.peer == from;
     let suspected = records.iter().filter(near).filter(suspects).rfind(|record| record.at <= granted.at);
-    let unrenewed = u64::try_from((group.timetable.lease - group.timetable.nearly_over()).as_micros()).ok();
+    let unrenewed = u64::try_from((group.timetable.lease - group.timetable.expiry_margin()).as_micros()).ok();
     let renewed = suspected.and_then(|record| record.at.checked_sub(unrenewed?));
-    (heard.max(wrote).max(renewed).unwrap_or(granted.at), None)
+    (last_seen.max(wrote).max(renewed).unwrap_or(granted.at), None)
 }
 
 /// Returns the units whose state changes are shown. A probe unit becomes active on its first success.
@@ -276,8 +281,8 @@ fn describe(record: &Record, group: &str) -> String {
 impl Timeline {
     pub fn text(&self) -> String {
         let mut text = format!("{}\n", self.title());
-        let width = self.moments.iter().map(|moment| moment.node.len()).max().unwrap_or_default();
-        for TimelineEvent { ms, node, what } in &self.moments {
+        let width = self.timeline_events.iter().map(|moment| moment.node.len()).max().unwrap_or_default();
+        for TimelineEvent { ms, node, what } in &self.timeline_events {
             text += &format!("{ms:>7} ms  {node:<width$}  {what}\n");
         }
         text + &self.summary() + "\n"
@@ -336,7 +341,8 @@ mod tests {
         let timeline = timeline(Some(2));
         assert_eq!((timeline.from.as_str(), timeline.to.as_str()), ("alpha", "beta"));
         assert_eq!((timeline.granted_ms, timeline.out_ms), (1439, Some(1567)));
-        let entries: Vec<_> = timeline.moments.iter().map(|it| format!("{} {} {}", it.ms, it.node, it.what)).collect();
+        let entries: Vec<_> =
+            timeline.timeline_events.iter().map(|it| format!("{} {} {}", it.ms, it.node, it.what)).collect();
         assert_eq!(
             entries,
             [
@@ -359,7 +365,7 @@ mod tests {
         let page = |word: &str| {
             let mut timeline = timeline(Some(2));
             (timeline.group, timeline.to, timeline.away) = (word.into(), format!("to {word}"), vec![word.into()]);
-            timeline.moments[0].what = word.into();
+            timeline.timeline_events[0].what = word.into();
             page::render(&timeline)
         };
         let marks = |page: String| page.chars().filter(|letter| "<>\"".contains(*letter)).collect::<String>();

@@ -14,7 +14,7 @@ pub struct AddressProblems {
     /// Addresses that cannot be added, with the cause, by reporting client.
     unclaimed: BTreeMap<Caller, Vec<String>>,
     /// Addresses that another host also uses.
-    rivals: BTreeMap<Caller, Vec<String>>,
+    conflicts: BTreeMap<Caller, Vec<String>>,
     /// Number of missing addresses when a failover was last considered.
     considered: usize,
 }
@@ -22,7 +22,7 @@ pub struct AddressProblems {
 impl AddressProblems {
     pub fn hung_up(&mut self, caller: Caller) {
         self.unclaimed.remove(&caller);
-        self.rivals.remove(&caller);
+        self.conflicts.remove(&caller);
     }
 
     pub fn have_carrier(&self) -> bool {
@@ -50,12 +50,12 @@ impl GroupDriver {
         self.uplink()
     }
 
-    pub fn note_unclaimed(&mut self, caller: Caller, what: Vec<String>, rivals: Vec<String>) {
+    pub fn note_unclaimed(&mut self, caller: Caller, what: Vec<String>, conflicts: Vec<String>) {
         for line in what.iter().filter(|line| !self.addresses.unclaimed().contains(line.as_str())) {
             tracing::warn!("{}: cannot add an address: {line}", self.config.name);
         }
         self.addresses.unclaimed.insert(caller, what);
-        self.addresses.rivals.insert(caller, rivals);
+        self.addresses.conflicts.insert(caller, conflicts);
     }
 
     /// Fails over if all addresses are missing, or more than before. A stable partial set stays, because the other node
@@ -76,7 +76,7 @@ impl GroupDriver {
     /// Describes address problems for `status`.
     pub(super) fn address_problems(&self) -> Vec<String> {
         let missing = self.addresses.unclaimed().into_iter().map(|line| format!("cannot add an address: {line}"));
-        let rivals: BTreeSet<&String> = self.addresses.rivals.values().flatten().collect();
-        missing.chain(rivals.into_iter().map(|line| format!("address conflict with another host: {line}"))).collect()
+        let conflicts: BTreeSet<&String> = self.addresses.conflicts.values().flatten().collect();
+        missing.chain(conflicts.into_iter().map(|line| format!("address conflict with another host: {line}"))).collect()
     }
 }

@@ -42,7 +42,7 @@ impl GroupDriver {
         }
         self.reported.next_check = now.plus(POLL_INTERVAL).boot;
         let holds = |peer: &&PeerStatus| peer.holding.is_some();
-        let heard = |peer: &PeerStatus| Some((peer.silent_for?, peer.node));
+        let last_seen = |peer: &PeerStatus| Some((peer.silent_for?, peer.node));
         let status = self.lease.status();
         let condition = match status.phase {
             PhaseName::Held if status.role_up && !self.stopped().is_empty() => CandidateCondition::Incomplete,
@@ -54,7 +54,7 @@ impl GroupDriver {
         };
         if is_primary(condition) {
             self.record_primary(config, me, now, status.epoch, history);
-        } else if let Some((silent, node)) = status.peers.iter().filter(holds).filter_map(heard).min() {
+        } else if let Some((silent, node)) = status.peers.iter().filter(holds).filter_map(last_seen).min() {
             let known = self.reported.last_primary.map(|(_, at, age)| now.longest_since(at) + age);
             if known.is_none_or(|known| silent < known) {
                 self.reported.last_primary = Some((node, now, silent));
@@ -65,8 +65,8 @@ impl GroupDriver {
                 status.voters.iter().any(|voter| voter.node == *id && voter.answering && !voter.refuses)
             });
         let voters = answering.fold(0, |bits, (n, _)| bits | 1 << n);
-        let abstains = status.backoff_left.is_some();
-        let new = (condition, status.paused, abstains, voters);
+        let backs_off = status.backoff_left.is_some();
+        let new = (condition, status.paused, backs_off, voters);
         if self.reported.last == Some(new) && now.boot < self.reported.next_repeat {
             return None;
         }

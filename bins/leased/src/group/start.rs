@@ -30,7 +30,7 @@ struct StartWaiter {
     epoch: Epoch,
     since: Timestamp,
     asked: Option<Timestamp>,
-    heard: Timestamp,
+    last_seen: Timestamp,
     last_sent: Option<StartProgress>,
 }
 
@@ -118,7 +118,7 @@ impl GroupDriver {
             epoch,
             since: now,
             asked: None,
-            heard: now,
+            last_seen: now,
             last_sent: None,
         });
     }
@@ -133,7 +133,7 @@ impl GroupDriver {
             if waiter.node != node {
                 return true;
             }
-            waiter.heard = now;
+            waiter.last_seen = now;
             start.epoch < waiter.epoch || waiter.forward(config, start)
         });
     }
@@ -156,7 +156,7 @@ impl GroupDriver {
                 waiter.reply(config, waiter.epoch, "failed", &late);
                 return false;
             }
-            if waiter.node != me.id && now.longest_since(waiter.heard) > REPLY_TIMEOUT {
+            if waiter.node != me.id && now.longest_since(waiter.last_seen) > REPLY_TIMEOUT {
                 waiter.reply(config, waiter.epoch, "unknown", "");
                 return false;
             }

@@ -22,11 +22,11 @@ impl GroupDriver {
         let has_obstacle =
             self.reasons(&status, me).iter().any(|reason| reason.restricts() && reason.cause != Cause::Full);
         let here = self.has_prerequisites() && !has_obstacle;
-        let leader = match status.phase {
+        let primary_node = match status.phase {
             PhaseName::Watching | PhaseName::Bidding => status.live.map(|live| live.holder),
             _ => Some(me.id),
         };
-        ObservedGroup { leader, ready: peers.chain(here.then_some(me.id)).collect(), up: status.role_up }
+        ObservedGroup { primary_node, ready: peers.chain(here.then_some(me.id)).collect(), up: status.role_up }
     }
 
     pub fn bus_state(&self, config: &Config, me: &Node) -> Lease1 {
@@ -214,11 +214,11 @@ impl GroupDriver {
             (false, _) if data.copies.is_none() => format!(
                 "its replica is empty or offline, and the volume never had a primary (hotspare-replicate status {0}; \
                  on the node with the initial data: hotspare-replicate create {0} --first --again)",
-                self.replicas.unfit().unwrap_or_default()
+                self.replicas.promotion_blocker().unwrap_or_default()
             ),
             (false, _) => format!(
                 "its replica is unusable (hotspare-replicate status {0}; journalctl -u hotspare-replicate@{0})",
-                self.replicas.unfit().unwrap_or_default()
+                self.replicas.promotion_blocker().unwrap_or_default()
             ),
         })
     }

@@ -24,7 +24,7 @@ pub struct StrayTracker {
     /// When the gate closed.
     closed: Option<Timestamp>,
     /// The group has had a primary at least once. This survives reboots.
-    led: bool,
+    had_primary: bool,
     /// Units that were added to the configuration during this epoch. They start at the next switchover.
     deferred: Option<(Epoch, BTreeSet<String>)>,
 }
@@ -38,7 +38,7 @@ impl StrayTracker {
             Some((epoch, required_units(group).into_iter().filter(|unit| !started.contains(unit)).collect()))
         });
         StrayTracker {
-            led: state_file(&group.name).with_extension("led").exists(),
+            had_primary: state_file(&group.name).with_extension("led").exists(),
             deferred,
             ..StrayTracker::default()
         }
@@ -66,8 +66,8 @@ impl GroupDriver {
 
     /// Returns whether the group ever had a primary. Until then, existing services keep running.
     fn ever_had_primary(&mut self) -> bool {
-        if !self.strays.led && self.lease.status().epoch.0 > 0 {
-            self.strays.led = true;
+        if !self.strays.had_primary && self.lease.status().epoch.0 > 0 {
+            self.strays.had_primary = true;
             let path = state_file(&self.config.name).with_extension("led");
             if let Err(error) = std::fs::write(&path, "") {
                 tracing::error!("cannot write {}: {error}", path.display());
@@ -76,7 +76,7 @@ impl GroupDriver {
                 crate::strays::request_reconcile(); // the mount points can now be write-protected
             }
         }
-        self.strays.led
+        self.strays.had_primary
     }
 
     /// Returns whether the gate is open.
@@ -86,14 +86,14 @@ impl GroupDriver {
 
     /// Returns whether the privileged cleanup must run now.
     pub fn has_strays(&mut self, now: Timestamp) -> bool {
-        let (led, open) = (self.ever_had_primary(), self.is_open());
+        let (had_primary, open) = (self.ever_had_primary(), self.is_open());
         self.strays.note_gate(open, now);
         if self.strays.found.is_empty() {
             return false;
         }
         let found = &self.strays.found;
         let units = if open { found.outside.clone() } else { found.running.clone() };
-        if units.is_empty() || !(open || led) {
+        if units.is_empty() || !(open || had_primary) {
             return false;
         }
         let known = open && file(&self.config.name, "outside").exists(); // the gate knows: there is nothing more to do
@@ -143,7 +143,7 @@ impl GroupDriver {
         if running.is_empty() || self.is_open() || self.strays.has_just_ended(clock::now()) {
             return None;
         }
-        let so = if self.strays.led {
+        let so = if self.strays.had_primary {
             "although this node is not primary, and is being stopped"
         } else {
             "until the group has its first primary"

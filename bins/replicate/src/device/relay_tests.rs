@@ -80,13 +80,13 @@ struct FakeEngine(UnixStream);
 impl FakeEngine {
     /// Receives `request` and returns the handle that the relay assigned.
     fn receive(&mut self, request: &[u8]) -> u64 {
-        let mut heard = receive(&mut self.0, request.len());
-        let number = handle(heard.first_chunk::<HEADER_LEN>().unwrap());
+        let mut last_seen = receive(&mut self.0, request.len());
+        let number = handle(last_seen.first_chunk::<HEADER_LEN>().unwrap());
         set_handle(
-            heard.first_chunk_mut::<HEADER_LEN>().unwrap(),
+            last_seen.first_chunk_mut::<HEADER_LEN>().unwrap(),
             handle(request.first_chunk::<HEADER_LEN>().unwrap()),
         );
-        assert!(heard == request, "only the handle may differ");
+        assert!(last_seen == request, "only the handle may differ");
         number
     }
 

@@ -44,9 +44,12 @@ fn run_connection(
     let listening = std::thread::Builder::new().name("from-leased".into()).spawn(move || {
         while let Ok(reply) = reader.receive() {
             match reply {
-                ControlReply::Copies { epoch, wish, generation, acks, chosen, noted } => {
+                ControlReply::Copies { epoch, set_request, generation, acks, chosen, noted } => {
                     let Ok(generation) = generation.parse() else { continue };
-                    if events.send(EngineEvent::InSyncSet { epoch, wish, generation, acks, chosen, noted }).is_err() {
+                    if events
+                        .send(EngineEvent::InSyncSet { epoch, set_request, generation, acks, chosen, noted })
+                        .is_err()
+                    {
                         return;
                     }
                 }

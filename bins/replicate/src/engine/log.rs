@@ -40,22 +40,22 @@ fn describe(config: &Config, event: Event) -> (&'static str, Priority, Option<No
         }
         Event::Dropped { peer } => {
             let text = format!("the replica on {} is out of sync; continuing without it", name(peer));
-            (message_id::COPY_DROPPED, Warning, Some(peer), text)
+            (message_id::REPLICA_DROPPED, Warning, Some(peer), text)
         }
         Event::ResyncBegins { peer, blocks, bytes } => {
             let text = format!("resyncing {blocks} blocks (up to {bytes} bytes) to {}", name(peer));
-            (message_id::COPY_RESYNC, Info, Some(peer), text)
+            (message_id::REPLICA_RESYNC, Info, Some(peer), text)
         }
         Event::Joined { peer } => {
-            (message_id::COPY_JOINED, Notice, Some(peer), format!("the replica on {} is up to date", name(peer)))
+            (message_id::REPLICA_JOINED, Notice, Some(peer), format!("the replica on {} is up to date", name(peer)))
         }
         Event::Refused { peer, why } => {
             let text = format!("the replica on {} refused replication: {}", name(peer), describe_refusal(why));
-            (message_id::COPY_REFUSED, Error, Some(peer), text)
+            (message_id::REPLICA_REFUSED, Error, Some(peer), text)
         }
         Event::TooSlow { peer } => {
             let text = format!("the replica on {} is not responding; disconnected", name(peer));
-            (message_id::COPY_SLOW, Warning, Some(peer), text)
+            (message_id::REPLICA_SLOW, Warning, Some(peer), text)
         }
         Event::LagExceeded { peer, lag } => {
             let text = format!(
@@ -64,7 +64,7 @@ fn describe(config: &Config, event: Event) -> (&'static str, Priority, Option<No
                 lag.bytes,
                 lag.span.as_millis()
             );
-            (message_id::COPY_SLOW, Warning, Some(peer), text)
+            (message_id::REPLICA_SLOW, Warning, Some(peer), text)
         }
         Event::Deposed { by } => (message_id::VOLUME_ENDED, Warning, None, format!("superseded by epoch {by}")),
         Event::IoShutDown { requests } => {
@@ -92,10 +92,10 @@ fn describe(config: &Config, event: Event) -> (&'static str, Priority, Option<No
         Event::NotGrown { why } => {
             (message_id::VOLUME_GROWN, Warning, None, format!("cannot resize: {}", describe_resize_error(config, why)))
         }
-        Event::VerifyBegins => (message_id::COPIES_VERIFIED, Info, None, "verifying all up-to-date replicas".into()),
+        Event::VerifyBegins => (message_id::REPLICAS_VERIFIED, Info, None, "verifying all up-to-date replicas".into()),
         Event::Differs { peer, at, len } => {
             let text = format!("{len} bytes at offset {at} differ on {}", name(peer));
-            (message_id::COPY_DIFFERS, Error, Some(peer), text)
+            (message_id::REPLICA_DIFFERS, Error, Some(peer), text)
         }
         Event::Verified { compared, differ, missed } => {
             let missed: Vec<&str> = missed.iter().map(name).collect();
@@ -104,7 +104,7 @@ fn describe(config: &Config, event: Event) -> (&'static str, Priority, Option<No
                 (0, false) => Warning,
                 _ => Error,
             };
-            (message_id::COPIES_VERIFIED, priority, None, describe_verification(compared, differ, &missed))
+            (message_id::REPLICAS_VERIFIED, priority, None, describe_verification(compared, differ, &missed))
         }
         Event::RolledBack { by } => {
             let text = format!(
@@ -112,11 +112,11 @@ fn describe(config: &Config, event: Event) -> (&'static str, Priority, Option<No
                  is not eligible until a full resync has finished",
                 name(by)
             );
-            (message_id::COPY_RESYNC, Error, Some(by), text)
+            (message_id::REPLICA_RESYNC, Error, Some(by), text)
         }
         Event::Inconsistent { peer } => {
             let text = format!("inconsistent until the resync from {} has finished", name(peer));
-            (message_id::COPY_RESYNC, Notice, Some(peer), text)
+            (message_id::REPLICA_RESYNC, Notice, Some(peer), text)
         }
     }
 }

@@ -166,12 +166,12 @@ fn connect(network: &Arc<PeerNetwork>, peer: NodeId, key: &PublicKey, to: Socket
         stream::initiate(&network.key, &network.cluster, key, network.volume).map_err(io::Error::other)?;
     (&socket).write_all(&first)?;
     let noise = read_frame(&mut &socket)?;
-    let (mut seal, unseal, speaks) = call.finish(&noise).map_err(io::Error::other)?;
+    let (mut seal, unseal, protocol_features) = call.finish(&noise).map_err(io::Error::other)?;
     let mut hello = Vec::new();
     seal.encrypt(&PeerFeatures::ALL.first_record(), &mut hello); // the first record authenticates us to the responder
     (&socket).write_all(&hello)?;
     let (call, ended) = channel();
-    hand_over(network, socket, (peer, seal, unseal, speaks), Some(call))?;
+    hand_over(network, socket, (peer, seal, unseal, protocol_features), Some(call))?;
     Ok(ended.iter().count() > 0)
 }
 
@@ -215,11 +215,11 @@ fn hand_over(
     handshake: Handshake,
     call: Option<Sender<()>>,
 ) -> io::Result<()> {
-    let (peer, seal, unseal, speaks) = handshake;
+    let (peer, seal, unseal, protocol_features) = handshake;
     socket.set_read_timeout(None)?;
     let session = network.sessions.fetch_add(1, Ordering::Relaxed);
-    let line = PeerConnection::new(socket, seal, unseal, speaks, call);
-    let counts = speaks.has_history();
+    let line = PeerConnection::new(socket, seal, unseal, protocol_features, call);
+    let counts = protocol_features.has_history();
     network.sender.send(EngineEvent::Connected { peer, session, counts, line: Box::new(line) })
 }
 

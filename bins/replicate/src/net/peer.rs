@@ -15,7 +15,7 @@ pub struct PeerConnection {
     seal: Encryptor,
     unseal: Decryptor,
     /// The protocol features that the peer supports.
-    speaks: PeerFeatures,
+    protocol_features: PeerFeatures,
     inbox: RecvBuffer,
     /// Decrypted bytes that do not yet form a complete message.
     plain: RecvBuffer,
@@ -30,11 +30,11 @@ impl PeerConnection {
         socket: TcpStream,
         seal: Encryptor,
         unseal: Decryptor,
-        speaks: PeerFeatures,
+        protocol_features: PeerFeatures,
         dialer: Option<Sender<()>>,
     ) -> PeerConnection {
         let (inbox, plain, out) = (RecvBuffer::new(), RecvBuffer::new(), SendQueue::default());
-        PeerConnection { socket, seal, unseal, speaks, inbox, plain, out, writes: false, dialer }
+        PeerConnection { socket, seal, unseal, protocol_features, inbox, plain, out, writes: false, dialer }
     }
 
     /// # Errors
@@ -46,7 +46,7 @@ impl PeerConnection {
 
     pub fn send_to_replica(&mut self, mut message: ToReplica, bytes: Option<&Shared>) {
         if let ToReplica::Hello { sectors, .. } = &mut message
-            && !self.speaks.has_sector_size()
+            && !self.protocol_features.has_sector_size()
             && let Some(unsaid) = sectors.take()
             && unsaid.logical() != SectorSizes::default().logical()
         {

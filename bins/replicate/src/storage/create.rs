@@ -298,8 +298,9 @@ fn check_signatures<'a>(
     if options.keeps_data() {
         // Data cannot collide with metadata that is external or stays where it was.
         let same = existing.content().is_some_and(|content| content.size <= backing.capacity);
-        let mut unsure = kept.iter().filter(|signature| backing.external().is_none() && !(same && inside(signature)));
-        unsure.try_for_each(|signature| check_fits(shown, signature, head, backing.capacity))?;
+        let mut outcome_unknown =
+            kept.iter().filter(|signature| backing.external().is_none() && !(same && inside(signature)));
+        outcome_unknown.try_for_each(|signature| check_fits(shown, signature, head, backing.capacity))?;
         return Ok(destroyed);
     }
     let made_again =

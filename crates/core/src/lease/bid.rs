@@ -17,7 +17,7 @@ pub(super) struct Bid {
     pub proposal: Proposal,
     /// A fresh incarnation for this bid. A predecessor may propose the advertised one, and one value under two ballots
     /// could be mistaken for chosen.
-    life: Incarnation,
+    incarnation_id: Incarnation,
 }
 
 impl Bid {
@@ -52,7 +52,7 @@ impl Lease {
             self.free_since = None;
         }
         if let (LeaseView::Live(lease), Some(backoff)) = (lease_view, &mut self.backoff) {
-            backoff.heir = Some(lease.holder);
+            backoff.successor = Some(lease.holder);
         }
         if !self.wants_lease() || !self.now.any_past(self.bid_not_before) {
             return;
@@ -60,7 +60,7 @@ impl Lease {
         let turn = match lease_view {
             LeaseView::Unknown => false,
             LeaseView::Free if self.foreign_primary(self.newest_accepted()).is_some() => false,
-            LeaseView::Free => self.now.any_past(self.free_turn()),
+            LeaseView::Free => self.now.any_past(self.earliest_bid()),
             LeaseView::Live(lease) => {
                 self.is_first_in_line(lease.holder) && !self.defers_to_peer() && !self.is_being_granted(lease)
                     || self.is_fenced(lease.holder, lease)
@@ -82,12 +82,12 @@ impl Lease {
     }
 
     /// Returns when this node may take a free lease. Less preferred candidates wait longer.
-    fn free_turn(&self) -> Timestamp {
+    fn earliest_bid(&self) -> Timestamp {
         let free = self.free_since.unwrap_or(self.now);
         // At a cold start, allow time to discover a primary that uses a different voter list.
         let others = self.config.candidates.iter().filter(|node| **node != self.config.me);
-        let heard = self.seen_holder || others.into_iter().all(|node| self.peers.contains_key(node));
-        let known = if heard { free } else { self.started.plus(self.config.timetable.lease * 3 / 4) };
+        let last_seen = self.seen_holder || others.into_iter().all(|node| self.peers.contains_key(node));
+        let known = if last_seen { free } else { self.started.plus(self.config.timetable.lease * 3 / 4) };
         let since = free.later(known);
         if self.is_requested_here() {
             return since;
@@ -109,7 +109,7 @@ impl Lease {
         if !self.wants_lease() {
             return u64::MAX;
         }
-        let turn = if self.free_since.is_some() { self.free_turn().boot } else { u64::MAX };
+        let turn = if self.free_since.is_some() { self.earliest_bid().boot } else { u64::MAX };
         let wake = turn.max(self.bid_not_before.boot);
         if wake > self.now.boot { wake } else { u64::MAX } // it was considered just now
     }
@@ -117,8 +117,8 @@ impl Lease {
     fn start_bid(&mut self, free: bool) {
         let ballot = self.new_ballot();
         let nonce = if is_disabled(Fault::LifeUsedTwice) { self.incarnation.nonce } else { self.rng.bits() };
-        let life = Incarnation { boot: self.boot, nonce };
-        self.phase = Phase::Bidding(Bid { proposal: Proposal::new(ballot, self.now), life });
+        let incarnation_id = Incarnation { boot: self.boot, nonce };
+        self.phase = Phase::Bidding(Bid { proposal: Proposal::new(ballot, self.now), incarnation_id });
         if free {
             self.journal(Event::BidStarted { free });
         }
@@ -166,13 +166,13 @@ impl Lease {
         accepted: Option<(Ballot, LeaseRecord)>,
         credit: bool,
     ) {
-        let (majority, now, me, life) = (self.majority(), self.now, self.config.me, self.incarnation);
+        let (majority, now, me, incarnation_id) = (self.majority(), self.now, self.config.me, self.incarnation);
         let lease = self.config.timetable.lease;
         match &mut self.phase {
             Phase::Bidding(bid) if bid.proposal.ballot == ballot && bid.proposal.accept.is_none() => {
                 bid.proposal.on_promise(from, accepted, credit);
                 let Some(current) = bid.proposal.promised_by(majority, now, lease) else { return };
-                if let Some(named) = current.filter(|value| value.holder == me && value.incarnation == life) {
+                if let Some(named) = current.filter(|value| value.holder == me && value.incarnation == incarnation_id) {
                     return self.confirm(named); // a predecessor was faster: it handed over to this incarnation
                 }
                 if self.foreign_primary(current).is_some() {
@@ -182,7 +182,7 @@ impl Lease {
                 }
                 let Phase::Bidding(bid) = &mut self.phase else { return };
                 let epoch = current.map_or(Epoch(0), |value| value.epoch).max(self.config.epoch_floor).next();
-                let incarnation = bid.life;
+                let incarnation = bid.incarnation_id;
                 // H12: only a majority shows reliably that no other node has been primary since.
                 self.interrupted = self.is_interrupted_term(current).then_some(epoch);
                 if self.interrupted.is_none() && !self.may_bid() {
@@ -331,7 +331,7 @@ impl Lease {
         let Phase::Confirming(confirm) = &mut self.phase else { return };
         let value = confirm.value;
         if !able {
-            self.journal(Event::Released { epoch: value.epoch, why: StopReason::Unwilling });
+            self.journal(Event::Released { epoch: value.epoch, why: StopReason::NoLongerStandby });
             self.release(value); // nothing of it ever ran here
             return;
         }

@@ -20,11 +20,11 @@ pub(super) struct RequestedSet {
     /// The latest checkpoint of the in-sync replicas.
     noted: Checkpoint,
     /// The union of all sets proposed since the last known decision.
-    maybe: NodeSet,
+    possibly_chosen: NodeSet,
     /// The outcome of a proposal is unknown.
-    unsure: bool,
+    outcome_unknown: bool,
     /// The recorded value has been read from the voters since startup.
-    heard: bool,
+    last_seen: bool,
 }
 
 impl Held {
@@ -40,9 +40,9 @@ impl Held {
             Some(copies) => {
                 self.wanted.noted > copies.noted() || self.wanted.set.is_some_and(|wanted| wanted != copies.insync)
             }
-            None => !self.wanted.heard || data.begins(),
+            None => !self.wanted.last_seen || data.can_start_generation(),
         };
-        self.wanted.unsure || due
+        self.wanted.outcome_unknown || due
     }
 
     /// Builds the next proposal from `base`, the newest value of a majority. `born` starts a new data generation.
@@ -50,15 +50,16 @@ impl Held {
         let born = born.map(|born| InSyncSet { rev: base.copies.rev + 1, ..born });
         let base = LeaseRecord { copies: born.unwrap_or(base.copies), ..base };
         let copies = base.copies.changed(self.wanted.set.unwrap_or(base.copies.insync), self.wanted.noted);
-        self.wanted.unsure |= copies != self.lease_term.value.copies;
-        self.wanted.maybe = self.wanted.maybe.union(&copies.insync).union(&base.copies.insync);
+        self.wanted.outcome_unknown |= copies != self.lease_term.value.copies;
+        self.wanted.possibly_chosen = self.wanted.possibly_chosen.union(&copies.insync).union(&base.copies.insync);
         LeaseRecord { copies, ..base }
     }
 
     /// Records that `value` was chosen, which supersedes all earlier proposals.
     pub(super) fn set_is_chosen(&mut self, value: LeaseRecord) {
         self.lease_term.value = value;
-        (self.wanted.maybe, self.wanted.unsure, self.wanted.heard) = (value.copies.insync, false, true);
+        (self.wanted.possibly_chosen, self.wanted.outcome_unknown, self.wanted.last_seen) =
+            (value.copies.insync, false, true);
     }
 }
 
@@ -109,7 +110,7 @@ impl Lease {
         if is_disabled(Fault::DropsAtOnce) {
             return Some(wanted);
         }
-        Some(chosen.union(&wanted).union(&held.wanted.maybe))
+        Some(chosen.union(&wanted).union(&held.wanted.possibly_chosen))
     }
 
     /// Returns the recorded in-sync set, if this node holds the lease and knows it.
@@ -121,8 +122,8 @@ impl Lease {
 
     /// The newest value that any voter is known to have accepted.
     pub(super) fn newest_accepted(&self) -> Option<LeaseRecord> {
-        let heard = self.voters.values().filter_map(|view| view.accepted.as_ref());
-        heard.max_by_key(|(ballot, _)| *ballot).map(|(_, value)| *value)
+        let last_seen = self.voters.values().filter_map(|view| view.accepted.as_ref());
+        last_seen.max_by_key(|(ballot, _)| *ballot).map(|(_, value)| *value)
     }
 
     /// Returns whether volumes were added to a group that has no recorded data yet (D0).

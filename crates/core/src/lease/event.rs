@@ -58,7 +58,7 @@ pub enum Event {
     },
     /// The backoff ends early, because the successor is gone and no other node is ready.
     BackoffCancelled {
-        heir: NodeId,
+        successor: NodeId,
     },
     /// A voter has not answered for a whole lease, or answers again.
     VoterUnreachable {
@@ -136,13 +136,13 @@ pub enum StopReason {
     /// A preferred node is back and the group fails back by itself.
     Failback { to: NodeId },
     /// That node satisfies the placement rules better.
-    BetterPlace { to: NodeId },
+    BetterPlacement { to: NodeId },
     /// This node does not reach its clients, and that one does.
     UplinkLost { to: NodeId },
     /// This node fails an eligibility check, and that one is eligible.
     Restricted { to: NodeId },
     /// Named as successor, but no longer willing.
-    Unwilling,
+    NoLongerStandby,
 }
 
 /// How a gate ended.

@@ -47,15 +47,15 @@ impl Lease {
         }
         let target = match &self.phase {
             Phase::Held(_) if config.votes => self.unreachable_voter(config),
-            Phase::Watching | Phase::Bidding(_) => self.gone_holder(config),
+            Phase::Watching | Phase::Bidding(_) => self.unreachable_holder(config),
             _ => None,
         };
         let may = |target: &FenceProof| config.devices.contains(target.node) && !self.is_proven(*target);
         let Some(target) = target.filter(may) else { return };
-        let heard = self.peers.get(&target.node).map_or(self.started, |peer| peer.heard);
+        let last_seen = self.peers.get(&target.node).map_or(self.started, |peer| peer.last_seen);
         let left = self.left_of(target.node);
         self.fencing.asked = Some(target);
-        self.journal(Event::FenceStarted { node: target.node, silent: self.now.longest_since(heard), left });
+        self.journal(Event::FenceStarted { node: target.node, silent: self.now.longest_since(last_seen), left });
         self.out.push(Command::Fence(target));
     }
 
@@ -92,16 +92,16 @@ impl Lease {
     }
 
     fn is_peer_unreachable(&self, node: NodeId, config: FenceConfig) -> bool {
-        let heard = self.peers.get(&node).map_or(self.started, |peer| peer.heard);
+        let last_seen = self.peers.get(&node).map_or(self.started, |peer| peer.last_seen);
         let long_ago = |stamp: Timestamp| self.now.longest_since(stamp) > config.silence + config.delay;
         // The local voter sees a returning peer first, and a node whose voter replies is alive.
         let back = self.voters.get(&self.config.me).and_then(|view| view.peer_boot_changed);
-        let voted = self.voters.get(&node).and_then(|view| view.heard);
-        long_ago(heard) && back.is_none_or(long_ago) && voted.is_none_or(long_ago)
+        let voted = self.voters.get(&node).and_then(|view| view.last_seen);
+        long_ago(last_seen) && back.is_none_or(long_ago) && voted.is_none_or(long_ago)
     }
 
     /// Returns the holder if it is unreachable and not renewing, and this node is eligible (F2).
-    fn gone_holder(&self, config: FenceConfig) -> Option<FenceProof> {
+    fn unreachable_holder(&self, config: FenceConfig) -> Option<FenceProof> {
         let eligible = (self.may_bid() && self.knows_recorded_value()) || is_disabled(Fault::IneligibleShoots);
         let target = match self.lease_view() {
             LeaseView::Live(live) if live.left <= self.config.timetable.lease / 2 => self.incarnation_of(live),
@@ -129,8 +129,8 @@ impl Lease {
     /// incarnation is used, because a restarted voter may have forgotten the grant.
     fn other_voter(&self) -> Option<FenceProof> {
         let node = self.config.voters.iter().copied().find(|voter| *voter != self.config.me)?;
-        let told = self.voters.get(&self.config.me).and_then(|view| view.peer_voter);
-        let boot = told.or_else(|| Some(self.peers.get(&node)?.sent.boot))?;
+        let reported = self.voters.get(&self.config.me).and_then(|view| view.peer_voter);
+        let boot = reported.or_else(|| Some(self.peers.get(&node)?.sent.boot))?;
         let recorded = self.voters.values().filter_map(|view| view.accepted).map(|(_, value)| value);
         let led = recorded.filter(|value| value.holder == node && value.incarnation.boot == boot);
         let led = led.max_by_key(|value| value.epoch).map(|value| value.incarnation);
@@ -140,8 +140,8 @@ impl Lease {
     /// Returns the recorded incarnation of a live lease.
     fn incarnation_of(&self, live: LiveLease) -> Option<FenceProof> {
         let recorded = self.voters.values().filter_map(|view| view.accepted).map(|(_, value)| value);
-        let mut lives = recorded.filter(|value| value.holder == live.holder && value.epoch == live.epoch);
-        lives.next().map(|value| FenceProof { node: value.holder, incarnation: value.incarnation })
+        let mut incarnations = recorded.filter(|value| value.holder == live.holder && value.epoch == live.epoch);
+        incarnations.next().map(|value| FenceProof { node: value.holder, incarnation: value.incarnation })
     }
 
     /// Handles the result of [`Command::Fence`].
@@ -171,8 +171,10 @@ impl Lease {
 
     /// Whether the lease that the voters report is one that a proof has ended.
     pub(super) fn is_fenced(&self, holder: NodeId, live: LiveLease) -> bool {
-        let life: Option<Incarnation> = self.incarnation_of(live).map(|target| target.incarnation);
-        self.fencing.proof.is_some_and(|proof| life.is_some_and(|life| proof.ends(holder, life)))
+        let incarnation_id: Option<Incarnation> = self.incarnation_of(live).map(|target| target.incarnation);
+        self.fencing
+            .proof
+            .is_some_and(|proof| incarnation_id.is_some_and(|incarnation_id| proof.ends(holder, incarnation_id)))
     }
 
     /// Discards a proof after use (F1).

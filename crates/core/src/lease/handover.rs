@@ -21,7 +21,7 @@ pub(super) struct Backoff {
     pub until: Timestamp,
     /// The cause was a permanent service failure.
     failed: bool,
-    pub heir: Option<NodeId>,
+    pub successor: Option<NodeId>,
 }
 
 /// The reason and successor for a stop in progress.
@@ -72,7 +72,7 @@ impl Lease {
         match &self.phase {
             Phase::Held(held) if held.lease_term.value.incarnation == incarnation => self.end_term(how),
             Phase::Lost(value) if value.incarnation == incarnation => {
-                let (value, why) = (*value, why_ended(how));
+                let (value, why) = (*value, stop_reason(how));
                 self.journal(Event::Released { epoch: value.epoch, why });
                 self.release(value);
             }
@@ -87,12 +87,12 @@ impl Lease {
         let prepared = held.refresh.take().filter(|refresh| refresh.accept.is_none() && ending.is_some());
         let prepared = prepared.filter(|refresh| !refresh.is_stale(self.now, self.config.timetable.lease));
         self.out.push(Command::Publish(LeaseTerm { held: false, ..lease_term }));
-        let why = ending.as_ref().map_or(why_ended(how), |ending| ending.why);
+        let why = ending.as_ref().map_or(stop_reason(how), |ending| ending.why);
         let named = ending.as_ref().and_then(|ending| ending.successor);
         // If the named successor's incarnation is outdated, choose another ready node. A successor that stopped
         // advertising only because of a pause still receives the handover.
-        let true_still = |(node, life): &(NodeId, Incarnation)| match self.ready_peer(*node) {
-            Some(ready) => ready == *life,
+        let true_still = |(node, incarnation_id): &(NodeId, Incarnation)| match self.ready_peer(*node) {
+            Some(ready) => ready == *incarnation_id,
             None => self.pause.on && self.is_reachable(*node),
         };
         let successor = named.filter(true_still).or_else(|| self.best_peer());
@@ -144,7 +144,7 @@ impl Lease {
         if proposal.accept.is_none()
             && let Some(current) = proposal.promised_by(majority, now, timetable.lease)
         {
-            let Some(current) = current.filter(|current| current.is_of(&value)) else {
+            let Some(current) = current.filter(|current| current.is_same_term(&value)) else {
                 self.clear_term(); // deposed meanwhile: nothing left to hand over
                 return;
             };
@@ -216,9 +216,13 @@ impl Lease {
         if held.has_just_begun(self.now) || self.flush.aborted == Some((from, request)) {
             return SwitchoverReply::Busy;
         }
-        let Some(life) = ready else { return SwitchoverReply::NotReady };
+        let Some(incarnation_id) = ready else { return SwitchoverReply::NotReady };
         let asked_by = Some((from, request));
-        self.begin_planned_stop(PendingStop { why: StopReason::Asked { to }, successor: Some((to, life)), asked_by });
+        self.begin_planned_stop(PendingStop {
+            why: StopReason::Asked { to },
+            successor: Some((to, incarnation_id)),
+            asked_by,
+        });
         SwitchoverReply::Granted
     }
 
@@ -259,22 +263,22 @@ impl Lease {
     }
 
     fn back_off(&mut self, span: Duration, failed: bool) {
-        self.backoff = Some(Backoff { until: self.now.plus(span), failed, heir: None });
+        self.backoff = Some(Backoff { until: self.now.plus(span), failed, successor: None });
     }
 
     /// Ends a failure backoff early if the successor is gone and no other node can take over.
     pub(super) fn end_backoff_if_alone(&mut self) {
-        let Some(Backoff { failed: true, heir: Some(heir), .. }) = self.backoff else { return };
+        let Some(Backoff { failed: true, successor: Some(successor), .. }) = self.backoff else { return };
         let (now, lease) = (self.now, self.config.timetable.lease);
         let is_there = |(node, peer): (&NodeId, &PeerView)| {
             let able = peer.ready.is_some() || peer.holding.is_some();
-            let since = now.longest_since(peer.heard);
-            if *node == heir { since <= lease / 2 } else { since <= lease && able }
+            let since = now.longest_since(peer.last_seen);
+            if *node == successor { since <= lease / 2 } else { since <= lease && able }
         };
         if self.is_backing_off() && !self.peers.iter().any(is_there) {
             self.backoff = None;
             self.next_hello = self.now;
-            self.journal(Event::BackoffCancelled { heir });
+            self.journal(Event::BackoffCancelled { successor });
         }
     }
 
@@ -303,15 +307,18 @@ impl Lease {
         let preferred = preferred.filter(|_| self.config.failback);
         let steady = self.better.iter().chain(preferred).filter(|node| self.is_steady(**node));
         let found = steady.filter_map(|node| Some((*node, self.ready_peer(*node)?))).next();
-        if let Some((to, life)) = found {
-            let why =
-                if self.better.contains(&to) { StopReason::BetterPlace { to } } else { StopReason::Failback { to } };
-            self.begin_planned_stop(PendingStop { why, successor: Some((to, life)), asked_by: None });
+        if let Some((to, incarnation_id)) = found {
+            let why = if self.better.contains(&to) {
+                StopReason::BetterPlacement { to }
+            } else {
+                StopReason::Failback { to }
+            };
+            self.begin_planned_stop(PendingStop { why, successor: Some((to, incarnation_id)), asked_by: None });
         }
     }
 }
 
-fn why_ended(how: GateOutcome) -> StopReason {
+fn stop_reason(how: GateOutcome) -> StopReason {
     match how {
         GateOutcome::Stopped => StopReason::Stopped,
         GateOutcome::Died => StopReason::GateDied,

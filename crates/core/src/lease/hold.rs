@@ -328,9 +328,10 @@ impl Lease {
             && let Some(current) = refresh.promised_by(majority, now, lease)
         {
             match current {
-                Some(newest) if newest.is_of(&value) => {
-                    let begins = newest.copies.generation == 0 && self.config.data.is_some_and(ReplicaState::begins);
-                    let born = begins.then(|| InSyncSet::initial(self.rng.bits(), self.config.me));
+                Some(newest) if newest.is_same_term(&value) => {
+                    let can_start_generation = newest.copies.generation == 0
+                        && self.config.data.is_some_and(ReplicaState::can_start_generation);
+                    let born = can_start_generation.then(|| InSyncSet::initial(self.rng.bits(), self.config.me));
                     let next = held.next_value(newest, born);
                     held.refresh.as_mut().expect("it is being dealt with").propose(next, now);
                 }

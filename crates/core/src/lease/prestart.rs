@@ -65,7 +65,7 @@ impl Lease {
     /// Cancels the start if the holder turns out to have renewed.
     fn prestart_before_expiry(&mut self) {
         let LeaseView::Live(live) = self.lease_view() else { return };
-        if live.left <= self.config.timetable.nearly_over() {
+        if live.left <= self.config.timetable.expiry_margin() {
             if matches!(self.phase, Phase::Bidding(_)) && self.prepare(live.holder, live.epoch) {
                 self.prestarted_for_expiry = true;
             }
@@ -85,7 +85,7 @@ impl Lease {
         let waits = self.config.automatic && matches!(self.phase, Phase::Bidding(_)) && live.holder != self.config.me;
         if live.left > self.config.timetable.lease / 3 {
             self.suspects = false;
-        } else if waits && live.left <= self.config.timetable.nearly_over() && !self.suspects {
+        } else if waits && live.left <= self.config.timetable.expiry_margin() && !self.suspects {
             self.suspects = true;
             self.journal(Event::Suspects { holder: live.holder, epoch: live.epoch, left: live.left });
         }
@@ -94,7 +94,7 @@ impl Lease {
     /// Returns when the holder's lease will be nearly over, unless it already is.
     pub(super) fn expect_wake(&self) -> u64 {
         let (Phase::Bidding(_), LeaseView::Live(live)) = (&self.phase, self.lease_view()) else { return u64::MAX };
-        let early = live.left.saturating_sub(self.config.timetable.nearly_over());
+        let early = live.left.saturating_sub(self.config.timetable.expiry_margin());
         if early.is_zero() { u64::MAX } else { self.now.plus(early).boot }
     }
 

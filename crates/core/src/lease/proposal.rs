@@ -106,8 +106,8 @@ mod tests {
 
     #[test]
     fn adopts_newest_value_and_shortest_lease_of_a_majority() {
-        let life = crate::Incarnation { boot: 1, nonce: 1 };
-        let value = |epoch| LeaseRecord::lease_term(crate::Epoch(epoch), NodeId(1), life);
+        let incarnation_id = crate::Incarnation { boot: 1, nonce: 1 };
+        let value = |epoch| LeaseRecord::lease_term(crate::Epoch(epoch), NodeId(1), incarnation_id);
         let ballot = |counter| Ballot { counter, node: NodeId(1), nonce: 0 };
         let (now, lease) = (Timestamp::default(), Duration::from_secs(2));
         let mut proposal = Proposal::new(ballot(9), now);

@@ -78,7 +78,7 @@ impl Lease {
             self.gate_waiting = false;
             return self.answer(request, Verdict::Lost); // started for a cancelled handover
         }
-        if self.joins(request, expected.is_some()) {
+        if self.merge_request(request, expected.is_some()) {
             return;
         }
         self.refuse_request(Verdict::Superseded);
@@ -123,8 +123,8 @@ impl Lease {
 
     /// Revokes a granted request if the holder of `epoch` now announces a different successor or none.
     pub(super) fn revoke_grant(&mut self, epoch: Epoch, to: Option<NodeId>) {
-        let told = |pending: &&mut PendingRequest| pending.granted == Some(epoch) && to != Some(pending.to);
-        let Some(pending) = self.pending.as_mut().filter(told) else { return };
+        let reported = |pending: &&mut PendingRequest| pending.granted == Some(epoch) && to != Some(pending.to);
+        let Some(pending) = self.pending.as_mut().filter(reported) else { return };
         pending.granted = None;
         if pending.expected {
             self.refuse_request(Verdict::Lost);
@@ -132,7 +132,7 @@ impl Lease {
     }
 
     /// Merges the requests of an operator and an early gate for the same handover.
-    fn joins(&mut self, request: Request, is_gate: bool) -> bool {
+    fn merge_request(&mut self, request: Request, is_gate: bool) -> bool {
         let (me, for_me) = (self.config.me, request.to.is_none_or(|to| to == self.config.me));
         let Some(pending) = self.pending.as_mut().filter(|pending| pending.to == me && for_me) else { return false };
         if pending.expected {
@@ -157,7 +157,7 @@ impl Lease {
             return self.refuse_request(Verdict::HolderBusy(self.config.me));
         }
         let epoch = held.lease_term.value.epoch;
-        let Some(life) = self.ready_peer(to) else {
+        let Some(incarnation_id) = self.ready_peer(to) else {
             let since = self.pending.as_ref().map_or(self.now, |pending| pending.since);
             if self.pause.on && self.is_reachable(to) && self.now.longest_since(since) <= self.config.timetable.lease {
                 if since == self.now {
@@ -172,7 +172,7 @@ impl Lease {
         }
         self.begin_planned_stop(PendingStop {
             why: StopReason::Asked { to },
-            successor: Some((to, life)),
+            successor: Some((to, incarnation_id)),
             asked_by: None,
         });
     }
@@ -186,7 +186,7 @@ impl Lease {
         if self
             .peers
             .get(&pending.to)
-            .is_some_and(|peer| peer.holding.is_some() && peer.heard.boot > pending.since.boot)
+            .is_some_and(|peer| peer.holding.is_some() && peer.last_seen.boot > pending.since.boot)
         {
             return self.fulfil_handover(pending.to);
         }
@@ -195,9 +195,10 @@ impl Lease {
             return self.refuse_request(Verdict::NotStandby);
         }
         // The target dropped out after the request was granted.
-        let unfit = pending.to == self.config.me && matches!(self.phase, Phase::Watching) && !self.is_promotable();
+        let promotion_blocker =
+            pending.to == self.config.me && matches!(self.phase, Phase::Watching) && !self.is_promotable();
         let came_back = pending.granted.is_some() && self.epoch_of_phase() > pending.granted;
-        if unfit || came_back {
+        if promotion_blocker || came_back {
             return self.refuse_request(Verdict::NotReady(pending.to));
         }
         if matches!(self.phase, Phase::Held(_)) && pending.granted.is_none() {

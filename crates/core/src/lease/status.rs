@@ -111,7 +111,7 @@ impl Lease {
     pub fn status(&self) -> Status {
         let (lease_term, left) = match &self.phase {
             Phase::Held(held) => {
-                let end = held.lease_term.sent.plus(held.timetable().believed());
+                let end = held.lease_term.sent.plus(held.timetable().holder_validity());
                 (Some(held.lease_term.value), Some(self.now.longest_until(end)))
             }
             Phase::HandingOver(handover) => (Some(handover.value), None),
@@ -144,8 +144,9 @@ impl Lease {
             too_many_moves: self.moved_too_often(),
             backoff_left: self.backoff.filter(|_| self.is_backing_off()).map(|it| self.now.longest_until(it.until)),
             data: self.config.data.map(|data| {
-                let heard = self.newest_accepted().map(|value| value.copies).filter(|copies| copies.generation != 0);
-                let copies = self.copies().or(heard);
+                let last_seen =
+                    self.newest_accepted().map(|value| value.copies).filter(|copies| copies.generation != 0);
+                let copies = self.copies().or(last_seen);
                 let counts = copies.map_or(data.is_initial, |copies| self.counts(copies));
                 DataStatus { copies, counts, fit: data.promotable }
             }),
@@ -156,8 +157,8 @@ impl Lease {
                 .filter_map(|node| Some((node, self.voters.get(node)?)))
                 .map(|(node, view)| VoterStatus {
                     node: *node,
-                    silent_for: view.heard.map(|heard| self.now.longest_since(heard)),
-                    answering: view.heard.is_some() && !view.silent,
+                    silent_for: view.last_seen.map(|last_seen| self.now.longest_since(last_seen)),
+                    answering: view.last_seen.is_some() && !view.silent,
                     refuses: view
                         .other_voters
                         .is_some_and(|at| self.now.longest_since(at) < self.config.timetable.lease * 2),
@@ -171,7 +172,7 @@ impl Lease {
                 .map(|node| PeerStatus {
                     node: *node,
                     ready: self.ready_peer(*node).is_some(),
-                    silent_for: self.peers.get(node).map(|peer| self.now.longest_since(peer.heard)),
+                    silent_for: self.peers.get(node).map(|peer| self.now.longest_since(peer.last_seen)),
                     holding: self.peers.get(node).and_then(|peer| peer.holding),
                 })
                 .collect(),

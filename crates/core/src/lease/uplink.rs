@@ -56,9 +56,9 @@ impl Lease {
         if !self.is_impaired() || self.peer_detection_deadline().is_some() || !self.may_move_automatically() {
             return;
         }
-        if let Some((to, life)) = self.best_peer().filter(|(node, _)| self.is_steady(*node)) {
+        if let Some((to, incarnation_id)) = self.best_peer().filter(|(node, _)| self.is_steady(*node)) {
             let why = if self.uplink { StopReason::Restricted { to } } else { StopReason::UplinkLost { to } };
-            self.begin_ending(PendingStop { why, successor: Some((to, life)), asked_by: None });
+            self.begin_ending(PendingStop { why, successor: Some((to, incarnation_id)), asked_by: None });
         }
     }
 }

@@ -10,11 +10,11 @@ use crate::time::Timestamp;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct VoterView {
     /// When it last answered anything.
-    pub heard: Option<Timestamp>,
+    pub last_seen: Option<Timestamp>,
     /// When it last answered with its state or a live lease.
     pub read: Option<Timestamp>,
     /// When it last reported its accepted value.
-    pub told: Option<Timestamp>,
+    pub reported: Option<Timestamp>,
     pub accepted: Option<(Ballot, LeaseRecord)>,
     pub live: Option<(LiveLease, Timestamp)>,
     /// It also votes for its fenced peer (F3).
@@ -30,7 +30,7 @@ pub(super) struct VoterView {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PeerView {
-    pub heard: Timestamp,
+    pub last_seen: Timestamp,
     pub ready: Option<Incarnation>,
     pub ready_since: Timestamp,
     pub holding: Option<Epoch>,
@@ -55,19 +55,19 @@ impl Lease {
         if view.other_voters.is_some() {
             return false;
         }
-        view.heard = Some(now);
+        view.last_seen = Some(now);
         let (counter, live) = match *message {
             FromVoter::State { promised, accepted, live, peer_voter } => {
                 if peer_voter != view.peer_voter {
                     (view.credit, view.peer_boot_changed) = (false, Some(now)); // it is back, in another boot
                 }
-                (view.accepted, view.told, view.peer_voter) = (accepted, Some(now), peer_voter);
+                (view.accepted, view.reported, view.peer_voter) = (accepted, Some(now), peer_voter);
                 (promised.counter, Some(live))
             }
             FromVoter::Refused { promised, live, .. } => (promised.counter, Some(live)),
             FromVoter::Renewed { promised, .. } => (promised.counter, None),
             FromVoter::Promise { accepted, .. } => {
-                (view.accepted, view.told) = (accepted, Some(now));
+                (view.accepted, view.reported) = (accepted, Some(now));
                 (0, Some(None)) // a promise implies no live grant to another node (V1)
             }
             FromVoter::Accepted { .. } => (0, None),
@@ -103,7 +103,7 @@ impl Lease {
         }
         let known = self.peers.get(&from).filter(|peer| peer.ready.is_some() && ready.is_some());
         let ready_since = known.map_or(now, |peer| peer.ready_since);
-        self.peers.insert(from, PeerView { heard: now, ready, ready_since, holding, sent });
+        self.peers.insert(from, PeerView { last_seen: now, ready, ready_since, holding, sent });
         // Two holders of one epoch use different registers; the node id breaks the tie.
         let twin = holding.is_some() && holding == self.epoch_of_phase() && from > self.config.me;
         if (twin || holding.is_some() && holding > self.epoch_of_phase()) && !is_disabled(Fault::LaterEpochIgnored) {
@@ -129,12 +129,12 @@ impl Lease {
     /// because it learns of a dropped replica before the peer does (D5).
     pub(super) fn ready_peer(&self, peer: NodeId) -> Option<Incarnation> {
         let view = self.peers.get(&peer)?;
-        let fresh = self.now.longest_since(view.heard) <= self.config.timetable.lease;
+        let fresh = self.now.longest_since(view.last_seen) <= self.config.timetable.lease;
         view.ready.filter(|_| fresh && (self.copies().is_none() || self.has_current_data(peer)))
     }
 
     pub(super) fn is_reachable(&self, peer: NodeId) -> bool {
-        self.peers.get(&peer).is_some_and(|view| self.now.longest_since(view.heard) <= self.config.timetable.lease)
+        self.peers.get(&peer).is_some_and(|view| self.now.longest_since(view.last_seen) <= self.config.timetable.lease)
     }
 
     /// Returns whether `peer` has been ready for the hold-down time.
@@ -176,18 +176,18 @@ impl Lease {
 
     /// Returns whether a majority has recently reported its accepted value.
     pub(super) fn knows_recorded_value(&self) -> bool {
-        let lately = |told: Timestamp| self.now.longest_since(told) <= self.config.timetable.lease / 2;
+        let lately = |reported: Timestamp| self.now.longest_since(reported) <= self.config.timetable.lease / 2;
         let enough = if self.fence_votes() { 1 } else { self.majority() };
-        self.voters.values().filter(|view| view.told.is_some_and(lately)).count() >= enough
+        self.voters.values().filter(|view| view.reported.is_some_and(lately)).count() >= enough
     }
 
     pub(super) fn answering(&self) -> usize {
-        self.voters.values().filter(|view| view.heard.is_some() && !view.silent).count()
+        self.voters.values().filter(|view| view.last_seen.is_some() && !view.silent).count()
     }
 
     /// Returns whether the reachable voters, plus a fenced peer, form a majority (F3).
     pub(super) fn has_quorum(&self) -> bool {
-        let answering = self.voters.values().filter(|view| view.heard.is_some() && !view.silent);
+        let answering = self.voters.values().filter(|view| view.last_seen.is_some() && !view.silent);
         answering.map(|view| 1 + usize::from(view.credit)).sum::<usize>() >= self.majority()
     }
 
@@ -196,7 +196,7 @@ impl Lease {
         let (now, started, lease) = (self.now, self.started, self.config.timetable.lease);
         let mut changed = Vec::new();
         for (voter, view) in &mut self.voters {
-            let silent = now.longest_since(view.heard.unwrap_or(started)) > lease;
+            let silent = now.longest_since(view.last_seen.unwrap_or(started)) > lease;
             if silent != view.silent {
                 view.silent = silent;
                 changed.push((*voter, silent));
@@ -219,7 +219,7 @@ impl Lease {
         }
         let timetable = self.config.timetable;
         // Poll often enough that one lost reply does not make a voter look unreachable.
-        let every = if self.idles() { timetable.hello_every() } else { timetable.read_every() };
+        let every = if self.is_idle_lock() { timetable.hello_every() } else { timetable.read_every() };
         self.next_read = self.now.next_turn(every);
         // Replies to a parked bid replace polling, except that fencing and volumes need the recorded value.
         let parks = matches!(&self.phase, Phase::Bidding(bid) if bid.proposal.accept.is_none());
@@ -235,13 +235,13 @@ impl Lease {
     }
 
     /// Returns whether this is a lock without a local request.
-    fn idles(&self) -> bool {
+    fn is_idle_lock(&self) -> bool {
         !self.config.automatic && self.pending.is_none() && matches!(self.phase, Phase::Watching)
     }
 
     pub(super) fn send_hello(&mut self) {
         let timetable = self.config.timetable;
-        let every = timetable.hello_every() * if self.idles() { 3 } else { 1 };
+        let every = timetable.hello_every() * if self.is_idle_lock() { 3 } else { 1 };
         if self.now.boot < self.next_hello.boot {
             return;
         }

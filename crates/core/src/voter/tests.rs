@@ -6,7 +6,7 @@ use std::time::Duration;
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
 const STRANGER: NodeId = NodeId(9);
-const LIFE: Incarnation = Incarnation { boot: 7, nonce: 7 };
+const INCARNATION: Incarnation = Incarnation { boot: 7, nonce: 7 };
 
 fn at(ms: u64) -> Timestamp {
     Timestamp::default().plus(Duration::from_millis(ms))
@@ -17,7 +17,7 @@ fn ballot(counter: u64, node: NodeId) -> Ballot {
 }
 
 fn value(epoch: u64, holder: NodeId) -> LeaseRecord {
-    LeaseRecord::lease_term(Epoch(epoch), holder, LIFE)
+    LeaseRecord::lease_term(Epoch(epoch), holder, INCARNATION)
 }
 
 fn fresh() -> Voter {
@@ -48,7 +48,7 @@ fn refusal(commands: &[VoterCommand]) -> Refusal {
 }
 
 fn renewed(voter: &mut Voter, now: Timestamp, from: NodeId, epoch: u64) -> bool {
-    let message = ToVoter::Renew { epoch: Epoch(epoch), incarnation: LIFE, round: 1 };
+    let message = ToVoter::Renew { epoch: Epoch(epoch), incarnation: INCARNATION, round: 1 };
     match answer(&voter.handle(now, from, message)) {
         FromVoter::Renewed { granted, .. } => granted,
         other => panic!("not a renewal: {other:?}"),
@@ -92,14 +92,14 @@ fn v1_parked_request_is_evicted_only_by_another_node() {
     let c = NodeId(9);
     voter.candidates.push(c);
     let commands = voter.handle(at(300), c, bid(3, c));
-    let told: Vec<_> = commands
+    let reported: Vec<_> = commands
         .iter()
         .map(|command| match command {
             VoterCommand::Reply { to, message: FromVoter::Refused { why, .. } } => (*to, *why),
             other => panic!("{other:?}"),
         })
         .collect();
-    assert_eq!(told, [(c, Refusal::Parked), (B, Refusal::Evicted)]);
+    assert_eq!(reported, [(c, Refusal::Parked), (B, Refusal::Evicted)]);
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn v3_a_promise_that_was_given_is_not_written_again() {
 fn v1_release_answers_what_is_parked_at_once() {
     let mut voter = held_by_a();
     voter.handle(at(100), B, ToVoter::Prepare { ballot: ballot(2, B), park: true, fenced: None });
-    let commands = voter.handle(at(200), A, ToVoter::Release { epoch: Epoch(1), incarnation: LIFE });
+    let commands = voter.handle(at(200), A, ToVoter::Release { epoch: Epoch(1), incarnation: INCARNATION });
     assert!(matches!(answer(&commands), FromVoter::Promise { .. }));
 }
 
@@ -141,7 +141,7 @@ fn forced_waits_for_leases_of_others_and_lets_not_even_the_recorded_holder_throu
         assert!(voter.in_quarantine(at(1099)));
         let early = voter.handle(at(1099), A, ToVoter::Prepare { ballot: ballot(2, A), park: false, fenced: None });
         assert_eq!(refusal(&early), Refusal::Quarantine);
-        voter.handle(at(1099), A, ToVoter::Release { epoch: Epoch(1), incarnation: LIFE });
+        voter.handle(at(1099), A, ToVoter::Release { epoch: Epoch(1), incarnation: INCARNATION });
         assert!(voter.in_quarantine(at(1099)), "the end of one's own lease says nothing of others");
         let late = voter.handle(at(1100), A, ToVoter::Prepare { ballot: ballot(2, A), park: false, fenced: None });
         assert!(matches!(answer(&late), FromVoter::Promise { .. }));
@@ -157,7 +157,7 @@ fn v3_promise_and_value_are_persisted_before_the_answer_and_a_renewal_is_not() {
     let [VoterCommand::Persist(_), VoterCommand::Remember(_), VoterCommand::Reply { .. }] = accepted[..] else {
         panic!("{accepted:?}")
     };
-    let renewed = voter.handle(at(10), A, ToVoter::Renew { epoch: Epoch(1), incarnation: LIFE, round: 1 });
+    let renewed = voter.handle(at(10), A, ToVoter::Renew { epoch: Epoch(1), incarnation: INCARNATION, round: 1 });
     assert!(matches!(renewed[..], [VoterCommand::Remember(_), VoterCommand::Reply { .. }]), "{renewed:?}");
 }
 
@@ -186,15 +186,16 @@ fn v4_only_the_recorded_incarnation_renews() {
     let mut voter = held_by_a();
     assert!(!renewed(&mut voter, at(10), B, 1));
     assert!(!renewed(&mut voter, at(10), A, 2));
-    let other_life = Incarnation { boot: 8, nonce: 7 };
-    let commands = voter.handle(at(10), A, ToVoter::Renew { epoch: Epoch(1), incarnation: other_life, round: 1 });
+    let other_incarnation = Incarnation { boot: 8, nonce: 7 };
+    let commands =
+        voter.handle(at(10), A, ToVoter::Renew { epoch: Epoch(1), incarnation: other_incarnation, round: 1 });
     assert!(matches!(answer(&commands), FromVoter::Renewed { granted: false, .. }));
 }
 
 #[test]
 fn a_released_lease_is_not_revived_by_a_late_datagram() {
     let mut voter = held_by_a();
-    voter.handle(at(100), A, ToVoter::Release { epoch: Epoch(1), incarnation: LIFE });
+    voter.handle(at(100), A, ToVoter::Release { epoch: Epoch(1), incarnation: INCARNATION });
     assert!(!renewed(&mut voter, at(110), A, 1));
     voter.handle(at(120), A, ToVoter::Accept { ballot: ballot(1, A), value: value(1, A) });
     assert_eq!(voter.live(at(120)), None);
@@ -209,7 +210,7 @@ fn rejects_foreign_ballots_and_non_candidates() {
         voter.handle(at(0), STRANGER, ToVoter::Prepare { ballot: ballot(1, STRANGER), park: true, fenced: None });
     assert_eq!(refusal(&stranger), Refusal::NotCandidate);
     let mut held = held_by_a();
-    assert!(held.handle(at(1), B, ToVoter::Release { epoch: Epoch(1), incarnation: LIFE }).is_empty());
+    assert!(held.handle(at(1), B, ToVoter::Release { epoch: Epoch(1), incarnation: INCARNATION }).is_empty());
     assert!(held.live(at(1)).is_some());
 }
 
@@ -227,7 +228,7 @@ fn v7_a_shorter_lease_of_a_new_configuration_does_not_shorten_a_promise() {
     let table = Timetable::new(Duration::from_millis(500));
     let mut voter = Voter::new(vec![A, B], table, *before.register(), *before.memory(), None);
     assert!(renewed(&mut voter, at(300), A, 1));
-    assert!(voter.owes_longer(at(300)), "what a register keeps for a power cut says so too");
+    assert!(voter.has_longer_grant(at(300)), "what a register keeps for a power cut says so too");
     let bid = |voter: &mut Voter, now| {
         let bid = ToVoter::Prepare { ballot: ballot(2, B), park: false, fenced: None };
         answer(&voter.handle(at(now), B, bid))
@@ -235,7 +236,7 @@ fn v7_a_shorter_lease_of_a_new_configuration_does_not_shorten_a_promise() {
     assert!(matches!(bid(&mut voter.clone(), 900), FromVoter::Refused { why: Refusal::LeaseLive, .. }));
     assert!(matches!(bid(&mut voter.clone(), 1000), FromVoter::Promise { .. }), "nor does it lengthen one");
     assert!(renewed(&mut voter, at(600), A, 1));
-    assert!(!voter.owes_longer(at(600)));
+    assert!(!voter.has_longer_grant(at(600)));
     assert!(matches!(bid(&mut voter.clone(), 1099), FromVoter::Refused { why: Refusal::LeaseLive, .. }));
     assert!(matches!(bid(&mut voter, 1100), FromVoter::Promise { .. }));
 }
@@ -250,7 +251,7 @@ fn f1_a_proof_ends_the_lease_of_the_incarnation_that_it_names_and_no_other() {
     let mut voter = held_by_a();
     let other = Incarnation { boot: 8, nonce: 7 };
     assert_eq!(refusal(&voter.handle(at(100), B, fenced_bid(other, false))), Refusal::LeaseLive);
-    let promise = voter.handle(at(100), B, fenced_bid(LIFE, false));
+    let promise = voter.handle(at(100), B, fenced_bid(INCARNATION, false));
     assert!(matches!(answer(&promise), FromVoter::Promise { .. }));
     assert!(!renewed(&mut voter, at(110), A, 1), "what was on its way from it comes too late");
 }
@@ -262,11 +263,14 @@ fn f1_a_proof_ends_what_a_restarted_voter_may_have_forgotten_of_that_incarnation
     let forgetful = || Voter::new(vec![A, B], table, register, VolatileState::default(), Some(at(5000)));
     let other = Incarnation { boot: 8, nonce: 7 };
     assert_eq!(refusal(&forgetful().handle(at(100), B, fenced_bid(other, false))), Refusal::Quarantine);
-    assert!(matches!(answer(&forgetful().handle(at(100), B, fenced_bid(LIFE, false))), FromVoter::Promise { .. }));
+    assert!(matches!(
+        answer(&forgetful().handle(at(100), B, fenced_bid(INCARNATION, false))),
+        FromVoter::Promise { .. }
+    ));
     // An operator's wait is for leases of voters that are gone: one proof says nothing of those.
     let memory = VolatileState { forced: Some(at(5000)), ..VolatileState::default() };
     let mut forced = Voter::new(vec![A, B], table, register, memory, None);
-    assert_eq!(refusal(&forced.handle(at(100), B, fenced_bid(LIFE, false))), Refusal::Quarantine);
+    assert_eq!(refusal(&forced.handle(at(100), B, fenced_bid(INCARNATION, false))), Refusal::Quarantine);
 }
 
 #[test]
@@ -285,7 +289,7 @@ fn a_change_of_the_replicas_is_the_same_term() {
     voter.handle(at(100), A, ToVoter::Prepare { ballot: ballot(2, A), park: false, fenced: None });
     voter.handle(at(100), A, ToVoter::Accept { ballot: ballot(2, A), value: LeaseRecord { copies, ..value(1, A) } });
     assert!(renewed(&mut voter, at(200), A, 1));
-    voter.handle(at(300), A, ToVoter::Release { epoch: Epoch(1), incarnation: LIFE });
+    voter.handle(at(300), A, ToVoter::Release { epoch: Epoch(1), incarnation: INCARNATION });
     voter.handle(at(310), A, ToVoter::Accept { ballot: ballot(2, A), value: LeaseRecord { copies, ..value(1, A) } });
     assert_eq!(voter.live(at(310)), None, "a late copy of the change revives nothing");
 }
@@ -307,7 +311,7 @@ fn credit(commands: &[VoterCommand]) -> bool {
 #[test]
 fn f3_a_proof_of_the_peers_boot_counts_for_its_vote_until_it_is_back() {
     let mut voter = one_of_two();
-    let promise = voter.handle(at(100), B, fenced_bid(LIFE, false));
+    let promise = voter.handle(at(100), B, fenced_bid(INCARNATION, false));
     assert!(credit(&promise));
     let remembered = promise.iter().any(|command| matches!(command, VoterCommand::Remember(memory) if memory.credit));
     assert!(remembered, "a restart within the boot must not forget it");
@@ -320,17 +324,23 @@ fn f3_a_proof_of_the_peers_boot_counts_for_its_vote_until_it_is_back() {
     );
     assert!(!credit(&voter.handle(at(120), B, accept)));
     // The same proof, late: that boot is over, and another runs.
-    assert!(!credit(&voter.handle(at(130), B, fenced_bid(LIFE, false))));
+    assert!(!credit(&voter.handle(at(130), B, fenced_bid(INCARNATION, false))));
 }
 
 #[test]
 fn f3_nobody_else_counts_as_granted() {
     let mut voter = held_by_a();
-    assert!(!credit(&voter.handle(at(100), B, fenced_bid(LIFE, false))), "three voters: a proof ends a lease, no more");
+    assert!(
+        !credit(&voter.handle(at(100), B, fenced_bid(INCARNATION, false))),
+        "three voters: a proof ends a lease, no more"
+    );
     let mut voter = held_by_a().with_fence_vote(STRANGER, Some(7));
-    assert!(!credit(&voter.handle(at(100), B, fenced_bid(LIFE, false))));
+    assert!(!credit(&voter.handle(at(100), B, fenced_bid(INCARNATION, false))));
     let mut voter = held_by_a().with_fence_vote(A, Some(6));
-    assert!(!credit(&voter.handle(at(100), B, fenced_bid(LIFE, false))), "it has been heard in another boot since");
+    assert!(
+        !credit(&voter.handle(at(100), B, fenced_bid(INCARNATION, false))),
+        "it has been heard in another boot since"
+    );
     assert!(held_by_a().peer_returned(9).is_empty());
 }
 
@@ -341,6 +351,6 @@ fn release_ends_quarantine() {
     let mut voter = Voter::new(vec![A, B], table, register, VolatileState::default(), Some(at(5000)));
     let bid = ToVoter::Prepare { ballot: ballot(2, B), park: false, fenced: None };
     assert_eq!(refusal(&voter.handle(at(100), B, bid)), Refusal::Quarantine);
-    voter.handle(at(110), A, ToVoter::Release { epoch: Epoch(1), incarnation: LIFE });
+    voter.handle(at(110), A, ToVoter::Release { epoch: Epoch(1), incarnation: INCARNATION });
     assert!(matches!(answer(&voter.handle(at(120), B, bid)), FromVoter::Promise { .. }));
 }

@@ -168,7 +168,7 @@ fn a_withdrawn_request_applies_until_it_is_processed() {
     harness.run(2100);
     assert_eq!(harness.requested_sets.last(), Some(&set(&[A])));
     harness.submit(write(1));
-    let reported = |wish| Input::AckSet { epoch: Epoch(1), wish, acks: set(&[A]), chosen: set(&[A]) };
+    let reported = |set_request| Input::AckSet { epoch: Epoch(1), set_request, acks: set(&[A]), chosen: set(&[A]) };
     let [.., before, joins, leaves] = harness.request_numbers[..] else { panic!("expected at least three requests") };
     assert_eq!(harness.requested_sets[harness.requested_sets.len() - 2], set(&[A, B]));
     harness.input(A, reported(before));

@@ -191,17 +191,17 @@ impl Harness {
             Command::ToPrimary { .. } => {}
             Command::Close { .. } => self.disconnect(),
             Command::Complete { tag, ok } => self.completed.push((tag, ok)),
-            Command::RequestInSync { epoch, wish, set, noted } => {
-                let news = std::mem::replace(&mut self.noted, noted) != noted;
+            Command::RequestInSync { epoch, set_request, set, noted } => {
+                let updates = std::mem::replace(&mut self.noted, noted) != noted;
                 match self.reported {
                     // Only the checkpoint has changed, which the voters accept immediately.
-                    Some((acks, chosen)) if news && set == chosen => {
-                        self.feed(node, Input::AckSet { epoch, wish: u64::MAX, acks, chosen });
+                    Some((acks, chosen)) if updates && set == chosen => {
+                        self.feed(node, Input::AckSet { epoch, set_request: u64::MAX, acks, chosen });
                     }
-                    _ if news && self.requested_sets.last() == Some(&set) => {} // A repeated request with a new checkpoint.
+                    _ if updates && self.requested_sets.last() == Some(&set) => {} // A repeated request with a new checkpoint.
                     _ => {
                         self.requested_sets.push(set);
-                        self.request_numbers.push(wish);
+                        self.request_numbers.push(set_request);
                     }
                 }
             }
@@ -248,7 +248,7 @@ impl Harness {
         let node = if self.copies[&A].status().primary == Some(Epoch(epoch)) { A } else { B };
         let (acks, chosen) = (set(acks), set(chosen));
         self.reported = Some((acks, chosen));
-        self.input(node, Input::AckSet { epoch: Epoch(epoch), wish: u64::MAX, acks, chosen });
+        self.input(node, Input::AckSet { epoch: Epoch(epoch), set_request: u64::MAX, acks, chosen });
     }
 
     /// Returns a snapshot of the superblock of `node`.

@@ -141,7 +141,7 @@ fn a_peer_without_history_support_still_replicates() {
     harness.restart(B, image);
     harness.connect();
     assert!(harness.copies[&A].is_joined(B) && !harness.happened(|event| matches!(event, Event::RolledBack { .. })));
-    assert_ne!(ReplicaProgress::default(), harness.copies[&B].stand());
+    assert_ne!(ReplicaProgress::default(), harness.copies[&B].replica_progress());
 }
 
 #[test]
@@ -168,10 +168,10 @@ fn a_write_waits_for_the_superblock_that_follows_its_intent() {
 
 #[test]
 fn an_image_from_before_an_upgrade_does_not_cover_its_own_term() {
-    for (heard_of, leads) in [(1, false), (2, true)] {
+    for (has_seen, leads) in [(1, false), (2, true)] {
         let mut harness = Harness::both();
         let mut image = harness.image(A);
-        (image.1.history, image.1.min_epoch) = (History::default(), Epoch(heard_of));
+        (image.1.history, image.1.min_epoch) = (History::default(), Epoch(has_seen));
         harness.run(70_000);
         harness.disconnect();
         harness.restart(A, image);

@@ -89,7 +89,7 @@ fn quiescing_takes_a_sample_immediately_even_after_demotion() {
 
 /// Samples `range`, and optionally writes its page.
 fn sample(bits: &mut DirtyBitmaps, range: Range, on_disk: bool) {
-    bits.samples.landed(range, Duration::ZERO, &bits.shape());
+    bits.samples.write_completed(range, Duration::ZERO, &bits.shape());
     bits.samples.flush_begins(1);
     bits.samples.ended(1, true);
     bits.samples.read(2);

@@ -190,9 +190,10 @@ fn a_cancelled_promotion_does_not_complete_later() {
 #[test]
 fn sector_sizes_are_learned_and_never_erased() {
     let (large, small) = (SectorSizes::new(4096, 4096), SectorSizes::new(512, 512));
-    for (told, had, has) in [(large, None, large), (small, large, small), (None, large, large), (None, None, None)] {
+    for (reported, had, has) in [(large, None, large), (small, large, small), (None, large, large), (None, None, None)]
+    {
         let mut harness =
-            Harness::new(replica(A, B, |block| block.sectors = told), replica(B, A, |block| block.sectors = had));
+            Harness::new(replica(A, B, |block| block.sectors = reported), replica(B, A, |block| block.sectors = had));
         harness.connect();
         harness.promote(A, 1);
         harness.sets(1, &[A, B], &[A, B]);

@@ -111,7 +111,7 @@ fn a_partly_written_page_is_not_durable() {
         Input::Promote { epoch, generation: GENERATION, alone: true, noted: Checkpoint::default() },
         &mut pages,
     );
-    drive(&mut volume, Input::AckSet { epoch, wish: 0, acks: set(&[A]), chosen: set(&[A]) }, &mut pages);
+    drive(&mut volume, Input::AckSet { epoch, set_request: 0, acks: set(&[A]), chosen: set(&[A]) }, &mut pages);
     for (tag, at) in [(1, 0), (2, 4 << 20)] {
         drive(&mut volume, Input::Request(Request { range: range(at, 4096), ..write(tag) }), &mut pages);
     }

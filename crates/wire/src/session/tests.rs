@@ -182,8 +182,8 @@ fn a_slow_peer_gets_one_initiation_and_its_late_response_is_accepted() {
     let answers: Vec<_> = asked.iter().flat_map(|datagram| b.receive(ms(5000), datagram).send).collect();
     assert_eq!((answers.len(), b.sessions()), (14, 1));
     let payload = a.receive(ms(5000), &answers[0].1).send;
-    let heard: Vec<_> = payload.iter().filter_map(|(_, datagram)| b.receive(ms(5001), datagram).message).collect();
-    assert_eq!(heard.len(), QUEUE_MAX);
+    let last_seen: Vec<_> = payload.iter().filter_map(|(_, datagram)| b.receive(ms(5001), datagram).message).collect();
+    assert_eq!(last_seen.len(), QUEUE_MAX);
     assert_eq!(exchange(ms(5002), &mut b, &mut a, A, b"granted", &mut Vec::new()), [b"granted"]);
     // An old initiation is replaced, so that its session cannot expire before it is rekeyed.
     let (mut a, _) = pair();

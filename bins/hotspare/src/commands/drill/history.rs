@@ -32,7 +32,8 @@ pub struct DrillResult {
     /// The reason for a failure.
     pub why: Option<String>,
     /// The phases of the outage, according to the journals.
-    pub story: Option<String>,
+    #[serde(rename = "story")]
+    pub timeline_view: Option<String>,
 }
 
 impl DrillResult {

@@ -86,7 +86,7 @@ impl<'a> Plan<'a> {
             return Err(refusal(format!("{} has no volume whose disk could be stalled", args.group)));
         }
         let host = inspect_primary(&primary, &args.group)?;
-        if let (Fault::Link, Some(why)) = (what, &host.uncut) {
+        if let (Fault::Link, Some(why)) = (what, &host.link_fault_error) {
             return Err(refusal(format!("{primary}: {why}")));
         }
         let client = args.client.clone().or_else(|| client::default_target(state.group, host.port));

@@ -38,7 +38,7 @@ pub fn render(
     }
     for line in &status.fences {
         let found = match (line.tried_s, line.wrong.as_slice()) {
-            _ if line.shooting => paint.bad("fencing in progress"),
+            _ if line.in_progress => paint.bad("fencing in progress"),
             (None, _) => paint.warn("fence devices not tested since boot (hotspare-fence test)"),
             (Some(ago), []) => format!("can be fenced (tested {} ago)", format_age(ago)),
             (Some(ago), wrong) => {
@@ -172,7 +172,12 @@ mod tests {
             config: "0".into(),
             paused: true,
             groups: vec![group],
-            fences: vec![FenceStatus { node: "beta".into(), shooting: false, tried_s: Some(7300), wrong: Vec::new() }],
+            fences: vec![FenceStatus {
+                node: "beta".into(),
+                in_progress: false,
+                tried_s: Some(7300),
+                wrong: Vec::new(),
+            }],
         };
         let expected = "\
 cluster demo, seen from alpha

@@ -41,38 +41,38 @@ pub fn simulate(
     let voter = || Voter::new(candidates.clone(), group.timetable, Register::default(), VolatileState::default(), None);
     let voters = votes.iter().map(|id| (*id, voter())).collect();
     let configs = candidates.iter().map(|me| lease(group, *me, &candidates, &votes));
-    let mut desk = VirtualCluster::with_voters(voters, configs.collect());
+    let mut cluster = VirtualCluster::with_voters(voters, configs.collect());
     if let Some(answering) = facts.primary().and_then(|candidate| candidate.voters.as_ref()) {
         let silent = config.voters.iter().filter(|voter| !answering.contains(voter) && *voter != primary);
-        desk.partitioned.extend(silent.map(|name| vote_of(NodeId::of(name))));
+        cluster.partitioned.extend(silent.map(|name| vote_of(NodeId::of(name))));
     }
-    desk.input(first, Input::Standby(true));
-    desk.run(TIME_LIMIT_MS);
+    cluster.input(first, Input::Standby(true));
+    cluster.run(TIME_LIMIT_MS);
     let eligible = |candidate: &&CandidateState| {
         candidate.condition == Some(CandidateCondition::Ready) || destination == Some(NodeId::of(&candidate.name))
     };
     for candidate in facts.candidates.iter().filter(|candidate| eligible(candidate) && candidate.name != primary) {
-        desk.input(NodeId::of(&candidate.name), Input::Standby(true));
+        cluster.input(NodeId::of(&candidate.name), Input::Standby(true));
     }
     if facts.candidates.iter().any(|candidate| candidate.paused) {
-        desk.input(first, Input::Pause(true));
+        cluster.input(first, Input::Pause(true));
     }
-    desk.run(TIME_LIMIT_MS);
-    let began = desk.ms();
-    desk.partitioned.extend(ids(lost_nodes).into_iter().flat_map(|id| [id, vote_of(id)]));
+    cluster.run(TIME_LIMIT_MS);
+    let began = cluster.ms();
+    cluster.partitioned.extend(ids(lost_nodes).into_iter().flat_map(|id| [id, vote_of(id)]));
     let moves = trigger.is_some() || lost_nodes.iter().any(|name| name == primary);
     if let Some(input) = trigger {
-        desk.input(first, input);
+        cluster.input(first, input);
     }
     let mut outcome = Outcome { primary: None, after_ms: 0, stops_ms: None };
-    while desk.ms() < began + TIME_LIMIT_MS {
-        desk.run(STEP_MS);
-        let after = desk.ms() - began;
-        if desk.phase(first) != PhaseName::Held {
+    while cluster.ms() < began + TIME_LIMIT_MS {
+        cluster.run(STEP_MS);
+        let after = cluster.ms() - began;
+        if cluster.phase(first) != PhaseName::Held {
             outcome.stops_ms.get_or_insert(after);
         }
-        let leads = |id: &&NodeId| desk.phase(**id) == PhaseName::Held && !desk.partitioned.contains(id);
-        outcome.primary = candidates.iter().find(|id| leads(id) && !(moves && **id == first)).copied();
+        let is_primary_now = |id: &&NodeId| cluster.phase(**id) == PhaseName::Held && !cluster.partitioned.contains(id);
+        outcome.primary = candidates.iter().find(|id| is_primary_now(id) && !(moves && **id == first)).copied();
         outcome.after_ms = after;
         // If no takeover is expected, run to the end to confirm that the primary keeps its lease.
         if moves && outcome.primary.is_some() {

@@ -22,7 +22,7 @@ pub fn render(timeline: &Timeline) -> String {
         escape(&timeline.summary()),
         chart(timeline)
     );
-    for TimelineEvent { ms, node, what } in &timeline.moments {
+    for TimelineEvent { ms, node, what } in &timeline.timeline_events {
         let _ = writeln!(text, "<tr><td>{ms}<td>{}<td>{}", escape(node), escape(what));
     }
     text.push_str("</table>\n");
@@ -36,14 +36,14 @@ pub fn render(timeline: &Timeline) -> String {
 fn chart(timeline: &Timeline) -> String {
     let mut nodes: Vec<&str> =
         [timeline.from.as_str(), timeline.to.as_str()].into_iter().filter(|name| !name.is_empty()).collect();
-    nodes.extend(timeline.moments.iter().map(|moment| moment.node.as_str()));
+    nodes.extend(timeline.timeline_events.iter().map(|moment| moment.node.as_str()));
     let mut lanes: Vec<&str> = Vec::new();
     nodes.into_iter().for_each(|name| {
         if !lanes.contains(&name) {
             lanes.push(name)
         }
     });
-    let last = timeline.moments.iter().map(|moment| moment.ms).max().unwrap_or_default().max(1);
+    let last = timeline.timeline_events.iter().map(|moment| moment.ms).max().unwrap_or_default().max(1);
     let (whole, margin) = (to_float(last), to_float(last) * 0.12);
     let x = |ms: f64| LEFT + (ms + margin) / (whole + 2.0 * margin) * (WIDTH - LEFT);
     let (height, bottom) = (lanes.len() as f64 * LANE + 40.0, lanes.len() as f64 * LANE + 8.0);
@@ -79,7 +79,7 @@ fn chart(timeline: &Timeline) -> String {
             }
         }
         let _ = writeln!(text, "<text x=\"0\" y=\"{:.1}\" font-size=\"15\">{}</text>", y + 15.0, escape(name));
-        for moment in timeline.moments.iter().filter(|moment| moment.node == *name) {
+        for moment in timeline.timeline_events.iter().filter(|moment| moment.node == *name) {
             let _ = writeln!(
                 text,
                 "<circle cx=\"{:.1}\" cy=\"{:.1}\" r=\"4\" fill=\"#0969da\" stroke=\"#fff\"><title>{} ms: {}</title></circle>",

@@ -84,8 +84,8 @@ pub struct VoterRecord {
 impl VoterRecord {
     /// Queries the local lease client, then the local voter. Returns an empty record if neither knows.
     pub fn query(cluster: &str, group: &Group) -> VoterRecord {
-        let heard = query_lease_client(group).filter(|heard| !heard.copies.is_empty());
-        heard.or_else(|| query_voter(cluster, group)).unwrap_or_default()
+        let last_seen = query_lease_client(group).filter(|last_seen| !last_seen.copies.is_empty());
+        last_seen.or_else(|| query_voter(cluster, group)).unwrap_or_default()
     }
 }
 

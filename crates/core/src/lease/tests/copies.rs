@@ -17,7 +17,7 @@ fn with_data(config: &mut LeaseConfig) {
 fn led_by_a() -> VirtualCluster {
     let mut desk = VirtualCluster::new(&[A, B], &[A, B], with_data);
     desk.run(2000);
-    assert_eq!(desk.leader(), Some(A));
+    assert_eq!(desk.primary_node(), Some(A));
     desk
 }
 
@@ -34,7 +34,7 @@ fn ack_set(desk: &VirtualCluster, node: NodeId) -> Option<NodeSet> {
 fn d0_first_primary_has_the_initial_replica() {
     let mut desk = VirtualCluster::new(&[A, B], &[B], with_data);
     desk.run(20_000);
-    assert_eq!(desk.leader(), None, "B has nothing");
+    assert_eq!(desk.primary_node(), None, "B has nothing");
     assert_eq!(desk.ask(B, None), [Verdict::NotReady(B)]);
     let desk = led_by_a();
     let copies = recorded(&desk);
@@ -75,7 +75,7 @@ fn d0_initial_replica_on_standby() {
     assert_eq!(again, asked, "the voters know of no data, and are not asked for ever");
     desk.ask(A, Some(B));
     desk.run(2000);
-    assert_eq!((desk.leader(), ack_set(&desk, B)), (Some(B), Some(set(&[B]))));
+    assert_eq!((desk.primary_node(), ack_set(&desk, B)), (Some(B), Some(set(&[B]))));
     assert_eq!(desk.ask(B, Some(A)), [Verdict::NotReady(A)]);
 }
 
@@ -85,16 +85,16 @@ fn h0_a_replica_that_cannot_be_promoted_does_not_lead() {
         config.data = Some(ReplicaState { is_initial: config.me == A, promotable: false })
     });
     desk.run(20_000);
-    assert_eq!(desk.leader(), None, "its program does not run yet");
+    assert_eq!(desk.primary_node(), None, "its program does not run yet");
     desk.input(A, Input::Data(ReplicaState { is_initial: true, promotable: true }));
     desk.run(2000);
-    assert_eq!(desk.leader(), Some(A));
+    assert_eq!(desk.primary_node(), Some(A));
     let mut without = VirtualCluster::led_by_a();
     without.input(B, Input::Data(ReplicaState { is_initial: false, promotable: false }));
     assert!(without.leases[&B].status().standby, "a group without data has no such rule");
     without.ask(A, Some(B));
     without.run(500);
-    assert_eq!(without.leader(), Some(B));
+    assert_eq!(without.primary_node(), Some(B));
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn d5_d8_only_in_sync_replica_takes_over_and_keeps_the_set() {
     desk.partitioned.insert(A);
     desk.gates = false;
     desk.run(5000);
-    assert_eq!(desk.leader(), None, "B has not all that was acknowledged");
+    assert_eq!(desk.primary_node(), None, "B has not all that was acknowledged");
     let mut desk = led_by_a();
     desk.input(A, Input::InSync(set(&[A, B])));
     desk.run(300);
@@ -174,7 +174,7 @@ fn d5_d8_only_in_sync_replica_takes_over_and_keeps_the_set() {
     desk.partitioned.insert(A);
     desk.leases.remove(&A);
     desk.run(2000);
-    assert_eq!(desk.leader(), Some(B));
+    assert_eq!(desk.primary_node(), Some(B));
     assert_eq!(recorded(&desk), InSyncSet { rev: 0, ..before });
     assert_eq!(ack_set(&desk, B), Some(set(&[A, B])), "until B asks for less");
     desk.input(B, Input::InSync(set(&[B])));
@@ -197,7 +197,7 @@ fn checkpoint_carries_over_to_next_term() {
     desk.partitioned.insert(A);
     desk.leases.remove(&A);
     desk.run(2000);
-    assert_eq!((desk.leader(), desk.leases[&B].copies().map(|copies| copies.noted())), (Some(B), Some(noted)));
+    assert_eq!((desk.primary_node(), desk.leases[&B].copies().map(|copies| copies.noted())), (Some(B), Some(noted)));
 }
 
 #[test]
@@ -208,7 +208,7 @@ fn handover_keeps_the_set_and_needs_in_sync_replica() {
     desk.run(800); // B hears of it
     desk.ask(A, Some(B));
     desk.run(300);
-    assert_eq!(desk.leader(), Some(B));
+    assert_eq!(desk.primary_node(), Some(B));
     assert_eq!((recorded(&desk).rev, recorded(&desk).insync), (0, set(&[A, B])));
     desk.run(300);
     assert_eq!(ack_set(&desk, B), Some(set(&[A, B])), "it has asked the voters, what it was told names no copies");
@@ -245,7 +245,7 @@ fn d5_a_successor_that_falls_behind_while_the_role_is_handed_over_does_not_get_i
     }
     desk.partitioned.clear();
     desk.run(300);
-    assert_eq!(desk.leader(), Some(A), "who else has the data?");
+    assert_eq!(desk.primary_node(), Some(A), "who else has the data?");
     assert_eq!(recorded(&desk).insync, set(&[A]));
 }
 
@@ -256,7 +256,7 @@ fn only_the_forced_replica_replaces_discarded_data() {
     let old = recorded(&desk);
     desk.partitioned.insert(A);
     desk.run(5000);
-    let life = |config: &mut LeaseConfig, here: bool| {
+    let incarnation_id = |config: &mut LeaseConfig, here: bool| {
         config.data = Some(ReplicaState { is_initial: here, promotable: true });
         config.abandoned = Some((old.generation, here));
     };
@@ -268,16 +268,16 @@ fn only_the_forced_replica_replaces_discarded_data() {
     };
     start(&mut desk, B, &|config| with_data(config));
     desk.run(20_000);
-    assert_eq!(desk.leader(), None, "its copy does not count");
+    assert_eq!(desk.primary_node(), None, "its copy does not count");
     // A is back, has heard of it, and does not lead: what it writes would be lost.
     desk.partitioned.remove(&A);
-    start(&mut desk, A, &|config| life(config, false));
+    start(&mut desk, A, &|config| incarnation_id(config, false));
     desk.run(20_000);
-    assert_eq!(desk.leader(), None, "given up");
+    assert_eq!(desk.primary_node(), None, "given up");
     assert!(!desk.leases[&A].status().data.unwrap().counts);
-    start(&mut desk, B, &|config| life(config, true));
+    start(&mut desk, B, &|config| incarnation_id(config, true));
     desk.run(10_000);
-    assert_eq!(desk.leader(), Some(B));
+    assert_eq!(desk.primary_node(), Some(B));
     let new = recorded(&desk);
     assert_ne!(new.generation, old.generation);
     assert_eq!((new.insync, new.rev), (set(&[B]), 0));
@@ -287,5 +287,5 @@ fn only_the_forced_replica_replaces_discarded_data() {
     assert_eq!((recorded(&desk).generation, recorded(&desk).insync), (new.generation, set(&[A, B])));
     desk.ask(B, Some(A));
     desk.run(1000);
-    assert_eq!((desk.leader(), recorded(&desk).generation), (Some(A), new.generation));
+    assert_eq!((desk.primary_node(), recorded(&desk).generation), (Some(A), new.generation));
 }

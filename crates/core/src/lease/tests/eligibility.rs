@@ -14,10 +14,10 @@ fn h11_restricted_standby_gets_no_handover_and_only_a_last_resort_takes_over() {
         assert_eq!(cluster.ask(B, None), [Verdict::NotReady(B)]);
         cluster.leases.remove(&A);
         cluster.run(5000);
-        assert_eq!(cluster.leader(), successor);
+        assert_eq!(cluster.primary_node(), successor);
         cluster.input(B, Input::Restriction(None));
         cluster.run(500);
-        assert_eq!(cluster.leader(), Some(B));
+        assert_eq!(cluster.primary_node(), Some(B));
     }
 }
 
@@ -31,7 +31,7 @@ fn h11_eligible_candidate_wins_over_a_preferred_last_resort() {
         assert_eq!(cluster.phase(restricted), PhaseName::Watching, "a parked bid could win");
         cluster.leases.remove(&A);
         cluster.run(3000);
-        assert_eq!(cluster.leader(), Some(eligible));
+        assert_eq!(cluster.primary_node(), Some(eligible));
     }
 }
 
@@ -43,10 +43,10 @@ fn h11_restricted_primary_stays_until_another_node_is_eligible() {
     cluster.run(200);
     cluster.input(B, Input::Restriction(Some(Ineligible)));
     cluster.run(10_000);
-    assert_eq!(cluster.leader(), Some(A));
+    assert_eq!(cluster.primary_node(), Some(A));
     cluster.input(B, Input::Restriction(None));
     cluster.run(4000);
-    assert_eq!(cluster.leader(), Some(B));
+    assert_eq!(cluster.primary_node(), Some(B));
 }
 
 fn replicated() -> VirtualCluster {
@@ -87,7 +87,7 @@ fn switchover_fails_promptly_if_the_target_drops_out_during_the_stop() {
         cluster.input(B, Input::Restriction(Some(Ineligible)));
         cluster.stop(A, GateOutcome::Stopped);
         cluster.run(1000);
-        assert_eq!(cluster.leader(), Some(A));
+        assert_eq!(cluster.primary_node(), Some(A));
         assert_eq!(cluster.last_answer().unwrap().2, Verdict::NotReady(B));
     }
 }
@@ -115,7 +115,7 @@ fn expired_while_paused() -> VirtualCluster {
     cluster.partitioned.insert(A);
     cluster.run(3000);
     cluster.stop(A, GateOutcome::Expired);
-    assert_eq!(cluster.leader(), None);
+    assert_eq!(cluster.primary_node(), None);
     cluster
 }
 
@@ -124,10 +124,10 @@ fn h12_paused_primary_reclaims_an_expired_lease_but_not_a_stopped_role() {
     let mut cluster = expired_while_paused();
     cluster.partitioned.clear();
     cluster.run(1000);
-    assert_eq!(cluster.leader(), Some(A));
+    assert_eq!(cluster.primary_node(), Some(A));
     cluster.stop(A, GateOutcome::Stopped);
     cluster.run(20_000);
-    assert_eq!(cluster.leader(), None);
+    assert_eq!(cluster.primary_node(), None);
 }
 
 #[test]
@@ -135,9 +135,9 @@ fn h12_nothing_is_reclaimed_after_another_node_was_primary() {
     let mut cluster = expired_while_paused();
     cluster.ask(B, None);
     cluster.run(1000);
-    assert_eq!(cluster.leader(), Some(B));
+    assert_eq!(cluster.primary_node(), Some(B));
     cluster.stop(B, GateOutcome::Stopped);
     cluster.partitioned.clear();
     cluster.run(20_000);
-    assert_eq!(cluster.leader(), None);
+    assert_eq!(cluster.primary_node(), None);
 }

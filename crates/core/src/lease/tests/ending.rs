@@ -15,15 +15,15 @@ fn stopped_role_is_handed_over_or_released_with_retransmission() {
     let mut desk = VirtualCluster::led_by_a();
     desk.stop(A, GateOutcome::Stopped);
     desk.run(10);
-    assert_eq!(desk.leader(), Some(B));
-    assert!(desk.told(A).contains(&Event::HandedOver { epoch: Epoch(2), to: B, why: StopReason::Stopped }));
+    assert_eq!(desk.primary_node(), Some(B));
+    assert!(desk.reported(A).contains(&Event::HandedOver { epoch: Epoch(2), to: B, why: StopReason::Stopped }));
     assert_eq!(releases(&desk), []);
     let mut desk = VirtualCluster::led_by_a();
     desk.input(B, Input::Standby(false));
     desk.run(500);
     desk.stop(A, GateOutcome::Died);
     desk.run(500);
-    assert!(desk.told(A).contains(&Event::Released { epoch: Epoch(1), why: StopReason::GateDied }));
+    assert!(desk.reported(A).contains(&Event::Released { epoch: Epoch(1), why: StopReason::GateDied }));
     assert_eq!(releases(&desk), [2500, 2600, 2700], "a lost release costs a lease");
 }
 
@@ -34,7 +34,7 @@ fn manual_stop_backs_off_for_hold_down() {
     desk.run(1000);
     desk.partitioned.insert(B);
     desk.run(1900); // B's lease is over, and A may not yet
-    assert_eq!(desk.leader().filter(|node| *node == A), None);
+    assert_eq!(desk.primary_node().filter(|node| *node == A), None);
     desk.run(400);
     assert_eq!(desk.phase(A), PhaseName::Held);
 }
@@ -47,13 +47,13 @@ fn permanent_failures_back_off_exponentially() {
         desk.input(A, Input::GiveUp);
         desk.run(10);
         let span = Duration::from_secs(span);
-        let told: Vec<Event> =
+        let reported: Vec<Event> =
             desk.events[before..].iter().filter(|(node, ..)| *node == A).map(|(.., it)| *it).collect();
-        assert!(told.contains(&Event::BackoffStarted { span }), "{span:?}: {told:?}");
-        assert_eq!(desk.leader(), Some(B));
+        assert!(reported.contains(&Event::BackoffStarted { span }), "{span:?}: {reported:?}");
+        assert_eq!(desk.primary_node(), Some(B));
         desk.ask(A, None);
         desk.run(1000);
-        assert_eq!(desk.leader(), Some(A));
+        assert_eq!(desk.primary_node(), Some(A));
     }
     assert_eq!(BACKOFF_MAX, Duration::from_secs(3600));
     desk.run(61_000); // it ran for a minute: what comes now is a new trouble
@@ -69,7 +69,7 @@ fn backoff_expires() {
     assert!(!desk.status(B).peers[0].ready);
     desk.run(1500);
     assert!(desk.status(B).peers[0].ready);
-    assert_eq!(desk.leader(), Some(B), "and nothing moves back");
+    assert_eq!(desk.primary_node(), Some(B), "and nothing moves back");
 }
 
 #[test]
@@ -78,8 +78,8 @@ fn with_nobody_left_the_group_stays_down_and_says_so() {
     desk.run(500);
     desk.input(A, Input::GiveUp);
     desk.run(1000);
-    assert!(desk.told(A).contains(&Event::NoSuccessor { epoch: Epoch(1) }));
-    assert_eq!(desk.leader(), None);
+    assert!(desk.reported(A).contains(&Event::NoSuccessor { epoch: Epoch(1) }));
+    assert_eq!(desk.primary_node(), None);
 }
 
 #[test]
@@ -99,10 +99,10 @@ fn failures_before_claim_or_during_stop_are_ignored() {
 fn a_role_that_never_came_up_counts_as_a_failure() {
     let mut desk = VirtualCluster::without_gates(&[A, B]);
     desk.run(100);
-    let life = desk.status(A).lease_term.unwrap().incarnation;
-    desk.input(A, Input::Claimed(life));
+    let incarnation_id = desk.status(A).lease_term.unwrap().incarnation;
+    desk.input(A, Input::Claimed(incarnation_id));
     desk.stop(A, GateOutcome::Stopped);
-    assert!(desk.told(A).contains(&Event::BackoffStarted { span: Duration::from_secs(60) }));
+    assert!(desk.reported(A).contains(&Event::BackoffStarted { span: Duration::from_secs(60) }));
 }
 
 #[test]
@@ -111,18 +111,18 @@ fn failback_waits_until_the_preferred_one_has_been_ready_for_the_hold_down() {
     desk.run(500);
     desk.stop(A, GateOutcome::Stopped); // and A stays away for 3 s
     desk.run(3100);
-    assert_eq!(desk.leader(), Some(B));
+    assert_eq!(desk.primary_node(), Some(B));
     desk.run(2700);
-    assert_eq!(desk.leader(), Some(B), "ready again since less than 3 s");
+    assert_eq!(desk.primary_node(), Some(B), "ready again since less than 3 s");
     desk.run(900);
-    assert_eq!(desk.leader(), Some(A));
-    assert!(desk.told(B).contains(&Event::Yielding {
+    assert_eq!(desk.primary_node(), Some(A));
+    assert!(desk.reported(B).contains(&Event::Yielding {
         epoch: Epoch(2),
         to: Some(A),
         why: StopReason::Failback { to: A }
     }));
     desk.run(20_000);
-    assert_eq!(desk.leader(), Some(A), "the other way round there is no failback");
+    assert_eq!(desk.primary_node(), Some(A), "the other way round there is no failback");
 }
 
 #[test]
@@ -136,20 +136,20 @@ fn hourly_limit_suspends_automatic_takeover() {
         desk.run(5000);
     };
     for node in [A, B, A, B] {
-        assert_eq!(desk.leader(), Some(node));
+        assert_eq!(desk.primary_node(), Some(node));
         leave(&mut desk, node);
     }
-    assert!(desk.told(A).contains(&Event::TooManyMoves { moves: 2 }) && desk.status(A).too_many_moves);
-    assert_eq!(desk.leader(), None, "twice each is enough");
+    assert!(desk.reported(A).contains(&Event::TooManyMoves { moves: 2 }) && desk.status(A).too_many_moves);
+    assert_eq!(desk.primary_node(), None, "twice each is enough");
     desk.ask(B, None);
     desk.run(100);
-    assert_eq!(desk.leader(), Some(B), "asked, it counts anew");
+    assert_eq!(desk.primary_node(), Some(B), "asked, it counts anew");
     assert!(!desk.status(B).too_many_moves);
     desk.partitioned.insert(B);
     desk.run(3_500_000);
     assert_eq!(desk.phase(A), PhaseName::Watching);
     desk.run(100_000);
-    assert_eq!(desk.leader().filter(|node| *node == A), Some(A), "an hour later");
+    assert_eq!(desk.primary_node().filter(|node| *node == A), Some(A), "an hour later");
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn pause_propagates_and_prevents_failover() {
     let mut desk = VirtualCluster::led_by_a();
     desk.input(B, Input::Pause(true));
     desk.run(500);
-    assert!(desk.status(A).paused && desk.told(A).contains(&Event::Paused));
+    assert!(desk.status(A).paused && desk.reported(A).contains(&Event::Paused));
     let kept = Command::PersistPause(Pause { version: 1, on: true });
     assert!([A, B].iter().all(|node| desk.commands.iter().any(|(who, _, it)| who == node && *it == kept)));
     let old = PeerMessage::Hello {
@@ -170,14 +170,14 @@ fn pause_propagates_and_prevents_failover() {
     desk.input(A, Input::Peer { from: B, message: old });
     assert!(desk.status(A).paused, "the same version says nothing new");
     desk.input(A, Input::GiveUp);
-    assert!(desk.told(A).contains(&Event::FailedWhilePaused { epoch: Epoch(1) }));
+    assert!(desk.reported(A).contains(&Event::FailedWhilePaused { epoch: Epoch(1) }));
     assert_eq!(desk.phase(A), PhaseName::Held);
     desk.partitioned.insert(A);
     desk.run(10_000);
-    assert_eq!((desk.leader(), desk.phase(B)), (None, PhaseName::Watching));
+    assert_eq!((desk.primary_node(), desk.phase(B)), (None, PhaseName::Watching));
     desk.ask(B, None);
     desk.run(100);
-    assert_eq!(desk.leader(), Some(B), "an operator still moves it");
+    assert_eq!(desk.primary_node(), Some(B), "an operator still moves it");
     desk.input(B, Input::Pause(false));
     assert!(desk.commands.contains(&(B, desk.ms(), Command::CheckFailedUnits)));
 }
@@ -193,7 +193,7 @@ fn a_successor_that_is_gone_meanwhile_is_not_named() {
     desk.gates = true;
     desk.stop(A, GateOutcome::Stopped);
     desk.run(100);
-    assert_eq!(desk.leader(), Some(C));
+    assert_eq!(desk.primary_node(), Some(C));
 }
 
 #[test]
@@ -206,7 +206,7 @@ fn a_hand_over_that_no_majority_hears_of_ends_with_the_lease() {
     assert_eq!(desk.phase(A), PhaseName::HandingOver);
     desk.run(20);
     assert_eq!(desk.phase(A), PhaseName::Watching);
-    assert!(desk.told(A).contains(&Event::Released { epoch: Epoch(1), why: StopReason::Stopped }));
+    assert!(desk.reported(A).contains(&Event::Released { epoch: Epoch(1), why: StopReason::Stopped }));
 }
 
 #[test]
@@ -262,7 +262,7 @@ fn ineligible_successor_releases_the_lease() {
     desk.local_input(B, Input::Standby(false));
     desk.input(B, handed(value));
     desk.run(100);
-    assert!(desk.told(B).contains(&Event::Released { epoch: Epoch(2), why: StopReason::Unwilling }));
+    assert!(desk.reported(B).contains(&Event::Released { epoch: Epoch(2), why: StopReason::NoLongerStandby }));
 }
 
 #[test]
@@ -291,12 +291,12 @@ fn phase_one_runs_while_the_services_stop_and_the_hand_over_is_one_round() {
 fn the_proof_of_another_incarnation_releases_nothing() {
     let mut desk = VirtualCluster::led_by_a();
     desk.gates = false;
-    let life = desk.status(A).lease_term.unwrap().incarnation;
+    let incarnation_id = desk.status(A).lease_term.unwrap().incarnation;
     desk.input(A, Input::Abandoned);
-    let other = crate::Incarnation { nonce: life.nonce + 1, ..life };
+    let other = crate::Incarnation { nonce: incarnation_id.nonce + 1, ..incarnation_id };
     desk.input(A, Input::StopProof { incarnation: other, how: GateOutcome::Died });
     assert_eq!((desk.phase(A), releases(&desk)), (PhaseName::Lost, Vec::new()));
-    desk.input(A, Input::StopProof { incarnation: life, how: GateOutcome::Died });
+    desk.input(A, Input::StopProof { incarnation: incarnation_id, how: GateOutcome::Died });
     assert_eq!((desk.phase(A), releases(&desk)), (PhaseName::Watching, vec![2000]));
 }
 
@@ -320,7 +320,7 @@ fn a_proof_of_another_incarnation_ends_nothing() {
     let stranger = crate::Incarnation { boot: A.0, nonce: 1 };
     desk.input(A, Input::StopProof { incarnation: stranger, how: GateOutcome::Died });
     desk.run(2000);
-    assert_eq!((desk.leader(), desk.published(A).unwrap().held), (Some(A), true));
+    assert_eq!((desk.primary_node(), desk.published(A).unwrap().held), (Some(A), true));
 }
 
 #[test]
@@ -329,7 +329,7 @@ fn without_failback_nothing_moves_back() {
     desk.run(1000);
     desk.ask(A, Some(B));
     desk.run(60_000);
-    assert_eq!((desk.leader(), desk.status(B).lease_term.map(|value| value.epoch)), (Some(B), Some(Epoch(2))));
+    assert_eq!((desk.primary_node(), desk.status(B).lease_term.map(|value| value.epoch)), (Some(B), Some(Epoch(2))));
 }
 
 #[test]
@@ -337,11 +337,11 @@ fn backoff_ends_when_successor_dies() {
     let mut desk = VirtualCluster::led_by_a();
     desk.input(A, Input::GiveUp);
     desk.run(2000);
-    assert_eq!(desk.leader(), Some(B));
+    assert_eq!(desk.primary_node(), Some(B));
     desk.partitioned.insert(B);
     desk.run(2000);
     assert_eq!(desk.phase(A), PhaseName::Held, "not after a minute");
-    assert!(desk.told(A).contains(&Event::BackoffCancelled { heir: B }));
+    assert!(desk.reported(A).contains(&Event::BackoffCancelled { successor: B }));
     desk.input(A, Input::GiveUp);
     desk.run(100_000);
     assert_eq!(desk.phase(A), PhaseName::Watching, "if it fails again, for twice as long");
@@ -354,8 +354,8 @@ fn backoff_continues_when_successor_also_failed() {
     desk.run(2000);
     desk.input(B, Input::GiveUp);
     desk.run(50_000);
-    assert_eq!(desk.leader(), None);
-    assert!(desk.told(B).contains(&Event::NoSuccessor { epoch: Epoch(2) }));
+    assert_eq!(desk.primary_node(), None);
+    assert!(desk.reported(B).contains(&Event::NoSuccessor { epoch: Epoch(2) }));
 }
 
 #[test]
@@ -364,11 +364,11 @@ fn backoff_continues_while_another_node_is_ready() {
     desk.run(2000);
     desk.input(A, Input::GiveUp);
     desk.run(2000);
-    assert_eq!(desk.leader(), Some(B));
+    assert_eq!(desk.primary_node(), Some(B));
     desk.partitioned.insert(B);
     desk.run(2000);
     assert_eq!(desk.phase(C), PhaseName::Held);
-    assert!(!desk.told(A).contains(&Event::BackoffCancelled { heir: B }));
+    assert!(!desk.reported(A).contains(&Event::BackoffCancelled { successor: B }));
 }
 
 /// A service that takes its time to stop, behind a gate that the test plays.
@@ -390,7 +390,7 @@ fn a_pause_does_not_keep_an_operator_from_moving_the_role_away() {
         desk.gates = true;
         desk.stop(A, GateOutcome::Stopped);
         desk.run(500);
-        assert_eq!(desk.leader(), Some(B), "asked {late} ms after the pause");
+        assert_eq!(desk.primary_node(), Some(B), "asked {late} ms after the pause");
         assert_eq!(desk.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((A, Verdict::HandedTo(B))));
         assert!(desk.status(B).paused);
     }

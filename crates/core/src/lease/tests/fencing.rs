@@ -19,7 +19,7 @@ fn armed(config: &mut LeaseConfig) {
 fn led_by_a() -> VirtualCluster {
     let mut desk = VirtualCluster::new(&[A, B], &[A, B], armed);
     desk.run(2000);
-    assert_eq!(desk.leader(), Some(A));
+    assert_eq!(desk.primary_node(), Some(A));
     desk
 }
 
@@ -47,32 +47,32 @@ fn lose(desk: &mut VirtualCluster, node: NodeId) {
 #[test]
 fn f1_a_proof_ends_the_wait_for_the_lease() {
     let mut desk = led_by_a();
-    let life = power_cut(&mut desk);
+    let incarnation_id = power_cut(&mut desk);
     desk.run(850);
     let fired = fence_actions(&desk);
-    assert_eq!(fired.iter().map(|(_, target)| *target).collect::<Vec<_>>(), [life], "once");
+    assert_eq!(fired.iter().map(|(_, target)| *target).collect::<Vec<_>>(), [incarnation_id], "once");
     assert!((2600..2850).contains(&fired[0].0), "after its silence and half a lease: {fired:?}");
-    assert_eq!(desk.leader(), None);
-    desk.input(B, Input::FenceEnded { target: life, proven: true });
+    assert_eq!(desk.primary_node(), None);
+    desk.input(B, Input::FenceEnded { target: incarnation_id, proven: true });
     desk.run(20);
-    assert_eq!(desk.leader(), Some(B), "the lease would have run for 350 ms more");
+    assert_eq!(desk.primary_node(), Some(B), "the lease would have run for 350 ms more");
 }
 
 #[test]
 fn failed_fence_action_is_retried_after_one_lease() {
     let mut desk = led_by_a();
-    let life = power_cut(&mut desk);
+    let incarnation_id = power_cut(&mut desk);
     desk.run(850);
     assert_eq!(fence_actions(&desk).len(), 1);
-    desk.input(B, Input::FenceEnded { target: life, proven: false });
+    desk.input(B, Input::FenceEnded { target: incarnation_id, proven: false });
     desk.run(100);
-    assert_eq!(desk.leader(), None);
+    assert_eq!(desk.primary_node(), None);
     desk.run(600);
-    assert_eq!(desk.leader(), Some(B), "by the end of the lease, as ever");
+    assert_eq!(desk.primary_node(), Some(B), "by the end of the lease, as ever");
     assert_eq!(fence_actions(&desk).len(), 1, "nobody is left to shoot");
-    desk.input(B, Input::FenceEnded { target: life, proven: true }); // nobody asked
+    desk.input(B, Input::FenceEnded { target: incarnation_id, proven: true }); // nobody asked
     desk.run(100);
-    assert_eq!(desk.leader(), Some(B));
+    assert_eq!(desk.primary_node(), Some(B));
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn renewing_holder_is_never_fenced() {
     assert_eq!(peers, [A, B]);
     desk.drop_peer_messages = true; // the candidates hear the voters only
     desk.run(10_000);
-    assert_eq!((fence_actions(&desk), desk.leader()), (Vec::new(), Some(A)));
+    assert_eq!((fence_actions(&desk), desk.primary_node()), (Vec::new(), Some(A)));
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn f2_ineligible_node_does_not_fence() {
     desk.run(2000);
     power_cut(&mut desk);
     desk.run(5000);
-    assert_eq!((fence_actions(&desk), desk.leader()), (Vec::new(), None), "B has no whole copy");
+    assert_eq!((fence_actions(&desk), desk.primary_node()), (Vec::new(), None), "B has no whole copy");
 }
 
 #[test]
@@ -114,21 +114,26 @@ fn f2_node_without_device_is_not_fenced() {
     desk.run(2000);
     power_cut(&mut desk);
     desk.run(5000);
-    assert_eq!((fence_actions(&desk), desk.leader()), (Vec::new(), Some(B)), "by the end of its lease");
+    assert_eq!((fence_actions(&desk), desk.primary_node()), (Vec::new(), Some(B)), "by the end of its lease");
 }
 
 /// An operator switches the holder off by hand, before anybody has missed it.
 #[test]
 fn f1_proof_covers_incarnation_known_at_start() {
     let mut desk = led_by_a();
-    let life = desk.status(A).lease_term.map(|value| FenceProof { node: A, incarnation: value.incarnation }).unwrap();
+    let incarnation_id =
+        desk.status(A).lease_term.map(|value| FenceProof { node: A, incarnation: value.incarnation }).unwrap();
     desk.input(B, Input::FenceBegins { node: A });
-    assert_eq!(desk.leases[&B].fence_target(), Some(life));
+    assert_eq!(desk.leases[&B].fence_target(), Some(incarnation_id));
     lose(&mut desk, A);
     desk.run(100);
-    desk.input(B, Input::FenceEnded { target: life, proven: true });
+    desk.input(B, Input::FenceEnded { target: incarnation_id, proven: true });
     desk.run(20);
-    assert_eq!((desk.leader(), fence_actions(&desk).len()), (Some(B), 0), "most of the lease would have run still");
+    assert_eq!(
+        (desk.primary_node(), fence_actions(&desk).len()),
+        (Some(B), 0),
+        "most of the lease would have run still"
+    );
     // The target is not the holder, so there is nothing to prove.
     desk.input(B, Input::FenceBegins { node: C });
     assert_eq!(desk.leases[&B].fence_target(), None);
@@ -147,7 +152,7 @@ fn f2_released_lease_needs_no_fencing() {
     desk.run(3000);
     desk.input(B, Input::Standby(true));
     desk.run(100);
-    assert_eq!((fence_actions(&desk), desk.leader()), (Vec::new(), Some(B)));
+    assert_eq!((fence_actions(&desk), desk.primary_node()), (Vec::new(), Some(B)));
 }
 
 #[test]
@@ -167,7 +172,7 @@ fn f6_the_less_preferred_waits_longer() {
     let target = fence_actions(&desk)[0].1;
     desk.input(C, Input::FenceEnded { target, proven: true });
     desk.run(20);
-    assert_eq!(desk.leader(), Some(C));
+    assert_eq!(desk.primary_node(), Some(C));
 }
 
 /// Two nodes, two votes, and a power switch each (F3).
@@ -178,20 +183,20 @@ fn two() -> VirtualCluster {
         config.fence = Some(FenceConfig { silence: Duration::from_millis(200), delay, votes: true, devices: all() });
     });
     desk.run(2000);
-    assert_eq!(desk.leader(), Some(A));
+    assert_eq!(desk.primary_node(), Some(A));
     desk
 }
 
 #[test]
 fn f3_one_of_two_leads_alone_when_the_other_is_proven_to_be_off_and_not_before() {
     let mut desk = two();
-    let life = power_cut(&mut desk);
+    let incarnation_id = power_cut(&mut desk);
     desk.run(10_000);
-    assert_eq!(desk.leader(), None, "one vote of two");
-    assert_eq!(fence_actions(&desk).first().map(|(_, target)| *target), Some(life));
-    desk.input(B, Input::FenceEnded { target: life, proven: true });
+    assert_eq!(desk.primary_node(), None, "one vote of two");
+    assert_eq!(fence_actions(&desk).first().map(|(_, target)| *target), Some(incarnation_id));
+    desk.input(B, Input::FenceEnded { target: incarnation_id, proven: true });
     desk.run(10_000);
-    assert_eq!(desk.leader(), Some(B), "and it renews");
+    assert_eq!(desk.primary_node(), Some(B), "and it renews");
     assert_eq!(fence_actions(&desk).len(), 1);
     assert!(desk.voters[&B].memory().credit);
     assert!(desk.leases[&B].status().quorum, "what a voter says counts for both");
@@ -208,7 +213,7 @@ fn f3_fenced_peer_is_fenced_again_only_after_returning() {
     desk.stop(A, crate::lease::GateOutcome::Stopped); // in the very moment
     desk.gates = true;
     desk.run(6000);
-    assert_eq!((desk.leader(), fence_actions(&desk).len()), (Some(A), 1), "its voter speaks for both");
+    assert_eq!((desk.primary_node(), fence_actions(&desk).len()), (Some(A), 1), "its voter speaks for both");
     desk.voters.get_mut(&A).unwrap().peer_returned(77);
     desk.run(3000);
     let again = fence_actions(&desk);
@@ -243,7 +248,7 @@ fn f3_one_that_has_just_come_back_is_given_time_to_speak() {
 #[test]
 fn f3_a_proof_ends_what_a_voter_that_was_off_may_owe() {
     let mut desk = two();
-    let life = power_cut(&mut desk);
+    let incarnation_id = power_cut(&mut desk);
     let (register, table) = (*desk.voters[&B].register(), crate::Timetable::new(LEASE));
     let until = desk.now.plus(table.quarantine() * 5);
     let voter =
@@ -253,10 +258,10 @@ fn f3_a_proof_ends_what_a_voter_that_was_off_may_owe() {
     desk.input(B, Input::FenceEnded { target: fence_actions(&desk)[0].1, proven: false });
     desk.run(1500); // by now nobody says that A leads
     let target = fence_actions(&desk)[1].1;
-    assert_eq!(target, life);
+    assert_eq!(target, incarnation_id);
     desk.input(B, Input::FenceEnded { target, proven: true });
     desk.run(20);
-    assert!(desk.leader() == Some(B) && !desk.now.any_past(until), "it need not wait for that");
+    assert!(desk.primary_node() == Some(B) && !desk.now.any_past(until), "it need not wait for that");
 }
 
 #[test]
@@ -272,7 +277,7 @@ fn f3_holder_fences_peer_voter_before_expiry() {
         desk.gates = false;
         desk.input(A, Input::FenceEnded { target, proven });
         desk.run(5000);
-        assert_eq!(desk.leader(), Some(A).filter(|_| proven));
+        assert_eq!(desk.primary_node(), Some(A).filter(|_| proven));
         assert!(!proven || fence_actions(&desk).len() == 1, "it is off: {:?}", fence_actions(&desk));
     }
 }
@@ -289,12 +294,12 @@ fn f3_missing_peer_is_fenced_without_a_holder() {
     desk.stop(A, crate::lease::GateOutcome::Expired);
     desk.gates = true;
     desk.run(3000);
-    assert_eq!(desk.leader(), None);
+    assert_eq!(desk.primary_node(), None);
     let again = fence_actions(&desk);
-    assert_eq!(again.iter().map(|(_, shot)| *shot).collect::<Vec<_>>(), [target, target]);
+    assert_eq!(again.iter().map(|(_, fence_action)| *fence_action).collect::<Vec<_>>(), [target, target]);
     desk.input(A, Input::FenceEnded { target, proven: true });
     desk.run(5000);
-    assert_eq!((desk.leader(), fence_actions(&desk).len()), (Some(A), 2));
+    assert_eq!((desk.primary_node(), fence_actions(&desk).len()), (Some(A), 2));
 }
 
 /// Two nodes were off; they vote again, and the one that leads dies before the other has heard a word of its lease client.
@@ -312,5 +317,5 @@ fn f3_the_boot_that_a_proof_names_is_known_by_the_voter() {
     assert_eq!((target.node, target.incarnation.boot), (A, A.0), "A's lease client never spoke");
     desk.input(B, Input::FenceEnded { target, proven: true });
     desk.run(100);
-    assert_eq!(desk.leader(), Some(B));
+    assert_eq!(desk.primary_node(), Some(B));
 }

@@ -69,12 +69,12 @@ impl VirtualCluster {
     pub fn led_by_a() -> VirtualCluster {
         let mut desk = VirtualCluster::new(&[A, B], &[A, B], |_| {});
         desk.run(2000);
-        assert_eq!(desk.leader(), Some(A));
+        assert_eq!(desk.primary_node(), Some(A));
         desk
     }
 
     /// What `node` decided, without the times.
-    pub fn told(&self, node: NodeId) -> Vec<Event> {
+    pub fn reported(&self, node: NodeId) -> Vec<Event> {
         self.events.iter().filter(|(who, ..)| *who == node).map(|(.., event)| *event).collect()
     }
 

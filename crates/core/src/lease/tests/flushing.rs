@@ -21,7 +21,7 @@ fn handover_follows_the_flush() {
         let mut desk = flushing(node);
         desk.input(A, Input::Flushed(true));
         desk.run(1000);
-        assert_eq!(desk.leader(), Some(B));
+        assert_eq!(desk.primary_node(), Some(B));
     }
 }
 
@@ -31,7 +31,7 @@ fn failed_flush_aborts_the_handover() {
         let mut desk = flushing(node);
         desk.input(A, Input::Flushed(false));
         desk.run(5000);
-        assert_eq!((desk.leader(), desk.leases[&A].is_flushing()), (Some(A), false));
+        assert_eq!((desk.primary_node(), desk.leases[&A].is_flushing()), (Some(A), false));
         assert!(desk.answers.iter().any(|(on, _, verdict)| (*on, *verdict) == (node, Verdict::FlushFailed(A))));
     }
 }
@@ -51,5 +51,5 @@ fn service_failure_does_not_wait_for_the_flush() {
     let mut desk = flushing(A);
     desk.input(A, Input::GiveUp);
     desk.run(1000);
-    assert_eq!(desk.leader(), Some(B));
+    assert_eq!(desk.primary_node(), Some(B));
 }

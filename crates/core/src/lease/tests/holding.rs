@@ -22,7 +22,7 @@ fn it_renews_every_third_of_the_lease_and_publishes_what_was_granted() {
     let lease_term = desk.published(A).unwrap();
     assert_eq!((lease_term.sent, lease_term.lease, lease_term.held), (at(START + 2000), LEASE, true));
     let left = desk.status(A).left.unwrap();
-    assert_eq!(left, Timetable::new(LEASE).believed());
+    assert_eq!(left, Timetable::new(LEASE).holder_validity());
 }
 
 #[test]
@@ -35,11 +35,11 @@ fn without_answers_it_tries_on_the_grid_and_stops_believing_at_nine_twelfths() {
     assert_eq!(tries, [400, 500, 600, 700, 800, 825, 850, 875]);
     assert_eq!(desk.when(A, |event| matches!(event, Event::Lost { .. })), Some(2900));
     let why = StopReason::NoMajority { answering: 3, voters: 3 };
-    assert!(desk.told(A).contains(&Event::Lost { epoch: Epoch(1), why }));
+    assert!(desk.reported(A).contains(&Event::Lost { epoch: Epoch(1), why }));
     assert_eq!(desk.phase(A), PhaseName::Lost, "until the proof");
     assert!(!desk.published(A).unwrap().held);
     desk.stop(A, GateOutcome::Expired);
-    assert!(desk.told(A).contains(&Event::Released { epoch: Epoch(1), why: StopReason::GateExpired }));
+    assert!(desk.reported(A).contains(&Event::Released { epoch: Epoch(1), why: StopReason::GateExpired }));
     assert_eq!(desk.phase(A), PhaseName::Watching);
 }
 
@@ -124,29 +124,29 @@ fn an_answer_of_another_round_or_of_one_voter_twice_counts_for_nothing() {
 fn a_term_that_no_gate_claims_is_given_back_in_time() {
     let mut desk = VirtualCluster::without_gates(&[A, B]);
     desk.run(14_990);
-    assert_eq!(desk.leader(), Some(A));
+    assert_eq!(desk.primary_node(), Some(A));
     desk.run(400);
     let given = desk.when(A, |event| matches!(event, Event::Released { why: StopReason::Unclaimed, .. })).unwrap();
     assert_eq!(given, u64::try_from(CLAIM_TIMEOUT.as_millis()).unwrap());
-    assert!(desk.told(A).contains(&Event::BackoffStarted { span: Duration::from_secs(60) }));
-    assert_eq!(desk.leader(), Some(B));
+    assert!(desk.reported(A).contains(&Event::BackoffStarted { span: Duration::from_secs(60) }));
+    assert_eq!(desk.primary_node(), Some(B));
 }
 
 #[test]
 fn ignores_foreign_claim_and_repeated_role_up() {
     let mut desk = VirtualCluster::without_gates(&[A]);
     desk.run(100);
-    let life = desk.status(A).lease_term.unwrap().incarnation;
-    let other = crate::Incarnation { nonce: life.nonce + 1, ..life };
+    let incarnation_id = desk.status(A).lease_term.unwrap().incarnation;
+    let other = crate::Incarnation { nonce: incarnation_id.nonce + 1, ..incarnation_id };
     desk.input(A, Input::Claimed(other));
     desk.input(A, Input::RoleUp(other));
     assert!(!desk.status(A).claimed && !desk.status(A).role_up);
-    desk.input(A, Input::Claimed(life));
+    desk.input(A, Input::Claimed(incarnation_id));
     desk.run(50);
-    desk.input(A, Input::RoleUp(life));
-    desk.input(A, Input::RoleUp(life));
+    desk.input(A, Input::RoleUp(incarnation_id));
+    desk.input(A, Input::RoleUp(incarnation_id));
     let up = Event::RoleUp { epoch: Epoch(1), took: Duration::from_millis(150) };
-    assert_eq!(desk.told(A).iter().filter(|event| **event == up).count(), 1);
+    assert_eq!(desk.reported(A).iter().filter(|event| **event == up).count(), 1);
     desk.input(A, Input::StopProof { incarnation: other, how: GateOutcome::Died });
     assert_eq!(desk.phase(A), PhaseName::Held, "the proof of another life proves nothing");
 }
@@ -180,7 +180,7 @@ fn a_later_epoch_anywhere_ends_it_and_an_earlier_one_does_not() {
     desk.input(A, Input::Peer { from: C, message: hello(9) });
     assert_eq!(desk.phase(A), PhaseName::Held, "C is no candidate here");
     desk.input(A, Input::Peer { from: B, message: hello(2) });
-    assert!(desk.told(A).contains(&Event::Lost { epoch: Epoch(1), why: StopReason::Deposed { by: B } }));
+    assert!(desk.reported(A).contains(&Event::Lost { epoch: Epoch(1), why: StopReason::Deposed { by: B } }));
 }
 
 /// B has a list of voters of its own, with an empty register: by that nobody leads.
@@ -228,8 +228,8 @@ fn a_voter_that_was_promised_to_another_is_brought_back() {
     let voter = Voter::new(vec![A, B], Timetable::new(LEASE), register, VolatileState::default(), None);
     desk.voters.insert(VOTERS[0], voter);
     desk.run(1500);
-    assert!(desk.told(A).contains(&Event::Refreshed { epoch: Epoch(1) }));
-    assert_eq!(desk.leader(), Some(A));
+    assert!(desk.reported(A).contains(&Event::Refreshed { epoch: Epoch(1) }));
+    assert_eq!(desk.primary_node(), Some(A));
     let back = desk.voters[&VOTERS[0]].register();
     assert_eq!(back.accepted.map(|(ballot, value)| (ballot.node, value.epoch)), Some((A, Epoch(1))));
 }
@@ -243,7 +243,7 @@ fn voter_loss_and_return_are_logged_once() {
     desk.run(1000);
     let (voter, voters) = (VOTERS[2], 3);
     let mine = desk
-        .told(A)
+        .reported(A)
         .into_iter()
         .filter(|event| matches!(event, Event::VoterUnreachable { .. } | Event::VoterBack { .. }));
     let wanted =
@@ -352,5 +352,5 @@ fn a_lock_that_is_given_back_may_be_had_again_at_once() {
     assert_eq!(desk.status(A).backoff_left, None);
     desk.ask(A, None);
     desk.run(1500);
-    assert_eq!(desk.leader(), Some(A));
+    assert_eq!(desk.primary_node(), Some(A));
 }

@@ -51,10 +51,10 @@ fn the_successors_gate_waits_when_the_lease_comes() {
     gate_comes(&mut desk, B);
     assert!(desk.status(B).expects && desk.status(A).peers[0].ready);
     desk.run(3 * 1200);
-    assert_eq!((desk.leader(), desk.phase(A)), (None, PhaseName::Yielding), "however long that takes");
+    assert_eq!((desk.primary_node(), desk.phase(A)), (None, PhaseName::Yielding), "however long that takes");
     desk.stop(A, GateOutcome::Stopped);
     desk.run(5);
-    assert_eq!((desk.leader(), desk.status(B).epoch), (Some(B), Epoch(2)));
+    assert_eq!((desk.primary_node(), desk.status(B).epoch), (Some(B), Epoch(2)));
     assert!(desk.answers.iter().any(|(node, _, verdict)| (*node, *verdict) == (B, Verdict::Held(Epoch(2)))));
     assert!(!desk.status(B).expects && !forgotten(&desk, B));
 }
@@ -78,7 +78,7 @@ fn cancelled_handover_sends_no_request() {
             gate_comes(&mut desk, B); // it was on its way
         }
         assert_eq!(desk.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((B, Verdict::Lost)));
-        assert!(desk.leader() == Some(A) && !has_asked(&desk), "H9: only an operator's wish asks");
+        assert!(desk.primary_node() == Some(A) && !has_asked(&desk), "H9: only an operator's wish asks");
         desk.input(B, Input::Standby(true));
         desk.input(B, Input::Standby(false));
         desk.input(B, Input::GateWaiting(true));
@@ -125,9 +125,9 @@ fn an_announced_gate_goes_when_a_third_leads() {
     desk.stop(A, GateOutcome::Stopped);
     desk.partitioned.clear();
     desk.run(500);
-    assert_eq!(desk.leader(), Some(C));
+    assert_eq!(desk.primary_node(), Some(C));
     assert_eq!(desk.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((B, Verdict::Lost)));
-    let refused = desk.told(B).iter().any(|event| matches!(event, Event::RequestRefused { .. }));
+    let refused = desk.reported(B).iter().any(|event| matches!(event, Event::RequestRefused { .. }));
     assert!(!refused, "it was nobody's wish");
 }
 
@@ -218,8 +218,8 @@ fn predecessor_does_not_see_lease_as_free() {
     desk.events.clear();
     desk.ask(A, Some(B));
     desk.run(100);
-    assert_eq!(desk.leader(), Some(B));
-    assert!(!desk.told(A).iter().any(|event| matches!(event, Event::BidStarted { .. })), "{:?}", desk.told(A));
+    assert_eq!(desk.primary_node(), Some(B));
+    assert!(!desk.reported(A).iter().any(|event| matches!(event, Event::BidStarted { .. })), "{:?}", desk.reported(A));
 }
 
 /// Lets time pass until a gate is started at `node`, or two leases.
@@ -251,7 +251,7 @@ fn the_gate_waits_when_the_lease_of_a_dead_holder_ends() {
     assert!(left <= LEASE * 5 / 24 && left > LEASE / 8, "past the kill step, and early enough to be of use: {left:?}");
     gate_comes(&mut desk, B);
     desk.run(300);
-    assert_eq!((desk.leader(), desk.status(B).epoch), (Some(B), Epoch(2)));
+    assert_eq!((desk.primary_node(), desk.status(B).epoch), (Some(B), Epoch(2)));
     assert!(desk.answers.iter().any(|(node, _, verdict)| (*node, *verdict) == (B, Verdict::Held(Epoch(2)))));
     assert!(!desk.status(B).expects && !forgotten(&desk, B));
     assert_eq!(prepared(&desk, C), 0, "it is not its turn");
@@ -274,7 +274,7 @@ fn where_user_units_run_in_the_standby_role_the_end_is_waited_for() {
     desk.run(2000);
     desk.partitioned.insert(A);
     desk.run(2400);
-    assert_eq!((prepared(&desk, B), desk.leader()), (0, Some(B)));
+    assert_eq!((prepared(&desk, B), desk.primary_node()), (0, Some(B)));
 }
 
 #[test]
@@ -307,7 +307,7 @@ fn an_operators_gate_is_there_already_when_the_lease_of_a_dead_holder_ends() {
     desk.partitioned.insert(A);
     gate_comes(&mut desk, B);
     desk.run(1500); // and no timer fires without end
-    assert_eq!((desk.leader(), prepared(&desk, B)), (Some(B), 0));
+    assert_eq!((desk.primary_node(), prepared(&desk, B)), (Some(B), 0));
 }
 
 #[test]
@@ -318,8 +318,9 @@ fn missed_renewals_are_logged_once() {
         let cut = desk.ms();
         desk.partitioned.insert(A);
         desk.run(5000);
-        let told: Vec<_> = desk.events.iter().filter(|(.., event)| matches!(event, Event::Suspects { .. })).collect();
-        let [(B, at, Event::Suspects { holder: A, .. })] = told.as_slice() else { panic!("{told:?}") };
+        let reported: Vec<_> =
+            desk.events.iter().filter(|(.., event)| matches!(event, Event::Suspects { .. })).collect();
+        let [(B, at, Event::Suspects { holder: A, .. })] = reported.as_slice() else { panic!("{reported:?}") };
         assert!(cut < *at && Some(*at) < desk.acquired(B));
     }
 }

@@ -7,7 +7,7 @@ use crate::{Epoch, NodeId};
 use std::time::Duration;
 
 fn asked_by(node: NodeId, to: NodeId, how: &VirtualCluster) -> bool {
-    how.told(node)
+    how.reported(node)
         .iter()
         .any(|event| matches!(event, Event::Yielding { why: StopReason::Asked { to: asked }, .. } if *asked == to))
 }
@@ -17,10 +17,10 @@ fn the_holder_hands_over_to_the_best_other_and_nothing_waits_for_an_expiry() {
     let mut desk = VirtualCluster::led_by_a();
     assert_eq!(desk.ask(A, None), [Verdict::HandedTo(B)]);
     desk.run(5);
-    assert_eq!((desk.leader(), desk.acquired(B)), (Some(B), Some(2000)));
+    assert_eq!((desk.primary_node(), desk.acquired(B)), (Some(B), Some(2000)));
     assert!(asked_by(A, B, &desk));
     let handed = Event::HandedOver { epoch: Epoch(2), to: B, why: StopReason::Asked { to: B } };
-    assert!(desk.told(A).contains(&handed));
+    assert!(desk.reported(A).contains(&handed));
     assert_eq!(desk.status(A).backoff_left, None, "it was asked to: it may have it back");
     assert_eq!(desk.ask(A, None), [Verdict::Held(Epoch(3))], "and asks the other for it");
 }
@@ -34,7 +34,7 @@ fn request_is_forwarded_to_holder() {
     assert_eq!(desk.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((C, Verdict::HandedTo(B))));
     assert_eq!(desk.ask(C, None), [Verdict::Held(Epoch(3))]);
     desk.run(1000);
-    assert_eq!(desk.leader(), Some(C));
+    assert_eq!(desk.primary_node(), Some(C));
     assert_eq!(desk.ask(C, Some(C)), [Verdict::Held(Epoch(3))], "it has it already");
 }
 
@@ -46,8 +46,8 @@ fn it_is_refused_with_the_reason() {
     assert_eq!(desk.ask(A, None), [Verdict::NoSuccessor]);
     assert_eq!(desk.ask(A, Some(B)), [Verdict::NotReady(B)]);
     assert_eq!(desk.ask(B, None), [Verdict::NotStandby]);
-    assert!(desk.told(A).contains(&Event::RequestRefused { verdict: Verdict::NotReady(B) }));
-    assert_eq!(desk.leader(), Some(A), "and nothing has moved");
+    assert!(desk.reported(A).contains(&Event::RequestRefused { verdict: Verdict::NotReady(B) }));
+    assert_eq!(desk.primary_node(), Some(A), "and nothing has moved");
 }
 
 #[test]
@@ -56,9 +56,9 @@ fn a_holder_in_the_middle_of_something_is_busy() {
     desk.run(500);
     assert_eq!(desk.ask(A, Some(B)), [Verdict::HolderBusy(A)], "its role is starting");
     assert_eq!(desk.ask(B, None), [Verdict::HolderBusy(A)]);
-    let life = desk.status(A).lease_term.unwrap().incarnation;
-    desk.input(A, Input::Claimed(life));
-    desk.input(A, Input::RoleUp(life));
+    let incarnation_id = desk.status(A).lease_term.unwrap().incarnation;
+    desk.input(A, Input::Claimed(incarnation_id));
+    desk.input(A, Input::RoleUp(incarnation_id));
     assert_eq!(desk.ask(A, Some(B)), []);
     assert_eq!(desk.phase(A), PhaseName::Yielding);
     assert_eq!(desk.ask(A, Some(B)), [Verdict::Superseded, Verdict::HolderBusy(A)]);
@@ -144,7 +144,7 @@ fn passive_request_waits_for_free_lease_and_can_be_withdrawn() {
     let mut desk = VirtualCluster::led_by_a();
     desk.input(B, Input::Request(Request { id: 3, to: None, ask: false }));
     desk.run(200_000);
-    assert_eq!((desk.leader(), desk.last_answer()), (Some(A), None), "it waits as long as it takes");
+    assert_eq!((desk.primary_node(), desk.last_answer()), (Some(A), None), "it waits as long as it takes");
     desk.stop(A, GateOutcome::Stopped);
     desk.run(100);
     assert_eq!(desk.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((B, Verdict::Held(Epoch(2)))));
@@ -160,7 +160,7 @@ fn request_ends_backoff() {
     let mut desk = VirtualCluster::led_by_a();
     desk.input(A, Input::GiveUp);
     desk.run(1000);
-    assert_eq!(desk.leader(), Some(B));
+    assert_eq!(desk.primary_node(), Some(B));
     assert!(desk.status(A).backoff_left.is_some_and(|left| left > Duration::from_secs(58)));
     assert!(!desk.status(B).peers[0].ready, "who abstains is not ready");
     assert_eq!(desk.ask(A, None), [Verdict::Held(Epoch(3))]);
@@ -189,7 +189,7 @@ fn a_granted_request_is_lost_when_a_third_takes_over_and_one_that_was_not_grante
     desk.stop(A, GateOutcome::Stopped);
     desk.partitioned.clear();
     desk.run(500);
-    assert_eq!(desk.leader(), Some(B));
+    assert_eq!(desk.primary_node(), Some(B));
     assert_eq!(desk.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((C, Verdict::Lost)));
     desk.partitioned.insert(B); // whom it asks
     desk.input(C, Input::Request(Request { id: 9, to: None, ask: true }));
@@ -237,9 +237,9 @@ fn a_successor_that_is_not_told_reads_it_from_the_voters() {
     desk.run(1000);
     desk.drop_peer_messages = true; // C has no bid of its own: B is before it
     desk.ask(A, Some(C));
-    assert_eq!(desk.leader(), None);
+    assert_eq!(desk.primary_node(), None);
     desk.run(LEASE.as_millis() as u64 / 4);
-    assert_eq!(desk.leader(), Some(C), "before it would have been its turn to bid");
+    assert_eq!(desk.primary_node(), Some(C), "before it would have been its turn to bid");
 }
 
 #[test]
@@ -250,11 +250,11 @@ fn moves_that_an_operator_asked_for_do_not_count_as_moves_by_itself() {
         desk.ask(A, None);
         desk.run(500);
     }
-    assert_eq!(desk.leader(), Some(A));
+    assert_eq!(desk.primary_node(), Some(A));
     desk.partitioned.insert(A);
     desk.leases.remove(&A);
     desk.run(3000);
-    assert_eq!(desk.leader(), Some(B));
+    assert_eq!(desk.primary_node(), Some(B));
 }
 
 #[test]

@@ -19,7 +19,7 @@ fn the_preferred_candidate_takes_it_at_once_and_the_other_parks_behind_it() {
 fn waits_boot_grace_for_unseen_preferred_candidate() {
     let mut desk = VirtualCluster::new(&[A, B], &[B], |config| config.boot_grace = Duration::from_millis(5050));
     desk.run(5040);
-    assert_eq!(desk.leader(), None);
+    assert_eq!(desk.primary_node(), None);
     desk.run(20);
     assert_eq!(desk.acquired(B), Some(5050), "its timer, and not the next reading");
 }
@@ -34,7 +34,7 @@ fn cold_start_allows_preferred_candidate_a_second_bid() {
         pause: Pause::default(),
         sent: Default::default(),
     };
-    while desk.leader().is_none() && desk.ms() < 4000 {
+    while desk.primary_node().is_none() && desk.ms() < 4000 {
         desk.input(B, Input::Peer { from: A, message: hello.clone() });
         desk.run(50);
     }
@@ -67,7 +67,7 @@ fn waits_quarter_lease_per_ready_preferred_candidate() {
         desk.input(C, Input::Standby(true));
         desk.run(50);
         if n == 50 {
-            assert_eq!(desk.leader(), Some(B));
+            assert_eq!(desk.primary_node(), Some(B));
             desk.partitioned.insert(B);
             last_renewal = *desk.sent(B, |message| matches!(message, ToVoter::Renew { .. })).last().unwrap();
         }
@@ -108,12 +108,12 @@ fn epochs_begin_above_the_floor() {
 fn lock_is_acquired_only_on_request() {
     let mut desk = VirtualCluster::new(&[A, B], &[A, B], |config| config.automatic = false);
     desk.run(20_000);
-    assert_eq!(desk.leader(), None);
+    assert_eq!(desk.primary_node(), None);
     let reads = desk.sent(A, |message| *message == ToVoter::Read);
     assert_eq!(reads[10] - reads[9], 400, "a third of the lease");
     desk.ask(B, None);
     desk.run(10);
-    assert_eq!(desk.leader(), Some(B));
+    assert_eq!(desk.primary_node(), Some(B));
     assert!(desk.status(B).role_up, "a script needs nothing more");
 }
 
@@ -125,7 +125,7 @@ fn the_lease_moves_as_soon_as_the_voters_may_let_it() {
     desk.run(3000);
     assert_eq!(desk.acquired(B), Some(last_renewal + 1200));
     assert_eq!(desk.status(B).lease_term.map(|LeaseRecord { epoch, .. }| epoch), Some(Epoch(2)));
-    assert!(desk.told(A).iter().any(|event| matches!(event, Event::Lost { .. })));
+    assert!(desk.reported(A).iter().any(|event| matches!(event, Event::Lost { .. })));
 }
 
 #[test]
@@ -139,14 +139,14 @@ fn a_bid_that_is_outbid_comes_back_after_a_random_while() {
         voter.handle(desk.now, A, ToVoter::Prepare { ballot: high, park: false, fenced: None });
     }
     desk.run(400);
-    let lost = desk.told(A).into_iter().find_map(|event| match event {
+    let lost = desk.reported(A).into_iter().find_map(|event| match event {
         Event::BidLost { wait } => Some(wait),
         _ => None,
     });
     if let Some(wait) = lost {
         assert!((LEASE / 40..=LEASE / 5).contains(&wait), "{wait:?}");
     }
-    assert_eq!(desk.leader(), Some(A), "the next ballot is above what was seen");
+    assert_eq!(desk.primary_node(), Some(A), "the next ballot is above what was seen");
 }
 
 #[test]

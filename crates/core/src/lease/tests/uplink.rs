@@ -18,10 +18,10 @@ fn the_role_goes_to_one_that_reaches_its_clients_and_stays_there() {
     desk.run(3000);
     desk.input(A, Input::Uplink(false));
     desk.run(500);
-    assert_eq!((desk.leader(), yielded(&desk)), (Some(B), vec![(A, StopReason::UplinkLost { to: B })]));
+    assert_eq!((desk.primary_node(), yielded(&desk)), (Some(B), vec![(A, StopReason::UplinkLost { to: B })]));
     desk.input(A, Input::Uplink(true));
     desk.run(10_000);
-    assert_eq!((desk.leader(), yielded(&desk).len()), (Some(B), 1));
+    assert_eq!((desk.primary_node(), yielded(&desk).len()), (Some(B), 1));
 }
 
 #[test]
@@ -33,11 +33,11 @@ fn shared_uplink_loss_neither_causes_nor_prevents_failover() {
         desk.run(later);
         desk.input(second, Input::Uplink(false));
         desk.run(10_000);
-        assert_eq!((desk.leader(), yielded(&desk)), (Some(A), Vec::new()), "{first:?} noticed first");
+        assert_eq!((desk.primary_node(), yielded(&desk)), (Some(A), Vec::new()), "{first:?} noticed first");
         desk.partitioned.insert(A);
         desk.leases.remove(&A);
         desk.run(3000);
-        assert_eq!(desk.leader(), Some(B));
+        assert_eq!(desk.primary_node(), Some(B));
     }
 }
 
@@ -48,18 +48,18 @@ fn not_while_paused_and_not_before_both_have_settled() {
     desk.input(A, Input::Pause(true));
     desk.input(A, Input::Uplink(false));
     desk.run(10_000);
-    assert_eq!((desk.leader(), yielded(&desk)), (Some(A), Vec::new()));
+    assert_eq!((desk.primary_node(), yielded(&desk)), (Some(A), Vec::new()));
     desk.input(A, Input::Pause(false));
     desk.run(100);
     assert_eq!(yielded(&desk), Vec::new(), "B was not ready while everything was paused");
     desk.run(4000);
-    assert_eq!(desk.leader(), Some(B));
+    assert_eq!(desk.primary_node(), Some(B));
     desk.input(A, Input::Uplink(true));
     desk.input(B, Input::Uplink(false));
     desk.run(1000);
-    assert_eq!(desk.leader(), Some(B), "it came here a second ago");
+    assert_eq!(desk.primary_node(), Some(B), "it came here a second ago");
     desk.run(4000);
-    assert_eq!(desk.leader(), Some(A));
+    assert_eq!(desk.primary_node(), Some(A));
 }
 
 fn led_by_a() -> VirtualCluster {
