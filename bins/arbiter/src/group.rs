@@ -22,6 +22,7 @@ pub enum VoterState {
     Refused,
 }
 
+/// The voter of one group, with its stored and volatile state.
 pub struct GroupVoter {
     pub group: Group,
     pub state: VoterState,

@@ -11,6 +11,7 @@ use std::time::Duration;
 /// Reasons that stop arriving, for example after a downgrade, are dropped after this time.
 const REASONS_LIFETIME: Duration = Duration::from_secs(5);
 
+/// The latest reports of one group's candidates.
 #[derive(Default)]
 pub struct CandidateReports {
     reports: BTreeMap<NodeId, (Timestamp, GroupReport)>,

@@ -3,6 +3,7 @@
 use hotspare_address::nonlocal_bind::{LOOPBACK, host_prefix};
 use hotspare_address::{AddressError, InterfaceAddress, Netlink, PreparedRemoval, interface_index};
 
+/// The group's service addresses, prepared for quick removal.
 pub struct Addresses {
     netlink: Netlink,
     placed: Vec<InterfaceAddress>,

@@ -232,6 +232,7 @@ fn acquire_lease(group: &str, signals: &SignalFd) -> Result<Option<(LeaseTerm, C
     }
 }
 
+/// Logs the gate's actions to the journal.
 struct JournalObserver {
     group: String,
 }

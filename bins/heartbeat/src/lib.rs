@@ -255,6 +255,7 @@ fn stream_events(
     });
 }
 
+/// The D-Bus object of each peer, by node name.
 type BusObjects = Vec<(String, Heartbeat1)>;
 
 /// Publishes peer state on D-Bus and reconnects whenever the bus goes away.

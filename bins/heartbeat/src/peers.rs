@@ -14,6 +14,7 @@ use std::time::Duration;
 /// Name of the link over the shared disk.
 const DISK: &str = "disk";
 
+/// One network or disk path to a peer.
 struct Link {
     /// Destination of heartbeats, or `None` for the shared disk.
     address: Option<IpAddr>,
@@ -28,6 +29,7 @@ impl Link {
     }
 }
 
+/// Another node and the state of its links.
 struct Peer {
     name: String,
     links: Vec<Link>,

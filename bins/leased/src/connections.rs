@@ -27,6 +27,7 @@ const REPEAT_SCANS: usize = 10;
 
 const CONSEQUENCE: &str = "client connections will not be reset after a failover";
 
+/// The channel from a background task to the main loop.
 type EventSender = tokio::sync::mpsc::Sender<(GroupId, GroupEvent)>;
 
 /// Handle to the thread that scans connections.
@@ -60,6 +61,7 @@ impl ConnectionTracker {
     }
 }
 
+/// Lists the client connections of each group and announces changes to the other candidates.
 struct Scanner {
     groups: BTreeMap<GroupId, Vec<IpAddr>>,
     /// Announcement state of the groups that are primary here.

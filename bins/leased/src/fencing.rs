@@ -28,6 +28,7 @@ struct FenceAction {
     targets: Vec<(GroupId, FenceProof)>,
 }
 
+/// The fence actions that this node has requested or is running.
 #[derive(Default)]
 pub struct FenceActions {
     /// Start deadlines of requested actions.

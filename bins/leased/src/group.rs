@@ -47,6 +47,7 @@ pub enum GroupAction {
     Fence(FenceProof),
 }
 
+/// Connects one group's lease state machine to the gate, systemd and the control socket.
 pub struct GroupDriver {
     pub config: Group,
     lease: Lease,

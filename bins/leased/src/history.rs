@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime};
 /// Queue length. While the disk hangs, further records appear only in the journal.
 const WAITING: usize = 1024;
 
+/// The persistent log of failovers to this node.
 pub struct History {
     writer: SyncSender<FailoverRecord>,
     /// The last record of each group at startup, once the file has been read.

@@ -263,6 +263,7 @@ async fn serve(
     }
 }
 
+/// What wakes the main loop.
 enum Event {
     Datagram(usize),
     Timer,

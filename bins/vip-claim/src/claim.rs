@@ -59,6 +59,7 @@ pub struct ClaimError {
     pub failure: Failure,
 }
 
+/// One service address that this process assigns, announces and watches.
 pub struct Claim {
     pub address: InterfaceAddress,
     /// The unit to log under, if it is not this process's own.

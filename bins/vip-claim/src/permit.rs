@@ -5,6 +5,7 @@ use hotspare_daemon::{Exit, Failure};
 use hotspare_local::page::{LeaseState, LeaseWatch, PageError};
 use std::time::Duration;
 
+/// The condition under which an address may be assigned: always, or only under a valid lease.
 pub enum Permit {
     Always,
     Leased(LeaseWatch),

@@ -11,6 +11,7 @@ const GRACE_PERIOD: Duration = Duration::from_secs(2);
 /// The report is repeated in case the lease client has restarted.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Reports missing or conflicting addresses to the lease client.
 #[derive(Default)]
 pub struct ProblemReport {
     /// The report is valid while this connection is open.

@@ -24,6 +24,7 @@ pub struct RawConfig {
     pub heartbeat: RawHeartbeat,
 }
 
+/// The `heartbeat` line before validation.
 #[derive(Default)]
 pub struct RawHeartbeat {
     pub interval: Option<Spanned<Duration>>,
@@ -33,6 +34,7 @@ pub struct RawHeartbeat {
     pub disks: Vec<Spanned<String>>,
 }
 
+/// The `forced` block before validation.
 pub struct RawForced {
     pub span: SourceSpan,
     pub count: Option<Spanned<i128>>,
@@ -42,6 +44,7 @@ pub struct RawForced {
     pub votes: Vec<Spanned<String>>,
 }
 
+/// A `node` block before validation.
 pub struct RawNode {
     pub name: Spanned<String>,
     pub key: Option<Spanned<String>>,
@@ -50,6 +53,7 @@ pub struct RawNode {
     pub room: Option<Spanned<i128>>,
 }
 
+/// A `fence` line before validation.
 pub struct RawFence {
     /// The method, followed by its arguments.
     pub arguments: Vec<Spanned<String>>,
@@ -60,6 +64,7 @@ pub struct RawFence {
     pub secrets: Vec<(Spanned<String>, Spanned<String>)>,
 }
 
+/// A `group` block before validation.
 pub struct RawGroup {
     pub name: Spanned<String>,
     pub candidates: Vec<Spanned<String>>,
@@ -84,17 +89,20 @@ pub struct RawGroup {
     pub priority: Option<Spanned<i128>>,
 }
 
+/// A `shared` block before validation.
 pub struct RawDisk {
     pub device: Spanned<String>,
     pub mounts: Vec<RawMount>,
 }
 
+/// A `backing` line before validation.
 pub struct RawBacking {
     pub path: Spanned<String>,
     pub on: Option<Spanned<String>>,
     pub metadata: Option<Spanned<String>>,
 }
 
+/// A `volume` block before validation.
 pub struct RawVolume {
     pub name: Spanned<String>,
     pub port: Option<Spanned<i128>>,
@@ -107,24 +115,28 @@ pub struct RawVolume {
     pub asynchronous: Option<RawAsynchronous>,
 }
 
+/// An `asynchronous` line before validation.
 pub struct RawAsynchronous {
     pub nodes: Vec<Spanned<String>>,
     pub lag: Option<Spanned<Duration>>,
     pub bytes: Option<Spanned<String>>,
 }
 
+/// An `abandon` line before validation.
 pub struct RawAbandon {
     pub generation: Spanned<String>,
     pub to: Option<Spanned<String>>,
     pub reason: Option<Spanned<String>>,
 }
 
+/// A `mount` line before validation.
 pub struct RawMount {
     pub place: Spanned<String>,
     pub kind: Option<Spanned<String>>,
     pub options: Option<Spanned<String>>,
 }
 
+/// A `probe`, `uplink` or `check` line before validation.
 pub struct RawProbe {
     pub span: SourceSpan,
     /// The probe type, followed by its arguments.
@@ -136,6 +148,7 @@ pub struct RawProbe {
     pub user: Option<Spanned<String>>,
 }
 
+/// An `address` line before validation.
 pub struct RawAddress {
     pub net: Spanned<String>,
     pub interface: Option<Spanned<String>>,
@@ -206,6 +219,7 @@ pub fn read(document: &KdlDocument, problems: &mut Vec<Problem>) -> RawConfig {
     raw
 }
 
+/// Detects a repeated keyword within one block.
 #[derive(Default)]
 struct SeenKeywords(Vec<String>);
 

@@ -41,6 +41,7 @@ impl fmt::Display for Malformed {
 
 impl std::error::Error for Malformed {}
 
+/// Encodes values for the wire and for disk.
 pub struct Writer(pub Vec<u8>);
 
 impl Writer {
@@ -111,6 +112,7 @@ impl Writer {
     }
 }
 
+/// Decodes what [`Writer`] encodes.
 pub struct Reader<'a>(pub &'a [u8]);
 
 impl Reader<'_> {

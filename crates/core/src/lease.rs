@@ -125,6 +125,7 @@ pub struct LeaseTerm {
     pub held: bool,
 }
 
+/// The state of this node's lease, with the data of that state.
 #[derive(Clone, Debug)]
 #[expect(clippy::large_enum_variant, reason = "one for each group, and never moved about")]
 enum Phase {

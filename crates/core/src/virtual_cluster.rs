@@ -17,6 +17,7 @@ pub fn at(ms: u64) -> Timestamp {
     Timestamp::default().plus(Duration::from_millis(ms))
 }
 
+/// Lease clients and voters that run in memory on a simulated clock.
 pub struct VirtualCluster {
     pub now: Timestamp,
     pub leases: BTreeMap<NodeId, Lease>,

@@ -57,6 +57,7 @@ pub enum VoterCommand {
     Reply { to: NodeId, message: FromVoter },
 }
 
+/// A prepare request that the voter answers once the current lease has expired.
 #[derive(Clone, Copy, Debug)]
 struct Parked {
     from: NodeId,

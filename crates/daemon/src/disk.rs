@@ -12,6 +12,7 @@ use std::path::Path;
 #[repr(C, align(4096))]
 struct Page([u8; BLOCK]);
 
+/// The heartbeat disk, which all nodes access.
 pub struct SharedDisk(File);
 
 impl SharedDisk {

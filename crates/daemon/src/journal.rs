@@ -13,12 +13,14 @@ const QUEUE_MAX: usize = 512;
 /// How long an exiting program waits for queued records.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(300);
 
+/// One journal entry.
 struct Record {
     priority: Priority,
     message: String,
     fields: Vec<(String, String)>,
 }
 
+/// A request to the thread that writes to the journal.
 enum WriterRequest {
     Write(Record),
     /// Acknowledged once all earlier records are written.

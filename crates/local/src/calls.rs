@@ -31,6 +31,7 @@ pub enum Call<Q: RequestType> {
     HungUp { caller: u64 },
 }
 
+/// A request that waits for the main loop, with its connection.
 type QueuedCall<Q> = (Weak<UnixStream>, Call<Q>);
 
 /// The main loop's receiver of client events.

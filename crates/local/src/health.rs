@@ -21,6 +21,7 @@ pub enum Grade {
     Bad,
 }
 
+/// A health problem of this node, with the suggested action.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
     pub grade: Grade,

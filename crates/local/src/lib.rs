@@ -400,6 +400,7 @@ pub struct GroupStatus {
     pub reachability: Option<reachability::Reachability>,
 }
 
+/// A voter, as shown in the lease client's status.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct VoterSummary {
     pub name: String,
@@ -410,6 +411,7 @@ pub struct VoterSummary {
     pub refuses: bool,
 }
 
+/// A candidate, as shown in the lease client's status.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CandidateSummary {
     pub name: String,

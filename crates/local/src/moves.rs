@@ -9,6 +9,7 @@ pub const FILE: &str = "/var/lib/hotspare/moves";
 /// Records retained per group.
 const MAX_PER_GROUP: usize = 100;
 
+/// One entry of the failover log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailoverRecord {
     pub group: String,

@@ -46,6 +46,7 @@ pub enum PageError {
     NotHeld { group: String },
 }
 
+/// The memory mapping of a lease page.
 struct Map(NonNull<AtomicU64>);
 
 // SAFETY: the mapping is shared memory accessed through atomics only, and lives until `Drop`.

@@ -73,6 +73,7 @@ struct PendingSample {
     step: SampleStage,
 }
 
+/// How far a written range has progressed towards being checksummed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SampleStage {
     Landed,
@@ -83,6 +84,7 @@ enum SampleStage {
     Reading(u64),
 }
 
+/// Checksums of recently written ranges, which reveal a disk that was restored without its metadata.
 #[derive(Clone, Debug, Default)]
 pub struct Samples {
     /// Sampling is enabled.

@@ -82,6 +82,7 @@ pub struct ResyncReport {
     pub left: Option<Duration>,
 }
 
+/// A candidate's state in one group, which it sends to the voters for `hotspare status`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupReport {
     pub condition: CandidateCondition,

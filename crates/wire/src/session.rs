@@ -120,6 +120,7 @@ impl HandshakeParameters {
     }
 }
 
+/// The keys and counters of one completed handshake.
 struct Session {
     transport: StatelessTransportState,
     remote: u32,
@@ -129,6 +130,7 @@ struct Session {
     is_initiator: bool,
 }
 
+/// A handshake that this endpoint has initiated and the peer has not answered.
 struct PendingHandshake {
     state: HandshakeState,
     local: u32,
@@ -137,6 +139,7 @@ struct PendingHandshake {
     sent: Duration,
 }
 
+/// Another node, its sessions and the messages that wait for one.
 #[derive(Default)]
 struct Peer {
     public: PublicKey,

@@ -25,6 +25,7 @@ pub struct StartProgress {
     pub units: String,
 }
 
+/// How far a group's start on its new primary has progressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartState {
     Starting,

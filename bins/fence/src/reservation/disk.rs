@@ -232,6 +232,7 @@ request!(Reservation 201 "reserve" { key: u64, kind: u32, flags: u32 });
 // reverse.
 request!(Preemption 204 "preempt" { own: u64, other: u64, kind: u32, flags: u32 });
 
+/// A persistent reservation ioctl with its argument.
 struct ReservationIoctl<T>(T);
 
 // SAFETY: the opcode matches the type behind the pointer, and the kernel does not write to it.

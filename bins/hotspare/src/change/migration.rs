@@ -19,6 +19,7 @@ const DEFAULT_SIZE_MIN: u64 = 1 << 30;
 /// A rough allowance for the journal and the replica's metadata.
 const OVERHEAD: u64 = 24 << 20;
 
+/// A plan to move a local directory onto a new volume.
 pub struct Migration {
     pub cluster: ClusterVolume,
     /// The node whose data is used.

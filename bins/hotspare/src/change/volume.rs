@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 const TIMEOUT: Duration = Duration::from_secs(180);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The state of a volume's replica on each node.
 pub type StatesByNode = BTreeMap<String, VolumeState>;
 
 /// A volume in a configuration, which may be a draft.

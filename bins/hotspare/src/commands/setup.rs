@@ -48,6 +48,7 @@ impl SetupOptions {
     }
 }
 
+/// The facts about each host, by node name.
 type FactsByNode = BTreeMap<String, Facts>;
 
 /// The cluster layout derived from the options and the nodes' facts.

@@ -26,6 +26,7 @@ pub struct ClientOutage {
     pub why: String,
 }
 
+/// Accumulates the results of a drill's client requests.
 struct Tally {
     measurement: ClientOutage,
     last_success: Instant,

@@ -45,6 +45,7 @@ impl Notification {
     }
 }
 
+/// The recipient of a notification: /etc/hotspare/notify or a systemd unit.
 #[derive(Clone, Copy)]
 pub enum Hook<'a> {
     Program,

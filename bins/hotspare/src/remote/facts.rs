@@ -10,6 +10,7 @@ use std::net::{Ipv6Addr, UdpSocket};
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+/// The properties of a host that `setup` and `add-node` check.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Facts {
     pub host: String,

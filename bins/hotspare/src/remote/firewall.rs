@@ -12,6 +12,7 @@ const DRAFT: &str = "/run/hotspare-nftables.conf";
 /// The comment that identifies hotspare's rules.
 const MARK: &str = "hotspare";
 
+/// The tool that manages a host's packet filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Firewall {
     Firewalld,

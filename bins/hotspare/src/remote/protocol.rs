@@ -4,6 +4,7 @@ use super::facts::Facts;
 use super::volume::VolumeAction;
 use serde::{Deserialize, Serialize};
 
+/// An operation that a cluster-wide command runs on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "kebab-case")]
 pub enum NodeRequest {
@@ -63,6 +64,7 @@ pub enum NodeRequest {
     },
 }
 
+/// The result of a [`NodeRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "kebab-case")]
 pub enum NodeReply {
@@ -83,6 +85,7 @@ pub enum NodeReply {
     Done,
 }
 
+/// One step of a drill on a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "act", rename_all = "kebab-case")]
 pub enum DrillAction {

@@ -67,6 +67,7 @@ pub enum VolumeAction {
     },
 }
 
+/// One rsync run of a data migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyPass {
     /// The Unix time at which the previous pass started. Without it, existing files are compared by content.
@@ -110,6 +111,7 @@ impl VolumeState {
     }
 }
 
+/// A user or group that owns files.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Account {

@@ -13,6 +13,7 @@ use std::path::Path;
 const RUNTIME_DIR: &str = "/run/hotspare-volumes";
 const MARKER_DIR: &str = "/var/lib/hotspare-volumes";
 
+/// A volume with its group, as configured for this node.
 pub struct LocalVolume {
     pub group: Group,
     pub volume: Volume,

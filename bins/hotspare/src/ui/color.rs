@@ -1,5 +1,6 @@
 //! ANSI colours for terminal output.
 
+/// Colours text if the output is a terminal.
 pub struct Paint(pub bool);
 
 impl Paint {

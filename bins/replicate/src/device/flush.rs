@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 /// The internal flag that runs the helper.
 pub const FLAG: &str = "--flush";
 
+/// Whether a flush happens while the services run or after they have stopped.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
     /// The services are still running.

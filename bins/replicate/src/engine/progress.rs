@@ -13,6 +13,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub struct ResyncRates(BTreeMap<NodeId, Sample>);
 
+/// One measurement of resync progress.
 struct Sample {
     at: Duration,
     left: u64,

@@ -13,6 +13,7 @@ const CONTENDED_YIELD: Duration = Duration::from_micros(500);
 /// How long spinning is disabled after contention.
 const COOLDOWN: Duration = Duration::from_millis(20);
 
+/// Adaptive busy-polling before a blocking wait.
 #[derive(Clone, Copy, Default)]
 pub struct BusyPoll {
     /// The last wait was brief.

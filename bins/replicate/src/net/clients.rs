@@ -52,6 +52,7 @@ struct PartialWrite {
     filled: usize,
 }
 
+/// One NBD connection with its buffers.
 struct Client {
     stream: UnixStream,
     inbox: RecvBuffer,
@@ -72,6 +73,7 @@ impl Client {
     }
 }
 
+/// All NBD connections and their requests in flight.
 #[derive(Default)]
 pub struct Clients {
     open: BTreeMap<u64, Client>,

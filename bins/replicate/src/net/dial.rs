@@ -175,6 +175,7 @@ fn connect(network: &Arc<PeerNetwork>, peer: NodeId, key: &PublicKey, to: Socket
     Ok(ended.iter().count() > 0)
 }
 
+/// The result of a handshake: the peer, the session keys and the peer's features.
 type Handshake = (NodeId, Encryptor, Decryptor, PeerFeatures);
 
 fn accept(network: &PeerNetwork, socket: &TcpStream) -> io::Result<Handshake> {

@@ -98,6 +98,7 @@ pub fn accepted<S>(incoming: impl Iterator<Item = io::Result<S>>) -> impl Iterat
     incoming.filter_map(|caller| caller.inspect_err(|_| std::thread::sleep(PAUSE)).ok())
 }
 
+/// A buffer in a send queue.
 enum Chunk {
     Owned(Vec<u8>),
     Shared(Shared),

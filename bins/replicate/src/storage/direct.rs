@@ -27,6 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// Granularity of zeroing by hand, in bytes. No larger than the smallest chunk of a thin volume.
 const ZERO_CHUNK: u64 = 64 << 10;
 
+/// A backing device or file that is accessed without the page cache.
 pub struct DirectFile {
     file: File,
     is_device: bool,

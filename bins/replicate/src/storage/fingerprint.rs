@@ -17,6 +17,7 @@ use std::path::PathBuf;
 /// Covers the superblocks of ext4, XFS and Btrfs, and the headers of GPT, LUKS and LVM.
 const HEAD_BYTES: u64 = 128 << 10;
 
+/// The state of a backing when its daemon stopped, used to detect later modifications.
 #[derive(Serialize, Deserialize)]
 struct Fingerprint {
     /// The generation and sequence number of the superblock. If they differ, hotspare itself has used the replica since.

@@ -37,6 +37,7 @@ pub enum Outcome {
     Retry(Job),
 }
 
+/// Submits disk I/O through io_uring.
 pub struct Ring {
     ring: IoUring,
     backing: Arc<Backing>,

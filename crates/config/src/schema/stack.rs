@@ -5,6 +5,7 @@ use crate::fields::{Spanned, arguments, check_properties, name_span, property, r
 use crate::problem::Problem;
 use kdl::KdlNode;
 
+/// The `luks`, `lvm` and `bind` lines of a volume before validation.
 #[derive(Default)]
 pub struct RawStack {
     pub key_file: Option<Spanned<String>>,
@@ -14,6 +15,7 @@ pub struct RawStack {
     pub binds: Vec<[Spanned<String>; 2]>,
 }
 
+/// A `mount` line in an `lvm` block before validation.
 pub struct RawLogicalVolume {
     pub name: Spanned<String>,
     pub size: Option<Spanned<String>>,

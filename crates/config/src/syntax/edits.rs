@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::ops::Range;
 
+/// A range of the source and the text that replaces it.
 type Edit = (Range<usize>, Cow<'static, str>);
 
 /// Pending edits. An edit that lies inside another one has no effect.
@@ -49,6 +50,7 @@ fn apply(source: &str, mut edits: Vec<&Edit>) -> (String, SourceMap) {
     (output, SourceMap(replacements))
 }
 
+/// The position of an edit in the source and in the repaired text.
 struct Replacement {
     source: Range<usize>,
     output: Range<usize>,

@@ -35,6 +35,7 @@ pub fn repair(text: &str, legacy_encoding: bool) -> Repaired {
     Repaired { edits, aborted, problems, comments, top_level: pass.top_level }
 }
 
+/// Rewrites common typing mistakes as valid KDL.
 #[derive(Default)]
 struct RepairPass<'a> {
     scan: Scanner<'a>,
@@ -47,6 +48,7 @@ struct RepairPass<'a> {
     top_level: Vec<Spanned<String>>,
 }
 
+/// A brace that has not been closed yet.
 struct OpenBrace {
     offset: usize,
     indentation: usize,

@@ -7,6 +7,7 @@ use crate::limits;
 use crate::problem::Problem;
 use std::ops::Range;
 
+/// A cursor over the source text that collects repairs and errors.
 #[derive(Default)]
 pub struct Scanner<'a> {
     pub text: &'a str,

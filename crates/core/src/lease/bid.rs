@@ -12,6 +12,7 @@ use crate::time::Timestamp;
 use crate::timetable::Timetable;
 use std::time::Duration;
 
+/// An attempt to acquire the lease.
 #[derive(Clone, Debug)]
 pub(super) struct Bid {
     pub proposal: Proposal,

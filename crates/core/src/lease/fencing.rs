@@ -26,6 +26,7 @@ pub struct FenceConfig {
     pub devices: NodeSet,
 }
 
+/// The fence action in progress, its proof, and the earliest time of the next attempt.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Fencing {
     /// The target of the action in progress.

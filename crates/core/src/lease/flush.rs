@@ -11,6 +11,7 @@ use std::time::Duration;
 /// How long failback and placement wait after an aborted handover.
 const AUTOMATIC_RETRY_DELAY: Duration = Duration::from_secs(300);
 
+/// Tracks the volume flush that precedes a planned stop.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FlushState {
     /// Whether a volume is served through a block device.

@@ -47,6 +47,7 @@ impl RenewalRound {
     }
 }
 
+/// The state of a lease that this node holds.
 #[derive(Clone, Debug)]
 pub(super) struct Held {
     pub lease_term: LeaseTerm,

@@ -13,6 +13,7 @@ pub(super) fn votes(answers: usize, credit: bool) -> usize {
     if answers == 1 && credit { 2 } else { answers }
 }
 
+/// One Paxos round that changes a group's lease record.
 #[derive(Clone, Debug)]
 pub(super) struct Proposal {
     pub ballot: Ballot,

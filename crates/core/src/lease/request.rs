@@ -54,6 +54,7 @@ pub enum Verdict {
     TimedOut,
 }
 
+/// An operator's or gate's request that has not been answered yet.
 #[derive(Clone, Debug)]
 pub(super) struct PendingRequest {
     request: Request,

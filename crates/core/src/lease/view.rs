@@ -7,6 +7,7 @@ use crate::id::{Epoch, Incarnation, NodeId};
 use crate::message::{FromVoter, LiveLease, PeerMessage, Refusal, SendTime, ToVoter};
 use crate::time::Timestamp;
 
+/// The latest replies of one voter.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct VoterView {
     /// When it last answered anything.
@@ -28,6 +29,7 @@ pub(super) struct VoterView {
     pub other_voters: Option<Timestamp>,
 }
 
+/// The latest hello of another candidate.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PeerView {
     pub last_seen: Timestamp,

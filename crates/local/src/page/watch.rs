@@ -16,6 +16,7 @@ pub enum LeaseState {
     Expired,
 }
 
+/// Follows the deadline of one lease term in the lease page.
 pub struct LeaseWatch {
     page: PageReader,
     last: LeaseTerm,

@@ -21,6 +21,7 @@ pub struct InboundSession {
     pub local: u32,
 }
 
+/// The most recent sessions that one peer has initiated.
 #[derive(Default)]
 pub struct InboundSessions(VecDeque<InboundSession>);
 

@@ -11,9 +11,11 @@ const FALL: usize = 6;
 /// The subject and group of a finding.
 type Key = (String, Option<String>);
 
+/// Delays changes of health findings until they have persisted for several checks.
 #[derive(Default)]
 pub struct Hysteresis(BTreeMap<Key, History>);
 
+/// The recent results of one health check.
 #[derive(Default)]
 struct History {
     last: VecDeque<Grade>,

@@ -9,6 +9,7 @@ const FILE: &str = "/var/lib/hotspare/drills";
 /// Number of results to retain.
 const HISTORY_MAX: usize = 100;
 
+/// One entry of the drill log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DrillResult {

@@ -20,6 +20,7 @@ const STALL_DURATION: Duration = Duration::from_secs(20);
 /// Time allowed for recovery from any fault other than a power cut.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(130);
 
+/// The fault that a drill injects, and how it measures the outage.
 pub struct Plan<'a> {
     pub config: &'a Config,
     pub group: &'a Group,
