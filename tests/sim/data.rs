@@ -157,7 +157,7 @@ impl World {
             *member == id(node) || whole || (chosen.insync.contains(*member) && now.saturating_sub(since) < wait_limit)
         };
         let members = (0..self.profile.candidates).map(id).filter(keeps);
-        let wanted = NodeSet::of(members).expect("few candidates");
+        let wanted = NodeSet::from_nodes(members).expect("few candidates");
         if part.writer.wanted.unwrap_or(chosen.insync) != wanted {
             self.nodes[node].parts[group].writer.wanted = Some(wanted);
             self.log(|| format!("node {node}.{group}: wants {wanted:?} in sync"));

@@ -14,7 +14,7 @@ impl World {
             silence: if self.profile.fence_votes { lease / 4 } else { lease / 2 },
             delay: lease * rank / 8,
             votes: self.profile.fence_votes,
-            devices: NodeSet::of(self.candidates()).expect("few nodes"),
+            devices: NodeSet::from_nodes(self.candidates()).expect("few nodes"),
         })
     }
 

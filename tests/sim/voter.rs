@@ -258,7 +258,7 @@ impl World {
             }
             VoterMessage::Recalled { round, stage, register, boot } => {
                 let Some(joining) = &mut part.joining else { return };
-                let commands = joining.on_recalled(from, round, (stage, register), boot).into_iter().collect();
+                let commands = joining.on_recalled(from, round, stage, register, boot).into_iter().collect();
                 self.join(node, group, commands);
             }
         }

@@ -32,7 +32,7 @@ const HEAD: &str =
     "cluster \"demo\"\nnode \"alpha\" key=\"k8TKgT8DfNqaWXhcV8yt8bOBJUFpHCKVIN5rVDVVGHU=\" { link \"192.0.2.1\"; }\n";
 const GROUP: &str = "group \"default\" { candidates \"alpha\"; unit \"nginx.service\"; }\n";
 
-fn text(size: usize, (before, line, after): (&str, &str, &str)) -> String {
+fn text(size: usize, before: &str, line: &str, after: &str) -> String {
     let mut text = before.to_owned();
     let mut number = 0;
     while text.len() + line.len() + after.len() + 8 < size {
@@ -67,9 +67,9 @@ fn peak() -> Result<u64> {
 /// Prints what one file costs: milliseconds, KiB, and the size of the diagnostics.
 fn measure(input: &str, size: usize) -> Result<()> {
     let &(_, before, line, after) = INPUTS.iter().find(|(name, ..)| *name == input).context("no such input")?;
-    time(&text(512, (before, line, after))); // the program's own pages are not the file's
+    time(&text(512, before, line, after)); // the program's own pages are not the file's
     let idle = peak()?;
-    let (took, output) = time(&text(size, (before, line, after)));
+    let (took, output) = time(&text(size, before, line, after));
     println!("{} {} {output}", took.as_secs_f64() * 1e3, peak()?.saturating_sub(idle));
     Ok(())
 }

@@ -120,7 +120,7 @@ impl ClusterVoter {
             }
             let Some(group_voter) = self.groups.get_mut(&group) else { continue };
             if matches!(body, FrameBody::Report(_) | FrameBody::Candidate(_)) {
-                if from_client && group_voter.group.candidates.iter().any(|name| NodeId::of(name) == from) {
+                if from_client && group_voter.group.candidates.iter().any(|name| NodeId::from_name(name) == from) {
                     group_voter.reports.record(from, now, body);
                 }
                 continue;
@@ -152,7 +152,7 @@ impl ClusterVoter {
                     FrameBody::PeerVoter(VoterMessage::Recalled { round, stage, register, boot }),
                     VoterState::Joining(joining),
                 ) if !from_client => {
-                    let commands = joining.on_recalled(from, round, (stage, register), boot);
+                    let commands = joining.on_recalled(from, round, stage, register, boot);
                     execute_join_commands(group_voter, commands.into_iter().collect(), &mut outbox)?;
                 }
                 (FrameBody::PeerVoter(message), _) if !from_client => {

@@ -121,7 +121,7 @@ impl GroupVoter {
     }
 
     fn candidates(&self) -> Vec<NodeId> {
-        self.group.candidates.iter().map(|name| NodeId::of(name)).collect()
+        self.group.candidates.iter().map(|name| NodeId::from_name(name)).collect()
     }
 
     /// Resumes voting after a restart (docs/protocol.md). If the volatile state of this boot is readable, the
@@ -277,7 +277,7 @@ mod tests {
 
     /// Makes the voter accept alpha's value under a new ballot, and stores the result.
     fn accepts(group_voter: &mut GroupVoter, now: Timestamp, counter: u64) {
-        let alpha = NodeId::of("alpha");
+        let alpha = NodeId::from_name("alpha");
         let ballot = Ballot { counter, node: alpha, nonce: 0 };
         let value = LeaseRecord::lease_term(Epoch(1), alpha, Incarnation { boot: 1, nonce: 1 });
         let VoterState::Voting(voter) = &mut group_voter.state else { panic!("the voter is not voting") };

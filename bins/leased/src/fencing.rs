@@ -40,7 +40,7 @@ pub struct FenceActions {
 /// and later on less preferred nodes (F6).
 pub fn fencing(config: &Config, me: &Node, group: &Group) -> Option<FenceConfig> {
     let others = config.fenceable().filter(|node| node.id != me.id && group.candidates.contains(&node.name));
-    let devices = NodeSet::of(others.map(|node| node.id)).filter(|devices| devices.iter().next().is_some())?;
+    let devices = NodeSet::from_nodes(others.map(|node| node.id)).filter(|devices| devices.iter().next().is_some())?;
     let rank = group.candidates.iter().position(|name| *name == me.name).and_then(|rank| u32::try_from(rank).ok());
     let lease = group.timetable.lease;
     let delay = lease * rank.unwrap_or_default() / 8;
@@ -68,7 +68,7 @@ impl Daemon {
 
     /// Records the start of a fence action against `name`, and describes the groups it affects.
     pub fn on_fence_started(&mut self, caller: Caller, name: &str, out: &mut Outgoing) -> Result<String, String> {
-        let node = NodeId::of(name);
+        let node = NodeId::from_name(name);
         if self.config.node(name).is_none() {
             return Err(format!("the active configuration has no node \"{name}\""));
         }

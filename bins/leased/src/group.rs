@@ -122,7 +122,7 @@ impl GroupDriver {
         let lease = Lease::new(
             LeaseConfig {
                 me: me.id,
-                candidates: group.candidates.iter().map(|name| NodeId::of(name)).collect(),
+                candidates: group.candidates.iter().map(|name| NodeId::from_name(name)).collect(),
                 voters: config.voter_ids(),
                 timetable: group.timetable,
                 boot_grace: group.boot_grace,
@@ -180,7 +180,7 @@ impl GroupDriver {
             uplinks: BTreeMap::new(),
             unhealthy: String::new(),
             only_unhealthy: false,
-            replicas: VolumeClients::of(group),
+            replicas: VolumeClients::new(group),
             eligibility: eligibility::Eligibility::default(),
             strays: strays::StrayTracker::new(group, former.map(|lease_term| lease_term.value.epoch)),
             starts: start::StartTracker::default(),

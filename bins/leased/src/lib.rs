@@ -86,7 +86,7 @@ pub fn main() -> ExitCode {
         let _ = hotspare_local::strays::prepare(); // errors are logged on first use
         fencing::FenceActions::forget(config.nodes.iter().map(|node| node.name.clone()));
         let (published, fencing) = (BTreeMap::new(), fencing::FenceActions::default());
-        let placement = placement::Placement::of(&config, &me.name);
+        let placement = placement::Placement::new(&config, &me.name);
         let node = Daemon {
             config,
             me,
@@ -431,7 +431,7 @@ impl Daemon {
         for (group, run) in &mut self.groups {
             run.check_reachability(&self.me, now);
             for message in run.outages.monitor.take_messages() {
-                let is_candidate = run.config.candidates.iter().any(|name| NodeId::of(name) == message.to);
+                let is_candidate = run.config.candidates.iter().any(|name| NodeId::from_name(name) == message.to);
                 let (endpoint, routes) =
                     if is_candidate { (&mut self.peers, &self.to_peers) } else { (&mut self.voters, &self.to_voters) };
                 out.raw.extend(message.encrypt(Duration::from_nanos(now.boot), *group, endpoint, routes));
@@ -486,7 +486,7 @@ impl Daemon {
         }
         for frame in out.candidates {
             let candidates = self.groups.get(&frame.group).map_or(&[][..], |run| &run.config.candidates);
-            for node in candidates.iter().filter(|name| **name != self.me.name).map(|name| NodeId::of(name)) {
+            for node in candidates.iter().filter(|name| **name != self.me.name).map(|name| NodeId::from_name(name)) {
                 if let Some(datagram) = self.peers.send_one_way(now, node, &encode(std::slice::from_ref(&frame))) {
                     socket.send(&datagram, self.to_peers.get(&node).map_or(&[], Vec::as_slice));
                 }

@@ -26,7 +26,7 @@ pub struct Placement {
 
 impl Placement {
     /// Collects the rules. The result is empty if candidate order alone decides.
-    pub fn of(config: &Config, me: &str) -> Placement {
+    pub fn new(config: &Config, me: &str) -> Placement {
         let rooms = config.capacities();
         let groups = || config.groups_of(me).filter(|group| !group.is_lock());
         let rules = groups().any(|group| group.follows.is_some() || group.apart.is_some()) || !rooms.is_empty();

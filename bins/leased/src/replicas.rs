@@ -27,7 +27,7 @@ pub struct VolumeClients {
 }
 
 impl VolumeClients {
-    pub fn of(group: &Group) -> VolumeClients {
+    pub fn new(group: &Group) -> VolumeClients {
         let requests = InSyncRequests::new(group.volumes.iter().map(|volume| volume.name.as_str()));
         VolumeClients { requests, connected: BTreeMap::new(), asked: None, again: false }
     }
@@ -63,7 +63,7 @@ impl VolumeClients {
         noted: Checkpoint,
         set: &[String],
     ) {
-        let set = NodeSet::of(set.iter().map(|name| NodeId::of(name)));
+        let set = NodeSet::from_nodes(set.iter().map(|name| NodeId::from_name(name)));
         if let (Some(set), true) = (set, self.is_current(caller, volume)) {
             self.requests.request(volume, epoch, sequence, set);
             self.requests.record_checkpoint(volume, epoch, noted);

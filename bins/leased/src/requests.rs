@@ -108,7 +108,7 @@ impl Daemon {
             ControlRequest::Start { group, node } => (group, GroupRequest::Start { node }),
             ControlRequest::Switchover { group, to } => (group, GroupRequest::Switchover { to }),
         };
-        let id = GroupId::of(&group);
+        let id = GroupId::from_name(&group);
         let locks: usize = self.groups.values().map(GroupDriver::locks).sum();
         let known: Vec<_> = self.groups.values().map(|run| run.config.name.as_str()).collect();
         let known = known.join(", ");
@@ -192,7 +192,7 @@ impl GroupDriver {
                 Vec::new()
             }
             GroupRequest::Start { node } => {
-                let node = node.map(|node| NodeId::of(&node));
+                let node = node.map(|node| NodeId::from_name(&node));
                 self.follow_start(caller, answer.clone(), node, me, clock::now());
                 Vec::new()
             }
@@ -202,7 +202,7 @@ impl GroupDriver {
                     let these = candidates.join(", ");
                     return Err(error(format!("\"{to}\" is not a candidate of {name} (candidates: {these})")));
                 }
-                vec![self.switchover(caller, answer.clone(), to.map(|to| NodeId::of(&to)))]
+                vec![self.switchover(caller, answer.clone(), to.map(|to| NodeId::from_name(&to)))]
             }
         })
     }

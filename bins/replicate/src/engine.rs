@@ -377,7 +377,7 @@ impl Engine {
                 }
             }
             EngineEvent::InSyncSet { epoch, set_request, generation, acks, chosen, noted } => {
-                let set = |names: &[String]| NodeSet::of(names.iter().map(|name| NodeId::of(name)));
+                let set = |names: &[String]| NodeSet::from_nodes(names.iter().map(|name| NodeId::from_name(name)));
                 let (Some(acks), Some(chosen)) = (set(&acks), set(&chosen)) else { return };
                 let noted = noted.map(Checkpoint::from_bits);
                 self.copies = Some(InSyncSet { epoch: Epoch(epoch), set_request, generation, acks, chosen, noted });

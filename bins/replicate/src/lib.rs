@@ -257,8 +257,8 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
         superblock_interval: COUNT_EVERY,
         checkpoint_interval: NOTE_EVERY,
         incarnation: clock::seed().max(1),
-        others: others.iter().map(|name| NodeId::of(name)).collect(),
-        asynchronous: spec.asynchronous.nodes.iter().map(|name| NodeId::of(name)).collect(),
+        others: others.iter().map(|name| NodeId::from_name(name)).collect(),
+        asynchronous: spec.asynchronous.nodes.iter().map(|name| NodeId::from_name(name)).collect(),
         lag: Lag { bytes: spec.asynchronous.lag_bytes, span: spec.asynchronous.lag },
     };
     let now = Duration::from_nanos(clock::now().boot);

@@ -504,7 +504,7 @@ impl Config {
     /// Ids of the voters.
     #[must_use]
     pub fn voter_ids(&self) -> Vec<NodeId> {
-        self.voters.iter().map(|name| NodeId::of(name)).collect()
+        self.voters.iter().map(|name| NodeId::from_name(name)).collect()
     }
 
     /// Returns the nodes that have a fence method.

@@ -17,9 +17,9 @@ impl Group {
     #[must_use]
     pub fn placement_rules(&self) -> PlacementRules {
         PlacementRules {
-            candidates: self.candidates.iter().map(|name| NodeId::of(name)).collect(),
-            follows: self.follows.as_ref().map(|name| GroupId::of(name)),
-            apart: self.apart.as_ref().map(|names| names.iter().map(|name| GroupId::of(name)).collect()),
+            candidates: self.candidates.iter().map(|name| NodeId::from_name(name)).collect(),
+            follows: self.follows.as_ref().map(|name| GroupId::from_name(name)),
+            apart: self.apart.as_ref().map(|names| names.iter().map(|name| GroupId::from_name(name)).collect()),
             priority: self.priority,
         }
     }

@@ -105,7 +105,7 @@ fn nodes(raw: &[RawNode], disk: bool, problems: &mut Vec<Problem>) -> Vec<Node> 
     for node in raw {
         check_host_name(&node.name, "node name", problems);
         let name = node.name.value.clone();
-        let id = NodeId::of(&name);
+        let id = NodeId::from_name(&name);
         if nodes.iter().any(|other| other.name == name) {
             report(problems, node.name.span, format!("duplicate node \"{name}\""), "give each node a unique name");
         } else if id == NodeId::default() || nodes.iter().any(|other| other.id == id) {
@@ -262,7 +262,7 @@ fn groups(raw: &[RawGroup], names: &[&str], problems: &mut Vec<Problem>) -> Vec<
         }
         if groups.iter().any(|other| other.name == *name) {
             report(problems, group.name.span, format!("duplicate group \"{name}\""), "give each group a unique name");
-        } else if groups.iter().any(|other| other.id == GroupId::of(name)) {
+        } else if groups.iter().any(|other| other.id == GroupId::from_name(name)) {
             report(
                 problems,
                 group.name.span,
@@ -306,7 +306,7 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
         }
     }
     Group {
-        id: GroupId::of(&name),
+        id: GroupId::from_name(&name),
         candidates: group.candidates.iter().map(|candidate| candidate.value.clone()).collect(),
         outage_budget: budget,
         timetable: timetable.unwrap_or_else(|| Timetable::for_budget(BUDGET_DEFAULT).expect("the default is in range")),

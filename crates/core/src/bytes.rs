@@ -175,7 +175,7 @@ impl Reader<'_> {
         }
         let nodes = (0..count).map(|_| self.node()).collect::<Result<Vec<_>, _>>()?;
         // Require the canonical encoding: sorted, unique and non-null.
-        let insync = NodeSet::of(nodes.iter().copied()).filter(|set| set.iter().eq(nodes)).ok_or(wrong)?;
+        let insync = NodeSet::from_nodes(nodes.iter().copied()).filter(|set| set.iter().eq(nodes)).ok_or(wrong)?;
         Ok(InSyncSet { generation, rev, insync })
     }
     pub fn fenced(&mut self) -> Result<FenceProof, Malformed> {

@@ -15,7 +15,7 @@ pub struct NodeSet([NodeId; REPLICAS_MAX]);
 
 impl NodeSet {
     /// The set of these nodes; `None` if there are too many.
-    pub fn of(nodes: impl IntoIterator<Item = NodeId>) -> Option<NodeSet> {
+    pub fn from_nodes(nodes: impl IntoIterator<Item = NodeId>) -> Option<NodeSet> {
         let all: std::collections::BTreeSet<NodeId> = nodes.into_iter().collect();
         let mut set = NodeSet::default();
         if all.len() > REPLICAS_MAX {
@@ -30,7 +30,7 @@ impl NodeSet {
     /// The set of one node.
     #[must_use]
     pub fn only(node: NodeId) -> NodeSet {
-        NodeSet::of([node]).expect("one is not too many")
+        NodeSet::from_nodes([node]).expect("one is not too many")
     }
 
     #[must_use]
@@ -45,7 +45,7 @@ impl NodeSet {
     /// Returns the union of both sets.
     #[must_use]
     pub fn union(&self, other: &NodeSet) -> NodeSet {
-        NodeSet::of(self.iter().chain(other.iter())).expect("both are of one group's candidates")
+        NodeSet::from_nodes(self.iter().chain(other.iter())).expect("both are of one group's candidates")
     }
 }
 
@@ -152,9 +152,9 @@ mod tests {
     #[test]
     fn sets_are_ordered_and_bounded() {
         let [a, b] = [NodeId(7), NodeId(3)];
-        assert_eq!(NodeSet::of([a, b, a]), NodeSet::of([b, a]), "no order, nothing twice");
-        assert_eq!(NodeSet::of((1..=7).map(NodeId)).map(|set| set.iter().count()), Some(7));
-        assert_eq!(NodeSet::of((1..=8).map(NodeId)), None);
+        assert_eq!(NodeSet::from_nodes([a, b, a]), NodeSet::from_nodes([b, a]), "no order, nothing twice");
+        assert_eq!(NodeSet::from_nodes((1..=7).map(NodeId)).map(|set| set.iter().count()), Some(7));
+        assert_eq!(NodeSet::from_nodes((1..=8).map(NodeId)), None);
         assert!(NodeSet::only(a).union(&NodeSet::only(b)).contains(b));
         assert!(!NodeSet::default().contains(NodeId::default()), "zeros are nobody");
     }
@@ -163,7 +163,7 @@ mod tests {
     fn only_in_sync_replicas_are_eligible_and_new_term_keeps_the_set() {
         let [a, b] = [NodeId(1), NodeId(2)];
         assert!(InSyncSet::default().is_in_sync(a), "no data, no rule");
-        let both = InSyncSet { generation: 9, rev: 4, insync: NodeSet::of([a, b]).unwrap() };
+        let both = InSyncSet { generation: 9, rev: 4, insync: NodeSet::from_nodes([a, b]).unwrap() };
         assert!(both.is_in_sync(a) && both.is_in_sync(b) && !InSyncSet::initial(9, a).is_in_sync(b));
         assert_eq!(both.next_term(), InSyncSet { rev: 0, ..both });
         assert_eq!(InSyncSet::initial(0, a).generation, 1, "0 means that there is none");
@@ -172,7 +172,7 @@ mod tests {
     #[test]
     fn revision_increases_and_new_term_keeps_the_checkpoint() {
         let [a, b] = [NodeId(1), NodeId(2)];
-        let [one, both] = [NodeSet::only(a), NodeSet::of([a, b]).unwrap()];
+        let [one, both] = [NodeSet::only(a), NodeSet::from_nodes([a, b]).unwrap()];
         let (born, noted) = (InSyncSet::initial(9, a), Checkpoint::at(Epoch(7), 5));
         let all = [
             born,

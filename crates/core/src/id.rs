@@ -13,7 +13,7 @@ pub struct GroupId(pub u64);
 impl NodeId {
     /// The id of the node called `name`. `hotspare check` refuses two names with one id.
     #[must_use]
-    pub fn of(name: &str) -> NodeId {
+    pub fn from_name(name: &str) -> NodeId {
         NodeId(fnv1a(name.as_bytes()))
     }
 }
@@ -21,7 +21,7 @@ impl NodeId {
 impl GroupId {
     /// The id of the group called `name`.
     #[must_use]
-    pub fn of(name: &str) -> GroupId {
+    pub fn from_name(name: &str) -> GroupId {
         GroupId(fnv1a(name.as_bytes()))
     }
 }
@@ -56,7 +56,7 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// Identifies the owner of a lease: one boot of the host and one acquisition in it (docs/protocol.md).
+/// Identifies one lease acquisition by a node: its boot ID and a nonce (docs/protocol.md).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation {
     /// A digest of the host's boot id.
@@ -92,7 +92,7 @@ mod tests {
     #[test]
     fn ids_are_stable() {
         // Stored in register files: a change here needs a new register version.
-        assert_eq!(NodeId::of("alpha").0, 0x8ac6_25bb_85ed_202b);
-        assert_ne!(NodeId::of("alpha"), NodeId::of("beta"));
+        assert_eq!(NodeId::from_name("alpha").0, 0x8ac6_25bb_85ed_202b);
+        assert_ne!(NodeId::from_name("alpha"), NodeId::from_name("beta"));
     }
 }

@@ -174,7 +174,8 @@ impl VoterJoin {
         &mut self,
         from: NodeId,
         round: u64,
-        (stage, register): (JoinStage, Register),
+        stage: JoinStage,
+        register: Register,
         boot: u64,
     ) -> Option<JoinCommand> {
         if round != self.round || !self.peers.contains(&from) {

@@ -61,12 +61,7 @@ impl<'a> PlacementPlan<'a> {
         PlacementPlan { groups, rank, rooms }
     }
 
-    fn cost(
-        &self,
-        (id, rules): (GroupId, &PlacementRules),
-        node: NodeId,
-        primaries: &BTreeMap<GroupId, NodeId>,
-    ) -> Cost {
+    fn cost(&self, id: GroupId, rules: &PlacementRules, node: NodeId, primaries: &BTreeMap<GroupId, NodeId>) -> Cost {
         let misses = rules.follows.and_then(|other| primaries.get(&other)).is_some_and(|there| *there != node);
         let names = |rules: &PlacementRules, other: &GroupId| {
             rules.apart.as_ref().is_some_and(|apart| apart.is_empty() || apart.contains(other))
@@ -105,7 +100,7 @@ impl<'a> PlacementPlan<'a> {
         let mut primaries = self.primaries(gone);
         for (id, rules, seen) in self.groups.iter().filter(|(_, _, seen)| seen.primary_node == gone) {
             let mut order = rules.candidates.clone();
-            order.sort_by_cached_key(|node| (Some(*node) == gone, self.cost((*id, rules), *node, &primaries)));
+            order.sort_by_cached_key(|node| (Some(*node) == gone, self.cost(*id, rules, *node, &primaries)));
             let able =
                 |node: &&NodeId| seen.ready.contains(node) && Some(**node) != gone && !self.is_full(**node, &primaries);
             let next = order.iter().find(able).copied();
@@ -131,8 +126,8 @@ impl<'a> PlacementPlan<'a> {
             let stays = |other: &GroupId| self.rank[other] < n || self.groups[self.rank[other]].1.follows.is_some();
             let before = primaries.iter().filter(|(other, there)| **there != here || stays(other));
             let before = before.map(|(other, there)| (*other, *there)).collect();
-            let cost = self.cost((*id, rules), here, &before);
-            let better = |node: &&NodeId| **node != here && self.cost((*id, rules), **node, &primaries) < cost;
+            let cost = self.cost(*id, rules, here, &before);
+            let better = |node: &&NodeId| **node != here && self.cost(*id, rules, **node, &primaries) < cost;
             let better: Vec<NodeId> = rules.candidates.iter().filter(better).copied().collect();
             if let Some(next) = better.iter().find(|node| seen.ready.contains(node)) {
                 primaries.insert(*id, *next);
@@ -166,7 +161,7 @@ impl<'a> PlacementPlan<'a> {
             for other in others {
                 let (_, rules, theirs) = self.groups[self.rank[&other]];
                 let mut order = rules.candidates.clone();
-                order.sort_by_cached_key(|node| self.cost((other, rules), *node, &primaries));
+                order.sort_by_cached_key(|node| self.cost(other, rules, *node, &primaries));
                 let next =
                     order.into_iter().find(|there| theirs.ready.contains(there) && !self.is_full(*there, &primaries));
                 primaries.extend(next.map(|next| (other, next)));

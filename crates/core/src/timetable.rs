@@ -87,7 +87,7 @@ impl Timetable {
         self.step() * 5 / 2
     }
 
-    /// U: a holder believes in its lease until this long after it sent the round that was granted (H2).
+    /// How long the holder treats its lease as valid after it sent a renewal that was granted (H2).
     #[must_use]
     pub fn holder_validity(self) -> Duration {
         self.lease * (100 - RHO_PERCENT) / (100 + RHO_PERCENT)

@@ -37,7 +37,7 @@ pub struct VolatileState {
     pub peer_boot: u64,
 }
 
-/// A promise to let nobody but `holder` take over before both clocks have reached `until`.
+/// A promise to grant the lease only to `holder` until both clocks have reached `until`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Grant {
     pub holder: NodeId,

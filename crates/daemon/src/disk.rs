@@ -19,7 +19,7 @@ impl SharedDisk {
     /// # Errors
     /// Fails if the disk is missing or not writable.
     pub fn open(path: &Path) -> io::Result<SharedDisk> {
-        SharedDisk::of(File::options().read(true).write(true).open(path)?)
+        SharedDisk::from_file(File::options().read(true).write(true).open(path)?)
     }
 
     /// Takes the descriptor `name` that systemd passed to this unit (`OpenFile=`, sd_listen_fds(3)). Call it only once.
@@ -30,10 +30,10 @@ impl SharedDisk {
         // SAFETY: systemd passed this descriptor, and nothing else takes ownership of it.
         #[allow(unsafe_code)]
         let file = unsafe { File::from_raw_fd(3 + RawFd::try_from(place).ok()?) };
-        SharedDisk::of(file).ok()
+        SharedDisk::from_file(file).ok()
     }
 
-    fn of(file: File) -> io::Result<SharedDisk> {
+    fn from_file(file: File) -> io::Result<SharedDisk> {
         let flags = OFlag::from_bits_retain(fcntl(&file, FcntlArg::F_GETFL)?);
         // Some file systems lack `O_DIRECT`. All users of such a file share one page cache anyway.
         let _ = fcntl(&file, FcntlArg::F_SETFL(flags | OFlag::O_DIRECT));

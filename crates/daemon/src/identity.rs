@@ -156,7 +156,7 @@ pub fn endpoint(config: &Config, key: &Key, service: Service, reply_timeout: Dur
 /// Returns the configured voter list.
 #[must_use]
 pub fn voter_list(config: &Config) -> VoterList {
-    let again = config.forced.iter().flat_map(|forced| &forced.votes).map(|name| NodeId::of(name));
+    let again = config.forced.iter().flat_map(|forced| &forced.votes).map(|name| NodeId::from_name(name));
     VoterList::new(&config.voter_ids(), &again.collect::<Vec<_>>())
 }
 

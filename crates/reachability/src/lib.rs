@@ -124,7 +124,7 @@ pub struct Monitor<N = HostNetwork> {
 impl<N: Network> Monitor<N> {
     /// Creates the monitor of `group` on node `me`.
     pub fn new(config: &Config, group: &Group, me: NodeId, network: N) -> Self {
-        let candidates: BTreeSet<NodeId> = group.candidates.iter().map(|name| NodeId::of(name)).collect();
+        let candidates: BTreeSet<NodeId> = group.candidates.iter().map(|name| NodeId::from_name(name)).collect();
         let voters = config.voter_ids().into_iter().filter(|_| candidates.contains(&me));
         let peers = voters.chain(candidates.iter().copied()).filter(|node| *node != me).collect();
         let target = |net: IpNetwork| {

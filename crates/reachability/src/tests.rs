@@ -77,7 +77,7 @@ impl Cluster {
         let switch = Rc::new(RefCell::new(Switch { owner: Some(ALPHA), ..switch }));
         let mut monitors = [ALPHA, BETA, WITNESS].map(|host| {
             let port = Port { host, switch: switch.clone(), replies: Vec::new() };
-            Monitor::new(&config, &config.groups[0], NodeId::of(NAMES[host]), port)
+            Monitor::new(&config, &config.groups[0], NodeId::from_name(NAMES[host]), port)
         });
         let now = Duration::ZERO;
         monitors[ALPHA].set_role(now, Role::Serving);
@@ -100,7 +100,7 @@ impl Cluster {
                 for Envelope { to, via, message } in self.monitors[host].take_messages() {
                     if via.is_none_or(|via| self.switch.borrow_mut().forwards(host, via, Method::Echo)) {
                         let receiver = self.monitors.iter_mut().find(|monitor| monitor.me == to).unwrap();
-                        receiver.receive(self.now, NodeId::of(name), message);
+                        receiver.receive(self.now, NodeId::from_name(name), message);
                     }
                 }
             }

@@ -147,7 +147,7 @@ impl DirtyBitmaps {
     }
 
     #[must_use]
-    pub fn of(&self, peer: usize) -> &[u64] {
+    pub fn for_peer(&self, peer: usize) -> &[u64] {
         &self.words[peer]
     }
 
@@ -407,7 +407,7 @@ impl DirtyBitmaps {
         let words = extents
             .map(|extent| if hot(&extent) { u64::MAX } else { self.words[peer][extent] | deferred_clears(extent) });
         let sheet = layout::page(volume, peer, page, words);
-        match self.samples.of(page) {
+        match self.samples.for_page(page) {
             samples if peer == 0 && !samples.is_empty() => layout::with_samples(sheet, &self.shape, page, &samples),
             _ => sheet,
         }
@@ -524,11 +524,11 @@ mod tests {
         bits.mark(extent(0), 7);
         bits.mark(extent(1), 9);
         bits.clear_up_to(0, 8, SHAPE.size, 0);
-        assert_eq!(bits.of(0)[..2], [0, 1]);
+        assert_eq!(bits.for_peer(0)[..2], [0, 1]);
         bits.begin_session(None);
         bits.mark(extent(2), 3);
         bits.clear_up_to(0, 1000, SHAPE.size, 0);
-        assert_eq!(bits.of(0)[1..3], [1, 1], "marks of unknown age are kept");
+        assert_eq!(bits.for_peer(0)[1..3], [1, 1], "marks of unknown age are kept");
         bits.date_unknown_marks(12);
         bits.clear_up_to(0, 11, SHAPE.size, 0);
         assert_eq!(bits.count(0), 2);
@@ -559,7 +559,7 @@ mod tests {
         let mut bits = clean();
         bits.mark(Range { at: 0, len: SHAPE.size }, 7);
         bits.clear_up_to(0, 7, 65 * 512 + 1, 0);
-        assert_eq!(bits.of(0), [0, u64::MAX << 2, u64::MAX, u64::MAX], "the last partial block was copied whole");
+        assert_eq!(bits.for_peer(0), [0, u64::MAX << 2, u64::MAX, u64::MAX], "the last partial block was copied whole");
         bits.clear_up_to(0, 7, u64::MAX, 0);
         assert_eq!((bits.count(0), bits.marked.len()), (0, 0));
     }

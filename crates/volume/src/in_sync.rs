@@ -103,7 +103,8 @@ impl InSyncRequests {
         }
         requests().any(|set_request| set_request.is_some()).then(|| {
             let all = |node: &_| requests().all(|set_request| set_request.unwrap_or(chosen).contains(*node));
-            NodeSet::of(requests().flatten().next().iter().flat_map(NodeSet::iter).filter(all)).expect("a subset fits")
+            NodeSet::from_nodes(requests().flatten().next().iter().flat_map(NodeSet::iter).filter(all))
+                .expect("a subset fits")
         })
     }
 
@@ -127,7 +128,7 @@ mod tests {
     const NOW: Epoch = Epoch(7);
 
     fn set(nodes: &[u64]) -> NodeSet {
-        NodeSet::of(nodes.iter().copied().map(NodeId)).unwrap()
+        NodeSet::from_nodes(nodes.iter().copied().map(NodeId)).unwrap()
     }
 
     #[test]

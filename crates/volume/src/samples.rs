@@ -104,7 +104,7 @@ impl Samples {
     pub fn begin(&mut self, found: Vec<(usize, Sample)>) {
         (self.on, self.all) = (true, found);
         let pages: BTreeSet<usize> = self.all.iter().map(|(page, _)| *page).collect();
-        self.on_disk = pages.into_iter().map(|page| (page, vec![self.of(page)])).collect();
+        self.on_disk = pages.into_iter().map(|page| (page, vec![self.for_page(page)])).collect();
     }
 
     /// Drops the pending sample if a write to `range` overlaps it.
@@ -185,7 +185,7 @@ impl Samples {
         let page = extent / shape.page_extents;
         self.all.push((page, Sample { range: pending.range, sum: sum(digest) }));
         let mut changed = vec![page];
-        if self.of(page).len() > layout::spare_words(shape, page) {
+        if self.for_page(page).len() > layout::spare_words(shape, page) {
             let oldest = self.all.iter().position(|(of, _)| *of == page).expect("the page has samples");
             self.all.remove(oldest);
         }
@@ -198,7 +198,7 @@ impl Samples {
     /// Records that a page write is starting.
     pub fn writing(&mut self, page: usize) {
         if self.on {
-            let says = self.of(page);
+            let says = self.for_page(page);
             self.on_disk.entry(page).or_default().push(says);
         }
     }
@@ -212,7 +212,7 @@ impl Samples {
 
     /// Returns the samples of a page.
     #[must_use]
-    pub fn of(&self, page: usize) -> Vec<Sample> {
+    pub fn for_page(&self, page: usize) -> Vec<Sample> {
         self.all.iter().filter(|(of, _)| *of == page).map(|(_, sample)| *sample).collect()
     }
 

@@ -167,7 +167,7 @@ impl Volume {
                 self.bits.mark_one(slot, range, number);
             }
         }
-        let missed = NodeSet::of(verify.missed).expect("the configuration limits the number of replicas");
+        let missed = NodeSet::from_nodes(verify.missed).expect("the configuration limits the number of replicas");
         self.journal(Event::Verified { compared: verify.compared, differ: verify.differ.len() as u64, missed });
         for (peer, session) in again {
             self.close(peer, session);

@@ -413,7 +413,7 @@ mod tests {
     prop_compose! { fn ballot()(counter: u64, node: u64, nonce: u64) -> Ballot { Ballot { counter, node: NodeId(node), nonce } } }
     prop_compose! { fn incarnation_id()(boot: u64, nonce: u64) -> Incarnation { Incarnation { boot, nonce } } }
     prop_compose! { fn copies()(generation in 1..=u64::MAX, rev: u64, nodes in proptest::collection::vec(1..=u64::MAX, 0..=7)) -> InSyncSet {
-    InSyncSet { generation, rev, insync: NodeSet::of(nodes.into_iter().map(NodeId)).unwrap() } } }
+    InSyncSet { generation, rev, insync: NodeSet::from_nodes(nodes.into_iter().map(NodeId)).unwrap() } } }
     prop_compose! { fn value()(epoch: u64, holder: u64, incarnation in incarnation_id(), copies in proptest::option::of(copies())) -> LeaseRecord {
     LeaseRecord { epoch: Epoch(epoch), holder: NodeId(holder), incarnation, copies: copies.unwrap_or_default() } } }
     prop_compose! { fn sent()(boot: u64, at: u64) -> SendTime { SendTime { boot, at } } }

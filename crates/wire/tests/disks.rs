@@ -16,7 +16,7 @@ use std::time::Duration;
 
 fn kept() -> StoredRegister {
     let value = LeaseRecord::lease_term(Epoch(5), NodeId(6), Incarnation { boot: 7, nonce: 8 });
-    let insync = NodeSet::of([NodeId(11), NodeId(12)]).unwrap();
+    let insync = NodeSet::from_nodes([NodeId(11), NodeId(12)]).unwrap();
     let value = LeaseRecord { copies: InSyncSet { generation: 9, rev: 10, insync }, ..value };
     let promised = Ballot { counter: 1, node: NodeId(2), nonce: 3 };
     let register = Register { promised, accepted: Some((Ballot { counter: 4, ..promised }, value)) };

@@ -31,7 +31,7 @@ fn value(epoch: u64) -> LeaseRecord {
 }
 
 fn with_copies(epoch: u64) -> LeaseRecord {
-    let insync = NodeSet::of([NodeId(70), NodeId(71)]).unwrap();
+    let insync = NodeSet::from_nodes([NodeId(70), NodeId(71)]).unwrap();
     LeaseRecord { copies: InSyncSet { generation: 60, rev: 61, insync }, ..value(epoch) }
 }
 

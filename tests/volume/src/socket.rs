@@ -104,7 +104,7 @@ impl World {
         let faults_on = self.faults_on;
         let others: Vec<usize> = (0..self.profile.nodes).filter(|other| *other != node).collect();
         let wants = others.into_iter().filter(|_| !faults_on || !self.rng.one_in(3)).collect::<Vec<_>>();
-        let set = NodeSet::of(wants.into_iter().chain([node]).map(id)).expect("few nodes");
+        let set = NodeSet::from_nodes(wants.into_iter().chain([node]).map(id)).expect("few nodes");
         let gone = self.faults_on && self.rng.one_in(10);
         let socket = &mut self.nodes[node].socket;
         socket.asked += 1;

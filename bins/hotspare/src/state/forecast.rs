@@ -58,8 +58,8 @@ fn settled(config: &Config, facts: &[GroupState], event: &WhatIf) -> BTreeMap<Gr
         let falls_back = !matches!(event, WhatIf::Switchover { .. }) && !remaining().any(|node| eligible(&node));
         let ready = remaining()
             .filter(|candidate| eligible(candidate) || falls_back && is_last_resort(candidate))
-            .map(|candidate| NodeId::of(&candidate.name));
-        let primary = primary.filter(|name| !lost_nodes(name)).map(NodeId::of);
+            .map(|candidate| NodeId::from_name(&candidate.name));
+        let primary = primary.filter(|name| !lost_nodes(name)).map(NodeId::from_name);
         (
             group.id,
             group.placement_rules(),

@@ -86,7 +86,7 @@ impl GroupDriver {
             failed,
             moved: moved.filter(|_| is_primary(condition)),
             catching_up: self.replicas.catching_up().map(|copy| ResyncReport {
-                node: NodeId::of(&copy.node),
+                node: NodeId::from_name(&copy.node),
                 percent: copy.percent,
                 left: copy.seconds_left.map(|seconds| Duration::from_secs(seconds.into())),
             }),
@@ -118,7 +118,7 @@ impl GroupDriver {
 
 fn recalled(last: &FailoverRecord) -> Option<TakeoverReport> {
     let ago = history::now().saturating_sub(Duration::from_millis(last.at_ms));
-    Some(TakeoverReport { from: NodeId::of(last.from.as_ref()?), ago, out: Duration::from_millis(last.out_ms?) })
+    Some(TakeoverReport { from: NodeId::from_name(last.from.as_ref()?), ago, out: Duration::from_millis(last.out_ms?) })
 }
 
 fn is_primary(condition: CandidateCondition) -> bool {

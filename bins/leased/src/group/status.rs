@@ -122,7 +122,7 @@ impl GroupDriver {
             refuses: voter.refuses,
         });
         let candidates = self.config.candidates.iter().map(|name| {
-            let id = NodeId::of(name);
+            let id = NodeId::from_name(name);
             let peer = status.peers.iter().find(|peer| peer.node == id);
             CandidateSummary {
                 name: name.clone(),

@@ -26,7 +26,7 @@ fn describe(config: &Config, event: Event) -> (&'static str, Priority, Option<No
             (message_id::VOLUME_SERVING, Notice, None, text)
         }
         Event::PromotionRefused { epoch, why } => {
-            let text = format!("cannot promote this replica in epoch {epoch}: {}", describe_unfit(why));
+            let text = format!("cannot promote this replica in epoch {epoch}: {}", describe_promotion_error(why));
             (message_id::VOLUME_REFUSED, Error, None, text)
         }
         Event::Frozen { peer } => (
@@ -150,7 +150,7 @@ fn describe_resize_error(config: &Config, why: ResizeError) -> String {
     }
 }
 
-fn describe_unfit(why: PromotionError) -> String {
+fn describe_promotion_error(why: PromotionError) -> String {
     match why {
         PromotionError::Inconsistent => "it is inconsistent, because its last resync did not finish".into(),
         PromotionError::LaterEpoch(epoch) => format!("it has seen the later epoch {epoch}"),

@@ -217,9 +217,9 @@ impl Backing {
         let geometry = content.geometry(self.capacity);
         for peer in 0..content.peer_count() {
             for page in 0..geometry.pages() {
-                let words = former.of(peer).iter().copied().chain(std::iter::repeat(0)).skip(page * PAGE_WORDS);
+                let words = former.for_peer(peer).iter().copied().chain(std::iter::repeat(0)).skip(page * PAGE_WORDS);
                 let sheet = layout::page(content.volume, peer, page, words.take(PAGE_WORDS));
-                let samples = if peer == 0 { former.samples.of(page) } else { Vec::new() };
+                let samples = if peer == 0 { former.samples.for_page(page) } else { Vec::new() };
                 let newest = &samples[samples.len().saturating_sub(layout::spare_words(&geometry, page))..];
                 let sheet = layout::with_samples(sheet, &geometry, page, newest);
                 self.write_meta(layout::page_at(&geometry, peer, page), &sheet)?;
@@ -368,7 +368,7 @@ mod tests {
             assert_eq!(backing.find(Some(noted)).unwrap(), Ok((7, content)), "the newer superblock wins");
             let bits = backing.bits(&content);
             assert_eq!(
-                (bits.count(0), bits.count(1), bits.of(0)[0]),
+                (bits.count(0), bits.count(1), bits.for_peer(0)[0]),
                 (2, 0, 6),
                 "old marks are kept and the new space is clean"
             );
@@ -438,7 +438,7 @@ mod tests {
             let mut backing = Backing::open(&place).unwrap();
             let length = backing.length(None);
             assert_eq!((length, backing.find(length).unwrap()), (Some(small), Ok((2, content))));
-            assert_eq!(backing.bits(&content).of(0)[0], 6);
+            assert_eq!(backing.bits(&content).for_peer(0)[0], 6);
             assert_eq!(backing.move_to_end(2, &content, length).unwrap(), (4, true));
             if cut_off {
                 std::fs::write(&metadata, &before).unwrap(); // simulate a crash before the rename
@@ -447,7 +447,7 @@ mod tests {
         let mut backing = Backing::open(&place).unwrap();
         assert_eq!((backing.length(None), backing.capacity), (Some(large), large));
         assert_eq!(backing.find(Some(large)).unwrap(), Ok((4, content)));
-        assert_eq!(backing.bits(&content).of(0)[0], 6);
+        assert_eq!(backing.bits(&content).for_peer(0)[0], 6);
         let last = Range { at: small - ALIGN as u64, len: ALIGN as u64 };
         assert!(backing.read(last).unwrap().bytes() == [7; ALIGN]);
     }

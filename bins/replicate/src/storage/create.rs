@@ -191,7 +191,7 @@ fn write_metadata(
     let failed = || Exit::IoErr.context(format!("{}: cannot write the metadata", backing.path().display()));
     let mut peers = [NodeId::default(); PEERS_MAX];
     let others = group.candidates.iter().filter(|name| **name != me.name);
-    peers.iter_mut().zip(others).for_each(|(peer, name)| *peer = NodeId::of(name));
+    peers.iter_mut().zip(others).for_each(|(peer, name)| *peer = NodeId::from_name(name));
     let failed = failed();
     let written = (|| {
         backing.begin()?; // an older replica may have had its metadata elsewhere
@@ -463,7 +463,7 @@ pub fn check_owner(
 /// # Errors
 /// Returns I/O errors from the disk.
 pub fn add_new_peers(backing: &Backing, content: &mut Superblock, group: &Group, me: &Node) -> io::Result<bool> {
-    let candidates: Vec<NodeId> = group.candidates.iter().map(|name| NodeId::of(name)).collect();
+    let candidates: Vec<NodeId> = group.candidates.iter().map(|name| NodeId::from_name(name)).collect();
     let before = *content;
     for newcomer in candidates.iter().filter(|node| **node != me.id && !before.peers.contains(node)) {
         let free = content.peers.iter().position(|peer| *peer == NodeId::default());
@@ -493,7 +493,7 @@ mod tests {
         };
         let content = Superblock {
             volume: 1,
-            node: NodeId::of("alpha"),
+            node: NodeId::from_name("alpha"),
             peers: [NodeId::default(); PEERS_MAX],
             size: BLOCK,
             block: BLOCK,
@@ -534,8 +534,8 @@ mod tests {
         file.as_file().set_len(4 << 20).unwrap();
         let backing = Backing::open(&internal_metadata(file.path())).unwrap();
         let mut peers = [NodeId::default(); PEERS_MAX];
-        peers[0] = NodeId::of("beta");
-        let (size, node) = (backing.capacity, NodeId::of("alpha"));
+        peers[0] = NodeId::from_name("beta");
+        let (size, node) = (backing.capacity, NodeId::from_name("alpha"));
         let (generation, min_epoch, past) = (1, Epoch(1), History::default());
         let (volume, block, whole) = (1, BLOCK, true);
         let mut content = Superblock {
@@ -563,12 +563,12 @@ mod tests {
         backing.write_meta(layout::page_at(&geometry, 1, 0), &equal).unwrap();
         let seen = |content: &Superblock| backing.bits(content).count(1);
         assert!(take(&mut content, "candidates \"alpha\" \"witness\" \"beta\""));
-        assert_eq!(content.peers[..2], [NodeId::of("beta"), NodeId::of("witness")]);
+        assert_eq!(content.peers[..2], [NodeId::from_name("beta"), NodeId::from_name("witness")]);
         assert_eq!(seen(&content), geometry.blocks(), "every block is dirty");
         content.peers[1..].fill(NodeId(99));
         content.peers[0] = NodeId(98);
         assert!(take(&mut content, "candidates \"alpha\" \"witness\" \"beta\""));
-        assert_eq!(content.peers[0], NodeId::of("witness"), "reuses a removed candidate's slot");
+        assert_eq!(content.peers[0], NodeId::from_name("witness"), "reuses a removed candidate's slot");
     }
 
     #[test]

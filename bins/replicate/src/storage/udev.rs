@@ -118,7 +118,7 @@ mod tests {
         };
         assert_eq!(found("alpha", &[&disk, &link]), None, "no replica exists yet");
         let backing = Backing::open(&internal_metadata(&disk)).unwrap();
-        let (volume, node) = (config.volume("data").unwrap().1.id, NodeId::of("alpha"));
+        let (volume, node) = (config.volume("data").unwrap().1.id, NodeId::from_name("alpha"));
         let (peers, size, min_epoch) = ([NodeId::default(); layout::PEERS_MAX], backing.capacity, Epoch(1));
         let (block, generation, whole, past) = (BLOCK, 1, true, Default::default());
         let content = Superblock {
@@ -145,7 +145,7 @@ mod tests {
         std::os::unix::fs::symlink(&disk, &link).unwrap();
         assert_eq!(found("alpha", &[&disk]), Some("data"));
         assert_eq!(found("beta", &[&disk]), None, "beta uses another disk");
-        let (at, bytes) = layout::superblock(3, &Superblock { node: NodeId::of("beta"), ..content });
+        let (at, bytes) = layout::superblock(3, &Superblock { node: NodeId::from_name("beta"), ..content });
         backing.write_meta(at, &bytes).unwrap();
         assert_eq!(found("alpha", &[&disk]), Some("data"), "a configured clone of beta's disk");
         fs::remove_file(&link).unwrap();

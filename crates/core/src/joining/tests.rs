@@ -23,7 +23,7 @@ fn knows(counter: u64, accepted: Option<u64>) -> Register {
 }
 
 fn hear(joining: &mut VoterJoin, from: u64, stage: JoinStage, register: Register) -> Option<JoinCommand> {
-    joining.on_recalled(NodeId(from), joining.round, (stage, register), from)
+    joining.on_recalled(NodeId(from), joining.round, stage, register, from)
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn one_that_lost_its_register_waits_and_hears_enough_peers() {
     let round = joining.round;
     joining.tick(at(80_000));
     assert_ne!(joining.round, round, "what was said before counts no more");
-    assert_eq!(joining.on_recalled(NodeId(2), round, (JoinStage::Joined, knows(9, Some(4))), 1), None);
+    assert_eq!(joining.on_recalled(NodeId(2), round, JoinStage::Joined, knows(9, Some(4)), 1), None);
     assert_eq!(hear(&mut joining, 2, JoinStage::Joined, knows(9, Some(4))), None, "one of two is not enough");
     let joined = hear(&mut joining, 3, JoinStage::Joined, knows(5, Some(5)));
     // The highest promise, and the value accepted under the highest ballot.
@@ -88,7 +88,7 @@ fn enough_meets_every_majority() {
 fn strangers_and_old_rounds_are_not_heard() {
     let mut joining = fresh();
     assert_eq!(hear(&mut joining, 9, JoinStage::Fresh, Register::default()), None);
-    assert_eq!(joining.on_recalled(NodeId(2), 1, (JoinStage::Fresh, Register::default()), 1), None);
+    assert_eq!(joining.on_recalled(NodeId(2), 1, JoinStage::Fresh, Register::default(), 1), None);
     assert_eq!(joining.silent().count(), 2);
 }
 

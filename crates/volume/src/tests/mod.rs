@@ -244,7 +244,7 @@ impl Harness {
     }
 
     fn sets(&mut self, epoch: u64, acks: &[NodeId], chosen: &[NodeId]) {
-        let set = |nodes: &[NodeId]| NodeSet::of(nodes.iter().copied()).expect("few");
+        let set = |nodes: &[NodeId]| NodeSet::from_nodes(nodes.iter().copied()).expect("few");
         let node = if self.copies[&A].status().primary == Some(Epoch(epoch)) { A } else { B };
         let (acks, chosen) = (set(acks), set(chosen));
         self.reported = Some((acks, chosen));

@@ -4,7 +4,7 @@ use super::*;
 use crate::history::{Incarnations, ReplicaProgress};
 
 fn set(nodes: &[NodeId]) -> NodeSet {
-    NodeSet::of(nodes.iter().copied()).unwrap()
+    NodeSet::from_nodes(nodes.iter().copied()).unwrap()
 }
 
 /// Writes data and waits until both replicas know that it is durable.

@@ -3,7 +3,7 @@
 use super::*;
 
 fn set(nodes: &[NodeId]) -> NodeSet {
-    NodeSet::of(nodes.iter().copied()).unwrap()
+    NodeSet::from_nodes(nodes.iter().copied()).unwrap()
 }
 
 fn digested(harness: &Harness, node: NodeId, at: u64) -> bool {

@@ -31,9 +31,9 @@ pub fn simulate(
     destination: Option<NodeId>,
     trigger: Option<Input>,
 ) -> Outcome {
-    let ids = |names: &[String]| names.iter().map(|name| NodeId::of(name)).collect::<Vec<_>>();
+    let ids = |names: &[String]| names.iter().map(|name| NodeId::from_name(name)).collect::<Vec<_>>();
     let group = facts.group;
-    let (mut candidates, first) = (ids(&group.candidates), NodeId::of(primary));
+    let (mut candidates, first) = (ids(&group.candidates), NodeId::from_name(primary));
     candidates.sort_by_key(|id| Some(*id) != destination);
     // A node's arbiter and lease client can fail independently, so they get separate IDs.
     let vote_of = |node: NodeId| NodeId(!node.0);
@@ -44,15 +44,16 @@ pub fn simulate(
     let mut cluster = VirtualCluster::with_voters(voters, configs.collect());
     if let Some(answering) = facts.primary().and_then(|candidate| candidate.voters.as_ref()) {
         let silent = config.voters.iter().filter(|voter| !answering.contains(voter) && *voter != primary);
-        cluster.partitioned.extend(silent.map(|name| vote_of(NodeId::of(name))));
+        cluster.partitioned.extend(silent.map(|name| vote_of(NodeId::from_name(name))));
     }
     cluster.input(first, Input::Standby(true));
     cluster.run(TIME_LIMIT_MS);
     let eligible = |candidate: &&CandidateState| {
-        candidate.condition == Some(CandidateCondition::Ready) || destination == Some(NodeId::of(&candidate.name))
+        candidate.condition == Some(CandidateCondition::Ready)
+            || destination == Some(NodeId::from_name(&candidate.name))
     };
     for candidate in facts.candidates.iter().filter(|candidate| eligible(candidate) && candidate.name != primary) {
-        cluster.input(NodeId::of(&candidate.name), Input::Standby(true));
+        cluster.input(NodeId::from_name(&candidate.name), Input::Standby(true));
     }
     if facts.candidates.iter().any(|candidate| candidate.paused) {
         cluster.input(first, Input::Pause(true));

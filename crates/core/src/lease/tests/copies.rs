@@ -6,7 +6,7 @@ use crate::message::ToVoter;
 use crate::{Checkpoint, Epoch, InSyncSet, NodeId, NodeSet};
 
 fn set(nodes: &[NodeId]) -> NodeSet {
-    NodeSet::of(nodes.iter().copied()).unwrap()
+    NodeSet::from_nodes(nodes.iter().copied()).unwrap()
 }
 
 /// Data that was created on A.

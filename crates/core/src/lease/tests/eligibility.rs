@@ -54,7 +54,7 @@ fn replicated() -> VirtualCluster {
         config.data = Some(ReplicaState { is_initial: config.me == A, promotable: true })
     });
     cluster.run(2000);
-    cluster.input(A, Input::InSync(NodeSet::of([A, B]).unwrap()));
+    cluster.input(A, Input::InSync(NodeSet::from_nodes([A, B]).unwrap()));
     cluster.run(1000);
     assert!(cluster.status(A).peers[0].ready);
     cluster

@@ -8,7 +8,7 @@ use crate::message::FenceProof;
 use std::time::Duration;
 
 fn all() -> NodeSet {
-    NodeSet::of([A, B, C]).unwrap()
+    NodeSet::from_nodes([A, B, C]).unwrap()
 }
 
 fn armed(config: &mut LeaseConfig) {
