@@ -72,7 +72,7 @@ fn open(args: &Args) -> Result<Vec<ClusterVoter>, Failure> {
             Err(failure) => return Err(failure),
         }
     }
-    if clusters.is_empty() { Err(first.expect("every file has failed")) } else { Ok(clusters) }
+    if clusters.is_empty() { Err(first.expect("at least one configuration failed to load")) } else { Ok(clusters) }
 }
 
 async fn serve(mut clusters: Vec<ClusterVoter>) -> Result<Exit, Failure> {

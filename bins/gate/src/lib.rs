@@ -246,7 +246,7 @@ impl JournalObserver {
 
 impl GuardObserver for JournalObserver {
     fn begin_stop(&mut self, term: &LeaseTerm) {
-        let what = "the lease was not renewed within 8/12 of its duration; removed the addresses";
+        let what = "the lease was not renewed within two thirds of its duration; removed the addresses";
         self.record(message_id::GATE_BEGIN_STOP, Priority::Warning, what, term);
     }
 

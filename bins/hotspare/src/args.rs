@@ -14,7 +14,7 @@ use std::time::Duration;
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Monitoring", &["status", "health", "events", "timeline", "metrics", "notify"]),
     ("Operation", &["switchover", "pause", "resume", "out", "back", "maintenance"]),
-    ("Configuration", &["check", "push", "apply", "config", "explain"]),
+    ("Configuration", &["check", "push", "apply", "explain"]),
     ("Nodes", &["setup", "add-node", "remove-node", "replace-node", "dissolve"]),
     ("Volumes", &["volume", "replace-peer"]),
     ("Testing and recovery", &["doctor", "what-if", "drill", "force"]),

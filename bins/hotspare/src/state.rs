@@ -2,6 +2,6 @@
 
 pub mod assessment;
 pub mod forecast;
-mod legacy;
+pub mod legacy;
 pub mod snapshot;
 pub mod timeline;

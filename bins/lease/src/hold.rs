@@ -161,7 +161,7 @@ fn ask(
         Ok(ControlReply::Error { reason, .. }) => Err(Failure::new(Exit::Usage, reason)),
         Err(ControlError::HungUp | ControlError::Lost(_)) => Ok(None),
         Err(error) => Err(Failure::new(Exit::Unavailable, error)),
-        Ok(other) => Err(Failure::new(Exit::Protocol, format!("unexpected answer {other:?}"))),
+        Ok(other) => Err(Failure::new(Exit::Protocol, format!("unexpected reply {other:?}"))),
     }
 }
 

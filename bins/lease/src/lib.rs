@@ -43,7 +43,7 @@ fn call(ask: &ControlRequest, what: &str, most: Duration) -> Result<ControlReply
     };
     let mut client = Client::leased().map_err(failure)?;
     let sent = client.send(ask);
-    let waits = || eprintln!("hotspare-lease: waiting for {what}, {} s at most", most.as_secs());
+    let waits = || eprintln!("hotspare-lease: waiting for {what} (timeout {} s)", most.as_secs());
     client.wait(most, waits).map_err(failure)?;
     client.receive().map_err(|error| failure(sent.err().unwrap_or(error)))
 }
@@ -52,12 +52,12 @@ fn group_status(group: &str) -> Result<(String, GroupStatus), Failure> {
     let status = match call(&ControlRequest::Status, "hotspare-leased", REPLY_TIMEOUT)? {
         ControlReply::Status(status) => status,
         ControlReply::Refused { reason, .. } => return Err(Failure::new(Exit::TempFail, format!("refused: {reason}"))),
-        other => return Err(Failure::new(Exit::Protocol, format!("unexpected answer {other:?}"))),
+        other => return Err(Failure::new(Exit::Protocol, format!("unexpected reply {other:?}"))),
     };
     let known: Vec<_> = status.groups.iter().map(|group| group.name.clone()).collect();
     match status.groups.into_iter().find(|known| known.name == group) {
         Some(found) => Ok((status.node, found)),
-        None => Err(Failure::new(Exit::Usage, format!("no group \"{group}\" here (available: {})", known.join(", ")))),
+        None => Err(Failure::new(Exit::Usage, format!("unknown group \"{group}\" (available: {})", known.join(", ")))),
     }
 }
 
@@ -107,6 +107,6 @@ fn release(group: String) -> Result<Exit, Failure> {
         ControlReply::Error { reason, denied } => {
             Err(Failure::new(if denied { Exit::NoPerm } else { Exit::Usage }, reason))
         }
-        other => Err(Failure::new(Exit::Protocol, format!("unexpected answer {other:?}"))),
+        other => Err(Failure::new(Exit::Protocol, format!("unexpected reply {other:?}"))),
     }
 }

@@ -33,7 +33,7 @@ pub async fn check(
         }
         pending_checks.remove(&group);
         if failed.is_empty() {
-            tracing::info!("{name}: no unit of the role has failed meanwhile");
+            tracing::info!("{name}: no unit of the group is in the failed state");
         } else {
             let failed = failed.join(", ");
             tracing::warn!("{name}: {failed} failed and has not been restarted");

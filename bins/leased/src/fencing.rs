@@ -87,7 +87,7 @@ impl Daemon {
         self.fencing.running.retain(|other| other.caller != caller);
         self.fencing.running.push(action);
         Ok(match names.is_empty() {
-            true => format!("no group waits for {name} here"),
+            true => format!("no group on this node is waiting for {name} to be fenced"),
             false => format!("fencing applies to {}", names.join(", ")),
         })
     }

@@ -343,7 +343,7 @@ impl GroupDriver {
         if !on {
             order.clear();
         } else if let Err(error) = order.set() {
-            tracing::error!("{error}; the role cannot be started or stopped from here");
+            tracing::error!("{error}; this node cannot change its role");
         }
     }
 
@@ -379,13 +379,13 @@ impl GroupDriver {
         };
         if hold != self.config.is_lock() {
             return refuse(if hold {
-                "this group is driven by its units: use `systemctl start` on its primary target, or `hotspare switchover`"
+                "this group has units and is not a lock; to move it, see `hotspare switchover --help`"
             } else {
-                "this group is a lock without units; acquire it with `hotspare-lease hold`"
+                "this group is a lock without units; to acquire it, see `hotspare-lease hold --help`"
             });
         }
         if self.gate.is_some() || self.lease.is_claimed() {
-            return refuse("the lease of this group is in use on this node already");
+            return refuse("the lease of this group is already in use on this node");
         }
         let held = self.lease_term.filter(|lease_term| lease_term.held && self.lease.phase() == PhaseName::Held);
         if let Some(lease_term) = held {
@@ -408,7 +408,7 @@ impl GroupDriver {
             return refuse(hotspare_local::OUT);
         }
         if self.full {
-            return refuse("no room here: this node is at its `room` limit");
+            return refuse("this node is at its `room` limit");
         }
         let id = self.request(PendingReply { caller, answer, gate: true });
         vec![Input::GateWaiting(true), Input::Request(Request { id, to: None, ask })]
@@ -546,7 +546,7 @@ impl GroupDriver {
             return None;
         }
         if full && self.lease.phase() == PhaseName::Held {
-            tracing::warn!("{}: no room here: stopping for a group with a higher priority", self.config.name);
+            tracing::warn!("{}: stopping to make room for a group with a higher priority", self.config.name);
             self.set_trigger("yield", true);
         }
         Some(self.standby_input())

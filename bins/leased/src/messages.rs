@@ -209,8 +209,8 @@ impl MessageContext<'_> {
             }
             StopReason::Deposed { by } => format!("{} holds a later epoch", self.name(by)),
             StopReason::Asked { to } => format!("an operator requested a switchover to {}", self.name(to)),
-            StopReason::Stopped => "the role was stopped here".into(),
-            StopReason::GateDied => "the gate died".into(),
+            StopReason::Stopped => "the primary target was stopped on this node".into(),
+            StopReason::GateDied => "the gate exited unexpectedly".into(),
             StopReason::GateExpired => "the lease expired at the gate".into(),
             StopReason::Unclaimed => "the role did not start".into(),
             StopReason::ServiceFailed => {
@@ -244,7 +244,7 @@ impl MessageContext<'_> {
             Verdict::Held(epoch) => format!("this node is primary in epoch {epoch}"),
             Verdict::HandedTo(node) => format!("{} is now primary", self.name(node)),
             Verdict::NoQuorum { answering, voters } => {
-                format!("no quorum: only {answering} of {voters} voters answer this node")
+                format!("no quorum: only {answering} of {voters} voters are reachable from this node")
             }
             Verdict::FlushFailed(node) => format!(
                 "{0} cannot flush its volumes and stays primary\nOn {0}, run: journalctl -u 'hotspare-volume@*'",
@@ -252,10 +252,7 @@ impl MessageContext<'_> {
             ),
             Verdict::HolderBusy(node) => format!("{} is in the middle of a role change; try again", self.name(node)),
             Verdict::HolderSilent(node) => {
-                format!(
-                    "{} holds the lease and does not answer; it may be cut off from this node only",
-                    self.name(node)
-                )
+                format!("{} holds the lease but is unreachable from this node", self.name(node))
             }
             Verdict::NotReady(node) => format!("{} is not eligible (see `hotspare status` there)", self.name(node)),
             Verdict::NotStandby => format!("this node is not a standby; run `{me_standby}`"),
@@ -266,7 +263,7 @@ impl MessageContext<'_> {
                 format!("{} is already primary; {}", self.name(node), hotspare_local::OTHER_VOTERS)
             }
             Verdict::Lost => "the primary lost its lease during the switchover; automatic failover follows".into(),
-            Verdict::TimedOut => "the holder did not finish stopping its services in time".into(),
+            Verdict::TimedOut => "the primary did not finish stopping its services in time".into(),
         }
     }
 }

@@ -44,7 +44,7 @@ impl Daemon {
                 }
             }
             Call::Request { root: false, ask, answer, .. } if !matches!(ask, ControlRequest::Status) => {
-                let reason = "only root may do this".into();
+                let reason = "only root can run this command".into();
                 let _ = answer.try_send(ControlReply::Error { reason, denied: true });
             }
             Call::Request { caller, ask, answer, .. } => self.ask(caller, ask, answer, out),
@@ -115,9 +115,7 @@ impl Daemon {
         let inputs = match self.groups.get_mut(&id) {
             None => Err(error(format!("this node is not a candidate of group \"{group}\" (its groups: {known})"))),
             Some(_) if locks >= LOCKS_MAX && matches!(asked, GroupRequest::Attach { wait: true, .. }) => {
-                let reason = format!(
-                    "{locks} commands hold or wait for locks on this node already: try again when some have ended"
-                );
+                let reason = format!("too many lock requests on this node ({locks}); try again later");
                 Err(ControlReply::Refused { reason, retry: true })
             }
             Some(run) => run.ask(asked, &self.me, caller, &answer),

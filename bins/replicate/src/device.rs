@@ -452,7 +452,7 @@ impl DeviceServer {
         self.send(RelayCommand::Revoke(count));
         let failed = counted.recv_timeout(REVOKE_TIMEOUT).unwrap_or(0); // an exited relay has nothing pending
         if failed > 0 {
-            tracing::warn!("{}: I/O revoked, failing {failed} pending requests", self.volume);
+            tracing::warn!("{}: stopped serving I/O, failing {failed} pending requests", self.volume);
         }
     }
 

@@ -172,7 +172,7 @@ impl Engine {
             lease_requests,
             publisher,
         } = parts;
-        let last_event = if volume.status().restored { log::rollback_advice() } else { "started".into() };
+        let last_event = if volume.status().restored { log::rollback_advice(&name) } else { "started".into() };
         Engine {
             config,
             group,

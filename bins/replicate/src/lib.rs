@@ -323,7 +323,7 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
         lease_requests,
         publisher,
     });
-    notify::ready("running as a secondary");
+    notify::ready("running as a standby");
     engine.run(&poll, &events);
     if engine.disk_jobs == 0
         && let Err(error) = fingerprint::record(engine.disk.backing(), &spec.name)

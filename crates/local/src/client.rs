@@ -20,7 +20,7 @@ const NOTICE_DELAY: Duration = Duration::from_secs(1);
 pub enum ControlError {
     #[error("{daemon} is not running here ({path}: {source}); start it with: systemctl start {daemon}.service")]
     Absent { daemon: &'static str, path: String, source: io::Error },
-    #[error("only root may do this ({path}: {source})")]
+    #[error("only root can run this command ({path}: {source})")]
     Denied { path: String, source: io::Error },
     #[error(
         "{daemon} is running but accepted no connection for {SEND_TIMEOUT_SECS} s ({path}): systemctl status {daemon}.service"

@@ -30,7 +30,7 @@ with subtest("leased killed on the primary: it takes its lease up again and noth
 with subtest("the gate killed on the primary: the role moves, in order"):
     alpha.succeed("systemctl kill -s KILL cluster-lease.service")
     leads(beta, alpha)
-    assert "the gate died" in alpha.succeed("hotspare events")
+    assert "the gate exited unexpectedly" in alpha.succeed("hotspare events")
 
 with subtest("both killed on the primary"):
     beta.succeed("systemctl kill -s KILL cluster-lease.service hotspare-leased.service")

@@ -19,7 +19,7 @@ with subtest("back again: standby"):
 
 with subtest("it was handed over, and the client saw the nodes in turn"):
     said = alpha.succeed("hotspare events")
-    assert "handed over to beta, which is primary in epoch 2: the role was stopped here" in said, said
+    assert "handed over to beta, which is primary in epoch 2: the primary target was stopped on this node" in said, said
     client.succeed("systemctl stop watcher")
     seen = json.loads(client.succeed("cat /tmp/seen"))
     log.info(f"outage seen by the client: {seen['outage_ms']:.0f} ms")

@@ -38,7 +38,7 @@ with subtest("an operator stops the role: it is told as that, and not as a servi
     alpha.wait_until_succeeds("hotspare status --json | jq -e 'all(.groups[0].voters[]; .answering and .silent_ms < 400)'")  # or beta's return is the last news
     alpha.succeed("systemctl start cluster-standby.target")
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'standby: automatic failover is paused (hotspare resume)$'")
-    alpha.succeed("(hotspare status -v || true) | grep 'last .*: the role was stopped here$'")
+    alpha.succeed("(hotspare status -v || true) | grep 'last .*: the primary target was stopped on this node$'")
     alpha.succeed("hotspare switchover --to alpha")
     alpha.wait_for_unit("cluster-up.service")
 
@@ -83,7 +83,7 @@ with subtest("resumed, the group moves; mended meanwhile, it would not have"):
     beta.succeed("hotspare pause; systemctl kill -s KILL --kill-whom=main nginx.service")
     beta.wait_until_succeeds(f"systemctl show -P MainPID nginx.service | grep -vx {main}")
     beta.execute("systemctl reset-failed nginx.service; systemctl start nginx.service")
-    looked = "(journalctl --no-pager -o cat -u hotspare-leased.service | grep -c 'default: no unit of the role has failed' || true)"
+    looked = "(journalctl --no-pager -o cat -u hotspare-leased.service | grep -c 'default: no unit of the group is in the failed state' || true)"
     before = int(beta.succeed(looked))
     beta.succeed("hotspare resume")
     beta.wait_until_succeeds(f"{looked} | grep -x {before + 1}")

@@ -46,7 +46,7 @@ with subtest("lost is told from never held, and the whole process tree is dead i
 
 with subtest("a group with units is not for scripts, and only root may"):
     status, said = alpha.execute("hotspare-lease hold default -- true")
-    assert status == 75 and "driven by its units" in said, said
+    assert status == 75 and "is not a lock" in said, said
     status, said = alpha.execute("setpriv --reuid=hotspare --clear-groups hotspare switchover")
     assert status == 77 and "only root" in said, said
 

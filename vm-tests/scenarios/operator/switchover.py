@@ -68,7 +68,7 @@ with subtest("on a minority: refused with a reason, and with switchover nothing 
     alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'NO QUORUM'")
     status, said = alpha.execute("hotspare switchover")
     t.assertEqual(status, 75)
-    assert "no quorum: only 1 of 3 voters answer this node" in said, said
+    assert "no quorum: only 1 of 3 voters are reachable from this node" in said, said
     t.assertEqual(alpha.get_unit_property("keeper.service", "MainPID"), keeper)
     alpha.require_unit_state("cluster-standby.target")
 

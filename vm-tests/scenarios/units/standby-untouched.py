@@ -68,7 +68,7 @@ with subtest("started past the gate, or left behind by a stop: found within seco
     beta.succeed("systemctl reset-failed nginx.service; printf 'Slice=system.slice\\nRestart=always\\n' >> /run/systemd/system/nginx.service.d/90-past.conf")
     beta.succeed("systemctl daemon-reload; systemctl start nginx.service")
     beta.wait_until_fails("pgrep -x nginx", timeout=10)
-    beta.succeed("(hotspare status -v || true) | grep 'nginx.service ran here without the role'")
+    beta.succeed("(hotspare status -v || true) | grep 'nginx.service, which was running without the primary role'")
     beta.succeed("(hotspare doctor || true) | grep 'stopped nginx.service because'")
     beta.succeed("printf '[Unit]\\nConditionPathExists=\\nAssertPathExists=\\n[Service]\\nSlice=system.slice\\nKillMode=process\\nExecStartPost=/bin/sh -c \"setsid sleep 4321 & true\"\\n' > /run/systemd/system/nginx.service.d/90-past.conf")
     beta.succeed("systemctl daemon-reload; systemctl start nginx.service; systemctl stop nginx.service")

@@ -98,7 +98,7 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
             let message = format!(
                 "cannot change the voters from {} to {}: the old and new majorities might not overlap\nReplace a \
              machine under its old name (hotspare-arbiter(8), REPLACING A VOTER), or stop the whole cluster first \
-             (hotspare-arbiter(8), OTHER VOTERS).",
+             (hotspare-arbiter(8), VOTER LISTS).",
                 before.join(", "),
                 after.join(", ")
             );

@@ -99,7 +99,7 @@ fn refusals(before: &Config, after: &Config, me: &str, status: Option<&NodeStatu
     if before.cluster == after.cluster && !refused && !is_safe_voter_change(voters, &wanted, after) {
         lines.push(format!(
             "cannot change the voters from {} to {}: the old and new majorities might not overlap \
-             (hotspare-arbiter(8), OTHER VOTERS)",
+             (hotspare-arbiter(8), VOTER LISTS)",
             voters.join(", "),
             wanted.join(", ")
         ));
@@ -202,6 +202,6 @@ mod tests {
     #[test]
     fn voter_changes_are_refused_on_every_node() {
         let fewer = TEXT.replace("voters \"alpha\" \"beta\" \"witness\"", "voters \"alpha\"");
-        assert!(refused(&fewer, &[]).contains("OTHER VOTERS"));
+        assert!(refused(&fewer, &[]).contains("VOTER LISTS"));
     }
 }

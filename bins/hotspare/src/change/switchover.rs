@@ -53,7 +53,7 @@ fn progress(group: &str, reply: ControlReply) -> Progress {
             "starting" if units.is_empty() => Progress::Starting(format!("{group} is starting")),
             "starting" => Progress::Starting(format!("waiting for {units} on {node}")),
             "failed" => {
-                let unit = units.split([' ', ',', ':']).next().filter(|word| word.contains('.'));
+                let unit = crate::state::legacy::failed_unit(&units).map(hotspare_daemon::shell_quote);
                 let command = unit.map_or("hotspare events".into(), |unit| format!("journalctl -u {unit}"));
                 let why = if units.is_empty() { "the lease was lost during startup" } else { &units };
                 let message = format!("{group} failed to start: {why}\nFor details, run on {node}: {command}");

@@ -35,7 +35,7 @@ pub fn explain(config: &Config) -> String {
             (table.quarantine(), "quarantine of a voter after a reboot"),
             (table.address_lifetime(), "lifetime of an address that is not renewed"),
             (group.boot_grace, "at cold start, time that other candidates wait for the preferred one"),
-            (group.hold_down, "back-off of a node after it was asked to hand over"),
+            (group.hold_down, "backoff of a node after it was asked to hand over"),
         ];
         for (span, what) in rest {
             let _ = writeln!(text, "  {:>9}  {what}", ms(span));

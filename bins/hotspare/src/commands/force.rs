@@ -205,7 +205,10 @@ fn check_replicas(seen: &hotspare_local::GroupStatus, name: &str, me: &str, rest
         return Err(refusal(format!("{holder} is primary for {} and has the current data", seen.name)));
     }
     if !seen.quorum {
-        return Err(refusal(format!("{} has no quorum\nUse `hotspare force --lost` first.", seen.name)));
+        return Err(refusal(format!(
+            "{} has no quorum\nDeclare the lost voters with --lost first (see `hotspare force --help`).",
+            seen.name
+        )));
     }
     if !restored && (seen.copies.is_empty() || seen.copies.iter().any(|copy| copy == me)) {
         return Err(refusal(format!(

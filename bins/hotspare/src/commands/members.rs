@@ -48,7 +48,7 @@ pub fn add(name: &str, yes: bool) -> Result<Exit, Failure> {
     }
     if let Some((_, volume)) = config.volumes().next() {
         return Err(usage_error(format!(
-            "cannot add {name}: it needs a replica of volume {}\nUse `hotspare volume replace-peer`.",
+            "cannot add {name}: it needs a replica of volume {}\nTo move a replica to it, see `hotspare replace-peer --help`.",
             volume.name
         )));
     }
@@ -65,7 +65,7 @@ pub fn add(name: &str, yes: bool) -> Result<Exit, Failure> {
         return Err(Failure::new(
             Exit::No,
             format!(
-                "{name} already belongs to a cluster\nUse `hotspare dissolve` or `hotspare remove-node` there first."
+                "{name} already belongs to a cluster\nRun `hotspare dissolve` there, or `hotspare remove-node {name}` on another node of that cluster."
             ),
         ));
     }
@@ -153,8 +153,10 @@ pub fn remove(name: &str, yes: bool) -> Result<Exit, Failure> {
         return Err(usage_error(format!("the cluster has no node {name}")));
     }
     if config.voters.iter().any(|voter| voter == name) {
-        let help = "Voters can change only while the cluster is stopped (hotspare-arbiter(8), OTHER VOTERS). To replace \
-             its machine, use `hotspare replace-node`.";
+        let help = format!(
+            "Voters can change only while the cluster is stopped (hotspare-arbiter(8), VOTER LISTS). To replace \
+             its machine, run: hotspare replace-node {name}"
+        );
         return Err(usage_error(format!("cannot remove {name}: it is a voter\n{help}")));
     }
     if let Some(group) = config.groups_of(name).find(|group| group.candidates.len() < 3 || !group.volumes.is_empty()) {

@@ -36,9 +36,9 @@ pub fn run(on: bool, name: Option<&str>) -> Result<Exit, Failure> {
         if owns_pause && flags.len() == 1 {
             set_paused(false)?;
         }
-        say!("{} has left maintenance mode", group.name);
+        say!("{} has left storage maintenance mode", group.name);
     } else {
-        say!("{} is not in maintenance mode on this node", group.name);
+        say!("{} is not in storage maintenance mode on this node", group.name);
     }
     Ok(Exit::Done)
 }
@@ -74,7 +74,7 @@ fn enter(group: &Group, was_paused: bool, owns_pause: bool) -> Result<(), Failur
     units.retain(|unit| !devices.contains(unit) && !role.contains(unit));
     control_units("stop", &units)?;
     control_units("start", &devices)?;
-    say!("{} is in maintenance mode: its services are stopped and failover is paused", group.name);
+    say!("{} is in storage maintenance mode: its services are stopped and failover is paused", group.name);
     let volumes = group.volumes.iter().map(|volume| Path::new("/dev/hotspare").join(&volume.name));
     for device in volumes.chain(group.shared.iter().map(|disk| disk.device.clone())).filter(|device| device.exists()) {
         say!("  {} is available", device.display());

@@ -419,9 +419,9 @@ impl CandidateState {
 }
 
 impl UnitFailure {
-    /// Returns the name of the failed unit. For a unit, every release sends `what` as `UNIT` or `UNIT (RESULT)`.
+    /// Returns the name of the failed unit.
     fn unit(&self) -> Option<&str> {
-        self.what.split(' ').next().filter(|unit| unit.contains('.'))
+        legacy::failed_unit(&self.what)
     }
 
     /// Returns the failed unit or resource, for display.

@@ -1,5 +1,5 @@
 //! Recovers structured data from the text that earlier releases send. These formats are frozen, and they are read only
-//! when the structured field is absent.
+//! when there is no structured field.
 
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_local::health::NOT_WELL;
@@ -21,6 +21,12 @@ pub fn reasons(condition: Option<CandidateCondition>, state: &str) -> Vec<Reason
     };
     let health = health.map(|text| Reason::new(Cause::Unhealthy, text));
     cause.map(|cause| Reason::new(cause, state)).into_iter().chain(health).collect()
+}
+
+/// Extracts the unit from a failure report. Every release sends `UNIT`, `UNIT (RESULT)` or `UNIT: DETAILS`, and a
+/// failure that is not a unit's has no dot in its first word.
+pub fn failed_unit(what: &str) -> Option<&str> {
+    what.split([' ', ',']).next().map(|unit| unit.trim_end_matches(':')).filter(|unit| unit.contains('.'))
 }
 
 /// Derives `HOTSPARE_SILENT_USEC` from the `HOTSPARE_REASON` of a heartbeat record.

@@ -81,14 +81,12 @@ impl GroupDriver {
         add(Cause::Out, self.out.then(|| hotspare_local::OUT.into()));
         if is_standby(status.phase) {
             add(Cause::Paused, status.paused.then(|| "automatic failover is paused (hotspare resume)".into()));
-            let limit = "reached the hourly failover limit; waiting for an operator (hotspare switchover)";
-            add(Cause::TooManyFailovers, status.too_many_moves.then(|| limit.into()));
+            let limit = "reached the hourly failover limit; waiting for an operator";
+            let command = || format!("hotspare switchover {}", self.config.name);
+            add(Cause::TooManyFailovers, status.too_many_moves.then(|| format!("{limit} ({})", command())));
             let stale = "systemd has not yet generated the units for the active configuration";
             add(Cause::StaleUnits, self.stale.then(|| format!("{stale} (systemctl start hotspare-refresh.service)")));
-            add(
-                Cause::Full,
-                self.full.then(|| "no room here: already primary for as many groups as `room` allows".into()),
-            );
+            add(Cause::Full, self.full.then(|| "no room: already primary for as many groups as `room` allows".into()));
             let prepared = self.config.is_lock() || status.expects || self.has_prerequisites();
             add(Cause::NotStandby, (!prepared).then(|| self.standby_problem()));
             add(

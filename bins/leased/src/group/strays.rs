@@ -102,7 +102,7 @@ impl GroupDriver {
             return false;
         }
         if !open && !self.strays.has_just_ended(now) {
-            self.why = format!("{} ran here without the role: stopped", list(&units));
+            self.why = format!("stopped {}, which was running without the primary role", list(&units));
         }
         self.strays.asked = Some((open, units, now));
         true
@@ -134,7 +134,9 @@ impl GroupDriver {
     /// Describes maintenance mode, if the group is in it on this node.
     pub(super) fn maintenance(&self) -> Option<String> {
         let name = &self.config.name;
-        file(name, "maintenance").exists().then(|| format!("in maintenance mode (hotspare maintenance off {name})"))
+        file(name, "maintenance")
+            .exists()
+            .then(|| format!("in storage maintenance mode (hotspare maintenance off {name})"))
     }
 
     /// Describes stray units for `status`.

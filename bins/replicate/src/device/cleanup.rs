@@ -14,7 +14,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 pub fn remove_leftovers(volume: &Volume) -> Option<String> {
     let leftovers: Vec<String> =
         kernel::retired(&volume.name, volume.id).iter().flat_map(teardown::tear_down).collect();
-    leftovers.first().map(|leftover| format!("volume {} has leftovers: {leftover}", volume.name))
+    leftovers
+        .first()
+        .map(|leftover| format!("volume {} is still in use from an earlier lease term: {leftover}", volume.name))
 }
 
 /// Retries until nothing stands in the way of a takeover.

@@ -7,14 +7,14 @@ use hotspare_volume::{Event, PromotionError, ResizeError, SessionRefusal};
 
 /// Logs `event` and returns the message.
 pub fn log_event(config: &Config, group: &str, volume: &str, event: Event) -> String {
-    let (id, priority, peer, message) = describe(config, event);
+    let (id, priority, peer, message) = describe(config, volume, event);
     let mut fields = vec![("GROUP", group.to_owned()), ("VOLUME", volume.to_owned()), ("REASON", message.clone())];
     fields.extend(peer.map(|peer| ("PEER", config.node_name(peer).to_owned())));
     record(id, priority, format!("volume {volume}: {message}"), &fields);
     message
 }
 
-fn describe(config: &Config, event: Event) -> (&'static str, Priority, Option<NodeId>, String) {
+fn describe(config: &Config, volume: &str, event: Event) -> (&'static str, Priority, Option<NodeId>, String) {
     use Priority::{Error, Info, Notice, Warning};
     let name = |node| config.node_name(node);
     match event {
@@ -26,7 +26,8 @@ fn describe(config: &Config, event: Event) -> (&'static str, Priority, Option<No
             (message_id::VOLUME_SERVING, Notice, None, text)
         }
         Event::PromotionRefused { epoch, why } => {
-            let text = format!("cannot promote this replica in epoch {epoch}: {}", describe_promotion_error(why));
+            let text =
+                format!("cannot promote this replica in epoch {epoch}: {}", describe_promotion_error(volume, why));
             (message_id::VOLUME_REFUSED, Error, None, text)
         }
         Event::Frozen { peer } => (
@@ -50,7 +51,7 @@ fn describe(config: &Config, event: Event) -> (&'static str, Priority, Option<No
             (message_id::REPLICA_JOINED, Notice, Some(peer), format!("the replica on {} is up to date", name(peer)))
         }
         Event::Refused { peer, why } => {
-            let text = format!("the replica on {} refused replication: {}", name(peer), describe_refusal(why));
+            let text = format!("the replica on {} refused replication: {}", name(peer), describe_refusal(volume, why));
             (message_id::REPLICA_REFUSED, Error, Some(peer), text)
         }
         Event::TooSlow { peer } => {
@@ -68,11 +69,11 @@ fn describe(config: &Config, event: Event) -> (&'static str, Priority, Option<No
         }
         Event::Deposed { by } => (message_id::VOLUME_ENDED, Warning, None, format!("superseded by epoch {by}")),
         Event::IoShutDown { requests } => {
-            let text = format!("I/O revoked: failing {requests} pending requests and all further ones");
+            let text = format!("stopped serving I/O: failing {requests} pending requests and all further ones");
             (message_id::VOLUME_ENDED, Info, None, text)
         }
         Event::Demoted { epoch } => {
-            (message_id::VOLUME_ENDED, Info, None, format!("demoted to secondary after epoch {epoch}"))
+            (message_id::VOLUME_ENDED, Info, None, format!("demoted to standby after epoch {epoch}"))
         }
         Event::DiskFailed => (message_id::VOLUME_DISK, Error, None, "I/O error on the backing disk".into()),
         Event::DiskHangs { after, sealed } => {
@@ -150,30 +151,31 @@ fn describe_resize_error(config: &Config, why: ResizeError) -> String {
     }
 }
 
-fn describe_promotion_error(why: PromotionError) -> String {
+fn describe_promotion_error(volume: &str, why: PromotionError) -> String {
     match why {
         PromotionError::Inconsistent => "it is inconsistent, because its last resync did not finish".into(),
         PromotionError::LaterEpoch(epoch) => format!("it has seen the later epoch {epoch}"),
         PromotionError::OtherGeneration(generation) => format!("it holds unrelated data (generation {generation:x})"),
-        PromotionError::RolledBack => rollback_advice(),
+        PromotionError::RolledBack => rollback_advice(volume),
     }
 }
 
 /// Explains how to recover from a rolled-back replica.
-pub fn rollback_advice() -> String {
-    "the backing disk was rolled back or modified outside hotspare. A node with an up-to-date replica will become \
-     primary. If there is none, accept this data with `hotspare force --volume`, or with `hotspare-replicate \
-     create --first --again` if it predates the volume's first use"
-        .into()
+pub fn rollback_advice(volume: &str) -> String {
+    format!(
+        "the backing disk was rolled back or modified outside hotspare. A node with an up-to-date replica will become \
+         primary. If there is none, accept this data with `hotspare force --volume {volume} --reason 'the disk was \
+         restored'`, or with `hotspare-replicate create {volume} --first --again` if it predates the volume's first use"
+    )
 }
 
-fn describe_refusal(why: SessionRefusal) -> String {
+fn describe_refusal(volume: &str, why: SessionRefusal) -> String {
     match why {
         SessionRefusal::LaterEpoch(epoch) => format!("it has seen the later epoch {epoch}"),
         SessionRefusal::OtherGeneration(generation) => {
             format!(
                 "it holds unrelated data (generation {generation:x}); recreate it there with `hotspare-replicate \
-                 create --again`"
+                 create {volume} --again`"
             )
         }
         SessionRefusal::OtherVolume => "it belongs to another volume".into(),

@@ -141,7 +141,7 @@ fn warn_about_hidden_data(volume: &Volume) {
     for place in volume.mounts().map(|mount| &mount.mount_point) {
         if std::fs::read_dir(place).is_ok_and(|mut entries| entries.next().is_some()) {
             eprintln!(
-                "warning: {place} contains data that the empty volume will hide. To move it to the volume, use `hotspare volume add`."
+                "warning: {place} contains data that the empty volume will hide. To move it to the volume, see `hotspare volume add --help`."
             );
         }
     }
@@ -220,7 +220,8 @@ fn check_first_after_disk_loss(
     let (name, others) = (&volume.name, in_sync.iter().filter(|name| **name != me.name).cloned().collect::<Vec<_>>());
     let help = if others.is_empty() {
         format!(
-            "Only this node was in sync, so reattach its old disk, or run `hotspare force --volume {name}` on a \
+            "Only this node was in sync, so reattach its old disk, or run `hotspare force --volume {name} --reason \
+             'the in-sync disk is lost'` on a \
              node with an older replica"
         )
     } else {

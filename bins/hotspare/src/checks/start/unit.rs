@@ -156,7 +156,10 @@ impl StartSettings {
             match std::fs::metadata(program) {
                 Err(error) => return Some(Problem::new(format!("{program}: {error}"), edit())),
                 Ok(found) if !found.is_file() || found.permissions().mode() & 0o111 == 0 => {
-                    return Some(Problem::new(format!("{program} is not executable"), format!("chmod a+x {program}")));
+                    return Some(Problem::new(
+                        format!("{program} is not executable"),
+                        format!("chmod a+x {}", hotspare_daemon::shell_quote(program)),
+                    ));
                 }
                 Ok(_) => {}
             }
