@@ -17,12 +17,31 @@ let
   allowedTCPPorts = lib.optionals cfg.enable (
     if cfg.firewallVolumePorts == null then volumePorts else cfg.firewallVolumePorts
   );
+
+  # The iptables firewall drops all input while it rebuilds its chain, which can outlast a lease.
+  # Rules at the top of INPUT stay in place meanwhile. The nftables firewall reloads atomically.
+  usesIptables =
+    !config.networking.nftables.enable && config.networking.firewall.backend or "iptables" == "iptables";
+  interfaceMatches =
+    if cfg.firewallInterfaces == [ ] then [ "" ] else map (name: "-i ${name} ") (cfg.firewallInterfaces ++ [ "lo" ]);
+  matches =
+    map (port: "-p udp --dport ${toString port}") allowedUDPPorts
+    ++ map (port: "-p tcp --dport ${toString port}") allowedTCPPorts
+    ++ map (port: "-p tcp --sport ${toString port} -m conntrack --ctstate ESTABLISHED") allowedTCPPorts;
+  insertRules =
+    tool:
+    lib.concatMapStrings (rule: "${tool} -w -C ${rule} 2>/dev/null || ${tool} -w -I ${rule}\n") (
+      lib.concatMap (interface: map (match: "INPUT ${interface}${match} -j ACCEPT") matches) interfaceMatches
+    );
 in
 {
   config = lib.mkIf (cfg.enable || cfg.arbiter.enable) {
     networking.firewall = lib.mkIf cfg.openFirewall {
       allowedUDPPorts = lib.mkIf (cfg.firewallInterfaces == [ ]) allowedUDPPorts;
       allowedTCPPorts = lib.mkIf (cfg.firewallInterfaces == [ ]) allowedTCPPorts;
+      extraCommands = lib.mkIf usesIptables (
+        insertRules "iptables" + lib.optionalString config.networking.enableIPv6 (insertRules "ip6tables")
+      );
       interfaces = lib.genAttrs cfg.firewallInterfaces (_: {
         inherit allowedUDPPorts allowedTCPPorts;
       });

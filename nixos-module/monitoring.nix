@@ -73,6 +73,17 @@ in
         # Sockets are bound before the network is configured.
         socketConfig.FreeBind = true;
       };
+      # A switch does not restart a socket unit that has changed.
+      systemd.services.hotspare-metrics-rebind = {
+        description = "Rebind the hotspare metrics socket after a change";
+        wantedBy = [ "multi-user.target" ];
+        restartTriggers = config.systemd.sockets.hotspare-metrics.listenStreams;
+        serviceConfig = {
+          Type = "oneshot";
+          RemainAfterExit = true;
+          ExecStart = "systemctl try-restart hotspare-metrics.socket";
+        };
+      };
       networking.firewall.allowedTCPPorts = lib.optional metrics.openFirewall metrics.port;
     })
 

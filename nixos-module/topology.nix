@@ -47,15 +47,35 @@ rec {
       withSuffix = suffix: lib.mapAttrs' (name: lib.nameValuePair "${name}.${suffix}");
       services = withSuffix "service" systemd.services;
       targets = withSuffix "target" systemd.targets;
-      servicesWhere = test: lib.attrNames (lib.filterAttrs (_: test) services);
+      where = units: test: lib.attrNames (lib.filterAttrs (_: test) units);
       requirements = unit: unit.requires ++ unit.bindsTo;
+      dependencies = unit: requirements unit ++ unit.wants;
+      parents = unit: unit.wantedBy ++ unit.requiredBy;
+      # The machine's own targets are not followed, as in hotspare-generator.
+      isNestedTarget =
+        name:
+        targets ? ${name}
+        && parents targets.${name} == [ ]
+        && builtins.match "(default|multi-user|basic|sysinit|network.*|.*-fs|nss-.*|time-.*)[.]target" name == null;
+      # A dependency belongs to a service if it is part of it, or if nothing else starts it.
+      belongsTo =
+        name: other:
+        services ? ${other}
+        && (
+          lib.elem name services.${other}.partOf
+          ||
+            lib.elem other (requirements services.${name})
+            && parents services.${other} == [ ]
+            && where services (service: lib.elem other (dependencies service)) == [ name ]
+        );
       related =
         name:
         if targets ? ${name} then
-          lib.filter (member: services ? ${member}) (requirements targets.${name} ++ targets.${name}.wants)
-          ++ servicesWhere (service: lib.elem name (service.wantedBy ++ service.requiredBy))
+          lib.filter (member: services ? ${member} || isNestedTarget member) (dependencies targets.${name})
+          ++ where (services // targets) (unit: lib.elem name (parents unit))
         else if services ? ${name} then
-          servicesWhere (service: lib.elem name (requirements service))
+          where services (service: lib.elem name (requirements service))
+          ++ lib.filter (belongsTo name) (dependencies services.${name})
         else
           map (stem: "${stem}.service") (
             lib.filter lib.isString (lib.toList (builtins.match "(.*)[.][a-z]+" name))

@@ -14,7 +14,7 @@ in
   options.services.hotspare = {
     enable = lib.mkEnableOption "the hotspare high-availability cluster. This machine joins as the node named by {option}`networking.hostName`";
     package = lib.mkPackageOption pkgs "hotspare" { };
-    extraPackages = example (lib.literalExpression "[ pkgs.fence-agents pkgs.jq ]") (
+    extraPackages = example (lib.literalExpression "[ pkgs.ipmitool pkgs.jq ]") (
       listOf types.package "Packages to add to the `PATH` of probes, health checks, notification scripts and fence agents. {option}`environment.systemPackages` is always included."
     );
     keyFile = mkOption {

@@ -32,7 +32,16 @@ let
           "${backend}-listed.service"
           "stack.target"
         ];
-        systemd.targets.stack.wants = [ "renamed.service" ];
+        systemd.targets.stack.wants = [
+          "renamed.service"
+          "nested.target"
+        ];
+        systemd.targets.nested.wants = [ "app.service" ];
+        systemd.services.app = {
+          requires = [ "${backend}-required.service" ];
+          wants = [ "${backend}-part.service" ];
+        };
+        systemd.services."${backend}-part".partOf = [ "app.service" ];
         virtualisation.oci-containers = {
           inherit backend;
           containers = lib.mapAttrs (image: options: options // { inherit image; }) {
@@ -40,13 +49,15 @@ let
             dependency.autoStart = false;
             dependent.dependsOn = [ "listed" ];
             member.serviceName = "renamed";
+            required.autoStart = false;
+            part = { };
             unrelated = { };
           };
         };
       }).virtualisation.oci-containers.containers;
   gatedWith =
     option:
-    lib.genAttrs [ "listed" "dependency" "dependent" "member" ] (_: option) // { unrelated = ""; };
+    lib.genAttrs [ "listed" "dependency" "dependent" "member" "required" "part" ] (_: option) // { unrelated = ""; };
   postgresqlWantedBy =
     name:
     (configWith {
@@ -99,6 +110,15 @@ in
           7403
         ]
       );
+  "cluster traffic is accepted while the iptables firewall reloads" =
+    contains "-I INPUT -p udp --dport 7402 -j ACCEPT" (configWith { }).networking.firewall.extraCommands;
+  "the nftables firewall gets no iptables commands" =
+    expect "" (configWith { networking.nftables.enable = true; }).networking.firewall.extraCommands;
+  "only configured volumes are replicated after a switch" =
+    expect [ true false ] (map (name: lib.hasInfix "ConditionPathIsDirectory" (unit name (configWith { })))
+      [ "hotspare-replicate@.service" "hotspare-replicate@data.service" ]);
+  "a switch rebinds the metrics socket when its port changes" =
+    expect [ "" "9000" ] (withOptions { metrics = { enable = true; port = 9000; }; }).systemd.services.hotspare-metrics-rebind.restartTriggers;
   "order-dependent ports cause a warning" = contains "alphabetical order" (
     toString (addedVolume null).warnings
   );

@@ -10,6 +10,7 @@ CHANGES = """{
   systemd.services.page = { serviceConfig.Type = "oneshot"; script = "echo $HOTSPARE_EVENT >> /run/pages"; };
 }"""
 WITHOUT_ALPHA = '{ lib, ... }: { services.hotspare.groups.default.candidates = lib.mkForce [ "beta" ]; }'
+WITH_VOLUME = '{ services.hotspare.groups.default.volumes.cache = { backing = "/var/lib/cache.img"; frontend = "socket"; }; }'
 nodes = (witness, alpha, beta)
 keys = testbed.generate_keys()
 
@@ -24,6 +25,7 @@ def wait_until_served_by(node):
 
 with subtest("all generations build"):
     plain, first, unsafe = build(WITHOUT_HOTSPARE), build(), build(WITHOUT_ALPHA)
+    with_volume = build(WITH_VOLUME)
     testbed.store.update_package()
     second = build(CHANGES, documented("monitoring.nix"))
 
@@ -74,6 +76,12 @@ with subtest("a rollback restores both without a failover"):
     wait_until_served_by(alpha)
     client.fail("curl -sf http://vip/new")
     alpha.fail("systemctl is-active hotspare-metrics.socket hotspare-notify hotspare-notify@page")
+
+with subtest("a switch that removes a volume stops its replication"):
+    beta.succeed(switch_command(with_volume["beta"]))
+    beta.wait_for_unit("hotspare-replicate@cache.service")
+    beta.succeed(switch_command(first["beta"]))
+    beta.fail("systemctl is-active hotspare-replicate@cache.service")
 
 with subtest("a switch that would remove the primary from its group changes nothing"):
     t.assertEqual(alpha.execute(switch_command(unsafe["alpha"]))[0], 1)

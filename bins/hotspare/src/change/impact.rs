@@ -31,7 +31,10 @@ pub fn predict(file: &Path, call: impl Fn(&ControlRequest) -> Result<ControlRepl
     refused.extend(crate::change::apply::removed_volume_in_use(&after));
     refused.extend(check_volume_ports(file).err().map(|failure| failure.message));
     refused.extend(permissions::unreadable(file).filter(|_| permissions::is_installed(file)));
-    refused.extend(crate::checks::ensure_gateable(&after, Some(&before)).err().map(|failure| failure.message));
+    // A NixOS generation also replaces the units, so the loaded ones say nothing about it.
+    if !file.starts_with("/nix/store") {
+        refused.extend(crate::checks::ensure_gateable(&after, Some(&before)).err().map(|failure| failure.message));
+    }
     if !refused.is_empty() {
         return Err(Failure::new(Exit::No, format!("{}: {}", file.display(), refused.join("\n"))));
     }

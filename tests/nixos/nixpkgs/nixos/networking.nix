@@ -50,7 +50,11 @@ in
         options.ipv6 = { inherit addresses; };
       }
     )) { };
+    enableIPv6 = option types.bool true;
+    nftables.enable = option types.bool false;
     firewall = ports // {
+      # Evaluated only: the model always loads its rules with nft.
+      extraCommands = option types.lines "";
       enable = option types.bool true;
       interfaces = option (types.attrsOf (types.submodule { options = ports; })) { };
     };
