@@ -1,12 +1,14 @@
 //! The voter of one cluster: routes messages between the encrypted sessions and the voters of its groups.
 
+use crate::digests::{ANNOUNCE_INTERVAL, ConfigDifferences};
 use crate::group::{GroupVoter, VoterState};
 use hotspare_config::{Config, Node};
 use hotspare_core::joining::{JoinCommand, JoinStage};
 use hotspare_core::message::{FromVoter, Refusal, VoterMessage};
 use hotspare_core::voter::VoterCommand;
 use hotspare_core::{Ballot, GroupId, LeaseRecord, NodeId, Timestamp, VoterList};
-use hotspare_daemon::datagrams::{Port, routes};
+use hotspare_daemon::datagrams::Port;
+use hotspare_daemon::routes::Routes;
 use hotspare_daemon::{Exit, Failure, Priority, clock, identity, message_id, record};
 use hotspare_reachability::{HostNetwork, Monitor};
 use hotspare_wire::{Endpoint, Frame, FrameBody, Service, decode, encode};
@@ -28,8 +30,8 @@ pub struct ClusterVoter {
     /// Sessions with lease clients. Peer voters use the same node keys, but a separate endpoint.
     clients: Endpoint,
     peers: Endpoint,
-    to_clients: BTreeMap<NodeId, Vec<SocketAddr>>,
-    to_peers: BTreeMap<NodeId, Vec<SocketAddr>>,
+    to_clients: Routes,
+    to_peers: Routes,
     groups: BTreeMap<GroupId, GroupVoter>,
     /// The configured voter list (V5).
     list: VoterList,
@@ -37,6 +39,9 @@ pub struct ClusterVoter {
     mismatched: BTreeSet<NodeId>,
     /// Reachability monitors of the groups that this node is not a candidate of.
     monitors: BTreeMap<GroupId, Monitor>,
+    differences: ConfigDifferences,
+    /// When the configuration's digest is next announced, on the boot clock.
+    next_announcement: u64,
 }
 
 /// A datagram and all addresses of its recipient.
@@ -71,12 +76,25 @@ impl ClusterVoter {
             // This includes new groups, whose empty registers cannot detect the mismatch.
             groups.values_mut().for_each(|group_voter| group_voter.state = VoterState::Refused);
         }
-        let (to_clients, to_peers) = (routes(&config, &me, Port::Lease), routes(&config, &me, Port::Arbiter));
+        let (to_clients, to_peers) = (Routes::new(&config, &me, Port::Lease), Routes::new(&config, &me, Port::Arbiter));
         let (list, mismatched) = (identity::voter_list(&config), BTreeSet::new());
         let observed = config.groups.iter().filter(|group| !group.is_lock() && !group.candidates.contains(&me.name));
         let monitors =
             observed.map(|group| (group.id, Monitor::new(&config, group, me.id, HostNetwork::default()))).collect();
-        Ok(ClusterVoter { config, me, clients, peers, to_clients, to_peers, groups, list, mismatched, monitors })
+        Ok(ClusterVoter {
+            config,
+            me,
+            clients,
+            peers,
+            to_clients,
+            to_peers,
+            groups,
+            list,
+            mismatched,
+            monitors,
+            differences: ConfigDifferences::default(),
+            next_announcement: 0,
+        })
     }
 
     /// Whether `datagram` is meant for this cluster.
@@ -89,13 +107,13 @@ impl ClusterVoter {
     ///
     /// # Errors
     /// Fails if a register cannot be written. The voter must then exit without replying.
-    pub fn receive(&mut self, now: Timestamp, datagram: &[u8]) -> Result<Vec<Outgoing>, Failure> {
+    pub fn receive(&mut self, now: Timestamp, datagram: &[u8], source: SocketAddr) -> Result<Vec<Outgoing>, Failure> {
         let since = Duration::from_nanos(now.boot);
         let from_client = self.clients.owns(datagram);
         let (endpoint, routes) =
-            if from_client { (&mut self.clients, &self.to_clients) } else { (&mut self.peers, &self.to_peers) };
+            if from_client { (&mut self.clients, &mut self.to_clients) } else { (&mut self.peers, &mut self.to_peers) };
         let received = endpoint.receive(since, datagram);
-        let route = |node| routes.get(&node).cloned().unwrap_or_default();
+        let route = |node| routes.for_reply(node, source);
         let mut out: Vec<Outgoing> = received.send.into_iter().map(|(node, bytes)| (bytes, route(node))).collect();
         let Some((from, bytes)) = received.message else { return Ok(out) };
         let frames = match decode(&bytes) {
@@ -105,6 +123,9 @@ impl ClusterVoter {
                 return Ok(out);
             }
         };
+        if frames.iter().all(Frame::uses_cluster_link) {
+            routes.learn(since, from, source);
+        }
         let mut outbox = Outbox::default();
         let mut announced_voters = None;
         for Frame { group, body } in frames {
@@ -117,6 +138,9 @@ impl ClusterVoter {
                     monitor.receive(since, from, message);
                 }
                 continue;
+            }
+            if let FrameBody::Candidate(report) = &body {
+                self.differences.record(from, now, report.config != self.config.digest);
             }
             let Some(group_voter) = self.groups.get_mut(&group) else { continue };
             if matches!(body, FrameBody::Report(_) | FrameBody::Candidate(_)) {
@@ -185,6 +209,12 @@ impl ClusterVoter {
                 }
             }
         }
+        if now.boot >= self.next_announcement {
+            self.next_announcement = now.plus(ANNOUNCE_INTERVAL).boot;
+            for voter in self.config.voter_ids().into_iter().filter(|voter| *voter != self.me.id) {
+                outbox.peers.entry(voter).or_default().push(Frame::config_digest(self.config.digest));
+            }
+        }
         let (mut out, now) = (self.encrypt(now, outbox), Duration::from_nanos(now.boot));
         for (group, monitor) in &mut self.monitors {
             monitor.tick(now);
@@ -249,7 +279,13 @@ impl ClusterVoter {
             }
             status
         });
-        json!({"cluster": self.config.cluster, "node": self.me.name, "groups": groups.collect::<Vec<_>>()})
+        json!({
+            "cluster": self.config.cluster,
+            "node": self.me.name,
+            "groups": groups.collect::<Vec<_>>(),
+            "config": format!("{:016x}", self.config.digest),
+            "config_differs": self.differences.nodes(now).map(|node| self.config.node_name(node)).collect::<Vec<_>>(),
+        })
     }
 
     fn group_status(&self, group_voter: &GroupVoter, now: Timestamp) -> Json {

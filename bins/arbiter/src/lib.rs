@@ -4,6 +4,7 @@
 
 mod args;
 mod cluster;
+mod digests;
 mod group;
 mod reports;
 mod store;
@@ -15,6 +16,7 @@ use hotspare_daemon::alarm::AsyncTimer;
 use hotspare_daemon::datagrams::{Port, UdpSockets};
 use hotspare_daemon::{Exit, Failure, Priority, clock, journal, message_id, notify, record, run, say};
 use hotspare_local::listener::ControlListener;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
@@ -103,17 +105,17 @@ async fn serve(mut clusters: Vec<ClusterVoter>) -> Result<Exit, Failure> {
         let arrived = tokio::select! {
             biased;
             _ = terminate.recv() => return Ok(Exit::Done),
-            (socket, length) = any_datagram(&sockets, &mut buffer) => Some((socket, length?)),
+            received = any_datagram(&sockets, &mut buffer) => Some(received?),
             () = answer_status(control.as_mut(), &clusters) => None,
             rung = alarm.until(due) => rung.map(|()| None).map_err(Exit::OsErr.context("the timer failed"))?,
         };
         let now = clock::now();
         let mut outgoing: Vec<(usize, Outgoing)> = Vec::new();
-        if let Some((_, length)) = arrived {
+        if let Some((length, source)) = arrived {
             let datagram = &buffer[..length];
             if let Some(cluster) = clusters.iter_mut().find(|cluster| cluster.owns(datagram)) {
                 let socket = socket_of(&sockets, cluster);
-                outgoing.extend(cluster.receive(now, datagram)?.into_iter().map(|out| (socket, out)));
+                outgoing.extend(cluster.receive(now, datagram, source)?.into_iter().map(|out| (socket, out)));
             }
         }
         for cluster in &mut clusters {
@@ -132,7 +134,7 @@ fn socket_of(sockets: &[(u16, UdpSockets)], cluster: &ClusterVoter) -> usize {
     sockets.iter().position(|(bound, _)| *bound == port).expect("bound for each cluster")
 }
 
-async fn any_datagram(sockets: &[(u16, UdpSockets)], buffer: &mut [u8; 2048]) -> (usize, Result<usize, Failure>) {
+async fn any_datagram(sockets: &[(u16, UdpSockets)], buffer: &mut [u8; 2048]) -> Result<(usize, SocketAddr), Failure> {
     // There is usually one socket. Several are polled in turn.
     let mut buffers: Vec<[u8; 2048]> = vec![[0; 2048]; sockets.len()];
     let mut waiting: Vec<_> =
@@ -147,14 +149,9 @@ async fn any_datagram(sockets: &[(u16, UdpSockets)], buffer: &mut [u8; 2048]) ->
     })
     .await;
     drop(waiting);
-    let received = received.map_err(Exit::OsErr.context("the network socket failed"));
-    (
-        index,
-        received.map(|(length, _)| {
-            buffer[..length].copy_from_slice(&buffers[index][..length]);
-            length
-        }),
-    )
+    let (length, source) = received.map_err(Exit::OsErr.context("the network socket failed"))?;
+    buffer[..length].copy_from_slice(&buffers[index][..length]);
+    Ok((length, source))
 }
 
 /// Opens the status socket. Voting works without it.

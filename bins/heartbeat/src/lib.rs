@@ -13,7 +13,8 @@ use hotspare_bus::heartbeat1::{self, Heartbeat1};
 use hotspare_config::{Config, Node};
 use hotspare_core::Timestamp;
 use hotspare_daemon::alarm::AsyncTimer;
-use hotspare_daemon::datagrams::{Port, UdpSockets, routes};
+use hotspare_daemon::datagrams::{Port, UdpSockets};
+use hotspare_daemon::routes::Routes;
 use hotspare_daemon::{Exit, Failure, clock, identity, journal, notify, run, say, try_print};
 use hotspare_local::listener::{ControlConnection, ControlListener};
 use hotspare_local::{Client, ControlError, ControlReply, ControlRequest, HEARTBEAT};
@@ -65,7 +66,7 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
     let port = Port::Heartbeat.number(config);
     let socket = UdpSockets::bind(port, config);
     let mut socket = socket.map_err(Exit::Unavailable.context(format!("cannot listen on UDP port {port}")))?;
-    let routes = routes(config, me, Port::Heartbeat);
+    let mut routes = Routes::new(config, me, Port::Heartbeat);
     let mut disk_link = DiskLink::open(config, me);
     let mut peers = Peers::new(config, me, disk_link.thread.is_some(), clock::now());
     let (events, _) = broadcast::channel::<String>(BACKLOG);
@@ -83,13 +84,14 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
         tokio::select! {
             biased;
             received = socket.receive(&mut buffer) => {
-                let (length, _) = received.map_err(Exit::OsErr.context("the network socket failed"))?;
+                let (length, source) = received.map_err(Exit::OsErr.context("the network socket failed"))?;
                 let now = clock::now();
                 let received = endpoint.receive(Duration::from_nanos(now.boot), &buffer[..length]);
                 for (node, bytes) in received.send {
-                    socket.send(&bytes, routes.get(&node).map_or(&[], Vec::as_slice));
+                    socket.send(&bytes, &routes.for_reply(node, source));
                 }
                 if let Some((from, bytes)) = received.message {
+                    routes.learn(Duration::from_nanos(now.boot), from, source);
                     match decode_beat(&bytes) {
                         Ok(beat) => changed = peers.on_beat(now, from, &beat),
                         Err(error) => tracing::warn!("cannot decode a heartbeat from {}: {error}", config.node_name(from)),
@@ -102,8 +104,11 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
                 next_beat = now.plus(peers.interval());
                 changed = peers.tick(now);
                 for (node, address, beat) in peers.beats(now) {
+                    // With several links, a learned address could make a dead one look alive.
+                    let learned = routes.learned(node).filter(|_| me.links.len() == 1 && beat.link == 0);
+                    let to: Vec<_> = learned.into_iter().chain([SocketAddr::new(address, port)]).collect();
                     for datagram in endpoint.send(Duration::from_nanos(now.boot), node, encode_beat(&beat)) {
-                        socket.send(&datagram, &[SocketAddr::new(address, port)]);
+                        socket.send(&datagram, &to);
                     }
                 }
                 disk_link.beat(|| peers.disk_beat(me.id, boot), now);

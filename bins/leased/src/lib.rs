@@ -36,7 +36,8 @@ use hotspare_config::{Config, Node};
 use hotspare_core::lease::Input;
 use hotspare_core::{GroupId, NodeId, Timestamp};
 use hotspare_daemon::alarm::AsyncTimer;
-use hotspare_daemon::datagrams::{Port, UdpSockets, routes};
+use hotspare_daemon::datagrams::{Port, UdpSockets};
+use hotspare_daemon::routes::Routes;
 use hotspare_daemon::{Exit, Failure, atomic_file, clock, identity, journal, notify, run, say};
 use hotspare_local::NodeStatus;
 use hotspare_wire::{Endpoint, Frame, FrameBody, Service, StartMessage, decode, encode};
@@ -81,7 +82,7 @@ pub fn main() -> ExitCode {
         if let Err(error) = atomic_file::write(&digest, format!("{:016x}", config.digest).as_bytes(), 0o644) {
             tracing::warn!("cannot write {}: {error}; units may be older than the configuration", digest.display());
         }
-        let (to_voters, to_peers) = (routes(&config, &me, Port::Arbiter), routes(&config, &me, Port::Lease));
+        let (to_voters, to_peers) = (Routes::new(&config, &me, Port::Arbiter), Routes::new(&config, &me, Port::Lease));
         let (bus, requests) = channel(64 + 4 * config.groups.len()); // every group publishes at startup
         let _ = hotspare_local::strays::prepare(); // errors are logged on first use
         fencing::FenceActions::forget(config.nodes.iter().map(|node| node.name.clone()));
@@ -150,8 +151,8 @@ struct Daemon {
     /// Sessions with the arbiters. `peers` uses the same key for the other lease clients.
     voters: Endpoint,
     peers: Endpoint,
-    to_voters: BTreeMap<NodeId, Vec<SocketAddr>>,
-    to_peers: BTreeMap<NodeId, Vec<SocketAddr>>,
+    to_voters: Routes,
+    to_peers: Routes,
     groups: BTreeMap<GroupId, GroupDriver>,
     bus: Sender<BusRequest>,
     published: BTreeMap<GroupId, hotspare_bus::lease1::Lease1>,
@@ -203,8 +204,8 @@ async fn serve(
         let mut buffer = [0; 2048];
         let event = tokio::select! {
             received = socket.receive(&mut buffer) => {
-                let (length, _) = received.map_err(Exit::OsErr.context("the network socket failed"))?;
-                Event::Datagram(length)
+                let (length, source) = received.map_err(Exit::OsErr.context("the network socket failed"))?;
+                Event::Datagram(length, source)
             }
             rung = alarm.until(due) => rung.map(|()| Event::Timer).map_err(Exit::OsErr.context("the timer failed"))?,
             Some(call) = calls.recv() => Event::Call(call),
@@ -217,7 +218,7 @@ async fn serve(
         };
         let mut out = Outgoing::default();
         match event {
-            Event::Datagram(length) => node.datagram(&buffer[..length], &mut out),
+            Event::Datagram(length, source) => node.datagram(&buffer[..length], source, &mut out),
             Event::Timer => {}
             Event::Call(call) => node.call(call, &mut out),
             Event::Systemd(group, observed) => {
@@ -265,7 +266,7 @@ async fn serve(
 
 /// What wakes the main loop.
 enum Event {
-    Datagram(usize),
+    Datagram(usize, SocketAddr),
     Timer,
     Call(Call),
     Systemd(GroupId, GroupEvent),
@@ -303,20 +304,23 @@ impl Daemon {
         self.groups.iter().map(watched).collect()
     }
 
-    fn datagram(&mut self, datagram: &[u8], out: &mut Outgoing) {
+    fn datagram(&mut self, datagram: &[u8], source: SocketAddr, out: &mut Outgoing) {
         let now = Duration::from_nanos(clock::now().boot);
         let from_voter = self.voters.owns(datagram);
         let (endpoint, routes) =
-            if from_voter { (&mut self.voters, &self.to_voters) } else { (&mut self.peers, &self.to_peers) };
+            if from_voter { (&mut self.voters, &mut self.to_voters) } else { (&mut self.peers, &mut self.to_peers) };
         let received = endpoint.receive(now, datagram);
         for (node, bytes) in received.send {
-            out.raw.push((bytes, routes.get(&node).cloned().unwrap_or_default()));
+            out.raw.push((bytes, routes.for_reply(node, source)));
         }
         let Some((from, bytes)) = received.message else { return };
         let frames = match decode(&bytes) {
             Ok(frames) => frames,
             Err(error) => return tracing::warn!("cannot read a message from {}: {error}", self.config.node_name(from)),
         };
+        if frames.iter().all(Frame::uses_cluster_link) {
+            routes.learn(now, from, source);
+        }
         for Frame { group, body } in frames {
             let input = match body {
                 FrameBody::FromVoter(message) if from_voter => Input::Voter { from, message },

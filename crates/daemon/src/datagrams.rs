@@ -1,8 +1,6 @@
 //! UDP transport between nodes. Each datagram is sent on every link, and the session layer drops duplicates.
 
-use hotspare_config::{Config, Node};
-use hotspare_core::NodeId;
-use std::collections::BTreeMap;
+use hotspare_config::Config;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use tokio::io::Interest;
@@ -22,18 +20,6 @@ impl Port {
     pub fn number(self, config: &Config) -> u16 {
         config.port + self as u16
     }
-}
-
-/// Returns the socket addresses of every node. The local node uses loopback, so a link failure cannot separate its
-/// daemons.
-#[must_use]
-pub fn routes(config: &Config, me: &Node, port: Port) -> BTreeMap<NodeId, Vec<SocketAddr>> {
-    let number = port.number(config);
-    let route = |node: &Node| {
-        let addresses = if node.id == me.id { vec![IpAddr::V4(Ipv4Addr::LOCALHOST)] } else { node.links.clone() };
-        (node.id, addresses.into_iter().map(|ip| SocketAddr::new(ip, number)).collect())
-    };
-    config.active_nodes().map(route).collect()
 }
 
 /// The sockets of one daemon: one for each address family that the cluster uses.

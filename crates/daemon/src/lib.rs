@@ -20,6 +20,7 @@ pub mod message_id;
 pub mod notify;
 pub mod permissions;
 pub mod reset;
+pub mod routes;
 pub mod watchdog;
 
 pub use exit::{Exit, Failure, run, set_version};

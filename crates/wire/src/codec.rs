@@ -46,6 +46,20 @@ pub enum FrameBody {
 const NO_GROUP: GroupId = GroupId(u64::MAX);
 
 impl Frame {
+    /// Returns whether the source address of this frame's datagram is a cluster link of its sender. Reachability checks
+    /// also use the service network.
+    #[must_use]
+    pub fn uses_cluster_link(&self) -> bool {
+        !matches!(self.body, FrameBody::Reachability(_))
+    }
+
+    /// Returns the frame with which a voter announces the digest of its configuration to the other voters.
+    #[must_use]
+    pub fn config_digest(config: u64) -> Frame {
+        let report = CandidateReport { config, ..CandidateReport::default() };
+        Frame { group: NO_GROUP, body: FrameBody::Candidate(Box::new(report)) }
+    }
+
     /// Returns the frame that announces the sender's voter list.
     #[must_use]
     pub fn voters(digest: u64) -> Frame {

@@ -103,10 +103,12 @@ pub fn links(config: &Config, me: &Node, report: &mut Report) {
     let here = interfaces();
     for link in &me.links {
         let Some((interface, _)) = here.iter().find(|(_, ip)| ip == link) else {
-            report.bad(
-                "link",
-                format!("{link} is not assigned to any interface; assign it or correct the configuration"),
-            );
+            let text = format!("{link} is not assigned to any interface");
+            if config.groups_of(&me.name).next().is_none() {
+                report.warn("link", format!("{text}, which is correct only if the provider forwards it to this host"));
+            } else {
+                report.bad("link", format!("{text}; assign it or correct the configuration"));
+            }
             continue;
         };
         match mtu(interface) {
