@@ -16,7 +16,7 @@ for component in $components; do
     *) echo "unknown component $component (choose from: core monitor fence volumes scripts cockpit)" >&2 && exit 64 ;;
     esac
     case $component in
-    core) units="hotspare.target hotspare.slice hotspare-arbiter.service hotspare-leased.service hotspare-doctor.* hotspare-drill.* hotspare-giveup@.service hotspare-health.service hotspare-keep.service hotspare-quorum-warning.service hotspare-metrics.socket hotspare-metrics@.service hotspare-notify*.service hotspare-reconcile.* hotspare-refresh.* hotspare-strays.*" ;;
+    core) units="hotspare.target hotspare.slice hotspare-arbiter.service hotspare-leased.service hotspare-control.service hotspare-doctor.* hotspare-drill.* hotspare-giveup@.service hotspare-health.service hotspare-keep.service hotspare-quorum-warning.service hotspare-metrics.socket hotspare-metrics@.service hotspare-notify*.service hotspare-reconcile.* hotspare-refresh.* hotspare-strays.*" ;;
     monitor) units="hotspare-heartbeat.service hotspare-heartbeat-disk.service" ;;
     fence) units="hotspare-fence@.* hotspare-fence-test.* hotspare-pill.*" ;;
     volumes) units="hotspare-replicate@.service hotspare-verify@.* hotspare-volume-end@.service" ;;
@@ -59,6 +59,8 @@ for component in $components; do
         install -D -m 644 units/sysusers.d/hotspare.conf "$lib/sysusers.d/hotspare.conf"
         install -D -m 644 -t "$lib/sysctl.d" units/sysctl.d/10-hotspare.conf
         install -D -m 644 units/dbus-1/system.d/org.hotspare.conf "$dest$prefix/share/dbus-1/system.d/org.hotspare.conf"
+        install -D -m 644 -t "$dest$prefix/share/dbus-1/system-services" units/dbus-1/system-services/*
+        install -D -m 644 -t "$dest$prefix/share/polkit-1/actions" units/polkit-1/actions/*
         for file in units/dbus-1/interfaces/*.xml; do
             install -D -m 644 "$file" "$dest$prefix/share/dbus-1/interfaces/$(basename "$file")"
         done

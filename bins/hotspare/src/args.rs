@@ -338,6 +338,9 @@ pub enum Command {
     /// Runs on the live cluster, which must be healthy. Shows the plan and its risks, asks for confirmation, and waits
     /// for full recovery. Exits with status 1 if the drill is refused or the outage exceeds the group's budget.
     Drill(Drill),
+    /// Serve org.hotspare.Control1 on the system bus (hotspare-control.service).
+    #[command(hide = true)]
+    ControlBus,
     /// Save the last known good configuration (hotspare-keep.service).
     #[command(hide = true)]
     Keep,

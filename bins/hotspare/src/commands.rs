@@ -1,6 +1,7 @@
 //! One module per subcommand. Commands use the shared layers and never import each other.
 
 pub mod check;
+pub mod control_bus;
 pub mod doctor;
 pub mod drill;
 pub mod events;

@@ -100,6 +100,7 @@ fn main() -> ExitCode {
         Command::WhatIf { event } => what_if::what_if(&event),
         Command::Maintenance { mode, group } => commands::storage_maintenance::run(mode == "on", group.as_deref()),
         Command::Reconcile { remove } => commands::reconcile::run(remove),
+        Command::ControlBus => commands::control_bus::serve(),
         Command::Keep => keep::keep(),
         Command::Explain { what: Explain::Timing { config } } => {
             print(explain::explain(&hotspare_config::load(&config)?));

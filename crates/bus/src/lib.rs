@@ -4,6 +4,7 @@
 //! apply.
 #![forbid(unsafe_code)]
 
+pub mod control1;
 pub mod heartbeat1;
 pub mod lease1;
 mod name;

@@ -1,6 +1,6 @@
 //! Checks the published interfaces against the installed XML files.
 
-use hotspare_bus::{heartbeat1::Heartbeat1, lease1::Lease1, replicate1::Replicate1};
+use hotspare_bus::{control1::Control1, heartbeat1::Heartbeat1, lease1::Lease1, replicate1::Replicate1};
 use zbus::object_server::Interface;
 
 /// Extracts the sorted names, types and access modes of all members.
@@ -27,6 +27,7 @@ fn compare<T: Interface + Default>(file: &str) {
 #[test]
 fn interfaces_are_as_installed() {
     compare::<Lease1>(include_str!("../../../units/dbus-1/interfaces/org.hotspare.Lease1.xml"));
+    compare::<Control1>(include_str!("../../../units/dbus-1/interfaces/org.hotspare.Control1.xml"));
     compare::<Heartbeat1>(include_str!("../../../units/dbus-1/interfaces/org.hotspare.Heartbeat1.xml"));
     compare::<Replicate1>(include_str!("../../../units/dbus-1/interfaces/org.hotspare.Replicate1.xml"));
 }
