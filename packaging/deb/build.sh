@@ -3,12 +3,13 @@
 set -eu
 version=${VERSION:-$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)}
 out=${OUT:-target/deb} architecture=$(dpkg --print-architecture)
+maintainer='hotspare developers <hotspare@hotspare.invalid>'
 umask 022
 mkdir -p "$out"
 rm -f "$out"/*.deb
 for component in core monitor fence volumes scripts cockpit; do
     case $component in
-    core) name=hotspare what="minimal high-availability toolkit for systemd" needs="systemd (>= 252), libc6 (>= 2.34), libgcc-s1, iproute2" more="Recommends: dbus, nftables
+    core) name=hotspare what="minimal high-availability toolkit for systemd" needs="systemd (>= 252), iproute2" more="Recommends: dbus, nftables
 Suggests: hotspare-monitor, hotspare-fence, hotspare-volumes, hotspare-scripts, hotspare-cockpit
 " ;;
     monitor) what="heartbeats and service probes for hotspare" ;;
@@ -26,18 +27,36 @@ Suggests: hotspare-monitor, hotspare-fence, hotspare-volumes, hotspare-scripts, 
     trap 'rm -rf "$tree"' EXIT
     chmod 755 "$tree"
     COMPONENTS=$component PREFIX=/usr DESTDIR="$tree" sh packaging/install.sh
+    programs=$(find "$tree" -type f \( -path '*/bin/*' -o -path '*/system-generators/*' \))
+    if [ -n "$programs" ]; then
+        strip --remove-section=.comment $programs
+        # The programs need the newest symbol version of the machine that linked them.
+        libc=$(objdump -p $programs | sed -n 's/.* GLIBC_\([0-9.]*\)$/\1/p' | sort -V | tail -n 1)
+        needs="$needs, libc6 (>= $libc), libgcc-s1"
+    fi
+    find "$tree" -type f -path '*/share/man/*' -exec gzip -9n {} +
+    [ ! -d "$tree/usr/share/zsh" ] || mv "$tree/usr/share/zsh/site-functions" "$tree/usr/share/zsh/vendor-completions"
+    doc=$tree/usr/share/doc/$name
+    mkdir -p "$doc"
+    { cat LICENSE-MIT; printf '\nAlternatively, you may use it under the terms in /usr/share/common-licenses/Apache-2.0.\n'; } >"$doc/copyright"
+    printf '%s (%s) unstable; urgency=medium\n\n  * See CHANGELOG.md in the source tree.\n\n -- %s  %s\n' \
+        "$name" "$version" "$maintainer" "$(date -R -d "@${SOURCE_DATE_EPOCH:-$(date +%s)}")" | gzip -9n >"$doc/changelog.gz"
     mkdir "$tree/DEBIAN"
+    (cd "$tree" && find usr -type f -exec md5sum {} + | sort -k 2) >"$tree/DEBIAN/md5sums"
     cat >"$tree/DEBIAN/control" <<END
 Package: $name
 Version: $version
 Architecture: $architecture
-Maintainer: hotspare <hotspare@hotspare.invalid>
+Maintainer: $maintainer
 Section: admin
 Priority: optional
 Installed-Size: $(du -sk "$tree" | cut -f 1)
 Depends: $needs
 ${more}Description: $what
- Part of hotspare, a minimal high-availability toolkit for systemd.
+ hotspare runs systemd units, IP addresses and replicated volumes on one node
+ of a small cluster, and moves them to another node when that one fails.
+ .
+ This package contains the component "$component".
 END
     [ $component != core ] || printf '%s\n' /etc/dpkg/dpkg.cfg.d/hotspare /etc/needrestart/conf.d/hotspare.conf >"$tree/DEBIAN/conffiles"
     for script in postinst prerm postrm; do

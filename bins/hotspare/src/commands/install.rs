@@ -17,6 +17,12 @@ pub fn install(remove: bool) -> Result<Exit, Failure> {
     let from = binary_dir()?;
     let source = UnpackedFiles::new().map_err(Exit::CantCreate.context("cannot unpack the files"))?;
     if remove {
+        if std::env::var_os("DESTDIR").is_none_or(|dir| dir.is_empty()) {
+            // As with the packages, the groups are handed over and the daemons stopped first.
+            for part in POSTINST_COMPONENTS {
+                source.run_script(&format!("packaging/deb/{part}.prerm"), &from, Some("remove"))?;
+            }
+        }
         source.run_script("packaging/uninstall.sh", &from, None)?;
         say!("uninstalled; /etc/hotspare and /var/lib/hotspare* were kept");
         return Ok(Exit::Done);
