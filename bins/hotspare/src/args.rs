@@ -1,7 +1,10 @@
 // The explicit path also resolves when xtask includes this file.
+#[path = "args/config.rs"]
+mod config;
 #[path = "args/volume.rs"]
 mod volume;
 
+pub use config::*;
 pub use volume::*;
 
 use clap::{Parser, Subcommand, ValueEnum};
@@ -14,8 +17,8 @@ use std::time::Duration;
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Monitoring", &["status", "health", "events", "timeline", "metrics", "notify"]),
     ("Operation", &["switchover", "pause", "resume", "out", "back", "maintenance"]),
-    ("Configuration", &["check", "push", "apply", "explain"]),
-    ("Nodes", &["setup", "add-node", "remove-node", "replace-node", "dissolve"]),
+    ("Configuration", &["check", "push", "apply", "config", "explain"]),
+    ("Nodes", &["setup", "add-node", "remove-node", "replace-node", "rotate-key", "dissolve"]),
     ("Volumes", &["volume", "replace-peer"]),
     ("Testing and recovery", &["doctor", "what-if", "drill", "force"]),
     ("Installation", &["install", "keygen"]),
@@ -54,8 +57,8 @@ pub enum Command {
     /// Run it on one of the nodes. It checks every node, shows its plan and asks for confirmation. It is safe to run
     /// again.
     Setup {
-        /// Host names of all nodes, including this one. Nodes that have the units become candidates, and the others
-        /// become witnesses.
+        /// All nodes, including this one, as ssh destinations such as alpha or admin@192.0.2.2. Each node is named
+        /// after its host name. Nodes that have the units become candidates, and the others become witnesses.
         #[arg(value_name = "NODE", required = true, num_args = 1..)]
         nodes: Vec<String>,
         /// Floating address of the service, for example 192.0.2.10/24.
@@ -85,11 +88,28 @@ pub enum Command {
     /// Apply this node's configuration on all nodes.
     ///
     /// Shows the changes and asks for confirmation. If any reachable node rejects the configuration, no node is
-    /// changed.
+    /// changed. A push from a node that has missed a revision is refused.
     Push {
+        /// Overwrite newer revisions, and ignore missing units, missing interfaces and blocked ports.
+        #[arg(long)]
+        force: bool,
         /// Show the plan without changing anything.
         #[arg(long)]
         dry_run: bool,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// List, compare and restore configuration revisions.
+    #[command(subcommand)]
+    Config(ConfigCommand),
+    /// Replace the keys of nodes while the cluster runs.
+    ///
+    /// Nodes are changed one at a time, and a primary is switched over first.
+    RotateKey {
+        /// Nodes whose keys to replace [default: all].
+        #[arg(value_name = "NODE")]
+        nodes: Vec<String>,
         /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
@@ -113,6 +133,8 @@ pub enum Command {
         yes: bool,
     },
     /// Replace a node with a new machine of the same name.
+    ///
+    /// NODE can be an ssh destination. If the machine has other addresses, the node's links are updated.
     ReplaceNode {
         #[arg(value_name = "NODE")]
         node: String,
@@ -122,7 +144,8 @@ pub enum Command {
     },
     /// Dissolve the cluster and keep its services running.
     ///
-    /// Each service continues as an ordinary service on its current primary.
+    /// Each service continues as an ordinary service on its current primary. Every node keeps the configuration in
+    /// /etc/hotspare/cluster.kdl.backup.
     Dissolve {
         /// Do not ask for confirmation.
         #[arg(long)]

@@ -5,6 +5,7 @@ pub mod distribute;
 pub mod edit;
 pub mod impact;
 pub mod migration;
+pub mod network;
 pub mod retire;
 pub mod switchover;
 pub mod volume;

@@ -70,6 +70,13 @@ pub fn notes(config: &Config) -> Vec<String> {
     report.texts(Grade::Bad)
 }
 
+/// Returns the problems of this node's links and interfaces.
+pub fn network_errors(config: &Config) -> Vec<String> {
+    let mut report = Report::default();
+    identity::this_node(config, None).iter().for_each(|me| host::links(config, me, &mut report));
+    report.texts(Grade::Bad)
+}
+
 /// Checks the listed units and the implicit members of `groups`.
 fn check_units(groups: &[&Group], report: &mut Report) -> LoadedUnits {
     let loaded = LoadedUnits::prefetch(groups);

@@ -1,6 +1,7 @@
 //! One module per subcommand. Commands use the shared layers and never import each other.
 
 pub mod check;
+pub mod config;
 pub mod control_bus;
 pub mod doctor;
 pub mod drill;
@@ -20,6 +21,7 @@ pub mod pause;
 pub mod push;
 pub mod reconcile;
 pub mod replace_peer;
+pub mod rotate_key;
 pub mod setup;
 pub mod status;
 pub mod storage_maintenance;

@@ -9,3 +9,4 @@ pub mod key;
 pub mod manual;
 pub mod node;
 pub mod process;
+pub mod revisions;

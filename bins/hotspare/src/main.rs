@@ -27,6 +27,7 @@ mod storage;
 mod ui;
 
 use args::{Args, Command, Explain};
+use change::distribute::RolloutOptions;
 use change::{apply, edit, impact, switchover};
 use commands::{
     check, doctor, drill, events, explain, force, health, install, keep, keygen, maintenance, members, metrics, node,
@@ -40,13 +41,22 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     hotspare_daemon::set_version(env!("HOTSPARE_VERSION"));
-    run(|args: Args| match args.command {
+    let status = run(|args: Args| match args.command {
         Command::Setup { nodes, address, unit, witness, name, data, dry_run, by_hand, yes } => {
-            let options =
-                setup::SetupOptions { nodes, addresses: address, units: unit, witnesses: witness, name, data };
-            if by_hand { Ok(setup::print_manual_steps(&options)) } else { setup::setup(&options, dry_run, yes) }
+            let mut options = setup::SetupOptions {
+                nodes,
+                addresses: address,
+                units: unit,
+                witnesses: witness,
+                name,
+                data,
+                destinations: Default::default(),
+            };
+            if by_hand { Ok(setup::print_manual_steps(&options)) } else { setup::setup(&mut options, dry_run, yes) }
         }
-        Command::Push { dry_run, yes } => push::push(dry_run, yes),
+        Command::Push { dry_run, yes, force } => push::push(RolloutOptions { dry_run, yes, force, existing: None }),
+        Command::Config(command) => commands::config::run(command),
+        Command::RotateKey { nodes, yes } => commands::rotate_key::rotate(nodes, yes),
         Command::AddNode { node, yes } => members::add(&node, yes),
         Command::RemoveNode { node, yes } => members::remove(&node, yes),
         Command::ReplaceNode { node, yes } => members::replace(&node, yes),
@@ -64,6 +74,9 @@ fn main() -> ExitCode {
         Command::Status { check: true, .. } => Ok(status::check()),
         Command::Status { watch: true, .. } if local::node::config().is_some() => status::watch(),
         Command::Status { json, verbose, .. } => status::show_status(json, verbose),
+        Command::Switchover { group, to: Some(to) } if switchover::must_forward(&group, &to) => {
+            switchover::forward(group, to)
+        }
         Command::Switchover { group, to } => switchover::switchover(group, to),
         Command::Apply { dry_run: true, file } => impact::predict(&file, call),
         Command::Apply { .. } => {
@@ -73,7 +86,9 @@ fn main() -> ExitCode {
                 local::active::running_config().as_ref(),
             )?;
             impact::check_volume_ports(Path::new(PATH))?;
-            apply::apply(call)
+            // Record the revisions before and after. A failure to do so must not prevent the change.
+            let _ = local::revisions::ConfigState::read();
+            apply::apply(call).inspect(|_| drop(local::revisions::ConfigState::read()))
         }
         Command::Force { back: Some(name), .. } => force::rejoin(&name, call),
         Command::Force { vote: true, .. } => force::restore_vote(&arbiter_status()?, call),
@@ -107,5 +122,7 @@ fn main() -> ExitCode {
             Ok(Exit::Done)
         }
         Command::Events { follow, group, json, explain } => events::show(follow, group.as_deref(), json, explain),
-    })
+    });
+    remote::login::close_all();
+    status
 }

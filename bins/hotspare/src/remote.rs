@@ -1,12 +1,17 @@
 //! Remote access to nodes. `hotspare node` runs there over ssh, reads one JSON request and prints one JSON reply.
 //! Private keys never leave their node.
 
+mod credentials;
+mod error;
 mod facts;
 pub mod firewall;
+pub mod login;
+pub mod ports;
 mod protocol;
 mod ssh;
 pub mod volume;
 
+pub use error::RemoteError;
 pub use facts::{Facts, interface_for};
-pub use protocol::{DrillAction, NodeReply, NodeRequest};
-pub use ssh::{PendingCall, RemoteError, call, spawn};
+pub use protocol::{DrillAction, NodeReply, NodeRequest, READY};
+pub use ssh::{PendingCall, call, hold, identify, spawn};

@@ -74,6 +74,17 @@ pub fn links(node: &RawNode, before: &[Node], problems: &mut Vec<Problem>) -> Ve
     links
 }
 
+/// Validates `ssh`. The value is passed to ssh as one argument, and must not look like an option or a command.
+pub fn ssh_destination(node: &RawNode, problems: &mut Vec<Problem>) -> Option<String> {
+    let written = node.ssh.as_ref()?;
+    let is_plain = |character: char| character.is_ascii_alphanumeric() || "@.:/_-[]".contains(character);
+    if written.value.is_empty() || written.value.starts_with('-') || !written.value.chars().all(is_plain) {
+        let help = "use a host name, an address or an alias, optionally with a user: ssh=\"admin@192.0.2.2\"";
+        report(problems, written.span, "`ssh` is not an ssh destination", help);
+    }
+    Some(written.value.clone())
+}
+
 /// Parses a link. A prefix length is ignored, because addresses are often pasted from `ip address`.
 fn parse_link(text: &str) -> Result<IpAddr, ParseError> {
     let bare =

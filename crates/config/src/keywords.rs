@@ -58,6 +58,7 @@ const ALL: &[&str] = &[
     "secret",
     "shared",
     "size",
+    "ssh",
     "standby-unit",
     "timeout",
     "type",
@@ -76,7 +77,7 @@ const PROPERTIES: [(&str, &[&str]); 7] = [
     ("backing", &["node", "metadata"]),
     ("mount", &["type", "options", "lv", "size"]),
     ("cluster", &["port"]),
-    ("node", &["key", "room"]),
+    ("node", &["key", "room", "ssh"]),
     ("heartbeat", &["interval", "late", "dead", "boot-grace"]),
     ("forced", &["count", "reason"]),
 ];

@@ -107,6 +107,8 @@ pub struct Node {
     pub fences: Vec<Fence>,
     /// The maximum number of groups for which it is primary at once. `None` means unlimited.
     pub room: Option<usize>,
+    /// The ssh destination that cluster-wide commands try before the node's name.
+    pub ssh: Option<String>,
 }
 
 /// A method of fencing a node.

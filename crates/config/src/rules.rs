@@ -120,7 +120,8 @@ fn nodes(raw: &[RawNode], disk: bool, problems: &mut Vec<Problem>) -> Vec<Node> 
         let links = crate::addresses::links(node, &nodes, problems);
         let fences = crate::fences::fences(node, disk, problems);
         let room = crate::placement::capacity(node, problems);
-        nodes.push(Node { name, id, key: key.unwrap_or_default(), links, fences, room });
+        let ssh = crate::addresses::ssh_destination(node, problems);
+        nodes.push(Node { name, id, key: key.unwrap_or_default(), links, fences, room, ssh });
     }
     crate::addresses::reject_loopback_links(raw, &nodes, problems);
     nodes

@@ -51,6 +51,7 @@ pub struct RawNode {
     pub links: Vec<Spanned<String>>,
     pub fences: Vec<RawFence>,
     pub room: Option<Spanned<i128>>,
+    pub ssh: Option<Spanned<String>>,
 }
 
 /// A `fence` line before validation.
@@ -307,7 +308,7 @@ fn forced(node: &KdlNode, problems: &mut Vec<Problem>) -> RawForced {
 }
 
 fn cluster_node(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawNode> {
-    check_properties(node, &["key", "room"], problems);
+    check_properties(node, &["key", "room", "ssh"], problems);
     let name = arguments(node, 1..=1, "one host name", problems).pop();
     let (key, room) = (property(node, "key", problems), integer_property(node, "room", problems));
     let (mut links, mut fences) = (Vec::new(), Vec::new());
@@ -322,7 +323,7 @@ fn cluster_node(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawNode> 
             other => report_unknown(child, other, &["link", "fence"], "`node`", problems),
         }
     }
-    Some(RawNode { name: name?, key, links, fences, room })
+    Some(RawNode { name: name?, key, links, fences, room, ssh: property(node, "ssh", problems) })
 }
 
 fn fence(node: &KdlNode, problems: &mut Vec<Problem>) -> RawFence {

@@ -124,6 +124,12 @@ pub fn read_key(path: &Path) -> std::io::Result<Option<Key>> {
     Ok(hotspare_config::decode(&hotspare_config::read(path)?).ok().and_then(|file| parse_key(&file.text)))
 }
 
+/// Formats a public key as it is written in the configuration.
+#[must_use]
+pub fn format_public_key(key: &[u8; 32]) -> String {
+    STANDARD.encode(key)
+}
+
 /// Parses the first line that is not a comment as a private key.
 #[must_use]
 pub fn parse_key(text: &str) -> Option<Key> {

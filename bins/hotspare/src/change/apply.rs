@@ -150,6 +150,14 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
     if votes.contains("\"refused\"") {
         return Err(Failure::new(Exit::No, OTHER_VOTERS));
     }
+    // The daemons fall back to the last valid configuration if their sandbox hides the file.
+    let voter = crate::local::active::voter_status();
+    let loaded = voter.as_ref().and_then(|status| status["config"].as_str());
+    if loaded.is_some_and(|digest| digest != format!("{:016x}", config.digest)) && !config.is_lost(&me) {
+        let help =
+            "If it is a symbolic link, move its target out of /home and /root. For details, run: hotspare events";
+        return Err(Failure::new(Exit::Config, format!("the daemons have not loaded {PATH}\n{help}")));
+    }
     say!("{PATH} is applied on this node");
     crate::checks::notes(&config).iter().for_each(|note| eprintln!("hotspare: {note}"));
     for line in deferred_changes(&config) {

@@ -1,86 +1,234 @@
-//! Applies a configuration on all reachable nodes or on none. Every node validates it first.
+//! Applies a configuration on all reachable nodes or on none. Every node is locked and validates it first.
 
-use crate::remote::{NodeReply, NodeRequest, call};
+use super::edit::parse;
+use super::network::PortTest;
+use crate::local::revisions::ConfigState;
+use crate::remote::{NodeReply, NodeRequest, PendingCall, RemoteError, call, hold, login};
 use crate::ui::diff::difference;
 use crate::ui::prompt::confirm;
-use hotspare_config::{Config, PATH};
+use hotspare_config::Config;
 use hotspare_daemon::{Exit, Failure, print, say};
+use std::collections::BTreeMap;
 
 /// Applies `text` on every reachable node that it names.
 pub fn distribute(text: &str, dry_run: bool, yes: bool) -> Result<Exit, Failure> {
-    let config = Config::parse(PATH, text).map_err(|problems| Failure::new(Exit::Config, problems.render(false)))?;
-    let (mut reachable, mut unreachable, mut problems) = (Vec::new(), Vec::new(), Vec::new());
-    let mut diffs: Vec<(String, Vec<String>)> = Vec::new();
-    for node in config.active_nodes() {
-        let name = node.name.clone();
-        let previous = match call(&name, &NodeRequest::Read) {
-            Ok(NodeReply::Text { text }) => Some(text).filter(|text| !text.is_empty()), // Empty on a new node.
-            Ok(_) => None,
-            Err(error) if error.unreachable => {
-                unreachable.push(format!("{name} ({})", error.reason));
-                continue;
-            }
-            Err(error) => {
-                problems.push(format!("{name}: {}", error.reason));
-                continue;
-            }
-        };
-        if let Err(error) = call(&name, &NodeRequest::Predict { text: text.into() }) {
-            problems.push(format!("{name}: {}", error.reason));
-        }
-        let change = difference(previous.as_deref().unwrap_or_default(), text);
-        match diffs.iter_mut().find(|(known, _)| *known == change) {
-            Some((_, names)) => names.push(name.clone()),
-            None => diffs.push((change, vec![name.clone()])),
-        }
-        reachable.push((name, previous));
-    }
-    if !problems.is_empty() {
-        return Err(Failure::new(Exit::No, format!("no changes were made:\n  {}", problems.join("\n  "))));
-    }
-    for (change, names) in &diffs {
-        let change = if change.is_empty() { "  no changes\n" } else { change.as_str() };
-        print(format!("{}:\n{change}", names.join(", ")));
-    }
-    unreachable
-        .iter()
-        .for_each(|name| eprintln!("hotspare: warning: {name} is unreachable and keeps its old configuration"));
-    if dry_run {
-        return Ok(Exit::Done);
-    }
-    if !yes {
-        confirm("Apply this configuration?")?;
-    }
-    for (done, (name, _)) in reachable.iter().enumerate() {
-        let result = call(name, &NodeRequest::Install { text: text.into(), open: true });
-        if let Err(error) = result.and_then(|_| call(name, &NodeRequest::Apply)) {
-            let rollback = roll_back(&reachable[..=done]);
-            return Err(Failure::new(Exit::No, format!("{name}: {}; {rollback}", error.reason)));
-        }
-        eprintln!("hotspare: {name}: applied");
-    }
-    if unreachable.is_empty() {
-        say!("applied on all nodes");
-        return Ok(Exit::Done);
-    }
-    say!(
-        "applied on {} of {} nodes\nWhen the others are reachable again, run: hotspare push",
-        reachable.len(),
-        reachable.len() + unreachable.len()
-    );
-    Ok(Exit::TempFail)
+    let rollout = Rollout::begin(&parse(text)?)?;
+    rollout.ensure_current(text)?;
+    rollout.apply(text, RolloutOptions { dry_run, yes, ..RolloutOptions::default() })
 }
 
-/// Restores the previous configuration, so that all nodes agree again. Returns a summary.
-fn roll_back(done: &[(String, Option<String>)]) -> String {
-    let mut failures = Vec::new();
-    for (name, previous) in done {
-        let Some(text) = previous.clone() else { continue };
-        let result =
-            call(name, &NodeRequest::Install { text, open: false }).and_then(|_| call(name, &NodeRequest::Apply));
-        if let Err(error) = result {
-            failures.push(format!("{name}: {}", error.reason));
+/// How a configuration is applied.
+#[derive(Clone, Copy, Default)]
+pub struct RolloutOptions {
+    pub dry_run: bool,
+    pub yes: bool,
+    /// Report failed checks of units, interfaces and ports as warnings.
+    pub force: bool,
+    /// Keep this revision number, and skip the nodes that already have the configuration.
+    pub existing: Option<u64>,
+}
+
+/// The reachable nodes, locked against other changes.
+pub struct Rollout {
+    /// The state of each node, in configuration order.
+    pub nodes: Vec<(String, ConfigState)>,
+    pub unreachable: Vec<String>,
+    locks: Vec<PendingCall>,
+}
+
+impl Drop for Rollout {
+    fn drop(&mut self) {
+        self.release();
+    }
+}
+
+/// Builds the error for a change that is refused before it starts.
+pub fn preflight_error(problems: &[String]) -> Failure {
+    Failure::new(Exit::No, format!("no changes were made:\n  {}", problems.join("\n  ")))
+}
+
+/// Returns a node's configuration state. An earlier release reports only its active configuration.
+pub fn read_state(name: &str) -> Result<ConfigState, RemoteError> {
+    let reply = match call(name, &NodeRequest::ConfigState) {
+        Err(error) if error.exit == Exit::Usage => call(name, &NodeRequest::Read),
+        reply => reply,
+    };
+    Ok(match reply? {
+        NodeReply::ConfigState(state) => state,
+        NodeReply::Text { text } => ConfigState { active: text, ..ConfigState::default() },
+        _ => ConfigState::default(),
+    })
+}
+
+impl Rollout {
+    /// Locks the nodes of `config` and reads their state.
+    pub fn begin(config: &Config) -> Result<Rollout, Failure> {
+        login::register(config);
+        let mut names: Vec<&String> = config.active_nodes().map(|node| &node.name).collect();
+        names.sort(); // With one locking order, one of two simultaneous changes succeeds.
+        let (mut states, mut unreachable, mut locks) = (BTreeMap::new(), Vec::new(), Vec::new());
+        for name in names {
+            match hold(name, &NodeRequest::Lock).and_then(|lock| Ok((lock, read_state(name)?))) {
+                Ok((lock, state)) => {
+                    locks.extend(lock);
+                    states.insert(name.clone(), state);
+                }
+                Err(error) if error.unreachable => unreachable.push(format!("{name} ({})", error.reason)),
+                Err(error) => {
+                    let failure = error.into_failure(name);
+                    return Err(Failure::new(failure.exit, preflight_error(&[failure.message]).message));
+                }
+            }
         }
+        let nodes = config.nodes.iter().filter_map(|node| states.remove_entry(&node.name)).collect();
+        Ok(Rollout { nodes, unreachable, locks })
+    }
+
+    /// Unlocks the nodes, and waits until they are free for the next change.
+    pub fn release(&mut self) {
+        self.locks.drain(..).for_each(|lock| drop(lock.finish()));
+    }
+
+    /// Returns the state of this host, if it is one of the nodes.
+    pub fn local(&self) -> Option<&ConfigState> {
+        self.nodes.iter().find(|(name, _)| login::is_local(name)).map(|(_, state)| state)
+    }
+
+    /// Refuses `text` if it would revert a change that this node has missed.
+    pub fn ensure_current(&self, text: &str) -> Result<(), Failure> {
+        let Some(local) = self.local() else { return Ok(()) };
+        let Some((name, newer)) = self.nodes.iter().find(|(_, it)| it.active != text && !local.includes(it)) else {
+            return Ok(());
+        };
+        let (ours, theirs) = (local.number().unwrap_or_default(), newer.number().unwrap_or_default());
+        let changes = difference(&local.active, &newer.active);
+        Err(preflight_error(&[format!(
+            "this node has revision {ours} and has missed revision {theirs} of {name}:\n{changes}To catch up, run \
+             `hotspare config sync` and repeat your change. To overwrite that revision, run `hotspare push --force`."
+        )]))
+    }
+
+    /// Checks `text` on all nodes, shows the changes and applies them.
+    pub fn apply(&self, text: &str, options: RolloutOptions) -> Result<Exit, Failure> {
+        let config = parse(text)?;
+        let is_target = |(_, state): &&(String, ConfigState)| options.existing.is_none() || state.active != text;
+        let targets: Vec<&(String, ConfigState)> = self.nodes.iter().filter(is_target).collect();
+        let (mut refusals, mut problems) = (Vec::new(), Vec::new());
+        for (name, state) in &targets {
+            let predicted = call(name, &NodeRequest::Predict { text: text.into() });
+            refusals.extend(predicted.err().map(|error| format!("{name}: {}", error.reason)));
+            problems.extend(new_problems(name, &state.active, text).iter().map(|line| format!("{name}: {line}")));
+        }
+        if !refusals.is_empty() {
+            return Err(preflight_error(&refusals));
+        }
+        let ports = PortTest::run(&config, &self.nodes.iter().map(|(name, _)| name.clone()).collect::<Vec<_>>());
+        problems.extend(ports.problems());
+        if !problems.is_empty() && !options.force {
+            return Err(preflight_error(&problems));
+        }
+        problems.iter().for_each(|line| eprintln!("hotspare: warning: {line}"));
+        print(render_changes(&targets, text) + &ports.plan());
+        for name in &self.unreachable {
+            eprintln!("hotspare: warning: {name} is unreachable and keeps its old configuration");
+        }
+        if options.dry_run {
+            return Ok(Exit::Done);
+        }
+        if !options.yes {
+            confirm("Apply this configuration?")?;
+        }
+        ports.open(&config, text)?;
+        let targets = in_safe_order(&config, targets);
+        for (done, (name, _)) in targets.iter().enumerate() {
+            let result = call(name, &NodeRequest::Install { text: text.into(), open: ports.has_skipped(name) });
+            if let Err(error) = result.and_then(|_| call(name, &NodeRequest::Apply)) {
+                let rollback = roll_back(&targets[..=done]);
+                return Err(Failure::new(Exit::No, format!("{name}: {}; {rollback}", error.reason)));
+            }
+            eprintln!("hotspare: {name}: applied");
+        }
+        self.record(text, options.existing);
+        if self.unreachable.is_empty() {
+            say!("applied on all nodes");
+            return Ok(Exit::Done);
+        }
+        let (done, all) = (self.nodes.len(), self.nodes.len() + self.unreachable.len());
+        say!("applied on {done} of {all} nodes\nWhen the others are reachable again, run: hotspare config sync");
+        Ok(Exit::TempFail)
+    }
+
+    /// Gives `text` the same revision number on all nodes. A node that misses this numbers it by itself later.
+    fn record(&self, text: &str, existing: Option<u64>) {
+        let latest = self.nodes.iter().filter_map(|(_, state)| state.number()).max().unwrap_or_default();
+        let is_new = self.nodes.iter().any(|(_, state)| state.number() == Some(latest) && state.active != text);
+        let number = existing.unwrap_or(latest + u64::from(is_new)).max(1);
+        for (name, _) in self.nodes.iter().filter(|(_, state)| state.number() != Some(number) || state.active != text) {
+            let _ = call(name, &NodeRequest::Record { number, text: text.into() });
+        }
+    }
+}
+
+/// Runs the checks of `hotspare setup` on a node. Problems that it already has do not block an unrelated change.
+fn new_problems(name: &str, before: &str, after: &str) -> Vec<String> {
+    let check = |text: &str| match call(name, &NodeRequest::Check { text: text.into() }) {
+        Ok(NodeReply::Problems { lines }) => lines,
+        Ok(_) => Vec::new(),
+        Err(error) => vec![error.reason],
+    };
+    let mut problems = if before == after { Vec::new() } else { check(after) };
+    if !problems.is_empty() && !before.is_empty() {
+        let existing = check(before);
+        problems.retain(|line| !existing.contains(line));
+    }
+    problems
+}
+
+fn render_changes(nodes: &[&(String, ConfigState)], text: &str) -> String {
+    let mut diffs: Vec<(String, Vec<&str>)> = Vec::new();
+    for (name, state) in nodes {
+        let change = difference(&state.active, text);
+        match diffs.iter_mut().find(|(known, _)| *known == change) {
+            Some((_, names)) => names.push(name),
+            None => diffs.push((change, vec![name.as_str()])),
+        }
+    }
+    let render = |(change, names): &(String, Vec<&str>)| {
+        format!("{}:\n{}", names.join(", "), if change.is_empty() { "  no changes\n" } else { change })
+    };
+    diffs.iter().map(render).collect()
+}
+
+/// Orders the nodes so that a new key never costs quorum. Its node goes first, and the primaries next, so that they
+/// reach it again before another voter restarts.
+fn in_safe_order<'a>(config: &Config, mut nodes: Vec<&'a (String, ConfigState)>) -> Vec<&'a (String, ConfigState)> {
+    let key = |config: &Config, name: &str| config.node(name).map(|node| node.key);
+    let has_new_key = |(name, state): &(String, ConfigState)| {
+        parse(&state.active).is_ok_and(|before| key(&before, name) != key(config, name))
+    };
+    if nodes.iter().any(|node| has_new_key(node)) {
+        nodes.sort_by_cached_key(|node| (!has_new_key(node), primary_groups(&node.0).unwrap_or_default().is_empty()));
+    }
+    nodes
+}
+
+/// Lists the groups for which a node is primary.
+pub fn primary_groups(name: &str) -> Result<Vec<String>, RemoteError> {
+    Ok(match call(name, &NodeRequest::PrimaryGroups)? {
+        NodeReply::Text { text } => text.lines().map(str::to_owned).collect(),
+        _ => Vec::new(),
+    })
+}
+
+/// Restores the previous configuration, so that all nodes agree again, and then any edit. Returns a summary.
+fn roll_back(done: &[&(String, ConfigState)]) -> String {
+    let mut failures = Vec::new();
+    for (name, state) in done.iter().filter(|(_, state)| !state.active.is_empty()) {
+        let install = |text: &String| call(name, &NodeRequest::Install { text: text.clone(), open: false });
+        let result = install(&state.active).and_then(|_| call(name, &NodeRequest::Apply));
+        failures.extend(result.err().map(|error| format!("{name}: {}", error.reason)));
+        // An invalid edit cannot be installed, but it was saved when it was replaced.
+        let _ = state.edit.as_ref().map(install);
     }
     if failures.is_empty() {
         "all nodes were rolled back".into()

@@ -6,8 +6,9 @@ use crate::ui::diff::difference;
 use crate::ui::prompt::confirm;
 use hotspare_config::{Config, PATH, limits, quoted};
 use hotspare_daemon::{Exit, Failure, say};
-use kdl::{KdlDocument, KdlEntry, KdlEntryFormat};
+use kdl::{KdlDocument, KdlEntry, KdlEntryFormat, KdlNode};
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::Path;
 
 pub use hotspare_daemon::strip_controls as plain;
@@ -77,25 +78,45 @@ pub fn reason(text: &str) -> KdlEntry {
 
 /// Sets the public keys of the given nodes.
 pub fn set_keys(document: &mut KdlDocument, keys: &BTreeMap<String, String>) {
-    for node in document.nodes_mut().iter_mut().filter(|node| node.name().value() == "node") {
-        let name = node.get(0).and_then(|value| value.as_string()).map(str::to_owned);
-        let Some(key) = name.and_then(|name| keys.get(&name)) else { continue };
-        let known = node.entries_mut().iter_mut().find(|entry| entry.name().is_some_and(|name| name.value() == "key"));
-        match known {
-            Some(entry) if entry.value().as_string() == Some(key) => {}
-            Some(entry) => {
-                entry.set_value(key.as_str());
-                entry.clear_format();
-                entry.set_format(kdl::KdlEntryFormat {
-                    value_repr: quoted(key),
-                    leading: " ".into(),
-                    autoformat_keep: true,
-                    ..Default::default()
-                });
-            }
-            None => node.push(KdlEntry::new_prop("key", key.as_str())),
-        }
+    keys.iter().for_each(|(name, key)| set_node_property(document, name, "key", key));
+}
+
+fn find_node<'a>(document: &'a mut KdlDocument, name: &str) -> Option<&'a mut KdlNode> {
+    let mut nodes = document.nodes_mut().iter_mut().filter(|node| node.name().value() == "node");
+    nodes.find(|node| node.get(0).and_then(|value| value.as_string()) == Some(name))
+}
+
+fn set_string(entry: &mut KdlEntry, value: &str) {
+    if entry.value().as_string() != Some(value) || entry.format().is_none() {
+        entry.set_value(value);
+        entry.clear_format();
+        let value_repr = quoted(value);
+        entry.set_format(KdlEntryFormat {
+            value_repr,
+            leading: " ".into(),
+            autoformat_keep: true,
+            ..Default::default()
+        });
     }
+}
+
+/// Sets a property on the line of node `name`.
+pub fn set_node_property(document: &mut KdlDocument, name: &str, key: &str, value: &str) {
+    let Some(node) = find_node(document, name) else { return };
+    if node.entry(key).is_none() {
+        node.push(KdlEntry::new_prop(key, value));
+    }
+    node.entry_mut(key).into_iter().for_each(|entry| set_string(entry, value));
+}
+
+/// Replaces the links of node `name` with the same number of addresses, or fewer.
+pub fn set_links(document: &mut KdlDocument, name: &str, links: &[IpAddr]) {
+    let Some(children) = find_node(document, name).and_then(|node| node.children_mut().as_mut()) else { return };
+    let mut links = links.iter();
+    children.nodes_mut().retain_mut(|child| {
+        child.name().value() != "link"
+            || links.next().zip(child.entry_mut(0)).map(|(ip, entry)| set_string(entry, &ip.to_string())).is_some()
+    });
 }
 
 /// Builds the error for an operation that is valid but not possible in the current state.

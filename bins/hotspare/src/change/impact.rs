@@ -2,7 +2,7 @@
 
 use crate::change::apply::is_safe_voter_change;
 use crate::local::active::{has_voter_mismatch, running_config, voters_of};
-use hotspare_config::{Config, Node, PATH};
+use hotspare_config::{Config, Group, Node, PATH};
 use hotspare_daemon::{Exit, Failure, identity, permissions, say};
 use hotspare_local::{ControlReply, ControlRequest, NodeStatus};
 use std::path::Path;
@@ -13,9 +13,18 @@ use std::path::Path;
 ///
 /// Fails with [`Exit::No`] if a group would go down or lose quorum, and with [`Exit::Config`] if the file is invalid.
 pub fn predict(file: &Path, call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) -> Result<Exit, Failure> {
+    predict_as(file, &file.display().to_string(), call)
+}
+
+/// Like [`predict`], but calls the file `name` in messages.
+pub fn predict_as(
+    file: &Path,
+    name: &str,
+    call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
+) -> Result<Exit, Failure> {
     let after = hotspare_config::load(file)?;
     let Some(before) = running_config().or_else(|| hotspare_config::load(Path::new(PATH)).ok()) else {
-        say!("this node has no active configuration; {} would be the first", file.display());
+        say!("this node has no active configuration; {name} would be the first");
         return Ok(Exit::Done);
     };
     // A witness does not run hotspare-leased and is never primary.
@@ -24,7 +33,7 @@ pub fn predict(file: &Path, call: impl Fn(&ControlRequest) -> Result<ControlRepl
         _ => None,
     };
     let Ok(me) = identity::this_node(&before, None).map(|node| node.name.clone()) else {
-        say!("this host is not a node in the active configuration, which {} would replace", file.display());
+        say!("this host is not a node in the active configuration, which {name} would replace");
         return Ok(Exit::Done);
     };
     let mut refused = refusals(&before, &after, &me, status.as_ref());
@@ -36,12 +45,16 @@ pub fn predict(file: &Path, call: impl Fn(&ControlRequest) -> Result<ControlRepl
         refused.extend(crate::checks::ensure_gateable(&after, Some(&before)).err().map(|failure| failure.message));
     }
     if !refused.is_empty() {
-        return Err(Failure::new(Exit::No, format!("{}: {}", file.display(), refused.join("\n"))));
+        return Err(Failure::new(Exit::No, format!("{name}: {}", refused.join("\n"))));
     }
     for line in deferred_changes(&before, &after, status.as_ref()) {
         say!("{line}");
     }
-    say!("{} can be applied without a failover", file.display());
+    let moves = placement_changes(&before, &after, &me, &primary_groups(status.as_ref()));
+    moves.iter().for_each(|line| say!("{line}"));
+    if moves.is_empty() {
+        say!("{name} can be applied without a failover");
+    }
     Ok(Exit::Done)
 }
 
@@ -115,6 +128,32 @@ fn identity_change(old: &Node, new: &Node) -> Option<String> {
         .then(|| format!("it changes the key or the links of \"{}\"", old.name))
 }
 
+/// Lists the groups that the placement rules of `after` can move away from `me`, which is their primary.
+fn placement_changes(before: &Config, after: &Config, me: &str, primary_for: &[&str]) -> Vec<String> {
+    let rules = |config: &Config| {
+        let of_group = |it: &Group| (it.name.clone(), it.follows.clone(), it.apart.clone(), it.priority);
+        (config.groups.iter().filter(|it| !it.is_lock()).map(of_group).collect::<Vec<_>>(), config.rooms())
+    };
+    let mut here: Vec<&Group> = after.groups.iter().filter(|it| primary_for.contains(&it.name.as_str())).collect();
+    here.sort_by_key(|group| -i64::from(group.priority));
+    let room = after.node(me).and_then(|node| node.room).unwrap_or(usize::MAX);
+    let has_rules = after.groups.iter().any(|it| it.follows.is_some() || it.apart.is_some()) || room != usize::MAX;
+    let fails_back = |it: &Group| it.failback && it.candidates.first().is_some_and(|first| first != me);
+    let line = |(rank, group): (usize, &&Group)| {
+        let why = if rank >= room {
+            format!("will be switched over, because {me} has room={room}")
+        } else if fails_back(group) && !before.group(&group.name).is_some_and(fails_back) {
+            "will be switched over to a preferred node (failback)".into()
+        } else if has_rules && rules(before) != rules(after) {
+            "may be switched over, because the placement rules change".into()
+        } else {
+            return None;
+        };
+        Some(format!("{} {why}", group.name))
+    };
+    here.iter().enumerate().filter_map(line).collect()
+}
+
 /// Lists the changes that would take effect only at the next switchover.
 fn deferred_changes(before: &Config, after: &Config, status: Option<&NodeStatus>) -> Vec<String> {
     let changed = primary_groups(status).into_iter().filter(|name| before.group(name) != after.group(name));
@@ -132,6 +171,16 @@ mod tests {
 
     fn read(text: &str) -> Config {
         Config::parse("cluster.kdl", text).unwrap_or_else(|problems| panic!("{}", problems.render(false)))
+    }
+
+    #[test]
+    fn a_lower_room_is_predicted_to_move_the_less_important_group() {
+        let two =
+            format!("{TEXT}group \"extra\" {{ candidates \"alpha\" \"beta\"; unit \"a.service\"; priority -1; }}\n");
+        let (before, after) = (read(&two), read(&two.replace("node \"alpha\"", "node \"alpha\" room=1")));
+        let lines = placement_changes(&before, &after, "alpha", &["default", "extra"]);
+        assert_eq!(lines.last().unwrap(), "extra will be switched over, because alpha has room=1");
+        assert!(placement_changes(&before, &before, "alpha", &["default", "extra"]).is_empty());
     }
 
     fn primary_status(groups: &[&str]) -> NodeStatus {

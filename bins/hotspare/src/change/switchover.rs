@@ -18,6 +18,20 @@ pub fn switchover(group: String, to: Option<String>) -> Result<Exit, Failure> {
     wait_for_start(group, to, moved)
 }
 
+/// Checks whether `to` is a candidate of `group` but this node is not, so that it cannot request a switchover itself.
+pub fn must_forward(group: &str, to: &str) -> bool {
+    let Some((config, me)) = crate::local::node::config_and_name() else { return false };
+    config.group(group).is_some_and(|it| it.candidates.iter().any(|name| name == to) && !it.candidates.contains(&me))
+}
+
+/// Requests the switchover on its target, over ssh.
+pub fn forward(group: String, to: String) -> Result<Exit, Failure> {
+    let request = crate::remote::NodeRequest::Switchover { group, to: Some(to.clone()) };
+    crate::remote::call(&to, &request).map_err(|error| error.into_failure(&to))?;
+    say!("{to} is now primary");
+    Ok(Exit::Done)
+}
+
 /// Waits until `group` is up on `to`, by default its holder. `moved` describes the completed handover.
 pub fn wait_for_start(group: String, to: Option<String>, moved: String) -> Result<Exit, Failure> {
     let mut message = String::new();

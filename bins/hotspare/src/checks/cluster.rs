@@ -133,7 +133,7 @@ pub fn same_config(config: &Config, report: &mut Report) {
             let names = other.join(", ");
             report.warn(
                 "configuration",
-                format!("differs on {names}; run `hotspare push` on the node that has the correct one"),
+                format!("differs on {names}; run `hotspare config sync` on any node"),
             );
         }
     }

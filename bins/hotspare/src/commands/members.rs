@@ -1,8 +1,10 @@
 //! `hotspare add-node`, `remove-node`, `replace-node` and `dissolve`: change the cluster's membership.
 
-use crate::change::distribute::distribute;
-use crate::change::edit::{load, set_keys};
-use crate::remote::{Facts, NodeReply, NodeRequest, call, interface_for};
+use crate::change::distribute::{distribute, primary_groups};
+use crate::change::edit::{load, set_keys, set_links, set_node_property};
+use crate::change::network::ssh_address;
+use crate::local::file::BACKUP;
+use crate::remote::{Facts, NodeReply, NodeRequest, call, identify, interface_for};
 use crate::ui::prompt::confirm;
 use hotspare_config::{Config, Node, PATH, quoted};
 use hotspare_daemon::{Exit, Failure, say};
@@ -38,9 +40,17 @@ fn start_node(name: &str) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
+/// Connects to the machine at `destination`, and returns its node name and facts.
+fn inspect(config: &Config, destination: &str) -> Result<(String, Facts), Failure> {
+    let units = config.groups.iter().flat_map(|group| group.units.clone()).collect();
+    let request = NodeRequest::Facts { units, addresses: Vec::new(), port: config.port };
+    identify(destination, &request).map_err(|error| error.into_failure(destination))
+}
+
 /// Adds a node as a candidate of every group.
-pub fn add(name: &str, yes: bool) -> Result<Exit, Failure> {
+pub fn add(destination: &str, yes: bool) -> Result<Exit, Failure> {
     let config = load()?;
+    let name = destination;
     if config.node(name).is_some() {
         return Err(usage_error(format!(
             "{name} is already in the cluster\nTo replace its machine, run: hotspare replace-node {name}"
@@ -53,11 +63,14 @@ pub fn add(name: &str, yes: bool) -> Result<Exit, Failure> {
         )));
     }
     let units: Vec<String> = config.groups.iter().flat_map(|group| group.units.clone()).collect();
-    let NodeReply::Facts(facts) =
-        call_node(name, &NodeRequest::Facts { units: units.clone(), addresses: Vec::new(), port: config.port })?
-    else {
-        return Err(Failure::new(Exit::Protocol, format!("{name}: a different version of hotspare is installed")));
-    };
+    let (name, facts) = inspect(&config, destination)?;
+    let name = name.as_str();
+    if config.node(name).is_some() {
+        return Err(usage_error(format!(
+            "{destination} has the host name {name}, which is already in the cluster\nTo replace that machine, run: \
+             hotspare replace-node {destination}"
+        )));
+    }
     if let Some(unit) = units.iter().find(|unit| !facts.installed.contains(unit)) {
         return Err(Failure::new(Exit::No, format!("{unit} is not installed on {name}")));
     }
@@ -78,6 +91,9 @@ pub fn add(name: &str, yes: bool) -> Result<Exit, Failure> {
     let mut document = load_document()?;
     insert_node(&mut document, name, &fetch_public_key(name)?, &links, &config);
     add_interface_overrides(&mut document, name, &facts)?;
+    if destination != name {
+        set_node_property(&mut document, name, "ssh", destination);
+    }
     distribute(&document.to_string(), false, yes)?;
     start_node(name)
 }
@@ -194,12 +210,34 @@ fn delete_node(document: &mut KdlDocument, name: &str) {
 }
 
 /// Replaces a node with a new machine of the same name.
-pub fn replace(name: &str, yes: bool) -> Result<Exit, Failure> {
+pub fn replace(destination: &str, yes: bool) -> Result<Exit, Failure> {
     let config = load()?;
-    if config.node(name).is_none() {
-        return Err(usage_error(format!("the cluster has no node {name}\nTo add it, run: hotspare add-node {name}")));
-    }
+    let unknown = |name: &str| {
+        usage_error(format!("the cluster has no node {name}\nTo add it, run: hotspare add-node {destination}"))
+    };
+    let (name, facts) = inspect(&config, destination).map_err(|failure| {
+        if config.node(destination).is_some() || destination.contains(['@', '.', ':']) {
+            failure
+        } else {
+            unknown(destination)
+        }
+    })?;
+    let name = name.as_str();
+    let old = config.node(name).ok_or_else(|| unknown(name))?;
     let mut document = load_document()?;
+    if destination != name {
+        set_node_property(&mut document, name, "ssh", destination);
+    }
+    let networks = facts.networks();
+    let successor = |link: &IpAddr| {
+        let same = networks.iter().find(|(_, net)| net.ip() == *link);
+        same.or_else(|| networks.iter().find(|(_, net)| net.contains(*link))).map(|(_, net)| net.ip())
+    };
+    let mut links: Vec<IpAddr> = old.links.iter().filter_map(successor).collect();
+    if links.is_empty() {
+        links = ssh_address(name).map_or_else(|| old.links.clone(), |address| vec![address]);
+    }
+    set_links(&mut document, name, &links);
     set_keys(&mut document, &BTreeMap::from([(name.to_owned(), fetch_public_key(name)?)]));
     distribute(&document.to_string(), false, yes)?;
     for (_, volume) in config.volumes().filter(|(_, volume)| volume.backings.contains_key(name)) {
@@ -224,12 +262,8 @@ pub fn dissolve(yes: bool) -> Result<Exit, Failure> {
     }
     let (mut order, mut problems) = (Vec::new(), Vec::new());
     for node in config.active_nodes() {
-        match call(&node.name, &NodeRequest::PrimaryGroups) {
-            Ok(NodeReply::Text { text }) => {
-                let primary_groups: Vec<String> = text.lines().map(str::to_owned).collect();
-                order.push((primary_groups, node.name.as_str()));
-            }
-            Ok(_) => {}
+        match primary_groups(&node.name) {
+            Ok(groups) => order.push((groups, node.name.as_str())),
             Err(error) => problems.push(format!("{}: {}", node.name, error.reason)),
         }
     }
@@ -251,6 +285,10 @@ pub fn dissolve(yes: bool) -> Result<Exit, Failure> {
     for net in config.groups.iter().flat_map(|group| &group.addresses).map(|address| address.net) {
         say!("{net} is no longer assigned; configure it on the host that clients should reach");
     }
+    say!(
+        "To undo this, run on every node:\n  install -m 644 {BACKUP} {PATH} && systemctl daemon-reload && systemctl \
+         enable --now hotspare.target"
+    );
     Ok(Exit::Done)
 }
 

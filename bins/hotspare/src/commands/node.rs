@@ -3,16 +3,19 @@
 use crate::change::apply;
 use crate::change::edit::parse;
 use crate::change::impact;
-use crate::change::retire;
+use crate::change::{retire, switchover};
 use crate::checks;
 use crate::checks::components;
 use crate::local::control::call;
+use crate::local::revisions::{ConfigState, REPLACED_EDIT, RevisionStore};
 use crate::local::{active, file, key};
-use crate::remote::{Facts, NodeReply, NodeRequest, firewall};
+use crate::remote::firewall::Firewall;
+use crate::remote::{Facts, NodeReply, NodeRequest, READY, ports};
 use crate::state::timeline;
-use hotspare_config::PATH;
+use hotspare_config::{Config, PATH};
 use hotspare_daemon::{Exit, Failure, active_config, atomic_file, identity, permissions};
 use std::io::{BufRead, Read};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::process::Command;
 
@@ -20,6 +23,8 @@ use std::process::Command;
 const REQUEST_MAX: u64 = 4 * hotspare_config::limits::FILE as u64;
 /// The arbiter's state directory.
 const REGISTERS: &str = "/var/lib/hotspare-arbiter";
+/// Locked by the command that is changing the configuration.
+const LOCK: &str = "/run/hotspare-change.lock";
 /// The state directory of hotspare-leased.
 const STATE: &str = "/var/lib/hotspare";
 
@@ -50,15 +55,19 @@ fn handle(request: NodeRequest) -> Result<NodeReply, Failure> {
             file::ensure_config_writable()?;
             let config = parse(&text)?;
             identity::this_node(&config, None)?;
-            let _ = checks::ensure_gateable(&config, None); // Prints warnings; its errors are also among the notes.
-            Ok(NodeReply::Problems { lines: [components::missing(&config), checks::notes(&config)].concat() })
+            if active::text().is_empty() {
+                let _ = checks::ensure_gateable(&config, None); // Prints warnings; its errors are also among the notes.
+            }
+            let lines = [components::missing(&config), checks::notes(&config), checks::network_errors(&config)];
+            Ok(NodeReply::Problems { lines: lines.concat() })
         }
         NodeRequest::Predict { text } => {
             file::ensure_config_writable()?;
-            let draft = Path::new("/run/hotspare-draft.kdl");
+            check_key(&parse(&text)?)?;
+            let draft = &std::path::PathBuf::from(format!("/run/hotspare-draft-{}.kdl", std::process::id()));
             atomic_file::write(draft, text.as_bytes(), 0o600)
                 .map_err(Exit::CantCreate.context("cannot write a draft"))?;
-            let seen = impact::predict(draft, call);
+            let seen = impact::predict_as(draft, "the configuration", call);
             let _ = std::fs::remove_file(draft);
             seen.map(|_| NodeReply::Done)
         }
@@ -67,16 +76,31 @@ fn handle(request: NodeRequest) -> Result<NodeReply, Failure> {
             if !path.exists() {
                 key::generate(path)?;
             }
-            let key =
-                identity::read_key(path).map_err(Exit::IoErr.context(format!("cannot read {}", identity::KEY)))?;
-            let key =
-                key.ok_or_else(|| Failure::new(Exit::DataErr, format!("{} does not hold a key", identity::KEY)))?;
-            Ok(NodeReply::Text { text: identity::format_key(&key).1 })
+            key::public(identity::KEY).map(|text| NodeReply::Text { text })
         }
-        NodeRequest::Read => {
-            let text = active_config::text(Path::new(PATH), active::digest().as_deref()).unwrap_or_default();
-            Ok(NodeReply::Text { text: String::from_utf8_lossy(&text).into_owned() })
+        NodeRequest::SpareKey => {
+            key::generate(Path::new(key::SPARE))?;
+            key::public(key::SPARE).map(|text| NodeReply::Text { text })
         }
+        NodeRequest::Read => Ok(NodeReply::Text { text: active::text() }),
+        NodeRequest::Lock => lock(),
+        NodeRequest::ConfigState => ConfigState::read().map(NodeReply::ConfigState),
+        NodeRequest::Revision { number } => RevisionStore::system().text(number).map(|text| NodeReply::Text { text }),
+        NodeRequest::Record { number, text } => {
+            let _ = std::fs::remove_file(key::SPARE);
+            RevisionStore::system().record(number, &text).map(|()| NodeReply::Done)
+        }
+        NodeRequest::Listen { token, tcp_ports } => {
+            let listener = ports::ProbeListener::start(token, &tcp_ports);
+            let listener = listener.map_err(Exit::OsErr.context("cannot listen for test packets"))?;
+            wait_for_caller();
+            Ok(NodeReply::Probes { arrived: listener.finish(), firewall: Firewall::active().map(|it| it.name()) })
+        }
+        NodeRequest::SendProbes { token, probes } => {
+            Ok(NodeReply::Probes { arrived: ports::send(token, &probes), firewall: None })
+        }
+        NodeRequest::OpenPorts { text } => open_ports(&parse(&text)?).map(|()| NodeReply::Done),
+        NodeRequest::Switchover { group, to } => switchover::switchover(group, to).map(|_| NodeReply::Done),
         NodeRequest::PrimaryGroups => Ok(NodeReply::Text { text: primary_groups().join("\n") }),
         NodeRequest::Install { text, open } => install(&text, open),
         NodeRequest::Apply => apply::apply(call).map(|_| NodeReply::Done),
@@ -98,13 +122,60 @@ fn handle(request: NodeRequest) -> Result<NodeReply, Failure> {
     }
 }
 
+/// Tells the caller that the request is active, and waits until the caller closes standard input.
+fn wait_for_caller() {
+    say!("{READY}");
+    let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
+}
+
+fn lock() -> Result<NodeReply, Failure> {
+    let file = std::fs::File::options().append(true).create(true).mode(0o600).open(LOCK);
+    let file = file.map_err(Exit::CantCreate.context(format!("cannot open {LOCK}")))?;
+    let busy = "another command is changing the configuration; try again when it has finished";
+    file.try_lock().map_err(|_| Failure::new(Exit::TempFail, busy))?;
+    wait_for_caller();
+    Ok(NodeReply::Done)
+}
+
+/// Refuses a configuration that would lock this node out because it names another key.
+fn check_key(config: &Config) -> Result<(), Failure> {
+    match identity::this_node(config, None) {
+        Ok(me) if !key::is_configured(config, key::SPARE) => identity::load_key(config, me).map(drop),
+        _ => Ok(()),
+    }
+}
+
+fn open_ports(config: &Config) -> Result<(), Failure> {
+    if let Some(firewall) = Firewall::active() {
+        say!("{}", firewall.open(config).map_err(|why| Failure::new(Exit::No, why))?);
+    }
+    Ok(())
+}
+
+/// Saves an edit of the file that `text` would otherwise erase.
+fn save_edit(text: &str) -> Result<(), Failure> {
+    let path = Path::new(PATH);
+    let Ok(bytes) = hotspare_config::read(path) else { return Ok(()) };
+    let edit = active::decode(&bytes);
+    if edit != text
+        && edit != active::text()
+        && hotspare_config::read_as_standard_kdl(path).ok().as_deref() != Some(text)
+    {
+        let failed = Exit::CantCreate.context(format!("cannot write {REPLACED_EDIT}"));
+        atomic_file::write(Path::new(REPLACED_EDIT), &bytes, 0o600).map_err(failed)?;
+        say!("{PATH} had changes that were not applied; they are saved in {REPLACED_EDIT}");
+    }
+    Ok(())
+}
+
 fn install(text: &str, open: bool) -> Result<NodeReply, Failure> {
     let config = parse(text)?;
     let path = Path::new(PATH);
     file::ensure_config_writable()?;
-    if let Some(firewall) = firewall::blocking(config.port).filter(|_| open) {
-        say!("{}", firewall::open(&firewall, &config).map_err(|why| Failure::new(Exit::No, why))?);
+    if open {
+        open_ports(&config)?;
     }
+    save_edit(text)?;
     let failed = || Exit::CantCreate.context(format!("cannot write {PATH}"));
     path.parent().map_or(Ok(()), atomic_file::create_directory).map_err(failed())?;
     // Preserve the owner and mode, unless they make the file unreadable for the daemons.
@@ -112,6 +183,7 @@ fn install(text: &str, open: bool) -> Result<NodeReply, Failure> {
     let result =
         if good { file::replace(path, text).map(drop) } else { atomic_file::write(path, text.as_bytes(), 0o644) };
     result.map_err(failed())?;
+    key::select(&config).map_err(Exit::IoErr.context("cannot activate the new key"))?;
     Ok(NodeReply::Done)
 }
 
@@ -125,6 +197,11 @@ fn primary_groups() -> Vec<String> {
 /// Leaves the cluster, after handing this node's groups to another node if one is left.
 fn leave(keep: &[String]) -> Result<NodeReply, Failure> {
     let config = active_config::find(Path::new(PATH), hotspare_config::load).ok().map(|found| found.config);
+    let active = active::text();
+    if !active.is_empty() {
+        let failed = Exit::CantCreate.context(format!("cannot write {}", file::BACKUP));
+        atomic_file::write(Path::new(file::BACKUP), active.as_bytes(), 0o600).map_err(failed)?;
+    }
     systemctl(&["stop", "hotspare-enter*.service", "cluster-standby*.target", "cluster-primary*.target"])?;
     // A witness may also vote in other clusters.
     let elsewhere = !permissions::other_cluster_files().is_empty();
@@ -150,7 +227,9 @@ fn leave(keep: &[String]) -> Result<NodeReply, Failure> {
     }
     if let Some(config) = &config {
         let _ = std::fs::remove_dir_all(Path::new(REGISTERS).join(&config.cluster));
+        Firewall::active().filter(|_| !elsewhere).iter().for_each(|firewall| firewall.close(config));
     }
+    RevisionStore::system().clear();
     systemctl(&["daemon-reload"])?;
     if elsewhere {
         systemctl(&["restart", "hotspare-arbiter.service"])?;

@@ -1,11 +1,25 @@
 //! `hotspare push`: apply this node's configuration on all nodes.
 
-use crate::change::distribute::distribute;
+use crate::change::distribute::{Rollout, RolloutOptions, preflight_error};
+use crate::change::edit::parse;
+use crate::local::revisions::REPLACED_EDIT;
 use hotspare_config::PATH;
 use hotspare_daemon::{Exit, Failure};
 use std::path::Path;
 
-pub fn push(dry_run: bool, yes: bool) -> Result<Exit, Failure> {
-    let text = hotspare_config::read_as_standard_kdl(Path::new(PATH))?;
-    distribute(&text, dry_run, yes)
+pub fn push(options: RolloutOptions) -> Result<Exit, Failure> {
+    let read = || hotspare_config::read_as_standard_kdl(Path::new(PATH));
+    let text = read()?;
+    let rollout = Rollout::begin(&parse(&text)?)?;
+    let changes_nothing = rollout.nodes.iter().all(|(_, state)| state.active == text);
+    if read()? != text || (changes_nothing && Path::new(REPLACED_EDIT).exists() && !options.force) {
+        return Err(preflight_error(&[format!(
+            "a change from another node has replaced an edit of {PATH}\nMerge it from {REPLACED_EDIT}, then delete \
+             that file."
+        )]));
+    }
+    if !options.force {
+        rollout.ensure_current(&text)?;
+    }
+    rollout.apply(&text, options)
 }

@@ -1,12 +1,14 @@
 //! `hotspare setup`: turn hosts that have a service into a cluster. All checks run before anything changes.
 
 use crate::args::{Confirmation, DataOptions};
+use crate::change::distribute::preflight_error;
 use crate::change::edit::set_keys;
 use crate::change::migration::{Migration, interrupted_source};
+use crate::change::network::{PortTest, source_address, ssh_address};
 use crate::change::volume::{ClusterVolume, SignalGuard};
 use crate::change::volume_config;
 use crate::checks::host::SYSTEMD_MIN;
-use crate::remote::{Facts, NodeReply, NodeRequest, RemoteError, call, interface_for};
+use crate::remote::{Facts, NodeReply, NodeRequest, RemoteError, call, identify, interface_for, login};
 use hotspare_config::{Config, PATH, PORT_DEFAULT, quoted};
 use hotspare_daemon::{Exit, Failure, identity, print, say};
 use hotspare_local::ControlReply;
@@ -20,8 +22,15 @@ use std::time::{Duration, Instant};
 /// How long the service may take to start.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The states of a normal start, such as a lack of quorum, are not shown for this long.
+const QUIET_PERIOD: Duration = Duration::from_secs(15);
 /// The clock skew, in seconds, above which the nodes' logs are hard to correlate. Failover is not affected.
 const CLOCK_SKEW_MAX: u64 = 5;
+
+const TWO_NODES: &str =
+    "no changes were made: two machines cannot tell a failure from a partition. Choose one of these:
+  Add a third machine as a witness. A small rented server will do, even if both nodes are behind NAT.
+  Give both nodes a fence device, such as IPMI, and write the configuration manually (see fencing.md and --by-hand).";
 
 /// The name of the volume that `--data` creates.
 const VOLUME: &str = "data";
@@ -34,6 +43,8 @@ pub struct SetupOptions {
     pub witnesses: Vec<String>,
     pub name: Option<String>,
     pub data: DataOptions,
+    /// The ssh destination that was given for each node.
+    pub destinations: BTreeMap<String, String>,
 }
 
 impl SetupOptions {
@@ -58,8 +69,9 @@ struct Plan {
     links: Vec<BTreeMap<String, IpAddr>>,
 }
 
-pub fn setup(options: &SetupOptions, dry_run: bool, yes: bool) -> Result<Exit, Failure> {
+pub fn setup(options: &mut SetupOptions, dry_run: bool, yes: bool) -> Result<Exit, Failure> {
     let all = gather_facts(options)?;
+    let options = &*options;
     let plan = plan(options, &all)?;
     // An earlier run may have configured some or all of these nodes.
     let mut existing: Vec<String> = all
@@ -73,6 +85,9 @@ pub fn setup(options: &SetupOptions, dry_run: bool, yes: bool) -> Result<Exit, F
         return Err(preflight_error(&[why.into()]));
     }
     let existing = existing.pop();
+    if existing.is_none() && options.nodes.len() == 2 {
+        return Err(Failure::new(Exit::Config, TWO_NODES));
+    }
     let draft = existing.clone().unwrap_or_else(|| {
         render_config(
             options,
@@ -82,13 +97,19 @@ pub fn setup(options: &SetupOptions, dry_run: bool, yes: bool) -> Result<Exit, F
         )
     });
     let draft = options.with_volume(draft)?;
-    check(&draft, &all)?;
+    let config = check(&draft, &all)?;
+    let ports = PortTest::run(&config, &options.nodes);
+    if !ports.problems().is_empty() {
+        return Err(preflight_error(&ports.problems()));
+    }
     let migration = options.data.data.is_some().then(|| plan_migration(options, &draft, &plan, &all)).transpose()?;
     let summary = render_plan(options, &plan, &all, existing.is_some())
+        + &ports.plan()
         + migration.as_ref().map_or("", |migration| &migration.plan);
     if !(Confirmation { dry_run, yes }).approve(&summary)? {
         return Ok(Exit::Done);
     }
+    ports.open(&config, &draft)?;
     let mut keys = BTreeMap::new();
     for name in &options.nodes {
         let NodeReply::Text { text } = call_node(name, &NodeRequest::Key)? else { continue };
@@ -111,7 +132,7 @@ pub fn setup(options: &SetupOptions, dry_run: bool, yes: bool) -> Result<Exit, F
     let is_source = |name: &&String| migration.as_ref().is_some_and(|migration| migration.source == **name);
     let install = |name: &String| {
         eprintln!("hotspare: {name}: writing {PATH}");
-        call_node(name, &NodeRequest::Install { text: text.clone(), open: true }).map(drop)
+        call_node(name, &NodeRequest::Install { text: text.clone(), open: ports.has_skipped(name) }).map(drop)
     };
     let mut order = options.nodes.iter().filter(|name| !is_source(name)).chain(options.nodes.iter().filter(is_source));
     match migration.as_ref().zip(last_pass) {
@@ -158,24 +179,29 @@ fn call_node(name: &str, request: &NodeRequest) -> Result<NodeReply, Failure> {
     call(name, request).map_err(|error: RemoteError| error.into_failure(name))
 }
 
-/// Gathers the facts of every node.
-fn gather_facts(options: &SetupOptions) -> Result<FactsByNode, Failure> {
+/// Gathers the facts of every node, and replaces the ssh destinations in `options` with node names.
+fn gather_facts(options: &mut SetupOptions) -> Result<FactsByNode, Failure> {
     let addresses = options.addresses.iter().map(|net| net.ip().to_string()).collect();
     let request = NodeRequest::Facts { units: options.units.clone(), addresses, port: PORT_DEFAULT };
     let (mut all, mut problems) = (FactsByNode::new(), Vec::new());
-    for name in &options.nodes {
-        eprintln!("hotspare: checking {name}");
-        match call(name, &request) {
-            Ok(NodeReply::Facts(facts)) => drop(all.insert(name.clone(), *facts)),
-            Ok(_) => problems.push(format!("{name}: a different version of hotspare is installed")),
-            Err(error) => problems.push(format!("{name}: {}", error.reason)),
+    for destination in &mut options.nodes {
+        eprintln!("hotspare: checking {destination}");
+        match identify(destination, &request) {
+            Ok((name, _)) if all.contains_key(&name) => problems.push(format!(
+                "{destination}: another node also has the host name {name}; set a unique one with hostnamectl"
+            )),
+            Ok((name, facts)) => {
+                options.witnesses.iter_mut().filter(|it| *it == destination).for_each(|it| it.clone_from(&name));
+                all.insert(name.clone(), facts);
+                options.destinations.insert(name.clone(), std::mem::replace(destination, name));
+            }
+            Err(error) if error.unreachable => {
+                problems.push(format!("{destination}: {} (to work without ssh, add --by-hand)", error.reason));
+            }
+            Err(error) => problems.push(format!("{destination}: {}", error.reason)),
         }
     }
     if problems.is_empty() { Ok(all) } else { Err(preflight_error(&problems)) }
-}
-
-fn preflight_error(problems: &[String]) -> Failure {
-    Failure::new(Exit::No, format!("no changes were made:\n  {}", problems.join("\n  ")))
 }
 
 fn has_same_nodes(text: &str, nodes: &[String]) -> bool {
@@ -218,9 +244,6 @@ fn plan(options: &SetupOptions, all: &FactsByNode) -> Result<Plan, Failure> {
         );
     }
     for (name, facts) in all {
-        if facts.host != *name && facts.host.split('.').next() != Some(name) {
-            problems.push(format!("{name} has the host name {}; run there: hostnamectl hostname {name}", facts.host));
-        }
         if facts.version != env!("CARGO_PKG_VERSION") {
             problems.push(format!(
                 "{name} has hotspare {}, but this host has {}",
@@ -241,9 +264,7 @@ fn plan(options: &SetupOptions, all: &FactsByNode) -> Result<Plan, Failure> {
             ));
         }
         if let Some(ip) = facts.taken.first().filter(|_| !all.values().any(|facts| facts.runs)) {
-            problems.push(format!(
-                "{ip} is already in use (it answers pings from {name}); release it or choose another address"
-            ));
+            problems.push(format!("{ip} is already in use (seen from {name}); release it or choose another address"));
         }
         for net in &options.addresses {
             if candidates.contains(name) && interface_for(facts, net).is_none() {
@@ -252,11 +273,12 @@ fn plan(options: &SetupOptions, all: &FactsByNode) -> Result<Plan, Failure> {
             }
         }
     }
-    let links = shared_networks(&options.nodes, all);
+    let mut links = shared_networks(&options.nodes, all);
     if links.is_empty() {
-        problems.push(
-            "the nodes share no subnet; write the configuration manually (see --by-hand and hotspare.kdl(5))".into(),
-        );
+        links.extend(routed_network(&options.nodes, &candidates, all));
+    }
+    if links.is_empty() {
+        problems.push("cannot find an address of every node; write the configuration manually (see --by-hand)".into());
     }
     problems.dedup();
     if problems.is_empty() { Ok(Plan { candidates, links }) } else { Err(preflight_error(&problems)) }
@@ -284,11 +306,25 @@ fn shared_networks(nodes: &[String], all: &FactsByNode) -> Vec<BTreeMap<String, 
     found
 }
 
+/// Chooses one address for each node when they share no subnet: in the candidates' subnet, or the one that ssh used.
+fn routed_network(nodes: &[String], candidates: &[String], all: &FactsByNode) -> Option<BTreeMap<String, IpAddr>> {
+    let peer = nodes.iter().find_map(|name| ssh_address(name));
+    let mut shared = if candidates.len() > 1 { shared_networks(candidates, all) } else { Vec::new() };
+    shared.truncate(1);
+    let address = |name: &String| {
+        let routed = || if login::is_local(name) { source_address(peer?) } else { ssh_address(name) };
+        Some((name.clone(), shared.first().and_then(|network| network.get(name).copied()).or_else(routed)?))
+    };
+    nodes.iter().map(address).collect()
+}
+
 fn render_config(options: &SetupOptions, plan: &Plan, all: &FactsByNode, key: &dyn Fn(&str) -> String) -> String {
     let mut text = format!("cluster {}\n", quoted(options.cluster()));
     for node in &options.nodes {
         let links: String = plan.links.iter().map(|network| format!("link \"{}\"; ", network[node])).collect();
-        text.push_str(&format!("node {} key=\"{}\" {{ {links}}}\n", quoted(node), key(node)));
+        let destination = options.destinations.get(node).filter(|destination| *destination != node);
+        let ssh = destination.map(|destination| format!(" ssh={}", quoted(destination))).unwrap_or_default();
+        text.push_str(&format!("node {} key=\"{}\"{ssh} {{ {links}}}\n", quoted(node), key(node)));
     }
     // An even number of voters tolerates no more failures than one fewer.
     if options.nodes.len().is_multiple_of(2) && options.nodes.len() > 2 {
@@ -321,8 +357,8 @@ fn render_addresses(options: &SetupOptions, plan: &Plan, all: &FactsByNode) -> S
 }
 
 /// Validates the configuration on every node.
-fn check(text: &str, all: &FactsByNode) -> Result<(), Failure> {
-    Config::parse(PATH, text)
+fn check(text: &str, all: &FactsByNode) -> Result<Config, Failure> {
+    let config = Config::parse(PATH, text)
         .map_err(|problems| Failure::new(Exit::Config, format!("no changes were made: {}", problems.render(false))))?;
     let mut problems = Vec::new();
     for name in all.keys() {
@@ -334,7 +370,7 @@ fn check(text: &str, all: &FactsByNode) -> Result<(), Failure> {
             Err(error) => problems.push(format!("{name}: {}", error.reason)),
         }
     }
-    if problems.is_empty() { Ok(()) } else { Err(preflight_error(&problems)) }
+    if problems.is_empty() { Ok(config) } else { Err(preflight_error(&problems)) }
 }
 
 /// Describes the plan for the confirmation prompt.
@@ -353,14 +389,6 @@ fn render_plan(options: &SetupOptions, plan: &Plan, all: &FactsByNode, existing:
             [one, others @ ..] => {
                 text.push_str(&format!("{unit} will stop on {} and restart once on {one}.\n", others.join(" and ")))
             }
-        }
-    }
-    for (name, facts) in all {
-        if let Some(firewall) = &facts.firewall {
-            text.push_str(&format!(
-                "{name}: UDP ports {PORT_DEFAULT} to {} will be opened in {firewall}.\n",
-                PORT_DEFAULT + 2
-            ));
         }
     }
     if existing {
@@ -385,7 +413,7 @@ fn wait_for_primary(candidates: &[String]) -> Result<String, Failure> {
             }
             state = format!("{name}: {}", group.state);
         }
-        if state != last_state && !state.is_empty() {
+        if state != last_state && !state.is_empty() && began.elapsed() > QUIET_PERIOD {
             eprintln!("hotspare: {state}");
             last_state.clone_from(&state);
         }

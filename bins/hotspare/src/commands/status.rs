@@ -88,7 +88,7 @@ fn show_details(json: bool, verbose: bool) -> Result<Exit, Failure> {
         let watchdogs = Watchdog::all(Path::new(watchdog::SYSFS_DIRECTORY));
         print(verbose::render(
             &status,
-            &active::pending(&status),
+            &active::pending(&status, active::voter_status().as_ref()),
             &snapshot::blocked_writes(&status),
             &watchdogs,
             std::io::stdout().is_terminal(),

@@ -12,6 +12,35 @@ pub fn running_config() -> Option<Config> {
     Config::parse(PATH, &hotspare_config::decode(&text).ok()?.text).ok()
 }
 
+/// Returns the text of the active configuration, also on a witness. It is empty on a new node.
+pub fn text() -> String {
+    let digest = digest().or_else(|| Some(voter_status()?["config"].as_str()?.to_owned()));
+    decode(&active_config::text(Path::new(PATH), digest.as_deref()).unwrap_or_default())
+}
+
+/// Converts a configuration file in any supported encoding to text.
+pub fn decode(bytes: &[u8]) -> String {
+    String::from_utf8(bytes.to_vec())
+        .unwrap_or_else(|_| hotspare_config::decode(bytes).map(|file| file.text.to_string()).unwrap_or_default())
+}
+
+/// Returns the local arbiter's status for this node's own cluster.
+pub fn voter_status() -> Option<serde_json::Value> {
+    let clusters: Vec<serde_json::Value> = serde_json::from_str(&super::control::arbiter_status().ok()?).ok()?;
+    let name = super::node::config()?.cluster;
+    clusters.into_iter().find(|status| status["cluster"] == name)
+}
+
+/// Names the nodes that run with another configuration, from `known` and the status of the local voter.
+pub fn describe_differences(mut known: Vec<String>, voter: Option<&serde_json::Value>) -> Option<String> {
+    let reported = voter.and_then(|status| status["config_differs"].as_array()).into_iter().flatten();
+    known.extend(reported.filter_map(|name| Some(name.as_str()?.to_owned())));
+    known.sort();
+    known.dedup();
+    let names = known.join(", ");
+    (!known.is_empty()).then(|| format!("{PATH} differs on {names}; run `hotspare config sync` on any node"))
+}
+
 /// Returns the digest of the configuration that hotspare-leased runs with.
 pub fn digest() -> Option<String> {
     std::fs::read_to_string(Path::new(hotspare_local::page::DIRECTORY).join("digest")).ok()
@@ -27,9 +56,9 @@ pub fn load_file() -> Result<Config, String> {
     })
 }
 
-/// Describes the changes in the file that are not active on this node.
+/// Describes the changes in the file that are not active on this node. `voter` is the local arbiter's status.
 #[must_use]
-pub fn pending(status: &NodeStatus) -> Vec<String> {
+pub fn pending(status: &NodeStatus, voter: Option<&serde_json::Value>) -> Vec<String> {
     let config = match load_file() {
         Ok(config) => config,
         Err(why) => return vec![why],
@@ -40,10 +69,8 @@ pub fn pending(status: &NodeStatus) -> Vec<String> {
     }
     lines.extend(permissions::unreadable(Path::new(PATH)));
     lines.extend(deferred_changes(&config));
-    let other = drift(&status.config).map(|(_, names)| names.join(", ")).filter(|names| !names.is_empty());
-    lines.extend(
-        other.map(|names| format!("{PATH} differs on {names}; run `hotspare push` on the node that has the right one")),
-    );
+    let by_heartbeat = drift(&status.config).map(|(_, names)| names).unwrap_or_default();
+    lines.extend(describe_differences(by_heartbeat, voter));
     lines
 }
 

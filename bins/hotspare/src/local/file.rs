@@ -10,6 +10,9 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
+/// The configuration that a node had when it left its cluster.
+pub const BACKUP: &str = "/etc/hotspare/cluster.kdl.backup";
+
 /// Atomically replaces the file's content, preserving its owner and mode. A symbolic link is followed, unless it points
 /// into the read-only Nix store: then the link itself is replaced, and its former target is returned.
 pub fn replace(path: &Path, text: &str) -> io::Result<Option<PathBuf>> {

@@ -1,8 +1,34 @@
 //! This node's private key file.
 
+use hotspare_config::Config;
 use hotspare_daemon::{Exit, Failure, atomic_file, identity};
 use hotspare_wire::Key;
 use std::path::Path;
+
+/// During a key rotation, the key that is not active: first the new one, then the old one.
+pub const SPARE: &str = "/etc/hotspare/node.key.spare";
+
+/// Returns the public key of the private key in `path`.
+pub fn public(path: &str) -> Result<String, Failure> {
+    let key = identity::read_key(Path::new(path)).map_err(Exit::IoErr.context(format!("cannot read {path}")))?;
+    let key = key.ok_or_else(|| Failure::new(Exit::DataErr, format!("{path} does not hold a key")))?;
+    Ok(identity::format_key(&key).1)
+}
+
+/// Checks whether `config` names the key in `path` for this node.
+pub fn is_configured(config: &Config, path: &str) -> bool {
+    let key = identity::read_key(Path::new(path)).ok().flatten();
+    key.zip(identity::this_node(config, None).ok()).is_some_and(|(key, me)| key.public() == me.key)
+}
+
+/// Swaps the active and the spare key if `config` names the spare one.
+pub fn select(config: &Config) -> std::io::Result<()> {
+    use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
+    if is_configured(config, SPARE) {
+        renameat2(AT_FDCWD, SPARE, AT_FDCWD, identity::KEY, RenameFlags::RENAME_EXCHANGE)?;
+    }
+    Ok(())
+}
 
 /// Generates a private key and writes it to `out`.
 pub fn generate(out: &Path) -> Result<(), Failure> {

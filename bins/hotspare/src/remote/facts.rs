@@ -1,14 +1,16 @@
 //! Facts about a host, gathered before it is changed.
 
-use super::firewall;
+use super::firewall::Firewall;
 use crate::local::process::output;
+use hotspare_address::announce::Announcer;
+use hotspare_address::interface_index;
 use hotspare_config::PATH;
 use hotspare_daemon::{Failure, identity};
 use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
-use std::net::{Ipv6Addr, UdpSocket};
+use std::net::{IpAddr, Ipv6Addr, UdpSocket};
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The properties of a host that `setup` and `add-node` check.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,7 +29,7 @@ pub struct Facts {
     pub active: Vec<String>,
     /// Required UDP ports that another program has bound.
     pub busy: Vec<u16>,
-    /// The firewall that would block the other nodes.
+    /// The active firewall.
     pub firewall: Option<String>,
     /// Requested floating addresses that are already in use.
     pub taken: Vec<String>,
@@ -57,14 +59,22 @@ impl Facts {
             installed: units.iter().filter(loaded).cloned().collect(),
             active: units.iter().filter(|unit| is("is-active", unit)).cloned().collect(),
             busy: if runs { Vec::new() } else { (port..port + 3).filter(|port| is_busy(*port)).collect() },
-            firewall: firewall::blocking(port).map(|firewall| firewall.name()),
-            taken: addresses
-                .iter()
-                .filter(|ip| output("ping", &["-c", "1", "-W", "1", ip]).is_some())
-                .cloned()
-                .collect(),
+            firewall: Firewall::active().map(|firewall| firewall.name()),
+            taken: addresses.iter().filter(|ip| ip.parse().is_ok_and(is_in_use)).cloned().collect(),
         })
     }
+}
+
+/// Checks whether this host or a neighbour has `ip`. ARP and neighbour discovery also find hosts that ignore pings.
+fn is_in_use(ip: IpAddr) -> bool {
+    let Some((interface, own)) = networks().into_iter().find(|(_, net)| net.contains(ip)) else { return false };
+    let announcer = interface_index(&interface).ok().and_then(|index| Announcer::new(index, ip).ok());
+    let answers = |announcer: &Announcer| {
+        let _ = announcer.probe();
+        std::thread::sleep(Duration::from_millis(100));
+        announcer.read_conflict().is_some()
+    };
+    own.ip() == ip || announcer.is_some_and(|announcer| (0..3).any(|_| answers(&announcer)))
 }
 
 fn is_busy(port: u16) -> bool {

@@ -1,8 +1,13 @@
 //! The requests that `hotspare node` accepts, and its replies.
 
 use super::facts::Facts;
+use super::ports::Probe;
 use super::volume::VolumeAction;
+use crate::local::revisions::ConfigState;
 use serde::{Deserialize, Serialize};
+
+/// The line with which a long-running request signals that it is active.
+pub const READY: &str = "ready";
 
 /// An operation that a cluster-wide command runs on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +42,40 @@ pub enum NodeRequest {
         open: bool,
     },
     Apply,
+    /// Excludes other configuration changes until standard input is closed.
+    Lock,
+    /// Returns the active configuration and the list of revisions.
+    ConfigState,
+    /// Returns the text of a revision. Read-only.
+    Revision {
+        number: u64,
+    },
+    /// Records that `text` has been applied as this revision.
+    Record {
+        number: u64,
+        text: String,
+    },
+    /// Generates a spare key pair and returns its public key. It becomes active with a configuration that names it.
+    SpareKey,
+    /// Collects the port probes marked with `token` until standard input is closed.
+    Listen {
+        token: u64,
+        tcp_ports: Vec<u16>,
+    },
+    /// Sends port probes to other nodes, and returns the TCP probes that connected.
+    SendProbes {
+        token: u64,
+        probes: Vec<Probe>,
+    },
+    /// Opens the ports of this configuration in the firewall.
+    OpenPorts {
+        text: String,
+    },
+    /// Runs `hotspare switchover`.
+    Switchover {
+        group: String,
+        to: Option<String>,
+    },
     /// Enables and starts hotspare.target.
     Start,
     Status,
@@ -78,6 +117,12 @@ pub enum NodeReply {
     #[serde(rename = "wrong")]
     Problems {
         lines: Vec<String>,
+    },
+    ConfigState(ConfigState),
+    /// The ids of the port probes that arrived, and the node's firewall.
+    Probes {
+        arrived: Vec<u32>,
+        firewall: Option<String>,
     },
     Refused {
         reason: String,

@@ -369,6 +369,9 @@ impl CandidateState {
         if self.has(Cause::Unreachable) {
             return format!("reconnect {} to the service network", self.name);
         }
+        if self.has(Cause::ConfigDiffers) {
+            return "on any node, run `hotspare config sync`".into();
+        }
         if self.has(Cause::Unhealthy) {
             return format!("on {}, run `hotspare health`", self.name);
         }

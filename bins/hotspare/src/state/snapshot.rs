@@ -81,10 +81,14 @@ impl Snapshot {
         Ok(Snapshot { config, me, leased, arbiter })
     }
 
+    /// Returns the arbiter's status for this cluster.
+    fn voter(&self) -> Option<&Value> {
+        self.arbiter.iter().filter_map(Value::as_array).flatten().find(|reply| reply["cluster"] == self.config.cluster)
+    }
+
     /// Returns the state of each group that has a service.
     pub fn groups(&self) -> Vec<GroupState<'_>> {
-        let mut clusters = self.arbiter.iter().filter_map(Value::as_array).flatten();
-        let cluster = clusters.find(|reply| reply["cluster"] == self.config.cluster);
+        let cluster = self.voter();
         let groups = self.config.groups.iter().filter(|group| !group.is_lock());
         groups.filter_map(|group| facts(&self.config, &self.me, group, cluster, self.leased.as_ref())).collect()
     }
@@ -108,9 +112,10 @@ impl Snapshot {
                 .err()
                 .or_else(|| permissions::unreadable(Path::new(PATH)))
                 .into_iter()
+                .chain(crate::local::active::describe_differences(Vec::new(), self.voter()))
                 .collect()
         };
-        let pending = leased.as_ref().map_or_else(wrong, crate::local::active::pending);
+        let pending = leased.as_ref().map_or_else(wrong, |status| crate::local::active::pending(status, self.voter()));
         let waits = leased.iter().flat_map(blocked_writes).map(|(_, line)| line);
         let unreachable: Vec<String> = self.groups().iter().flat_map(GroupState::reachability_warnings).collect();
         let more = pending.into_iter().map(|line| format!("pending  {line}")).chain(waits).chain(unreachable);

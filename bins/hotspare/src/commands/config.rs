@@ -1,0 +1,95 @@
+//! `hotspare config`: list, compare, restore and synchronise revisions of the configuration.
+
+use crate::args::{ConfigCommand, Confirmation};
+use crate::change::distribute::{Rollout, RolloutOptions, preflight_error, read_state};
+use crate::change::edit::{parse, refusal, set_keys};
+use crate::local::revisions::ConfigState;
+use crate::remote::{NodeReply, NodeRequest, call};
+use crate::ui::diff::difference;
+use hotspare_config::PATH;
+use hotspare_daemon::{Exit, Failure, identity, print, say};
+use kdl::KdlDocument;
+
+pub fn run(command: ConfigCommand) -> Result<Exit, Failure> {
+    let host = identity::host_name()?;
+    let local = read_state(&host).map_err(|error| error.into_failure(&host))?;
+    if local.active.is_empty() {
+        return Err(Failure::new(Exit::Config, "this node has no configuration\nCreate one with `hotspare setup`."));
+    }
+    let text_of = |number: Option<u64>| {
+        let previous = local.revisions.iter().rev().nth(1).map(|revision| revision.number);
+        let number = number.or(previous).ok_or_else(|| refusal("this node has no earlier revision"))?;
+        match call(&host, &NodeRequest::Revision { number }).map_err(|error| error.into_failure(&host))? {
+            NodeReply::Text { text } => Ok(text),
+            other => Err(Failure::new(Exit::Protocol, format!("unexpected reply {other:?}"))),
+        }
+    };
+    match command {
+        ConfigCommand::List => list(&local),
+        ConfigCommand::Diff { from, to } => {
+            print(difference(&text_of(from)?, &text_of(to.or(local.number()))?));
+            Ok(Exit::Done)
+        }
+        ConfigCommand::Rollback { revision, confirmation: Confirmation { dry_run, yes } } => {
+            let text = with_current_keys(&text_of(revision)?, &local.active)?;
+            crate::change::distribute::distribute(&text, dry_run, yes)
+        }
+        ConfigCommand::Sync { confirmation } => sync(&local, confirmation),
+    }
+}
+
+fn list(local: &ConfigState) -> Result<Exit, Failure> {
+    let mut active_on = Vec::new();
+    for node in parse(&local.active)?.active_nodes() {
+        match read_state(&node.name) {
+            Ok(state) => active_on.push((node.name.clone(), state.revisions.last().cloned())),
+            Err(error) => eprintln!("hotspare: warning: {}: {}", node.name, error.reason),
+        }
+    }
+    say!("revision  applied              active on");
+    for revision in local.revisions.iter().rev() {
+        let nodes = active_on.extract_if(.., |(_, it)| it.as_ref().is_some_and(|it| it.digest == revision.digest));
+        let names: Vec<String> = nodes.map(|(name, _)| name).collect();
+        let time = jiff::Timestamp::from_second(revision.time.cast_signed()).unwrap_or_default();
+        let time = time.to_zoned(jiff::tz::TimeZone::system()).strftime("%F %T").to_string();
+        say!("{}", format!("{:<8}  {time}  {}", revision.number, names.join(", ")).trim_end());
+    }
+    for (name, revision) in active_on {
+        match revision {
+            Some(revision) => say!("{name} has revision {}, which this node has not applied", revision.number),
+            None => say!("{name} keeps no revisions: it has no configuration or runs an earlier release"),
+        }
+    }
+    Ok(Exit::Done)
+}
+
+/// Puts the current keys into an earlier revision, because replaced private keys no longer exist.
+fn with_current_keys(text: &str, active: &str) -> Result<String, Failure> {
+    let Ok(mut document) = KdlDocument::parse_v2(text) else { return Ok(text.into()) };
+    let current = parse(active)?;
+    let keys = current.nodes.iter().map(|node| (node.name.clone(), identity::format_public_key(&node.key)));
+    set_keys(&mut document, &keys.collect());
+    Ok(document.to_string())
+}
+
+/// Applies the newest revision on the nodes that have missed it.
+fn sync(local: &ConfigState, Confirmation { dry_run, yes }: Confirmation) -> Result<Exit, Failure> {
+    let mut rollout = Rollout::begin(&parse(&local.active)?)?;
+    let includes_all = |it: &&(String, ConfigState)| rollout.nodes.iter().all(|(_, other)| it.1.includes(other));
+    let newest = rollout.nodes.iter().filter(|(_, it)| it.number().is_some()).filter(includes_all);
+    let Some((_, newest)) = newest.max_by_key(|(_, state)| state.number()).cloned() else {
+        return Err(preflight_error(&[format!(
+            "the nodes have conflicting changes (see `hotspare config list`)\nMerge them in {PATH} on one node, and \
+             run there: hotspare push --force"
+        )]));
+    };
+    if newest.active != local.active {
+        // The newer revision may have other nodes.
+        rollout.release();
+        rollout = Rollout::begin(&parse(&newest.active)?)?;
+        if !rollout.nodes.iter().all(|(_, other)| newest.includes(other)) {
+            return Err(preflight_error(&["the configuration has changed meanwhile; run this command again".into()]));
+        }
+    }
+    rollout.apply(&newest.active, RolloutOptions { dry_run, yes, force: true, existing: newest.number() })
+}
