@@ -6,8 +6,8 @@ use std::collections::HashMap;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use zbus::message::{Flags, Header};
-use zbus::zvariant::Value;
-use zbus::{Connection, fdo, interface};
+
+use zbus::{Connection, Variant, fdo, interface};
 
 pub const NAME: &str = "org.hotspare.Control1";
 const PATH: &str = "/org/hotspare/Control1";
@@ -112,7 +112,7 @@ async fn is_authorised(bus: &Connection, header: &Header<'_>, action: &str) -> z
     if bus.call_method(name, path, name, "GetConnectionUnixUser", &sender).await?.body().deserialize::<u32>()? == 0 {
         return Ok(true);
     }
-    let subject = ("system-bus-name", HashMap::from([("name", Value::from(sender))]));
+    let subject = ("system-bus-name", HashMap::from([("name", Variant::from(sender))]));
     let may_prompt = u32::from(header.primary().flags().contains(Flags::ALLOW_INTERACTIVE_AUTH));
     let request = (subject, action, HashMap::<&str, &str>::new(), may_prompt, "");
     let (path, interface) = ("/org/freedesktop/PolicyKit1/Authority", "org.freedesktop.PolicyKit1.Authority");

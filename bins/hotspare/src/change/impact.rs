@@ -132,7 +132,7 @@ fn identity_change(old: &Node, new: &Node) -> Option<String> {
 fn placement_changes(before: &Config, after: &Config, me: &str, primary_for: &[&str]) -> Vec<String> {
     let rules = |config: &Config| {
         let of_group = |it: &Group| (it.name.clone(), it.follows.clone(), it.apart.clone(), it.priority);
-        (config.groups.iter().filter(|it| !it.is_lock()).map(of_group).collect::<Vec<_>>(), config.rooms())
+        (config.groups.iter().filter(|it| !it.is_lock()).map(of_group).collect::<Vec<_>>(), config.capacities())
     };
     let mut here: Vec<&Group> = after.groups.iter().filter(|it| primary_for.contains(&it.name.as_str())).collect();
     here.sort_by_key(|group| -i64::from(group.priority));

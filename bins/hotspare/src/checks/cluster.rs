@@ -131,10 +131,7 @@ pub fn same_config(config: &Config, report: &mut Report) {
         (_, true) => report.passed("configuration", "identical on all reachable nodes"),
         (_, false) => {
             let names = other.join(", ");
-            report.warn(
-                "configuration",
-                format!("differs on {names}; run `hotspare config sync` on any node"),
-            );
+            report.warn("configuration", format!("differs on {names}; run `hotspare config sync` on any node"));
         }
     }
 }

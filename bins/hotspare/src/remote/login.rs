@@ -77,7 +77,7 @@ pub fn ssh_settings(name: &str) -> Option<String> {
 pub fn is_local(name: &str) -> bool {
     let name = name.rsplit('@').next().unwrap_or(name);
     identity::host_name().is_ok_and(|host| host == name || host.split('.').next() == Some(name))
-        || name.parse().is_ok_and(|address| interfaces().iter().any(|(_, own)| *own == address))
+        || name.parse::<std::net::IpAddr>().is_ok_and(|address| interfaces().iter().any(|(_, own)| *own == address))
 }
 
 /// Closes the ssh connections of this process.
