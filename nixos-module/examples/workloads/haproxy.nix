@@ -34,8 +34,9 @@ in
         timeout client 50s
         timeout server 50s
         monitor-uri /haproxy-alive
-        server web1 192.0.2.11:80 check
-        server web2 192.0.2.12:80 check
+        monitor fail if { nbsrv(web) eq 0 }
+        server web1 192.0.2.11:80 check inter 500ms
+        server web2 192.0.2.12:80 check inter 500ms
     '';
   };
 }
