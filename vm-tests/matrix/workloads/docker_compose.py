@@ -10,7 +10,5 @@ WORKLOAD = Workload(
     processes=_image.PROCESSES,
     kernels=CANDIDATES,
     test_packages=_image.PACKAGES,
-    # The test kernel has neither overlayfs nor NAT.
-    test_files={"/etc/docker/daemon.json": '{"storage-driver": "vfs", "bridge": "none", "iptables": false, "ip6tables": false}'},
     before_guide=lambda testbed: _image.import_image(testbed, "docker"),
 )

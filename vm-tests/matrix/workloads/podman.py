@@ -10,7 +10,5 @@ WORKLOAD = Workload(
     processes=_image.PROCESSES,
     kernels=CANDIDATES,
     test_packages=_image.PACKAGES,
-    # The test kernel has no overlayfs.
-    test_files={"/etc/containers/storage.conf": '[storage]\ndriver="vfs"\nrunroot="/run/containers/storage"\ngraphroot="/var/lib/containers/storage"\n'},
     before_guide=lambda testbed: _image.import_image(testbed, "podman"),
 )
