@@ -1,5 +1,6 @@
 # An administrator with sudo and no root login sets up a cluster whose witness is beyond NAT, and changes it while a client is served.
 # lab-packages: openssh-server openssh-client sudo polkitd
+# lab-slow: yes
 import json
 import shlex
 import shutil
