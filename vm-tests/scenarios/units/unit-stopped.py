@@ -25,7 +25,7 @@ with subtest("the target is stopped: the role is given back, and this node is of
 
 with subtest("a standby is taken out: until the next boot, or for as long as it has no lease client; it goes on voting"):
     alpha.succeed("systemctl stop cluster-primary.target cluster-standby.target")
-    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'off: neither role is active here, until the next boot or `systemctl start cluster-standby.target`'")
+    alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'off: neither role is active here; .* run `systemctl start cluster-standby.target`'")
     beta.wait_until_succeeds("(hotspare status -v || true) | sed -n '/^default /,/^$/p' | grep 'alpha (not ready)'")
     alpha.succeed("mkdir -p /etc/systemd/system.control; ln -s /dev/null /etc/systemd/system.control/hotspare-leased.service")  # writable on NixOS too
     alpha.reboot()

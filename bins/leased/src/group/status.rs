@@ -193,7 +193,7 @@ impl GroupDriver {
             }
             _ => {
                 let standby = self.config.unit_name("cluster-standby", "target");
-                format!("neither role is active here, until the next boot or `systemctl start {standby}`")
+                format!("neither role is active here; unless `systemctl list-jobs` shows it, run `systemctl start {standby}`")
             }
         }
     }
