@@ -5,14 +5,15 @@ PREFIX ?= /usr
 SIM_BUILD = sim
 
 help:    ## List the targets
-	@grep -hE '^[a-z]+: .*##' $(MAKEFILE_LIST) | sed -E 's/:.*##/\t/' | expand -t 12
+	@grep -hE '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/:.*##/\t/' | expand -t 14
 demo: labtools  ## Show a failover on three nodes; SHELL_IN=alpha opens a shell instead
 	@vm-tests/run --demo $(if $(SHELL_IN),--shell $(SHELL_IN))
 test: TIME = 60
 test: QUICK = 1
-# Reuse the build of the unit tests.
+# All suites share the build of the unit tests.
 test: SIM_BUILD = dev
-test: check unit nix sim lab  ## Run everything that CI runs
+test: export BUILD_PROFILE ?= dev
+test: check unit nix sim lab matrix-slice  ## Run everything that CI runs
 unit: tools  ## Run unit, golden-file and command-line tests
 	cargo nextest run --workspace
 nix: nixtools ## Check the NixOS module and build the Nix package (NIXPKGS_LIB=DIR uses the lib of a nixpkgs checkout)
