@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from dataclasses import dataclass
 
 from cluster import REPO
@@ -32,16 +31,16 @@ def table_row(cells: list[str]) -> str:
 
 
 def update_page(results: dict[str, dict[str, Result]]) -> None:
-    """Replaces the rows of the workloads that ran, and keeps the others with their dates."""
+    """Replaces the rows of the workloads that ran, and keeps the others."""
     head, _, rest = PAGE.read_text().partition(BEGIN)
     previous, _, tail = rest.partition(END)
-    headings = ["Workload", *(column.replace("-", " ").capitalize() for column in COLUMNS), "Date"]
+    headings = ["Workload", *(column.replace("-", " ").capitalize() for column in COLUMNS)]
     rows = [table_row(headings), table_row(["---"] * len(headings))]
     for name in workload.names():
         link = f"(guides/{name}.md)"
         if name in results:
             cells = [str(results[name].get(column, "")) for column in COLUMNS]
-            rows.append(table_row([f"[{workload.load(name).title}]{link}", *cells, time.strftime("%F")]))
+            rows.append(table_row([f"[{workload.load(name).title}]{link}", *cells]))
         else:
             rows += [row for row in previous.splitlines(keepends=True) if link in row]
     PAGE.write_text(f"{head}{BEGIN}\n{''.join(rows)}\n{END}{tail}")
