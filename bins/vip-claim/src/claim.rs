@@ -16,11 +16,12 @@ use std::time::Duration;
 /// Announcement times after a claim, in milliseconds. The burst covers switch ports that have just come up.
 const BURST: [u64; 5] = [0, 20, 100, 300, 1000];
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(30);
-/// Minimum time between two announcements in response to an address conflict.
+/// Interval between announcements and probes during an address conflict.
 const DEFEND_INTERVAL: Duration = Duration::from_secs(1);
 const CONFLICT_LOG_INTERVAL: Duration = Duration::from_secs(600);
-/// How long a conflict is remembered. The other host only reveals itself when probed, which is infrequent.
-const CONFLICT_EXPIRY: Duration = Duration::from_secs(120);
+/// A conflict ends when the other host has not answered the probes for this long. It may be a former primary that
+/// resumed from a freeze just before its gate removed the address.
+const CONFLICT_EXPIRY: Duration = Duration::from_secs(5);
 /// Interval for polling the lease while it does not permit the address.
 const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Interval between attempts to add an address after an error.
@@ -282,10 +283,15 @@ impl Claim {
         if settled {
             self.announce_at.push(now.boot + nanos(ANNOUNCE_INTERVAL));
         }
+        let in_conflict = self.conflict().is_some();
+        let next_probe = now.boot + nanos(DEFEND_INTERVAL);
+        if in_conflict && self.announce_at[0] > next_probe {
+            self.announce_at.insert(0, next_probe);
+        }
         if let Some((_, announcer)) = self.bound.as_mut().filter(|_| context.permit.allows(now)) {
             // If the interface is down, the next announcement retries.
             let _ = announcer.announce();
-            if settled {
+            if settled || in_conflict {
                 // Probe for duplicates only after the burst, when it no longer delays clients.
                 let _ = announcer.probe();
             }

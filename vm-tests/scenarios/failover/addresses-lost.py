@@ -94,5 +94,8 @@ with subtest("another machine has the address, and never says so by itself"):
     alpha.succeed("systemctl restart cluster-address-2.service")
     alpha.wait_until_succeeds("journalctl -o cat -u cluster-address-2.service | grep 'also claimed by .* remove the address from that host'", timeout=10)
     beta.wait_until_succeeds("(hotspare status || true) | grep 'address conflict with another host'", timeout=10)
+    time.sleep(7)  # longer than a conflict is remembered
+    t.assertIn("address conflict with another host", beta.fail("hotspare status"))
     client.succeed("ip addr del 192.0.2.100/32 dev eth1")
+    beta.wait_until_succeeds("hotspare status")
     assert json.loads(alpha.succeed("hotspare status --json"))["groups"][0]["epoch"] == int(epoch)
