@@ -17,6 +17,7 @@ mod keys;
 mod keywords;
 pub mod limits;
 mod list_limits;
+mod load;
 mod other_formats;
 mod placement;
 mod ports;
@@ -32,6 +33,7 @@ mod volumes;
 pub use disks::{Mount, unit_of_path};
 pub use encoding::{DecodedText, decode, read};
 pub use keys::parse_key;
+pub use load::{LoadError, load, load_from, read_as_standard_kdl};
 pub use ports::keep_volume_ports;
 pub use problem::{Problem, Problems};
 pub use quantities::{parse_bytes, parse_duration};
@@ -43,7 +45,7 @@ use hotspare_core::{Epoch, GroupId, NodeId, Timetable};
 use ipnetwork::IpNetwork;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// The default path of the configuration.
@@ -536,64 +538,4 @@ impl Config {
     pub fn groups_of<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a Group> {
         self.groups.iter().filter(move |group| group.candidates.iter().any(|candidate| candidate == node))
     }
-}
-
-/// An error from loading a configuration file.
-#[derive(Debug, miette::Diagnostic)]
-pub enum LoadError {
-    /// The file could not be read.
-    Unreadable { path: String, source: std::io::Error },
-    /// The file is not a valid configuration.
-    #[diagnostic(transparent)]
-    Invalid(Problems),
-}
-
-impl std::fmt::Display for LoadError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            LoadError::Unreadable { path, source } if source.kind() == std::io::ErrorKind::PermissionDenied => {
-                write!(
-                    f,
-                    "cannot read the configuration {path}: permission denied\nThe daemons do not run as root. Make its directory world-searchable and run: chmod a+r {path}"
-                )
-            }
-            LoadError::Unreadable { path, source } => write!(f, "cannot read the configuration {path}: {source}"),
-            LoadError::Invalid(problems) => write!(f, "{}", problems.render(false)),
-        }
-    }
-}
-
-impl std::error::Error for LoadError {}
-
-/// Reads and checks the file at `path`.
-///
-/// # Errors
-/// Fails if the file is unreadable or invalid.
-pub fn load(path: &Path) -> Result<Config, LoadError> {
-    let unreadable = |source| LoadError::Unreadable { path: path.display().to_string(), source };
-    load_from(path, &encoding::read(path).map_err(unreadable)?)
-}
-
-/// Parses and validates `bytes`, which the caller has read from `path`.
-///
-/// # Errors
-/// Fails if `bytes` is not text or not a valid configuration.
-pub fn load_from(path: &Path, bytes: &[u8]) -> Result<Config, LoadError> {
-    let name = path.display().to_string();
-    let unreadable = |source| LoadError::Unreadable { path: name.clone(), source };
-    let text = decode(bytes).map_err(|what| unreadable(std::io::Error::new(std::io::ErrorKind::InvalidData, what)))?;
-    Config::parse_decoded(&name, &text.text, text.legacy_encoding).map_err(LoadError::Invalid)
-}
-
-/// Returns the file at `path` as standard KDL, with typing errors repaired and comments kept, for commands that edit
-/// it.
-///
-/// # Errors
-/// Fails if the file is unreadable or invalid.
-pub fn read_as_standard_kdl(path: &Path) -> Result<String, LoadError> {
-    load(path)?;
-    let unreadable = |source| LoadError::Unreadable { path: path.display().to_string(), source };
-    let bytes = encoding::read(path).map_err(unreadable)?;
-    let text = decode(&bytes).map_err(|what| unreadable(std::io::Error::other(what)))?.text;
-    Ok(syntax::standardize(&text))
 }
