@@ -19,6 +19,9 @@ pub struct Args {
     /// An address of the group, as ADDRESS/PREFIX@INTERFACE; may be repeated.
     #[arg(long, value_name = "ADDRESS")]
     pub address: Vec<InterfaceAddress>,
+    /// The group's replica unit, which is killed with the group and then restarted.
+    #[arg(long, value_name = "UNIT")]
+    pub replica: Option<String>,
     /// The configuration that the units were generated from; a copy is saved while the lease is held.
     #[arg(long, value_name = "FILE", default_value = "/etc/hotspare/cluster.kdl")]
     pub config: PathBuf,
@@ -66,6 +69,8 @@ pub enum Action {
     Timers,
     /// Wait until the stop proof after a lost lease is complete (ExecStop= of cluster-up.service).
     AwaitProof,
+    /// Stop the replica unit cleanly before a switchover (ExecStop= of cluster-demote.service).
+    Demote,
 }
 
 impl Args {

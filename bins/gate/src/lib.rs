@@ -14,6 +14,7 @@ pub mod mount_point;
 pub mod paths;
 mod premount;
 mod prove;
+mod replica;
 mod seal;
 mod slice;
 mod strays;
@@ -53,6 +54,7 @@ pub fn main() -> ExitCode {
         Action::Protect => Ok(mount_point::resume()),
         Action::Timers => timers::advance_stamps(&args.timer),
         Action::AwaitProof => strays::await_proof(&args.group),
+        Action::Demote => replica::stop(&args),
         Action::Refresh => prove::refresh(),
         Action::Strays => strays::handle_reported(),
         Action::Up => call_lease_client(&ControlRequest::Up { group: args.group }),
@@ -138,7 +140,7 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
         .ok();
     let page =
         PageReader::open(&hotspare_local::page::path(&args.group)).map_err(|error| Failure::new(Exit::OsErr, error))?;
-    let slice = slice.with_external_cgroups(paths::external_cgroups(&args.group));
+    let slice = replica::cover(slice.with_external_cgroups(paths::external_cgroups(&args.group)), args);
     let life = term.value.incarnation;
     let life = hotspare_local::IncarnationJson { boot: life.boot.to_string(), nonce: life.nonce.to_string() };
     prove::write(&paths::file(&args.group, "claim"), &life)?;
@@ -154,6 +156,7 @@ fn guard(args: &Args) -> Result<Exit, Failure> {
     if let Err(error) = hotspare_address::nonlocal_bind::allow_bind(&args.address) {
         eprintln!("cannot let services bind to the group's addresses in advance: {error}, proceeding");
     }
+    replica::register(args)?;
     seal::unseal(&args.slice())?;
     let mut observer = JournalObserver { group: args.group.clone() };
     let epoch = term.value.epoch;

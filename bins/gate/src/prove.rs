@@ -6,8 +6,8 @@
 use crate::addresses::Addresses;
 use crate::args::Args;
 use crate::paths::{self, file, open_file};
-use crate::seal;
 use crate::slice::Slice;
+use crate::{replica, seal};
 use hotspare_core::Timetable;
 use hotspare_core::lease::LeaseTerm;
 use hotspare_daemon::reset::reboot;
@@ -117,6 +117,10 @@ pub fn refresh() -> Result<Exit, Failure> {
 }
 
 fn prove(args: &Args, how: GateExit, refused: bool) -> Result<Exit, Failure> {
+    prove_stopped(args, how, refused).inspect(|_| replica::restart(args))
+}
+
+fn prove_stopped(args: &Args, how: GateExit, refused: bool) -> Result<Exit, Failure> {
     let (group, slice, addresses) = (args.group.as_str(), &args.slice(), &args.address);
     let claim = std::fs::read(file(group, "claim")).ok();
     if how != GateExit::Stopped {
@@ -124,7 +128,7 @@ fn prove(args: &Args, how: GateExit, refused: bool) -> Result<Exit, Failure> {
     }
     seal::seal(slice);
     let (mut slice, mut addresses) = (
-        Slice::new(slice).with_external_cgroups(paths::external_cgroups(group)),
+        replica::cover(Slice::new(slice).with_external_cgroups(paths::external_cgroups(group)), args),
         Addresses::new(addresses).map_err(Exit::OsErr.context("cannot open a netlink socket"))?,
     );
     let page = PageReader::open(&hotspare_local::page::path(group)).ok().and_then(|page| page.read());

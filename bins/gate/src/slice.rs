@@ -75,21 +75,22 @@ fn populated_in(events: &mut File) -> Option<bool> {
 pub struct Slice {
     path: PathBuf,
     files: Option<(File, File)>,
-    external: Option<ExternalCgroups>,
+    external: Vec<ExternalCgroups>,
 }
 
 impl Slice {
     #[must_use]
     pub fn new(slice: &str) -> Slice {
-        let mut slice = Slice { path: cgroup::slice_directory(slice), files: None, external: None };
+        let mut slice = Slice { path: cgroup::slice_directory(slice), files: None, external: Vec::new() };
         slice.open();
         slice
     }
 
     /// Also covers the cgroups named in the file `list`.
     #[must_use]
-    pub fn with_external_cgroups(self, list: PathBuf) -> Slice {
-        Slice { external: Some(ExternalCgroups(list)), ..self }
+    pub fn with_external_cgroups(mut self, list: PathBuf) -> Slice {
+        self.external.push(ExternalCgroups(list));
+        self
     }
 
     /// Opens the control files. systemd creates the cgroup when the first service starts and may recreate it later.
@@ -104,7 +105,7 @@ impl Slice {
 
     /// Returns whether the group has any process. A missing slice is empty; an unreadable one is assumed to be populated.
     pub fn populated(&mut self) -> bool {
-        self.is_populated() || self.external.as_ref().is_some_and(ExternalCgroups::populated)
+        self.is_populated() || self.external.iter().any(ExternalCgroups::populated)
     }
 
     fn is_populated(&mut self) -> bool {
@@ -132,9 +133,7 @@ impl Slice {
             self.open();
             let _ = killed(&mut self.files);
         }
-        if let Some(external) = &self.external {
-            external.kill();
-        }
+        self.external.iter().for_each(ExternalCgroups::kill);
     }
 }
 

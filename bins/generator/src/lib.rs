@@ -14,6 +14,7 @@ pub mod mounts;
 mod names;
 mod node;
 mod probes;
+mod replica;
 mod source;
 mod stack;
 mod storage;

@@ -93,6 +93,7 @@ pub fn resolve(graph: &impl UnitGraph, groups: &[&Group]) -> MembersByGroup {
     let ids = |units: &[String]| units.iter().map(|unit| graph.id(unit)).collect::<Vec<_>>();
     let mut taken: BTreeSet<String> =
         groups.iter().flat_map(|group| [ids(&group.units), ids(&group.standby_units)]).flatten().collect();
+    taken.extend(groups.iter().filter_map(|group| Some(graph.id(&group.replica.as_ref()?.unit))));
     let mut all = MembersByGroup::new();
     for group in groups {
         // Nested targets are members too: systemd would not start the units of one that had stayed active.
@@ -132,6 +133,7 @@ pub fn read_discovered() -> MembersByGroup {
 pub fn gated(groups: &[&Group]) -> MembersByGroup {
     let mut all = resolve(&UnitFiles::system(), groups);
     let listed = groups.iter().flat_map(|group| group.units.iter().chain(&group.standby_units));
+    let listed = listed.chain(groups.iter().filter_map(|group| Some(&group.replica.as_ref()?.unit)));
     let taken: BTreeSet<String> = listed.chain(all.values().flat_map(Members::keys)).cloned().collect();
     for (group, discovered) in read_discovered() {
         if let Some(members) = all.get_mut(&group) {

@@ -46,7 +46,7 @@ pub fn render_group(group: &Group, members: &Members, origin: ConfigSource) -> F
     {
         files.insert(names.path(what), path(&names, what, condition, &target));
     }
-    let storage = group.storage_units();
+    let storage = group.data_units();
     for (n, unit) in group.units.iter().enumerate() {
         let before = n.checked_sub(1).map_or(storage.as_slice(), |n| &group.units[n..=n]);
         files.insert(format!("{unit}.d/50-hotspare.conf"), member_drop_in(&names, unit, before));
@@ -89,6 +89,7 @@ pub fn render_group(group: &Group, members: &Members, origin: ConfigSource) -> F
         files.insert(group.check_unit(n), check_unit(&names, n + 1, check));
     }
     files.extend(crate::timers::render(&names, members));
+    files.extend(crate::replica::render(&names));
     let services = services_variable(&names, &files);
     files.insert(names.gate(), gate(&names, origin) + &services);
     files.insert(names.prove(), prove(&names) + &services);
@@ -123,7 +124,7 @@ pub fn render_group(group: &Group, members: &Members, origin: ConfigSource) -> F
 pub fn render_blocked(group: &Group, members: &Members) -> Files {
     let header = header("This machine matches no node in the configuration, so this unit must not start");
     let text = format!("{header}[Unit]\n{}", skip_unless_gate_open(&UnitNames(group)));
-    let units = group.units.iter().chain(members.keys());
+    let units = group.units.iter().chain(members.keys()).chain(group.replica.iter().map(|replica| &replica.unit));
     units.map(|unit| (format!("{unit}.d/50-hotspare.conf"), text.clone())).collect()
 }
 
@@ -131,7 +132,7 @@ pub fn render_blocked(group: &Group, members: &Members) -> Files {
 fn start_order(group: &Group, addresses: &[String]) -> String {
     let probes = (0..group.probes.len()).map(|n| group.probe_unit(n));
     let units = group.units.iter().chain(addresses).cloned();
-    group.storage_units().into_iter().chain(units).chain(probes).collect::<Vec<_>>().join(" ")
+    group.data_units().into_iter().chain(units).chain(probes).collect::<Vec<_>>().join(" ")
 }
 
 fn primary(names: &UnitNames, addresses: &[String]) -> String {
@@ -181,7 +182,7 @@ fn address_arguments(group: &Group) -> String {
 }
 
 fn gate(names: &UnitNames, origin: ConfigSource) -> String {
-    let addresses = address_arguments(names.0);
+    let addresses = address_arguments(names.0) + &crate::replica::gate_argument(names.0);
     let program = format!("{BINDIR}/hotspare-gate {}", names.name());
     // The gate saves a copy of the configuration that its units were generated from.
     let fallback =
@@ -210,7 +211,7 @@ fn gate(names: &UnitNames, origin: ConfigSource) -> String {
 /// Repeats the gate's `ExecStopPost=` from a separate cgroup. After a `cgroup.kill` (`systemctl kill -s KILL`), some
 /// kernels also kill the next process that systemd starts in that cgroup.
 fn prove(names: &UnitNames) -> String {
-    let addresses = address_arguments(names.0);
+    let addresses = address_arguments(names.0) + &crate::replica::gate_argument(names.0);
     format!(
         "{}[Unit]\nDescription=Verify that group {} has stopped\nDocumentation=man:hotspare-gate(8)\n\
          StartLimitIntervalSec=0\nIgnoreOnIsolate=yes\n\n[Service]\nType=oneshot\nNotifyAccess=main\nRestart=on-failure\nRestartMode=direct\nRestartSec=20ms\n\
@@ -358,7 +359,7 @@ fn member_drop_in(names: &UnitNames, unit: &str, after: &[String]) -> String {
 /// Renders the drop-in for an implicit member. Its failure is left to the unit that pulled it in.
 fn implicit_member_drop_in(names: &UnitNames, unit: &str) -> String {
     let gate = names.gate();
-    let storage: String = names.0.storage_units().iter().map(|unit| format!(" {unit}")).collect();
+    let storage: String = names.0.data_units().iter().map(|unit| format!(" {unit}")).collect();
     let mut text = format!(
         "{}[Unit]\n{}{}After={gate}{storage}\nStopPropagatedFrom={gate}\nPartOf={}\nIgnoreOnIsolate=yes\n",
         header("This unit is tied to a unit of the group, so it runs only on the primary"),
@@ -390,7 +391,7 @@ fn standby_drop_in(names: &UnitNames, addresses: &[String]) -> String {
 /// Renders a socket whose file signals that the services are up. systemd creates it without spawning a process, which saves 25 ms.
 fn served(names: &UnitNames) -> String {
     let (gate, group) = (names.gate(), names.0);
-    let all = group.storage_units().into_iter().chain(group.units.iter().cloned()).collect::<Vec<_>>().join(" ");
+    let all = group.data_units().into_iter().chain(group.units.iter().cloned()).collect::<Vec<_>>().join(" ");
     format!(
         "{}[Unit]\nDescription=Readiness marker of group {name}\nDocumentation=man:vip-claim(8)\n{assert}After={gate} {all}\n\
          StopPropagatedFrom={gate}\nPartOf={}\nIgnoreOnIsolate=yes\nDefaultDependencies=no\nConflicts=shutdown.target\n\

@@ -35,6 +35,29 @@ pub enum Command {
     },
     /// Hand the lease of GROUP to another eligible node.
     Release { group: String },
+    /// Show or record the in-sync set of a group that has a `replica` unit.
+    ///
+    /// Without NODE, print the holder, epoch, stamp and in-sync set as shell variables. With NODE, record these nodes as
+    /// the in-sync set, which only the primary can do. Exit status 0 means that the set is recorded and that no other
+    /// proposal is open. After any other status, writes must keep waiting for both the old and the new set.
+    InSync {
+        group: String,
+        /// The nodes that have every acknowledged write, including this one.
+        #[arg(value_name = "NODE", requires = "epoch")]
+        nodes: Vec<String>,
+        /// The epoch in which the caller became primary.
+        #[arg(long, value_name = "NUMBER", requires = "nodes")]
+        epoch: Option<u64>,
+        /// A counter that all these nodes have stored with their data. It never decreases.
+        #[arg(long, value_name = "NUMBER", requires = "nodes")]
+        stamp: Option<u64>,
+        /// Give up after this many seconds.
+        #[arg(long, short, value_name = "SECONDS", default_value_t = 10)]
+        timeout: u64,
+        /// Print JSON.
+        #[arg(long, conflicts_with = "nodes")]
+        json: bool,
+    },
     /// Show the holder and epoch of GROUP; exit with status 0 if this node holds it, otherwise 1.
     Show {
         group: String,

@@ -5,6 +5,7 @@ extern crate hotspare_daemon;
 
 mod args;
 mod hold;
+mod in_sync;
 
 use args::{Args, Command};
 use hotspare_daemon::{Exit, Failure, run, say, try_print};
@@ -27,6 +28,10 @@ pub fn main() -> ExitCode {
         Command::Hold { group, timeout, command } => hold::hold(&group, timeout, &command),
         Command::Watch { group, json } => watch(&group, json),
         Command::Release { group } => release(group),
+        Command::InSync { group, nodes, epoch: Some(epoch), stamp, timeout, .. } => {
+            in_sync::record(&group, epoch, &nodes, stamp.unwrap_or(0), Duration::from_secs(timeout))
+        }
+        Command::InSync { group, timeout, json, .. } => in_sync::show(&group, Duration::from_secs(timeout), json),
         Command::Show { group, json } => {
             let (node, status) = group_status(&group)?;
             say!("{}", line(&node, &status, json));

@@ -3,6 +3,7 @@
 mod addresses;
 mod eligibility;
 mod reachability;
+mod replica_unit;
 mod report;
 mod start;
 mod status;
@@ -77,6 +78,7 @@ pub struct GroupDriver {
     /// Health was the only reason the last time this node was not ready.
     only_unhealthy: bool,
     pub(crate) replicas: VolumeClients,
+    replica_unit: replica_unit::ReplicaUnit,
     pub(crate) eligibility: eligibility::Eligibility,
     strays: strays::StrayTracker,
     starts: start::StartTracker,
@@ -133,11 +135,8 @@ impl GroupDriver {
                 moves_per_hour: group.moves_per_hour,
                 epoch_floor: config.epoch_floor(),
                 // Unusable until the volume daemons report otherwise.
-                data: (!group.volumes.is_empty()).then_some(ReplicaState { is_initial: false, promotable: false }),
-                abandoned: group.volumes.first().and_then(|volume| {
-                    let abandon = volume.abandon.as_ref()?;
-                    Some((abandon.generation, abandon.to == me.name))
-                }),
+                data: group.has_data().then_some(ReplicaState { is_initial: false, promotable: false }),
+                abandoned: group.abandoned().map(|abandon| (abandon.generation, abandon.to == me.name)),
                 fence: crate::fencing::fencing(config, me, group),
             },
             clock::now(),
@@ -180,6 +179,7 @@ impl GroupDriver {
             unhealthy: String::new(),
             only_unhealthy: false,
             replicas: VolumeClients::of(group),
+            replica_unit: replica_unit::ReplicaUnit::of(group),
             eligibility: eligibility::Eligibility::default(),
             strays: strays::StrayTracker::new(group, former.map(|lease_term| lease_term.value.epoch)),
             starts: start::StartTracker::default(),
@@ -269,7 +269,7 @@ impl GroupDriver {
             }
         }
         let mut actions = Vec::new();
-        for input in self.evaluate_eligibility(config, now).into_iter().chain(inputs) {
+        for input in self.evaluate_eligibility(config, now).into_iter().chain(self.poll_replica(me)).chain(inputs) {
             for command in self.lease.handle(now, input) {
                 self.execute(config, me, command, &mut actions);
             }
@@ -466,6 +466,7 @@ impl GroupDriver {
         self.unfollow_start(caller);
         self.addresses.hung_up(caller);
         self.eligibility.hung_up(caller);
+        self.replica_unit.hung_up(caller);
         let mut inputs = Vec::new();
         for id in gone {
             self.lease.withdraw(id);
@@ -513,7 +514,7 @@ impl GroupDriver {
         let paths = self.config.path_units();
         let target = (!paths.is_empty()).then(|| self.config.unit_name("cluster-standby", "target"));
         let disks = (0..self.config.shared.len()).map(|n| self.config.disk_free_unit(n));
-        target.into_iter().chain(paths).chain(disks).collect()
+        target.into_iter().chain(paths).chain(disks).chain(self.config.replica.clone().map(|it| it.unit)).collect()
     }
 
     /// Returns the local interfaces of the group's addresses.

@@ -29,6 +29,7 @@ enum GroupRequest {
     Volume { volume: String, state: ReplicaState },
     InSync { volume: String, epoch: Epoch, sequence: u64, noted: Checkpoint, set: Vec<String> },
     CatchingUp { volume: String, copy: Option<ResyncSummary> },
+    Replica(hotspare_local::replica::ReplicaAction),
     Start { node: Option<String> },
     Switchover { to: Option<String> },
 }
@@ -103,6 +104,7 @@ impl Daemon {
                 (group, GroupRequest::InSync { volume, epoch: Epoch(epoch), sequence: wish, noted, set })
             }
             ControlRequest::CatchingUp { group, volume, copy } => (group, GroupRequest::CatchingUp { volume, copy }),
+            ControlRequest::Replica { group, action } => (group, GroupRequest::Replica(action)),
             ControlRequest::Start { group, node } => (group, GroupRequest::Start { node }),
             ControlRequest::Switchover { group, to } => (group, GroupRequest::Switchover { to }),
         };
@@ -189,6 +191,7 @@ impl GroupDriver {
                 self.replicas.note_catching_up(caller, &volume, copy);
                 Vec::new()
             }
+            GroupRequest::Replica(action) => self.ask_replica(action, me, caller, answer)?,
             GroupRequest::Start { node } => {
                 let node = node.map(|node| NodeId::of(&node));
                 self.follow_start(caller, answer.clone(), node, me, clock::now());

@@ -205,6 +205,7 @@ pub fn example(node: &str) -> &'static str {
         "proof" => "proof \"power-off\" \"reset\"",
         "shared" | "disk" => "\"/dev/disk/by-id/wwn-0x600140500000001\"",
         "unit" | "standby-unit" => "unit \"nginx.service\"",
+        "replica" => "replica \"postgresql@17-main.service\" adapter=\"postgresql\" first=\"alpha\"",
         "check" => "check \"tcp\" \"127.0.0.1:80\"",
         "uplink" => "uplink \"ping\" \"192.0.2.254\"",
         "probe" => "probe \"http\" \"http://127.0.0.1/health\"",

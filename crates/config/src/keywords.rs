@@ -5,6 +5,7 @@ use crate::characters::to_ascii;
 /// All KDL node and property names.
 const ALL: &[&str] = &[
     "abandon",
+    "adapter",
     "address",
     "apart",
     "asynchronous",
@@ -20,6 +21,7 @@ const ALL: &[&str] = &[
     "failback",
     "fall",
     "fence",
+    "first",
     "follows",
     "for",
     "forced",
@@ -42,6 +44,7 @@ const ALL: &[&str] = &[
     "lv",
     "lvm",
     "metadata",
+    "mode",
     "mount",
     "moves-per-hour",
     "node",
@@ -53,6 +56,7 @@ const ALL: &[&str] = &[
     "probe",
     "proof",
     "reason",
+    "replica",
     "rise",
     "room",
     "secret",

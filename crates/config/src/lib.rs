@@ -24,6 +24,7 @@ mod ports;
 mod probes;
 mod problem;
 mod quantities;
+mod replica;
 mod rules;
 mod schema;
 mod stack;
@@ -37,6 +38,7 @@ pub use load::{LoadError, load, load_from, read_as_standard_kdl};
 pub use ports::keep_volume_ports;
 pub use problem::{Problem, Problems};
 pub use quantities::{parse_bytes, parse_duration};
+pub use replica::{ADAPTERS, Replica};
 pub use stack::{BindMount, LogicalVolume, Stack};
 pub use syntax::quoted;
 
@@ -197,6 +199,8 @@ pub struct Group {
     pub standby_units: Vec<String>,
     /// The replicated volumes.
     pub volumes: Vec<Volume>,
+    /// The service that replicates its own data and runs in both roles.
+    pub replica: Option<Replica>,
     /// The fencing proofs that end a lease early. Defaults to all.
     pub proofs: Vec<FenceProofKind>,
     /// Disks that all candidates see, and that only the primary may write to.
@@ -415,7 +419,7 @@ impl Group {
     /// Whether the group has no units or addresses. Such a group is a lock that only `hotspare-lease hold` acquires.
     #[must_use]
     pub fn is_lock(&self) -> bool {
-        self.units.is_empty() && self.addresses.is_empty()
+        self.units.is_empty() && self.addresses.is_empty() && self.replica.is_none()
     }
 }
 

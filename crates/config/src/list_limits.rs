@@ -34,7 +34,7 @@ pub fn enforce(raw: &mut RawConfig, problems: &mut Vec<Problem>) {
 /// Limits service groups per node. Unlike a lock, each has systemd units on every candidate.
 fn limit_service_groups(groups: &[RawGroup], problems: &mut Vec<Problem>) {
     let mut per_node: BTreeMap<&str, usize> = BTreeMap::new();
-    for group in groups.iter().filter(|group| !group.units.is_empty() || !group.addresses.is_empty()) {
+    for group in groups.iter().filter(|group| !group.is_lock()) {
         for candidate in &group.candidates {
             let roles = per_node.entry(&candidate.value).or_default();
             *roles += 1;

@@ -15,7 +15,7 @@ const KINDS: [&str; 3] = ["http", "tcp", "exec"];
 const UPLINK_KINDS: [&str; 4] = ["ping", "tcp", "http", "exec"];
 
 pub fn probes(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Probe> {
-    if let (Some(probe), true, true) = (group.probes.first(), group.units.is_empty(), group.addresses.is_empty()) {
+    if let (Some(probe), true) = (group.probes.first(), group.is_lock()) {
         let help = "add a unit or an address; without either, the group is only a lock for scripts";
         report(problems, probe.span, format!("lock group \"{}\" cannot have a probe", group.name.value), help);
     }
@@ -23,7 +23,7 @@ pub fn probes(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Probe> {
 }
 
 pub fn checks(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Probe> {
-    if let (Some(check), true, true) = (group.checks.first(), group.units.is_empty(), group.addresses.is_empty()) {
+    if let (Some(check), true) = (group.checks.first(), group.is_lock()) {
         let message = format!("lock group \"{}\" cannot have a check", group.name.value);
         report(problems, check.span, message, "add a unit or an address, or remove the check");
     }
@@ -35,7 +35,7 @@ pub fn checks(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Probe> {
 }
 
 pub fn uplinks(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<Probe> {
-    if let (Some(uplink), true, true) = (group.uplinks.first(), group.units.is_empty(), group.addresses.is_empty()) {
+    if let (Some(uplink), true) = (group.uplinks.first(), group.is_lock()) {
         let help = "add a unit or an address; without either, the group is only a lock for scripts";
         report(problems, uplink.span, format!("lock group \"{}\" cannot have an uplink check", group.name.value), help);
     }

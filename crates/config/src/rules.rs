@@ -292,7 +292,7 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
     }
     let failback = parse_choice("failback", group.failback.as_ref(), ["manual", "auto"], problems);
     let health_moves = parse_choice("health", group.health.as_ref(), ["tell", "move"], problems);
-    if let (Some(health), true, true) = (&group.health, group.units.is_empty(), group.addresses.is_empty()) {
+    if let (Some(health), true) = (&group.health, group.is_lock()) {
         let help = "add a unit or an address; without either, the group is only a lock for scripts";
         report(problems, health.span, format!("lock group \"{name}\" cannot have a `health` policy"), help);
     }
@@ -317,6 +317,7 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
         hold_down: group.hold_down.as_ref().map_or(HOLD_DOWN, |down| down.value),
         addresses: crate::addresses::floating_addresses(group, problems),
         volumes: Vec::new(),
+        replica: crate::replica::replica(group, problems),
         shared: Vec::new(),
         proofs: crate::fences::proofs(&group.proofs, problems),
         units: group.units.iter().map(|unit| unit.value.clone()).collect(),
@@ -332,7 +333,12 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
 }
 
 /// Validates a two-way choice and returns whether the second value was chosen. The first is the default.
-fn parse_choice(line: &str, given: Option<&Spanned<String>>, words: [&str; 2], problems: &mut Vec<Problem>) -> bool {
+pub fn parse_choice(
+    line: &str,
+    given: Option<&Spanned<String>>,
+    words: [&str; 2],
+    problems: &mut Vec<Problem>,
+) -> bool {
     if let Some(word) = given.filter(|word| !words.contains(&word.value.as_str())) {
         let help = suggest(&word.value, &words);
         report(problems, word.span, format!("invalid value \"{}\" for `{line}`", word.value), help);
@@ -352,7 +358,7 @@ fn moves_per_hour(group: &RawGroup, problems: &mut Vec<Problem>) -> usize {
 const SUFFIXES: [&str; 5] = [".service", ".socket", ".timer", ".path", ".target"];
 
 /// Checks that a unit name is valid and of a type that a group can manage.
-fn check_unit_name(unit: &Spanned<String>, problems: &mut Vec<Problem>) {
+pub fn check_unit_name(unit: &Spanned<String>, problems: &mut Vec<Problem>) {
     let name = &unit.value;
     let fits = |c: char| c.is_ascii_alphanumeric() || ":-_.\\@".contains(c);
     let (message, help): (String, String) = if !name.chars().all(fits) || name.is_empty() {
@@ -405,7 +411,8 @@ fn check_exclusive_resources(groups: &[RawGroup], problems: &mut Vec<Problem>) {
             let ip = crate::addresses::canonical_ip(&address.net.value);
             (Spanned { value: ip, span: address.net.span }, address.on.is_some())
         });
-        for (item, apart) in addresses.chain(group.units.iter().map(|unit| (unit.clone(), false))) {
+        let units = group.units.iter().chain(group.replica.iter().map(|replica| &replica.unit));
+        for (item, apart) in addresses.chain(units.map(|unit| (unit.clone(), false))) {
             match seen.get(&item.value) {
                 Some((owner, other)) if *owner != name || !(apart || *other) => {
                     let message = format!("\"{}\" already belongs to group \"{owner}\"", item.value);

@@ -76,12 +76,28 @@ pub struct RawGroup {
     pub checks: Vec<RawProbe>,
     pub standby_units: Vec<Spanned<String>>,
     pub volumes: Vec<RawVolume>,
+    pub replica: Option<RawReplica>,
     pub shared: Vec<RawDisk>,
     pub proofs: Vec<Spanned<String>>,
     pub follows: Option<Spanned<String>>,
     /// An empty list means all other groups.
     pub apart: Option<Vec<Spanned<String>>>,
     pub priority: Option<Spanned<i128>>,
+}
+
+impl RawGroup {
+    /// Whether the group runs nothing, which makes it a lock for scripts.
+    pub fn is_lock(&self) -> bool {
+        self.units.is_empty() && self.addresses.is_empty() && self.replica.is_none()
+    }
+}
+
+pub struct RawReplica {
+    pub unit: Spanned<String>,
+    pub adapter: Option<Spanned<String>>,
+    pub first: Option<Spanned<String>>,
+    pub mode: Option<Spanned<String>>,
+    pub abandon: Option<RawAbandon>,
 }
 
 pub struct RawDisk {
@@ -161,6 +177,7 @@ const GROUP: &[&str] = &[
     "check",
     "standby-unit",
     "volume",
+    "replica",
     "shared",
     "proof",
     "follows",
@@ -376,6 +393,7 @@ fn group(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawGroup> {
         checks: Vec::new(),
         standby_units: Vec::new(),
         volumes: Vec::new(),
+        replica: None,
         shared: Vec::new(),
         proofs: Vec::new(),
         follows: None,
@@ -432,13 +450,7 @@ fn volume(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawVolume> {
                 let nodes = arguments(child, 1..=usize::MAX, "the names of candidates", problems);
                 asynchronous = Some(RawAsynchronous { nodes, lag, bytes });
             }
-            "abandon" => {
-                check_properties(child, &["for", "reason"], problems);
-                reject_children(child, problems);
-                let [to, reason] = ["for", "reason"].map(|key| property(child, key, problems));
-                let generation = arguments(child, 1..=1, "the generation to abandon", problems).pop();
-                abandon = generation.map(|generation| RawAbandon { generation, to, reason });
-            }
+            "abandon" => abandon = abandoned_generation(child, problems),
             "frontend" => {
                 check_properties(child, &[], problems);
                 reject_children(child, problems);
@@ -456,6 +468,29 @@ fn volume(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawVolume> {
         }
     }
     Some(RawVolume { name: name?, port, backings, frontend, mounts, stack, abandon, asynchronous })
+}
+
+fn abandoned_generation(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawAbandon> {
+    check_properties(node, &["for", "reason"], problems);
+    reject_children(node, problems);
+    let [to, reason] = ["for", "reason"].map(|key| property(node, key, problems));
+    let generation = arguments(node, 1..=1, "the generation to abandon", problems).pop();
+    generation.map(|generation| RawAbandon { generation, to, reason })
+}
+
+fn replica(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawReplica> {
+    check_properties(node, &["adapter", "first", "mode"], problems);
+    let [adapter, first, mode] = ["adapter", "first", "mode"].map(|key| property(node, key, problems));
+    let unit = arguments(node, 1..=1, "the name of one service", problems).pop();
+    let (mut abandon, mut keywords) = (None, SeenKeywords::default());
+    for child in node.iter_children() {
+        match child.name().value() {
+            "abandon" if !keywords.first(child, problems) => {}
+            "abandon" => abandon = abandoned_generation(child, problems),
+            other => report_unknown(child, other, &["abandon"], "`replica`", problems),
+        }
+    }
+    Some(RawReplica { unit: unit?, adapter, first, mode, abandon })
 }
 
 fn mount(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawMount> {
@@ -492,6 +527,7 @@ fn group_child(child: &KdlNode, name: &str, group: &mut RawGroup, problems: &mut
             list.push(probe(child, "a type (\"ping\", \"tcp\", \"http\" or \"exec\") and a target", problems))
         }
         "volume" => group.volumes.extend(volume(child, problems)),
+        "replica" => group.replica = replica(child, problems),
         "shared" => group.shared.extend(shared(child, problems)),
         "address" => {
             check_properties(child, &["interface", "node"], problems);

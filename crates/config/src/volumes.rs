@@ -3,7 +3,7 @@
 use crate::disks::mount;
 use crate::fields::{Spanned, report};
 use crate::problem::{Problem, suggest};
-use crate::schema::{RawBacking, RawGroup, RawVolume};
+use crate::schema::{RawAbandon, RawBacking, RawGroup, RawVolume};
 use crate::{AbandonedGeneration, AsyncReplicas, BackingConfig, Frontend, Group, Volume, parse_bytes};
 use hotspare_core::copies::REPLICAS_MAX;
 use hotspare_core::id::fnv1a;
@@ -46,7 +46,7 @@ pub fn volumes(cluster: &str, raw: &[RawGroup], port: u16, groups: &mut [Group],
             }
             let stack = crate::stack::stack(volume, frontend, mount.as_ref(), problems);
             let backings = backings(volume, raw, problems);
-            let abandon = abandon(volume, raw, problems);
+            let abandon = volume.abandon.as_ref().and_then(|line| abandon(line, raw, problems));
             let asynchronous = asynchronous(volume, raw, problems);
             group.volumes.push(Volume { name, id, port, backings, frontend, mount, stack, abandon, asynchronous });
         }
@@ -115,8 +115,7 @@ fn asynchronous(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem
 }
 
 /// Validates the `abandon` line that `hotspare force --volume` writes.
-fn abandon(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem>) -> Option<AbandonedGeneration> {
-    let raw = volume.abandon.as_ref()?;
+pub fn abandon(raw: &RawAbandon, group: &RawGroup, problems: &mut Vec<Problem>) -> Option<AbandonedGeneration> {
     let span = raw.generation.span;
     let example = "`hotspare force --volume` writes this: abandon \"67ef3285556f4d4b\" for=\"alpha\" reason=\"beta has burned down\"";
     let generation = u64::from_str_radix(&raw.generation.value, 16).ok().filter(|generation| *generation != 0);

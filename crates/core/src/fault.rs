@@ -107,6 +107,8 @@ pub enum Fault {
     AnyCopyLeads,
     /// D5, H5: an out-of-sync replica does not receive a handover.
     HandedToAnyCopy,
+    /// U4: a set counts as recorded only when no other proposal can still be chosen.
+    UnsettledIsRecorded,
 }
 
 /// Defines `is_disabled` and, with the calling crate's `faults` feature, `disable_rule` for a set of rules.

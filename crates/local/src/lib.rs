@@ -10,6 +10,7 @@ pub mod listener;
 pub mod moves;
 pub mod page;
 pub mod reachability;
+pub mod replica;
 pub mod strays;
 pub mod timers;
 
@@ -210,6 +211,11 @@ pub enum ControlRequest {
         volume: String,
         copy: Option<ResyncSummary>,
     },
+    /// Reads or changes the state of a group's `replica` unit. The reply is [`ControlReply::Replica`].
+    Replica {
+        group: String,
+        action: replica::ReplicaAction,
+    },
     Pause {
         on: bool,
     },
@@ -315,6 +321,7 @@ pub enum ControlReply {
     Connections {
         all: Vec<(SocketAddr, SocketAddr)>,
     },
+    Replica(Box<replica::ReplicaRecord>),
     Status(Box<NodeStatus>),
     Error {
         reason: String,
@@ -385,6 +392,9 @@ pub struct GroupStatus {
     /// The nodes with in-sync replicas; empty if unknown or if the group has no volumes.
     #[serde(default)]
     pub copies: Vec<String>,
+    /// The other nodes' `replica` units, as the adapter on this node sees them. Empty on a standby.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replicas: Vec<replica::PeerProgress>,
     /// What would happen if this node died now.
     pub if_this_node_died: String,
     /// The last decision made on this node.

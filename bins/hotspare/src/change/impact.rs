@@ -150,6 +150,7 @@ mod tests {
             units: Vec::new(),
             stopped: Vec::new(),
             copies: Vec::new(),
+            replicas: Vec::new(),
             if_this_node_died: String::new(),
             why: String::new(),
         };

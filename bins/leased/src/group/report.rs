@@ -85,10 +85,12 @@ impl GroupDriver {
             state: self.status(config, me).state,
             failed,
             moved: moved.filter(|_| is_primary(condition)),
-            catching_up: self.replicas.catching_up().map(|copy| ResyncReport {
-                node: NodeId::of(&copy.node),
-                percent: copy.percent,
-                left: copy.seconds_left.map(|seconds| Duration::from_secs(seconds.into())),
+            catching_up: self.replicas.catching_up().cloned().or_else(|| self.replica_unit.cloning()).map(|copy| {
+                ResyncReport {
+                    node: NodeId::of(&copy.node),
+                    percent: copy.percent,
+                    left: copy.seconds_left.map(|seconds| Duration::from_secs(seconds.into())),
+                }
             }),
         })
     }

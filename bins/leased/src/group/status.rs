@@ -160,6 +160,7 @@ impl GroupDriver {
                     copies.insync.iter().map(|node| config.node_name(node).to_owned()).collect::<Vec<_>>()
                 })
                 .collect(),
+            replicas: self.replica_unit.peers(),
             if_this_node_died: self.what_if(config, me, &status, holder),
             why: self.why.clone(),
             reachability: self
@@ -181,6 +182,9 @@ impl GroupDriver {
         if let Some(interface) = self.missing.iter().flat_map(|lacks| &lacks.interfaces).next() {
             return no_interface(interface);
         }
+        if let Some(problem) = self.inactive_replica().filter(|_| inactive(".target").is_none()) {
+            return problem;
+        }
         match (inactive(".path"), inactive(".target"), unloadable, inactive("cluster-disk-free-")) {
             (Some(unit), ..) => {
                 format!("{unit} is not active, so no role could be started here (systemctl start {unit})")
@@ -201,6 +205,9 @@ impl GroupDriver {
     /// Describes why the local replica cannot be promoted.
     pub(super) fn replica_problem(&self, status: &Status, me: &Node) -> Option<String> {
         let data = status.data?;
+        if self.config.replica.is_some() {
+            return self.replica_unit_problem(data);
+        }
         let asynchronous = || self.config.volumes.iter().any(|volume| volume.asynchronous.nodes.contains(&me.name));
         Some(match (data.fit, data.counts) {
             (true, true) => return None,

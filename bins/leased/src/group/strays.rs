@@ -123,7 +123,8 @@ impl GroupDriver {
         let found = self.strays.found.stopped.iter().filter(|_| self.is_up_for(LATE));
         let epoch = self.lease_term.map(|lease_term| lease_term.value.epoch);
         let deferred = self.strays.deferred.as_ref().filter(|(during, _)| Some(*during) == epoch);
-        found.filter(|unit| deferred.is_none_or(|(_, units)| !units.contains(*unit))).cloned().collect()
+        let found = found.filter(|unit| deferred.is_none_or(|(_, units)| !units.contains(*unit)));
+        found.cloned().chain(self.stopped_replica()).collect()
     }
 
     /// Returns the first problem that hotspare-reconcile.service has reported.
@@ -155,7 +156,13 @@ impl GroupDriver {
 /// Returns the units whose failure fails the role.
 pub(super) fn required_units(group: &Group) -> Vec<String> {
     let probes = (0..group.probes.len()).map(|n| group.probe_unit(n));
-    group.storage_units().into_iter().chain(group.units.iter().cloned()).chain(probes).collect()
+    group
+        .storage_units()
+        .into_iter()
+        .chain(group.promote_unit())
+        .chain(group.units.iter().cloned())
+        .chain(probes)
+        .collect()
 }
 
 fn list(units: &BTreeSet<String>) -> String {

@@ -119,6 +119,16 @@ impl Lease {
         held.known()
     }
 
+    /// U4: returns whether the last requested set and checkpoint are recorded, and no other proposal can still be
+    /// chosen.
+    #[must_use]
+    pub fn is_settled(&self) -> bool {
+        let Phase::Held(held) = &self.phase else { return false };
+        let Some(chosen) = held.known() else { return false };
+        let open = held.wanted.unsure && !is_disabled(Fault::UnsettledIsRecorded);
+        !open && held.wanted.set.is_none_or(|set| set == chosen.insync) && held.wanted.noted <= chosen.noted()
+    }
+
     /// The newest value that any voter is known to have accepted.
     pub(super) fn newest_accepted(&self) -> Option<LeaseRecord> {
         let heard = self.voters.values().filter_map(|view| view.accepted.as_ref());

@@ -1,0 +1,241 @@
+//! Tracks a group's `replica` unit, and lets the primary record the in-sync set (U1 to U8).
+
+use super::{GroupDriver, file};
+use crate::control::Caller;
+use crate::pause::state_file;
+use hotspare_config::{Group, Node};
+use hotspare_core::lease::{DataStatus, Input, PhaseName, ReplicaState};
+use hotspare_core::{Checkpoint, InSyncSet, NodeId, NodeSet};
+use hotspare_daemon::{atomic_file, cgroup};
+use hotspare_local::replica::{PeerProgress, ReplicaAction, ReplicaRecord, STAMP_MAX, SyncState};
+use hotspare_local::{ControlReply, ResyncSummary};
+use std::path::PathBuf;
+use tokio::sync::mpsc::Sender;
+
+/// What is known about the local replica unit.
+#[derive(Default)]
+pub struct ReplicaUnit {
+    /// The unit has processes in its slice, so it was started with the generated drop-in.
+    running: bool,
+    /// The data has moved on from its first node, so `first` no longer applies. This survives reboots.
+    begun: bool,
+    /// This node would start a new generation.
+    initial: bool,
+    /// The adapter's connection and the problem that it reports.
+    fitness: Option<(Caller, Option<String>)>,
+    peers: Option<(Caller, Vec<PeerProgress>)>,
+    revision: u64,
+}
+
+fn begun_file(group: &str) -> PathBuf {
+    state_file(group).with_extension("begun")
+}
+
+impl ReplicaUnit {
+    pub fn of(group: &Group) -> ReplicaUnit {
+        ReplicaUnit { begun: group.replica.is_some() && begun_file(&group.name).exists(), ..ReplicaUnit::default() }
+    }
+
+    pub fn hung_up(&mut self, caller: Caller) {
+        self.fitness.take_if(|(reporter, _)| *reporter == caller);
+        self.peers.take_if(|(reporter, _)| *reporter == caller);
+    }
+
+    pub fn peers(&self) -> Vec<PeerProgress> {
+        self.peers.iter().flat_map(|(_, peers)| peers.clone()).collect()
+    }
+
+    /// Returns the clone that has made the least progress.
+    pub fn cloning(&self) -> Option<ResyncSummary> {
+        let clones = self.peers().into_iter().filter(|peer| peer.state == SyncState::Cloning);
+        let slowest = clones.min_by_key(|peer| peer.clone_percent)?;
+        Some(ResyncSummary { node: slowest.node, percent: slowest.clone_percent.unwrap_or(0), seconds_left: None })
+    }
+
+    /// Notes that the data has begun, without waiting for the disk.
+    fn mark_begun(&mut self, group: &str) {
+        let path = begun_file(group);
+        let write = move || {
+            if let Err(error) = atomic_file::write(&path, b"", 0o644) {
+                tracing::error!("cannot write {}: {error}", path.display());
+            }
+        };
+        self.begun = std::thread::Builder::new().name("begun".into()).spawn(write).is_ok();
+    }
+}
+
+impl GroupDriver {
+    fn recorded(&self) -> Option<InSyncSet> {
+        self.lease.status().data?.copies
+    }
+
+    /// Returns the state of the replica unit for the state machine, or `None` if the group has none.
+    pub(super) fn poll_replica(&mut self, me: &Node) -> Option<Input> {
+        let replica = self.config.replica.as_ref()?;
+        let (recorded, name) = (self.recorded(), &self.config.name);
+        let state = &mut self.replica_unit;
+        state.running = cgroup::populated(&cgroup::slice_directory(&Group::replica_slice(name)));
+        let first = replica.first.as_deref().map(NodeId::of);
+        let moved_on = |set: InSyncSet| set.noted().to_bits() > 0 || set.insync.iter().any(|node| Some(node) != first);
+        if !state.begun && recorded.is_some_and(moved_on) {
+            state.mark_begun(name);
+        }
+        state.initial = match recorded {
+            Some(set) => replica.abandon.as_ref().is_some_and(|it| it.generation == set.generation && it.to == me.name),
+            None => first == Some(me.id) && !state.begun,
+        };
+        let fit = replica.adapter.is_none() || matches!(state.fitness, Some((_, None)));
+        Some(Input::Data(ReplicaState { is_initial: state.initial, promotable: state.running && fit }))
+    }
+
+    /// Returns whether the gate is open and will kill the replica unit (U2).
+    fn gate_covers_replica(&self) -> bool {
+        ["open", "replica"].iter().all(|what| file(&self.config.name, what).exists())
+    }
+
+    /// Returns the replica unit if it has stopped on the primary.
+    pub(super) fn stopped_replica(&self) -> Option<String> {
+        let replica = self.config.replica.as_ref()?;
+        let stopped = !self.replica_unit.running && self.lease.phase() == PhaseName::Held && self.gate_covers_replica();
+        stopped.then(|| replica.unit.clone())
+    }
+
+    /// Describes a replica unit that systemd does not report as active.
+    pub(super) fn inactive_replica(&self) -> Option<String> {
+        let unit = &self.config.replica.as_ref()?.unit;
+        let inactive = self.missing.as_ref()?.inactive.contains(unit);
+        inactive.then(|| format!("{unit} is not running (systemctl status {unit})"))
+    }
+
+    /// Describes why the replica unit cannot be promoted.
+    pub(super) fn replica_unit_problem(&self, data: DataStatus) -> Option<String> {
+        let (replica, state) = (self.config.replica.as_ref()?, &self.replica_unit);
+        let unit = &replica.unit;
+        let stale = data.copies.filter(|_| !data.counts).map(|set| {
+            let names: Vec<&str> = self.names_in(set.insync).map(String::as_str).collect();
+            let nodes =
+                if names.is_empty() { "a node that is no longer a candidate".into() } else { names.join(" and ") };
+            format!("its replica is not in sync (the latest writes are on {nodes})")
+        });
+        let local = match &state.fitness {
+            Some((_, Some(problem))) => Some(problem.clone()),
+            _ if !state.running && self.inactive_replica().is_some() => None,
+            _ if !state.running => Some(format!(
+                "{unit} does not run in {} (systemctl restart {unit})",
+                Group::replica_slice(&self.config.name)
+            )),
+            None if replica.adapter.is_some() => {
+                let follow = self.config.unit_name("cluster-follow", "service");
+                Some(format!("the adapter is not running (systemctl status {follow})"))
+            }
+            _ => None,
+        };
+        let unrecorded = (data.copies.is_none() && !data.counts).then(|| match &replica.first {
+            _ if state.begun => format!(
+                "the in-sync set is unknown (if the voters were replaced, set `first` to the last primary; there, \
+                 remove {} and restart hotspare-leased)",
+                begun_file(&self.config.name).display()
+            ),
+            Some(first) => format!("it has no data until {first} becomes the first primary"),
+            None => "the group has no data yet (set `first` on `replica` to the node that has it)".into(),
+        });
+        stale.or(unrecorded).into_iter().chain(local).reduce(|one, other| format!("{one}; {other}"))
+    }
+
+    fn names_in(&self, set: NodeSet) -> impl Iterator<Item = &String> {
+        self.config.candidates.iter().filter(move |name| set.contains(NodeId::of(name)))
+    }
+
+    /// Performs a request, replies with the record and returns the resulting inputs.
+    pub fn ask_replica(
+        &mut self,
+        action: ReplicaAction,
+        me: &Node,
+        caller: Caller,
+        answer: &Sender<ControlReply>,
+    ) -> Result<Vec<Input>, ControlReply> {
+        if self.config.replica.is_none() {
+            return Err(invalid(format!("group {} has no `replica` in this node's configuration", self.config.name)));
+        }
+        let mut inputs: Vec<Input> = self.poll_replica(me).into_iter().collect();
+        match action {
+            ReplicaAction::Read => inputs.clear(),
+            ReplicaAction::Fitness { problem } => {
+                self.replica_unit.fitness = Some((caller, problem));
+                inputs = vec![Input::Tick];
+            }
+            ReplicaAction::Progress { peers } => self.replica_unit.peers = Some((caller, peers)),
+            ReplicaAction::Propose { epoch, revision, set, stamp } => {
+                let set = self.check_proposal(me, epoch, revision, &set, stamp)?;
+                self.replica_unit.revision += 1;
+                inputs.extend([Input::Noted(Checkpoint::from_bits(stamp)), Input::InSync(set)]);
+                // The state machine has not seen the proposal yet.
+                let _ = answer
+                    .try_send(ControlReply::Replica(Box::new(ReplicaRecord { settled: false, ..self.record(me) })));
+                return Ok(inputs);
+            }
+        }
+        let _ = answer.try_send(ControlReply::Replica(Box::new(self.record(me))));
+        Ok(inputs)
+    }
+
+    fn check_proposal(
+        &self,
+        me: &Node,
+        epoch: u64,
+        revision: u64,
+        set: &[String],
+        stamp: u64,
+    ) -> Result<NodeSet, ControlReply> {
+        let (name, candidates) = (&self.config.name, &self.config.candidates);
+        if let Some(unknown) = set.iter().find(|node| !candidates.contains(node)) {
+            let these = candidates.join(", ");
+            return Err(invalid(format!("\"{unknown}\" is not a candidate of {name} (candidates: {these})")));
+        }
+        if stamp > STAMP_MAX {
+            return Err(invalid(format!("the stamp {stamp} is too large; the limit is {STAMP_MAX}")));
+        }
+        let refuse = |reason: String| Err(ControlReply::Refused { reason, retry: false });
+        let record = self.record(me);
+        if !record.primary {
+            return refuse(format!("{} is not the primary of {name}, or became it without `replica`", me.name));
+        }
+        if !set.contains(&me.name) {
+            return Err(invalid(format!("the in-sync set must contain the primary, {}", me.name)));
+        }
+        if record.epoch != epoch {
+            return refuse(format!("the current epoch of {name} is {}, not {epoch}", record.epoch));
+        }
+        if record.revision != revision {
+            return refuse("another program proposed a set at the same time".into());
+        }
+        if !record.running {
+            return refuse(format!("the replica unit does not run in {}", Group::replica_slice(name)));
+        }
+        NodeSet::of(set.iter().map(|node| NodeId::of(node))).ok_or_else(|| invalid("the set is too large".into()))
+    }
+
+    fn record(&self, me: &Node) -> ReplicaRecord {
+        let (status, recorded) = (self.lease.status(), self.recorded());
+        let holds = matches!(status.phase, PhaseName::Held | PhaseName::Yielding);
+        let holder = if holds { Some(me.id) } else { status.live.map(|live| live.holder) };
+        ReplicaRecord {
+            node: me.name.clone(),
+            holder: holder.and_then(|holder| self.names_in(NodeSet::only(holder)).next().cloned()),
+            epoch: status.lease_term.filter(|_| holds).map_or(status.epoch, |term| term.epoch).0,
+            quorum: status.quorum,
+            generation: recorded.map(|set| format!("{:016x}", set.generation)),
+            in_sync: self.names_in(recorded.unwrap_or_default().insync).cloned().collect(),
+            stamp: recorded.unwrap_or_default().noted().to_bits(),
+            initial: self.replica_unit.initial,
+            running: self.replica_unit.running,
+            primary: holds && self.gate_covers_replica(),
+            settled: self.lease.is_settled(),
+            revision: self.replica_unit.revision,
+        }
+    }
+}
+
+fn invalid(reason: String) -> ControlReply {
+    ControlReply::Error { reason, denied: false }
+}
