@@ -34,6 +34,7 @@ impl World {
             self.at(now + lease, SimEvent::StartLease { node, boot });
             let volumes = if self.profile.data { self.profile.groups } else { 0 };
             for group in 0..volumes {
+                self.maybe_restore(node, group);
                 self.at(now + lease, SimEvent::Write { node, group, boot });
             }
         }

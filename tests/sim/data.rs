@@ -28,7 +28,7 @@ pub struct Writer {
     /// The set requested from the voters.
     wanted: Option<NodeSet>,
     /// Each replica's log length and the time of its last progress.
-    has: BTreeMap<usize, (usize, u64)>,
+    pub has: BTreeMap<usize, (usize, u64)>,
 }
 
 /// A log suffix from the primary, or a replica's reply.
@@ -54,13 +54,16 @@ impl World {
         if !self.nodes[node].runs(now) {
             return;
         }
+        if self.profile.replica_unit {
+            self.manage_replica(node, group);
+        }
         let part = &mut self.nodes[node].parts[group];
         let ready = part.lease.as_ref().and_then(|lease| lease.ack_set()).zip(part.page.filter(|page| page.held));
-        let Some((_, page)) = ready.filter(|_| part.gate.is_some()) else {
+        let serves = ready.filter(|_| part.gate.is_some()).map(|(_, page)| page.value.epoch.0);
+        let Some(epoch) = (if self.profile.replica_unit { part.unit.writable } else { serves }) else {
             part.writer = Writer::default();
             return;
         };
-        let epoch = page.value.epoch.0;
         if part.replica.last.0 > epoch {
             return; // D6: the local replica has seen a later epoch
         }
@@ -112,6 +115,7 @@ impl World {
                 part.replica.last = (epoch, frame);
                 part.replica.log.truncate(place);
                 part.replica.log.extend(writes);
+                part.unit.restored = false;
                 let length = part.replica.log.len();
                 self.send_frame(to, from, group, Frame::Has { epoch, length });
             }
@@ -132,7 +136,8 @@ impl World {
     /// D1: acknowledges what all of the set have.
     fn acknowledge(&mut self, node: usize, group: usize) {
         let part = &mut self.nodes[node].parts[group];
-        let Some(set) = part.lease.as_ref().and_then(|lease| lease.ack_set()) else { return };
+        let of_volume = part.lease.as_ref().and_then(|lease| lease.ack_set());
+        let Some(set) = (if self.profile.replica_unit { part.unit.ack_set() } else { of_volume }) else { return };
         let length = part.replica.log.len();
         let has = |member| {
             if member == id(node) { length } else { part.writer.has.get(&index(member)).map_or(0, |(n, _)| *n) }
@@ -147,6 +152,9 @@ impl World {
 
     /// D3, D4: requests a smaller set when a replica falls behind, and a larger one when it has caught up.
     fn adjust(&mut self, node: usize, group: usize) {
+        if self.profile.replica_unit {
+            return self.maybe_restart_manager(node, group);
+        }
         let (now, wait_limit) = (self.now, span(self.profile.lease) / 2);
         let part = &self.nodes[node].parts[group];
         let Some(chosen) = part.lease.as_ref().and_then(|lease| lease.copies()) else { return };
@@ -169,6 +177,9 @@ impl World {
     pub fn copies(&mut self, node: usize, group: usize, copies: InSyncSet) {
         self.log(|| format!("node {node}.{group}: {copies:?}"));
         self.stats.sets += 1;
+        if self.profile.replica_unit {
+            self.check_recorded(node, group, copies.insync);
+        }
         self.acknowledge(node, group);
     }
 }

@@ -46,6 +46,9 @@ pub fn find_violation(fault: Seeded) -> Option<Detection> {
     if fault.name() == "AnyVoters" {
         profiles.retain(|profile| profile.lists);
     }
+    if seeded::all().iter().any(|(other, rule, _)| other.name() == fault.name() && rule.starts_with('U')) {
+        profiles.retain(|profile| profile.replica_unit);
+    }
     let mut runs = 0;
     let mut found = None;
     while found.is_none() && cpu() - began < BUDGET {

@@ -1,6 +1,7 @@
 //! One simulated machine: its clocks, and for each group its disk, its /run, its daemons and its systemd.
 
 use crate::data::{Replica, Writer};
+use crate::replica_unit::ReplicaUnit;
 use crate::seeded::{ModelFault, out};
 use crate::systemd::{Manager, State, Unit};
 use crate::units::Units;
@@ -237,6 +238,7 @@ pub struct GroupState {
     pub replica: Replica,
     /// The view of the other replicas while this node is primary.
     pub writer: Writer,
+    pub unit: ReplicaUnit,
     /// The longest lease that the register says may have been granted.
     pub disk_lease: Duration,
 }
@@ -285,6 +287,7 @@ impl GroupState {
             owed_until: None,
             replica: Replica::default(),
             writer: Writer::default(),
+            unit: ReplicaUnit::default(),
             disk_lease: Duration::ZERO,
         }
     }
@@ -307,7 +310,7 @@ impl GroupState {
 
     /// Returns whether any part of the primary role is active.
     pub fn acts(&self) -> bool {
-        self.address || !self.populated.is_empty()
+        self.address || !self.populated.is_empty() || self.unit.writable.is_some()
     }
 
     pub fn standby_input(&self, units: &Units) -> Input {
@@ -338,6 +341,7 @@ impl GroupState {
         (self.backoff_until, self.untaken_since, self.gate_broken_until, self.idle_since) = (0, None, 0, None);
         (self.stopped_by_hand, self.writer) = (false, Writer::default());
         self.begun.clear();
+        self.unit.restart();
     }
 
     /// The register as the disk has it; `Err`: this voter cannot start.

@@ -20,6 +20,8 @@ pub struct Profile {
     pub pauses: bool,
     /// The groups have replicated data.
     pub data: bool,
+    /// A replica unit holds the data, instead of a volume.
+    pub replica_unit: bool,
     /// The data is added later, at a different time on each node.
     pub data_later: bool,
     /// The candidates can fence each other.
@@ -58,6 +60,7 @@ pub fn all() -> Vec<Profile> {
         clock_spread_ppm: 48_000,
         pauses: false,
         data: false,
+        replica_unit: false,
         data_later: false,
         fences: false,
         fence_votes: false,
@@ -97,6 +100,8 @@ pub fn all() -> Vec<Profile> {
             clock_spread_ppm: 300_000,
             ..base.clone()
         },
+        Profile { name: "replica-unit", data: true, replica_unit: true, loss_one_in: 6, ..base.clone() },
+        Profile { name: "three-replica-units", candidates: 3, data: true, replica_unit: true, ..base.clone() },
         Profile { name: "uplinks", candidates: 3, uplinks: true, ..base.clone() },
         Profile { name: "other-voters", lists: true, ..base.clone() },
         Profile { name: "other-voters-of-five", voters: 5, lists: true, ..base.clone() },

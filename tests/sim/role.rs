@@ -438,6 +438,7 @@ impl World {
 
     /// `cgroup.kill` on the slice. Takes a few milliseconds to be true.
     fn kill(&mut self, node: usize, group: usize) {
+        self.nodes[node].parts[group].unit.kill();
         let units = self.units.clone();
         for unit in std::mem::take(&mut self.nodes[node].parts[group].populated) {
             self.begin(node, group, unit);

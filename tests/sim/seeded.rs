@@ -32,6 +32,12 @@ pub enum ModelFault {
     NoGiveUp,
     OldEpochsWrite,
     VotesUnjoined,
+    StartsWritable,
+    ReplicaOutlivesGate,
+    RecordsBeforeWaiting,
+    RecordsBeforeStamp,
+    ReleasesBeforeRecord,
+    StampUnchecked,
 }
 
 thread_local! {
@@ -113,6 +119,12 @@ pub fn all() -> Vec<(Seeded, &'static str, &'static str)> {
         model(M::FailureForgotten, "H9", "a failure during a pause is ignored on resume"),
         model(M::VotesUnjoined, "F4", "one of two voters votes after a power cycle before it has heard the other"),
         model(M::OldEpochsWrite, "D6", "a replica accepts writes from an earlier epoch"),
+        model(M::StartsWritable, "U1", "a replica unit that was primary starts writable"),
+        model(M::ReplicaOutlivesGate, "U2", "the gate and the proof do not kill the replica unit"),
+        model(M::RecordsBeforeWaiting, "U5", "a replica is recorded before writes wait for it"),
+        model(M::RecordsBeforeStamp, "U5", "a replica is recorded before it has the earlier writes"),
+        model(M::ReleasesBeforeRecord, "U6", "writes stop waiting for a replica before the smaller set is recorded"),
+        model(M::StampUnchecked, "U3, U7", "a restored replica unit is promoted"),
         model(M::OldGateHauntsNewTenure, "leased", "a gate's disconnection also ends the next lease term"),
     ]);
     all
@@ -177,5 +189,6 @@ fn core() -> Vec<(Seeded, &'static str, &'static str)> {
         core(F::DropsAtOnce, "D3", "writes stop waiting for a lost replica before the vote"),
         core(F::AnyCopyLeads, "D5", "an out-of-sync node takes over"),
         core(F::HandedToAnyCopy, "D5, H5", "a switchover targets an out-of-sync node"),
+        core(F::UnsettledIsRecorded, "U4", "a set counts as recorded while another proposal is open"),
     ]
 }

@@ -30,6 +30,14 @@ pub fn check_copies(world: &World, group: usize) {
 
 /// Checks the replica of a node that acquires the lease.
 pub fn check_copy(world: &World, node: usize, group: usize) {
+    // A restored replica unit may acquire the lease, but must not be promoted (U7).
+    if !world.nodes[node].parts[group].unit.restored {
+        check_promoted(world, node, group);
+    }
+}
+
+/// Checks a replica that accepts writes.
+pub fn check_promoted(world: &World, node: usize, group: usize) {
     let acked = &world.acknowledged[group].0;
     let log = &world.nodes[node].parts[group].replica.log;
     assert!(
