@@ -71,7 +71,7 @@ nixtools:
 	@vm-tests/tools.sh nix
 vmtools:
 	@vm-tests/tools.sh vm
-install: ## Install: DESTDIR=... PREFIX=/usr COMPONENTS="core monitor fence volumes scripts cockpit"
+install: ## Install: DESTDIR=... PREFIX=/usr COMPONENTS="core monitor fence volumes databases scripts cockpit"
 	@PREFIX=$(PREFIX) DESTDIR=$(DESTDIR) FROM=$(or $(CARGO_TARGET_DIR),target)/release $(if $(COMPONENTS),COMPONENTS="$(COMPONENTS)") packaging/install.sh
 uninstall: ## Remove installed files, but keep configuration and state
 	@PREFIX=$(PREFIX) DESTDIR=$(DESTDIR) packaging/uninstall.sh

@@ -1,9 +1,9 @@
 #!/bin/sh
 # Installs the built programs and their support files. Run it through `make install`, after `make build`.
-# COMPONENTS selects from core, monitor (heartbeats and probes), fence, volumes, scripts (locks) and cockpit.
+# COMPONENTS selects from core, monitor (heartbeats and probes), fence, volumes, databases, scripts (locks) and cockpit.
 set -eu
 prefix=${PREFIX:-/usr} dest=${DESTDIR:-} from=${FROM:-target/release}
-components=${COMPONENTS:-core monitor fence volumes scripts cockpit}
+components=${COMPONENTS:-core monitor fence volumes databases scripts cockpit}
 lib=$dest$prefix/lib
 for component in $components; do
     case $component in
@@ -11,16 +11,17 @@ for component in $components; do
     monitor) programs="hotspare-heartbeat hotspare-probe" ;;
     fence) programs=hotspare-fence ;;
     volumes) programs=hotspare-replicate ;;
+    databases) programs=hotspare-database ;;
     scripts) programs=hotspare-lease ;;
     cockpit) programs= ;;
-    *) echo "unknown component $component (choose from: core monitor fence volumes scripts cockpit)" >&2 && exit 64 ;;
+    *) echo "unknown component $component (choose from: core monitor fence volumes databases scripts cockpit)" >&2 && exit 64 ;;
     esac
     case $component in
     core) units="hotspare.target hotspare.slice hotspare-arbiter.service hotspare-leased.service hotspare-doctor.* hotspare-drill.* hotspare-giveup@.service hotspare-health.service hotspare-keep.service hotspare-quorum-warning.service hotspare-metrics.socket hotspare-metrics@.service hotspare-notify*.service hotspare-reconcile.* hotspare-refresh.* hotspare-strays.*" ;;
     monitor) units="hotspare-heartbeat.service hotspare-heartbeat-disk.service" ;;
     fence) units="hotspare-fence@.* hotspare-fence-test.* hotspare-pill.*" ;;
     volumes) units="hotspare-replicate@.service hotspare-verify@.* hotspare-volume-end@.service" ;;
-    scripts | cockpit) units= ;;
+    databases | scripts | cockpit) units= ;;
     esac
     for program in $programs; do
         case $program in

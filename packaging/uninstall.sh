@@ -6,7 +6,7 @@ trap 'rm -rf "$tree"' EXIT
 prefix=${PREFIX:-/usr} dest=${DESTDIR:-}
 from=$tree/built
 mkdir "$from"
-for program in hotspare hotspare-arbiter hotspare-fence hotspare-gate hotspare-generator hotspare-heartbeat hotspare-lease hotspare-leased hotspare-probe hotspare-replicate vip-claim; do
+for program in hotspare hotspare-arbiter hotspare-database hotspare-fence hotspare-gate hotspare-generator hotspare-heartbeat hotspare-lease hotspare-leased hotspare-probe hotspare-replicate vip-claim; do
     : >"$from/$program"
 done
 FROM=$from PREFIX=$prefix DESTDIR=$tree/made sh packaging/install.sh

@@ -23,7 +23,7 @@ _hotspare__gate() {
 
     case "${cmd}" in
         hotspare__gate)
-            opts="-h --slice --address --config --protect --device --fs-type --timer --act --help"
+            opts="-h --slice --address --replica --config --protect --device --fs-type --timer --act --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -34,6 +34,10 @@ _hotspare__gate() {
                     return 0
                     ;;
                 --address)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --replica)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -58,7 +62,7 @@ _hotspare__gate() {
                     return 0
                     ;;
                 --act)
-                    COMPREPLY=($(compgen -W "guard prove refresh strays up give-up seal premount unprotect protect timers await-proof" -- "${cur}"))
+                    COMPREPLY=($(compgen -W "guard prove refresh strays up give-up seal premount unprotect protect timers await-proof demote" -- "${cur}"))
                     return 0
                     ;;
                 *)

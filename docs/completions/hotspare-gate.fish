@@ -1,5 +1,6 @@
 complete -c hotspare-gate -l slice -d 'The slice that the group\'s services run in [default: cluster-GROUP.slice]' -r
 complete -c hotspare-gate -l address -d 'An address of the group, as ADDRESS/PREFIX@INTERFACE; may be repeated' -r
+complete -c hotspare-gate -l replica -d 'The group\'s replica unit, which is killed with the group and then restarted' -r
 complete -c hotspare-gate -l config -d 'The configuration that the units were generated from; a copy is saved while the lease is held' -r -F
 complete -c hotspare-gate -l protect -d 'For `premount`: the mount point to write-protect' -r -F
 complete -c hotspare-gate -l device -d 'For `premount`: the device to check' -r -F
@@ -16,5 +17,6 @@ premount\t'Write-protect a mount point and check its file system (hotspare-fsck@
 unprotect\t'Make the unmounted mount points writable for a package operation'
 protect\t'Write-protect them again'
 timers\t'Tell systemd when the group\'s timers last ran on another node (hotspare-timers@.service)'
-await-proof\t'Wait until the stop proof after a lost lease is complete (ExecStop= of cluster-up.service)'"
+await-proof\t'Wait until the stop proof after a lost lease is complete (ExecStop= of cluster-up.service)'
+demote\t'Stop the replica unit cleanly before a switchover (ExecStop= of cluster-demote.service)'"
 complete -c hotspare-gate -s h -l help -d 'Print help (see more with \'--help\')'

@@ -22,6 +22,9 @@ _hotspare__lease() {
             hotspare__lease,hold)
                 cmd="hotspare__lease__subcmd__hold"
                 ;;
+            hotspare__lease,in-sync)
+                cmd="hotspare__lease__subcmd__in__subcmd__sync"
+                ;;
             hotspare__lease,release)
                 cmd="hotspare__lease__subcmd__release"
                 ;;
@@ -36,6 +39,9 @@ _hotspare__lease() {
                 ;;
             hotspare__lease__subcmd__help,hold)
                 cmd="hotspare__lease__subcmd__help__subcmd__hold"
+                ;;
+            hotspare__lease__subcmd__help,in-sync)
+                cmd="hotspare__lease__subcmd__help__subcmd__in__subcmd__sync"
                 ;;
             hotspare__lease__subcmd__help,release)
                 cmd="hotspare__lease__subcmd__help__subcmd__release"
@@ -53,7 +59,7 @@ _hotspare__lease() {
 
     case "${cmd}" in
         hotspare__lease)
-            opts="-h --help hold watch release show help"
+            opts="-h --help hold watch release in-sync show help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -67,7 +73,7 @@ _hotspare__lease() {
             return 0
             ;;
         hotspare__subcmd__lease__subcmd__help)
-            opts="hold watch release show help"
+            opts="hold watch release in-sync show help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -95,6 +101,20 @@ _hotspare__lease() {
             return 0
             ;;
         hotspare__subcmd__lease__subcmd__help__subcmd__hold)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__lease__subcmd__help__subcmd__in__subcmd__sync)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -157,6 +177,36 @@ _hotspare__lease() {
                 return 0
             fi
             case "${prev}" in
+                --timeout)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                -t)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__lease__subcmd__in__subcmd__sync)
+            opts="-t -h --epoch --stamp --timeout --json --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --epoch)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --stamp)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 --timeout)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0

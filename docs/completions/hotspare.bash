@@ -539,7 +539,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__force)
-            opts="-h --lost --volume --back --vote --reason --help"
+            opts="-h --lost --volume --replica --back --vote --reason --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -551,6 +551,10 @@ _hotspare() {
                     ;;
                 --volume)
                     COMPREPLY=($(compgen -W "$(hotspare names volumes 2>/dev/null)" -- "${cur}"))
+                    return 0
+                    ;;
+                --replica)
+                    COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
                 --back)
@@ -1467,7 +1471,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__setup)
-            opts="-h --address --unit --witness --name --data --disk --size --format --overwrite --ignore-differences --dry-run --by-hand --yes --help"
+            opts="-h --address --unit --database --strict --witness --name --data --disk --size --format --overwrite --ignore-differences --dry-run --by-hand --yes --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1478,6 +1482,10 @@ _hotspare() {
                     return 0
                     ;;
                 --unit)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --database)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

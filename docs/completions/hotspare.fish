@@ -61,6 +61,7 @@ complete -c hotspare -n "__fish_hotspare_needs_command" -f -a "events" -d 'Show 
 complete -c hotspare -n "__fish_hotspare_needs_command" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l address -d 'Floating address of the service, for example 192.0.2.10/24' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l unit -d 'Unit to make highly available, for example nginx.service. Repeat in start order' -r
+complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l database -d 'Database that replicates its own data, for example postgresql@17-main.service. The other nodes clone the one that has data, unless they already are its replicas' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l witness -d 'Node that only votes' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l name -d 'Cluster name [default: the name of the first unit]' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l data -d 'Data directory to replicate, for example /var/lib/postgresql' -r
@@ -69,6 +70,7 @@ complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l size -d 'Siz
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l format -d 'File system of the volume' -r -f -a "ext4\t''
 xfs\t''
 btrfs\t''"
+complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l strict -d 'Make writes to the database wait rather than complete on one node alone'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l overwrite -d 'Erase disks that are not empty'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l ignore-differences -d 'Continue even if the service\'s configuration files differ between the nodes'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l dry-run -d 'Show the plan without changing anything'
@@ -122,6 +124,7 @@ complete -c hotspare -n "__fish_hotspare_using_subcommand doctor" -l start -d 'O
 complete -c hotspare -n "__fish_hotspare_using_subcommand doctor" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hotspare -n "__fish_hotspare_using_subcommand force" -l lost -d 'Declare a powered-off node permanently lost. Repeat for each node' -r -f -a "(hotspare names nodes 2>/dev/null)"
 complete -c hotspare -n "__fish_hotspare_using_subcommand force" -l volume -d 'Promote this node\'s outdated replica when no in-sync replica is left. Writes that it missed are lost. Applies to all volumes of the group' -r -f -a "(hotspare names volumes 2>/dev/null)"
+complete -c hotspare -n "__fish_hotspare_using_subcommand force" -l replica -d 'Promote this node\'s outdated `replica` unit of GROUP when no in-sync replica is left. Writes that it missed are lost' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand force" -l back -d 'Let a lost node rejoin after it was reinstalled. It does not vote yet' -r -f -a "(hotspare names nodes 2>/dev/null)"
 complete -c hotspare -n "__fish_hotspare_using_subcommand force" -l reason -d 'Reason to record in the configuration and the journal' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand force" -l vote -d 'Restore this node\'s vote after it has rejoined and caught up'

@@ -9,7 +9,8 @@
  * @typedef {{ from: string, to: string, at: string, out_ms: number }} Takeover
  * @typedef {{ group: string, grade: "protected"|"unprotected"|"down", word: string, what: string, why: string[], next: string?,
  *             nodes: NodeRow[], moved: Takeover? }} Assessment
- * @typedef {{ name: string, epoch: number, units?: string[], addresses?: string[] }} Group
+ * @typedef {{ node: string, state: string, lag_bytes: number?, clone_percent: number? }} Replica
+ * @typedef {{ name: string, epoch: number, units?: string[], addresses?: string[], replicas?: Replica[] }} Group
  * @typedef {{ cluster: string, node: string, paused?: boolean, groups: Group[], answers?: Assessment[], notes?: string[] }} Status
  * The output of `hotspare timeline --json`.
  * @typedef {{ from: string, to: string, began_ms: number, granted_ms: number, out_ms: number?, away: string[], estimated?: boolean,
@@ -143,6 +144,12 @@ function show(/** @type {Status} */ now, /** @type {boolean} */ arbiterOnly) {
 /** Returns whether the local node is out for maintenance. */
 const isOut = (/** @type {Status?} */ status) => status?.answers?.some(group => group.nodes.some(row => row.node === status.node && row.out));
 
+/** Describes the sync state, clone progress and lag of a replica unit. */
+function describeReplica(/** @type {Replica} */ { state, clone_percent, lag_bytes }) {
+    const progress = clone_percent === null ? "" : `, ${clone_percent} %`;
+    return state.replace("-", " ") + progress + (lag_bytes === null ? "" : `, lag ${Math.ceil(lag_bytes / 1024)} KiB`);
+}
+
 /** The card of each group. Cards are reused between updates. @type {Map<string, HTMLElement>} */
 const cards = new Map();
 
@@ -162,11 +169,13 @@ function card(/** @type {Status} */ now, /** @type {Assessment} */ assessment, /
     fill(find(".why", box), assessment.why.map(why => make("li", why)));
     find(".next", box).hidden = !assessment.next;
     write(find(".next span", box), assessment.next ?? "");
+    const group = now.groups.find(group => group.name === name);
     fill(find("tbody", box), assessment.nodes.map(machine => {
         const name = machine.node + (machine.node === now.node ? " (this node)" : "");
-        return row(name, machine.display ?? machine.says ?? "witness", machine.votes === "silent" ? "unreachable" : machine.votes);
+        const replica = group?.replicas?.find(replica => replica.node === machine.node);
+        const role = (machine.display ?? machine.says ?? "witness") + (replica ? ` (${describeReplica(replica)})` : "");
+        return row(name, role, machine.votes === "silent" ? "unreachable" : machine.votes);
     }));
-    const group = now.groups.find(group => group.name === name);
     const runs = [...group?.units ?? [], ...group?.addresses ?? []];
     write(find(".runs", box), runs.length ? `Resources: ${runs.join(", ")}` : "");
     find(".buttons", box).hidden = arbiterOnly;

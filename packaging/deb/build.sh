@@ -6,14 +6,15 @@ out=${OUT:-target/deb} architecture=$(dpkg --print-architecture)
 umask 022
 mkdir -p "$out"
 rm -f "$out"/*.deb
-for component in core monitor fence volumes scripts cockpit; do
+for component in core monitor fence volumes databases scripts cockpit; do
     case $component in
     core) name=hotspare what="minimal high-availability toolkit for systemd" needs="systemd (>= 252), libc6 (>= 2.34), libgcc-s1, iproute2" more="Recommends: dbus, nftables
-Suggests: hotspare-monitor, hotspare-fence, hotspare-volumes, hotspare-scripts, hotspare-cockpit
+Suggests: hotspare-monitor, hotspare-fence, hotspare-volumes, hotspare-databases, hotspare-scripts, hotspare-cockpit
 " ;;
     monitor) what="heartbeats and service probes for hotspare" ;;
     fence) what="power fencing and shared disk reservations for hotspare" ;;
     volumes) what="replicated block devices for hotspare" ;;
+    databases) what="failover for databases with their own replication, for hotspare" ;;
     scripts) what="cluster-wide locks for shell scripts" ;;
     cockpit) what="Cockpit web console page for hotspare" ;;
     esac

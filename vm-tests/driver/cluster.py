@@ -32,7 +32,7 @@ SUITE = "trixie"
 STOCK = "systemd,systemd-sysv,dbus,udev,iproute2,iputils-ping,procps,nginx-light,curl,jq,apt,nftables,openssh-server,openssh-client"
 NODES = ["alpha", "beta", "witness", "client"]
 VIP4, VIP6 = "192.0.2.100", "2001:db8:1::100"
-PROGRAMS = "hotspare hotspare-arbiter hotspare-fence hotspare-gate hotspare-generator hotspare-heartbeat hotspare-lease hotspare-leased hotspare-probe hotspare-replicate vip-claim"
+PROGRAMS = "hotspare hotspare-arbiter hotspare-database hotspare-fence hotspare-gate hotspare-generator hotspare-heartbeat hotspare-lease hotspare-leased hotspare-probe hotspare-replicate vip-claim"
 LAB_PROGRAMS = ("lab-blocks", "lab-client", "lab-history", "lab-register", "lab-volume")
 
 CONFIG = """cluster "lab"

@@ -12,6 +12,7 @@ macro_rules! programs {
 }
 programs!(
     arbiter "../../bins/arbiter/src/args.rs",
+    database "../../bins/database/src/args.rs",
     fence "../../bins/fence/src/args.rs",
     gate "../../bins/gate/src/args.rs",
     generator "../../bins/generator/src/args.rs",
@@ -28,6 +29,7 @@ programs!(
 fn programs() -> Vec<(Command, &'static str, &'static str)> {
     vec![
         (arbiter::Args::command(), "8", include_str!("pages/arbiter.roff")),
+        (database::Args::command(), "8", ""),
         (fence::Args::command(), "8", include_str!("pages/fence.roff")),
         (gate::Args::command(), "8", include_str!("pages/gate.roff")),
         (generator::Args::command(), "8", ""),

@@ -62,8 +62,15 @@ pub enum Command {
         #[arg(long, value_name = "ADDRESS/PREFIX")]
         address: Vec<IpNetwork>,
         /// Unit to make highly available, for example nginx.service. Repeat in start order.
-        #[arg(long, value_name = "UNIT", required_unless_present = "address")]
+        #[arg(long, value_name = "UNIT", required_unless_present_any = ["address", "database"])]
         unit: Vec<String>,
+        /// Database that replicates its own data, for example postgresql@17-main.service. The other nodes clone the
+        /// one that has data, unless they already are its replicas.
+        #[arg(long, value_name = "UNIT", conflicts_with_all = ["data", "by_hand"])]
+        database: Option<String>,
+        /// Make writes to the database wait rather than complete on one node alone.
+        #[arg(long, requires = "database")]
+        strict: bool,
         /// Node that only votes.
         #[arg(long, value_name = "NODE")]
         witness: Vec<String>,
@@ -250,12 +257,16 @@ pub enum Command {
     /// once. Read troubleshooting.md in the manual first.
     Force {
         /// Declare a powered-off node permanently lost. Repeat for each node.
-        #[arg(long, value_name = "NODE", required_unless_present_any = ["back", "vote", "volume"])]
+        #[arg(long, value_name = "NODE", required_unless_present_any = ["back", "vote", "volume", "replica"])]
         lost: Vec<String>,
         /// Promote this node's outdated replica when no in-sync replica is left. Writes that it missed are lost.
         /// Applies to all volumes of the group.
         #[arg(long, value_name = "VOLUME", conflicts_with_all = ["lost", "back", "vote"])]
         volume: Option<String>,
+        /// Promote this node's outdated `replica` unit of GROUP when no in-sync replica is left. Writes that it missed
+        /// are lost.
+        #[arg(long, value_name = "GROUP", conflicts_with_all = ["lost", "back", "vote", "volume"])]
+        replica: Option<String>,
         /// Let a lost node rejoin after it was reinstalled. It does not vote yet.
         #[arg(long, value_name = "NODE", conflicts_with_all = ["lost", "vote"])]
         back: Option<String>,

@@ -41,9 +41,17 @@ use std::process::ExitCode;
 fn main() -> ExitCode {
     hotspare_daemon::set_version(env!("HOTSPARE_VERSION"));
     run(|args: Args| match args.command {
-        Command::Setup { nodes, address, unit, witness, name, data, dry_run, by_hand, yes } => {
-            let options =
-                setup::SetupOptions { nodes, addresses: address, units: unit, witnesses: witness, name, data };
+        Command::Setup { nodes, address, unit, database, strict, witness, name, data, dry_run, by_hand, yes } => {
+            let options = setup::SetupOptions {
+                nodes,
+                addresses: address,
+                units: unit,
+                database,
+                strict,
+                witnesses: witness,
+                name,
+                data,
+            };
             if by_hand { Ok(setup::print_manual_steps(&options)) } else { setup::setup(&options, dry_run, yes) }
         }
         Command::Push { dry_run, yes } => push::push(dry_run, yes),
@@ -79,6 +87,9 @@ fn main() -> ExitCode {
         Command::Force { vote: true, .. } => force::restore_vote(&arbiter_status()?, call),
         Command::Force { volume: Some(name), reason, .. } => {
             force::promote_replica(&name, &edit::plain(reason.as_deref().unwrap_or_default()), call)
+        }
+        Command::Force { replica: Some(group), reason, .. } => {
+            force::promote_replica_unit(&group, &edit::plain(reason.as_deref().unwrap_or_default()), call)
         }
         Command::Force { lost, reason, .. } => {
             force::declare_lost(&lost, &edit::plain(reason.as_deref().unwrap_or_default()), call)

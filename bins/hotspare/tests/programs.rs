@@ -4,9 +4,10 @@ use assert_cmd::Command;
 use std::fs::File;
 use std::process::Stdio;
 
-const PROGRAMS: [(&str, &str); 11] = [
+const PROGRAMS: [(&str, &str); 12] = [
     ("hotspare", env!("CARGO_BIN_EXE_hotspare")),
     ("hotspare-arbiter", env!("CARGO_BIN_EXE_hotspare-arbiter")),
+    ("hotspare-database", env!("CARGO_BIN_EXE_hotspare-database")),
     ("hotspare-fence", env!("CARGO_BIN_EXE_hotspare-fence")),
     ("hotspare-gate", env!("CARGO_BIN_EXE_hotspare-gate")),
     ("hotspare-generator", env!("CARGO_BIN_EXE_hotspare-generator")),

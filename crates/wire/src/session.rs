@@ -74,6 +74,22 @@ impl Key {
         curve.set(&self.0);
         curve.pubkey().try_into().expect("32 bytes")
     }
+
+    /// Derives a secret that only this node and `peer` can compute. It reveals nothing about either key, or about the
+    /// secret for another `purpose`. Returns `None` for a degenerate public key.
+    #[must_use]
+    pub fn shared_secret(&self, peer: &PublicKey, purpose: &str) -> Option<[u8; 32]> {
+        use snow::resolvers::{CryptoResolver, DefaultResolver};
+        let mut curve = DefaultResolver.resolve_dh(&snow::params::DHChoice::Curve25519).expect("built in");
+        curve.set(&self.0);
+        let mut shared = [0; 32];
+        curve.dh(peer, &mut shared).ok().filter(|()| shared != [0; 32])?;
+        let mut hash = Blake2s256::new();
+        for part in [b"hotspare shared secret\0".as_slice(), &shared, purpose.as_bytes()] {
+            Digest::update(&mut hash, part);
+        }
+        Some(hash.finalize().into())
+    }
 }
 
 /// The protocol that a session carries. Packets of one service are invalid for all others.

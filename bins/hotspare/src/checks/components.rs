@@ -35,6 +35,7 @@ fn missing_among(config: &Config, is_installed: &dyn Fn(&str) -> bool) -> Vec<St
         ("hotspare-heartbeat", "monitor", "`disk` in `heartbeat`", config.disk.is_some()),
         ("hotspare-fence", "fence", "`fence` and `shared`", fences || any(&|group| !group.shared.is_empty())),
         ("hotspare-replicate", "volumes", "`volume`", any(&|group| !group.volumes.is_empty())),
+        ("hotspare-database", "databases", "`adapter`", any(&|group| group.promote_unit().is_some())),
     ];
     let missing_prerequisite = needs.into_iter().filter(|(program, .., needed)| *needed && !is_installed(program));
     missing_prerequisite

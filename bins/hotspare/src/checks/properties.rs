@@ -12,7 +12,7 @@ use std::rc::Rc;
 const PROPERTIES: &str = "Id,LoadState,ActiveState,Result,Type,RemainAfterExit,TimeoutStopUSec,ExecStartPre,ExecStart,\
     ExecStartPost,Documentation,FragmentPath,Requires,Wants,BindsTo,Upholds,PartOf,Triggers,RequiredBy,RequisiteOf,WantedBy,\
     BoundBy,UpheldBy,TriggeredBy,BusName,Transient,DefaultDependencies,User,DynamicUser,StateDirectory,CacheDirectory,\
-    LogsDirectory,WorkingDirectory,Environment,EnvironmentFiles";
+    LogsDirectory,WorkingDirectory,Environment,EnvironmentFiles,Slice,DropInPaths";
 /// Units per query, which keeps the command line within its limit.
 const BATCH: usize = 256;
 

@@ -15,6 +15,23 @@ pub fn check_listed(shown: &LoadedUnits, group: &Group, report: &mut Report) {
     for unit in group.units.iter().chain(&group.standby_units) {
         check_unit(unit, &shown.get(unit), group, report);
     }
+    if let Some(replica) = &group.replica {
+        check_replica(&replica.unit, &shown.get(&replica.unit), group, report);
+    }
+}
+
+/// Checks that the replica unit exists, has processes, and does not override the slice that the gate kills.
+fn check_replica(unit: &str, properties: &Properties, group: &Group, report: &mut Report) {
+    let slice = Group::replica_slice(&group.name);
+    let generated = properties.get("DropInPaths").contains("/50-hotspare.conf");
+    match (properties.get("LoadState"), properties.get("Type")) {
+        ("loaded", "oneshot") => report.bad("unit", format!("{unit} is a oneshot: name the unit that runs the server")),
+        ("loaded", _) if generated && properties.get("Slice") != slice => {
+            report.bad("unit", format!("{unit} must run in {slice}: remove Slice= from its drop-ins"));
+        }
+        ("loaded", _) => report.fine("unit", format!("{unit} is suitable as a replica")),
+        (state, _) => report.bad("unit", format!("{unit} cannot be loaded ({state}): systemctl status {unit}")),
+    }
 }
 
 pub fn check_group(shown: &LoadedUnits, group: &Group, report: &mut Report) {

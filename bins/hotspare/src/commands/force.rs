@@ -5,8 +5,10 @@ use crate::change::apply;
 use crate::change::edit::{self, change, load, refusal};
 use crate::local::control::status;
 use hotspare_config::limits::TEXT;
-use hotspare_config::{PATH, QuorumOverride};
+use hotspare_config::{Config, PATH, QuorumOverride, Replica};
+use hotspare_core::eligibility::Cause;
 use hotspare_daemon::{Exit, Failure, Priority, identity, journal, message_id, say};
+use hotspare_local::replica::{ReplicaAction, ReplicaRecord};
 use hotspare_local::{ControlReply, ControlRequest, NodeStatus, VoterSummary};
 use kdl::{KdlDocument, KdlEntry, KdlNode, KdlNodeFormat};
 
@@ -177,14 +179,7 @@ pub fn promote_replica(
         );
         return Err(refusal(message));
     }
-    let former = config.forced.clone();
-    let forced = QuorumOverride {
-        count: config.era() + 1,
-        reason: reason.trim().to_owned(),
-        lost: former.iter().flat_map(|forced| forced.lost.clone()).collect(),
-        back: former.iter().flat_map(|forced| forced.back.clone()).collect(),
-        votes: former.iter().flat_map(|forced| forced.votes.clone()).collect(),
-    };
+    let forced = next_override(&config, reason);
     change(|document| {
         document.nodes_mut().retain(|node| node.name().value() != "forced");
         document.nodes_mut().push(forced_node(&forced));
@@ -197,6 +192,55 @@ pub fn promote_replica(
     say!("Then recreate every other replica:");
     names.iter().for_each(|name| say!("  hotspare-replicate create {name} --again"));
     apply::apply(call)
+}
+
+/// `--replica`: promotes this node's replica unit of group `name` when no in-sync replica is left.
+pub fn promote_replica_unit(
+    name: &str,
+    reason: &str,
+    call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
+) -> Result<Exit, Failure> {
+    let config = load()?;
+    let me = identity::this_node(&config, None)?.name.clone();
+    validate_reason(reason, "state what happened to the in-sync replicas")?;
+    let Some(Replica { unit, .. }) = config.group(name).and_then(|group| group.replica.as_ref()) else {
+        return Err(Failure::new(Exit::Usage, format!("the configuration has no group \"{name}\" with a `replica`")));
+    };
+    let seen = status(&call).ok_or_else(|| Failure::new(Exit::Unavailable, "hotspare-leased is not running here"))?;
+    let seen = seen.groups.iter().find(|seen| seen.name == name);
+    let seen = seen.ok_or_else(|| refusal(format!("{me} is not a candidate of {name} and has no replica")))?;
+    let reasons = seen.candidates.iter().filter(|candidate| candidate.name == me).flat_map(|own| &own.reasons);
+    check_replicas(seen, unit, &me, reasons.flatten().any(|reason| reason.cause == Cause::Replica))?;
+    let read = ControlRequest::Replica { group: name.into(), action: ReplicaAction::Read };
+    let record = if let ControlReply::Replica(record) = call(&read)? { *record } else { ReplicaRecord::default() };
+    let ReplicaRecord { generation: Some(generation), running, .. } = record else {
+        return Err(refusal(format!("the in-sync set of {name} is unknown; there is nothing to force")));
+    };
+    if !running {
+        return Err(refusal(format!("cannot promote {unit}: it is not running\nRun: systemctl restart {unit}")));
+    }
+    let forced = next_override(&config, reason);
+    change(|document| {
+        document.nodes_mut().retain(|node| node.name().value() != "forced");
+        document.nodes_mut().push(forced_node(&forced));
+        abandon_in(document, "replica", unit, &generation, &me, reason.trim());
+    })?;
+    log_decision(&forced, &format!("promoted the replica {unit} on {me}: {reason}"));
+    say!("{unit}: the replica on {me} is now authoritative. Writes that it missed are lost.");
+    say!("Copy {PATH} to every other node and run `hotspare apply` there to inform the voters.");
+    apply::apply(call)
+}
+
+/// Returns an override that only starts a new era, which excludes nodes that have not learned of the decision.
+fn next_override(config: &Config, reason: &str) -> QuorumOverride {
+    let former = config.forced.clone();
+    QuorumOverride {
+        count: config.era() + 1,
+        reason: reason.trim().to_owned(),
+        lost: former.iter().flat_map(|forced| forced.lost.clone()).collect(),
+        back: former.iter().flat_map(|forced| forced.back.clone()).collect(),
+        votes: former.iter().flat_map(|forced| forced.votes.clone()).collect(),
+    }
 }
 
 /// Refuses if the group can recover by itself. It cannot if its in-sync replica was `restored` from a backup.
@@ -250,10 +294,15 @@ fn generation(name: &str) -> Result<String, Failure> {
 
 /// Records that `generation` of volume `name` is abandoned in favour of the replica on node `to`.
 pub fn abandon(document: &mut KdlDocument, name: &str, generation: &str, to: &str, reason: &str) {
+    abandon_in(document, "volume", name, generation, to, reason);
+}
+
+/// Adds the `abandon` line to the block `keyword "name"` of a group.
+fn abandon_in(document: &mut KdlDocument, keyword: &str, name: &str, generation: &str, to: &str, reason: &str) {
     let groups = document.nodes_mut().iter_mut().filter(|node| node.name().value() == "group");
     let children = groups.filter_map(|group| group.children_mut().as_mut());
     for volume in children.flat_map(|children| children.nodes_mut().iter_mut()) {
-        if volume.name().value() == "volume" && volume.get(0).and_then(|value| value.as_string()) == Some(name) {
+        if volume.name().value() == keyword && volume.get(0).and_then(|value| value.as_string()) == Some(name) {
             let mut node = KdlNode::new("abandon");
             node.push(KdlEntry::new(generation));
             node.push(KdlEntry::new_prop("for", to));
@@ -309,7 +358,6 @@ fn log_decision(forced: &QuorumOverride, what: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hotspare_config::Config;
     use hotspare_local::GroupStatus;
 
     #[test]

@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 /// The embedded files, by their path in the source tree.
 const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/files.rs"));
 /// The components that have a post-installation script.
-const POSTINST_COMPONENTS: [&str; 3] = ["core", "monitor", "volumes"];
+const POSTINST_COMPONENTS: [&str; 4] = ["core", "monitor", "volumes", "databases"];
 
 /// Installs everything under /usr, or removes it.
 pub fn install(remove: bool) -> Result<Exit, Failure> {

@@ -52,7 +52,8 @@ pub fn add(name: &str, yes: bool) -> Result<Exit, Failure> {
             volume.name
         )));
     }
-    let units: Vec<String> = config.groups.iter().flat_map(|group| group.units.clone()).collect();
+    let replicas = config.groups.iter().flat_map(|group| &group.replica).map(|replica| replica.unit.clone());
+    let units: Vec<String> = config.groups.iter().flat_map(|group| group.units.clone()).chain(replicas).collect();
     let NodeReply::Facts(facts) =
         call_node(name, &NodeRequest::Facts { units: units.clone(), addresses: Vec::new(), port: config.port })?
     else {
@@ -219,6 +220,11 @@ pub fn dissolve(yes: bool) -> Result<Exit, Failure> {
             "cannot dissolve the cluster: group {} keeps its data on cluster storage\n{help}",
             group.name
         )));
+    }
+    if let Some(group) = config.groups.iter().find(|group| group.replica.is_some()) {
+        let help =
+            "Its database would stay read-only. Remove the `replica` line first (see replicas.md in the manual).";
+        return Err(usage_error(format!("cannot dissolve the cluster: group {} has a replica\n{help}", group.name)));
     }
     let (mut order, mut problems) = (Vec::new(), Vec::new());
     for node in config.active_nodes() {

@@ -5,6 +5,7 @@ use crate::state::snapshot::{Snapshot, links};
 use hotspare_config::Config;
 use hotspare_daemon::{Exit, Failure, escape_controls, print};
 use hotspare_local::health::{FINDINGS_FILE, Grade, read};
+use hotspare_local::replica::PeerProgress;
 use hotspare_wire::CandidateCondition;
 use std::fmt::Write as _;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -25,7 +26,9 @@ pub fn metrics(http: bool) -> Result<Exit, Failure> {
     let health = read(Path::new(FINDINGS_FILE)).ok();
     let health = health.map(|found| found.iter().map(|finding| finding.grade).max().unwrap_or_default());
     let text = snapshot.as_ref().map(|snapshot| {
-        render(&snapshot.config, &snapshot.me, &snapshot.groups(), &links(), health, SystemTime::now())
+        let groups = snapshot.groups();
+        render_replicas(&snapshot.config, &groups, &snapshot.replicas().collect::<Vec<_>>())
+            + &render(&snapshot.config, &snapshot.me, &groups, &links(), health, SystemTime::now())
     });
     match (http, text) {
         (false, text) => print(text.map_err(|failure| Failure::new(failure.exit, &failure.message))?),
@@ -62,6 +65,30 @@ impl<'a> Gauge<'a> {
         let labels: Vec<_> = labels.iter().map(|(name, text)| format!("{name}=\"{}\"", quoted(text))).collect();
         let _ = writeln!(self.text, "hotspare_{}{{{}}} {value}", self.name, labels.join(","));
     }
+}
+
+/// Renders the metrics of replica units, if any group has one. Only the primary knows `peers`.
+fn render_replicas(config: &Config, facts: &[GroupState], peers: &[(&str, &PeerProgress)]) -> String {
+    let (mut text, cluster) = (String::new(), ("cluster", config.cluster.as_str()));
+    if config.groups.iter().all(|group| group.replica.is_none()) {
+        return text;
+    }
+    let mut gauge = Gauge::new(&mut text, "replica_in_sync", "1 if the node's replica unit is in the in-sync set");
+    for state in facts.iter().filter(|state| state.group.replica.is_some()) {
+        for node in &state.group.candidates {
+            gauge.line(&[cluster, ("group", &state.group.name), ("node", node)], state.copies.contains(node).into());
+        }
+    }
+    let mut gauge =
+        Gauge::new(&mut text, "replica_lag_bytes", "Amount of the primary's log that the node has not applied");
+    for (group, peer, bytes) in peers.iter().filter_map(|(group, peer)| Some((group, peer, peer.lag_bytes?))) {
+        gauge.line(&[cluster, ("group", group), ("node", &peer.node)], bytes as f64);
+    }
+    let mut gauge = Gauge::new(&mut text, "replica_clone_ratio", "Progress of the node's clone, from 0 to 1");
+    for (group, peer, percent) in peers.iter().filter_map(|(group, peer)| Some((group, peer, peer.clone_percent?))) {
+        gauge.line(&[cluster, ("group", group), ("node", &peer.node)], f64::from(percent) / 100.0);
+    }
+    text
 }
 
 fn render(

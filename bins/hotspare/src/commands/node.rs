@@ -7,7 +7,7 @@ use crate::change::retire;
 use crate::checks;
 use crate::checks::components;
 use crate::local::control::call;
-use crate::local::{active, file, key};
+use crate::local::{active, file, key, process};
 use crate::remote::{Facts, NodeReply, NodeRequest, firewall};
 use crate::state::timeline;
 use hotspare_config::PATH;
@@ -93,6 +93,12 @@ fn handle(request: NodeRequest) -> Result<NodeReply, Failure> {
         NodeRequest::Drill { act } => crate::faults::agent::execute(act),
         NodeRequest::Volume { text, name, action } => {
             crate::storage::handle(&text, &name, action).map(|text| NodeReply::Text { text })
+        }
+        NodeRequest::Database { unit } => {
+            let program = components::find_program("hotspare-database").ok_or_else(|| {
+                Failure::new(Exit::Unavailable, "install the component databases (hotspare-databases)")
+            })?;
+            process::run(&program.to_string_lossy(), &["inspect", "--", &unit]).map(|text| NodeReply::Text { text })
         }
         NodeRequest::Leave { keep } => leave(&keep),
     }

@@ -1,5 +1,7 @@
 //! `hotspare setup`: turn hosts that have a service into a cluster. All checks run before anything changes.
 
+mod database;
+
 use crate::args::{Confirmation, DataOptions};
 use crate::change::edit::set_keys;
 use crate::change::migration::{Migration, interrupted_source};
@@ -31,6 +33,8 @@ pub struct SetupOptions {
     pub nodes: Vec<String>,
     pub addresses: Vec<IpNetwork>,
     pub units: Vec<String>,
+    pub database: Option<String>,
+    pub strict: bool,
     pub witnesses: Vec<String>,
     pub name: Option<String>,
     pub data: DataOptions,
@@ -42,8 +46,13 @@ impl SetupOptions {
         if self.data.data.is_some() { volume_config::add(&text, "default", VOLUME, &self.data) } else { Ok(text) }
     }
 
+    /// Returns the units that a candidate must have.
+    fn required_units(&self) -> Vec<String> {
+        self.database.iter().chain(&self.units).cloned().collect()
+    }
+
     fn cluster(&self) -> &str {
-        let of_unit = self.units.first().and_then(|unit| unit.split(['.', '@']).next());
+        let of_unit = self.database.as_ref().or(self.units.first()).and_then(|unit| unit.split(['.', '@']).next());
         self.name.as_deref().or(of_unit).unwrap_or("hotspare")
     }
 }
@@ -55,11 +64,12 @@ struct Plan {
     candidates: Vec<String>,
     /// For each shared network, the address of every node.
     links: Vec<BTreeMap<String, IpAddr>>,
+    database: Option<database::DatabasePlan>,
 }
 
 pub fn setup(options: &SetupOptions, dry_run: bool, yes: bool) -> Result<Exit, Failure> {
     let all = gather_facts(options)?;
-    let plan = plan(options, &all)?;
+    let mut plan = plan(options, &all)?;
     // An earlier run may have configured some or all of these nodes.
     let mut existing: Vec<String> = all
         .values()
@@ -72,6 +82,7 @@ pub fn setup(options: &SetupOptions, dry_run: bool, yes: bool) -> Result<Exit, F
         return Err(preflight_error(&[why.into()]));
     }
     let existing = existing.pop();
+    plan.database = database::plan(options, &mut plan.candidates, existing.as_deref())?;
     let draft = existing.clone().unwrap_or_else(|| {
         render_config(
             options,
@@ -128,6 +139,9 @@ pub fn setup(options: &SetupOptions, dry_run: bool, yes: bool) -> Result<Exit, F
     drop(guard);
     let primary = wait_for_primary(&plan.candidates)?;
     migration.iter().try_for_each(|migration| migration.cluster.wait_all_in_sync(&primary))?;
+    if options.database.is_some() {
+        database::wait_in_sync(&primary)?;
+    }
     say!("{primary} is primary. The configuration is in {PATH} on every node. For details, run: hotspare status");
     Ok(Exit::Done)
 }
@@ -160,7 +174,7 @@ fn call_node(name: &str, request: &NodeRequest) -> Result<NodeReply, Failure> {
 /// Gathers the facts of every node.
 fn gather_facts(options: &SetupOptions) -> Result<FactsByNode, Failure> {
     let addresses = options.addresses.iter().map(|net| net.ip().to_string()).collect();
-    let request = NodeRequest::Facts { units: options.units.clone(), addresses, port: PORT_DEFAULT };
+    let request = NodeRequest::Facts { units: options.required_units(), addresses, port: PORT_DEFAULT };
     let (mut all, mut problems) = (FactsByNode::new(), Vec::new());
     for name in &options.nodes {
         eprintln!("hotspare: checking {name}");
@@ -191,15 +205,14 @@ fn has_same_nodes(text: &str, nodes: &[String]) -> bool {
 fn plan(options: &SetupOptions, all: &FactsByNode) -> Result<Plan, Failure> {
     let mut problems = Vec::new();
     let is_witness = |name: &String| options.witnesses.contains(name);
-    let has_all =
-        |name: &&String| !is_witness(name) && options.units.iter().all(|unit| all[*name].installed.contains(unit));
+    let required = options.required_units();
+    let has_all = |name: &&String| !is_witness(name) && required.iter().all(|unit| all[*name].installed.contains(unit));
     let mut candidates: Vec<String> = options.nodes.iter().filter(has_all).cloned().collect();
     // Prefer a node that already runs the service.
     candidates.sort_by_key(|name| !options.units.iter().any(|unit| all[name].active.contains(unit)));
     if candidates.len() < 2 {
         let there = if candidates.is_empty() { "no node".into() } else { format!("{} only", candidates[0]) };
-        problems
-            .push(format!("{} is installed on {there}; install it on at least two nodes", options.units.join(" and ")));
+        problems.push(format!("{} is installed on {there}; install it on at least two nodes", required.join(" and ")));
     }
     if let Some(name) = options.witnesses.iter().find(|name| !options.nodes.contains(name)) {
         problems.push(format!("the witness {name} must also be in the list of nodes"));
@@ -258,7 +271,7 @@ fn plan(options: &SetupOptions, all: &FactsByNode) -> Result<Plan, Failure> {
         );
     }
     problems.dedup();
-    if problems.is_empty() { Ok(Plan { candidates, links }) } else { Err(preflight_error(&problems)) }
+    if problems.is_empty() { Ok(Plan { candidates, links, database: None }) } else { Err(preflight_error(&problems)) }
 }
 
 /// Finds the networks in which every node has its own address, at most one per interface.
@@ -301,6 +314,7 @@ fn render_config(options: &SetupOptions, plan: &Plan, all: &FactsByNode, key: &d
         "group \"default\" {{\n    candidates {}    // in order of preference\n",
         candidates.join(" ")
     ));
+    text.extend(plan.database.iter().map(|database| database.line.as_str()));
     options.units.iter().for_each(|unit| text.push_str(&format!("    unit {}\n", quoted(unit))));
     text + &render_addresses(options, plan, all) + "}\n"
 }
@@ -343,6 +357,7 @@ fn render_plan(options: &SetupOptions, plan: &Plan, all: &FactsByNode, existing:
         options.nodes.iter().filter(|name| !plan.candidates.contains(name)).map(String::as_str).collect();
     text.push_str(&format!("Candidates: {} ({} is preferred)", plan.candidates.join(" and "), plan.candidates[0]));
     text.push_str(&if witnesses.is_empty() { ".\n".into() } else { format!(". Witness: {}.\n", witnesses.join(", ")) });
+    text.extend(plan.database.iter().map(|database| database.summary.as_str()));
     for unit in &options.units {
         let runs: Vec<&str> =
             all.iter().filter(|(_, facts)| facts.active.contains(unit)).map(|(name, _)| name.as_str()).collect();

@@ -56,6 +56,10 @@ pub enum NodeRequest {
         name: String,
         action: VolumeAction,
     },
+    /// Returns the output of `hotspare-database inspect` for this unit. Read-only.
+    Database {
+        unit: String,
+    },
     /// Removes the node from its cluster. The services of the groups in `keep` continue as ordinary services, and all
     /// others are disabled.
     Leave {

@@ -217,6 +217,12 @@ impl GroupState<'_> {
             assessment.why.extend(primary.paused.then(|| "automatic failover is paused".into()));
             return assessment;
         }
+        if self.group.replica.as_ref().is_some_and(|replica| replica.strict) && self.copies.len() == 1 {
+            let what = format!("{name} runs on {on}, but writes wait in strict mode because no standby is in sync");
+            let others = || self.candidates.iter().filter(|candidate| candidate.name != *on);
+            let (why, next) = (others().map(CandidateState::problem).collect(), Some("restore a standby".into()));
+            return Assessment { grade: Grade::Down, word: "DOWN", what, why, next };
+        }
         if primary.paused {
             let what = format!("{name} runs on {on}, but automatic failover is paused");
             return unprotected("PAUSED", what, Vec::new(), "hotspare resume".into());

@@ -231,7 +231,7 @@ fn describe_stop(group: &Group, primary: &String, event: &WhatIf, outcome: &Outc
 /// Describes the data loss, if any, from losing the replicas on `lost_nodes`.
 fn describe_data_loss(facts: &GroupState, lost_nodes: &[String]) -> String {
     let copies = &facts.copies;
-    if facts.group.volumes.is_empty() || copies.is_empty() {
+    if !facts.group.has_data() || copies.is_empty() {
         return String::new();
     }
     if copies.iter().any(|node| !lost_nodes.contains(node)) {

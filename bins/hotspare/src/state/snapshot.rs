@@ -7,6 +7,7 @@ use crate::state::assessment::{
 };
 use hotspare_config::{Config, Group, PATH};
 use hotspare_daemon::{Exit, Failure, permissions, print};
+use hotspare_local::replica::PeerProgress;
 use hotspare_local::{ControlReply, ControlRequest, GroupStatus, NodeStatus};
 use hotspare_wire::CandidateCondition;
 use serde_json::Value;
@@ -89,6 +90,12 @@ impl Snapshot {
         groups.filter_map(|group| facts(&self.config, &self.me, group, cluster, self.leased.as_ref())).collect()
     }
 
+    /// Returns the other nodes' replica units of the groups that are primary here, each with its group.
+    pub fn replicas(&self) -> impl Iterator<Item = (&str, &PeerProgress)> {
+        let groups = self.leased.iter().flat_map(|status| &status.groups);
+        groups.flat_map(|group| group.replicas.iter().map(|peer| (group.name.as_str(), peer)))
+    }
+
     /// Returns the graded notes shown below the table: fence devices, missing daemons and pending changes.
     pub fn notes(&self) -> Vec<(Grade, String)> {
         let Snapshot { config, me, leased, arbiter } = self;
@@ -135,6 +142,7 @@ pub fn render_status() -> Result<(Grade, String), Failure> {
     if facts.is_empty() {
         text.insert_str(0, "OK       no group has a service; `hotspare status -v` lists locks\n");
     }
+    text.extend(snapshot.replicas().map(|(group, peer)| format!("replica  {group} on {peer}\n")));
     for (worse, note) in snapshot.notes() {
         grade = grade.max(worse);
         text.push_str(&format!("{note}\n"));

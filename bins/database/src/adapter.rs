@@ -1,0 +1,141 @@
+//! The interface between the replication rules and one kind of database.
+
+use crate::cluster::{Cluster, Peer};
+use crate::postgresql::Postgresql;
+use crate::{Result, error};
+use hotspare_local::replica::{Inspection, ReplicaRecord};
+
+/// A counter that is stored with the data, and then recorded with the voters (U7).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stamp {
+    pub generation: String,
+    pub number: u64,
+}
+
+/// The state of the local database.
+#[derive(Clone, Debug)]
+pub struct Observation {
+    /// Changes with every start of the server.
+    pub instance: String,
+    pub writable: bool,
+    /// The latest stamp that is visible to queries.
+    pub stamp: Option<Stamp>,
+    /// The log position that has been applied.
+    pub applied: u64,
+    /// Log has been received that is not applied yet.
+    pub backlog: bool,
+    /// Identifies the connection on which the database is receiving the primary's log.
+    pub stream: Option<String>,
+}
+
+impl Observation {
+    /// U7: returns whether the data is at least as recent as the stamp that the voters have recorded.
+    pub fn has_stamp(&self, record: &ReplicaRecord) -> bool {
+        let covers =
+            |stamp: &Stamp| Some(&stamp.generation) == record.generation.as_ref() && stamp.number >= record.stamp;
+        record.stamp == 0 || self.stamp.as_ref().is_some_and(covers)
+    }
+}
+
+/// A standby that is connected to the local primary.
+#[derive(Clone, Debug)]
+pub struct Connection {
+    pub node: String,
+    /// The log position that it has stored durably.
+    pub stored: u64,
+    pub applied: u64,
+}
+
+/// The standbys as the primary sees them.
+#[derive(Clone, Debug, Default)]
+pub struct Replication {
+    /// The end of the primary's log.
+    pub position: u64,
+    pub connections: Vec<Connection>,
+    /// The nodes that are cloning, with their progress in percent.
+    pub clones: Vec<(String, u8)>,
+}
+
+/// The standbys that a write must reach before it is acknowledged.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Wait {
+    /// Writes complete on the primary alone.
+    None,
+    /// No write completes.
+    Forever,
+    /// All of these nodes. The most recently added one is first.
+    All(Vec<String>),
+}
+
+/// Operations on the local database. If the server restarts, the next operation fails, so that a caller never continues
+/// with another instance unawares.
+pub trait Adapter {
+    /// Makes the next start read-only, and fails if the data is half repaired (U1, U8).
+    fn prepare_start(&mut self) -> Result<()>;
+    /// Undoes the adapter's settings while the server is stopped.
+    fn release(&mut self) -> Result<()>;
+    fn inspect(&mut self) -> Result<Inspection>;
+    fn observe(&mut self) -> Result<Observation>;
+
+    /// Removes whatever keeps the database from applying the log that it has received.
+    fn resume_apply(&mut self) -> Result<()>;
+    /// Makes the database writable once it has applied everything. Returns false while that is in progress.
+    fn promote(&mut self, wait: &Wait) -> Result<bool>;
+    /// Lets the other candidates connect for replication.
+    fn admit(&mut self, cluster: &Cluster) -> Result<()>;
+    /// Changes what writes wait for, and returns when every later write obeys the change.
+    fn set_wait(&mut self, wait: &Wait) -> Result<()>;
+    /// Stores a stamp without waiting for standbys. Returns a log position that covers it and all earlier writes.
+    fn write_stamp(&mut self, stamp: &Stamp) -> Result<u64>;
+    /// Returns the state of the standbys. Fails if writes no longer wait as [`Adapter::set_wait`] arranged.
+    fn replication(&mut self, cluster: &Cluster) -> Result<Replication>;
+
+    /// Does periodic housekeeping, in both roles.
+    fn maintain(&mut self, cluster: &Cluster) -> Result<()>;
+    /// Checks that `primary` is writable and would accept this node's replication connection now.
+    fn probe(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()>;
+    /// Replicates from `primary`. It is called repeatedly, also while the server is starting.
+    fn follow(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()>;
+    /// Discards the writes that `primary` does not have, while the server is stopped.
+    fn rewind(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()>;
+    /// Replaces the data with a copy of the primary's, while the server is stopped. The old data is kept.
+    fn clone_from(&mut self, cluster: &Cluster, primary: &Peer, progress: &mut dyn FnMut(u8)) -> Result<()>;
+}
+
+/// Returns the adapter for a unit, judging by its name.
+pub fn detect(unit: &str) -> Result<&'static str> {
+    hotspare_config::ADAPTERS.iter().copied().find(|name| unit.starts_with(name)).ok_or_else(|| {
+        let known = hotspare_config::ADAPTERS.join(", ");
+        error(format!("there is no adapter for {unit} (adapters: {known})\nUse --unit with --data for other services."))
+    })
+}
+
+pub fn open(name: &str, unit: &str) -> Result<Box<dyn Adapter>> {
+    match name {
+        "postgresql" => Ok(Box::new(Postgresql::open(unit)?)),
+        _ => Err(error(format!("unknown adapter \"{name}\"\nUpgrade hotspare-database."))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_recent_stamp_of_the_same_generation_counts() {
+        let record = ReplicaRecord { generation: Some("ab".into()), stamp: 7, ..ReplicaRecord::default() };
+        let with = |stamp: Option<(&str, u64)>| Observation {
+            instance: String::new(),
+            writable: false,
+            stamp: stamp.map(|(generation, number)| Stamp { generation: generation.into(), number }),
+            applied: 0,
+            backlog: false,
+            stream: None,
+        };
+        assert!(with(Some(("ab", 7))).has_stamp(&record) && with(Some(("ab", 8))).has_stamp(&record));
+        assert!(!with(Some(("ab", 6))).has_stamp(&record), "restored");
+        assert!(!with(Some(("cd", 9))).has_stamp(&record), "an abandoned generation");
+        assert!(!with(None).has_stamp(&record), "emptied");
+        assert!(with(None).has_stamp(&ReplicaRecord { stamp: 0, ..record }), "before the first stamp");
+    }
+}

@@ -1,0 +1,151 @@
+//! The group's configuration, its replication credentials and the connection to the lease client.
+
+use crate::adapter::{self, Adapter};
+use crate::unit::Unit;
+use crate::{Result, error};
+use hotspare_config::{Config, Group, Node, PATH};
+use hotspare_daemon::{Exit, active_config, identity};
+use hotspare_local::replica::{ReplicaAction, ReplicaClient, ReplicaError, ReplicaRecord};
+use std::net::IpAddr;
+use std::path::Path;
+use std::time::Duration;
+
+/// The directory for credentials and markers.
+pub const RUNTIME: &str = "/run/hotspare-database";
+
+/// Another candidate.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Peer {
+    pub name: String,
+    pub id: u64,
+    pub links: Vec<IpAddr>,
+    /// The account for replication between this node and the peer, in either direction.
+    pub account: String,
+    /// Both nodes derive it from their keys, so it is never distributed.
+    pub password: String,
+}
+
+pub struct Cluster {
+    pub group: String,
+    pub me: String,
+    pub id: u64,
+    pub peers: Vec<Peer>,
+    /// The accounts of all pairs of candidates.
+    pub accounts: Vec<String>,
+    pub unit: Unit,
+    pub strict: bool,
+    pub lease: Duration,
+    adapter: String,
+    digest: Option<String>,
+}
+
+fn active_digest() -> Option<String> {
+    std::fs::read_to_string(Path::new(hotspare_local::page::DIRECTORY).join("digest")).ok()
+}
+
+fn account(one: &Node, other: &Node) -> String {
+    format!("hotspare_{:016x}", one.id.0 ^ other.id.0)
+}
+
+impl Cluster {
+    /// Reads the configuration that the lease client uses. Returns `None` if the group has no adapter on this node.
+    pub fn load(name: &str) -> Result<Option<Cluster>> {
+        let (path, digest) = (Path::new(PATH), active_digest());
+        let text = active_config::text(path, digest.as_deref());
+        let config = match text.ok().and_then(|text| hotspare_config::load_from(path, &text).ok()) {
+            Some(config) => config,
+            None => active_config::load(path)?,
+        };
+        let me = identity::this_node(&config, None)?;
+        let group = config.groups_of(&me.name).find(|group| group.name == name);
+        group.map_or(Ok(None), |group| Cluster::new(&config, me, group, digest))
+    }
+
+    fn new(config: &Config, me: &Node, group: &Group, digest: Option<String>) -> Result<Option<Cluster>> {
+        let Some((replica, adapter)) = group.replica.as_ref().and_then(|it| Some((it, it.adapter.clone()?))) else {
+            return Ok(None);
+        };
+        let key = identity::load_key(config, me)?;
+        let purpose = format!("replication of {}/{}", config.cluster, group.name);
+        let nodes: Vec<&Node> = group.candidates.iter().filter_map(|name| config.node(name)).collect();
+        let peer = |node: &&Node| {
+            let secret = key.shared_secret(&node.key, &purpose);
+            let secret = secret.ok_or_else(|| error(format!("the key of {} is invalid", node.name)))?;
+            Ok(Peer {
+                name: node.name.clone(),
+                id: node.id.0,
+                links: node.links.clone(),
+                account: account(me, node),
+                password: secret.iter().map(|byte| format!("{byte:02x}")).collect(),
+            })
+        };
+        let pairs = nodes.iter().enumerate().flat_map(|(n, one)| nodes[..n].iter().map(|other| account(one, other)));
+        Ok(Some(Cluster {
+            group: group.name.clone(),
+            me: me.name.clone(),
+            id: me.id.0,
+            peers: nodes.iter().filter(|node| node.id != me.id).map(peer).collect::<Result<_>>()?,
+            accounts: pairs.collect(),
+            unit: Unit(replica.unit.clone()),
+            strict: replica.strict,
+            lease: group.timetable.lease,
+            adapter,
+            digest,
+        }))
+    }
+
+    /// Returns whether the lease client has switched to another configuration.
+    pub fn is_outdated(&self) -> bool {
+        active_digest().is_some_and(|digest| Some(digest) != self.digest)
+    }
+
+    /// Returns whether replication is configured the same way in `other`.
+    pub fn replicates_like(&self, other: &Cluster) -> bool {
+        self.peers == other.peers && self.strict == other.strict
+    }
+
+    pub fn open_adapter(&self) -> Result<Box<dyn Adapter>> {
+        adapter::open(&self.adapter, &self.unit.0)
+    }
+
+    pub fn peer(&self, name: &str) -> Option<&Peer> {
+        self.peers.iter().find(|peer| peer.name == name)
+    }
+
+    /// Returns whether this node's gate is open.
+    pub fn gate_is_open(&self) -> bool {
+        Path::new(hotspare_local::GATES).join(format!("{}.open", self.group)).exists()
+    }
+}
+
+/// A connection to the lease client that is restored when the daemon restarts.
+pub struct LeaseClient {
+    group: String,
+    client: Option<ReplicaClient>,
+}
+
+impl LeaseClient {
+    pub fn new(group: &str) -> LeaseClient {
+        LeaseClient { group: group.into(), client: None }
+    }
+
+    /// Runs `request` on the connection.
+    pub fn with(
+        &mut self,
+        request: impl FnOnce(&mut ReplicaClient) -> std::result::Result<ReplicaRecord, ReplicaError>,
+    ) -> std::result::Result<ReplicaRecord, ReplicaError> {
+        let client = match &mut self.client {
+            Some(client) => client,
+            None => self.client.insert(ReplicaClient::connect(&self.group)?),
+        };
+        request(client).inspect_err(|error| {
+            if matches!(error, ReplicaError::Control(_)) {
+                self.client = None;
+            }
+        })
+    }
+
+    pub fn call(&mut self, action: ReplicaAction) -> Result<ReplicaRecord> {
+        self.with(|client| client.call(action)).map_err(Exit::Unavailable.context("cannot reach hotspare-leased"))
+    }
+}

@@ -1,0 +1,84 @@
+//! hotspare-database: manages databases that replicate their own data.
+//!
+//! `primary` and `standby` implement the rules U1 to U8 of docs/protocol.md for any database. Everything that is
+//! specific to one of them is behind [`adapter::Adapter`].
+
+#[macro_use]
+extern crate hotspare_daemon;
+
+mod adapter;
+mod args;
+mod cluster;
+mod postgresql;
+mod primary;
+mod process;
+mod standby;
+mod unit;
+
+use args::{Args, Command};
+use cluster::Cluster;
+use hotspare_daemon::{Exit, Failure, run};
+use std::process::ExitCode;
+use unit::Unit;
+
+type Result<T> = std::result::Result<T, Failure>;
+
+/// Builds the error for a failed operation on the database.
+fn error(message: impl std::fmt::Display) -> Failure {
+    Failure::new(Exit::No, message)
+}
+
+/// Runs the command.
+#[must_use]
+pub fn main() -> ExitCode {
+    run(|args: Args| {
+        if !nix::unistd::geteuid().is_root() {
+            return Err(Failure::new(Exit::NoPerm, "only root can run this command"));
+        }
+        execute(args.command).map(|()| Exit::Done)
+    })
+}
+
+fn execute(command: Command) -> Result<()> {
+    match command {
+        Command::Prepare { group, adapter, unit } => {
+            if standby::repair_file(&group).exists() {
+                return Err(error(format!("cannot start {unit}: its data is being repaired (hotspare status)")));
+            }
+            adapter::open(&adapter, &unit)?.prepare_start()
+        }
+        Command::Promote { group } => {
+            primary::run(Cluster::load(&group)?.ok_or_else(|| error(format!("group {group} has no adapter")))?)
+        }
+        Command::Follow { group } => {
+            while let Some(cluster) = Cluster::load(&group)? {
+                standby::run(cluster)?;
+            }
+            Ok(())
+        }
+        Command::Inspect { unit } => {
+            let name = adapter::detect(&unit)?;
+            let inspection = adapter::open(name, &unit)?.inspect()?;
+            let inspection = hotspare_local::replica::Inspection { adapter: name.into(), ..inspection };
+            say!("{}", serde_json::to_string(&inspection).expect("serialization cannot fail"));
+            Ok(())
+        }
+        Command::Release { unit } => release(&Unit(unit)),
+    }
+}
+
+fn release(unit: &Unit) -> Result<()> {
+    let mut adapter = adapter::open(adapter::detect(&unit.0)?, &unit.0)?;
+    if unit.property("Slice")?.starts_with("replica-") {
+        return Err(error(format!(
+            "cannot release {}: it is the replica of a group\nRemove `replica` from the configuration, apply it, and \
+             stop the group first.",
+            unit.0
+        )));
+    }
+    unit.stop()?;
+    adapter.release()?;
+    unit.start()?;
+    say!("{} is writable and no longer replicated", unit.0);
+    Ok(())
+}

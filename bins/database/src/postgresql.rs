@@ -1,0 +1,245 @@
+//! The adapter for PostgreSQL 15 and later, with physical streaming replication.
+//!
+//! Each standby connects through a replication slot. A slot admits one connection, so a node can never count twice in
+//! `synchronous_standby_names`. Unused slots are reset, so that only `wal_keep_size` retains WAL for an absent node.
+
+mod conf;
+mod inspect;
+mod instance;
+mod repair;
+mod session;
+mod wait;
+
+use crate::adapter::{Adapter, Connection, Observation, Replication, Stamp, Wait};
+use crate::cluster::{Cluster, Peer};
+use crate::{Result, error};
+use hotspare_local::replica::Inspection;
+use instance::Instance;
+use session::Session;
+use std::net::IpAddr;
+
+/// The settings for every start. No commit is acknowledged until the adapter says otherwise, even after a manual
+/// promotion.
+const START_SETTINGS: [(&str, &str); 7] = [
+    ("hot_standby", "on"),
+    ("wal_log_hints", "on"),
+    ("synchronous_standby_names", wait::FOREVER),
+    ("primary_conninfo", ""),
+    ("primary_slot_name", ""),
+    ("recovery_min_apply_delay", "0"),
+    ("wal_retrieve_retry_interval", "500ms"),
+];
+
+/// A file in the data directory that says whether the data has ever been part of this replication. A server from the same
+/// disk image has the primary's identifier and timeline, so PostgreSQL would stream into its unrelated WAL.
+const ORIGIN: &str = "hotspare.origin";
+const STANDALONE: &str = "standalone\n";
+const REPLICATED: &str = "replicated\n";
+
+pub struct Postgresql {
+    instance: Instance,
+    session: Option<Session>,
+    /// The value of `synchronous_standby_names` that is confirmed to be in effect in this session's server.
+    confirmed: Option<String>,
+    /// The link on which the primary last answered.
+    link: Option<IpAddr>,
+}
+
+/// Returns the name of a node's replication slot.
+fn slot(id: u64) -> String {
+    format!("hotspare_{id:016x}")
+}
+
+/// Renders an SQL array of names that need no escaping.
+fn array(names: impl IntoIterator<Item = String>) -> String {
+    format!("'{{{}}}'::text[]", names.into_iter().collect::<Vec<_>>().join(","))
+}
+
+fn number(text: &str) -> Result<u64> {
+    text.parse().map_err(|_| error(format!("PostgreSQL returned \"{text}\" instead of a number")))
+}
+
+fn fields<const N: usize>(row: &str) -> Result<[&str; N]> {
+    let fields: Vec<&str> = row.splitn(N, '|').collect();
+    fields.try_into().map_err(|_| error(format!("PostgreSQL returned an unexpected row: {row}")))
+}
+
+impl Postgresql {
+    pub fn open(unit: &str) -> Result<Postgresql> {
+        Ok(Postgresql { instance: Instance::locate(unit)?, session: None, confirmed: None, link: None })
+    }
+
+    /// Runs SQL in the local server and returns the rows. An error ends the session.
+    fn query(&mut self, sql: &str) -> Result<String> {
+        let session = match &mut self.session {
+            Some(session) => session,
+            None => self.session.insert(Session::open(self.instance.local_psql("hotspare")?)?),
+        };
+        session.query(sql).inspect_err(|_| (self.session, self.confirmed) = (None, None))
+    }
+
+    fn holds(&mut self, condition: &str) -> Result<bool> {
+        Ok(self.query(&format!("SELECT {condition};"))? == "t")
+    }
+}
+
+impl Adapter for Postgresql {
+    fn prepare_start(&mut self) -> Result<()> {
+        repair::ensure_whole(&self.instance)?;
+        let [origin, signal] = [ORIGIN, "standby.signal"].map(|name| self.instance.data.join(name));
+        if !origin.exists() {
+            self.instance.write(&origin, if signal.exists() { REPLICATED } else { STANDALONE })?;
+        }
+        self.instance.write(&signal, "")?;
+        self.instance.configure(&START_SETTINGS.map(|(name, value)| (name, Some(value)))).map(drop)
+    }
+
+    fn release(&mut self) -> Result<()> {
+        repair::ensure_whole(&self.instance)?;
+        self.instance.configure(&START_SETTINGS.map(|(name, _)| (name, None)))?;
+        ["standby.signal", ORIGIN].iter().try_for_each(|name| self.instance.remove(&self.instance.data.join(name)))
+    }
+
+    fn inspect(&mut self) -> Result<Inspection> {
+        inspect::inspect(self)
+    }
+
+    fn observe(&mut self) -> Result<Observation> {
+        let row = self.query(
+            "SELECT pg_postmaster_start_time(), pg_is_in_recovery(), coalesce(pg_last_wal_replay_lsn() - '0/0', 0), \
+             pg_is_in_recovery() AND pg_last_wal_receive_lsn() > pg_last_wal_replay_lsn(), \
+             (SELECT pid FROM pg_stat_wal_receiver WHERE status = 'streaming'), \
+             to_regclass('hotspare.stamp') IS NOT NULL;",
+        )?;
+        let [instance, recovering, applied, backlog, stream, stamped] = fields(&row)?;
+        let stamp =
+            if stamped == "t" { self.query("SELECT generation, number FROM hotspare.stamp;")? } else { String::new() };
+        let stamp = match stamp.split_once('|') {
+            Some((generation, text)) => Some(Stamp { generation: generation.into(), number: number(text)? }),
+            None => None,
+        };
+        Ok(Observation {
+            instance: instance.into(),
+            writable: recovering == "f",
+            stamp,
+            applied: number(applied)?,
+            backlog: backlog == "t",
+            stream: Some(stream.to_owned()).filter(|pid| !pid.is_empty()),
+        })
+    }
+
+    /// Ends a pause, and read-only queries if one of them blocks the replay.
+    fn resume_apply(&mut self) -> Result<()> {
+        self.query(
+            "DO $$ BEGIN PERFORM pg_wal_replay_resume(); EXCEPTION WHEN object_not_in_prerequisite_state THEN END $$; \
+             SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
+             WHERE backend_type = 'client backend' AND xact_start IS NOT NULL AND application_name <> 'hotspare' \
+             AND EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'startup' \
+             AND (wait_event LIKE 'RecoveryConflict%' OR wait_event_type IN ('Lock', 'BufferPin')));",
+        )
+        .map(drop)
+    }
+
+    /// PostgreSQL replays all WAL that it has before it ends recovery.
+    fn promote(&mut self, wait: &Wait) -> Result<bool> {
+        self.request_wait(wait)?;
+        self.query(
+            "DO $$ BEGIN PERFORM pg_promote(false); EXCEPTION WHEN object_not_in_prerequisite_state THEN END $$;",
+        )?;
+        self.holds("NOT pg_is_in_recovery()")
+    }
+
+    fn admit(&mut self, cluster: &Cluster) -> Result<()> {
+        self.instance.write(&self.instance.data.join(ORIGIN), REPLICATED)?;
+        self.query(&format!(include_str!("postgresql/admit.sql"), accounts = array(cluster.accounts.clone())))?;
+        // psql hashes the password, so the server never sees or logs it.
+        for Peer { account, password, .. } in &cluster.peers {
+            self.query(&format!("\\password {account}\n{password}\n{password}"))?;
+        }
+        if self.instance.allow_replication(cluster)? {
+            self.query("SELECT pg_reload_conf();")?;
+        }
+        self.maintain(cluster)
+    }
+
+    fn set_wait(&mut self, wait: &Wait) -> Result<()> {
+        self.confirm_wait(wait)
+    }
+
+    fn write_stamp(&mut self, Stamp { generation, number: stamp }: &Stamp) -> Result<u64> {
+        number(&self.query(&format!(
+            "INSERT INTO hotspare.stamp VALUES (true, '{generation}', {stamp}) \
+             ON CONFLICT (single) DO UPDATE SET generation = excluded.generation, number = excluded.number; \
+             SELECT pg_current_wal_flush_lsn() - '0/0';"
+        ))?)
+    }
+
+    fn replication(&mut self, cluster: &Cluster) -> Result<Replication> {
+        let rows = self.query(
+            "SELECT pg_current_wal_flush_lsn() - '0/0', current_setting('synchronous_standby_names'); \
+             SELECT slot_name, application_name, flush_lsn - '0/0', coalesce(replay_lsn - '0/0', 0) \
+             FROM pg_replication_slots JOIN pg_stat_replication ON pid = active_pid \
+             WHERE state = 'streaming' AND flush_lsn IS NOT NULL; \
+             SELECT application_name, '', 0, coalesce(100 * backup_streamed / nullif(backup_total, 0), 0) \
+             FROM pg_stat_progress_basebackup JOIN pg_stat_replication USING (pid);",
+        )?;
+        let mut rows = rows.lines();
+        let [position, names] = fields(rows.next().unwrap_or_default())?;
+        if self.confirmed.take_if(|confirmed| confirmed != names).is_some() || self.confirmed.is_none() {
+            return Err(error("another program has changed synchronous_standby_names"));
+        }
+        let mut replication = Replication { position: number(position)?, ..Replication::default() };
+        for row in rows {
+            let Some(peer) = cluster.peers.iter().find(|peer| row.starts_with(&format!("{}|", slot(peer.id)))) else {
+                continue;
+            };
+            let (node, [_, name, stored, applied]) = (peer.name.clone(), fields(row)?);
+            if name == node {
+                replication.connections.push(Connection { node, stored: number(stored)?, applied: number(applied)? });
+            } else if name.is_empty() {
+                replication.clones.push((node, number(applied)?.try_into().unwrap_or(100)));
+            }
+        }
+        Ok(replication)
+    }
+
+    fn maintain(&mut self, cluster: &Cluster) -> Result<()> {
+        let slots = array(cluster.peers.iter().map(|peer| slot(peer.id)));
+        self.query(&format!(include_str!("postgresql/slots.sql"), slots = slots))?;
+        if self.holds("current_setting('wal_keep_size') = '0'")? {
+            self.query("ALTER SYSTEM SET wal_keep_size = '1GB'; SELECT pg_reload_conf();")?;
+        }
+        Ok(())
+    }
+
+    fn probe(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()> {
+        self.link = Some(repair::probe(&self.instance, cluster, primary)?);
+        Ok(())
+    }
+
+    fn follow(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()> {
+        if self.instance.read(&self.instance.data.join(ORIGIN))? == STANDALONE {
+            return Ok(());
+        }
+        let mut links = primary.links.clone();
+        links.sort_by_key(|link| Some(*link) != self.link);
+        // A slot stays busy until the primary notices that its connection is dead.
+        let source = self.instance.conninfo(cluster, primary, &links)?;
+        let source = format!("{source} application_name={} options='-c wal_sender_timeout=5s'", cluster.me);
+        let slot = slot(cluster.id);
+        if self.instance.configure(&[("primary_conninfo", Some(&source)), ("primary_slot_name", Some(&slot))])? {
+            self.instance.reload();
+        }
+        Ok(())
+    }
+
+    fn rewind(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()> {
+        self.session = None;
+        repair::rewind(&self.instance, cluster, primary)
+    }
+
+    fn clone_from(&mut self, cluster: &Cluster, primary: &Peer, progress: &mut dyn FnMut(u8)) -> Result<()> {
+        self.session = None;
+        repair::clone(&self.instance, cluster, primary, progress)
+    }
+}

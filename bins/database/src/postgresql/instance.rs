@@ -1,0 +1,186 @@
+//! Locates a PostgreSQL instance from its unit, and accesses its files and programs.
+
+use super::conf;
+use crate::cluster::{Cluster, Peer, RUNTIME};
+use crate::process::{self, Owner};
+use crate::unit::Unit;
+use crate::{Result, error};
+use hotspare_daemon::atomic_file;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use std::cell::OnceCell;
+use std::io::ErrorKind;
+use std::net::IpAddr;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// Makes the adapter's sessions independent of the user's defaults. Its own commits must never wait for a standby.
+const SESSION_OPTIONS: &str = "-c synchronous_commit=local -c search_path=pg_catalog -c statement_timeout=0 \
+    -c lock_timeout=0 -c idle_session_timeout=0 -c default_transaction_read_only=off -c client_min_messages=error \
+    -c default_transaction_isolation=read\\ committed -c log_statement=none -c log_min_duration_statement=-1 \
+    -c password_encryption=scram-sha-256";
+const DEFAULT_PORT: &str = "5432";
+
+pub struct Instance {
+    pub unit: Unit,
+    pub owner: Owner,
+    pub data: PathBuf,
+    /// The directory that contains postgresql.conf.
+    pub config: PathBuf,
+    programs: PathBuf,
+    port: OnceCell<String>,
+}
+
+impl Instance {
+    /// Understands Debian's `postgresql@VERSION-NAME.service`, and any unit that sets `PGDATA`.
+    pub fn locate(name: &str) -> Result<Instance> {
+        let unit = Unit(name.into());
+        let debian = name.strip_prefix("postgresql@").and_then(|rest| rest.strip_suffix(".service")?.split_once('-'));
+        let (config, programs) = match debian {
+            Some((version, name)) => (
+                format!("/etc/postgresql/{version}/{name}").into(),
+                format!("/usr/lib/postgresql/{version}/bin").into(),
+            ),
+            None => from_environment(&unit)?,
+        };
+        let owner = Owner::named("postgres")?;
+        let mut instance = Instance { unit, owner, data: config.clone(), config, programs, port: OnceCell::new() };
+        if debian.is_some() {
+            instance.data = instance.setting("data_directory")?.into();
+        }
+        Ok(instance)
+    }
+
+    pub fn program(&self, name: &str) -> Command {
+        self.owner.command(&self.programs.join(name))
+    }
+
+    /// Reads a parameter from the configuration files. The server need not run.
+    pub fn setting(&self, name: &str) -> Result<String> {
+        process::output(self.program("postgres").args(["-C", name, "-D"]).arg(&self.config))
+    }
+
+    /// Returns the lines of postmaster.pid.
+    fn lock_file(&self) -> Result<Vec<String>> {
+        Ok(self.read(&self.data.join("postmaster.pid"))?.lines().map(str::to_owned).collect())
+    }
+
+    /// Prepares psql for the local server's socket.
+    pub fn local_psql(&self, application: &str) -> Result<Command> {
+        let lines = self.lock_file()?;
+        let [_, _, _, port, directory, ..] = lines.as_slice() else { return Err(error("the server is not running")) };
+        let mut psql = self.psql();
+        psql.args(["-h", directory, "-p", port, "-U", "postgres", "-d", "postgres"]);
+        psql.env("PGAPPNAME", application).env("PGOPTIONS", SESSION_OPTIONS);
+        Ok(psql)
+    }
+
+    pub fn psql(&self) -> Command {
+        let mut psql = self.program("psql");
+        psql.args(["-XqAtw", "-v", "ON_ERROR_STOP=1"]);
+        psql
+    }
+
+    /// Makes a running server reread its configuration, even if it accepts no connections yet.
+    pub fn reload(&self) {
+        let pid = self.lock_file().ok().and_then(|lines| lines.first()?.parse().ok());
+        // The file can be stale, and the server's user can write anything into it.
+        let is_server = |pid: &i32| {
+            std::fs::read_to_string(format!("/proc/{pid}/cgroup")).is_ok_and(|path| path.contains(&self.unit.0))
+        };
+        if let Some(pid) = pid.filter(is_server) {
+            let _ = kill(Pid::from_raw(pid), Signal::SIGHUP);
+        }
+    }
+
+    /// Returns a connection string for `primary`, which fails if that server is not writable. It names a file with the
+    /// password.
+    pub fn conninfo(&self, cluster: &Cluster, primary: &Peer, links: &[IpAddr]) -> Result<String> {
+        let passfile = Path::new(RUNTIME).join(format!("{}.pgpass", cluster.group));
+        let line = |peer: &Peer| format!("*:*:*:{}:{}\n", peer.account, peer.password);
+        let passwords: String = cluster.peers.iter().map(line).collect();
+        if !std::fs::read_to_string(&passfile).is_ok_and(|text| text == passwords) {
+            self.owner.write_secret(&passfile, &passwords)?;
+        }
+        let hosts = links.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(",");
+        // An empty data directory may have held the configuration too.
+        let port = self.port.get_or_init(|| self.setting("port").unwrap_or_else(|_| DEFAULT_PORT.into()));
+        Ok(format!(
+            "host={hosts} port={port} user={} passfile={} target_session_attrs=primary connect_timeout=2 \
+             keepalives_idle=2 keepalives_interval=1 keepalives_count=3 tcp_user_timeout=5000",
+            primary.account,
+            passfile.display()
+        ))
+    }
+
+    /// Changes postgresql.auto.conf, and returns whether it differed.
+    pub fn configure(&self, settings: &[(&str, Option<&str>)]) -> Result<bool> {
+        if !self.data.join("PG_VERSION").exists() {
+            return Ok(false);
+        }
+        self.edit(&self.data.join("postgresql.auto.conf"), |text| conf::with_settings(text, settings))
+    }
+
+    /// Admits the other candidates in pg_hba.conf, and returns whether it changed. A read-only file, as on NixOS, must
+    /// have the rules already.
+    pub fn allow_replication(&self, cluster: &Cluster) -> Result<bool> {
+        let path = PathBuf::from(self.setting("hba_file")?);
+        let links = cluster.peers.iter().flat_map(|peer| peer.links.iter().copied());
+        match self.edit(&path, |text| conf::with_replication_rules(text, links)) {
+            Err(_) if self.read(&path)?.contains("+hotspare") => Ok(false),
+            edited => edited,
+        }
+    }
+
+    fn edit(&self, path: &Path, change: impl FnOnce(&str) -> String) -> Result<bool> {
+        let before = self.read(path)?;
+        let after = change(&before);
+        if after != before {
+            self.write(path, &after)?;
+        }
+        Ok(after != before)
+    }
+
+    /// Reads a file; a missing one is empty.
+    pub fn read(&self, path: &Path) -> Result<String> {
+        self.owner.access(path, |path| unless_missing(std::fs::read_to_string(path)))
+    }
+
+    pub fn write(&self, path: &Path, text: &str) -> Result<()> {
+        self.owner.access(path, |path| {
+            let mode = std::fs::metadata(path).map_or(0o600, |found| found.mode() & 0o777);
+            atomic_file::write(path, text.as_bytes(), mode)
+        })
+    }
+
+    /// Removes a file or a directory tree, if it exists.
+    pub fn remove(&self, path: &Path) -> Result<()> {
+        let remove =
+            |path: &Path| if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) };
+        self.owner.access(path, |path| unless_missing(remove(path)))
+    }
+}
+
+fn unless_missing<T: Default>(result: std::io::Result<T>) -> std::io::Result<T> {
+    result.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(T::default()) } else { Err(error) })
+}
+
+/// Returns the data directory and the directory of the programs, from a unit's `Environment=`.
+fn from_environment(unit: &Unit) -> Result<(PathBuf, PathBuf)> {
+    let environment = unit.property("Environment")?;
+    let variable = |name: &str| environment.split_whitespace().find_map(|pair| pair.strip_prefix(name));
+    let data = variable("PGDATA=").ok_or_else(|| {
+        error(format!(
+            "cannot find the data directory of {}: the unit does not set PGDATA\nOn Debian, name the instance, such \
+             as postgresql@17-main.service.",
+            unit.0
+        ))
+    })?;
+    let start = unit.property("ExecStart")?;
+    let server = start.split_whitespace().find_map(|word| Path::new(word.strip_prefix("path=")?).parent());
+    let mut directories = server.into_iter().chain(variable("PATH=").unwrap_or_default().split(':').map(Path::new));
+    let programs = directories.find(|directory| directory.join("pg_rewind").exists());
+    let programs = programs.ok_or_else(|| error(format!("cannot find pg_rewind next to the server of {}", unit.0)))?;
+    Ok((data.into(), programs.into()))
+}

@@ -1,0 +1,257 @@
+//! Promotes the local database and maintains the in-sync set (U3 to U7).
+//!
+//! Writes always wait for at least the nodes that the voters may have recorded. A node is added by waiting first and
+//! recording afterwards, and dropped in the opposite order. After any error, everything starts again from a set that
+//! contains only this node, which is always correct.
+
+mod members;
+
+use crate::adapter::{Adapter, Replication, Stamp, Wait};
+use crate::cluster::{Cluster, LeaseClient};
+use crate::{Result, error};
+use hotspare_core::eligibility::{Cause, Reason};
+use hotspare_daemon::{Failure, notify};
+use hotspare_local::replica::{PeerProgress, ReplicaAction, ReplicaError, ReplicaRecord, SyncState};
+use hotspare_local::{Client, ControlRequest};
+use members::{Members, Step};
+use std::time::{Duration, Instant};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The poll interval while clients wait for the promotion.
+const PROMOTION_POLL_INTERVAL: Duration = Duration::from_millis(10);
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a running database may be unusable before the group fails over.
+const FAILURE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a database without a backlog may lack the recorded stamp.
+const STAMP_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long one attempt waits for the voters.
+const VOTE_TIMEOUT: Duration = Duration::from_secs(1);
+
+struct Primary {
+    cluster: Cluster,
+    adapter: Box<dyn Adapter>,
+    leased: LeaseClient,
+    /// The latest settled record.
+    record: ReplicaRecord,
+    /// The database has been promoted at least once.
+    ready: bool,
+    /// The last time the database was seen working, or stopped by an operator.
+    alive: Instant,
+    /// The connection on which the lease client is told that the database is not writable.
+    outage: Option<Client>,
+}
+
+/// Why [`Primary::serve`] ended.
+enum Interruption {
+    /// The database may recover, for example because it is being restarted.
+    Error(Failure),
+    /// This node must not be primary.
+    Fatal(Failure),
+    Reconfigured,
+}
+
+impl From<Failure> for Interruption {
+    fn from(failure: Failure) -> Interruption {
+        Interruption::Error(failure)
+    }
+}
+
+/// Runs until systemd stops the service. An error makes the group fail over.
+pub fn run(cluster: Cluster) -> Result<()> {
+    let (adapter, leased) = (cluster.open_adapter()?, LeaseClient::new(&cluster.group));
+    let record = ReplicaRecord::default();
+    let mut primary = Primary { cluster, adapter, leased, record, ready: false, alive: Instant::now(), outage: None };
+    let mut logged = String::new();
+    loop {
+        let Err(interruption) = primary.serve();
+        let failure = match interruption {
+            Interruption::Fatal(failure) => return Err(failure),
+            Interruption::Reconfigured => continue,
+            Interruption::Error(failure) => failure,
+        };
+        if logged != failure.message {
+            eprintln!("{}", failure.message);
+            notify::status(&failure.message);
+            logged.clone_from(&failure.message);
+        }
+        primary.outage = report_outage(&primary.cluster);
+        let unit = &primary.cluster.unit;
+        if unit.has_failed()? {
+            return Err(error(format!("{0} has failed\nFor the cause, run: journalctl -u {0}", unit.0)));
+        }
+        // As for any unit of a group, a manual stop causes no failover.
+        if primary.ready && unit.state()? != "active" {
+            primary.alive = Instant::now();
+        }
+        if primary.alive.elapsed() > FAILURE_TIMEOUT {
+            return Err(failure);
+        }
+        notify::ping_watchdog();
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Keeps the status from being OK while a restarted database runs but is still read-only. The report lasts as long as
+/// the returned connection.
+fn report_outage(cluster: &Cluster) -> Option<Client> {
+    let reasons = vec![Reason::new(Cause::UnitStopped, format!("{} is not writable", cluster.unit.0))];
+    let mut client = Client::leased().ok()?;
+    client.set_timeout(Some(VOTE_TIMEOUT)).ok()?;
+    client.call(&ControlRequest::Reasons { group: cluster.group.clone(), reasons }).ok().map(|_| client)
+}
+
+impl Primary {
+    fn serve(&mut self) -> std::result::Result<std::convert::Infallible, Interruption> {
+        self.promote()?;
+        self.adapter.set_wait(&self.wait(&[]))?;
+        self.adapter.admit(&self.cluster)?;
+        // The previous primary may have stored the next number without recording it.
+        let (stamp, position) = self.write_stamp(2)?;
+        self.record(&[], stamp)?;
+        let mut members = Members::new(position, self.cluster.lease / 2, Instant::now());
+        let mut reported = Instant::now();
+        loop {
+            let replication = self.adapter.replication(&self.cluster)?;
+            self.alive = Instant::now();
+            notify::ping_watchdog();
+            if let Some(step) = members.next(&replication, Instant::now()) {
+                self.perform(step, &mut members)?;
+                continue;
+            }
+            if reported.elapsed() >= REPORT_INTERVAL {
+                reported = Instant::now();
+                self.report(&replication);
+                self.reload()?;
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// U3: verifies the data, records this node alone, and only then makes the database writable.
+    fn promote(&mut self) -> std::result::Result<(), Interruption> {
+        self.record = self.vote(|client| client.read(VOTE_TIMEOUT))?;
+        let mut progress = (0, Instant::now());
+        let mut recorded = false;
+        loop {
+            let seen = self.adapter.observe()?;
+            if seen.applied != progress.0 {
+                progress = (seen.applied, Instant::now());
+            }
+            if !recorded && seen.has_stamp(&self.record) {
+                self.record(&[], self.record.stamp)?;
+                (recorded, progress.1) = (true, Instant::now());
+            }
+            if recorded && self.adapter.promote(&self.wait(&[]))? {
+                break;
+            }
+            let stalled = progress.1.elapsed();
+            if !recorded && !seen.backlog && stalled > STAMP_TIMEOUT {
+                return Err(Interruption::Fatal(error(format!(
+                    "cannot promote {}: its data is older than the last recorded write, so it was restored or emptied",
+                    self.cluster.unit.0
+                ))));
+            }
+            if !recorded && stalled > FAILURE_TIMEOUT {
+                let unit = &self.cluster.unit.0;
+                return Err(Interruption::Fatal(error(format!("cannot promote {unit}: it does not apply its log"))));
+            }
+            if seen.backlog && stalled > POLL_INTERVAL {
+                self.adapter.resume_apply()?;
+            }
+            self.alive = Instant::now();
+            notify::ping_watchdog();
+            std::thread::sleep(PROMOTION_POLL_INTERVAL);
+        }
+        (self.ready, self.outage) = (true, None);
+        eprintln!("{} is writable in epoch {}", self.cluster.unit.0, self.record.epoch);
+        notify::ready("no standby is in sync");
+        Ok(())
+    }
+
+    fn perform(&mut self, step: Step, members: &mut Members) -> std::result::Result<(), Interruption> {
+        match step {
+            Step::Drop { node, in_sync } => {
+                eprintln!("{node} has stopped replicating; removing it from the in-sync set");
+                self.record(&in_sync, self.record.stamp)?;
+                self.adapter.set_wait(&self.wait(members.awaited()))?;
+            }
+            Step::Add => self.adapter.set_wait(&self.wait(members.awaited()))?,
+            Step::Stamp => {}
+            Step::Record { stamp } => return self.record(members.awaited(), stamp),
+        }
+        let (stamp, position) = self.write_stamp(1)?;
+        members.stamped(stamp, position, Instant::now());
+        Ok(())
+    }
+
+    fn wait(&self, nodes: &[String]) -> Wait {
+        match nodes {
+            [] if self.cluster.strict => Wait::Forever,
+            [] => Wait::None,
+            nodes => Wait::All(nodes.to_vec()),
+        }
+    }
+
+    /// Stores the recorded stamp plus `increment`, and returns it with its log position.
+    fn write_stamp(&mut self, increment: u64) -> Result<(u64, u64)> {
+        let generation = self.record.generation.clone().unwrap_or_default();
+        let stamp = Stamp { generation, number: self.record.stamp + increment };
+        Ok((stamp.number, self.adapter.write_stamp(&stamp)?))
+    }
+
+    /// Records this node and `standbys` as the in-sync set.
+    fn record(&mut self, standbys: &[String], stamp: u64) -> std::result::Result<(), Interruption> {
+        let (set, epoch) = ([std::slice::from_ref(&self.cluster.me), standbys].concat(), self.record.epoch);
+        let record = self.vote(|client| client.record(epoch, &set, stamp, VOTE_TIMEOUT))?;
+        if record.in_sync != self.record.in_sync {
+            let text = format!("in sync: {}", record.in_sync.join(", "));
+            eprintln!("{text}");
+            notify::status(&text);
+        }
+        self.record = record;
+        Ok(())
+    }
+
+    /// Repeats a request until the voters have settled it. If they cannot, the lease ends and the gate kills this process.
+    fn vote(
+        &mut self,
+        request: impl Fn(&mut hotspare_local::replica::ReplicaClient) -> std::result::Result<ReplicaRecord, ReplicaError>,
+    ) -> std::result::Result<ReplicaRecord, Interruption> {
+        loop {
+            match self.leased.with(&request) {
+                Ok(record) if record.primary && record.settled => return Ok(record),
+                Ok(_) => return Err(error("this node is not the primary").into()),
+                Err(ReplicaError::Control(_) | ReplicaError::Unconfirmed) => {}
+                Err(refused) => return Err(error(format!("cannot record the in-sync set: {refused}")).into()),
+            }
+            notify::ping_watchdog();
+            std::thread::sleep(PROMOTION_POLL_INTERVAL);
+        }
+    }
+
+    /// Starts again if the candidates or the mode have changed.
+    fn reload(&mut self) -> std::result::Result<(), Interruption> {
+        let changed = self.cluster.is_outdated().then(|| Cluster::load(&self.cluster.group));
+        let Some(Ok(Some(cluster))) = changed else { return Ok(()) };
+        let same = cluster.replicates_like(&self.cluster);
+        self.cluster = cluster;
+        if same { Ok(()) } else { Err(Interruption::Reconfigured) }
+    }
+
+    fn report(&mut self, replication: &Replication) {
+        let progress = |node: &String| {
+            let connection = replication.connections.iter().find(|connection| connection.node == *node);
+            let clone_percent = replication.clones.iter().find(|(name, _)| name == node).map(|(_, percent)| *percent);
+            let state = match (connection, clone_percent) {
+                _ if self.record.in_sync.contains(node) => SyncState::InSync,
+                (_, Some(_)) => SyncState::Cloning,
+                (Some(_), _) => SyncState::CatchingUp,
+                (None, None) => SyncState::Disconnected,
+            };
+            let lag_bytes = connection.map(|connection| replication.position.saturating_sub(connection.applied));
+            PeerProgress { node: node.clone(), state, lag_bytes, clone_percent }
+        };
+        let peers = self.cluster.peers.iter().map(|peer| progress(&peer.name)).collect();
+        let _ = self.leased.call(ReplicaAction::Progress { peers }); // the lease client may be restarting
+    }
+}

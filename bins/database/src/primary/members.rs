@@ -1,0 +1,156 @@
+//! Decides when to add a standby to the in-sync set, drop it, or record a stamp. It does no I/O.
+
+use crate::adapter::Replication;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+/// A restore from a snapshot that is older than this is detected.
+const STAMP_INTERVAL: Duration = Duration::from_secs(3);
+/// A standby joins when it has applied the log up to a position that is at most this old.
+const JOIN_LAG: Duration = Duration::from_secs(1);
+
+/// What the primary does next. Every step except `Record` ends with a new stamp.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Step {
+    /// U6: record `in_sync`, then stop waiting for `node`.
+    Drop {
+        node: String,
+        in_sync: Vec<String>,
+    },
+    /// U5: wait for one more node.
+    Add,
+    Stamp,
+    /// Record the awaited nodes, which have all stored `stamp`.
+    Record {
+        stamp: u64,
+    },
+}
+
+pub struct Members {
+    /// The standbys that writes wait for, the newest first.
+    awaited: Vec<String>,
+    /// Those of them that are recorded.
+    in_sync: Vec<String>,
+    /// A stamp that is not recorded yet, and its log position.
+    pending: Option<(u64, u64)>,
+    stamped_at: Instant,
+    /// The position that a standby must have applied to join, and when it was the end of the log.
+    target: (u64, Instant),
+    /// For each awaited standby that is behind: what it has stored, and since when.
+    behind: BTreeMap<String, (u64, Instant)>,
+    /// How long writes wait for a standby that makes no progress.
+    grace: Duration,
+}
+
+impl Members {
+    pub fn new(position: u64, grace: Duration, now: Instant) -> Members {
+        let (awaited, in_sync, behind) = Default::default();
+        Members { awaited, in_sync, pending: None, stamped_at: now, target: (position, now), behind, grace }
+    }
+
+    pub fn awaited(&self) -> &[String] {
+        &self.awaited
+    }
+
+    pub fn stamped(&mut self, stamp: u64, position: u64, now: Instant) {
+        (self.pending, self.stamped_at) = (Some((stamp, position)), now);
+    }
+
+    /// Returns the next step, and assumes that the caller completes it.
+    pub fn next(&mut self, replication: &Replication, now: Instant) -> Option<Step> {
+        if let Some(node) = self.find_lost(replication, now) {
+            self.awaited.retain(|other| *other != node);
+            self.in_sync.retain(|other| *other != node);
+            self.behind.remove(&node);
+            self.target = (replication.position, now);
+            return Some(Step::Drop { node, in_sync: self.in_sync.clone() });
+        }
+        if let Some((stamp, position)) = self.pending {
+            let has_it = |node: &String| stored(replication, node).is_some_and(|stored| stored >= position);
+            return self.awaited.iter().all(has_it).then(|| {
+                (self.pending, self.in_sync) = (None, self.awaited.clone());
+                Step::Record { stamp }
+            });
+        }
+        let mut outside = replication.connections.iter().filter(|standby| !self.awaited.contains(&standby.node));
+        if let Some(standby) = outside.find(|standby| standby.applied >= self.target.0) {
+            self.awaited.insert(0, standby.node.clone());
+            return Some(Step::Add);
+        }
+        if now.duration_since(self.target.1) >= JOIN_LAG {
+            self.target = (replication.position, now);
+        }
+        (now.duration_since(self.stamped_at) >= STAMP_INTERVAL).then_some(Step::Stamp)
+    }
+
+    /// Returns an awaited standby that has disconnected, or has been behind without progress for the grace period.
+    fn find_lost(&mut self, replication: &Replication, now: Instant) -> Option<String> {
+        for node in &self.awaited {
+            let Some(stored) = stored(replication, node) else { return Some(node.clone()) };
+            if stored >= replication.position {
+                self.behind.remove(node);
+                continue;
+            }
+            let since = self.behind.entry(node.clone()).or_insert((stored, now));
+            if since.0 != stored {
+                *since = (stored, now);
+            } else if now.duration_since(since.1) >= self.grace {
+                return Some(node.clone());
+            }
+        }
+        None
+    }
+}
+
+fn stored(replication: &Replication, node: &str) -> Option<u64> {
+    replication.connections.iter().find(|standby| standby.node == node).map(|standby| standby.stored)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::adapter::Connection;
+
+    const GRACE: Duration = Duration::from_millis(900);
+
+    fn log(position: u64, standbys: &[(&str, u64)]) -> Replication {
+        let connection = |(node, at): &(&str, u64)| Connection { node: (*node).into(), stored: *at, applied: *at };
+        Replication { position, connections: standbys.iter().map(connection).collect(), clones: Vec::new() }
+    }
+
+    fn with_beta(now: Instant) -> Members {
+        let mut members = Members::new(10, GRACE, now);
+        assert_eq!(members.next(&log(10, &[("beta", 9)]), now), None, "it has not caught up");
+        assert_eq!(members.next(&log(12, &[("beta", 10)]), now), Some(Step::Add));
+        members.stamped(5, 20, now);
+        assert_eq!(members.next(&log(20, &[("beta", 19)]), now), None, "it lacks writes that did not wait for it");
+        assert_eq!(members.next(&log(20, &[("beta", 20)]), now), Some(Step::Record { stamp: 5 }));
+        members
+    }
+
+    #[test]
+    fn a_standby_is_dropped_only_without_progress() {
+        let now = Instant::now();
+        let mut members = with_beta(now);
+        assert_eq!(members.next(&log(20, &[("beta", 20)]), now + GRACE), None, "an idle standby is not behind");
+        assert_eq!(members.next(&log(90, &[("beta", 20)]), now + GRACE), None);
+        assert_eq!(members.next(&log(90, &[("beta", 30)]), now + GRACE * 2), None, "it is slow but alive");
+        let dropped = Step::Drop { node: "beta".into(), in_sync: Vec::new() };
+        assert_eq!(members.next(&log(90, &[("beta", 30)]), now + GRACE * 3), Some(dropped));
+        members.stamped(6, 91, now);
+        assert_eq!(members.next(&log(91, &[("beta", 30)]), now + GRACE * 3), Some(Step::Record { stamp: 6 }));
+        assert_ne!(members.next(&log(91, &[("beta", 30)]), now + GRACE * 3), Some(Step::Add));
+    }
+
+    #[test]
+    fn a_drop_does_not_record_a_standby_that_is_still_joining() {
+        let now = Instant::now();
+        let mut members = with_beta(now);
+        assert_eq!(members.next(&log(20, &[("beta", 20), ("gamma", 15)]), now), Some(Step::Add));
+        members.stamped(6, 30, now);
+        assert_eq!(members.awaited(), ["gamma", "beta"]);
+        let dropped = Step::Drop { node: "beta".into(), in_sync: Vec::new() };
+        assert_eq!(members.next(&log(30, &[("gamma", 15)]), now), Some(dropped));
+        assert_eq!(members.awaited(), ["gamma"]);
+    }
+}

@@ -1,0 +1,232 @@
+//! Keeps the local database replicating from the primary, repairs it when it cannot, and reports whether it can be
+//! promoted (U7, U8). It runs in both roles, and changes nothing while the gate is open.
+
+use crate::Result;
+use crate::adapter::{Adapter, Observation};
+use crate::cluster::{Cluster, LeaseClient, Peer, RUNTIME};
+use hotspare_daemon::{Exit, atomic_file};
+use hotspare_local::replica::{ReplicaAction, ReplicaRecord};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
+/// How long replication may make no progress from a reachable primary before the replica is rewound.
+const REWIND_AFTER: Duration = Duration::from_secs(3);
+/// The same for a clone, which is expensive.
+const CLONE_AFTER: Duration = Duration::from_secs(10);
+/// The same while the server is starting and cannot report its progress.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(600);
+/// The delay before a failed unit is started again. It doubles for failed clones.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(600);
+
+/// Returns the file that keeps the database from starting while it is being repaired.
+pub fn repair_file(group: &str) -> PathBuf {
+    Path::new(RUNTIME).join(format!("{group}.repair"))
+}
+
+struct Standby<'a> {
+    cluster: &'a Cluster,
+    adapter: Box<dyn Adapter>,
+    leased: LeaseClient,
+    /// The server instance and generation whose stamp was found recent. Data cannot be restored under a running
+    /// server, so a backlog does not make it unfit later.
+    verified: Option<(String, Option<String>)>,
+    /// The previous observation.
+    last: Option<Observation>,
+    /// Since when the primary has been reachable without any progress here.
+    stuck_since: Option<Instant>,
+    /// A rewind has been tried since replication last worked.
+    rewound: bool,
+    /// Why replication does not work.
+    obstacle: Option<String>,
+    restarted_at: Option<Instant>,
+    /// The earliest time for another repair, and the delay after the next one.
+    next_repair: (Instant, Duration),
+    maintained_at: Option<Instant>,
+}
+
+/// Runs until the configuration changes.
+pub fn run(cluster: Cluster) -> Result<()> {
+    let mut standby = Standby {
+        cluster: &cluster,
+        adapter: cluster.open_adapter()?,
+        leased: LeaseClient::new(&cluster.group),
+        verified: None,
+        last: None,
+        stuck_since: None,
+        rewound: false,
+        obstacle: None,
+        restarted_at: None,
+        next_repair: (Instant::now(), RETRY_INTERVAL),
+        maintained_at: None,
+    };
+    if std::fs::remove_file(repair_file(&cluster.group)).is_ok() {
+        cluster.unit.restart()?; // an interrupted repair left it stopped
+    }
+    while !cluster.is_outdated() {
+        if let Err(failure) = standby.step() {
+            standby.note(Some(failure.message));
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
+}
+
+impl Standby<'_> {
+    fn step(&mut self) -> Result<()> {
+        // The record is read first, so that its stamp is never newer than an up-to-date replica's.
+        let record = self.leased.call(ReplicaAction::Read)?;
+        let seen = record.running.then(|| self.adapter.observe());
+        let problem = match &seen {
+            Some(Ok(seen)) => self.check_data(seen, &record),
+            Some(Err(failure)) => Some(format!("{} does not answer: {}", self.cluster.unit.0, failure.message)),
+            None => Some(format!("{} has not started as a replica", self.cluster.unit.0)),
+        };
+        let outside = !record.in_sync.contains(&self.cluster.me) && !record.initial;
+        let obstacle = self.obstacle.clone().filter(|_| outside || problem.is_some());
+        self.leased.call(ReplicaAction::Fitness { problem: obstacle.or(problem) })?;
+        let seen = seen.and_then(Result::ok);
+        if seen.is_some() && self.maintained_at.is_none_or(|at| at.elapsed() >= MAINTENANCE_INTERVAL) {
+            self.maintained_at = Some(Instant::now());
+            self.adapter.maintain(self.cluster)?;
+        }
+        if self.cluster.gate_is_open() || record.holder.as_ref() == Some(&self.cluster.me) {
+            (self.stuck_since, self.obstacle) = (None, None);
+            return Ok(());
+        }
+        let primary = record.holder.as_deref().and_then(|holder| self.cluster.peer(holder));
+        if seen.as_ref().is_some_and(|seen| seen.writable) {
+            return self.restart("is writable on a standby");
+        }
+        // An existing database keeps running as it is until the cluster can promote one.
+        if !record.running && record.quorum && (record.initial || record.generation.is_some()) {
+            match self.cluster.unit.state()?.as_str() {
+                "active" => self.restart("was not started as a replica")?,
+                "failed" => self.restart("has failed")?,
+                // An operator or a package upgrade has stopped it.
+                _ => {
+                    (self.stuck_since, self.obstacle) = (None, None);
+                    return Ok(());
+                }
+            }
+        }
+        match primary {
+            Some(primary) => self.replicate(primary, &record, seen),
+            None => {
+                (self.stuck_since, self.obstacle) = (None, None);
+                Ok(())
+            }
+        }
+    }
+
+    /// Returns why the data must not be promoted.
+    fn check_data(&mut self, seen: &Observation, record: &ReplicaRecord) -> Option<String> {
+        let identity = Some((seen.instance.clone(), record.generation.clone()));
+        if record.stamp > 0 && seen.has_stamp(record) {
+            self.verified.clone_from(&identity);
+        }
+        if record.initial || self.verified == identity || seen.has_stamp(record) {
+            return None;
+        }
+        let restored = record.in_sync.contains(&self.cluster.me) && !seen.backlog;
+        let cause = if restored { ", so it was restored or emptied" } else { "" };
+        Some(format!("its data is older than the last recorded write{cause}"))
+    }
+
+    fn restart(&mut self, why: &str) -> Result<()> {
+        // The gate may have opened since the last check.
+        if self.restarted_at.is_some_and(|at| at.elapsed() < RETRY_INTERVAL) || self.cluster.gate_is_open() {
+            return Ok(());
+        }
+        self.restarted_at = Some(Instant::now());
+        eprintln!("restarting {}, which {why}", self.cluster.unit.0);
+        self.cluster.unit.restart()
+    }
+
+    fn note(&mut self, obstacle: Option<String>) {
+        if let Some(text) = obstacle.as_ref().filter(|_| obstacle != self.obstacle) {
+            eprintln!("{text}");
+        }
+        self.obstacle = obstacle;
+    }
+
+    fn replicate(&mut self, primary: &Peer, record: &ReplicaRecord, seen: Option<Observation>) -> Result<()> {
+        let last = std::mem::replace(&mut self.last, seen.clone());
+        let stamp = seen.as_ref().and_then(|seen| seen.stamp.as_ref());
+        // Two generations can have different logs under the same name, so an abandoned one is never continued.
+        let abandoned = stamp.is_some_and(|stamp| Some(&stamp.generation) != record.generation.as_ref());
+        if !abandoned {
+            self.adapter.follow(self.cluster, primary)?;
+        }
+        if let (Some(seen), Some(last), false) = (&seen, &last, abandoned) {
+            // A connection that is about to fail can look healthy once.
+            let streams = seen.stream.is_some() && seen.stream == last.stream;
+            if streams && record.in_sync.contains(&self.cluster.me) {
+                (self.rewound, self.next_repair.1) = (false, RETRY_INTERVAL);
+            }
+            if streams || seen.applied != last.applied {
+                (self.stuck_since, self.obstacle) = (None, None);
+                return Ok(());
+            }
+        }
+        if record.in_sync.contains(&self.cluster.me) || record.generation.is_none() {
+            self.stuck_since = None;
+            return Ok(());
+        }
+        if let Err(failure) = self.adapter.probe(self.cluster, primary) {
+            self.stuck_since = None;
+            self.note(Some(format!("it cannot replicate from {}: {}", primary.name, failure.message)));
+            return Ok(());
+        }
+        // Data without a stamp was never managed here, so it is set aside rather than rewound.
+        let rewind = !self.rewound && !abandoned && stamp.is_some();
+        let limit = match &seen {
+            None if record.running => STARTUP_TIMEOUT,
+            Some(_) if self.rewound => CLONE_AFTER,
+            _ => REWIND_AFTER,
+        };
+        if self.stuck_since.get_or_insert_with(Instant::now).elapsed() < limit || Instant::now() < self.next_repair.0 {
+            return Ok(());
+        }
+        self.repair(primary, rewind)
+    }
+
+    /// U8: stops the database, rewinds or clones it, and starts it again.
+    fn repair(&mut self, primary: &Peer, rewind: bool) -> Result<()> {
+        let (cluster, marker) = (self.cluster, repair_file(&self.cluster.group));
+        // The probe may have taken long.
+        let record = self.leased.call(ReplicaAction::Fitness { problem: Some("it is being repaired".into()) })?;
+        if record.in_sync.contains(&cluster.me) || record.holder.as_ref() != Some(&primary.name) {
+            return Ok(());
+        }
+        atomic_file::write(&marker, b"", 0o644).map_err(Exit::CantCreate.context("cannot mark the repair"))?;
+        let repaired = cluster.unit.stop().and_then(|()| self.rewind_or_clone(primary, rewind));
+        let _ = std::fs::remove_file(&marker);
+        (self.stuck_since, self.last, self.obstacle, self.restarted_at) = (None, None, None, Some(Instant::now()));
+        cluster.unit.restart()?;
+        repaired
+    }
+
+    fn rewind_or_clone(&mut self, primary: &Peer, rewind: bool) -> Result<()> {
+        let (cluster, name) = (self.cluster, &primary.name);
+        let mut report = |text: String| drop(self.leased.call(ReplicaAction::Fitness { problem: Some(text) }));
+        if rewind {
+            eprintln!("rewinding to the history of {name}");
+            report(format!("it is rewinding to the history of {name}"));
+            self.rewound = true;
+            match self.adapter.rewind(cluster, primary) {
+                Ok(()) => return Ok(()),
+                Err(failure) => eprintln!("cannot rewind: {}", failure.message),
+            }
+        }
+        eprintln!("cloning from {name}");
+        let mut progress = |percent| report(format!("it is cloning from {name}, {percent} %"));
+        progress(0);
+        let cloned = self.adapter.clone_from(cluster, primary, &mut progress);
+        let delay = self.next_repair.1;
+        self.next_repair = (Instant::now() + delay, (delay * 2).min(RETRY_INTERVAL_MAX));
+        cloned.map_err(|failure| crate::error(format!("cannot clone from {name}: {}", failure.message)))
+    }
+}

@@ -1,0 +1,42 @@
+//! Controls the database's systemd unit.
+
+use crate::{Result, process};
+use std::process::Command;
+
+#[derive(Clone)]
+pub struct Unit(pub String);
+
+impl Unit {
+    fn systemctl(&self, arguments: &[&str]) -> Result<String> {
+        process::output(Command::new("systemctl").args(arguments).args(["--", &self.0]))
+    }
+
+    pub fn property(&self, name: &str) -> Result<String> {
+        self.systemctl(&["show", "--value", "-p", name])
+    }
+
+    pub fn state(&self) -> Result<String> {
+        self.property("ActiveState")
+    }
+
+    /// Returns whether the unit has failed and no job is about to restart it.
+    pub fn has_failed(&self) -> Result<bool> {
+        let properties = self.systemctl(&["show", "-p", "ActiveState,Job"])?;
+        let value = |name| hotspare_daemon::invocation::value(&properties, name);
+        Ok(value("ActiveState") == "failed" && matches!(value("Job"), "" | "0"))
+    }
+
+    pub fn start(&self) -> Result<()> {
+        self.systemctl(&["start"]).map(drop)
+    }
+
+    pub fn stop(&self) -> Result<()> {
+        self.systemctl(&["stop"]).map(drop)
+    }
+
+    /// Queues a restart, regardless of the start limit.
+    pub fn restart(&self) -> Result<()> {
+        let _ = self.systemctl(&["reset-failed"]); // fails if the unit is not loaded
+        self.systemctl(&["restart", "--no-block"]).map(drop)
+    }
+}
