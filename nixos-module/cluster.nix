@@ -78,6 +78,14 @@ let
 
   sharedDisk = disk: node "shared" [ disk.device ] { } (ifSet disk.mount mount);
 
+  abandon = options: leaf "abandon" options.generation { inherit (options) for reason; };
+
+  replica =
+    options:
+    node "replica" [ options.service ] { inherit (options) adapter first mode; } (
+      ifSet options.abandon abandon
+    );
+
   volume =
     name: options:
     let
@@ -98,9 +106,7 @@ let
           lag-bytes = options.asynchronous.lagBytes;
         }
       )
-      ++ ifSet options.abandon (
-        abandon: leaf "abandon" abandon.generation { inherit (abandon) for reason; }
-      )
+      ++ ifSet options.abandon abandon
       ++ ifSet options.luks.keyFile (key-file: leaf "luks" [ ] { inherit key-file; })
       ++ ifSet options.lvm (lvm: node "lvm" [ lvm.volumeGroup ] { } (map mount lvm.mounts))
       ++ ifSet options.mount mount
@@ -129,6 +135,7 @@ let
       ++ setting "apart" options.apart
       ++ setting "priority" options.priority
       ++ mapAttrsToList volume options.volumes
+      ++ ifSet options.replica replica
       ++ map sharedDisk options.shared
       ++ repeated "unit" options.services
       ++ map (check "probe") options.probes

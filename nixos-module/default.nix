@@ -10,6 +10,7 @@
     ./firewall.nix
     ./monitoring.nix
     ./ownership.nix
+    ./replicas.nix
     ./search-path.nix
     ./storage.nix
     ./workloads.nix

@@ -42,7 +42,10 @@ let
         "${name}@"
       ])
       [
+        "cluster-demote"
+        "cluster-follow"
         "cluster-lease"
+        "cluster-promote"
         "cluster-prove"
         "cluster-up"
       ];

@@ -48,6 +48,21 @@ let
   };
 in
 {
+  replica.options = {
+    service = example "postgresql.service" (
+      required types.str "Service that runs on every candidate and always starts read-only."
+    );
+    adapter = optional (types.enum [
+      "postgresql"
+    ]) "Adapter that clones, promotes and repairs the service. Without one, the group's own services must do that.";
+    first = optional hostName "Node that has the data when the group starts for the first time. The others clone it.";
+    mode = optional (types.enum [
+      "available"
+      "strict"
+    ]) "With `strict`, writes wait instead of completing on one node alone. It requires an adapter.";
+    abandon = optional (types.submodule abandon) "An operator's decision to continue from an outdated replica and discard newer writes. Copy the `abandon` line here to make it permanent.";
+  };
+
   volume.options = {
     backing = optional types.str "Block device or file that holds the replica on each candidate. Its last few MiB hold the metadata.";
     backings = example { beta = "/dev/disk/by-id/virtio-data"; } (
