@@ -109,6 +109,8 @@ class Testbed:
         components = ["hotspare", "hotspare-monitor"]
         if "volume" in group_words(self.guide.example.read_text()):
             components.append("hotspare-volumes")
+        if "adapter=" in self.guide.example.read_text():
+            components.append("hotspare-databases")
         for name in VOTERS:
             for component in components:
                 self[name].copy_from_host(str(next(debs.glob(f"{component}_*.deb"))), f"{HOTSPARE_DEBS}/{component}.deb")
