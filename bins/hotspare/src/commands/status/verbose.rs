@@ -162,6 +162,7 @@ mod tests {
             units: vec!["nginx.service".into(), "web.service".into()],
             stopped: vec!["web.service".into()],
             copies: vec!["alpha".into(), "beta".into()],
+            replicas: Vec::new(),
             if_this_node_died: "beta would lose its majority and stop".into(),
             reachability: None,
             why: "handed over to beta, which leads in epoch 7".into(),
