@@ -42,11 +42,13 @@ use std::process::ExitCode;
 fn main() -> ExitCode {
     hotspare_daemon::set_version(env!("HOTSPARE_VERSION"));
     let status = run(|args: Args| match args.command {
-        Command::Setup { nodes, address, unit, witness, name, data, dry_run, by_hand, yes } => {
+        Command::Setup { nodes, address, unit, database, strict, witness, name, data, dry_run, by_hand, yes } => {
             let mut options = setup::SetupOptions {
                 nodes,
                 addresses: address,
                 units: unit,
+                database,
+                strict,
                 witnesses: witness,
                 name,
                 data,
@@ -94,6 +96,9 @@ fn main() -> ExitCode {
         Command::Force { vote: true, .. } => force::restore_vote(&arbiter_status()?, call),
         Command::Force { volume: Some(name), reason, .. } => {
             force::promote_replica(&name, &edit::plain(reason.as_deref().unwrap_or_default()), call)
+        }
+        Command::Force { replica: Some(group), reason, .. } => {
+            force::promote_replica_unit(&group, &edit::plain(reason.as_deref().unwrap_or_default()), call)
         }
         Command::Force { lost, reason, .. } => {
             force::declare_lost(&lost, &edit::plain(reason.as_deref().unwrap_or_default()), call)

@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 /// The embedded files, by their path in the source tree.
 const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/files.rs"));
 /// The components that have a post-installation script.
-const POSTINST_COMPONENTS: [&str; 3] = ["core", "monitor", "volumes"];
+const POSTINST_COMPONENTS: [&str; 4] = ["core", "monitor", "volumes", "databases"];
 
 /// Installs everything under /usr, or removes it.
 pub fn install(remove: bool) -> Result<Exit, Failure> {
@@ -19,8 +19,8 @@ pub fn install(remove: bool) -> Result<Exit, Failure> {
     if remove {
         if std::env::var_os("DESTDIR").is_none_or(|dir| dir.is_empty()) {
             // As with the packages, the groups are handed over and the daemons stopped first.
-            for part in POSTINST_COMPONENTS {
-                source.run_script(&format!("packaging/deb/{part}.prerm"), &from, Some("remove"))?;
+            for (script, _) in FILES.iter().filter(|(path, _)| path.ends_with(".prerm")) {
+                source.run_script(script, &from, Some("remove"))?;
             }
         }
         source.run_script("packaging/uninstall.sh", &from, None)?;

@@ -40,10 +40,15 @@ fn start_node(name: &str) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
+/// Lists the units that a candidate of every group needs.
+fn required_units(config: &Config) -> Vec<String> {
+    let replicas = config.groups.iter().flat_map(|group| &group.replica).map(|replica| replica.unit.clone());
+    config.groups.iter().flat_map(|group| group.units.clone()).chain(replicas).collect()
+}
+
 /// Connects to the machine at `destination`, and returns its node name and facts.
 fn inspect(config: &Config, destination: &str) -> Result<(String, Facts), Failure> {
-    let units = config.groups.iter().flat_map(|group| group.units.clone()).collect();
-    let request = NodeRequest::Facts { units, addresses: Vec::new(), port: config.port };
+    let request = NodeRequest::Facts { units: required_units(config), addresses: Vec::new(), port: config.port };
     identify(destination, &request).map_err(|error| error.into_failure(destination))
 }
 
@@ -62,7 +67,7 @@ pub fn add(destination: &str, yes: bool) -> Result<Exit, Failure> {
             volume.name
         )));
     }
-    let units: Vec<String> = config.groups.iter().flat_map(|group| group.units.clone()).collect();
+    let units = required_units(&config);
     let (name, facts) = inspect(&config, destination)?;
     let name = name.as_str();
     if config.node(name).is_some() {
@@ -259,6 +264,11 @@ pub fn dissolve(yes: bool) -> Result<Exit, Failure> {
             "cannot dissolve the cluster: group {} keeps its data on cluster storage\n{help}",
             group.name
         )));
+    }
+    if let Some(group) = config.groups.iter().find(|group| group.replica.is_some()) {
+        let help =
+            "Its database would stay read-only. Remove the `replica` line first (see replicas.md in the manual).";
+        return Err(usage_error(format!("cannot dissolve the cluster: group {} has a replica\n{help}", group.name)));
     }
     let (mut order, mut problems) = (Vec::new(), Vec::new());
     for node in config.active_nodes() {
