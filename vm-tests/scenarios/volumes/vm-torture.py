@@ -1,8 +1,9 @@
 # Writes, discards and flushes of all sizes on real block devices, readers of the same disks beside them through the page cache, power cuts and
 # disks that go back to an older image: make torturedisk MINUTES=60 SEED=7, FAULT=restored for those of one kind. After each fault every write
 # that was answered is read back from the volume, and from the disk below each copy.
+# alpha's replica has internal metadata. beta's has external metadata, in a file system on its second disk.
 # lab-machines: alpha beta
-# lab-config: volume "data" { backing "/dev/vdb"; }; unit "blocks.service"; hold-down "1s"; moves-per-hour 0; outage-budget "6s"
+# lab-config: volume "data" { backing "/dev/vdb"; backing "/dev/vdb" node="beta" metadata="/var/lib/metadata/data"; }; unit "blocks.service"; hold-down "1s"; moves-per-hour 0; outage-budget "6s"
 import os
 import random
 import time
@@ -28,15 +29,21 @@ def keep_image(node) -> None:
     if instant := rng.random() < 0.5:
         node.freeze()
     sh("cp", "--sparse=always", str(node.disks[1]), str(path))
-    if instant:
-        node.thaw()
+    if node is beta:
+        node.freeze()  # a file system that is copied while in use may be damaged
+        sh("cp", "--sparse=always", str(node.disks[2]), f"{path}.metadata")
+    node.thaw()
     images[node.name].append((time.monotonic(), path))
 
 
-def restore(node, age: float = 0) -> None:
+def restore(node, age: float = 0, data: bool = True, metadata: bool = True) -> None:
     old = [path for made, path in images[node.name] if time.monotonic() - made >= age]
     if old:
-        sh("cp", "--sparse=always", str(rng.choice(old)), str(node.disks[1]))
+        path = rng.choice(old)
+        if data:
+            sh("cp", "--sparse=always", str(path), str(node.disks[1]))
+        if metadata and node is beta:
+            sh("cp", "--sparse=always", f"{path}.metadata", str(node.disks[2]))
 
 
 def cut(*nodes) -> None:
@@ -88,6 +95,19 @@ def one_restored_with_both_off(*nodes) -> None:
     start(*nodes)
 
 
+def external_metadata_restored(*_) -> None:
+    cut(beta)
+    restore(beta, data=False)
+    start(beta)
+
+
+def disk_restored_without_external_metadata(*_) -> None:
+    """Follows a clean shutdown. After a crash, detection needs blocks that this load rewrites too often (docs/volumes.md)."""
+    beta.shutdown()
+    restore(beta, metadata=False)
+    start(beta)
+
+
 def engine_killed(*nodes) -> None:
     rng.choice(nodes).succeed("systemctl kill -s KILL hotspare-replicate@data")
 
@@ -123,6 +143,11 @@ def everything_is_there(leader, other) -> None:
 began = time.monotonic()
 for node in (alpha, beta):
     node.data_mb = 48
+sh("mke2fs", "-q", "-t", "ext4", str(beta.disks[2]), "16M")
+with (beta.root / "etc/fstab").open("a") as fstab:
+    fstab.write("/dev/vdc /var/lib/metadata ext4 rw 0 2\n")
+# External metadata is bound to a serial number, which the test machines' disks lack.
+(beta.root / "etc/udev/rules.d/59-serial.rules").write_text('KERNEL=="ubdb|vdb", ENV{ID_SERIAL}="torture"\n')
 for node in (witness, client, alpha, beta):
     node.start()
 for node in (alpha, beta):
@@ -130,6 +155,7 @@ for node in (alpha, beta):
     node.copy_text("/etc/systemd/system/look.service", LOOK + "[Install]\nWantedBy=multi-user.target\n")
     node.succeed("systemctl enable --now look")
 create_copies(alpha, beta)
+beta.succeed("grep -a ID_SERIAL=torture /var/lib/metadata/data")
 leads(alpha)
 wait_equal(alpha, beta)
 leader, other = alpha, beta
@@ -137,6 +163,7 @@ load()
 for node in (alpha, beta):
     keep_image(node)
 FAULTS = [one_without_power, one_without_power, both_without_power, one_restored, one_restored_with_both_off, engine_killed, cut_off, handed_over]
+FAULTS += [external_metadata_restored, disk_restored_without_external_metadata]
 FAULTS = [fault for fault in FAULTS if os.environ.get("FAULT", "") in fault.__name__]
 while time.monotonic() - began < MINUTES * 60:
     fault = rng.choice(FAULTS)
