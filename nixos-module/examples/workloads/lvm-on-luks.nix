@@ -18,6 +18,7 @@ in
         {
           path = "/srv/uploads";
           logicalVolume = "uploads";
+          options = [ "sync" ];
         }
         {
           path = "/srv/logs";

@@ -10,6 +10,7 @@ in
   services.hotspare.groups.default = {
     services = [
       "nfsdcld.service"
+      "nfs-mountd.service"
       "nfs-server.service"
     ];
     volumes.data = {
