@@ -22,6 +22,12 @@ with subtest("different uids, different configuration and a used disk are all re
     t.assertEqual(alpha.succeed("wipefs /dev/vdb"), "")
     beta.succeed(f"usermod --uid 2001 report; rm {EXTRA}")
 
+with subtest("a link, a directory with a mount point and a missing directory are refused"):
+    for node in (alpha, beta):
+        node.succeed(f"ln -s {DATA} /srv/link; mount -m -t tmpfs none /srv/outer/inner")
+    for directory, problem in (("link", "it is a link"), ("outer", "/srv/outer/inner is a mount point"), ("missing", "create the directory first")):
+        t.assertIn(problem, alpha.fail(COMMAND.replace(DATA, f"/srv/{directory}")))
+
 with subtest("a command that is killed during the copy leaves the service running"):
     alpha.succeed(f"systemd-run -q --unit=setup -p KillSignal=KILL sh -c '{COMMAND} --overwrite | (grep -m1 \"25%\\|[3-9].%\\|recent\"; kill -KILL 0)'")
     alpha.wait_until_fails("systemctl is-active setup", timeout=300)
