@@ -140,7 +140,6 @@ def everything_is_there(leader, other) -> None:
         node.succeed("systemctl stop copy")
 
 
-began = time.monotonic()
 for node in (alpha, beta):
     node.data_mb = 48
 sh("mke2fs", "-q", "-t", "ext4", str(beta.disks[2]), "16M")
@@ -165,6 +164,7 @@ for node in (alpha, beta):
 FAULTS = [one_without_power, one_without_power, both_without_power, one_restored, one_restored_with_both_off, engine_killed, cut_off, handed_over]
 FAULTS += [external_metadata_restored, disk_restored_without_external_metadata]
 FAULTS = [fault for fault in FAULTS if os.environ.get("FAULT", "") in fault.__name__]
+began = time.monotonic()
 while time.monotonic() - began < MINUTES * 60:
     fault = rng.choice(FAULTS)
     time.sleep(rng.uniform(0.5, 4))
