@@ -2,6 +2,7 @@
 # the services stop with their mount, and a damaged file system is refused and then repaired in maintenance mode.
 # lab-machines: alpha beta
 # lab-config: volume "data" { backing "/dev/vdb"; mount "/var/lib/postgresql" type="ext4"; }; unit "postgresql@17-main.service"; outage-budget "15s"; hold-down "1s"
+from cluster import REPO
 from volumes import create_copies, wait_equal
 
 DATA, DEVICE, SLOW = "/var/lib/postgresql", "/dev/hotspare/data", 180
@@ -58,5 +59,8 @@ with subtest("the repair is replicated"):
     beta.wait_until_succeeds("hotspare status", timeout=SLOW)
 
 with subtest("removing hotspare frees the mount point and keeps the database from starting there"):
-    assert "blocked postgresql@17-main.service" in alpha.succeed("hotspare reconcile --remove")
-    alpha.succeed(f"touch {DATA}/17/main/PG_VERSION {DATA}/new")
+    for node in (alpha, beta):  # the standby, then the primary
+        node.copy_text("/root/prerm", (REPO / "packaging/deb/core.prerm").read_text())
+        assert "blocked postgresql@17-main.service" in node.succeed("sh /root/prerm remove")
+        node.fail(f"findmnt {DATA}")
+        node.succeed(f"touch {DATA}/17/main/PG_VERSION {DATA}/new")

@@ -2,10 +2,10 @@
 
 use crate::checks::properties::LoadedUnits;
 use crate::local::process::output;
-use hotspare_config::Group;
+use hotspare_config::{Group, Mount};
 use hotspare_daemon::{Exit, Failure, shell_quote};
-use hotspare_gate::paths;
-use hotspare_generator::membership;
+use hotspare_gate::{mount_point, paths};
+use hotspare_generator::{membership, mounts};
 use std::path::PathBuf;
 
 /// Disables all units of `groups`, and returns a line for the operator about each change.
@@ -39,6 +39,17 @@ pub fn disable_units(groups: &[&Group]) -> Result<Vec<String>, Failure> {
         }
     }
     Ok(changes)
+}
+
+/// Makes the mount points of `groups` writable again. The groups must already be stopping.
+pub fn release_mount_points(groups: &[&Group]) -> Result<(), Failure> {
+    // Stopping a group's target does not wait for its mounts, which hide the protected directories. A reconciliation
+    // that is still running would protect them again.
+    let mounts = groups.iter().flat_map(|group| mounts::all(group)).map(Mount::unit);
+    for unit in mounts.chain(["hotspare-reconcile.service".into()]) {
+        output("systemctl", &["stop", "--", &unit]);
+    }
+    mount_point::release_except(&[])
 }
 
 /// Removes the drop-ins that [`disable_units`] may have left for `groups` earlier.

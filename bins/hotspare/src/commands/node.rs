@@ -141,7 +141,7 @@ fn leave(keep: &[String]) -> Result<NodeReply, Failure> {
     retired.retain(|group| me.is_none_or(|me| group.candidates.contains(&me.name)));
     retire::unblock_units(&kept);
     retire::disable_units(&retired)?.iter().for_each(|line| eprintln!("{line}"));
-    hotspare_gate::mount_point::release_except(&[])?;
+    retire::release_mount_points(&[kept, retired].concat())?;
     let mut files = active_config::last_good_paths(Path::new(PATH));
     files.extend([PATH, hotspare_generator::membership::DISCOVERED_FILE].map(Into::into));
     files.iter().for_each(|file| drop(std::fs::remove_file(file)));

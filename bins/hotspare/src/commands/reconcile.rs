@@ -23,7 +23,7 @@ pub fn run(remove: bool) -> Result<Exit, Failure> {
     let groups: Vec<&Group> = groups.iter().collect();
     if remove {
         retire::disable_units(&groups)?.iter().for_each(|line| say!("hotspare: {line}"));
-        mount_point::release_except(&[])?;
+        retire::release_mount_points(&groups)?;
     } else if is_active(&config) {
         let loaded = gate_members(&groups)?;
         protect_mount_points(&loaded, &groups)?;
