@@ -2,6 +2,7 @@
 
 mod addresses;
 mod eligibility;
+mod gate_files;
 mod reachability;
 mod replica_unit;
 mod report;
@@ -15,6 +16,7 @@ use crate::flush::Flushers;
 use crate::messages::{MessageContext, may_retry};
 use crate::replicas::VolumeClients;
 use crate::standby::MissingPrerequisites;
+use gate_files::{decode_incarnation, encode_incarnation, ended, file, is_stale, read_proof};
 use hotspare_config::{Config, Group, Node};
 use hotspare_core::lease::{
     Command, GateOutcome, Input, Lease, LeaseConfig, LeaseTerm, PhaseName, ReplicaState, Request,
@@ -23,9 +25,9 @@ use hotspare_core::message::{FenceProof, PeerMessage, ToVoter};
 use hotspare_core::{Incarnation, NodeId, Timestamp};
 use hotspare_daemon::{Exit, Failure, cgroup, clock};
 use hotspare_local::page::PageWriter;
-use hotspare_local::{ControlReply, GATES, GateExit, IncarnationJson, StopProof, Trigger};
+use hotspare_local::{ControlReply, StopProof, Trigger};
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 use tokio::sync::mpsc::Sender;
 
@@ -89,28 +91,6 @@ pub struct GroupDriver {
     /// Client connections announced by the primary.
     pub(crate) connections: PeerConnections,
     pub(crate) flushers: Flushers,
-}
-
-/// Converts an incarnation to its JSON form.
-pub fn encode_incarnation(incarnation: Incarnation) -> IncarnationJson {
-    IncarnationJson { boot: incarnation.boot.to_string(), nonce: incarnation.nonce.to_string() }
-}
-
-fn decode_incarnation(incarnation_id: &IncarnationJson) -> Option<Incarnation> {
-    Some(Incarnation { boot: incarnation_id.boot.parse().ok()?, nonce: incarnation_id.nonce.parse().ok()? })
-}
-
-/// Returns whether the gate has marked the group's units as older than the active configuration.
-fn is_stale(group: &str) -> bool {
-    Path::new(hotspare_local::STALE).join(group).exists()
-}
-
-fn ended(how: GateExit) -> GateOutcome {
-    match how {
-        GateExit::Stopped => GateOutcome::Stopped,
-        GateExit::Died => GateOutcome::Died,
-        GateExit::Expired => GateOutcome::Expired,
-    }
 }
 
 impl GroupDriver {
@@ -589,13 +569,4 @@ impl GroupDriver {
         let ends = matches!(self.lease.phase(), PhaseName::Yielding | PhaseName::HandingOver);
         ends || self.lease.yielding().is_some()
     }
-}
-
-fn file(group: &str, what: &str) -> PathBuf {
-    Path::new(GATES).join(format!("{group}.{what}"))
-}
-
-fn read_proof(group: &str) -> Option<(Incarnation, GateOutcome)> {
-    let proof: StopProof = serde_json::from_slice(&std::fs::read(file(group, "proof")).ok()?).ok()?;
-    Some((decode_incarnation(&proof.incarnation_id)?, ended(proof.how)))
 }

@@ -1,0 +1,37 @@
+//! The files through which the gate reports to the lease client, and their formats.
+
+use hotspare_core::Incarnation;
+use hotspare_core::lease::GateOutcome;
+use hotspare_local::{GATES, GateExit, IncarnationJson, StopProof};
+use std::path::{Path, PathBuf};
+
+/// Converts an incarnation to its JSON form.
+pub fn encode_incarnation(incarnation: Incarnation) -> IncarnationJson {
+    IncarnationJson { boot: incarnation.boot.to_string(), nonce: incarnation.nonce.to_string() }
+}
+
+pub fn decode_incarnation(incarnation_id: &IncarnationJson) -> Option<Incarnation> {
+    Some(Incarnation { boot: incarnation_id.boot.parse().ok()?, nonce: incarnation_id.nonce.parse().ok()? })
+}
+
+/// Returns whether the gate has marked the group's units as older than the active configuration.
+pub fn is_stale(group: &str) -> bool {
+    Path::new(hotspare_local::STALE).join(group).exists()
+}
+
+pub fn ended(how: GateExit) -> GateOutcome {
+    match how {
+        GateExit::Stopped => GateOutcome::Stopped,
+        GateExit::Died => GateOutcome::Died,
+        GateExit::Expired => GateOutcome::Expired,
+    }
+}
+
+pub fn file(group: &str, what: &str) -> PathBuf {
+    Path::new(GATES).join(format!("{group}.{what}"))
+}
+
+pub fn read_proof(group: &str) -> Option<(Incarnation, GateOutcome)> {
+    let proof: StopProof = serde_json::from_slice(&std::fs::read(file(group, "proof")).ok()?).ok()?;
+    Some((decode_incarnation(&proof.incarnation_id)?, ended(proof.how)))
+}
