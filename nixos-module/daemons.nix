@@ -137,7 +137,8 @@ in
     # A switch restarts the instance of a removed volume, because its template still exists. Only
     # such instances see this condition, since a configured instance hides the template's drop-in.
     (mkIf (cfg.enable && topology.usesOptions) {
-      systemd.services."hotspare-replicate@".unitConfig.ConditionPathIsDirectory = "/etc/systemd/system/%n.d";
+      systemd.services."hotspare-replicate@".unitConfig.ConditionPathIsDirectory =
+        "/etc/systemd/system/%n.d";
     })
 
     # Refuse a switch that would cause a failover or lose quorum. The option exists since NixOS 24.11.

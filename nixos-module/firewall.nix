@@ -21,9 +21,13 @@ let
   # The iptables firewall drops all input while it rebuilds its chain, which can outlast a lease.
   # Rules at the top of INPUT stay in place meanwhile. The nftables firewall reloads atomically.
   usesIptables =
-    !config.networking.nftables.enable && config.networking.firewall.backend or "iptables" == "iptables";
+    !config.networking.nftables.enable
+    && config.networking.firewall.backend or "iptables" == "iptables";
   interfaceMatches =
-    if cfg.firewallInterfaces == [ ] then [ "" ] else map (name: "-i ${name} ") (cfg.firewallInterfaces ++ [ "lo" ]);
+    if cfg.firewallInterfaces == [ ] then
+      [ "" ]
+    else
+      map (name: "-i ${name} ") (cfg.firewallInterfaces ++ [ "lo" ]);
   matches =
     map (port: "-p udp --dport ${toString port}") allowedUDPPorts
     ++ map (port: "-p tcp --dport ${toString port}") allowedTCPPorts
@@ -31,7 +35,9 @@ let
   insertRules =
     tool:
     lib.concatMapStrings (rule: "${tool} -w -C ${rule} 2>/dev/null || ${tool} -w -I ${rule}\n") (
-      lib.concatMap (interface: map (match: "INPUT ${interface}${match} -j ACCEPT") matches) interfaceMatches
+      lib.concatMap (
+        interface: map (match: "INPUT ${interface}${match} -j ACCEPT") matches
+      ) interfaceMatches
     );
 in
 {

@@ -56,7 +56,9 @@ rec {
         name:
         targets ? ${name}
         && parents targets.${name} == [ ]
-        && builtins.match "(default|multi-user|basic|sysinit|network.*|.*-fs|nss-.*|time-.*)[.]target" name == null;
+        &&
+          builtins.match "(default|multi-user|basic|sysinit|network.*|.*-fs|nss-.*|time-.*)[.]target" name
+          == null;
       # A dependency belongs to a service if it is part of it, or if nothing else starts it.
       belongsTo =
         name: other:

@@ -52,9 +52,12 @@ in
     service = example "postgresql.service" (
       required types.str "Service that runs on every candidate and always starts read-only."
     );
-    adapter = optional (types.enum [
-      "postgresql"
-    ]) "Adapter that clones, promotes and repairs the service. Without one, the group's own services must do that.";
+    adapter =
+      optional
+        (types.enum [
+          "postgresql"
+        ])
+        "Adapter that clones, promotes and repairs the service. Without one, the group's own services must do that.";
     first = optional hostName "Node that has the data when the group starts for the first time. The others clone it.";
     mode = optional (types.enum [
       "available"

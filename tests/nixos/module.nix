@@ -57,7 +57,10 @@ let
       }).virtualisation.oci-containers.containers;
   gatedWith =
     option:
-    lib.genAttrs [ "listed" "dependency" "dependent" "member" "required" "part" ] (_: option) // { unrelated = ""; };
+    lib.genAttrs [ "listed" "dependency" "dependent" "member" "required" "part" ] (_: option)
+    // {
+      unrelated = "";
+    };
   postgresqlWantedBy =
     name:
     (configWith {
@@ -111,14 +114,25 @@ in
         ]
       );
   "cluster traffic is accepted while the iptables firewall reloads" =
-    contains "-I INPUT -p udp --dport 7402 -j ACCEPT" (configWith { }).networking.firewall.extraCommands;
+    contains "-I INPUT -p udp --dport 7402 -j ACCEPT"
+      (configWith { }).networking.firewall.extraCommands;
   "the nftables firewall gets no iptables commands" =
-    expect "" (configWith { networking.nftables.enable = true; }).networking.firewall.extraCommands;
-  "only configured volumes are replicated after a switch" =
-    expect [ true false ] (map (name: lib.hasInfix "ConditionPathIsDirectory" (unit name (configWith { })))
-      [ "hotspare-replicate@.service" "hotspare-replicate@data.service" ]);
+    expect ""
+      (configWith { networking.nftables.enable = true; }).networking.firewall.extraCommands;
+  "only configured volumes are replicated after a switch" = expect [ true false ] (
+    map (name: lib.hasInfix "ConditionPathIsDirectory" (unit name (configWith { }))) [
+      "hotspare-replicate@.service"
+      "hotspare-replicate@data.service"
+    ]
+  );
   "a switch rebinds the metrics socket when its port changes" =
-    expect [ "" "9000" ] (withOptions { metrics = { enable = true; port = 9000; }; }).systemd.services.hotspare-metrics-rebind.restartTriggers;
+    expect [ "" "9000" ]
+      (withOptions {
+        metrics = {
+          enable = true;
+          port = 9000;
+        };
+      }).systemd.services.hotspare-metrics-rebind.restartTriggers;
   "order-dependent ports cause a warning" = contains "alphabetical order" (
     toString (addedVolume null).warnings
   );
