@@ -28,6 +28,12 @@ _hotspare() {
             hotspare,check)
                 cmd="hotspare__subcmd__check"
                 ;;
+            hotspare,config)
+                cmd="hotspare__subcmd__config"
+                ;;
+            hotspare,control-bus)
+                cmd="hotspare__subcmd__control__subcmd__bus"
+                ;;
             hotspare,dissolve)
                 cmd="hotspare__subcmd__dissolve"
                 ;;
@@ -100,6 +106,9 @@ _hotspare() {
             hotspare,resume)
                 cmd="hotspare__subcmd__resume"
                 ;;
+            hotspare,rotate-key)
+                cmd="hotspare__subcmd__rotate__subcmd__key"
+                ;;
             hotspare,setup)
                 cmd="hotspare__subcmd__setup"
                 ;;
@@ -117,6 +126,36 @@ _hotspare() {
                 ;;
             hotspare,what-if)
                 cmd="hotspare__subcmd__what__subcmd__if"
+                ;;
+            hotspare__subcmd__config,diff)
+                cmd="hotspare__subcmd__config__subcmd__diff"
+                ;;
+            hotspare__subcmd__config,help)
+                cmd="hotspare__subcmd__config__subcmd__help"
+                ;;
+            hotspare__subcmd__config,list)
+                cmd="hotspare__subcmd__config__subcmd__list"
+                ;;
+            hotspare__subcmd__config,rollback)
+                cmd="hotspare__subcmd__config__subcmd__rollback"
+                ;;
+            hotspare__subcmd__config,sync)
+                cmd="hotspare__subcmd__config__subcmd__sync"
+                ;;
+            hotspare__subcmd__config__subcmd__help,diff)
+                cmd="hotspare__subcmd__config__subcmd__help__subcmd__diff"
+                ;;
+            hotspare__subcmd__config__subcmd__help,help)
+                cmd="hotspare__subcmd__config__subcmd__help__subcmd__help"
+                ;;
+            hotspare__subcmd__config__subcmd__help,list)
+                cmd="hotspare__subcmd__config__subcmd__help__subcmd__list"
+                ;;
+            hotspare__subcmd__config__subcmd__help,rollback)
+                cmd="hotspare__subcmd__config__subcmd__help__subcmd__rollback"
+                ;;
+            hotspare__subcmd__config__subcmd__help,sync)
+                cmd="hotspare__subcmd__config__subcmd__help__subcmd__sync"
                 ;;
             hotspare__subcmd__explain,help)
                 cmd="hotspare__subcmd__explain__subcmd__help"
@@ -141,6 +180,12 @@ _hotspare() {
                 ;;
             hotspare__subcmd__help,check)
                 cmd="hotspare__subcmd__help__subcmd__check"
+                ;;
+            hotspare__subcmd__help,config)
+                cmd="hotspare__subcmd__help__subcmd__config"
+                ;;
+            hotspare__subcmd__help,control-bus)
+                cmd="hotspare__subcmd__help__subcmd__control__subcmd__bus"
                 ;;
             hotspare__subcmd__help,dissolve)
                 cmd="hotspare__subcmd__help__subcmd__dissolve"
@@ -214,6 +259,9 @@ _hotspare() {
             hotspare__subcmd__help,resume)
                 cmd="hotspare__subcmd__help__subcmd__resume"
                 ;;
+            hotspare__subcmd__help,rotate-key)
+                cmd="hotspare__subcmd__help__subcmd__rotate__subcmd__key"
+                ;;
             hotspare__subcmd__help,setup)
                 cmd="hotspare__subcmd__help__subcmd__setup"
                 ;;
@@ -231,6 +279,18 @@ _hotspare() {
                 ;;
             hotspare__subcmd__help,what-if)
                 cmd="hotspare__subcmd__help__subcmd__what__subcmd__if"
+                ;;
+            hotspare__subcmd__help__subcmd__config,diff)
+                cmd="hotspare__subcmd__help__subcmd__config__subcmd__diff"
+                ;;
+            hotspare__subcmd__help__subcmd__config,list)
+                cmd="hotspare__subcmd__help__subcmd__config__subcmd__list"
+                ;;
+            hotspare__subcmd__help__subcmd__config,rollback)
+                cmd="hotspare__subcmd__help__subcmd__config__subcmd__rollback"
+                ;;
+            hotspare__subcmd__help__subcmd__config,sync)
+                cmd="hotspare__subcmd__help__subcmd__config__subcmd__sync"
                 ;;
             hotspare__subcmd__help__subcmd__explain,timing)
                 cmd="hotspare__subcmd__help__subcmd__explain__subcmd__timing"
@@ -323,7 +383,7 @@ _hotspare() {
 
     case "${cmd}" in
         hotspare)
-            opts="-h --help setup push add-node remove-node replace-node dissolve install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume out back maintenance what-if drill keep reconcile explain timeline events help"
+            opts="-h --help setup push config rotate-key add-node remove-node replace-node dissolve install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume out back maintenance what-if drill control-bus keep reconcile explain timeline events help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -383,6 +443,174 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__check)
+            opts="-h --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__config)
+            opts="-h --help list diff rollback sync help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__config__subcmd__diff)
+            opts="-h --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__config__subcmd__help)
+            opts="list diff rollback sync help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__config__subcmd__help__subcmd__diff)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__config__subcmd__help__subcmd__help)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__config__subcmd__help__subcmd__list)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__config__subcmd__help__subcmd__rollback)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__config__subcmd__help__subcmd__sync)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__config__subcmd__list)
+            opts="-h --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__config__subcmd__rollback)
+            opts="-h --dry-run --yes --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__config__subcmd__sync)
+            opts="-h --dry-run --yes --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__control__subcmd__bus)
             opts="-h --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -591,7 +819,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help)
-            opts="setup push add-node remove-node replace-node dissolve install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume out back maintenance what-if drill keep reconcile explain timeline events help"
+            opts="setup push config rotate-key add-node remove-node replace-node dissolve install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume out back maintenance what-if drill control-bus keep reconcile explain timeline events help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -647,6 +875,90 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help__subcmd__check)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__config)
+            opts="list diff rollback sync"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__config__subcmd__diff)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__config__subcmd__list)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__config__subcmd__rollback)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__config__subcmd__sync)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__control__subcmd__bus)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -997,6 +1309,20 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help__subcmd__resume)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__rotate__subcmd__key)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -1387,7 +1713,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__push)
-            opts="-h --dry-run --yes --help"
+            opts="-h --force --dry-run --yes --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1458,6 +1784,20 @@ _hotspare() {
             ;;
         hotspare__subcmd__resume)
             opts="-h --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__rotate__subcmd__key)
+            opts="-h --yes --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

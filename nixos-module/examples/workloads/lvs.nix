@@ -6,6 +6,19 @@
   services.hotspare.cluster = "lvs";
   services.hotspare.groups.default = {
     services = [ "lvs.service" ];
+    uplinks =
+      map
+        (host: {
+          tcp = "192.0.2.${host}:80";
+          interval = "500ms";
+          timeout = "500ms";
+          rise = 8;
+        })
+        [
+          "11"
+          "12"
+          "13"
+        ];
     addresses = [
       {
         address = "192.0.2.100/24";
