@@ -74,10 +74,13 @@ let
     ) { "hotspare/${name}" = { inherit source; }; };
 
   # An instance's overrides.conf hides the template's, so both need the complete settings.
-  replicationUnits = [
-    "hotspare-replicate@"
-  ]
-  ++ map (volume: "hotspare-replicate@${volume.name}") topology.localVolumes;
+  # The lease client wants the instances, but a switch only starts what a target wants directly.
+  replicationUnits = {
+    "hotspare-replicate@" = daemon false;
+  }
+  // lib.genAttrs (map (volume: "hotspare-replicate@${volume.name}") topology.localVolumes) (
+    _: daemon true
+  );
 in
 {
   config = lib.mkMerge [
@@ -125,7 +128,7 @@ in
       # This links the generator as well as the units.
       systemd.packages = [ cfg.package ];
 
-      systemd.services = lib.genAttrs replicationUnits (_: daemon false) // {
+      systemd.services = replicationUnits // {
         hotspare-heartbeat = daemon true;
         hotspare-leased = lib.mkMerge [
           (daemon isCandidate)
