@@ -9,7 +9,9 @@ use std::process::Command;
 const EMBEDDED_DIRS: [&str; 5] = ["units", "packaging", "integrations", "docs", "kdl-examples"];
 
 fn main() -> Result<()> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize()?;
+    // Read at run time, because cargo reuses this script when the target directory serves another checkout.
+    let manifest_dir = std::env::var("CARGO_MANIFEST_DIR").expect("cargo sets CARGO_MANIFEST_DIR");
+    let root = Path::new(&manifest_dir).join("../..").canonicalize()?;
     let mut files = Vec::new();
     for dir in EMBEDDED_DIRS {
         println!("cargo::rerun-if-changed={}", root.join(dir).display());
