@@ -97,5 +97,6 @@ with subtest("another machine has the address, and never says so by itself"):
     time.sleep(7)  # longer than a conflict is remembered
     t.assertIn("address conflict with another host", beta.fail("hotspare status"))
     client.succeed("ip addr del 192.0.2.100/32 dev eth1")
-    beta.wait_until_succeeds("hotspare status")
+    # The exit code says nothing about the conflict: beta is still backing off from its earlier failure.
+    beta.wait_until_fails("(hotspare status || true) | grep 'address conflict with another host'")
     assert json.loads(alpha.succeed("hotspare status --json"))["groups"][0]["epoch"] == int(epoch)

@@ -1,6 +1,7 @@
 # A disk that all nodes see is one more link: when no network is left, each of them knows of the other that it lives. And it takes a pill there: a holder
 # that nobody hears any more resets itself when it is told to, and its next boot is the proof that its lease is over.
-# lab-config: outage-budget "22s"; proof "power-off" "reset"
+# Fencing can start with a fifth of the lease left, and the holder must reset and boot within that time. Hence the long lease.
+# lab-config: outage-budget "44s"; proof "power-off" "reset"
 FILE = "etc/hotspare/cluster.kdl"
 DISK = "/srv/beats"
 beats = alpha.root.parent.parent / "beats"
