@@ -1,7 +1,7 @@
 //! Removes a group's addresses. The netlink requests are prepared in advance, so removal does not allocate.
 
 use hotspare_address::nonlocal_bind::{LOOPBACK, host_prefix};
-use hotspare_address::{AddressError, InterfaceAddress, Netlink, PreparedRemoval, interface_index};
+use hotspare_address::{AddressError, InterfaceAddress, Netlink, PreparedRemoval, interface_index, is_link_scoped};
 
 /// The group's service addresses, prepared for quick removal.
 pub struct Addresses {
@@ -35,14 +35,20 @@ impl Addresses {
         gone
     }
 
-    /// Removes the addresses from *every* interface and returns those that could not be removed.
+    /// Removes the addresses from *every* interface and returns those that could not be removed. A link-local address
+    /// is removed only from its own.
     ///
     /// # Errors
     /// Fails if the addresses cannot be listed.
     pub fn sweep(&mut self) -> Result<Vec<String>, AddressError> {
         let mut left = Vec::new();
         for address in &self.placed {
-            for (index, prefix) in self.netlink.find(address.net.ip())? {
+            let mut found = self.netlink.find(address.net.ip())?;
+            if is_link_scoped(address.net.ip()) {
+                let own = interface_index(&address.interface).ok();
+                found.retain(|(index, _)| Some(*index) == own || *index == LOOPBACK);
+            }
+            for (index, prefix) in found {
                 let net = ipnetwork(address, prefix);
                 if self.netlink.delete(index, net).is_err() {
                     left.push(address.to_string());

@@ -15,6 +15,7 @@ mod names;
 mod node;
 mod probes;
 mod replica;
+mod routing;
 mod source;
 mod stack;
 mod storage;

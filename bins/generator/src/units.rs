@@ -34,6 +34,8 @@ pub fn render_group(group: &Group, members: &Members, origin: ConfigSource) -> F
         addresses.insert(0, names.served());
         files.insert(names.served(), served(&names));
     }
+    files.extend(crate::routing::attach_units(&names, &addresses));
+    addresses.extend(group.attachments().map(|(unit, ..)| unit));
     files.insert(names.primary(), primary(&names, &addresses));
     files.insert(names.standby(), standby(&names));
     files.insert(names.up(), up(&names, &addresses, members));
@@ -413,6 +415,7 @@ fn marker_path(names: &UnitNames) -> String {
 fn address_unit(names: &UnitNames, first: usize) -> String {
     let gate = names.gate();
     let mut mine = names.0.addresses.iter().enumerate().skip(first).step_by(ADDRESS_UNITS_MAX);
+    let routes: String = mine.clone().map(|(_, address)| crate::routing::route_arguments(address)).collect();
     let place = mine.next().map(|(_, address)| format!("{} --interface {}", address.net, word(&address.interface)));
     let place = place.expect("one for each unit");
     let others = mine.map(|(n, address)| word(&format!("{}={}@{}", names.address(n), address.net, address.interface)));
@@ -421,7 +424,7 @@ fn address_unit(names: &UnitNames, first: usize) -> String {
     format!(
         "{}[Unit]\nDescription=Address {place}{more} of group {}\nDocumentation=man:vip-claim(8)\n{assert}Wants={}\nAfter={gate}\n\
          StopPropagatedFrom={gate}\nPartOf={}\nIgnoreOnIsolate=yes\nStartLimitIntervalSec=0\n\n\
-         [Service]\nNice=1\nType=notify\nSlice={}\nExecStart={BINDIR}/vip-claim {place} --group {} --when {}{}\nTimeoutStartSec=infinity\nRestart=always\nRestartMode=direct\nRestartSec=20ms\n\
+         [Service]\nNice=1\nType=notify\nSlice={}\nExecStart={BINDIR}/vip-claim {place} --group {} --when {}{}{routes}\nTimeoutStartSec=infinity\nRestart=always\nRestartMode=direct\nRestartSec=20ms\n\
          FileDescriptorStoreMax={}\n\
          RestartSteps=6\nRestartMaxDelaySec=2\nWatchdogSec=10\nTimeoutStopSec=5\nOOMScoreAdjust=-1000\n\
          CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW\nNoNewPrivileges=yes\n{SANDBOX}",

@@ -64,6 +64,12 @@ pub enum Command {
         /// Floating address of the service, for example 192.0.2.10/24.
         #[arg(long, value_name = "ADDRESS/PREFIX")]
         address: Vec<IpNetwork>,
+        /// Interface for addresses outside the nodes' subnets [default for a /32 or /128: that of the default route].
+        #[arg(long, value_name = "NAME", requires = "address")]
+        interface: Option<String>,
+        /// Program that makes the provider deliver the addresses to the node that runs it.
+        #[arg(long, value_name = "PROGRAM", requires = "address")]
+        attach: Option<String>,
         /// Unit to make highly available, for example nginx.service. Repeat in start order.
         #[arg(long, value_name = "UNIT", required_unless_present_any = ["address", "database"])]
         unit: Vec<String>,

@@ -1,7 +1,8 @@
 use clap::Parser;
-use hotspare_address::InterfaceAddress;
+use hotspare_address::{InterfaceAddress, Route};
 use ipnetwork::IpNetwork;
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// Hold a floating IP address on an interface.
 ///
@@ -24,6 +25,10 @@ pub struct Args {
     /// Additional address, as ADDRESS/PREFIX@INTERFACE. With a UNIT= prefix, its messages are logged under that unit.
     #[arg(long, value_name = "PLACE")]
     pub also: Vec<ExtraAddress>,
+    /// Route that exists while the address is held, as "NETWORK [via ADDRESS] [metric NUMBER]". For an additional
+    /// address, prefix it with ADDRESS/PREFIX@INTERFACE=.
+    #[arg(long, value_name = "ROUTE")]
+    pub route: Vec<AddressRoute>,
     /// Hold the address only while this node holds the lease of GROUP.
     #[arg(long, value_name = "GROUP")]
     pub group: Option<String>,
@@ -39,6 +44,34 @@ pub struct Args {
     /// Add and announce the address, then exit. The kernel removes it when its lifetime expires.
     #[arg(long)]
     pub once: bool,
+    /// Time between two successful runs of the attach program.
+    #[arg(long, value_name = "SPAN", default_value = "5s", value_parser = parse_duration, requires = "attach")]
+    pub interval: Duration,
+    /// Time after which the attach program is killed.
+    #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = parse_duration, requires = "attach")]
+    pub timeout: Duration,
+    /// Instead of adding the address, run a program that makes the network deliver it to this node. The program is
+    /// retried until it succeeds, and then repeated. This option must come last.
+    #[arg(long, value_name = "COMMAND", num_args = 1.., allow_hyphen_values = true)]
+    #[arg(conflicts_with_all = ["also", "route", "lifetime", "when", "no_probe", "once"])]
+    pub attach: Vec<String>,
+}
+
+/// A route given with `--route`.
+#[derive(Clone, Debug)]
+pub struct AddressRoute {
+    /// `None` stands for the first address.
+    pub address: Option<InterfaceAddress>,
+    pub route: Route,
+}
+
+impl std::str::FromStr for AddressRoute {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<AddressRoute, String> {
+        let (address, route) = text.rsplit_once('=').map_or((None, text), |(address, route)| (Some(address), route));
+        Ok(AddressRoute { address: address.map(str::parse).transpose()?, route: route.parse()? })
+    }
 }
 
 /// An address given with `--also`.
@@ -64,4 +97,9 @@ fn parse_net(text: &str) -> Result<IpNetwork, String> {
         return Err(format!("the prefix length is missing; expected {help}"));
     }
     text.parse().map_err(|_| format!("expected {help}"))
+}
+
+fn parse_duration(text: &str) -> Result<Duration, String> {
+    let span = hotspare_config::parse_duration(text).filter(|span| !span.is_zero());
+    span.ok_or_else(|| "expected a number and a unit, for example 500ms, 2s or 1min".into())
 }

@@ -3,7 +3,7 @@
 use crate::permit::Permit;
 use hotspare_address::announce::{Announcer, ConflictingHost};
 use hotspare_address::nonlocal_bind::{LOOPBACK, host_prefix};
-use hotspare_address::{AddressError, InterfaceAddress, Netlink, ResponseWatch, interface_index};
+use hotspare_address::{AddressError, InterfaceAddress, Netlink, ResponseWatch, Route, interface_index, is_link_scoped};
 use hotspare_core::Timestamp;
 use hotspare_core::time::nanos;
 use hotspare_daemon::{Exit, Failure, Priority, clock, message_id, notify, record};
@@ -70,6 +70,9 @@ pub struct Claim {
     /// The watch for the first response to a client, and its deadline.
     response_watch: Option<(ResponseWatch, u64)>,
     pub error: Option<ClaimError>,
+    pub routes: Vec<Route>,
+    /// Why a route cannot be added. The address itself stays.
+    pub route_error: Option<ClaimError>,
     pub present: bool,
     /// Whether the claim has been logged.
     claim_logged: bool,
@@ -99,6 +102,8 @@ impl Claim {
             bound: None,
             response_watch: None,
             error: None,
+            routes: Vec::new(),
+            route_error: None,
             present: false,
             claim_logged: false,
             renew_at: 0,
@@ -112,6 +117,11 @@ impl Claim {
 
     pub fn ip(&self) -> IpAddr {
         self.address.net.ip()
+    }
+
+    /// Returns why the address or one of its routes is missing.
+    pub fn problem(&self) -> Option<&ClaimError> {
+        self.error.as_ref().or(self.route_error.as_ref())
     }
 
     /// Returns the time of the next renewal or announcement.
@@ -163,7 +173,8 @@ impl Claim {
 
     /// Returns the name of the packet socket in systemd's file descriptor store.
     fn fd_store_name(&self) -> String {
-        format!("packets-{}", self.ip()).replace(':', ".")
+        let scope = if is_link_scoped(self.ip()) { format!("-{}", self.address.interface) } else { String::new() };
+        format!("packets-{}{scope}", self.ip()).replace(':', ".")
     }
 
     /// Opens the announcer and removes leftovers of the address from every interface.
@@ -176,7 +187,9 @@ impl Claim {
         })?;
         notify::store_descriptor(&self.fd_store_name(), announcer.as_fd());
         self.bound = Some((index, announcer));
-        for (index, prefix) in context.netlink.find(self.ip()).map_err(to_failure)? {
+        let mut leftovers = context.netlink.find(self.ip()).map_err(to_failure)?;
+        leftovers.retain(|(other, _)| *other == index || !is_link_scoped(self.ip()));
+        for (index, prefix) in leftovers {
             // Keep the gate's loopback copy, which services are binding to.
             if context.group.is_none() || index != LOOPBACK {
                 let net = IpNetwork::new(self.ip(), prefix).expect("the kernel's own prefix");
@@ -216,6 +229,7 @@ impl Claim {
         let was_configured = self.present && self.is_configured(context)?;
         let lifetime = context.lifetime.unwrap_or_else(|| context.permit.lifetime());
         context.netlink.add(index, self.address.net, Some(lifetime)).map_err(|error| self.explain_add_error(error))?;
+        self.renew_routes(context, index, lifetime)?;
         if !self.claim_logged && self.response_watch.is_none() && context.group.is_some() {
             // Start after adding the address, to ignore earlier local traffic, but before announcing it.
             let response_watch = ResponseWatch::open(index, self.ip());
@@ -246,6 +260,23 @@ impl Claim {
             self.log(context, message_id::ADDRESS_CLAIMED, Priority::Info, "claimed");
             self.claim_logged = true;
         }
+        Ok(())
+    }
+
+    /// Adds the routes, which also restores those that a link-down or another program has removed.
+    fn renew_routes(&mut self, context: &mut ClaimContext, index: u32, lifetime: Duration) -> Result<(), Failure> {
+        let add = |route| context.netlink.add_route(index, self.ip(), route, lifetime).err();
+        let errors: Vec<AddressError> = self.routes.iter().filter_map(add).collect();
+        let former = self.route_error.take();
+        let Some(failure) = errors.into_iter().next().map(to_failure) else { return Ok(()) };
+        if context.group.is_none() && !self.present {
+            self.remove(context)?;
+            return Err(failure);
+        }
+        if former.as_ref().is_none_or(|former| former.failure.message != failure.message) {
+            eprintln!("{}: {}", self.address, failure.message);
+        }
+        self.route_error = Some(ClaimError { since: former.map_or(clock::now().boot, |former| former.since), failure });
         Ok(())
     }
 
@@ -341,7 +372,7 @@ impl Claim {
         Ok(())
     }
 
-    /// Announces at once after a link change, and renews to restore the subnet route that a link-down removes.
+    /// Announces at once after a link change, and renews to restore the routes that a link-down removes.
     fn on_link_change(&mut self) {
         let Some((_, announcer)) = &mut self.bound else { return };
         let moved = announcer.refresh_link();
@@ -380,12 +411,14 @@ impl Claim {
         self.announce_at.insert(0, now.boot);
     }
 
-    /// Removes the address from its interface.
+    /// Removes the address and its routes from the interface.
     ///
     /// # Errors
     /// Fails if the kernel rejects the request.
     pub fn remove(&self, context: &mut ClaimContext) -> Result<(), Failure> {
         let Some((index, _)) = self.bound else { return Ok(()) };
-        context.netlink.delete(index, self.address.net).map(drop).map_err(to_failure)
+        let routes = self.routes.iter().map(|route| context.netlink.delete_route(index, self.ip(), route));
+        let routes = routes.fold(Ok(()), Result::and);
+        context.netlink.delete(index, self.address.net).and(routes).map_err(to_failure)
     }
 }

@@ -6,13 +6,14 @@
 extern crate hotspare_daemon;
 
 mod args;
+mod attach;
 mod claim;
 mod orphans;
 mod permit;
 mod report;
 mod trigger;
 
-use args::Args;
+use args::{AddressRoute, Args};
 use claim::{Claim, ClaimContext, Events, to_failure};
 use hotspare_address::{InterfaceAddress, Netlink, NetlinkWatch};
 use hotspare_daemon::{Exit, Failure, Priority, clock, message_id, notify, run};
@@ -32,7 +33,7 @@ const MAX_SLEEP: Duration = Duration::from_secs(3);
 /// Runs `vip-claim`.
 #[must_use]
 pub fn main() -> ExitCode {
-    run(|args: Args| claim(&args))
+    run(|args: Args| if args.attach.is_empty() { claim(&args) } else { attach::keep_attached(&args) })
 }
 
 /// All addresses that this process holds.
@@ -58,6 +59,7 @@ fn claim(args: &Args) -> Result<Exit, Failure> {
     let first = Claim::new(InterfaceAddress { net: args.address, interface: args.interface.clone() }, None);
     let others = args.also.iter().map(|also| Claim::new(also.address.clone(), also.unit.clone()));
     let mut all: Vec<Claim> = std::iter::once(first).chain(others).collect();
+    args.route.iter().try_for_each(|route| assign_route(route, &mut all))?;
     for claim in &mut all {
         claim.attempt(&mut context, Claim::prepare)?;
         if args.group.is_none() && !args.no_probe {
@@ -80,13 +82,28 @@ fn claim(args: &Args) -> Result<Exit, Failure> {
     let mut claims = Claims { all, context, report: ProblemReport::default() };
     if args.once {
         claims.notify_ready();
-        let error = claims.all.into_iter().find_map(|claim| claim.error);
+        let error = claims.all.into_iter().find_map(|claim| claim.error.or(claim.route_error));
         return error.map_or(Ok(Exit::Done), |error| Err(error.failure));
     }
     if let Some(group) = &args.group {
         orphans::reset(group, claims.all.iter().map(Claim::ip).collect());
     }
     claims.watch(&signals, &removals, &links)
+}
+
+/// Gives a route to the address that it belongs to.
+fn assign_route(given: &AddressRoute, claims: &mut [Claim]) -> Result<(), Failure> {
+    let route = &given.route;
+    let claim = claims.iter_mut().find(|claim| given.address.as_ref().is_none_or(|address| *address == claim.address));
+    let fits = |claim: &&mut Claim| {
+        route.via.into_iter().chain([route.destination.ip()]).all(|ip| ip.is_ipv4() == claim.ip().is_ipv4())
+    };
+    let Some(claim) = claim.filter(fits) else {
+        let help = "Prefix it with one of the addresses of the same family: ADDRESS/PREFIX@INTERFACE=ROUTE";
+        return Err(Failure::new(Exit::Usage, format!("the route to {} has no address\n{help}", route.destination)));
+    };
+    claim.routes.push(route.clone());
+    Ok(())
 }
 
 impl Claims {

@@ -1,7 +1,7 @@
 //! Resets clients' connections to a previous primary that vanished in a power cut or partition. A client that is only
 //! waiting for a response would otherwise hang until its own timeout.
 
-use hotspare_address::tickle;
+use hotspare_address::{is_link_scoped, tickle};
 use hotspare_daemon::clock;
 use hotspare_local::{Client, ControlError, ControlReply, ControlRequest};
 use std::net::IpAddr;
@@ -26,7 +26,7 @@ fn send_tickles(request: &ControlRequest, ips: &[IpAddr]) -> Result<(), ControlE
     let mut leased = Client::leased()?;
     leased.set_timeout(Some(REPLY_TIMEOUT))?;
     let ControlReply::Connections { mut all } = leased.call(request)? else { return Ok(()) }; // An older lease client.
-    all.retain(|(local, _)| ips.contains(&local.ip()));
+    all.retain(|(local, _)| ips.contains(&local.ip()) && !is_link_scoped(local.ip()));
     let mut done = Ok(());
     for pause in PAUSES.into_iter().filter(|_| !all.is_empty()) {
         std::thread::sleep(Duration::from_millis(pause));

@@ -25,7 +25,7 @@ impl ProblemReport {
     pub fn update(&mut self, group: Option<&str>, claims: &[Claim]) {
         let now = clock::now().boot;
         let lasts = |error: &&ClaimError| now - error.since >= nanos(GRACE_PERIOD);
-        let errors = claims.iter().filter_map(|claim| Some((claim, claim.error.as_ref().filter(lasts)?)));
+        let errors = claims.iter().filter_map(|claim| Some((claim, claim.problem().filter(lasts)?)));
         let what = errors.map(|(claim, error)| format!("{}: {}", claim.address, error.failure.message));
         let what: Vec<String> = what.collect();
         let conflicts = claims.iter().filter_map(|claim| Some(format!("{}: {}", claim.address, claim.conflict()?)));

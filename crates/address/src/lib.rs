@@ -7,15 +7,24 @@ mod link;
 mod netlink;
 pub mod nonlocal_bind;
 mod response;
+mod route;
 mod tickle;
 
 pub use connections::{connections, reset_connections};
 pub use link::Link;
 pub use netlink::{AddressError, Netlink, NetlinkWatch, PreparedRemoval, interface_index};
 pub use response::ResponseWatch;
+pub use route::Route;
 pub use tickle::tickle;
 
 use ipnetwork::IpNetwork;
+use std::net::IpAddr;
+
+/// Returns whether `ip` is an IPv6 link-local address. The same address on another interface is then unrelated.
+#[must_use]
+pub fn is_link_scoped(ip: IpAddr) -> bool {
+    matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local())
+}
 
 /// An address on an interface, written `192.0.2.10/24@eth0` on command lines.
 #[derive(Clone, Debug, PartialEq, Eq)]

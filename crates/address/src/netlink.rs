@@ -2,6 +2,7 @@
 
 use crate::bpf::{HALF, match_all};
 use crate::nonlocal_bind::host_prefix;
+use crate::{Route, is_link_scoped};
 use ipnetwork::IpNetwork;
 use netlink_packet_core::{
     DefaultNla, NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST, NetlinkMessage,
@@ -9,7 +10,7 @@ use netlink_packet_core::{
 };
 use netlink_packet_route::address::{AddressAttribute, AddressFlags, AddressMessage, CacheInfo};
 use netlink_packet_route::link::{LinkAttribute, LinkMessage};
-use netlink_packet_route::route::{RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType};
+use netlink_packet_route::route::RouteAttribute;
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 use netlink_sys::{Socket, SocketAddr, protocols::NETLINK_ROUTE};
 use socket2::SockRef;
@@ -110,28 +111,9 @@ fn removals(index: u32, net: IpNetwork) -> Vec<RouteNetlinkMessage> {
 /// Builds the subnet route of `net`. The kernel removes an IPv4 route with its source address; an IPv6 route needs its
 /// own expiry.
 fn subnet_route(index: u32, net: IpNetwork, seconds: u32) -> RouteNetlinkMessage {
-    let mut message = RouteMessage::default();
-    message.header = RouteHeader {
-        address_family: if net.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 },
-        destination_prefix_length: net.prefix(),
-        table: RouteHeader::RT_TABLE_MAIN,
-        protocol: RouteProtocol::Static,
-        scope: if net.is_ipv4() { RouteScope::Link } else { RouteScope::Universe },
-        kind: RouteType::Unicast,
-        ..RouteHeader::default()
-    };
-    message.attributes = vec![
-        RouteAttribute::Destination(match net.network() {
-            IpAddr::V4(ip) => ip.into(),
-            IpAddr::V6(ip) => ip.into(),
-        }),
-        RouteAttribute::Oif(index),
-        RouteAttribute::Priority(FALLBACK_METRIC),
-        match net.ip() {
-            IpAddr::V4(ip) => RouteAttribute::PrefSource(ip.into()),
-            IpAddr::V6(_) => RouteAttribute::Expires(seconds),
-        },
-    ];
+    let route = Route { destination: net, via: None, metric: Some(FALLBACK_METRIC) };
+    let mut message = route.message(index, net.is_ipv4().then_some(net.ip()));
+    message.attributes.extend(net.is_ipv6().then_some(RouteAttribute::Expires(seconds)));
     RouteNetlinkMessage::NewRoute(message)
 }
 
@@ -216,7 +198,7 @@ impl Netlink {
             Err(AddressError::Socket(source)) => return Err(AddressError::Refused { what: "add", net, source }),
             Err(other) => return Err(other),
         }
-        if net != host_prefix(net) {
+        if net != host_prefix(net) && !is_link_scoped(net.ip()) {
             // An error means that the route exists, which renews its expiry, or that the interface is down. The next
             // renewal retries.
             let alike = if net.is_ipv4() { NLM_F_EXCL } else { 0 };

@@ -10,14 +10,14 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// An error message and the suggested fix.
-type ParseError = (String, String);
+pub type ParseError = (String, String);
 
-fn parse_error<T>(message: String, help: impl Into<String>) -> Result<T, ParseError> {
+pub fn parse_error<T>(message: String, help: impl Into<String>) -> Result<T, ParseError> {
     Err((message, help.into()))
 }
 
 /// Parses a bare IP address. Returns `None` if `text` is not an address and no specific cause can be named.
-fn ip(text: &str) -> Result<Option<IpAddr>, ParseError> {
+pub fn ip(text: &str) -> Result<Option<IpAddr>, ParseError> {
     let word = text.trim().trim_start_matches('[').trim_end_matches(']');
     if let Ok(ip) = word.parse::<IpAddr>() {
         return match ip {
@@ -112,7 +112,7 @@ fn parse_link(text: &str) -> Result<IpAddr, ParseError> {
     Ok(address)
 }
 
-fn is_link_local(address: IpAddr) -> bool {
+pub fn is_link_local(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(four) => four.is_link_local(),
         IpAddr::V6(six) => six.is_unicast_link_local(),
@@ -163,7 +163,7 @@ fn check_floating(net: IpNetwork) -> Option<ParseError> {
     let (network, length) = (net.network(), net.prefix());
     if ip.is_unspecified() || ip.is_multicast() || ip.is_loopback() {
         Some((format!("{net} cannot be a floating address"), help))
-    } else if is_link_local(ip) {
+    } else if ip.is_ipv4() && is_link_local(ip) {
         Some((format!("{net} is link-local and cannot be a floating address"), help))
     } else if length == 0 {
         Some((format!("{net} has a prefix length of zero"), "use the prefix length of the clients' subnet".into()))
@@ -197,7 +197,7 @@ fn interface(text: &str) -> Result<String, ParseError> {
 }
 
 /// Returns the value, or reports the error at `span`.
-fn ok_or_report<T>(found: Result<T, ParseError>, span: SourceSpan, problems: &mut Vec<Problem>) -> Option<T> {
+pub fn ok_or_report<T>(found: Result<T, ParseError>, span: SourceSpan, problems: &mut Vec<Problem>) -> Option<T> {
     found.map_err(|(message, help)| report(problems, span, message, help)).ok()
 }
 
@@ -225,11 +225,17 @@ pub fn floating_addresses(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<
             report(problems, on.span, message, suggest(&on.value, &candidates));
         }
         let Some((net, interface)) = parse_address_line(raw, problems) else { continue };
-        let place = *places.entry(net.ip()).or_insert(all.len());
-        if place == all.len() {
-            all.push(Address { net, interface: String::new(), interfaces: BTreeMap::new() });
+        let place = places.entry(net.ip()).or_insert(all.len());
+        // Each link can have the same link-local address. Overrides then refer to the latest line.
+        if is_link_local(net.ip()) && raw.on.is_none() && all.get(*place).is_some_and(|it| !it.interface.is_empty()) {
+            *place = all.len();
         }
-        let address = &mut all[place];
+        if *place == all.len() {
+            let (interface, interfaces) = (String::new(), BTreeMap::new());
+            all.push(Address { net, interface, interfaces, routes: Vec::new(), attach: None });
+        }
+        let address = &mut all[*place];
+        crate::routing::add_block(raw, address, problems);
         if address.net != net {
             let help = format!("use the same prefix length on every node: \"{}\"", address.net);
             report(problems, raw.net.span, format!("{} is listed with different prefix lengths", net.ip()), help);
@@ -273,9 +279,13 @@ pub fn reject_link_conflicts(groups: &[RawGroup], nodes: &[Node], problems: &mut
     }
 }
 
-/// Returns the canonical spelling of an address, for comparisons.
-pub fn canonical_ip(text: &str) -> String {
-    net(text).map_or_else(|_| text.split('/').next().unwrap_or_default().to_owned(), |net| net.ip().to_string())
+/// Returns the canonical spelling of an address, for comparisons. A link-local one includes its interface.
+pub fn canonical_ip(raw: &RawAddress) -> String {
+    match (net(&raw.net.value), &raw.interface) {
+        (Ok(net), Some(interface)) if is_link_local(net.ip()) => format!("{}%{}", net.ip(), interface.value),
+        (Ok(net), _) => net.ip().to_string(),
+        (Err(_), _) => raw.net.value.split('/').next().unwrap_or_default().to_owned(),
+    }
 }
 
 #[cfg(test)]
@@ -315,12 +325,12 @@ mod tests {
         for (text, word) in [
             ("192.0.2.0/24", "network"),
             ("192.0.2.255/24", "broadcast"),
-            ("fe80::1/64", "link-local"),
+            ("169.254.0.1/16", "link-local"),
             ("2001:db8::/64", "network"),
         ] {
             assert!(why(text).contains(word), "{text}: {}", why(text));
         }
-        for text in ["192.0.2.0/31", "192.0.2.255/32", "192.0.2.255/23", "2001:db8::1/128"] {
+        for text in ["192.0.2.0/31", "192.0.2.255/32", "192.0.2.255/23", "2001:db8::1/128", "fe80::1/64"] {
             assert_eq!(why(text), "", "{text}");
         }
     }

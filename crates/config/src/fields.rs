@@ -202,6 +202,8 @@ pub fn example(node: &str) -> &'static str {
         "group" => "group \"default\" { candidates \"alpha\" \"beta\"; }",
         "candidates" => "candidates \"alpha\" \"beta\"",
         "address" => "address \"192.0.2.10/24\" interface=\"eth0\"",
+        "route" => "route \"default\" via=\"192.0.2.254\"",
+        "attach" => "attach \"/usr/local/sbin/attach-address\"",
         "proof" => "proof \"power-off\" \"reset\"",
         "shared" | "disk" => "\"/dev/disk/by-id/wwn-0x600140500000001\"",
         "unit" | "standby-unit" => "unit \"nginx.service\"",

@@ -9,6 +9,7 @@ const ALL: &[&str] = &[
     "address",
     "apart",
     "asynchronous",
+    "attach",
     "back",
     "backing",
     "bind",
@@ -44,6 +45,7 @@ const ALL: &[&str] = &[
     "lv",
     "lvm",
     "metadata",
+    "metric",
     "mode",
     "mount",
     "moves-per-hour",
@@ -59,6 +61,7 @@ const ALL: &[&str] = &[
     "replica",
     "rise",
     "room",
+    "route",
     "secret",
     "shared",
     "size",
@@ -70,14 +73,16 @@ const ALL: &[&str] = &[
     "uplink",
     "check",
     "user",
+    "via",
     "volume",
     "voters",
     "votes",
 ];
 
 /// Keywords with a fixed number of arguments, and their properties. For these, a missing `=` is unambiguous.
-const PROPERTIES: [(&str, &[&str]); 7] = [
+const PROPERTIES: [(&str, &[&str]); 8] = [
     ("address", &["interface", "node"]),
+    ("route", &["via", "metric"]),
     ("backing", &["node", "metadata"]),
     ("mount", &["type", "options", "lv", "size"]),
     ("cluster", &["port"]),

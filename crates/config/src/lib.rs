@@ -25,6 +25,7 @@ mod probes;
 mod problem;
 mod quantities;
 mod replica;
+mod routing;
 mod rules;
 mod schema;
 mod stack;
@@ -39,6 +40,7 @@ pub use ports::keep_volume_ports;
 pub use problem::{Problem, Problems};
 pub use quantities::{parse_bytes, parse_duration};
 pub use replica::{ADAPTERS, Replica};
+pub use routing::{Attach, Route};
 pub use stack::{BindMount, LogicalVolume, Stack};
 pub use syntax::quoted;
 
@@ -332,6 +334,8 @@ pub struct Address {
     pub interface: String,
     /// Interface overrides by node name.
     pub interfaces: BTreeMap<String, String>,
+    pub routes: Vec<Route>,
+    pub attach: Option<Attach>,
 }
 
 impl Address {

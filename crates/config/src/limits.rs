@@ -21,6 +21,8 @@ pub const OPTIONS: usize = 64;
 /// Units per group, and standby units per group.
 pub const UNITS: usize = 256;
 pub const ADDRESSES: usize = 256;
+/// Routes per address.
+pub const ROUTES: usize = 64;
 /// Probes per group, and uplink checks per group.
 pub const PROBES: usize = 64;
 /// Length of a unit name. With `.d` appended, it must still be a valid directory name.

@@ -81,6 +81,10 @@ fn limit_group(group: &mut RawGroup, problems: &mut Vec<Problem>) {
         |address| address.net.span,
         problems,
     );
+    for address in &mut group.addresses {
+        let (what, help) = ("routes of one address", "aggregate them, or run a routing daemon");
+        limit_list(&mut address.routes, limits::ROUTES, what, help, |route| route.destination.span, problems);
+    }
     for volume in &mut group.volumes {
         let help = "use at most one per node";
         let span = volume.name.span;

@@ -409,7 +409,7 @@ fn check_exclusive_resources(groups: &[RawGroup], problems: &mut Vec<Problem>) {
         let name = group.name.value.as_str();
         // Within its group, an address can be repeated to override the interface on a node.
         let addresses = group.addresses.iter().map(|address| {
-            let ip = crate::addresses::canonical_ip(&address.net.value);
+            let ip = crate::addresses::canonical_ip(address);
             (Spanned { value: ip, span: address.net.span }, address.on.is_some())
         });
         let units = group.units.iter().chain(group.replica.iter().map(|replica| &replica.unit));

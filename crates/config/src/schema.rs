@@ -1,6 +1,9 @@
 //! Maps the KDL document to raw values, checking keywords, argument counts and types. `rules` validates the values.
 
+mod address;
 mod stack;
+
+pub use address::{RawAddress, RawAttach, RawRoute};
 
 use crate::fields::{
     Spanned, arguments, check_properties, duration_argument, duration_property, example, integer_argument,
@@ -164,14 +167,6 @@ pub struct RawProbe {
     pub rise: Option<Spanned<i128>>,
     pub fall: Option<Spanned<i128>>,
     pub user: Option<Spanned<String>>,
-}
-
-/// An `address` line before validation.
-pub struct RawAddress {
-    pub net: Spanned<String>,
-    pub interface: Option<Spanned<String>>,
-    /// The node that this line applies to. `None` makes it the default for all nodes.
-    pub on: Option<Spanned<String>>,
 }
 
 const TOP_LEVEL: &[&str] = &["cluster", "heartbeat", "node", "voters", "group", "forced"];
@@ -545,13 +540,7 @@ fn group_child(child: &KdlNode, name: &str, group: &mut RawGroup, problems: &mut
         "volume" => group.volumes.extend(volume(child, problems)),
         "replica" => group.replica = replica(child, problems),
         "shared" => group.shared.extend(shared(child, problems)),
-        "address" => {
-            check_properties(child, &["interface", "node"], problems);
-            reject_children(child, problems);
-            let [interface, on] = ["interface", "node"].map(|key| property(child, key, problems));
-            let net = arguments(child, 1..=1, "one address with its prefix length", problems).pop();
-            group.addresses.extend(net.map(|net| RawAddress { net, interface, on }));
-        }
+        "address" => group.addresses.extend(address::read(child, problems)),
         _ => {
             check_properties(child, &[], problems);
             reject_children(child, problems);

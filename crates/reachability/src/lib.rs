@@ -20,7 +20,7 @@ mod tests;
 pub use network::{HostNetwork, Method, Network};
 
 use check::Check;
-use hotspare_config::{Config, Group};
+use hotspare_config::{Address, Config, Group};
 use hotspare_core::{GroupId, NodeId};
 use hotspare_wire::reachability::{CheckResult, Message, Observation, RESULTS_MAX};
 use hotspare_wire::{Endpoint, Frame, FrameBody, encode};
@@ -150,7 +150,7 @@ impl<N: Network> Monitor<N> {
             me,
             candidates,
             peers,
-            targets: group.addresses.iter().map(|address| target(service_network(address.net))).collect(),
+            targets: group.addresses.iter().filter_map(service_network).map(target).collect(),
             interval: INTERVAL * items.div_ceil(ITEMS_PER_INTERVAL).clamp(1, 4) as u32,
             round: 0,
             next_round: Duration::ZERO,
@@ -399,12 +399,15 @@ impl Target {
     }
 }
 
-/// Returns the network of a floating address. For a host prefix, the customary subnet size is assumed.
-fn service_network(address: IpNetwork) -> IpNetwork {
-    let prefix = match (address.is_ipv4(), address.prefix()) {
-        (true, 32) => 24,
-        (false, 128) => 64,
+/// Returns the network from which a floating address is checked. For a host prefix, that is everywhere if a program
+/// routes it, and otherwise the customary subnet. A link-local address is not checked, because it names no one host.
+fn service_network(address: &Address) -> Option<IpNetwork> {
+    let prefix = match (address.net.ip(), address.net.prefix()) {
+        (IpAddr::V6(ip), _) if ip.is_unicast_link_local() => return None,
+        (IpAddr::V4(_), 32) | (IpAddr::V6(_), 128) if address.attach.is_some() => 0,
+        (IpAddr::V4(_), 32) => 24,
+        (IpAddr::V6(_), 128) => 64,
         (_, prefix) => prefix,
     };
-    IpNetwork::new(address.ip(), prefix).unwrap_or(address)
+    IpNetwork::new(address.net.ip(), prefix).ok()
 }

@@ -5,6 +5,7 @@ use crate::local::process::output;
 use hotspare_config::{Config, Node};
 use hotspare_daemon::watchdog::{self, Watchdog};
 use hotspare_daemon::{identity, permissions};
+use nix::unistd::{AccessFlags, access};
 use std::io::Write;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -130,6 +131,12 @@ pub fn links(config: &Config, me: &Node, report: &mut Report) {
         if hotspare_address::interface_index(interface).is_err() {
             let help = format!("if it has a different name on this node, set interface=\"...\" node=\"{}\"", me.name);
             report.bad("address", format!("{}: interface {interface} does not exist; {help}", address.net));
+        }
+        let is_executable = |path: &&String| Path::new(path).is_file() && access(path.as_str(), AccessFlags::X_OK).is_ok();
+        let program = address.attach.as_ref().and_then(|attach| attach.command.first());
+        if let Some(program) = program.filter(|program| !is_executable(program)) {
+            let text = format!("{}: the attach program {program} is missing or not executable", address.net);
+            report.bad("address", format!("{text}; install it on every candidate"));
         }
     }
 }

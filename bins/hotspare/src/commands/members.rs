@@ -95,7 +95,7 @@ pub fn add(destination: &str, yes: bool) -> Result<Exit, Failure> {
     })?;
     let mut document = load_document()?;
     insert_node(&mut document, name, &fetch_public_key(name)?, &links, &config);
-    add_interface_overrides(&mut document, name, &facts)?;
+    add_interface_overrides(&mut document, name, &facts);
     if destination != name {
         set_node_property(&mut document, name, "ssh", destination);
     }
@@ -104,7 +104,7 @@ pub fn add(destination: &str, yes: bool) -> Result<Exit, Failure> {
 }
 
 /// Adds per-node `address` lines where the new node's interface has a different name.
-fn add_interface_overrides(document: &mut KdlDocument, name: &str, facts: &Facts) -> Result<(), Failure> {
+fn add_interface_overrides(document: &mut KdlDocument, name: &str, facts: &Facts) {
     let text = |node: &KdlNode, key: &str| node.get(key).and_then(|value| value.as_string()).map(str::to_owned);
     for children in document
         .nodes_mut()
@@ -122,8 +122,8 @@ fn add_interface_overrides(document: &mut KdlDocument, name: &str, facts: &Facts
             let Some(net) = address.get(0).and_then(|value| value.as_string()).and_then(|net| net.parse().ok()) else {
                 continue;
             };
-            let interface = interface_for(facts, &net)
-                .ok_or_else(|| Failure::new(Exit::No, format!("{name} has no interface in the subnet of {net}")))?;
+            // Outside the node's subnets, the default applies. The rollout checks that this interface exists.
+            let Some(interface) = interface_for(facts, &net) else { continue };
             if text(&address, "interface").as_deref() != Some(interface) {
                 let line = format!("    address \"{net}\" interface={} node={}\n", quoted(interface), quoted(name));
                 let line = KdlDocument::parse_v2(&line).expect("the line is valid KDL");
@@ -131,7 +131,6 @@ fn add_interface_overrides(document: &mut KdlDocument, name: &str, facts: &Facts
             }
         }
     }
-    Ok(())
 }
 
 /// Finds the new node's address in each of the cluster's networks, in link order.

@@ -1,5 +1,6 @@
 //! `hotspare setup`: turn hosts that have a service into a cluster. All checks run before anything changes.
 
+mod addresses;
 mod database;
 
 use crate::args::{Confirmation, DataOptions};
@@ -10,7 +11,7 @@ use crate::change::network::{PortTest, source_address, ssh_address};
 use crate::change::volume::{ClusterVolume, SignalGuard};
 use crate::change::volume_config;
 use crate::checks::host::SYSTEMD_MIN;
-use crate::remote::{Facts, NodeReply, NodeRequest, RemoteError, call, identify, interface_for, login};
+use crate::remote::{Facts, NodeReply, NodeRequest, RemoteError, call, identify, login};
 use hotspare_config::{Config, PATH, PORT_DEFAULT, quoted};
 use hotspare_daemon::{Exit, Failure, identity, print, say};
 use hotspare_local::ControlReply;
@@ -41,6 +42,8 @@ const VOLUME: &str = "data";
 pub struct SetupOptions {
     pub nodes: Vec<String>,
     pub addresses: Vec<IpNetwork>,
+    pub interface: Option<String>,
+    pub attach: Option<String>,
     pub units: Vec<String>,
     pub database: Option<String>,
     pub strict: bool,
@@ -279,11 +282,8 @@ fn plan(options: &SetupOptions, all: &FactsByNode) -> Result<Plan, Failure> {
         if let Some(ip) = facts.taken.first().filter(|_| !all.values().any(|facts| facts.runs)) {
             problems.push(format!("{ip} is already in use (seen from {name}); release it or choose another address"));
         }
-        for net in &options.addresses {
-            if candidates.contains(name) && interface_for(facts, net).is_none() {
-                problems
-                    .push(format!("{name} has no interface in {}; give it an address in that subnet", net.network()));
-            }
+        if candidates.contains(name) {
+            problems.extend(addresses::problems(options, name, facts));
         }
     }
     let mut links = shared_networks(&options.nodes, all);
@@ -353,21 +353,7 @@ fn render_config(options: &SetupOptions, plan: &Plan, all: &FactsByNode, key: &d
     ));
     text.extend(plan.database.iter().map(|database| database.line.as_str()));
     options.units.iter().for_each(|unit| text.push_str(&format!("    unit {}\n", quoted(unit))));
-    text + &render_addresses(options, plan, all) + "}\n"
-}
-
-/// Renders the `address` lines, with overrides for nodes whose interface has a different name.
-fn render_addresses(options: &SetupOptions, plan: &Plan, all: &FactsByNode) -> String {
-    let mut text = String::new();
-    for net in &options.addresses {
-        let on = |name: &String| interface_for(&all[name], net).unwrap_or_default().to_owned();
-        let usual = on(&plan.candidates[0]);
-        text.push_str(&format!("    address \"{net}\" interface={}\n", quoted(&usual)));
-        for name in plan.candidates.iter().filter(|name| on(name) != usual) {
-            text.push_str(&format!("    address \"{net}\" interface={} node={}\n", quoted(&on(name)), quoted(name)));
-        }
-    }
-    text
+    text + &addresses::render(options, &plan.candidates, all) + "}\n"
 }
 
 /// Validates the configuration on every node.
@@ -406,6 +392,7 @@ fn render_plan(options: &SetupOptions, plan: &Plan, all: &FactsByNode, existing:
             }
         }
     }
+    text.push_str(&addresses::summary(options, &plan.candidates, all));
     if existing {
         text.push_str(&format!("{PATH} already exists and will be kept.\n"));
     }
@@ -461,7 +448,8 @@ pub fn print_manual_steps(options: &SetupOptions) -> Exit {
         candidates.join(" ")
     ));
     options.units.iter().for_each(|unit| text.push_str(&format!("    unit {}\n", quoted(unit))));
-    options.addresses.iter().for_each(|net| text.push_str(&format!("    address \"{net}\" interface=\"eth0\"\n")));
+    let interface = options.interface.as_deref().unwrap_or("eth0");
+    text.extend(options.addresses.iter().map(|net| addresses::default_line(options, net, interface)));
     text.push_str(&format!(
         "}}\n\nOpen UDP ports {PORT_DEFAULT} to {} between the nodes. Then run on each node:\n\n  hotspare \
              check && systemctl daemon-reload && systemctl enable --now hotspare.target\n\nCheck the result with \

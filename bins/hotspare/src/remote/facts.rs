@@ -22,6 +22,9 @@ pub struct Facts {
     pub systemd: u32,
     /// Interface names, each with an address and prefix length.
     networks: Vec<(String, String)>,
+    /// The interfaces of the IPv4 and IPv6 default routes.
+    #[serde(default)]
+    default_interfaces: [Option<String>; 2],
     /// The installed configuration, and whether the daemons are running.
     pub text: Option<String>,
     pub runs: bool,
@@ -40,6 +43,11 @@ impl Facts {
         self.networks.iter().filter_map(|(interface, net)| Some((interface.as_str(), net.parse().ok()?))).collect()
     }
 
+    /// Returns the interface of the default route in the family of `ip`.
+    pub fn default_interface(&self, ip: IpAddr) -> Option<&str> {
+        self.default_interfaces[usize::from(ip.is_ipv6())].as_deref()
+    }
+
     pub fn gather(units: &[String], addresses: &[String], port: u16) -> Result<Facts, Failure> {
         let is = |word: &str, unit: &str| output("systemctl", &[word, "-q", "--", unit]).is_some();
         let loaded = |unit: &&String| {
@@ -54,6 +62,7 @@ impl Facts {
             clock: SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()),
             systemd: version.split_whitespace().nth(1).and_then(|word| word.parse().ok()).unwrap_or(0),
             networks: networks().into_iter().map(|(interface, net)| (interface, net.to_string())).collect(),
+            default_interfaces: ["-4", "-6"].map(default_interface),
             text: std::fs::read_to_string(Path::new(PATH)).ok(),
             runs,
             installed: units.iter().filter(loaded).cloned().collect(),
@@ -75,6 +84,11 @@ fn is_in_use(ip: IpAddr) -> bool {
         announcer.read_conflict().is_some()
     };
     own.ip() == ip || announcer.is_some_and(|announcer| (0..3).any(|_| answers(&announcer)))
+}
+
+fn default_interface(family: &str) -> Option<String> {
+    let routes = output("ip", &[family, "route", "show", "default"])?;
+    routes.split_whitespace().skip_while(|word| *word != "dev").nth(1).map(str::to_owned)
 }
 
 fn is_busy(port: u16) -> bool {

@@ -163,6 +163,7 @@ pub(super) fn required_units(group: &Group) -> Vec<String> {
         .into_iter()
         .chain(group.promote_unit())
         .chain(group.units.iter().cloned())
+        .chain(group.attachments().map(|(unit, ..)| unit))
         .chain(probes)
         .collect()
 }

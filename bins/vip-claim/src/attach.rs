@@ -1,0 +1,110 @@
+//! Runs the program that makes the network deliver an address to this node.
+//!
+//! The program is repeated for as long as the lease is held. A request of the previous primary can reach the provider
+//! after ours, and no fencing can prevent that.
+
+use crate::args::Args;
+use crate::permit::Permit;
+use hotspare_core::eligibility::{Cause, Reason};
+use hotspare_daemon::child::wait_or_kill;
+use hotspare_daemon::{Exit, Failure, clock, identity, notify};
+use hotspare_local::{Client, ControlRequest};
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Shorter failures are only logged.
+const REPORT_AFTER: Duration = Duration::from_secs(2);
+/// After this long, retries slow down to the normal interval, and an address that has never been attached here counts
+/// as missing, so that another node can try.
+const ESCALATE_AFTER: Duration = Duration::from_secs(30);
+const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Consecutive failures of the program.
+struct FailureStreak {
+    since: Instant,
+    cause: String,
+    /// The report to the lease client is valid while this connection is open.
+    connection: Option<Client>,
+}
+
+/// Runs the program until this process is stopped. The first success signals readiness.
+pub fn keep_attached(args: &Args) -> Result<Exit, Failure> {
+    let mut permit = Permit::new(args.group.as_deref())?;
+    let mut command = command(args)?;
+    let (mut attached, mut streak) = (false, None::<FailureStreak>);
+    loop {
+        if !permit.allows(clock::now()) {
+            std::thread::sleep(LEASE_POLL_INTERVAL);
+            continue;
+        }
+        let began = Instant::now();
+        let mut pause = args.interval;
+        match run(&mut command, args.timeout) {
+            Ok(()) => {
+                if streak.take().is_some() || !attached {
+                    eprintln!("{}: attached", args.address.ip());
+                    notify::ready("attached");
+                }
+                attached = true;
+            }
+            Err(cause) => {
+                let streak = streak.get_or_insert(FailureStreak { since: began, cause: String::new(), connection: None });
+                streak.record(args, format!("{} {cause}", args.attach[0]), attached);
+                if streak.since.elapsed() < ESCALATE_AFTER {
+                    pause = pause.min(RETRY_INTERVAL);
+                }
+            }
+        }
+        std::thread::sleep(pause.saturating_sub(began.elapsed()));
+    }
+}
+
+fn command(args: &Args) -> Result<Command, Failure> {
+    let mut command = Command::new(&args.attach[0]);
+    command.args(&args.attach[1..]).stdin(Stdio::null()).process_group(0).env_remove("NOTIFY_SOCKET");
+    command.env("HOTSPARE_ADDRESS", args.address.ip().to_string()).env("HOTSPARE_INTERFACE", &args.interface);
+    command.envs(args.group.iter().map(|group| ("HOTSPARE_GROUP", group)));
+    command.env("HOTSPARE_NODE", identity::host_name()?.split('.').next().unwrap_or_default());
+    Ok(command)
+}
+
+fn run(command: &mut Command, timeout: Duration) -> Result<(), String> {
+    let mut child = command.spawn().map_err(|error| format!("cannot be run: {error}"))?;
+    match wait_or_kill(&mut child, timeout) {
+        Ok(Some(status)) if status.success() => Ok(()),
+        Ok(Some(status)) => Err(format!("failed ({status})")),
+        Ok(None) => Err(format!("timed out after {timeout:?}")),
+        Err(error) => Err(format!("cannot be waited for: {error}")),
+    }
+}
+
+impl FailureStreak {
+    /// Logs and reports a failure. An address that has been `attached` probably still works, and another node could
+    /// not move it while the provider fails, so that case never causes a failover.
+    fn record(&mut self, args: &Args, cause: String, attached: bool) {
+        let (ip, verb) = (args.address.ip(), if attached { "verify" } else { "attach" });
+        let text = format!("cannot {verb} {ip}: {cause}; retrying");
+        if cause != self.cause {
+            eprintln!("{text}");
+            notify::status(&text);
+            self.cause = cause;
+        }
+        let Some(group) = args.group.clone().filter(|_| self.since.elapsed() >= REPORT_AFTER) else { return };
+        self.send(&ControlRequest::Reasons { group: group.clone(), reasons: vec![Reason::new(Cause::Address, text)] });
+        if !attached && self.since.elapsed() >= ESCALATE_AFTER {
+            let what = vec![format!("{ip}: {}", self.cause)];
+            self.send(&ControlRequest::Unclaimed { group, what, conflicts: Vec::new() });
+        }
+    }
+
+    /// Sends a report. If the lease client has restarted, the next failure reconnects.
+    fn send(&mut self, request: &ControlRequest) {
+        let Some(mut client) = self.connection.take().or_else(|| Client::leased().ok()) else { return };
+        if client.set_timeout(Some(REPLY_TIMEOUT)).is_ok() && client.call(request).is_ok() {
+            self.connection = Some(client);
+        }
+    }
+}
