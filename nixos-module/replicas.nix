@@ -4,10 +4,11 @@ let
   cfg = config.services.hotspare;
   inherit (import ./topology.nix { inherit config lib; }) concatLocalGroups;
 
+  isAddress = link: builtins.match "[0-9.]+|.*:.*" link != null;
   links = concatLocalGroups (
     _: group:
     lib.optionals (group.replica.adapter or null == "postgresql") (
-      lib.concatMap (name: cfg.nodes.${name}.links or [ ]) group.candidates
+      lib.filter isAddress (lib.concatMap (name: cfg.nodes.${name}.links or [ ]) group.candidates)
     )
   );
   rule =

@@ -32,7 +32,7 @@ in
       required (types.strMatching "[A-Za-z0-9+/]{43}=") "Public key of the node, as printed by {command}`hotspare keygen`."
     );
     links = example [ "192.0.2.1" "198.51.100.1" ] (
-      required (types.listOf types.str) "IP addresses of the node, one for each cluster network. List the networks in the same order for all nodes."
+      required (types.listOf types.str) "IP addresses or DNS names of the node, one for each cluster network. List the networks in the same order for all nodes."
     );
     fence = listOf (types.submodule fence) "Methods that the other nodes use to fence this node.";
     ssh = example "admin@192.0.2.2" (

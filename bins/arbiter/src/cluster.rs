@@ -195,6 +195,8 @@ impl ClusterVoter {
     /// # Errors
     /// As [`ClusterVoter::receive`].
     pub fn tick(&mut self, now: Timestamp) -> Result<Vec<Outgoing>, Failure> {
+        self.to_clients.refresh();
+        self.to_peers.refresh();
         let mut outbox = Outbox::default();
         for group_voter in self.groups.values_mut() {
             match &mut group_voter.state {

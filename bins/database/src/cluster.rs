@@ -74,7 +74,7 @@ impl Cluster {
             Ok(Peer {
                 name: node.name.clone(),
                 id: node.id.0,
-                links: node.links.clone(),
+                links: node.link_addresses().collect(),
                 account: account(me, node),
                 password: secret.iter().map(|byte| format!("{byte:02x}")).collect(),
             })

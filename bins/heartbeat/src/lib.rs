@@ -15,7 +15,7 @@ use hotspare_core::Timestamp;
 use hotspare_daemon::alarm::AsyncTimer;
 use hotspare_daemon::datagrams::{Port, UdpSockets};
 use hotspare_daemon::routes::Routes;
-use hotspare_daemon::{Exit, Failure, clock, identity, journal, notify, run, say, try_print};
+use hotspare_daemon::{Exit, Failure, clock, identity, journal, notify, resolver, run, say, try_print};
 use hotspare_local::listener::{ControlConnection, ControlListener};
 use hotspare_local::{Client, ControlError, ControlReply, ControlRequest, HEARTBEAT};
 use hotspare_wire::disk::{DiskHeartbeat, PoisonPill};
@@ -103,10 +103,12 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
                 let now = clock::now();
                 next_beat = now.plus(peers.interval());
                 changed = peers.tick(now);
-                for (node, address, beat) in peers.beats(now) {
+                routes.refresh();
+                for (node, link, beat) in peers.beats(now) {
                     // With several links, a learned address could make a dead one look alive.
                     let learned = routes.learned(node).filter(|_| me.links.len() == 1 && beat.link == 0);
-                    let to: Vec<_> = learned.into_iter().chain([SocketAddr::new(address, port)]).collect();
+                    let configured = resolver::cached(&link).into_iter().map(|ip| SocketAddr::new(ip, port));
+                    let to: Vec<_> = learned.into_iter().chain(configured).collect();
                     for datagram in endpoint.send(Duration::from_nanos(now.boot), node, encode_beat(&beat)) {
                         socket.send(&datagram, &to);
                     }

@@ -8,7 +8,6 @@ use hotspare_wire::Heartbeat;
 use hotspare_wire::disk::DiskHeartbeat;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::time::Duration;
 
 /// Name of the link over the shared disk.
@@ -17,7 +16,7 @@ const DISK: &str = "disk";
 /// One network or disk path to a peer.
 struct Link {
     /// Destination of heartbeats, or `None` for the shared disk.
-    address: Option<IpAddr>,
+    address: Option<hotspare_config::Link>,
     detector: Detector,
     /// The peer's timestamp in its last heartbeat, and the local time of receipt.
     last: Option<(Timestamp, Timestamp)>,
@@ -25,7 +24,7 @@ struct Link {
 
 impl Link {
     fn name(&self) -> String {
-        self.address.map_or_else(|| DISK.to_owned(), |address| address.to_string())
+        self.address.as_ref().map_or_else(|| DISK.to_owned(), ToString::to_string)
     }
 }
 
@@ -62,7 +61,7 @@ impl Peers {
         let link = |address| Link { address, detector: Detector::new(config.heartbeat, now), last: None };
         let disk = disk.then_some(None);
         let peers = config.active_nodes().filter(|node| node.id != me.id).map(|node| {
-            let links = node.links.iter().map(|address| Some(*address)).chain(disk).map(link).collect();
+            let links = node.links.iter().cloned().map(Some).chain(disk.clone()).map(link).collect();
             (node.id, Peer { name: node.name.clone(), links, sequence: now.boot / 1000, config: None })
         });
         let (interval, digest) = (config.heartbeat.interval, config.digest);
@@ -70,12 +69,12 @@ impl Peers {
     }
 
     /// Returns the heartbeats to send now, each with its destination.
-    pub fn beats(&mut self, now: Timestamp) -> Vec<(NodeId, IpAddr, Heartbeat)> {
+    pub fn beats(&mut self, now: Timestamp) -> Vec<(NodeId, hotspare_config::Link, Heartbeat)> {
         let mut beats = Vec::new();
         for (id, peer) in &mut self.peers {
             peer.sequence += 1;
             for (number, link) in peer.links.iter().enumerate() {
-                let Some(address) = link.address else { continue };
+                let Some(address) = link.address.clone() else { continue };
                 let beat = Heartbeat {
                     link: u8::try_from(number).unwrap_or(u8::MAX),
                     sequence: peer.sequence,

@@ -463,6 +463,8 @@ impl Daemon {
 
     fn send(&mut self, out: Outgoing, socket: &mut UdpSockets) {
         let now = Duration::from_nanos(clock::now().boot);
+        self.to_voters.refresh();
+        self.to_peers.refresh();
         let list = Frame::voters(identity::voter_list(&self.config).digest());
         for (frames, endpoint, routes, head) in [
             (out.voters, &mut self.voters, &self.to_voters, std::slice::from_ref(&list)),

@@ -49,31 +49,6 @@ pub fn ip(text: &str) -> Result<Option<IpAddr>, ParseError> {
     Ok(None)
 }
 
-/// Validates the addresses at which peers reach `node`.
-pub fn links(node: &RawNode, before: &[Node], problems: &mut Vec<Problem>) -> Vec<IpAddr> {
-    let name = &node.name.value;
-    if node.links.is_empty() {
-        let help = "add one link for each network that the nodes share: link \"192.0.2.1\"";
-        report(problems, node.name.span, format!("node \"{name}\" has no link"), help);
-    }
-    let mut links = Vec::new();
-    for link in &node.links {
-        match parse_link(&link.value) {
-            Err((message, help)) => report(problems, link.span, message, help),
-            Ok(address) => {
-                if links.contains(&address) {
-                    report(problems, link.span, format!("duplicate link {address}"), "list each address once");
-                } else if let Some(other) = before.iter().find(|other| other.links.contains(&address)) {
-                    let message = format!("{address} is already a link of node \"{}\"", other.name);
-                    report(problems, link.span, message, "give each node its own addresses");
-                }
-                links.push(address);
-            }
-        }
-    }
-    links
-}
-
 /// Validates `ssh`. The value is passed to ssh as one argument, and must not look like an option or a command.
 pub fn ssh_destination(node: &RawNode, problems: &mut Vec<Problem>) -> Option<String> {
     let written = node.ssh.as_ref()?;
@@ -85,51 +60,10 @@ pub fn ssh_destination(node: &RawNode, problems: &mut Vec<Problem>) -> Option<St
     Some(written.value.clone())
 }
 
-/// Parses a link. A prefix length is ignored, because addresses are often pasted from `ip address`.
-fn parse_link(text: &str) -> Result<IpAddr, ParseError> {
-    let bare =
-        text.rsplit_once('/').filter(|(_, length)| length.trim().parse::<u8>().is_ok_and(|length| length <= 128));
-    let Some(address) = ip(bare.map_or(text, |(address, _)| address))? else {
-        let parts: Vec<&str> = text.split([',', ';', ' ']).filter(|part| !part.is_empty()).collect();
-        if parts.len() > 1 && parts.iter().all(|part| part.parse::<IpAddr>().is_ok()) {
-            let lines: Vec<String> = parts.iter().map(|part| format!("link \"{part}\"")).collect();
-            return parse_error(
-                format!("\"{text}\" contains several addresses"),
-                format!("use one link per address: {}", lines.join("; ")),
-            );
-        }
-        let help =
-            "use an IPv4 or IPv6 address; host names are not supported because DNS may be down during a failover";
-        return parse_error(format!("\"{text}\" is not an IP address"), help);
-    };
-    if address.is_unspecified() || address.is_multicast() || address == Ipv4Addr::BROADCAST {
-        return parse_error(format!("{address} is not a unicast address"), "use the node's own address");
-    }
-    if is_link_local(address) {
-        let message = format!("{address} is link-local and cannot be reached without an interface scope");
-        return parse_error(message, "use a routable address of the node");
-    }
-    Ok(address)
-}
-
 pub fn is_link_local(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(four) => four.is_link_local(),
         IpAddr::V6(six) => six.is_unicast_link_local(),
-    }
-}
-
-/// Rejects loopback links, unless every link is one, as in a single-machine test cluster.
-pub fn reject_loopback_links(raw: &[RawNode], nodes: &[Node], problems: &mut Vec<Problem>) {
-    if nodes.iter().flat_map(|node| &node.links).all(IpAddr::is_loopback) {
-        return;
-    }
-    for link in raw.iter().flat_map(|node| &node.links) {
-        if parse_link(&link.value).is_ok_and(|address| address.is_loopback()) {
-            let message = format!("\"{}\" is a loopback address, which other nodes cannot reach", link.value);
-            let help = "use the address that `ip address` shows; the entry in /etc/hosts may differ";
-            report(problems, link.span, message, help);
-        }
     }
 }
 
@@ -268,7 +202,7 @@ pub fn floating_addresses(group: &RawGroup, problems: &mut Vec<Problem>) -> Vec<
 /// Rejects a floating address that is also a node's link.
 pub fn reject_link_conflicts(groups: &[RawGroup], nodes: &[Node], problems: &mut Vec<Problem>) {
     let links: HashMap<IpAddr, &str> =
-        nodes.iter().flat_map(|node| node.links.iter().map(|link| (*link, node.name.as_str()))).collect();
+        nodes.iter().flat_map(|node| node.link_addresses().map(|link| (link, node.name.as_str()))).collect();
     for address in groups.iter().flat_map(|group| &group.addresses) {
         let ip = net(&address.net.value).map(|net| net.ip());
         if let Some(node) = ip.ok().and_then(|ip| links.get(&ip)) {
@@ -306,16 +240,10 @@ mod tests {
         for text in ["2001:db8::10/64", "[2001:db8::10]/64", "2001:DB8:0::10/64"] {
             assert_eq!(net(text).unwrap().to_string(), "2001:db8::10/64", "{text}");
         }
-        for text in ["192.0.2.1", "192.0.2.1/24", "[192.0.2.1]"] {
-            assert_eq!(parse_link(text).unwrap().to_string(), "192.0.2.1", "{text}");
-        }
         for text in
             ["192.0.2.10/255.0.255.0", "192.0.2.10/33", "192.0.2.010/24", "x/24", "192.0.2.10", "::ffff:192.0.2.1/96"]
         {
             assert!(net(text).is_err(), "{text}");
-        }
-        for text in ["192.0.2.1:7400", "fe80::1%eth0", "fe80::1", "169.254.0.1", "alpha.example", "255.255.255.255"] {
-            assert!(parse_link(text).is_err(), "{text}");
         }
     }
 

@@ -16,6 +16,7 @@ mod fields;
 mod keys;
 mod keywords;
 pub mod limits;
+mod links;
 mod list_limits;
 mod load;
 mod other_formats;
@@ -35,6 +36,7 @@ mod volumes;
 pub use disks::{Mount, unit_of_path};
 pub use encoding::{DecodedText, decode, read};
 pub use keys::parse_key;
+pub use links::Link;
 pub use load::{LoadError, load, load_from, read_as_standard_kdl};
 pub use ports::keep_volume_ports;
 pub use problem::{Problem, Problems};
@@ -107,8 +109,8 @@ pub struct Node {
     pub name: String,
     pub id: NodeId,
     pub key: [u8; 32],
-    /// One address for each network that it shares with its peers.
-    pub links: Vec<IpAddr>,
+    /// One address or name for each network that it shares with its peers.
+    pub links: Vec<Link>,
     /// The methods that peers use to fence it.
     pub fences: Vec<Fence>,
     /// The maximum number of groups for which it is primary at once. `None` means unlimited.

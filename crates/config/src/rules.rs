@@ -49,6 +49,7 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
     let mut voters = voters(&raw, &names, &nodes, problems);
     let mut groups = groups(&raw.groups, &names, problems);
     crate::addresses::reject_link_conflicts(&raw.groups, &nodes, problems);
+    crate::links::require_addresses_for_adapters(&raw.groups, &nodes, problems);
     let forced = raw.forced.as_ref().and_then(|raw| forced(raw, &voters, &mut groups, problems));
     if let Some(forced) = &forced {
         voters.retain(|voter| !forced.is_excluded(voter, &forced.votes));
@@ -117,13 +118,13 @@ fn nodes(raw: &[RawNode], disk: bool, problems: &mut Vec<Problem>) -> Vec<Node> 
             );
         }
         let key = key(node, &nodes, problems);
-        let links = crate::addresses::links(node, &nodes, problems);
+        let links = crate::links::links(node, &nodes, problems);
         let fences = crate::fences::fences(node, disk, problems);
         let room = crate::placement::capacity(node, problems);
         let ssh = crate::addresses::ssh_destination(node, problems);
         nodes.push(Node { name, id, key: key.unwrap_or_default(), links, fences, room, ssh });
     }
-    crate::addresses::reject_loopback_links(raw, &nodes, problems);
+    crate::links::reject_loopback_links(raw, &nodes, problems);
     nodes
 }
 

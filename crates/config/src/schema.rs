@@ -330,7 +330,7 @@ fn cluster_node(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawNode> 
             "link" => {
                 check_properties(child, &[], problems);
                 reject_children(child, problems);
-                links.extend(arguments(child, 1..=1, "one IP address", problems));
+                links.extend(arguments(child, 1..=1, "one IP address or DNS name", problems));
             }
             "fence" => fences.push(fence(child, problems)),
             other => report_unknown(child, other, &["link", "fence"], "`node`", problems),

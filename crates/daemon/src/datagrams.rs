@@ -1,8 +1,8 @@
 //! UDP transport between nodes. Each datagram is sent on every link, and the session layer drops duplicates.
 
-use hotspare_config::Config;
+use hotspare_config::{Config, Node};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
@@ -37,11 +37,12 @@ impl UdpSockets {
     /// Fails if the port is in use.
     pub fn bind(port: u16, config: &Config) -> io::Result<UdpSockets> {
         let v4 = register_readable(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port))?)?;
-        let wants_v6 = config.nodes.iter().flat_map(|node| &node.links).any(IpAddr::is_ipv6);
-        // Reachability checks of IPv6 service addresses also use this socket, but can work without it.
+        let wants_v6 = config.nodes.iter().flat_map(Node::link_addresses).any(|ip| ip.is_ipv6());
+        // Names and the reachability checks of IPv6 service addresses also use this socket, but can work without it.
+        let has_names = config.nodes.iter().flat_map(|node| &node.links).any(|link| link.address().is_none());
         let serves_v6 = config.groups.iter().flat_map(|group| &group.addresses).any(|address| address.net.is_ipv6());
         let open_v6 = || bind_v6(port).and_then(register_readable);
-        let v6 = if wants_v6 { Some(open_v6()?) } else { serves_v6.then(open_v6).and_then(Result::ok) };
+        let v6 = if wants_v6 { Some(open_v6()?) } else { (serves_v6 || has_names).then(open_v6).and_then(Result::ok) };
         Ok(UdpSockets { v4, v6, unsent: 0 })
     }
 

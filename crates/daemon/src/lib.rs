@@ -20,6 +20,7 @@ pub mod message_id;
 pub mod notify;
 pub mod permissions;
 pub mod reset;
+pub mod resolver;
 pub mod routes;
 pub mod watchdog;
 

@@ -3,10 +3,11 @@
 //! address changes.
 
 use crate::datagrams::Port;
-use hotspare_config::{Config, Node};
+use crate::resolver;
+use hotspare_config::{Config, Link, Node};
 use hotspare_core::NodeId;
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 /// How long a learned address is kept while its peer sends only from configured links.
@@ -17,18 +18,44 @@ pub struct Routes {
     addresses: BTreeMap<NodeId, Vec<SocketAddr>>,
     /// When each learned address was last confirmed.
     learned: BTreeMap<NodeId, Duration>,
+    links: BTreeMap<NodeId, Vec<Link>>,
+    port: u16,
+    /// The resolver's generation that `addresses` reflects.
+    generation: Option<u64>,
 }
 
 impl Routes {
     /// Starts with the configured links. The local node uses loopback, so a link failure cannot separate its daemons.
     #[must_use]
     pub fn new(config: &Config, me: &Node, port: Port) -> Routes {
-        let number = port.number(config);
-        let route = |node: &Node| {
-            let addresses = if node.id == me.id { vec![IpAddr::V4(Ipv4Addr::LOCALHOST)] } else { node.links.clone() };
-            (node.id, addresses.into_iter().map(|ip| SocketAddr::new(ip, number)).collect())
+        let loopback = || vec![Link::Address(Ipv4Addr::LOCALHOST.into())];
+        let links = |node: &Node| (node.id, if node.id == me.id { loopback() } else { node.links.clone() });
+        let mut routes = Routes {
+            addresses: BTreeMap::new(),
+            learned: BTreeMap::new(),
+            links: config.active_nodes().map(links).collect(),
+            port: port.number(config),
+            generation: None,
         };
-        Routes { addresses: config.active_nodes().map(route).collect(), learned: BTreeMap::new() }
+        routes.refresh();
+        routes
+    }
+
+    /// Picks up changed addresses of the links that are names. This never waits for DNS.
+    pub fn refresh(&mut self) {
+        let generation = resolver::generation();
+        if self.generation.replace(generation) == Some(generation) {
+            return;
+        }
+        for (node, links) in &self.links {
+            let configured = links.iter().flat_map(resolver::cached).map(|ip| SocketAddr::new(ip, self.port));
+            let mut all: Vec<SocketAddr> = configured.collect();
+            match self.learned(*node).filter(|learned| !all.contains(learned)) {
+                Some(learned) => all.push(learned),
+                None => _ = self.learned.remove(node),
+            }
+            self.addresses.insert(*node, all);
+        }
     }
 
     /// Notes that a message from `node` came from `source`. The message must be authenticated and not a replay.

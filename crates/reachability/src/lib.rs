@@ -130,7 +130,7 @@ impl<N: Network> Monitor<N> {
         let target = |net: IpNetwork| {
             let others = config.nodes.iter().filter(|node| node.id != me);
             let neighbours =
-                others.filter_map(|node| Some((node.id, *node.links.iter().find(|ip| net.contains(**ip))?)));
+                others.filter_map(|node| Some((node.id, node.link_addresses().find(|ip| net.contains(*ip))?)));
             Target {
                 net,
                 source: None,

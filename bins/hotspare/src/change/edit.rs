@@ -4,11 +4,10 @@ use crate::local::file::{override_read_only, replace};
 use crate::local::manual;
 use crate::ui::diff::difference;
 use crate::ui::prompt::confirm;
-use hotspare_config::{Config, PATH, limits, quoted};
+use hotspare_config::{Config, Link, PATH, limits, quoted};
 use hotspare_daemon::{Exit, Failure, say};
 use kdl::{KdlDocument, KdlEntry, KdlEntryFormat, KdlNode};
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::path::Path;
 
 pub use hotspare_daemon::strip_controls as plain;
@@ -110,12 +109,12 @@ pub fn set_node_property(document: &mut KdlDocument, name: &str, key: &str, valu
 }
 
 /// Replaces the links of node `name` with the same number of addresses, or fewer.
-pub fn set_links(document: &mut KdlDocument, name: &str, links: &[IpAddr]) {
+pub fn set_links(document: &mut KdlDocument, name: &str, links: &[Link]) {
     let Some(children) = find_node(document, name).and_then(|node| node.children_mut().as_mut()) else { return };
     let mut links = links.iter();
     children.nodes_mut().retain_mut(|child| {
         child.name().value() != "link"
-            || links.next().zip(child.entry_mut(0)).map(|(ip, entry)| set_string(entry, &ip.to_string())).is_some()
+            || links.next().zip(child.entry_mut(0)).map(|(link, entry)| set_string(entry, &link.to_string())).is_some()
     });
 }
 

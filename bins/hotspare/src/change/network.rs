@@ -2,11 +2,11 @@
 
 use crate::remote::ports::Probe;
 use crate::remote::{NodeReply, NodeRequest, call, hold, login};
-use hotspare_config::{Config, Node};
+use hotspare_config::{Config, Link, Node};
 use hotspare_daemon::{Exit, Failure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
 
 /// A port of node `to` that node `from` needs, with one probe for each link.
 struct Requirement<'a> {
@@ -46,7 +46,7 @@ fn requirements<'a>(config: &'a Config, nodes: &BTreeSet<String>) -> Vec<Require
     let present = || config.nodes.iter().filter(|node| nodes.contains(&node.name));
     for (from, to) in present().flat_map(|from| present().map(move |to| (from, to))).filter(|(a, b)| a.id != b.id) {
         for (port, tcp) in needed_ports(config, from, to) {
-            let probe = |(link, id): (&IpAddr, u32)| Probe { id, to: SocketAddr::new(*link, port), tcp };
+            let probe = |(link, id): (&Link, u32)| Probe { id, host: link.to_string(), port, tcp };
             let probes = to.links.iter().zip(&mut ids).map(probe).collect();
             all.push(Requirement { from: &from.name, to: &to.name, probes });
         }
@@ -85,8 +85,8 @@ impl PortTest {
         for Requirement { from, to, probes } in required {
             let failed: Vec<&Probe> = probes.iter().filter(|probe| !passed.contains(&probe.id)).collect();
             let Some(first) = failed.first() else { continue };
-            let links: Vec<String> = failed.iter().map(|probe| probe.to.ip().to_string()).collect();
-            let (protocol, port) = (if first.tcp { "TCP" } else { "UDP" }, first.to.port());
+            let links: Vec<&str> = failed.iter().map(|probe| probe.host.as_str()).collect();
+            let (protocol, port) = (if first.tcp { "TCP" } else { "UDP" }, first.port);
             let text = format!("{from} cannot reach {protocol} port {port} of {to} at {}", links.join(" or "));
             if failed.len() < probes.len() {
                 test.warnings.push(text);

@@ -2,9 +2,9 @@
 
 use super::Report;
 use crate::local::process::output;
-use hotspare_config::{Config, Node};
+use hotspare_config::{Config, Link, Node};
 use hotspare_daemon::watchdog::{self, Watchdog};
-use hotspare_daemon::{identity, permissions};
+use hotspare_daemon::{identity, permissions, resolver};
 use nix::unistd::{AccessFlags, access};
 use std::io::Write;
 use std::path::Path;
@@ -100,12 +100,25 @@ pub fn interfaces() -> Vec<(String, std::net::IpAddr)> {
     all.filter_map(address).collect()
 }
 
+/// Returns the local interface that has the address of `link`. This may wait for DNS.
+pub fn interface_of(link: &Link) -> Option<String> {
+    let addresses = resolver::lookup(link).ok()?;
+    interfaces().into_iter().find(|(_, ip)| addresses.contains(ip)).map(|(interface, _)| interface)
+}
+
 pub fn links(config: &Config, me: &Node, report: &mut Report) {
-    let here = interfaces();
+    for node in config.active_nodes().filter(|node| node.id != me.id) {
+        for (link, error) in node.links.iter().filter_map(|link| Some((link, resolver::lookup(link).err()?))) {
+            report.bad("link", format!("cannot resolve {link}, a link of {}: {error}", node.name));
+        }
+    }
     for link in &me.links {
-        let Some((interface, _)) = here.iter().find(|(_, ip)| ip == link) else {
+        let Some(interface) = &interface_of(link) else {
             let text = format!("{link} is not assigned to any interface");
-            if config.groups_of(&me.name).next().is_none() {
+            if link.address().is_none() {
+                // Debian maps a host's own name to a loopback address, and a name may point at a NAT router.
+                report.passed("link", format!("{link} is resolved by the other nodes"));
+            } else if config.groups_of(&me.name).next().is_none() {
                 report.warn("link", format!("{text}, which is correct only if the provider forwards it to this host"));
             } else {
                 report.bad("link", format!("{text}; assign it or correct the configuration"));

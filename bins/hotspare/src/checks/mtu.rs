@@ -3,6 +3,7 @@
 use super::Report;
 use crate::local::process::output;
 use hotspare_config::{Config, Group, Node};
+use hotspare_daemon::resolver;
 use std::net::IpAddr;
 
 /// The size of the IP and ICMP headers, for IPv4 and IPv6.
@@ -17,10 +18,10 @@ pub fn check_paths(config: &Config, me: &Node, group: &Group, report: &mut Repor
     }
     let others = group.candidates.iter().filter(|name| **name != me.name && !config.is_lost(name));
     for node in others.filter_map(|name| config.node(name)) {
-        for link in &node.links {
-            let Some(sent) = interface_mtu(*link) else { continue };
-            match find_path_mtu(sent, |size| ping(*link, size)) {
-                Some(limit) if limit < sent => report.bad("network", describe(&node.name, *link, limit, sent)),
+        for link in node.links.iter().flat_map(resolver::lookup).flatten() {
+            let Some(sent) = interface_mtu(link) else { continue };
+            match find_path_mtu(sent, |size| ping(link, size)) {
+                Some(limit) if limit < sent => report.bad("network", describe(&node.name, link, limit, sent)),
                 Some(_) => {
                     report.passed("network", format!("packets of {sent} bytes arrive at {} ({link})", node.name))
                 }

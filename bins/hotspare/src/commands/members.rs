@@ -6,7 +6,7 @@ use crate::change::network::ssh_address;
 use crate::local::file::BACKUP;
 use crate::remote::{Facts, NodeReply, NodeRequest, call, identify, interface_for};
 use crate::ui::prompt::confirm;
-use hotspare_config::{Config, Node, PATH, quoted};
+use hotspare_config::{Config, Link, Node, PATH, quoted};
 use hotspare_daemon::{Exit, Failure, say};
 use kdl::{KdlDocument, KdlEntry, KdlNode};
 use std::collections::BTreeMap;
@@ -135,10 +135,11 @@ fn add_interface_overrides(document: &mut KdlDocument, name: &str, facts: &Facts
 
 /// Finds the new node's address in each of the cluster's networks, in link order.
 fn find_links(known: &Node, facts: &Facts, config: &Config) -> Option<Vec<IpAddr>> {
-    let taken = |ip: &IpAddr| config.nodes.iter().any(|node| node.links.contains(ip));
-    let beside = |link: &IpAddr| {
+    let taken = |ip: &IpAddr| config.nodes.iter().any(|node| node.link_addresses().any(|link| link == *ip));
+    let beside = |link: &Link| {
+        let addresses = hotspare_daemon::resolver::lookup(link).ok()?;
         let mut nets = facts.networks().into_iter().map(|(_, net)| net);
-        nets.find(|net| net.contains(*link) && !taken(&net.ip())).map(|net| net.ip())
+        nets.find(|net| addresses.iter().any(|ip| net.contains(*ip)) && !taken(&net.ip())).map(|net| net.ip())
     };
     known.links.iter().map(beside).collect()
 }
@@ -233,13 +234,14 @@ pub fn replace(destination: &str, yes: bool) -> Result<Exit, Failure> {
         set_node_property(&mut document, name, "ssh", destination);
     }
     let networks = facts.networks();
-    let successor = |link: &IpAddr| {
+    let successor = |link: &Link| {
+        let Link::Address(link) = link else { return Some(link.clone()) };
         let same = networks.iter().find(|(_, net)| net.ip() == *link);
-        same.or_else(|| networks.iter().find(|(_, net)| net.contains(*link))).map(|(_, net)| net.ip())
+        same.or_else(|| networks.iter().find(|(_, net)| net.contains(*link))).map(|(_, net)| Link::Address(net.ip()))
     };
-    let mut links: Vec<IpAddr> = old.links.iter().filter_map(successor).collect();
+    let mut links: Vec<Link> = old.links.iter().filter_map(successor).collect();
     if links.is_empty() {
-        links = ssh_address(name).map_or_else(|| old.links.clone(), |address| vec![address]);
+        links = ssh_address(name).map_or_else(|| old.links.clone(), |address| vec![Link::Address(address)]);
     }
     set_links(&mut document, name, &links);
     set_keys(&mut document, &BTreeMap::from([(name.to_owned(), fetch_public_key(name)?)]));

@@ -62,9 +62,7 @@ pub fn run(arguments: &[String]) -> Result<Exit, Failure> {
 
 /// Returns the tool that can drop packets, followed by the interfaces of this node's cluster links.
 pub fn link_fault_arguments(config: &Config, me: &Node) -> Result<Vec<String>, Failure> {
-    let here = host::interfaces();
-    let mut interfaces: Vec<String> =
-        me.links.iter().filter_map(|link| Some(here.iter().find(|(_, ip)| ip == link)?.0.clone())).collect();
+    let mut interfaces: Vec<String> = me.links.iter().filter_map(host::interface_of).collect();
     interfaces.sort();
     interfaces.dedup();
     if interfaces.is_empty() {

@@ -3,7 +3,7 @@
 //! The rules accept any source, because a peer behind NAT has no fixed address. All traffic on these ports is
 //! authenticated.
 
-use crate::checks::host::interfaces;
+use crate::checks::host::interface_of;
 use crate::local::process::output;
 use hotspare_config::Config;
 use hotspare_daemon::identity;
@@ -144,11 +144,11 @@ impl Firewall {
 /// Returns firewalld's `--zone` option for each link of this node. It is empty for the default zone.
 fn link_zones(config: &Config) -> Vec<String> {
     let links = identity::this_node(config, None).map(|me| me.links.clone()).unwrap_or_default();
-    let zone = |(interface, _): (String, _)| {
+    let zone = |interface: String| {
         let zone = output("firewall-cmd", &[&format!("--get-zone-of-interface={interface}")]);
         zone.map(|zone| format!(" --zone={}", zone.trim())).unwrap_or_default()
     };
-    let mut zones: Vec<String> = interfaces().into_iter().filter(|(_, ip)| links.contains(ip)).map(zone).collect();
+    let mut zones: Vec<String> = links.iter().filter_map(interface_of).map(zone).collect();
     zones.dedup();
     if zones.is_empty() { vec![String::new()] } else { zones }
 }

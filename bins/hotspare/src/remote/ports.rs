@@ -3,6 +3,8 @@
 //! UDP probes are received on a raw socket, which gets a copy of every datagram that has passed the firewall. The test
 //! therefore works whether or not a daemon has the port.
 
+use hotspare_config::Link;
+use hotspare_daemon::resolver;
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, socket};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -19,8 +21,17 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Probe {
     pub id: u32,
-    pub to: SocketAddr,
+    /// An address, or a name that the sender resolves.
+    pub host: String,
+    pub port: u16,
     pub tcp: bool,
+}
+
+impl Probe {
+    fn destinations(&self) -> Vec<SocketAddr> {
+        let link = self.host.parse().map_or_else(|_| Link::Name(self.host.clone()), Link::Address);
+        resolver::lookup(&link).into_iter().flatten().map(|ip| SocketAddr::new(ip, self.port)).collect()
+    }
 }
 
 /// Receives probes until the process exits.
@@ -59,15 +70,20 @@ impl ProbeListener {
 /// Sends all probes, and returns the ids of the TCP probes that connected.
 pub fn send(token: u64, probes: &[Probe]) -> Vec<u32> {
     std::thread::scope(|scope| {
-        let connect = |probe: &Probe| TcpStream::connect_timeout(&probe.to, CONNECT_TIMEOUT).ok().map(|_| probe.id);
+        let connect = |probe: &Probe| {
+            let connects = |to: &SocketAddr| TcpStream::connect_timeout(to, CONNECT_TIMEOUT).is_ok();
+            probe.destinations().iter().any(connects).then_some(probe.id)
+        };
         let tcp: Vec<_> = probes.iter().filter(|it| it.tcp).map(|it| scope.spawn(move || connect(it))).collect();
         let v4 = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0));
         let v6 = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0));
+        let udp = probes.iter().filter(|probe| !probe.tcp);
+        let udp: Vec<_> = udp.flat_map(|probe| probe.destinations().into_iter().map(|to| (probe.id, to))).collect();
         for _ in 0..REPEATS {
-            for probe in probes.iter().filter(|probe| !probe.tcp) {
-                let payload = [&probe.id.to_be_bytes()[..], &token.to_be_bytes()].concat();
-                let socket = if probe.to.is_ipv4() { &v4 } else { &v6 };
-                let _ = socket.as_ref().map(|socket| socket.send_to(&payload, probe.to));
+            for (id, to) in &udp {
+                let payload = [&id.to_be_bytes()[..], &token.to_be_bytes()].concat();
+                let socket = if to.is_ipv4() { &v4 } else { &v6 };
+                let _ = socket.as_ref().map(|socket| socket.send_to(&payload, to));
             }
             std::thread::sleep(REPEAT_INTERVAL);
         }

@@ -4,13 +4,15 @@ use crate::backoff::Backoff;
 use crate::events::EngineEvent;
 use crate::net::peer::PeerConnection;
 use crate::net::sockets::{EventSender, accepted};
+use hotspare_config::Link;
 use hotspare_core::NodeId;
+use hotspare_daemon::resolver;
 use hotspare_wire::stream::{self, Decryptor, Encryptor, HEADER_BYTES, Initiator, PeerFeatures};
 use hotspare_wire::{HandshakeParameters, Key, PublicKey};
 use socket2::{SockRef, TcpKeepalive};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, Read, Write};
-use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -32,7 +34,7 @@ pub struct PeerNetwork {
     pub volume: u64,
     pub port: u16,
     pub me: NodeId,
-    pub peers: BTreeMap<NodeId, (PublicKey, Vec<IpAddr>)>,
+    pub peers: BTreeMap<NodeId, (PublicKey, Vec<Link>)>,
     pub sender: EventSender<EngineEvent>,
     pub sessions: AtomicU64,
 }
@@ -51,8 +53,8 @@ pub fn start(network: Arc<PeerNetwork>) -> io::Result<()> {
                 let mut seen = BTreeSet::new(); // log each error once per outage, which may last days
                 let mut failures = Backoff::default();
                 loop {
-                    for link in &links {
-                        let to = SocketAddr::new(*link, network.port);
+                    for address in links.iter().flat_map(resolver::cached) {
+                        let to = SocketAddr::new(address, network.port);
                         let began = Instant::now();
                         match connect(&network, peer, &key, to) {
                             Ok(synced) => {
