@@ -56,6 +56,11 @@ impl Eligibility {
         self.peers.insert(node, (clock::now(), report));
     }
 
+    /// Returns whether a peer has reported the configuration with this digest.
+    pub fn has_config(&self, node: NodeId, digest: u64) -> bool {
+        self.peers.get(&node).is_some_and(|(_, report)| report.config == digest)
+    }
+
     pub fn hung_up(&mut self, caller: Caller) {
         self.checks.retain(|_, (reporter, _)| *reporter != caller);
         self.reported.remove(&caller);

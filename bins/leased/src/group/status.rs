@@ -101,8 +101,14 @@ impl GroupDriver {
             _ if self.config.is_lock() => "free, or held elsewhere".into(),
             _ => match status.live {
                 Some(live) => format!("standby for {}", config.node_name(live.holder)),
-                None if status.elsewhere.is_some() => hotspare_local::OTHER_VOTERS.into(),
-                None => "standby; there is no primary".into(),
+                None => match status.elsewhere {
+                    // A new primary's announcement can arrive before the voters' replies.
+                    Some(node) if self.eligibility.has_config(node, config.digest) => {
+                        format!("standby for {}", config.node_name(node))
+                    }
+                    Some(_) => hotspare_local::OTHER_VOTERS.into(),
+                    None => "standby; there is no primary".into(),
+                },
             },
         })
     }
