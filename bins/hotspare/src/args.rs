@@ -268,7 +268,8 @@ pub enum Command {
     },
     /// Check this node for setup problems.
     ///
-    /// Checks versions, clocks, disks, network, watchdog and the groups' units without changing anything. Exits with
+    /// Checks versions, clocks, disks, network, watchdog and the groups' units without changing anything. As root, it
+    /// also tests the cluster's ports with real packets, for which it reaches the other nodes over ssh. Exits with
     /// status 1 if something is broken or would prevent a failover.
     Doctor {
         #[arg(long, value_name = "FILE", default_value = "/etc/hotspare/cluster.kdl")]

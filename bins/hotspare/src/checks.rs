@@ -146,7 +146,6 @@ pub fn check_all(config: &Config, me: &Node, report: &mut Report) {
     host::disk(config, me, report);
     host::run_directory(report);
     host::watchdog(report);
-    host::firewall(config, report);
     cluster::daemons(config, me, report);
     cluster::joining(report);
     cluster::reachable(report);

@@ -18,13 +18,15 @@ struct Requirement<'a> {
 /// The result of a port test.
 #[derive(Default)]
 pub struct PortTest {
-    /// The nodes that could take part. The others run an earlier release.
+    /// The nodes that could take part.
     tested: BTreeSet<String>,
+    /// The other nodes, each with the reason.
+    pub skipped: Vec<(String, String)>,
     /// The firewall of each node that has a blocked port.
     firewalls: BTreeMap<String, String>,
     /// Ports that are blocked on every link, with their node.
     blocked: Vec<(String, String)>,
-    /// Ports that are blocked on only some links.
+    /// Ports that are blocked on only some links, or that only carry heartbeats.
     pub warnings: Vec<String>,
 }
 
@@ -32,9 +34,11 @@ pub struct PortTest {
 fn needed_ports(config: &Config, from: &Node, to: &Node) -> BTreeSet<(u16, bool)> {
     let mut ports = BTreeSet::new();
     for group in config.groups_of(&from.name) {
-        ports.extend(config.voters.contains(&to.name).then_some((config.port + 1, false)));
+        if config.voters.contains(&to.name) {
+            ports.extend([(config.port, false), (config.port + 1, false)]);
+        }
         if group.candidates.contains(&to.name) {
-            ports.insert((config.port + 2, false));
+            ports.extend([(config.port, false), (config.port + 2, false)]);
             ports.extend(group.volumes.iter().map(|volume| (volume.port, true)));
         }
     }
@@ -58,13 +62,17 @@ impl PortTest {
     /// Tests the ports between `nodes`.
     pub fn run(config: &Config, nodes: &[String]) -> PortTest {
         let token = RandomState::new().hash_one(());
-        let listen = |name: &String| {
+        let (mut listeners, mut skipped) = (BTreeMap::new(), Vec::new());
+        for name in nodes {
             let volumes = config.groups_of(name).flat_map(|group| &group.volumes);
             let request = NodeRequest::Listen { token, tcp_ports: volumes.map(|volume| volume.port).collect() };
-            Some((name.clone(), hold(name, &request).ok().flatten()?))
-        };
-        let listeners: BTreeMap<_, _> = nodes.iter().filter_map(listen).collect();
-        let mut test = PortTest { tested: listeners.keys().cloned().collect(), ..PortTest::default() };
+            match hold(name, &request) {
+                Ok(Some(listener)) => listeners.extend([(name.clone(), listener)]),
+                Ok(None) => skipped.push((name.clone(), "it runs an earlier release".into())),
+                Err(error) => skipped.push((name.clone(), error.reason)),
+            }
+        }
+        let mut test = PortTest { tested: listeners.keys().cloned().collect(), skipped, ..PortTest::default() };
         let (required, mut passed) = (requirements(config, &test.tested), BTreeSet::new());
         for name in &test.tested {
             let own = required.iter().filter(|it| it.from == name);
@@ -88,7 +96,7 @@ impl PortTest {
             let links: Vec<&str> = failed.iter().map(|probe| probe.host.as_str()).collect();
             let (protocol, port) = (if first.tcp { "TCP" } else { "UDP" }, first.port);
             let text = format!("{from} cannot reach {protocol} port {port} of {to} at {}", links.join(" or "));
-            if failed.len() < probes.len() {
+            if failed.len() < probes.len() || (port, first.tcp) == (config.port, false) {
                 test.warnings.push(text);
             } else {
                 test.firewalls.extend(firewalls.remove_entry(to));
@@ -109,11 +117,21 @@ impl PortTest {
         lasting.map(|(_, text)| format!("{text}; check the address and the firewalls in between")).collect()
     }
 
+    /// Lists all blocked ports, each with its fix.
+    pub fn blocked(&self) -> Vec<String> {
+        let fixable = self.blocked.iter().filter_map(|(node, text)| {
+            Some(format!("{text}; open it in {} on {node}, or run `hotspare push`", self.firewalls.get(node)?))
+        });
+        fixable.chain(self.problems()).collect()
+    }
+
     /// Describes what [`PortTest::open`] would do.
     pub fn plan(&self) -> String {
         let open =
             self.firewalls.iter().map(|(node, it)| format!("{node}: the cluster ports will be opened in {it}.\n"));
-        self.warnings.iter().map(|text| format!("warning: {text}\n")).chain(open).collect()
+        // Opening a firewall probably resolves the warnings too.
+        let warnings = self.warnings.iter().filter(|_| self.firewalls.is_empty());
+        warnings.map(|text| format!("warning: {text}\n")).chain(open).collect()
     }
 
     /// Opens the firewalls that block a port, and repeats the test.
@@ -126,6 +144,7 @@ impl PortTest {
         }
         let mut again = PortTest::run(config, &self.tested.iter().cloned().collect::<Vec<_>>());
         again.firewalls.clear();
+        again.warnings.iter().for_each(|text| eprintln!("hotspare: warning: {text}"));
         match again.problems().as_slice() {
             [] => Ok(()),
             lines => {
@@ -160,8 +179,8 @@ mod tests {
         let config = Config::parse("volume.kdl", include_str!("../../../../kdl-examples/volume.kdl")).unwrap();
         let ports =
             |from, to| Vec::from_iter(needed_ports(&config, config.node(from).unwrap(), config.node(to).unwrap()));
-        assert_eq!(ports("alpha", "beta"), [(7401, false), (7402, false), (7403, true)]);
-        assert_eq!(ports("alpha", "witness"), [(7401, false)]);
+        assert_eq!(ports("alpha", "beta"), [(7400, false), (7401, false), (7402, false), (7403, true)]);
+        assert_eq!(ports("alpha", "witness"), [(7400, false), (7401, false)]);
         assert_eq!(ports("witness", "alpha"), []);
     }
 }

@@ -77,7 +77,7 @@ pub fn joining(report: &mut Report) {
     }
 }
 
-/// Checks that voters and fence devices respond, which is stronger evidence than firewall rules.
+/// Checks that voters and fence devices respond.
 pub fn reachable(report: &mut Report) {
     let Ok(ControlReply::Status(status)) = control::call(&ControlRequest::Status) else { return };
     if crate::local::active::has_voter_mismatch(&status) {

@@ -271,25 +271,3 @@ pub fn watchdog(report: &mut Report) {
         (false, text) => report.warn("watchdog", text),
     }
 }
-
-/// Detects an input chain that drops by default while no rule mentions hotspare's ports.
-pub fn firewall(config: &Config, report: &mut Report) {
-    let ports = (config.port, config.port + 2);
-    let Some(rules) = output("nft", &["list", "ruleset"]) else {
-        return report.passed("firewall", "not checked: nft is not installed or requires root");
-    };
-    let drops = rules.split("chain ").any(|chain| chain.contains("hook input") && chain.contains("policy drop"));
-    let range = format!("{}-{}", ports.0, ports.1);
-    let mut missing = Vec::new();
-    if !(ports.0..=ports.1).all(|port| rules.contains(&port.to_string())) && !rules.contains(&range) {
-        missing.push(format!("udp dport {range} accept"));
-    }
-    let volumes = config.volumes().map(|(_, volume)| volume);
-    let closed = volumes.filter(|volume| !rules.contains(&volume.port.to_string()));
-    missing.extend(closed.map(|volume| format!("tcp dport {} accept", volume.port)));
-    if drops && !missing.is_empty() {
-        report.bad("firewall", format!("the input policy is drop and these rules are missing: {}", missing.join("; ")));
-    } else {
-        report.passed("firewall", format!("found no policy that drops UDP {range} or a volume's TCP port"));
-    }
-}

@@ -1,6 +1,9 @@
 //! `hotspare doctor`: run the host and unit checks and print the findings.
 
+use crate::change::network::PortTest;
 use crate::checks::{Finding, Grade, Report, check_all, start};
+use crate::remote::login;
+use hotspare_config::Config;
 use hotspare_daemon::{Exit, Failure, active_config, identity, permissions, print};
 use std::path::Path;
 
@@ -20,6 +23,9 @@ pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
         check_all(&config, &me, &mut report);
     }
     if permissions::is_installed(file) {
+        if !only_start {
+            check_ports(&config, &mut report);
+        }
         start::check(&config, &me, &mut report);
     }
     let worst = report.0.iter().map(|finding| finding.grade).max().unwrap_or(Grade::Passed);
@@ -45,4 +51,22 @@ pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
         print(report.0.iter().map(line).collect::<String>());
     }
     Ok(if worst == Grade::Bad { Exit::No } else { Exit::Done })
+}
+
+/// Sends test packets between all nodes that ssh reaches.
+fn check_ports(config: &Config, report: &mut Report) {
+    if !nix::unistd::geteuid().is_root() {
+        return report.warn("firewall", "run as root to test the ports between the nodes");
+    }
+    login::register(config);
+    let nodes: Vec<String> = config.active_nodes().map(|node| node.name.clone()).collect();
+    let (test, before) = (PortTest::run(config, &nodes), report.0.len());
+    test.blocked().into_iter().for_each(|text| report.bad("firewall", text));
+    test.warnings.iter().for_each(|text| report.warn("firewall", text));
+    for (node, reason) in &test.skipped {
+        report.warn("firewall", format!("the ports to and from {node} were not tested: {reason}"));
+    }
+    if report.0.len() == before {
+        report.passed("firewall", "test packets arrive on all ports that the nodes need");
+    }
 }
