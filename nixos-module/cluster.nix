@@ -117,8 +117,13 @@ let
     options:
     let
       onNode = node: interface: leaf "address" options.address { inherit node interface; };
+      lines = ifSet options.interface (onNode null) ++ mapAttrsToList onNode options.interfaces;
+      route = it: leaf "route" it.to { inherit (it) via metric; };
+      attach = it: leaf "attach" it.command { inherit (it) interval timeout; };
+      children = map route options.routes ++ ifSet options.attach attach;
     in
-    ifSet options.interface (onNode null) ++ mapAttrsToList onNode options.interfaces;
+    # The block applies to all nodes, so only the first line has it.
+    lib.optionals (lines != [ ]) ([ (builtins.head lines // { inherit children; }) ] ++ builtins.tail lines);
 
   group =
     name: options:

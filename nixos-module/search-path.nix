@@ -30,6 +30,7 @@ let
   generated = [
     "hotspare-"
     "cluster-address-"
+    "cluster-attach-"
     "cluster-check-"
     "cluster-disk-"
     "cluster-probe-"

@@ -14,6 +14,18 @@ let
     ;
   storage = import ./storage.nix lib;
 
+  route.options = {
+    to = example "default" (required types.str "Destination network in CIDR notation, or `default`.");
+    via = optional types.str "Next hop. Without one, the destination is on the link.";
+    metric = optional types.ints.u32 "Metric. By default, the route takes precedence over the node's own routes.";
+  };
+
+  attach.options = {
+    command = required (types.nonEmptyListOf types.str) "Command that makes the network deliver `$HOTSPARE_ADDRESS` to this node. It must be idempotent.";
+    interval = optional duration "Interval at which the command is repeated after a success.";
+    timeout = optional duration "Timeout for one run of the command.";
+  };
+
   address.options = {
     address = example "192.0.2.10/24" (
       required (types.strMatching "[0-9a-fA-F.:]+/[0-9]+") "IPv4 or IPv6 address with its prefix length."
@@ -22,6 +34,8 @@ let
     interfaces = example { beta = "ens18"; } (
       attrsOf types.str "Per-node overrides of {option}`interface`."
     );
+    routes = listOf (types.submodule route) "Routes that exist while the node holds the address.";
+    attach = optional (types.submodule attach) "Program that moves the address in a provider's network. It is retried until it succeeds, and repeated while the node holds the address.";
   };
 
   check = {

@@ -13,7 +13,7 @@ from typing import Any, TextIO, TypeVar
 
 from .oracle import History, Reply, Sample, Status
 from .testbed import Node, Testbed
-from .workload import ADDRESS, CANDIDATES, VOTERS
+from .workload import CANDIDATES, VOTERS
 
 REQUEST_INTERVAL = 0.25
 ACTIVITY_INTERVAL = 0.2
@@ -74,7 +74,7 @@ class Recorder:
         return Reply(number, ok, output)
 
     def _activity(self, channel: Channel) -> frozenset[str]:
-        return frozenset(channel.call(processes=self.workload.processes, address=ADDRESS, test=self.workload.active_test) or ())
+        return frozenset(channel.call(processes=self.workload.processes, address=self.workload.address, test=self.workload.active_test) or ())
 
     @staticmethod
     def _status(channel: Channel) -> Status:

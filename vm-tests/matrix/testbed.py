@@ -69,7 +69,7 @@ def images(name: str, log: Log) -> dict[str, str]:
     wanted: dict[str, list[str]] = {machine: [] for machine in (*VOTERS, "client")}
     wanted |= Guide(name).packages
     for machine, extra in spec.test_packages.items():
-        wanted[machine] += extra.split()
+        wanted.setdefault(machine, []).extend(extra.split())
     base = cluster.debian(log, BASE, "the workload matrix")
     trees = {machine: layers.with_packages(log, base, names) for machine, names in wanted.items()}
     return trees | {machine: f"{cluster.uml_kernel(log)}:{trees[machine]}" for machine in spec.kernels}

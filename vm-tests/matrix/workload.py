@@ -22,6 +22,8 @@ class Workload:
     title: str
     request: str
     """One client request, as a shell command. `$N` is its sequence number. Exit status 0 acknowledges it."""
+    address: str = ADDRESS
+    """The IPv4 service address, which must never be on two nodes."""
     processes: str = ""
     """A regular expression for the command lines of the processes that must never run on two nodes."""
     active_test: str = ""

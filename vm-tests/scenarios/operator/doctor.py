@@ -81,10 +81,9 @@ with subtest("a process outside the slice that has the address"):
     doctor(alpha, "(nc) listens on 192.0.2.100 outside cluster-default.slice")
     alpha.succeed("systemctl stop stranger")
 
-with subtest("a firewall, a small MTU, another file, a daemon that is off, a voter that is silent"):
-    beta.succeed("nft add table inet f; nft add chain inet f in '{ type filter hook input priority 0; policy drop; }'; nft add rule inet f in ct state established accept; nft add rule inet f in udp dport 7402 accept")
-    doctor(beta, "bad firewall: the input policy is drop and these rules are missing: udp dport 7400-7402 accept")
-    beta.succeed("nft delete table inet f; ip link set eth2 mtu 1200")
+with subtest("no ssh, a small MTU, another file, a daemon that is off, a voter that is silent"):
+    doctor(beta, "warn firewall: the ports to and from alpha were not tested")
+    beta.succeed("ip link set eth2 mtu 1200")
     doctor(beta, "eth2 (198.51.100.2) has an MTU of 1200")
     beta.succeed("ip link set eth2 mtu 1500; echo '// mine' >> /etc/hotspare/cluster.kdl; systemctl restart hotspare-heartbeat")
     alpha.wait_until_succeeds("hotspare doctor | grep 'warn  configuration: differs on beta'")

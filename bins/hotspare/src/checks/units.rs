@@ -99,8 +99,8 @@ fn check_unit(unit: &str, properties: &Properties, group: &Group, report: &mut R
             report.bad(
                 "unit",
                 format!(
-                    "{unit} adds a route with source {ip}, which is assigned only after the services start: remove the unit from the group, \
-                     set BindsTo={address}, After={address} and WantedBy={address} in it, and enable it",
+                    "{unit} adds a route with source {ip}, which is assigned only after the services start: use `route` in the `address` instead, \
+                     or remove the unit from the group, set BindsTo={address}, After={address} and WantedBy={address} in it, and enable it",
                     address = group.unit_name(&format!("cluster-address-{}", n + 1), "service")
                 ),
             );
