@@ -1,5 +1,5 @@
 # `make demo` and `make test` need only a Debian machine with root and Rust; each installs what it lacks.
-.PHONY: labtools vmtools nixtools help demo test unit nix sim simvolume faults mutants fuzz model torture torturedisk lab matrix matrix-slice vm bench benchvolume check fix build install uninstall deb tools
+.PHONY: labtools vmtools nixtools help demo test unit nix sim simvolume faults mutants fuzz model torture torturedisk lab matrix matrix-slice vm bench benchvolume check fix build install uninstall deb lintian tools
 SHELL := /bin/bash
 PREFIX ?= /usr
 SIM_BUILD = sim
@@ -78,3 +78,5 @@ uninstall: ## Remove installed files, but keep configuration and state
 	@PREFIX=$(PREFIX) DESTDIR=$(DESTDIR) packaging/uninstall.sh
 deb: build ## Build Debian packages in target/deb
 	@FROM=$(or $(CARGO_TARGET_DIR),target)/release packaging/deb/build.sh
+lintian: deb ## Check the Debian packages with lintian
+	@lintian --fail-on error,warning target/deb/*.deb

@@ -28,8 +28,9 @@ for component in $components; do
         hotspare-generator) install -D -m 755 "$from/$program" "$lib/systemd/system-generators/$program" ;;
         *) install -D -m 755 "$from/$program" "$dest$prefix/bin/$program" ;;
         esac
-        page=docs/man/$program.8
-        [ ! -e "$page" ] || install -D -m 644 "$page" "$dest$prefix/share/man/man8/$program.8"
+        for page in docs/man/"$program".[18]; do
+            [ ! -e "$page" ] || install -D -m 644 -t "$dest$prefix/share/man/man${page##*.}" "$page"
+        done
         for file in docs/completions/"$program.bash" docs/completions/"$program.fish" docs/completions/"_$program"; do
             [ -e "$file" ] || continue
             case $file in
@@ -70,7 +71,7 @@ for component in $components; do
         install -D -m 644 units/catalog/hotspare.catalog "$lib/systemd/catalog/hotspare.catalog"
         install -D -m 644 -t "$dest$prefix/share/doc/hotspare/prometheus" integrations/prometheus/*
         install -D -m 755 -t "$dest$prefix/share/doc/hotspare/notify" integrations/notify/*
-        for page in docs/man/*.[1-7]; do
+        for page in docs/man/*.[2-7]; do
             install -D -m 644 "$page" "$dest$prefix/share/man/man${page##*.}/$(basename "$page")"
         done
         for example in kdl-examples/*.kdl kdl-examples/workloads/*.kdl; do

@@ -11,6 +11,8 @@ use std::process::{Command, Stdio};
 const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/files.rs"));
 /// The components that have a post-installation script.
 const POSTINST_COMPONENTS: [&str; 4] = ["core", "monitor", "volumes", "databases"];
+/// Runs the script in `$0` without Debian's wrappers of systemctl, which are missing elsewhere or require dpkg.
+const WITHOUT_DPKG: &str = "alias deb-systemd-invoke=systemctl deb-systemd-helper=systemctl\n. \"./$0\"";
 
 /// Installs everything under /usr, or removes it.
 pub fn install(remove: bool) -> Result<Exit, Failure> {
@@ -68,7 +70,7 @@ impl UnpackedFiles {
     fn run_script(&self, path: &str, from: &Path, argument: Option<&str>) -> Result<(), Failure> {
         let mut command = Command::new("sh");
         let result =
-            command.arg(path).args(argument).current_dir(&self.0).env("FROM", from).stdout(Stdio::null()).status();
+            command.args(["-c", WITHOUT_DPKG, path]).args(argument).current_dir(&self.0).env("FROM", from).stdout(Stdio::null()).status();
         match result.map_err(Exit::Unavailable.context("cannot run sh"))? {
             status if status.success() => Ok(()),
             status => Err(Failure::new(
