@@ -190,6 +190,8 @@ pub struct Lease {
     fencing: Fencing,
     next_read: Timestamp,
     next_hello: Timestamp,
+    /// Whether the last hello advertised readiness.
+    advertised_ready: bool,
     /// Scheduled retransmissions. A lost release or handover message would cost a whole lease period.
     retransmissions: Vec<(Timestamp, Command)>,
     out: Vec<Command>,
@@ -239,6 +241,7 @@ impl Lease {
             fencing: Fencing::default(),
             next_read: now,
             next_hello: now,
+            advertised_ready: false,
             retransmissions: Vec::new(),
             out: Vec::new(),
         }

@@ -241,14 +241,16 @@ impl Lease {
         !self.config.automatic && self.pending.is_none() && matches!(self.phase, Phase::Watching)
     }
 
+    /// Sends a hello when one is due, and at once when this node's readiness changes, so that the holder does not
+    /// refuse a switchover to a node that already reports itself ready.
     pub(super) fn send_hello(&mut self) {
         let timetable = self.config.timetable;
         let every = timetable.hello_every() * if self.is_idle_lock() { 3 } else { 1 };
-        if self.now.boot < self.next_hello.boot {
+        let ready = ((self.may_bid() || self.is_called()) && !self.is_impaired()).then_some(self.incarnation);
+        if self.now.boot < self.next_hello.boot && ready.is_some() == self.advertised_ready {
             return;
         }
-        self.next_hello = self.now.next_turn(every);
-        let ready = ((self.may_bid() || self.is_called()) && !self.is_impaired()).then_some(self.incarnation);
+        (self.next_hello, self.advertised_ready) = (self.now.next_turn(every), ready.is_some());
         let holding = match &self.phase {
             Phase::Held(held) => Some(held.lease_term.value.epoch),
             _ => None,

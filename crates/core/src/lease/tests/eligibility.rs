@@ -79,6 +79,21 @@ fn d5_dropped_standby_learns_it_despite_its_parked_bid() {
 }
 
 #[test]
+fn d5_primary_learns_of_a_resynced_standby_as_soon_as_the_standby_does() {
+    for delay in (0..400).step_by(25) {
+        let mut cluster = replicated();
+        cluster.input(A, Input::InSync(NodeSet::only(A)));
+        cluster.run(1000 + delay);
+        cluster.input(A, Input::InSync(NodeSet::from_nodes([A, B]).unwrap()));
+        for _ in 0..600 {
+            cluster.run(1);
+            assert_eq!(cluster.status(A).peers[0].ready, cluster.status(B).data.unwrap().counts, "after {delay} ms");
+        }
+        assert!(cluster.status(A).peers[0].ready);
+    }
+}
+
+#[test]
 fn switchover_fails_promptly_if_the_target_drops_out_during_the_stop() {
     for asked_on in [A, B] {
         let mut cluster = VirtualCluster::led_by_a();
