@@ -18,7 +18,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for systemd to remove an empty cgroup.
 const PRUNE_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const PROPERTIES: &str = "Id,ActiveState,ControlGroup,Slice,Result,ActiveEnterTimestampMonotonic";
+const PROPERTIES: &str = "Id,ActiveState,Job,ControlGroup,Slice,Result,ActiveEnterTimestampMonotonic";
 
 /// The state of a group's unit, as systemd reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +28,8 @@ struct Unit {
     active: bool,
     /// Starting, stopping or reloading.
     in_transition: bool,
+    /// A job for it is waiting or running.
+    queued: bool,
     /// It ran and exited successfully, which indicates a manual stop.
     stopped: bool,
     /// Its current cgroup.
@@ -48,6 +50,7 @@ impl Unit {
         Some(Unit {
             active,
             in_transition,
+            queued: !matches!(value(properties, "Job"), "" | "0"),
             stopped: ended && ran,
             directory,
             slice: value(properties, "Slice").into(),
@@ -246,8 +249,8 @@ fn adopt(group: &str, members: &[String]) -> Result<(), Failure> {
         movable.iter().for_each(kill);
         std::thread::sleep(POLL_INTERVAL / 10);
     }
-    // Include the units that were stopped as dependents.
-    let before: Vec<Unit> = units.iter().filter(|unit| unit.active).cloned().collect();
+    // The stop has also stopped their dependents, or cancelled the start jobs of those that were still waiting.
+    let before: Vec<Unit> = units.iter().filter(|unit| unit.active || unit.queued).cloned().collect();
     systemctl_on(&["start"], &names(&before))?;
     let units = query_units(members)?;
     register_cgroups(group, &units.iter().filter_map(|unit| Some((unit, unit.outside(&slice)?))).collect::<Vec<_>>())

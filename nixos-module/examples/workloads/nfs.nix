@@ -9,6 +9,7 @@ in
   services.hotspare.cluster = "nfs";
   services.hotspare.groups.default = {
     services = [
+      "rpc-statd.service"
       "nfsdcld.service"
       "nfs-mountd.service"
       "nfs-server.service"

@@ -412,7 +412,7 @@ fn render_plan(options: &SetupOptions, plan: &Plan, all: &FactsByNode, existing:
     text
 }
 
-/// Waits until a candidate is primary, and returns its name.
+/// Waits until a candidate is primary with all units running, and returns its name.
 fn wait_for_primary(candidates: &[String]) -> Result<String, Failure> {
     let began = Instant::now();
     let mut last_state = String::new();
@@ -423,7 +423,7 @@ fn wait_for_primary(candidates: &[String]) -> Result<String, Failure> {
             let Ok(ControlReply::Status(status)) = serde_json::from_str(&text) else { continue };
             // An existing configuration may use another group name. Lock groups have no primary.
             let Some(group) = status.groups.iter().find(|group| group.role != "lock") else { continue };
-            if group.role == "primary" {
+            if group.role == "primary" && group.stopped.is_empty() {
                 return Ok(name.clone());
             }
             state = format!("{name}: {}", group.state);
