@@ -25,7 +25,7 @@ alpha.data_mb = beta.data_mb = 1500
 for node in (alpha, beta):
     config = node.root / "etc/postgresql/17/main"
     (config / "start.conf").write_text("auto\n")
-    (config / "conf.d/listen.conf").write_text("listen_addresses = '*'\n")
+    (config / "conf.d/listen.conf").write_text("listen_addresses = '*'\nrecovery_init_sync_method = syncfs\n")
     (config / "pg_hba.conf").write_text("local all all peer\nhost all all 192.0.2.0/24 trust\n")
 alpha.fill_data(LOAD, DATA)
 shutil.rmtree(alpha.root / DATA.lstrip("/") / "17")

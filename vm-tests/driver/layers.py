@@ -1,11 +1,11 @@
-"""Debian packages as cached overlay layers, so that many package sets can share one base tree."""
+"""Packages as cached overlay layers, so that many package sets can share one base tree."""
 
 from __future__ import annotations
 
 import fcntl
 import hashlib
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from cluster import LAB
@@ -37,18 +37,36 @@ rm -f root/usr/sbin/policy-rc.d root/var/cache/apt/*.bin
 """
 
 
-def with_packages(log: Log, base: Path, packages: Sequence[str]) -> str:
-    """Returns overlay lower directories for `base` with `packages` installed. Their .deb files stay in `ARCHIVES`."""
-    if not packages:
-        return str(base)
-    key = hashlib.sha256(" ".join([base.name, *sorted(packages)]).encode()).hexdigest()[:12]
-    layer = LAB / f"layer-{key}"
+def cached_layer(log: Log, key: str, description: str, build: Callable[[str], object]) -> Path:
+    """Returns the layer for `key`. The first time, `build` creates it as `upper` in the directory that it is given."""
+    layer = LAB / f"layer-{hashlib.sha256(key.encode()).hexdigest()[:12]}"
     if not layer.exists():
         with (LAB / "layers.lock").open("w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             if not layer.exists():
-                with log.nested(f"installing {' '.join(packages)} (once)"), tempfile.TemporaryDirectory(dir=LAB) as scratch:
-                    isolated = ["unshare", "--mount", "--pid", "--fork", "--kill-child", f"--wd={scratch}"]
-                    sh(*isolated, "sh", "-ec", INSTALL, "sh", str(base), str(LAB / f"lists-{base.name}"), *packages)
+                with log.nested(f"installing {description} (once)"), tempfile.TemporaryDirectory(dir=LAB) as scratch:
+                    build(scratch)
                     Path(scratch, "upper").rename(layer)
-    return f"{layer}:{base}"
+    return layer
+
+
+def with_packages(log: Log, base: Path, packages: Sequence[str]) -> str:
+    """Returns overlay lower directories for `base` with Debian's `packages` installed. Their .deb files stay in `ARCHIVES`."""
+
+    def install(scratch: str) -> None:
+        isolated = ["unshare", "--mount", "--pid", "--fork", "--kill-child", f"--wd={scratch}"]
+        sh(*isolated, "sh", "-ec", INSTALL, "sh", str(base), str(LAB / f"lists-{base.name}"), *packages)
+
+    if not packages:
+        return str(base)
+    return f"{cached_layer(log, ' '.join([base.name, *sorted(packages)]), ' '.join(packages), install)}:{base}"
+
+
+def conda_environment(log: Log, prefix: str, package: str) -> Path:
+    """Returns a layer with conda-forge's `package` installed in `prefix`."""
+
+    def install(scratch: str) -> None:
+        places = [f"--root-prefix={scratch}/root", f"--prefix={scratch}/upper{prefix}", f"--relocate-prefix={prefix}"]
+        sh("micromamba", "create", "--quiet", "--yes", "--override-channels", "--channel=conda-forge", *places, package)
+
+    return cached_layer(log, f"conda {prefix} {package}", package, install)

@@ -14,21 +14,37 @@ import subprocess
 import sys
 import threading
 
+PF_KTHREAD = 0x200000
+# System calls are expensive in user-mode Linux, and most processes are kernel threads, whose titles are read only once.
+kernel_threads: dict[str, str] = {}
+
 
 def read(path: str) -> str:
-    with open(path, "rb", buffering=0) as file:
-        return file.readall().replace(b"\0", b" ").decode(errors="replace").strip()
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        return b"".join(iter(lambda: os.read(descriptor, 1 << 16), b"")).replace(b"\0", b" ").decode(errors="replace").strip()
+    finally:
+        os.close(descriptor)
+
+
+def title(pid: str) -> str:
+    """Returns the command line, `[name]` for a kernel thread, and nothing for a process that is exiting."""
+    if known := kernel_threads.get(pid) or read(f"/proc/{pid}/cmdline"):
+        return known
+    name, _, fields = read(f"/proc/{pid}/stat").partition("(")[2].rpartition(")")
+    if int(fields.split()[6]) & PF_KTHREAD and name != "kthreadd":  # a new thread briefly has the name of its parent
+        return kernel_threads.setdefault(pid, f"[{name}]")
+    return ""
 
 
 def find_processes(pattern: str) -> list[str]:
-    """Matches command lines. A kernel thread appears as `[name]`; a process that is exiting does not appear."""
+    pids = list(filter(str.isdigit, os.listdir("/proc")))
+    for pid in kernel_threads.keys() - pids:
+        del kernel_threads[pid]
     found = []
-    for pid in filter(str.isdigit, os.listdir("/proc")):
-        with contextlib.suppress(OSError):
-            title = read(f"/proc/{pid}/cmdline")
-            if not title and pattern.startswith(r"\["):
-                title = f"[{read(f'/proc/{pid}/comm')}]"
-            if match := re.match(pattern, title):
+    for pid in pids:
+        with contextlib.suppress(OSError, IndexError):
+            if match := re.match(pattern, title(pid)):
                 found.append(f"process {pid} ({match[0]})")
     return found
 

@@ -10,6 +10,7 @@ from cluster import REPO
 
 BLOCK = re.compile(r"^ *```(\w+) on=(\S+)(?: file=(\S+))?\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 APT_INSTALL = re.compile(r"^apt install (.*)\n", re.MULTILINE)
+CONDA_INSTALL = re.compile(r"^micromamba create -y -c conda-forge -p (\S+) (\S+)\n", re.MULTILINE)
 
 
 @dataclass(frozen=True)
@@ -25,14 +26,16 @@ class Step:
 class Guide:
     def __init__(self, name: str) -> None:
         self.steps: list[Step] = []
-        # The test machines have no uplink, so `apt install` lines are applied to their images before they boot.
+        # The test machines have no uplink, so lines that install packages are applied to their images before they boot.
         self.packages: dict[str, list[str]] = {}
+        self.conda_packages: list[tuple[str, str, str]] = []  # machine, prefix and package
         self.example = REPO / f"kdl-examples/workloads/{name}.kdl"
         for language, machines, file, indented in BLOCK.findall((REPO / f"docs/guides/{name}.md").read_text()):
             text = textwrap.dedent(indented)
             for machine in machines.split(","):
                 self.packages.setdefault(machine, []).extend(" ".join(APT_INSTALL.findall(text)).split())
-            if text := APT_INSTALL.sub("", text):
+                self.conda_packages += [(machine, prefix, package) for prefix, package in CONDA_INSTALL.findall(text)]
+            if text := CONDA_INSTALL.sub("", APT_INSTALL.sub("", text)):
                 self.steps.append(Step(language, machines.split(","), file, text))
 
 

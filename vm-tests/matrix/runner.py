@@ -22,6 +22,7 @@ from machine import Log, MachineError, RequestedAssertionFailed
 from . import workload
 from .controls import CONTROLS
 from .faults import FAULTS
+from .guide import Guide
 from .oracle import History, Violation
 from .recorder import Recorder
 from .report import COLUMNS, EXTRA, Result, update_page
@@ -145,6 +146,10 @@ def main(arguments: list[str], unshare: list[str]) -> int:
         return 0
     log = Log(args.verbose)
     jobs = sorted(set(args.jobs), key=lambda job: (-len(workload.load(workload_of(job)).kernels), job))  # the slowest first
+    skipped = [job for job in jobs if Guide(workload_of(job)).conda_packages and not shutil.which("micromamba")]
+    for job in skipped:
+        print(f"skipped: {job}: its package comes from conda-forge; install micromamba to run it")
+        jobs.remove(job)
     try:
         debs = build_packages(log)
         for job in jobs:
@@ -162,5 +167,5 @@ def main(arguments: list[str], unshare: list[str]) -> int:
         if failures := [f"{name} ({result.failure})" for name, result in row.items() if result.failure]:
             print(f"failed: {job}: {', '.join(failures)}; logs are in {OUTPUT / job}")
             failed += len(failures)
-    print(f"{sum(map(len, results.values())) - failed} passed, {failed} failed")
+    print(f"{sum(map(len, results.values())) - failed} passed, {failed} failed" + (f", {len(skipped)} skipped" if skipped else ""))
     return 1 if failed else 0

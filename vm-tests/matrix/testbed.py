@@ -65,13 +65,15 @@ Node = Container | VirtualMachine
 
 def images(name: str, log: Log) -> dict[str, str]:
     """Returns the overlay lower directories of each machine of a workload, and builds those that are missing."""
-    spec = workload.load(name)
+    spec, guide = workload.load(name), Guide(name)
     wanted: dict[str, list[str]] = {machine: [] for machine in (*VOTERS, "client")}
-    wanted |= Guide(name).packages
+    wanted |= guide.packages
     for machine, extra in spec.test_packages.items():
         wanted[machine] += extra.split()
     base = cluster.debian(log, BASE, "the workload matrix")
     trees = {machine: layers.with_packages(log, base, names) for machine, names in wanted.items()}
+    for machine, prefix, package in guide.conda_packages:
+        trees[machine] = f"{layers.conda_environment(log, prefix, package)}:{trees[machine]}"
     return trees | {machine: f"{cluster.uml_kernel(log)}:{trees[machine]}" for machine in spec.kernels}
 
 

@@ -35,6 +35,10 @@ in
       inherit enable;
       config = option types.lines "";
     };
+    services.mongodb = {
+      inherit enable;
+      bind_ip = option types.str "127.0.0.1";
+    };
     services.mysql = {
       inherit enable;
       package = lib.mkOption { type = types.package; };
@@ -57,6 +61,7 @@ in
   config = lib.mkMerge [
     (mkIf services.bind.enable (service "bind" "named" null))
     (mkIf services.haproxy.enable (service "haproxy" "haproxy" null))
+    (mkIf services.mongodb.enable (service "mongodb" "mongodb" null))
     (mkIf services.mysql.enable (service "mysql" "mysql" 84))
     (mkIf services.nats.enable (service "nats" "nats" null))
     (mkIf services.samba.enable {
