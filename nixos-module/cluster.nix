@@ -136,6 +136,7 @@ let
       ++ setting "priority" options.priority
       ++ mapAttrsToList volume options.volumes
       ++ ifSet options.replica replica
+      ++ setting "removed-data" options.removedData
       ++ map sharedDisk options.shared
       ++ repeated "unit" options.services
       ++ map (check "probe") options.probes

@@ -50,6 +50,7 @@ in
     standbyServices = listOf unitName "Units that run only on standby nodes.";
     addresses = listOf (types.submodule address) "Floating IP addresses. They are added after the services have started and removed before they stop.";
     volumes = attrsOf (types.submodule storage.volume) "Block devices that are replicated to all candidates. A node is eligible only if all of its replicas are in sync.";
+    removedData = optional types.str "Generation of the data that the group had before its last volume or its replica was removed. `hotspare status` shows it on a node that is not eligible without it.";
     replica = optional (types.submodule storage.replica) "Service that replicates its own data. A node is eligible only if its replica is in sync.";
     shared = listOf (types.submodule storage.sharedDisk) "Shared disks. A new primary revokes the other nodes' write access with a SCSI-3 or NVMe persistent reservation.";
     probes = listOf (types.submodule probe) "Service checks that run on the primary. A failing probe causes a failover.";

@@ -117,7 +117,8 @@ impl GroupDriver {
                 epoch_floor: config.epoch_floor(),
                 // Unusable until the volume daemons report otherwise.
                 data: group.has_data().then_some(ReplicaState { is_initial: false, promotable: false }),
-                abandoned: group.abandoned().map(|abandon| (abandon.generation, abandon.to == me.name)),
+                abandoned: (group.abandoned().map(|abandon| (abandon.generation, abandon.to == me.name)))
+                    .or(group.removed_data.map(|generation| (generation, true))),
                 fence: crate::fencing::fencing(config, me, group),
             },
             clock::now(),

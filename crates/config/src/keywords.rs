@@ -56,6 +56,7 @@ const ALL: &[&str] = &[
     "probe",
     "proof",
     "reason",
+    "removed-data",
     "replica",
     "rise",
     "room",

@@ -203,6 +203,8 @@ pub struct Group {
     pub volumes: Vec<Volume>,
     /// The service that replicates its own data and runs in both roles.
     pub replica: Option<Replica>,
+    /// The generation of data that the group had before its last volume or its replica unit was removed.
+    pub removed_data: Option<u64>,
     /// The fencing proofs that end a lease early. Defaults to all.
     pub proofs: Vec<FenceProofKind>,
     /// Disks that all candidates see, and that only the primary may write to.

@@ -319,6 +319,7 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
         addresses: crate::addresses::floating_addresses(group, problems),
         volumes: Vec::new(),
         replica: crate::replica::replica(group, problems),
+        removed_data: crate::volumes::removed_data(group, problems),
         shared: Vec::new(),
         proofs: crate::fences::proofs(&group.proofs, problems),
         units: group.units.iter().map(|unit| unit.value.clone()).collect(),

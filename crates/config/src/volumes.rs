@@ -114,14 +114,29 @@ fn asynchronous(volume: &RawVolume, group: &RawGroup, problems: &mut Vec<Problem
     all
 }
 
+fn generation(raw: &Spanned<String>, help: &str, problems: &mut Vec<Problem>) -> Option<u64> {
+    let generation = u64::from_str_radix(&raw.value, 16).ok().filter(|generation| *generation != 0);
+    if generation.is_none() {
+        report(problems, raw.span, format!("\"{}\" is not a valid volume generation", raw.value), help);
+    }
+    generation
+}
+
+/// Validates the `removed-data` line that `hotspare volume remove` writes.
+pub fn removed_data(group: &RawGroup, problems: &mut Vec<Problem>) -> Option<u64> {
+    let raw = group.removed_data.as_ref()?;
+    if !group.volumes.is_empty() || group.replica.is_some() {
+        let message = "`removed-data` applies only to a group without a volume or a replica";
+        report(problems, raw.span, message, "remove this line");
+    }
+    generation(raw, "`hotspare status` shows the generation, for example \"67ef3285556f4d4b\"", problems)
+}
+
 /// Validates the `abandon` line that `hotspare force --volume` writes.
 pub fn abandon(raw: &RawAbandon, group: &RawGroup, problems: &mut Vec<Problem>) -> Option<AbandonedGeneration> {
     let span = raw.generation.span;
     let example = "`hotspare force --volume` writes this: abandon \"67ef3285556f4d4b\" for=\"alpha\" reason=\"beta has burned down\"";
-    let generation = u64::from_str_radix(&raw.generation.value, 16).ok().filter(|generation| *generation != 0);
-    if generation.is_none() {
-        report(problems, span, format!("\"{}\" is not a valid volume generation", raw.generation.value), example);
-    }
+    let generation = generation(&raw.generation, example, problems);
     let known: Vec<&str> = group.candidates.iter().map(|candidate| candidate.value.as_str()).collect();
     let to = raw.to.as_ref();
     match to {

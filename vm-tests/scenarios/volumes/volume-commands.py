@@ -75,8 +75,11 @@ with subtest("both are removed, and the database continues in a local directory"
     alpha.fail(f"mountpoint {DATA}", "mountpoint /srv/files")
     assert_no_commit_lost(client, alpha)
 
-with subtest("the group can get a volume again"):
+with subtest("a candidate that is added afterwards is eligible"):
     alpha.succeed("""sed -i 's/candidates "alpha"/& "beta"/' /etc/hotspare/cluster.kdl; hotspare push""")
+    beta.wait_until_succeeds("hotspare status", timeout=120)
+
+with subtest("the group can get a volume again"):
     volume(alpha, f"add data --data {DATA} --disk /dev/vdc")
     switch_to(beta)
     assert_no_commit_lost(client, beta)

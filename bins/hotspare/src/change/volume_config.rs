@@ -71,6 +71,7 @@ pub fn add(text: &str, group: &str, name: &str, options: &DataOptions) -> Result
         let sibling = block.iter().find(|node| is(node, "volume")).into_iter().flat_map(KdlNode::iter_children);
         let shared = sibling.filter(|node| is(node, "asynchronous") || is(node, "abandon"));
         lines.extend(shared.map(|node| node.to_string().trim().to_owned()));
+        block.retain(|node| !is(node, "removed-data"));
         append(block, &format!("    volume {} {{\n        {}\n    }}\n", quoted(name), lines.join("\n        ")));
     })
 }
@@ -85,6 +86,11 @@ pub fn remove(text: &str, group: &str, name: &str, only_candidate: Option<&str>)
             candidates.entries_mut().retain(|entry| entry.name().is_some() || entry.value().as_string() == Some(kept));
         }
     })
+}
+
+/// Records that the data of `generation` was removed, so that the voters' in-sync set no longer restricts the group.
+pub fn confirm_removal(text: &str, group: &str, generation: &str) -> Result<String, Failure> {
+    edit_group(text, group, |block| append(block, &format!("    removed-data {}\n", quoted(generation))))
 }
 
 /// Sets the backing of one node, keeping the path of its external metadata.

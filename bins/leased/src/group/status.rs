@@ -206,6 +206,12 @@ impl GroupDriver {
 
     /// Describes why the local replica cannot be promoted.
     pub(super) fn replica_problem(&self, status: &Status, me: &Node) -> Option<String> {
+        if let Some(generation) = status.unconfigured_data {
+            return Some(format!(
+                "it lacks data that the voters record for this group (if the volume or replica was removed on \
+                 purpose, add `removed-data \"{generation:x}\"` to the group)"
+            ));
+        }
         let data = status.data?;
         if self.config.replica.is_some() {
             return self.replica_unit_problem(data);

@@ -70,14 +70,18 @@ impl Lease {
         let leaving =
             matches!(&self.phase, Phase::Held(held) if held.wanted.set.is_some_and(|set| !set.contains(node)));
         let recorded = self.copies().or_else(|| Some(self.newest_accepted()?.copies));
-        !leaving && recorded.is_none_or(|copies| copies.is_in_sync(node))
+        !leaving && recorded.is_none_or(|copies| copies.is_in_sync(node) || self.is_removed(copies))
+    }
+
+    /// Returns whether an operator has removed this data from the group, so that its in-sync set no longer applies.
+    fn is_removed(&self, copies: InSyncSet) -> bool {
+        self.config.data.is_none() && self.config.abandoned.is_some_and(|(removed, _)| removed == copies.generation)
     }
 
     /// Updates the local replica state of a group with volumes.
     pub(super) fn on_data(&mut self, data: ReplicaState) {
-        if self.config.data.is_some_and(|known| known != data) {
+        if self.config.data.is_some() {
             self.config.data = Some(data);
-            self.next_hello = self.now; // whether it is ready may have changed with it
         }
     }
 
@@ -144,7 +148,7 @@ impl Lease {
     /// If an operator discarded this generation, returns whether the local replica replaces it.
     fn abandoned(&self, copies: InSyncSet) -> Option<bool> {
         let (generation, here) = self.config.abandoned?;
-        (copies.generation == generation).then_some(here && self.config.data.is_some_and(|data| data.is_initial))
+        (copies.generation == generation).then_some(here && self.config.data.is_none_or(|data| data.is_initial))
     }
 
     /// Applies D5, unless an operator has overridden it.
@@ -169,6 +173,7 @@ impl Lease {
             (None, None) => Some(InSyncSet::default()),
             (None, Some(data)) if data.is_initial => Some(InSyncSet::initial(self.rng.bits(), me)),
             (None, Some(_)) => None,
+            (Some(value), _) if self.is_removed(value.copies) => Some(InSyncSet::default()),
             (Some(value), _) => match (self.counts(value.copies), self.abandoned(value.copies)) {
                 (false, _) => None,
                 (true, None) => Some(value.copies.next_term()),

@@ -48,6 +48,8 @@ pub struct Status {
     pub backoff_left: Option<Duration>,
     /// What is known of the group's data, if it has any.
     pub data: Option<DataStatus>,
+    /// The generation of recorded data that this node lacks, although its configuration has no data for the group.
+    pub unconfigured_data: Option<u64>,
     pub voters: Vec<VoterStatus>,
     pub peers: Vec<PeerStatus>,
     /// The highest epoch seen at any voter.
@@ -150,6 +152,9 @@ impl Lease {
                 let counts = copies.map_or(data.is_initial, |copies| self.counts(copies));
                 DataStatus { copies, counts, fit: data.promotable }
             }),
+            unconfigured_data: (self.newest_accepted().map(|value| value.copies))
+                .filter(|copies| self.config.data.is_none() && !self.counts(*copies))
+                .map(|copies| copies.generation),
             voters: self
                 .config
                 .voters

@@ -32,13 +32,12 @@ pub fn run(cluster: &ClusterVolume, discard: bool, confirmation: Confirmation) -
             )));
         }
     };
-    let text = volume_config::remove(&cluster.text, group, name, (!discard).then_some(primary))?;
+    let mut text = volume_config::remove(&cluster.text, group, name, (!discard).then_some(primary))?;
+    if is_last && let Some(generation) = cluster.generation() {
+        text = volume_config::confirm_removal(&text, group, &generation)?;
+    }
     if !confirmation.approve(&plan)? {
         return Ok(());
-    }
-    if is_last {
-        // The voters keep the last in-sync set, and only its members can become primary (D5).
-        cluster.wait_all_in_sync(primary)?;
     }
     let last_pass = (!discard).then(|| cluster.precopy(primary, VolumeAction::Export)).transpose()?;
     cluster.with_downtime(primary, || {

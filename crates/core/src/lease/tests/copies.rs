@@ -289,3 +289,28 @@ fn only_the_forced_replica_replaces_discarded_data() {
     desk.run(1000);
     assert_eq!((desk.primary_node(), recorded(&desk).generation), (Some(A), new.generation));
 }
+
+#[test]
+fn d5_applies_to_a_group_whose_data_was_removed_until_an_operator_confirms_it() {
+    let mut cluster = led_by_a();
+    let generation = recorded(&cluster).generation;
+    let restart_without_data = |cluster: &mut VirtualCluster, removed: Option<u64>| {
+        for node in [A, B] {
+            let config = LeaseConfig { abandoned: removed.map(|it| (it, true)), ..config(node, &[A, B]) };
+            cluster.leases.insert(node, crate::lease::Lease::new(config, cluster.now, 77, cluster.ms() + node.0));
+            cluster.input(node, Input::Standby(true));
+        }
+        cluster.run(10_000);
+        assert_eq!(cluster.primary_node(), Some(A));
+    };
+    for removed in [None, Some(generation ^ 1)] {
+        restart_without_data(&mut cluster, removed);
+        assert_eq!(cluster.status(B).unconfigured_data, Some(generation));
+        assert_eq!(cluster.ask(A, Some(B)), [Verdict::NotReady(B)]);
+    }
+    restart_without_data(&mut cluster, Some(generation));
+    assert_eq!((recorded(&cluster), cluster.status(B).unconfigured_data), (InSyncSet::default(), None));
+    cluster.ask(A, Some(B));
+    cluster.run(1000);
+    assert_eq!(cluster.primary_node(), Some(B));
+}
