@@ -164,7 +164,7 @@ class Testbed:
     def save_journals(self, directory: Path) -> None:
         for name, machine in self.machines.items():
             text = machine.console.read_text(errors="replace")[-4000:] if machine.console.exists() else ""
-            if machine.process:
+            if machine.process and machine.process.poll() is None:
                 machine.thaw()
                 text += machine.run("set +e; journalctl -o short-precise -n 5000; systemctl list-jobs; hotspare status -v", 60)[1]
             (directory / f"{name}.log").write_text(text)

@@ -26,6 +26,8 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The poll interval after the lease client has restarted and can no longer notify the gate of an early release.
 const POLL_INTERVAL_DISCONNECTED: Duration = Duration::from_millis(250);
+/// How long killed processes may take to exit if the lease had already expired when the gate woke up.
+const EXIT_TIMEOUT_AFTER_FREEZE: Duration = Duration::from_secs(5);
 
 /// The action that is due at a given time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +55,20 @@ pub fn due(now: Timestamp, term: &LeaseTerm, incarnation: Incarnation) -> Step {
     } else {
         Step::Wait(now.wake_before(term.sent.plus(table.begin_stop())))
     }
+}
+
+/// Returns whether the node must reboot at `now`, because the kill that `began` earlier has not ended the group.
+fn must_reboot(now: Timestamp, lost: &LeaseTerm, began: Timestamp, addresses_removed: bool) -> bool {
+    let table = Timetable::new(lost.lease);
+    // The machine was frozen for the whole lease, so a reboot can no longer meet any deadline. Killed processes run no
+    // more code, but need time to exit if they have much memory or wait for a volume.
+    if addresses_removed && began.both_past(lost.sent.plus(lost.lease)) {
+        return now.any_past(began.plus(EXIT_TIMEOUT_AFTER_FREEZE));
+    }
+    // A late gate still tries the kill first, because it takes milliseconds and a reboot takes many seconds. A lease that
+    // was revoked early (a later epoch exists) gets one step, not the rest of its timetable.
+    let is_due = now.any_past(lost.sent.plus(table.self_fence())) || now.any_past(began.plus(table.step()));
+    is_due && now.any_past(began.plus(table.step() / 2))
 }
 
 /// Why the guard stopped.
@@ -191,13 +207,7 @@ impl Guard {
     fn kill_group(&mut self, observer: &mut impl GuardObserver) -> StopReason {
         // The lease is now lost, and later updates of the page are ignored.
         let lost = self.last;
-        let reboot_at = lost.sent.plus(Timetable::new(lost.lease).self_fence());
-        let (began, step) = (clock::now(), Timetable::new(lost.lease).step());
-        // A lease that was revoked early (a later epoch exists) gets one step, not the rest of its timetable.
-        let kill_deadline = began.plus(step);
-        // A gate that slept past every deadline still tries the kill first, because it takes milliseconds and a reboot takes
-        // many seconds. On schedule this changes nothing, since the kill comes a whole step before the reboot.
-        let earliest_reboot = began.plus(step / 2);
+        let began = clock::now();
         self.gate_file.close(); // systemd must not restart the killed units
         observer.kill(&lost);
         loop {
@@ -206,8 +216,7 @@ impl Guard {
             if !self.slice.populated() && gone {
                 return StopReason::Expired;
             }
-            let now = clock::now();
-            if now.any_past(earliest_reboot) && (now.any_past(reboot_at) || now.any_past(kill_deadline)) {
+            if must_reboot(clock::now(), &lost, began, gone) {
                 observer.self_fence(&lost);
                 reboot();
             }
@@ -264,6 +273,15 @@ mod tests {
         assert_eq!(step(899), Step::BeginStop);
         assert_eq!(step(900), Step::Kill);
         assert_eq!(step(1000), Step::SelfFence);
+    }
+
+    #[test]
+    fn reboots_on_time_unless_the_lease_had_expired_before_the_kill() {
+        let reboot_at = |began: u64, addresses_removed| {
+            (began..).find(|ms| must_reboot(at(1000 + ms), &term(), at(1000 + began), addresses_removed)).unwrap()
+        };
+        assert_eq!([300, 900, 980, 1199].map(|began| reboot_at(began, true)), [400, 1000, 1030, 1249]);
+        assert_eq!((reboot_at(3000, true), reboot_at(3000, false)), (8000, 3050));
     }
 
     #[test]
