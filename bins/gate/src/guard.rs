@@ -57,13 +57,19 @@ pub fn due(now: Timestamp, term: &LeaseTerm, incarnation: Incarnation) -> Step {
     }
 }
 
+/// Returns when killed processes must have exited, if the kill `began` after the lease had expired.
+///
+/// The machine was then frozen for the whole lease, so a reboot can no longer meet any deadline. Killed processes run no
+/// more code, but need time to exit if they have much memory or wait for a volume.
+pub fn deadline_after_freeze(lost: &LeaseTerm, began: Timestamp) -> Option<Timestamp> {
+    began.both_past(lost.sent.plus(lost.lease)).then(|| began.plus(EXIT_TIMEOUT_AFTER_FREEZE))
+}
+
 /// Returns whether the node must reboot at `now`, because the kill that `began` earlier has not ended the group.
 fn must_reboot(now: Timestamp, lost: &LeaseTerm, began: Timestamp, addresses_removed: bool) -> bool {
     let table = Timetable::new(lost.lease);
-    // The machine was frozen for the whole lease, so a reboot can no longer meet any deadline. Killed processes run no
-    // more code, but need time to exit if they have much memory or wait for a volume.
-    if addresses_removed && began.both_past(lost.sent.plus(lost.lease)) {
-        return now.any_past(began.plus(EXIT_TIMEOUT_AFTER_FREEZE));
+    if let Some(deadline) = deadline_after_freeze(lost, began).filter(|_| addresses_removed) {
+        return now.any_past(deadline);
     }
     // A late gate still tries the kill first, because it takes milliseconds and a reboot takes many seconds. A lease that
     // was revoked early (a later epoch exists) gets one step, not the rest of its timetable.
@@ -159,7 +165,12 @@ impl Guard {
 
     /// Enforces the lease until it expires or a signal arrives, then closes the gate.
     pub fn watch(&mut self, observer: &mut impl GuardObserver) -> StopReason {
-        let end = self.enforce(observer);
+        let mut end = self.enforce(observer);
+        // After a long freeze, the signal of systemd's watchdog arrives together with the expiry.
+        let is_lost = matches!(due(clock::now(), &self.read_page(), self.incarnation), Step::Kill | Step::SelfFence);
+        if is_lost && matches!(end, StopReason::Signalled { .. }) {
+            end = self.kill_group(observer);
+        }
         self.gate_file.close();
         end
     }

@@ -136,6 +136,7 @@ fn prove_stopped(args: &Args, how: GateExit, refused: bool) -> Result<Exit, Fail
     let deadline = page.zip(table).map(|(term, table)| term.sent.plus(table.holder_validity()));
     // A kill takes milliseconds, so it is always tried before a reboot, even after the deadline.
     let kill_deadline = clock::now().plus(table.map_or(Duration::from_secs(1), Timetable::step));
+    let after_freeze = page.and_then(|term| crate::guard::deadline_after_freeze(&term, clock::now()));
     let mut killed = false;
     close(group);
     loop {
@@ -147,7 +148,7 @@ fn prove_stopped(args: &Args, how: GateExit, refused: bool) -> Result<Exit, Fail
         if !slice.populated() && left.is_empty() {
             break;
         }
-        let now = clock::now();
+        let (now, kill_deadline) = (clock::now(), after_freeze.filter(|_| left.is_empty()).unwrap_or(kill_deadline));
         if now.any_past(kill_deadline) && deadline.is_none_or(|deadline| now.any_past(deadline)) {
             let message = format!("{group}: the lease expired and the group cannot be stopped; rebooting now");
             // Do not wait for the journal, which may be blocked on the same disk.

@@ -194,7 +194,7 @@ fn gate(names: &UnitNames, origin: ConfigSource) -> String {
          \n\
          [Service]\nX-RestartIfChanged=false\nX-StopIfChanged=false\nType=notify\nNotifyAccess=exec\nRestart=no\nSlice=hotspare.slice\n\
          ExecStart={program}{fallback}{addresses}\nExecStopPost={program}{addresses} --act prove\n\
-         TimeoutStartSec=180\nTimeoutStopSec=30\nWatchdogSec={watchdog}\nWatchdogSignal=SIGKILL\nKillSignal=SIGINT\nLimitCORE=0\n\
+         TimeoutStartSec=180\nTimeoutStopSec=30\nWatchdogSec={watchdog}\nWatchdogSignal=SIGTERM\nTimeoutAbortSec=1\nKillSignal=SIGINT\nLimitCORE=0\n\
          LimitMEMLOCK=infinity\nOOMScoreAdjust=-1000\nRuntimeDirectory=hotspare-gate\nRuntimeDirectoryPreserve=yes\n\
          RuntimeDirectoryMode=0755\nUMask=0022\nCapabilityBoundingSet=CAP_NET_ADMIN CAP_SYS_BOOT CAP_KILL CAP_IPC_LOCK CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH\n\
          NoNewPrivileges=yes\n{SANDBOX}",
