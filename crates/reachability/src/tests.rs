@@ -71,9 +71,14 @@ struct Cluster {
 
 impl Cluster {
     fn start(switch: Switch) -> Cluster {
+        Cluster::with_address(switch, |_| {})
+    }
+
+    fn with_address(switch: Switch, change: impl FnOnce(&mut Address)) -> Cluster {
         let mut config = Config::parse("three-node.kdl", include_str!("../../../kdl-examples/three-node.kdl")).unwrap();
         config.groups[0].addresses.truncate(1);
         config.groups[0].addresses[0].net = IpNetwork::new(ip(FLOATING), 24).unwrap();
+        change(&mut config.groups[0].addresses[0]);
         let switch = Rc::new(RefCell::new(Switch { owner: Some(ALPHA), ..switch }));
         let mut monitors = [ALPHA, BETA, WITNESS].map(|host| {
             let port = Port { host, switch: switch.clone(), replies: Vec::new() };
@@ -219,4 +224,23 @@ fn an_outage_includes_the_detection_time_of_a_failed_probe() {
     cluster.monitors[ALPHA].set_role(cluster.now, Role::Observer);
     cluster.run(1);
     assert!(cluster.monitors[BETA].last_served().unwrap().1.abs_diff(fault) <= INTERVAL);
+}
+
+#[test]
+fn an_attached_host_address_is_checked_from_other_subnets() {
+    let start = |attach: Option<hotspare_config::Attach>| {
+        let net = "198.18.0.7/32".parse().unwrap();
+        Cluster::with_address(Switch::default(), |address| (address.net, address.attach) = (net, attach))
+    };
+    assert_eq!(start(None).reachable(), [None; 3]);
+    let mut cluster = start(Some(hotspare_config::Attach { command: Vec::new(), interval: INTERVAL, timeout: INTERVAL }));
+    assert_eq!(cluster.reachable(), [Some(true); 3]);
+    cluster.switch.borrow_mut().owner = None; // The provider delivers it elsewhere, which is no node's fault.
+    cluster.run(10);
+    assert_eq!((cluster.reachable(), cluster.ever_isolated), ([Some(false); 3], [false; 3]));
+    cluster.switch.borrow_mut().owner = Some(ALPHA);
+    cluster.run(3);
+    assert_eq!(cluster.reachable(), [Some(true); 3]);
+    cluster.run_with_dead_ports(&[ALPHA], 10);
+    assert_eq!(cluster.ever_isolated, [true, false, false]);
 }
