@@ -38,5 +38,6 @@ in
     };
     settings.nfsdcld.storagedir = "/srv/nfs/clients";
   };
+  systemd.services.nfsdcld.partOf = [ "nfs-server.service" ];
   systemd.tmpfiles.rules = [ "d /srv/nfs/export 0755 nobody" ];
 }

@@ -20,7 +20,7 @@ WORKLOAD = Workload(
     request=_lock_holder.REQUEST,
     stored=_lock_holder.stored("/mnt/orders"),
     client_delay=_lock_holder.CLIENT_DELAY,
-    processes=r"\[nfsd\]",
+    processes=r"\[nfsd\]|/usr/sbin/nfsdcld",
     crash="systemctl kill --signal=KILL nfs-mountd",  # the server's kernel threads ignore signals
     kernels=(*CANDIDATES, "client"),
     after_guide=lambda testbed: _lock_holder.start(testbed, "/mnt/orders"),
