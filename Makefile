@@ -1,5 +1,5 @@
 # `make demo` and `make test` need only a Debian machine with root and Rust; each installs what it lacks.
-.PHONY: labtools vmtools nixtools help demo test unit nix sim simvolume faults mutants fuzz model torture torturedisk lab matrix matrix-slice vm bench benchvolume check fix build install uninstall deb tools
+.PHONY: labtools vmtools nixtools help demo test unit nix sim simvolume faults mutants fuzz model torture torturedisk torturedb lab matrix matrix-slice vm bench benchvolume benchpatroni benchpgbench check fix build install uninstall deb tools
 SHELL := /bin/bash
 PREFIX ?= /usr
 SIM_BUILD = sim
@@ -44,10 +44,16 @@ torture: labtools  ## Inject random faults into a container cluster: MINUTES=30 
 	vm-tests/run --torture $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED))
 torturedisk: vmtools ## Inject power failures and disk restores under random writes: MINUTES=60 SEED=7
 	MINUTES=$(or $(MINUTES),60) SEED=$(SEED) FAULT=$(FAULT) vm-tests/run vm-torture
+torturedb: vmtools ## Inject random faults into replicated databases in virtual machines: MINUTES=30 SEED=7 NAME=mariadb
+	MINUTES=$(or $(MINUTES),30) SEED=$(SEED) vm-tests/run $(patsubst %,vm-%-random,$(or $(NAME),postgresql mariadb valkey))
 bench: labtools  ## Compare failover times with keepalived on an idle machine: RUNS=20
 	vm-tests/run --bench --runs $(or $(RUNS),20)
 benchvolume: vmtools ## Compare volume throughput with QEMU's storage daemon and DRBD 8.4
 	vm-tests/run bench-volume-host bench-resync bench-volume
+benchpatroni: labtools ## Compare PostgreSQL failover with Patroni on an idle machine: RUNS=5
+	SAMPLES=$(RUNS) vm-tests/run bench-patroni
+benchpgbench: labtools ## Compare pgbench with plain synchronous replication on an idle machine: RUNS=5 TIME=30
+	SAMPLES=$(RUNS) TIME=$(TIME) vm-tests/run bench-pgbench
 model:   ## Model-check the lease and in-sync protocols
 	cargo run -q --profile sim -p hotspare-model --example hotspare-model
 vm: vmtools ## Run scenarios in virtual machines: NAME=vm-database RUNS=20; KERNEL=release emulates Debian's kernel

@@ -56,6 +56,8 @@ in
       optional
         (types.enum [
           "postgresql"
+          "mariadb"
+          "valkey"
         ])
         "Adapter that clones, promotes and repairs the service. Without one, the group's own services must do that.";
     first = optional hostName "Node that has the data when the group starts for the first time. The others clone it.";

@@ -8,6 +8,18 @@ let
   kdl = config: config.services.hotspare.configText;
   unit = name: config: config.system.build.units.${name}.text;
 
+  withAdapter =
+    adapter:
+    withOptions {
+      groups.db = {
+        candidates = [ "alpha" ];
+        replica = {
+          inherit adapter;
+          service = "db.service";
+          mode = "strict";
+        };
+      };
+    };
   addedVolume =
     port:
     withGroup {
@@ -190,6 +202,14 @@ in
           };
         })
       );
+  "a replica's options are rendered" =
+    contains ''replica "db.service" adapter="valkey" mode="strict"'' (kdl (withAdapter "valkey"));
+  "PostgreSQL admits the replication accounts" =
+    contains "+hotspare 192.0.2.1/32 scram-sha-256" (withAdapter "postgresql")
+    .services.postgresql.authentication;
+  "MariaDB reads the adapter's options" =
+    contains "-my.cnf\n!includedir /etc/my.cnf.d\n" (withAdapter "mariadb")
+    .services.mysql.configFile.text;
   "settings are appended" = contains ''voters "alpha"'' (
     kdl (withOptions {
       settings = [

@@ -1,7 +1,9 @@
 //! The interface between the replication rules and one kind of database.
 
 use crate::cluster::{Cluster, Peer};
+use crate::mariadb::Mariadb;
 use crate::postgresql::Postgresql;
+use crate::valkey::Valkey;
 use crate::{Result, error};
 use hotspare_local::replica::{Inspection, ReplicaRecord};
 
@@ -26,6 +28,8 @@ pub struct Observation {
     pub backlog: bool,
     /// Identifies the connection on which the database is receiving the primary's log.
     pub stream: Option<String>,
+    /// Why the database cannot apply the log that it has received.
+    pub damage: Option<String>,
 }
 
 impl Observation {
@@ -44,6 +48,9 @@ pub struct Connection {
     /// The log position that it has stored durably.
     pub stored: u64,
     pub applied: u64,
+    pub lag_bytes: u64,
+    /// The latest stamp that it has stored durably, from an adapter that cannot tell the log position of a stamp.
+    pub stamp: Option<u64>,
 }
 
 /// The standbys as the primary sees them.
@@ -79,13 +86,18 @@ pub trait Adapter {
 
     /// Removes whatever keeps the database from applying the log that it has received.
     fn resume_apply(&mut self) -> Result<()>;
+    /// Applies all received log, unless the promotion does that. Returns false while that is in progress.
+    fn drain(&mut self) -> Result<bool> {
+        Ok(true)
+    }
     /// Makes the database writable once it has applied everything. Returns false while that is in progress.
     fn promote(&mut self, wait: &Wait) -> Result<bool>;
     /// Lets the other candidates connect for replication.
     fn admit(&mut self, cluster: &Cluster) -> Result<()>;
     /// Changes what writes wait for, and returns when every later write obeys the change.
     fn set_wait(&mut self, wait: &Wait) -> Result<()>;
-    /// Stores a stamp without waiting for standbys. Returns a log position that covers it and all earlier writes.
+    /// Stores a stamp without waiting for standbys. Returns a log position that covers it and all earlier writes,
+    /// unless the adapter reports [`Connection::stamp`].
     fn write_stamp(&mut self, stamp: &Stamp) -> Result<u64>;
     /// Returns the state of the standbys. Fails if writes no longer wait as [`Adapter::set_wait`] arranged.
     fn replication(&mut self, cluster: &Cluster) -> Result<Replication>;
@@ -96,15 +108,22 @@ pub trait Adapter {
     fn probe(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()>;
     /// Replicates from `primary`. It is called repeatedly, also while the server is starting.
     fn follow(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()>;
+    fn can_rewind(&self) -> bool {
+        false
+    }
     /// Discards the writes that `primary` does not have, while the server is stopped.
-    fn rewind(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()>;
+    fn rewind(&mut self, _cluster: &Cluster, _primary: &Peer) -> Result<()> {
+        Err(error("this database cannot be rewound"))
+    }
     /// Replaces the data with a copy of the primary's, while the server is stopped. The old data is kept.
     fn clone_from(&mut self, cluster: &Cluster, primary: &Peer, progress: &mut dyn FnMut(u8)) -> Result<()>;
 }
 
 /// Returns the adapter for a unit, judging by its name.
 pub fn detect(unit: &str) -> Result<&'static str> {
-    hotspare_config::ADAPTERS.iter().copied().find(|name| unit.starts_with(name)).ok_or_else(|| {
+    let names = hotspare_config::ADAPTERS.iter().map(|name| (*name, *name));
+    let mut prefixes = names.chain([("mysql", "mariadb"), ("redis", "valkey")]);
+    prefixes.find_map(|(prefix, name)| unit.starts_with(prefix).then_some(name)).ok_or_else(|| {
         let known = hotspare_config::ADAPTERS.join(", ");
         error(format!("there is no adapter for {unit} (adapters: {known})\nUse --unit with --data for other services."))
     })
@@ -113,6 +132,8 @@ pub fn detect(unit: &str) -> Result<&'static str> {
 pub fn open(name: &str, unit: &str) -> Result<Box<dyn Adapter>> {
     match name {
         "postgresql" => Ok(Box::new(Postgresql::open(unit)?)),
+        "mariadb" => Ok(Box::new(Mariadb::open(unit)?)),
+        "valkey" => Ok(Box::new(Valkey::open(unit)?)),
         _ => Err(error(format!("unknown adapter \"{name}\"\nUpgrade hotspare-database."))),
     }
 }
@@ -131,6 +152,7 @@ mod tests {
             applied: 0,
             backlog: false,
             stream: None,
+            damage: None,
         };
         assert!(with(Some(("ab", 7))).has_stamp(&record) && with(Some(("ab", 8))).has_stamp(&record));
         assert!(!with(Some(("ab", 6))).has_stamp(&record), "restored");

@@ -9,11 +9,16 @@ extern crate hotspare_daemon;
 mod adapter;
 mod args;
 mod cluster;
+mod data_directory;
+mod mariadb;
 mod postgresql;
 mod primary;
 mod process;
+mod session;
 mod standby;
 mod unit;
+mod valkey;
+mod watcher;
 
 use args::{Args, Command};
 use cluster::Cluster;
@@ -57,7 +62,10 @@ fn execute(command: Command) -> Result<()> {
             Ok(())
         }
         Command::Inspect { unit } => {
-            let name = adapter::detect(&unit)?;
+            let (name, id) = (adapter::detect(&unit)?, Unit(unit.clone()).property("Id")?);
+            if id != unit {
+                return Err(error(format!("{unit} is an alias; use --database {id}")));
+            }
             let inspection = adapter::open(name, &unit)?.inspect()?;
             let inspection = hotspare_local::replica::Inspection { adapter: name.into(), ..inspection };
             say!("{}", serde_json::to_string(&inspection).expect("serialization cannot fail"));

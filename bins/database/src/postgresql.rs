@@ -7,15 +7,14 @@ mod conf;
 mod inspect;
 mod instance;
 mod repair;
-mod session;
 mod wait;
 
 use crate::adapter::{Adapter, Connection, Observation, Replication, Stamp, Wait};
 use crate::cluster::{Cluster, Peer};
+use crate::session::Session;
 use crate::{Result, error};
 use hotspare_local::replica::Inspection;
 use instance::Instance;
-use session::Session;
 use std::net::IpAddr;
 
 /// The settings for every start. No commit is acknowledged until the adapter says otherwise, even after a manual
@@ -73,7 +72,7 @@ impl Postgresql {
     fn query(&mut self, sql: &str) -> Result<String> {
         let session = match &mut self.session {
             Some(session) => session,
-            None => self.session.insert(Session::open(self.instance.local_psql("hotspare")?)?),
+            None => self.session.insert(Session::open(self.instance.local_psql("hotspare")?, "\\echo {}")?),
         };
         session.query(sql).inspect_err(|_| (self.session, self.confirmed) = (None, None))
     }
@@ -85,19 +84,21 @@ impl Postgresql {
 
 impl Adapter for Postgresql {
     fn prepare_start(&mut self) -> Result<()> {
-        repair::ensure_whole(&self.instance)?;
+        self.instance.directory().ensure_whole()?;
         let [origin, signal] = [ORIGIN, "standby.signal"].map(|name| self.instance.data.join(name));
         if !origin.exists() {
-            self.instance.write(&origin, if signal.exists() { REPLICATED } else { STANDALONE })?;
+            self.instance.owner.write(&origin, if signal.exists() { REPLICATED } else { STANDALONE })?;
         }
-        self.instance.write(&signal, "")?;
+        self.instance.owner.write(&signal, "")?;
         self.instance.configure(&START_SETTINGS.map(|(name, value)| (name, Some(value)))).map(drop)
     }
 
     fn release(&mut self) -> Result<()> {
-        repair::ensure_whole(&self.instance)?;
+        self.instance.directory().ensure_whole()?;
         self.instance.configure(&START_SETTINGS.map(|(name, _)| (name, None)))?;
-        ["standby.signal", ORIGIN].iter().try_for_each(|name| self.instance.remove(&self.instance.data.join(name)))
+        ["standby.signal", ORIGIN]
+            .iter()
+            .try_for_each(|name| self.instance.owner.remove(&self.instance.data.join(name)))
     }
 
     fn inspect(&mut self) -> Result<Inspection> {
@@ -124,6 +125,7 @@ impl Adapter for Postgresql {
             stamp,
             applied: number(applied)?,
             backlog: backlog == "t",
+            damage: None,
             stream: Some(stream.to_owned()).filter(|pid| !pid.is_empty()),
         })
     }
@@ -150,7 +152,7 @@ impl Adapter for Postgresql {
     }
 
     fn admit(&mut self, cluster: &Cluster) -> Result<()> {
-        self.instance.write(&self.instance.data.join(ORIGIN), REPLICATED)?;
+        self.instance.owner.write(&self.instance.data.join(ORIGIN), REPLICATED)?;
         self.query(&format!(include_str!("postgresql/admit.sql"), accounts = array(cluster.accounts.clone())))?;
         // psql hashes the password, so the server never sees or logs it.
         for Peer { account, password, .. } in &cluster.peers {
@@ -195,7 +197,9 @@ impl Adapter for Postgresql {
             };
             let (node, [_, name, stored, applied]) = (peer.name.clone(), fields(row)?);
             if name == node {
-                replication.connections.push(Connection { node, stored: number(stored)?, applied: number(applied)? });
+                let (stored, applied) = (number(stored)?, number(applied)?);
+                let lag_bytes = replication.position.saturating_sub(applied);
+                replication.connections.push(Connection { node, stored, applied, lag_bytes, stamp: None });
             } else if name.is_empty() {
                 replication.clones.push((node, number(applied)?.try_into().unwrap_or(100)));
             }
@@ -218,7 +222,7 @@ impl Adapter for Postgresql {
     }
 
     fn follow(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()> {
-        if self.instance.read(&self.instance.data.join(ORIGIN))? == STANDALONE {
+        if self.instance.owner.read(&self.instance.data.join(ORIGIN))? == STANDALONE {
             return Ok(());
         }
         let mut links = primary.links.clone();
@@ -231,6 +235,10 @@ impl Adapter for Postgresql {
             self.instance.reload();
         }
         Ok(())
+    }
+
+    fn can_rewind(&self) -> bool {
+        true
     }
 
     fn rewind(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()> {

@@ -137,7 +137,10 @@ impl Primary {
             if seen.applied != progress.0 {
                 progress = (seen.applied, Instant::now());
             }
-            if !recorded && seen.has_stamp(&self.record) {
+            if let Some(damage) = &seen.damage {
+                return Err(Interruption::Fatal(error(format!("cannot promote {}: {damage}", self.cluster.unit.0))));
+            }
+            if !recorded && self.adapter.drain()? && seen.has_stamp(&self.record) {
                 self.record(&[], self.record.stamp)?;
                 (recorded, progress.1) = (true, Instant::now());
             }
@@ -248,7 +251,7 @@ impl Primary {
                 (Some(_), _) => SyncState::CatchingUp,
                 (None, None) => SyncState::Disconnected,
             };
-            let lag_bytes = connection.map(|connection| replication.position.saturating_sub(connection.applied));
+            let lag_bytes = connection.map(|connection| connection.lag_bytes);
             PeerProgress { node: node.clone(), state, lag_bytes, clone_percent }
         };
         let peers = self.cluster.peers.iter().map(|peer| progress(&peer.name)).collect();

@@ -116,6 +116,10 @@ impl Standby<'_> {
             Some(primary) => self.replicate(primary, &record, seen),
             None => {
                 (self.stuck_since, self.obstacle) = (None, None);
+                // Without a primary, only the backlog can bring the stamp that makes this node eligible.
+                if !outside && record.quorum && seen.is_some_and(|seen| seen.backlog && !seen.has_stamp(&record)) {
+                    self.adapter.resume_apply()?;
+                }
                 Ok(())
             }
         }
@@ -123,6 +127,9 @@ impl Standby<'_> {
 
     /// Returns why the data must not be promoted.
     fn check_data(&mut self, seen: &Observation, record: &ReplicaRecord) -> Option<String> {
+        if seen.damage.is_some() {
+            return seen.damage.clone();
+        }
         let identity = Some((seen.instance.clone(), record.generation.clone()));
         if record.stamp > 0 && seen.has_stamp(record) {
             self.verified.clone_from(&identity);
@@ -181,10 +188,11 @@ impl Standby<'_> {
             return Ok(());
         }
         // Data without a stamp was never managed here, so it is set aside rather than rewound.
-        let rewind = !self.rewound && !abandoned && stamp.is_some();
+        let related = !abandoned && stamp.is_some();
+        let rewind = related && !self.rewound && self.adapter.can_rewind();
         let limit = match &seen {
             None if record.running => STARTUP_TIMEOUT,
-            Some(_) if self.rewound => CLONE_AFTER,
+            Some(_) if self.rewound || (related && !rewind) => CLONE_AFTER,
             _ => REWIND_AFTER,
         };
         if self.stuck_since.get_or_insert_with(Instant::now).elapsed() < limit || Instant::now() < self.next_repair.0 {

@@ -1,6 +1,7 @@
 //! Controls the database's systemd unit.
 
-use crate::{Result, process};
+use crate::process::{self, Owner};
+use crate::{Result, error};
 use std::process::Command;
 
 #[derive(Clone)]
@@ -13,6 +14,21 @@ impl Unit {
 
     pub fn property(&self, name: &str) -> Result<String> {
         self.systemctl(&["show", "--value", "-p", name])
+    }
+
+    /// Returns the words of `ExecStart=`.
+    pub fn command_line(&self) -> Result<Vec<String>> {
+        let start = self.property("ExecStart")?;
+        let line = start.split_once("argv[]=").and_then(|(_, rest)| rest.split(" ; ignore_errors=").next());
+        Ok(line.unwrap_or_default().split_whitespace().map(str::to_owned).collect())
+    }
+
+    /// Returns the user that the unit runs as.
+    pub fn owner(&self) -> Result<Owner> {
+        match self.property("User")?.as_str() {
+            "" => Err(error(format!("{} does not exist, or does not set User=", self.0))),
+            name => Owner::named(name),
+        }
     }
 
     pub fn state(&self) -> Result<String> {

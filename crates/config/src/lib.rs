@@ -38,7 +38,7 @@ pub use load::{LoadError, load, load_from, read_as_standard_kdl};
 pub use ports::keep_volume_ports;
 pub use problem::{Problem, Problems};
 pub use quantities::{parse_bytes, parse_duration};
-pub use replica::{ADAPTERS, Replica};
+pub use replica::{ADAPTERS, PAIR_ADAPTERS, Replica};
 pub use stack::{BindMount, LogicalVolume, Stack};
 pub use syntax::quoted;
 

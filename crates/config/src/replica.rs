@@ -8,7 +8,9 @@ use crate::{AbandonedGeneration, Group};
 use hotspare_core::copies::REPLICAS_MAX;
 
 /// The adapters of `hotspare-database`.
-pub const ADAPTERS: &[&str] = &["postgresql"];
+pub const ADAPTERS: &[&str] = &["postgresql", "mariadb", "valkey"];
+/// The adapters whose database accepts a confirmation from any replica, so that only one replica can be in sync.
+pub const PAIR_ADAPTERS: &[&str] = &["mariadb", "valkey"];
 
 /// A service that runs on every candidate, always starts read-only, and is killed when the lease ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,6 +89,10 @@ pub fn replica(group: &RawGroup, problems: &mut Vec<Problem>) -> Option<Replica>
         Some(name) if !ADAPTERS.contains(&name.value.as_str()) => {
             report(problems, name.span, format!("unknown adapter \"{}\"", name.value), suggest(&name.value, ADAPTERS));
         }
+        Some(name) if PAIR_ADAPTERS.contains(&name.value.as_str()) && group.candidates.len() > 2 => {
+            let message = format!("the {} adapter supports only two candidates", name.value);
+            report(problems, group.candidates[2].span, message, "list two candidates; other nodes can be witnesses");
+        }
         None if group.units.is_empty() => {
             let help = "add adapter=\"postgresql\", or a `unit` that promotes the service";
             report(problems, unit.span, format!("nothing promotes the replica \"{}\"", unit.value), help);
@@ -134,6 +140,16 @@ mod tests {
         assert!(group.has_data() && !group.is_lock() && group.replica.as_ref().unwrap().strict);
         assert_eq!(group.abandoned().map(|it| (it.generation, it.to.as_str())), Some((0xab, "beta")));
         assert_eq!(group.data_units(), ["cluster-demote.service", "cluster-promote.service"]);
+    }
+
+    #[test]
+    fn only_postgresql_supports_three_candidates() {
+        let text = EXAMPLE.replace("\"alpha\" \"beta\"", "\"alpha\" \"beta\" \"witness\"");
+        assert!(Config::parse("", &text).is_ok());
+        for adapter in super::PAIR_ADAPTERS {
+            let text = text.replace("adapter=\"postgresql\"", &format!("adapter=\"{adapter}\""));
+            assert!(Config::parse("", &text).unwrap_err().problems[0].message.contains("only two candidates"));
+        }
     }
 
     #[test]

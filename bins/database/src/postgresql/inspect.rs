@@ -4,7 +4,6 @@ use super::{Postgresql, conf, fields};
 use crate::Result;
 use hotspare_core::id::fnv1a;
 use hotspare_local::replica::Inspection;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 const VERSION_MIN: u32 = 15;
@@ -68,7 +67,7 @@ fn inspect_files(Postgresql { instance, .. }: &Postgresql, found: &mut Inspectio
     for name in EQUAL {
         found.settings.insert(name.into(), instance.setting(name)?);
     }
-    let rules = conf::client_rules(&instance.read(Path::new(&instance.setting("hba_file")?))?);
+    let rules = conf::client_rules(&instance.owner.read(Path::new(&instance.setting("hba_file")?))?);
     let digest = format!("{} rules with digest {:08x}", rules.len(), fnv1a(rules.join("\n").as_bytes()) >> 32);
     found.settings.insert("pg_hba.conf".into(), digest);
     for (name, unsuitable, good) in UNSUITABLE {
@@ -78,16 +77,6 @@ fn inspect_files(Postgresql { instance, .. }: &Postgresql, found: &mut Inspectio
             found.problems.push(format!("{name} is '{value}'; set it to '{good}' in {}", file.display()));
         }
     }
-    let (data, shown) = (&instance.data, instance.data.display());
-    let device = |path: &Path| std::fs::symlink_metadata(path).ok().map(|found| found.dev());
-    if data.is_symlink() || (data.exists() && device(data) != data.parent().and_then(device)) {
-        found.problems.push(format!(
-            "{shown} is a mount point or a link, so a clone cannot replace it; move the data into a subdirectory"
-        ));
-    }
-    let test = data.with_added_extension("hotspare-test");
-    if instance.write(&test, "").and_then(|()| instance.remove(&test)).is_err() {
-        found.problems.push(format!("postgres cannot create a clone next to {shown}; make it the owner of the parent"));
-    }
+    found.problems.extend(instance.directory().clone_problem());
     Ok(())
 }

@@ -2,16 +2,14 @@
 
 use super::conf;
 use crate::cluster::{Cluster, Peer, RUNTIME};
+use crate::data_directory::DataDirectory;
 use crate::process::{self, Owner};
 use crate::unit::Unit;
 use crate::{Result, error};
-use hotspare_daemon::atomic_file;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::cell::OnceCell;
-use std::io::ErrorKind;
 use std::net::IpAddr;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -52,6 +50,10 @@ impl Instance {
         Ok(instance)
     }
 
+    pub fn directory(&self) -> DataDirectory<'_> {
+        DataDirectory { path: &self.data, parent_owner: &self.owner, witness: "PG_VERSION" }
+    }
+
     pub fn program(&self, name: &str) -> Command {
         self.owner.command(&self.programs.join(name))
     }
@@ -63,7 +65,7 @@ impl Instance {
 
     /// Returns the lines of postmaster.pid.
     fn lock_file(&self) -> Result<Vec<String>> {
-        Ok(self.read(&self.data.join("postmaster.pid"))?.lines().map(str::to_owned).collect())
+        Ok(self.owner.read(&self.data.join("postmaster.pid"))?.lines().map(str::to_owned).collect())
     }
 
     /// Prepares psql for the local server's socket.
@@ -128,42 +130,19 @@ impl Instance {
         let path = PathBuf::from(self.setting("hba_file")?);
         let links = cluster.peers.iter().flat_map(|peer| peer.links.iter().copied());
         match self.edit(&path, |text| conf::with_replication_rules(text, links)) {
-            Err(_) if self.read(&path)?.contains("+hotspare") => Ok(false),
+            Err(_) if self.owner.read(&path)?.contains("+hotspare") => Ok(false),
             edited => edited,
         }
     }
 
     fn edit(&self, path: &Path, change: impl FnOnce(&str) -> String) -> Result<bool> {
-        let before = self.read(path)?;
+        let before = self.owner.read(path)?;
         let after = change(&before);
         if after != before {
-            self.write(path, &after)?;
+            self.owner.write(path, &after)?;
         }
         Ok(after != before)
     }
-
-    /// Reads a file; a missing one is empty.
-    pub fn read(&self, path: &Path) -> Result<String> {
-        self.owner.access(path, |path| unless_missing(std::fs::read_to_string(path)))
-    }
-
-    pub fn write(&self, path: &Path, text: &str) -> Result<()> {
-        self.owner.access(path, |path| {
-            let mode = std::fs::metadata(path).map_or(0o600, |found| found.mode() & 0o777);
-            atomic_file::write(path, text.as_bytes(), mode)
-        })
-    }
-
-    /// Removes a file or a directory tree, if it exists.
-    pub fn remove(&self, path: &Path) -> Result<()> {
-        let remove =
-            |path: &Path| if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) };
-        self.owner.access(path, |path| unless_missing(remove(path)))
-    }
-}
-
-fn unless_missing<T: Default>(result: std::io::Result<T>) -> std::io::Result<T> {
-    result.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(T::default()) } else { Err(error) })
 }
 
 /// Returns the data directory and the directory of the programs, from a unit's `Environment=`.

@@ -66,7 +66,10 @@ impl Members {
             return Some(Step::Drop { node, in_sync: self.in_sync.clone() });
         }
         if let Some((stamp, position)) = self.pending {
-            let has_it = |node: &String| stored(replication, node).is_some_and(|stored| stored >= position);
+            let has_it = |node: &String| {
+                let standby = replication.connections.iter().find(|standby| standby.node == *node);
+                standby.is_some_and(|standby| standby.stamp.map_or(standby.stored >= position, |has| has >= stamp))
+            };
             return self.awaited.iter().all(has_it).then(|| {
                 (self.pending, self.in_sync) = (None, self.awaited.clone());
                 Step::Record { stamp }
@@ -114,7 +117,13 @@ mod tests {
     const GRACE: Duration = Duration::from_millis(900);
 
     fn log(position: u64, standbys: &[(&str, u64)]) -> Replication {
-        let connection = |(node, at): &(&str, u64)| Connection { node: (*node).into(), stored: *at, applied: *at };
+        let connection = |(node, at): &(&str, u64)| Connection {
+            node: (*node).into(),
+            stored: *at,
+            applied: *at,
+            lag_bytes: 0,
+            stamp: None,
+        };
         Replication { position, connections: standbys.iter().map(connection).collect(), clones: Vec::new() }
     }
 
@@ -140,6 +149,17 @@ mod tests {
         members.stamped(6, 91, now);
         assert_eq!(members.next(&log(91, &[("beta", 30)]), now + GRACE * 3), Some(Step::Record { stamp: 6 }));
         assert_ne!(members.next(&log(91, &[("beta", 30)]), now + GRACE * 3), Some(Step::Add));
+    }
+
+    #[test]
+    fn a_reported_stamp_overrides_the_log_position() {
+        let now = Instant::now();
+        let (mut members, mut replication) = (with_beta(now), log(30, &[("beta", 30)]));
+        members.stamped(6, 20, now);
+        replication.connections[0].stamp = Some(5);
+        assert_eq!(members.next(&replication, now), None);
+        replication.connections[0].stamp = Some(6);
+        assert_eq!(members.next(&replication, now), Some(Step::Record { stamp: 6 }));
     }
 
     #[test]

@@ -63,6 +63,7 @@ let
       "keepalived"
       "mariadb"
       "tgt"
+      "valkey"
       "nixfmt-tree"
       "rustfmt"
     ] (name: fromDebian name name "")

@@ -2,7 +2,7 @@
 
 use super::{POLL_INTERVAL, START_TIMEOUT, SetupOptions, call_node, preflight_error};
 use crate::remote::{NodeReply, NodeRequest, call};
-use hotspare_config::{Config, PATH, quoted};
+use hotspare_config::{Config, PAIR_ADAPTERS, PATH, quoted};
 use hotspare_daemon::{Exit, Failure};
 use hotspare_local::ControlReply;
 use hotspare_local::replica::{Inspection, SyncState};
@@ -38,6 +38,10 @@ pub fn plan(
     }
     if !problems.is_empty() {
         return Err(preflight_error(&problems));
+    }
+    if found.len() > 2 && PAIR_ADAPTERS.contains(&found[0].1.adapter.as_str()) {
+        let why = format!("{unit} can replicate between only two nodes; name the others with --witness");
+        return Err(preflight_error(&[why]));
     }
     let (source, primary) = choose_source(unit, &found).map_err(|problems| preflight_error(&problems))?;
     candidates.sort_by_key(|name| name != source);

@@ -3,6 +3,7 @@
   config,
   lib,
   option,
+  pkgs,
   ...
 }:
 let
@@ -10,6 +11,14 @@ let
   inherit (config) services;
   enable = option types.bool false;
   settings = option (types.attrsOf types.anything) { };
+  list = option (types.listOf types.anything) [ ];
+  redisServer.options = {
+    inherit enable;
+    appendOnly = enable;
+    bind = option (types.nullOr types.str) "127.0.0.1";
+    port = option types.port 0;
+    requirePassFile = option (types.nullOr types.path) null;
+  };
 
   service = name: user: id: {
     systemd.services.${name} = {
@@ -38,6 +47,14 @@ in
     services.mysql = {
       inherit enable;
       package = lib.mkOption { type = types.package; };
+      configFile = option types.path (pkgs.writeText "my.cnf" "[mysqld]\n");
+      ensureDatabases = list;
+      ensureUsers = list;
+      initialDatabases = list;
+    };
+    services.redis = {
+      package = lib.mkOption { type = types.package; };
+      servers = option (types.attrsOf (types.submodule redisServer)) { };
     };
     services.nats = {
       inherit enable settings;
@@ -58,6 +75,11 @@ in
     (mkIf services.bind.enable (service "bind" "named" null))
     (mkIf services.haproxy.enable (service "haproxy" "haproxy" null))
     (mkIf services.mysql.enable (service "mysql" "mysql" 84))
+    {
+      systemd.services = lib.mapAttrs' (
+        name: _: lib.nameValuePair "redis-${name}" { serviceConfig.ExecStart = "redis-server"; }
+      ) (lib.filterAttrs (_: server: server.enable) services.redis.servers);
+    }
     (mkIf services.nats.enable (service "nats" "nats" null))
     (mkIf services.samba.enable {
       systemd.targets.samba = {

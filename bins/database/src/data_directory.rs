@@ -1,0 +1,93 @@
+//! Repairs or replaces a data directory so that half-repaired data never starts and old data is kept (U8).
+
+use crate::process::{self, Owner};
+use crate::{Result, error};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+pub struct DataDirectory<'a> {
+    pub path: &'a Path,
+    /// The user that creates and renames entries next to the directory.
+    pub parent_owner: &'a Owner,
+    /// An entry that every database has.
+    pub witness: &'static str,
+}
+
+impl DataDirectory<'_> {
+    fn sibling(&self, suffix: &str) -> PathBuf {
+        self.path.with_added_extension(format!("hotspare-{suffix}"))
+    }
+
+    pub fn has_database(&self) -> bool {
+        self.path.join(self.witness).exists()
+    }
+
+    /// Fails if the directory is empty or a repair did not finish.
+    pub fn ensure_whole(&self) -> Result<()> {
+        let cause = match (self.sibling("incomplete").exists(), self.has_database()) {
+            (true, _) => "is inconsistent, because a repair was interrupted",
+            (false, false) => "contains no database",
+            (false, true) => return Ok(()),
+        };
+        Err(error(format!("{} {cause}\nIt will be cloned when another node is primary.", self.path.display())))
+    }
+
+    /// Runs `repair`. Unless it succeeds, the directory remains marked as inconsistent.
+    pub fn change(&self, repair: impl FnOnce() -> Result<()>) -> Result<()> {
+        let (marker, parent) = (self.sibling("incomplete"), self.path.parent().unwrap_or(self.path));
+        self.parent_owner.write(&marker, "")?;
+        repair()?;
+        self.parent_owner.sync(parent)?;
+        self.parent_owner.remove(&marker)?;
+        self.parent_owner.sync(parent)
+    }
+
+    /// Returns the path for a new clone, and removes an interrupted one.
+    pub fn clone_path(&self) -> Result<PathBuf> {
+        let fresh = self.sibling("clone");
+        self.parent_owner.remove(&fresh).map(|()| fresh)
+    }
+
+    /// Moves the data aside, and a complete clone into its place.
+    pub fn replace_with_clone(&self) -> Result<()> {
+        let owner = self.parent_owner;
+        self.change(|| {
+            if self.has_database() {
+                let old = place_for_old_data(owner, |name| self.sibling(name))?;
+                rename(owner, self.path, &old)?;
+            } else {
+                owner.remove(self.path)?;
+            }
+            owner.access(&self.sibling("clone"), |fresh| std::fs::rename(fresh, self.path))
+        })
+    }
+
+    /// Returns why a clone could not replace the directory.
+    pub fn clone_problem(&self) -> Option<String> {
+        let (path, shown) = (self.path, self.path.display());
+        let device = |path: &Path| std::fs::symlink_metadata(path).ok().map(|found| found.dev());
+        if path.is_symlink() || (path.exists() && device(path) != path.parent().and_then(device)) {
+            return Some(format!(
+                "{shown} is a mount point or a link, so a clone cannot replace it; move the data into a subdirectory"
+            ));
+        }
+        let test = self.sibling("test");
+        self.parent_owner.write(&test, "").and_then(|()| self.parent_owner.remove(&test)).err().map(|_| {
+            format!("a clone cannot be created next to {shown}; make the database's user the owner of the parent")
+        })
+    }
+}
+
+/// Frees and returns the path for data that is being replaced. The data from before the first clone may exist nowhere
+/// else, so it is never removed.
+pub fn place_for_old_data(owner: &Owner, path: impl Fn(&str) -> PathBuf) -> Result<PathBuf> {
+    let old = path(if path("original").exists() { "old" } else { "original" });
+    owner.remove(&old)?;
+    eprintln!("keeping the previous data in {}", old.display());
+    Ok(old)
+}
+
+/// Renames with mv, which copies a directory that cannot be renamed, as on overlayfs.
+pub fn rename(owner: &Owner, from: &Path, to: &Path) -> Result<()> {
+    process::output(owner.command(Path::new("mv")).arg("-T").args([from, to])).map(drop)
+}

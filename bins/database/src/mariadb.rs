@@ -1,0 +1,393 @@
+//! The adapter for MariaDB, with semi-synchronous replication between two candidates.
+//!
+//! While commits wait, every statement that writes or locks the binary log waits too. The adapter therefore keeps its
+//! own statements out of that log, except for the stamps that a standby must confirm, which have their own session.
+
+mod binlog;
+mod client;
+mod clone;
+mod gtid;
+mod inspect;
+mod instance;
+mod pipe;
+mod saved;
+mod standby_state;
+
+use crate::adapter::{Adapter, Observation, Replication, Stamp, Wait};
+use crate::cluster::{Cluster, Peer};
+use crate::watcher::Watcher;
+use crate::{Result, error};
+use client::{CREATE_STAMP_TABLE, Client, SELECT_STAMP, Values};
+use gtid::Position;
+use hotspare_daemon::Exit;
+use hotspare_local::replica::Inspection;
+use instance::{Instance, password};
+use std::net::IpAddr;
+use std::time::{Duration, Instant};
+
+const LOCAL_TIMEOUT: Duration = Duration::from_secs(20);
+const REMOTE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long the replication threads get to connect before they are started again.
+const CONNECT_INTERVAL: Duration = Duration::from_secs(2);
+/// The primary's log does not contain the standby's position.
+const ER_MASTER_FATAL_ERROR_READING_BINLOG: u64 = 1236;
+/// The file in the data directory that holds the [`Origin`].
+const ORIGIN: &str = "hotspare.origin";
+
+/// Where the latest transactions in the data directory came from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    /// It has never been part of this replication. MariaDB would apply the primary's log to the unrelated data.
+    Standalone,
+    Standby,
+    Primary,
+}
+
+impl Origin {
+    fn as_str(self) -> &'static str {
+        match self {
+            Origin::Standalone => "standalone\n",
+            Origin::Standby => "standby\n",
+            Origin::Primary => "primary\n",
+        }
+    }
+}
+
+/// The state that exists only while this process manages the primary.
+struct Serving {
+    wait: Wait,
+    standby: Option<Watcher<Values>>,
+    /// The session for replicated stamps, and how many of them have not been acknowledged.
+    stamps: (Client, usize),
+}
+
+pub struct Mariadb {
+    instance: Instance,
+    client: Option<Client>,
+    /// Counts the local sessions. A session never outlives its server.
+    sessions: u64,
+    serving: Option<Serving>,
+    /// The session in which the peer's account was last set up.
+    admitted: Option<u64>,
+    /// When the replication threads were last started, or could not be.
+    connected_at: Option<Instant>,
+}
+
+/// Returns the last transactions that the server has applied, as a primary or as a standby.
+fn applied(state: &Values) -> Position {
+    Position::parse(state.text("applied"))
+}
+
+/// Returns whether the relay log has complete transactions that are not applied.
+fn has_relay_backlog(state: &Values) -> bool {
+    !applied(state).covers(&Position::parse(state.text("Gtid_IO_Pos")))
+}
+
+impl Mariadb {
+    pub fn open(unit: &str) -> Result<Mariadb> {
+        let instance = Instance::locate(unit)?;
+        Ok(Mariadb { instance, client: None, sessions: 0, serving: None, admitted: None, connected_at: None })
+    }
+
+    /// Runs SQL in the local server without replicating it. An error ends the session.
+    fn query(&mut self, sql: &str) -> Result<Values> {
+        let client = match &mut self.client {
+            Some(client) => client,
+            None => {
+                self.sessions += 1;
+                self.client.insert(Client::open(self.instance.admin_client(), LOCAL_TIMEOUT)?)
+            }
+        };
+        client.query(sql).inspect_err(|_| (self.client, self.serving) = (None, None))
+    }
+
+    fn state(&mut self) -> Result<Values> {
+        self.query(
+            "SHOW SLAVE STATUS; \
+             SELECT CONCAT(@@gtid_slave_pos, ',', @@gtid_binlog_pos) AS applied, @@gtid_binlog_pos AS logged, \
+             @@read_only AS read_only, @@max_allowed_packet AS packet;",
+        )
+    }
+
+    fn origin(&self) -> Result<Origin> {
+        let text = self.instance.owner.read(&self.instance.data.join(ORIGIN))?;
+        Ok([Origin::Standby, Origin::Primary].into_iter().find(|it| it.as_str() == text).unwrap_or(Origin::Standalone))
+    }
+
+    fn set_origin(&self, origin: Origin) -> Result<()> {
+        self.instance.owner.write(&self.instance.data.join(ORIGIN), origin.as_str())
+    }
+
+    fn serving(&mut self) -> Result<&mut Serving> {
+        self.serving.as_mut().ok_or_else(|| error("the connection to MariaDB was lost"))
+    }
+
+    fn request_wait(&mut self, wait: &Wait) -> Result<()> {
+        self.query(&format!("SET GLOBAL rpl_semi_sync_master_enabled = {};", u8::from(*wait != Wait::None))).map(drop)
+    }
+
+    /// Applies the received transactions that the SQL thread will not. Returns false if it still has work to do.
+    fn apply_received(&mut self) -> Result<bool> {
+        // Both of the adapter's services can get here.
+        let lock = std::fs::File::open(&self.instance.data).and_then(|data| data.lock().map(|()| data));
+        let _lock = lock.map_err(Exit::IoErr.context("cannot lock the data directory"))?;
+        let state = self.state()?;
+        if self.origin()? == Origin::Standby && has_relay_backlog(&state) {
+            if state.is_on("Slave_SQL_Running") {
+                return Ok(false);
+            }
+            saved::save_relay_logs(&self.instance)?;
+        }
+        if !saved::list(&self.instance)?.is_empty() {
+            self.query("SET GLOBAL max_allowed_packet = 1073741824;")?;
+            let replayed = saved::replay(&self.instance, applied(&state));
+            self.query(&format!("SET GLOBAL max_allowed_packet = {};", state.number("packet")))?;
+            replayed.and_then(|()| saved::discard(&self.instance))?;
+        }
+        Ok(true)
+    }
+
+    /// Returns a link on which `primary` is writable and has recorded itself alone. Its latest stamp shows that, because
+    /// only such a primary writes stamps that are not replicated. This node's logs are then no longer needed.
+    fn find_link(&self, cluster: &Cluster, primary: &Peer) -> Result<IpAddr> {
+        let (credentials, mut failure) = (self.instance.credentials(cluster, primary)?, error("it has no link"));
+        for link in &primary.links {
+            let mut client = Client::open(self.instance.remote("mariadb", &credentials, *link), REMOTE_TIMEOUT)?;
+            match client.query(&format!("SELECT @@read_only AS read_only; {SELECT_STAMP}")) {
+                Ok(state) if state.is_on("read_only") => return Err(error("it is not writable yet")),
+                Ok(state) if state.text("replicated") == "0" => return Ok(*link),
+                Ok(_) => return Err(error("it has not removed this node from the in-sync set yet")),
+                Err(refused) => failure = refused,
+            }
+        }
+        Err(failure)
+    }
+}
+
+impl Adapter for Mariadb {
+    fn prepare_start(&mut self) -> Result<()> {
+        let instance = &self.instance;
+        instance.directory().ensure_whole()?;
+        if !instance.data.join(ORIGIN).exists() {
+            if instance.data.join("master.info").exists() {
+                self.set_origin(Origin::Standby)?;
+            } else {
+                instance.import_binary_log()?;
+                self.set_origin(Origin::Standalone)?;
+            }
+        }
+        let origin = self.origin()?;
+        if origin == Origin::Standby {
+            saved::save_relay_logs(instance)?;
+        }
+        instance.configure(origin == Origin::Primary && saved::save_binary_log(instance)?)
+    }
+
+    fn release(&mut self) -> Result<()> {
+        self.instance.directory().ensure_whole()?;
+        if !saved::list(&self.instance)?.is_empty() {
+            self.instance.unit.start()?;
+            self.apply_received()?;
+            self.instance.unit.stop()?;
+        }
+        let (path, instance) = (Instance::option_file()?, &self.instance);
+        crate::process::Owner::of_parent(&path)?.remove(&path)?;
+        let files = [ORIGIN, "master.info", "relay-log.info", "hotspare-bin.index", "hotspare-bin.state"];
+        let files = files.map(|name| instance.data.join(name));
+        files.iter().chain(&instance.logs(instance::BINARY_LOG)?).try_for_each(|file| instance.owner.remove(file))
+    }
+
+    fn inspect(&mut self) -> Result<Inspection> {
+        inspect::inspect(self)
+    }
+
+    fn observe(&mut self) -> Result<Observation> {
+        if self.client.is_none() {
+            self.query(CREATE_STAMP_TABLE)?;
+        }
+        let (stamp, state) = (self.query(SELECT_STAMP)?.stamp(), self.state()?);
+        let follows = self.origin()? == Origin::Standby;
+        let damage = (follows && state.number("Last_SQL_Errno") != 0)
+            .then(|| format!("it cannot apply its log (MariaDB error {})", state.text("Last_SQL_Errno")));
+        let streams = follows && state.is_on("Slave_IO_Running") && damage.is_none();
+        Ok(Observation {
+            instance: self.sessions.to_string(),
+            writable: !state.is_on("read_only"),
+            stamp,
+            applied: applied(&state).count(),
+            backlog: (follows && has_relay_backlog(&state)) || !saved::list(&self.instance)?.is_empty(),
+            stream: streams.then(|| state.text("Master_Host").to_owned()),
+            damage,
+        })
+    }
+
+    /// Replays the saved logs, and ends the other sessions if one of them blocks the SQL thread.
+    fn resume_apply(&mut self) -> Result<()> {
+        if self.apply_received()? {
+            return Ok(());
+        }
+        let blockers = self.query(
+            "SELECT GROUP_CONCAT('KILL ', id, ';' SEPARATOR ' ') AS kills FROM information_schema.processlist \
+             WHERE user <> 'system user' AND id <> CONNECTION_ID() AND EXISTS (SELECT 1 FROM \
+             information_schema.processlist WHERE user = 'system user' AND state LIKE 'Waiting for%lock');",
+        )?;
+        self.query(blockers.text("kills")).map(drop)
+    }
+
+    /// The old primary's lease has ended, so every acknowledged commit has been received.
+    fn drain(&mut self) -> Result<bool> {
+        self.apply_received()
+    }
+
+    /// Stopping the receiving thread takes a second if the old primary is dead, so [`Adapter::admit`] does it later.
+    fn promote(&mut self, wait: &Wait) -> Result<bool> {
+        self.query("STOP SLAVE SQL_THREAD;")?;
+        self.set_origin(Origin::Primary)?;
+        self.request_wait(wait)?;
+        self.query("SET GLOBAL read_only = OFF;")?;
+        let mut stamps = Client::open(self.instance.admin_client(), LOCAL_TIMEOUT)?;
+        stamps.0.send("SET sql_log_bin = 1;");
+        self.serving = Some(Serving { wait: wait.clone(), standby: None, stamps: (stamps, 1) });
+        Ok(true)
+    }
+
+    fn admit(&mut self, cluster: &Cluster) -> Result<()> {
+        self.query("STOP SLAVE; RESET SLAVE ALL;")?;
+        self.maintain(cluster)?;
+        let standby = cluster.peers.first().map(|peer| standby_state::watch(&self.instance, cluster, peer));
+        self.serving()?.standby = standby.transpose()?;
+        Ok(())
+    }
+
+    fn set_wait(&mut self, wait: &Wait) -> Result<()> {
+        self.request_wait(wait)?;
+        self.serving()?.wait = wait.clone();
+        Ok(())
+    }
+
+    fn write_stamp(&mut self, Stamp { generation, number }: &Stamp) -> Result<u64> {
+        let write =
+            |replicated| format!("REPLACE mysql.hotspare_stamp VALUES ({replicated}, '{generation}', {number});");
+        if let Serving { wait: Wait::All(_), stamps: (client, unacknowledged), .. } = self.serving()? {
+            client.0.send(&write(true));
+            *unacknowledged += 1;
+        } else {
+            // Only the first stamp of a generation deletes, because a waiting stamp holds the lock on the other row.
+            let abandoned = self.query(SELECT_STAMP)?.stamp().is_some_and(|stamp| stamp.generation != *generation);
+            let delete = if abandoned { "DELETE FROM mysql.hotspare_stamp;" } else { "" };
+            self.query(&format!("BEGIN; {delete} {} COMMIT;", write(false)))?;
+        }
+        Ok(applied(&self.state()?).count())
+    }
+
+    fn replication(&mut self, _: &Cluster) -> Result<Replication> {
+        let state = self.query(&format!(
+            "SELECT CONCAT(@@gtid_slave_pos, ',', @@gtid_binlog_pos) AS applied, @@server_id AS id, \
+             @@read_only AS read_only, @@rpl_semi_sync_master_timeout > 1e11 AND @@rpl_semi_sync_master_wait_no_slave \
+             AND @@rpl_semi_sync_master_wait_point = 'AFTER_SYNC' AS patient; {SELECT_STAMP} \
+             SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_master_%'; SHOW GLOBAL STATUS LIKE 'Binlog_snapshot_%';"
+        ))?;
+        let Some(Serving { wait, standby, stamps: (client, unacknowledged) }) = &mut self.serving else {
+            return Err(error("the connection to MariaDB was lost"));
+        };
+        let waits = state.is_on("Rpl_semi_sync_master_status");
+        if waits != (*wait != Wait::None) || !state.is_on("patient") || state.is_on("read_only") {
+            return Err(error("another program has changed read_only or the semi-synchronous settings"));
+        }
+        *unacknowledged -= client.0.completed()?;
+        let mut replication = Replication { position: applied(&state).count(), ..Replication::default() };
+        let Some(standby) = standby else { return Ok(replication) };
+        let (node, answer) = (standby.node.clone(), standby.latest());
+        if let Some(answer) = answer {
+            let mut connection = standby_state::connection(&self.instance, &node, &state, &answer);
+            // A stamp counts only when it is visible here too, which `find_link` relies on.
+            if let Some(connection) = connection.as_mut().filter(|_| *unacknowledged > 0) {
+                connection.stamp = Some(0);
+            }
+            replication.connections.extend(connection);
+        } else {
+            let clone = self.query(&format!(
+                "SELECT SUBSTRING_INDEX(SUBSTRING(info, 8), ' ', 1) AS percent FROM information_schema.processlist \
+                 WHERE user LIKE 'hotspare%' AND info LIKE 'SELECT % AS {},%';",
+                clone::PROGRESS
+            ))?;
+            replication.clones.extend(clone.text("percent").parse().ok().map(|percent| (node, percent)));
+        }
+        Ok(replication)
+    }
+
+    /// Creates the peer's account. It can replicate, read the replication state, and dump the data.
+    fn maintain(&mut self, cluster: &Cluster) -> Result<()> {
+        if self.serving.is_none() && self.admitted == Some(self.sessions) {
+            return Ok(());
+        }
+        let mut accounts = Vec::new();
+        for peer in &cluster.peers {
+            for account in peer.links.iter().map(|link| format!("'{}'@'{link}'", peer.account)) {
+                self.query(&format!(
+                    "GRANT REPLICATION SLAVE, SLAVE MONITOR, BINLOG MONITOR, SELECT, SHOW VIEW, TRIGGER, EVENT \
+                     ON *.* TO {account} IDENTIFIED BY '{}';",
+                    password(peer)
+                ))?;
+                accounts.push(format!("\"{account}\""));
+            }
+        }
+        let stale = self.query(&format!(
+            "SELECT GROUP_CONCAT('DROP USER IF EXISTS ', name, ';' SEPARATOR ' ') AS drops FROM \
+             (SELECT CONCAT(QUOTE(user), '@', QUOTE(host)) AS name FROM mysql.global_priv \
+             WHERE user RLIKE '^hotspare_[0-9a-f]{{16}}$') AS own WHERE name NOT IN (''{});",
+            accounts.iter().map(|account| format!(", {account}")).collect::<String>()
+        ))?;
+        self.query(stale.text("drops"))?;
+        self.admitted = Some(self.sessions);
+        Ok(())
+    }
+
+    fn probe(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()> {
+        self.find_link(cluster, primary).map(drop)
+    }
+
+    fn follow(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()> {
+        let origin = self.origin()?;
+        let is_recent = self.connected_at.is_some_and(|at| at.elapsed() < CONNECT_INTERVAL);
+        if self.client.is_none() || origin == Origin::Standalone || is_recent {
+            return Ok(());
+        }
+        let state = self.state()?;
+        let streams = origin == Origin::Standby && state.is_on("Slave_IO_Running");
+        let diverged = state.number("Last_IO_Errno") == ER_MASTER_FATAL_ERROR_READING_BINLOG;
+        if (streams && state.is_on("Slave_SQL_Running")) || diverged || state.number("Last_SQL_Errno") != 0 {
+            return Ok(());
+        }
+        let Ok(link) = self.find_link(cluster, primary) else {
+            self.connected_at = Instant::now().checked_sub(CONNECT_INTERVAL * 3 / 4);
+            return Ok(());
+        };
+        self.query("STOP SLAVE; RESET SLAVE ALL;")?;
+        saved::discard(&self.instance)?;
+        self.set_origin(Origin::Standby)?;
+        let state = self.state()?;
+        let position = applied(&state);
+        // After a clone, this makes the server refuse replicas that need earlier transactions.
+        if state.text("logged").is_empty() && position.count() > 0 {
+            self.query(&format!("SET GLOBAL gtid_binlog_state = '{position}';"))?;
+        }
+        self.connected_at = Some(Instant::now());
+        self.query(&format!(
+            "SET GLOBAL gtid_slave_pos = '{position}'; \
+             CHANGE MASTER TO master_host = '{link}', master_port = {}, master_user = '{}', master_password = '{}', \
+             master_use_gtid = slave_pos, master_connect_retry = 1, master_heartbeat_period = 1, master_delay = 0; \
+             START SLAVE;",
+            self.instance.option("port"),
+            primary.account,
+            password(primary)
+        ))
+        .map(drop)
+    }
+
+    fn clone_from(&mut self, cluster: &Cluster, primary: &Peer, progress: &mut dyn FnMut(u8)) -> Result<()> {
+        self.client = None;
+        let link = self.find_link(cluster, primary)?;
+        clone::clone(&self.instance, &self.instance.credentials(cluster, primary)?, link, progress)
+    }
+}

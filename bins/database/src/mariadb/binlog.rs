@@ -1,0 +1,156 @@
+//! Extracts the complete transactions that a server has not applied from binary logs and relay logs.
+//!
+//! `mariadb-binlog` cannot do this: a relay log can end in a torn event, and a transaction can span several files.
+
+use super::gtid::{Gtid, Position};
+use std::io::{Error, Read, Result, Write};
+
+pub const MAGIC: &[u8] = b"\xfebin";
+const HEADER: usize = 19;
+
+const QUERY: u8 = 2;
+const STOP: u8 = 3;
+const ROTATE: u8 = 4;
+const FORMAT: u8 = 15;
+const XID: u8 = 16;
+const XA_PREPARE: u8 = 38;
+const CHECKPOINT: u8 = 161;
+const GTID: u8 = 162;
+const GTID_LIST: u8 = 163;
+const ENCRYPTION: u8 = 164;
+const QUERY_COMPRESSED: u8 = 165;
+
+/// Returns whether a binary log was left open by a crash.
+pub fn is_in_use(mut log: impl Read) -> bool {
+    let mut start = [0; MAGIC.len() + HEADER];
+    log.read_exact(&mut start).is_ok() && start[MAGIC.len() + 17] & 1 != 0
+}
+
+struct Transaction {
+    gtid: Gtid,
+    /// It is a single statement without a commit event.
+    standalone: bool,
+    events: Vec<u8>,
+}
+
+/// Writes each complete transaction after `position` to `output`, preceded by its format description.
+pub struct Extractor<W> {
+    pub position: Position,
+    pub output: W,
+    format: Vec<u8>,
+    format_is_written: bool,
+    open: Option<Transaction>,
+}
+
+impl<W: Write> Extractor<W> {
+    pub fn new(position: Position, output: W) -> Extractor<W> {
+        Extractor { position, output, format: Vec::new(), format_is_written: false, open: None }
+    }
+
+    /// Processes the next file. Fails if a transaction is missing.
+    pub fn read(&mut self, mut log: impl Read) -> Result<()> {
+        std::io::copy(&mut log.by_ref().take(MAGIC.len() as u64), &mut std::io::sink())?;
+        while let Some(event) = next_event(&mut log)? {
+            match event[4] {
+                FORMAT if self.open.is_none() => (self.format, self.format_is_written) = (event, false),
+                FORMAT | STOP | ROTATE | CHECKPOINT | GTID_LIST => {}
+                ENCRYPTION => return Err(Error::other("the log is encrypted")),
+                GTID => self.open = begin(event),
+                _ => self.append(&event)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, event: &[u8]) -> Result<()> {
+        let Some(open) = &mut self.open else { return Ok(()) };
+        if open.gtid.sequence > self.position.sequence(open.gtid.domain) {
+            open.events.extend_from_slice(event);
+        }
+        // The format description ends with the checksum algorithm and its own checksum.
+        let checksum = if self.format.iter().rev().nth(4) == Some(&1) { 4 } else { 0 };
+        let body = &event[..event.len() - checksum];
+        let ends = |open: &mut Transaction| match event[4] {
+            QUERY | QUERY_COMPRESSED => open.standalone || body.ends_with(b"\0COMMIT") || body.ends_with(b"\0ROLLBACK"),
+            kind => kind == XID || kind == XA_PREPARE,
+        };
+        let Some(Transaction { gtid, events, .. }) = self.open.take_if(ends) else { return Ok(()) };
+        let last = self.position.sequence(gtid.domain);
+        if gtid.sequence <= last {
+            return Ok(());
+        }
+        if gtid.sequence != last + 1 {
+            return Err(Error::other(format!("transactions {} to {} are missing", last + 1, gtid.sequence - 1)));
+        }
+        if !std::mem::replace(&mut self.format_is_written, true) {
+            self.output.write_all(&self.format)?;
+        }
+        self.position.advance(gtid);
+        self.output.write_all(&events)
+    }
+}
+
+fn begin(event: Vec<u8>) -> Option<Transaction> {
+    let word = |at: usize| Some(u32::from_le_bytes(*event.get(at..)?.first_chunk()?));
+    let sequence = u64::from_le_bytes(*event[HEADER..].first_chunk()?);
+    let gtid = Gtid { domain: word(HEADER + 8)?, server: word(5)?, sequence };
+    Some(Transaction { gtid, standalone: event.get(HEADER + 12)? & 1 != 0, events: event })
+}
+
+/// Returns the next event, or `None` at the end of the file or at a torn event.
+fn next_event(log: &mut impl Read) -> Result<Option<Vec<u8>>> {
+    let mut event = Vec::new();
+    if log.by_ref().take(HEADER as u64).read_to_end(&mut event)? < HEADER {
+        return Ok(None);
+    }
+    let length = u32::from_le_bytes([event[9], event[10], event[11], event[12]]) as usize;
+    log.by_ref().take(length.saturating_sub(HEADER) as u64).read_to_end(&mut event)?;
+    Ok(Some(event).filter(|event| event.len() == length))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn event(kind: u8, body: &[u8]) -> Vec<u8> {
+        let length = u32::try_from(HEADER + body.len() + 4).unwrap().to_le_bytes();
+        [&[0, 0, 0, 0, kind, 7, 0, 0, 0][..], &length, &[0; 6], body, b"crc!"].concat()
+    }
+
+    fn gtid(sequence: u64, standalone: bool) -> Vec<u8> {
+        event(GTID, &[&sequence.to_le_bytes()[..], &[0; 4], &[u8::from(standalone)]].concat())
+    }
+
+    fn insert(sequence: u64) -> Vec<u8> {
+        [gtid(sequence, false), event(23, b"row"), event(XID, b"")].concat()
+    }
+
+    fn extract(applied: &str, files: &[&[u8]]) -> Result<(String, Vec<u8>)> {
+        let (mut extractor, format) = (Extractor::new(Position::parse(applied), Vec::new()), event(FORMAT, &[1]));
+        files.iter().try_for_each(|file| extractor.read([MAGIC, &format, file].concat().as_slice()))?;
+        Ok((extractor.position.to_string(), extractor.output.get(format.len()..).unwrap_or_default().to_vec()))
+    }
+
+    #[test]
+    fn only_complete_unapplied_transactions_are_extracted() {
+        let ddl = [gtid(3, true), event(QUERY, b"\0DROP TABLE t")].concat();
+        let myisam = [gtid(4, false), event(QUERY, b"\0INSERT"), event(QUERY, b"\0COMMIT")].concat();
+        let (wanted, last) = ([insert(2), ddl, myisam].concat(), insert(5));
+        for torn in 0..last.len() {
+            let file = [&insert(1)[..], &wanted, &last[..torn]].concat();
+            assert_eq!(extract("0-7-1", &[&file]).unwrap(), ("0-7-4".into(), wanted.clone()));
+        }
+    }
+
+    #[test]
+    fn a_transaction_can_span_files_or_be_received_again() {
+        let start = [gtid(1, false), event(23, b"row"), event(ROTATE, b"next")].concat();
+        assert_eq!(extract("", &[&start, &event(XID, b"")]).unwrap().1, insert(1));
+        assert_eq!(extract("", &[&start, &insert(1), &insert(1)]).unwrap().1, insert(1));
+    }
+
+    #[test]
+    fn a_gap_is_an_error() {
+        assert_eq!(extract("0-7-1", &[&insert(4)]).unwrap_err().to_string(), "transactions 2 to 3 are missing");
+    }
+}

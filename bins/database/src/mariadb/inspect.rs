@@ -1,0 +1,99 @@
+//! Checks whether `hotspare setup` can manage a server.
+
+use super::Mariadb;
+use super::instance::Instance;
+use crate::Result;
+use hotspare_local::replica::Inspection;
+
+const VERSION_MIN: [u32; 3] = [10, 11, 9];
+const EQUAL: [&str; 3] = ["port", "lower-case-table-names", "innodb-page-size"];
+/// Options that must not be set, because they leave writes out of the log or keep files outside the data directory.
+const UNSUPPORTED: [&str; 5] =
+    ["encrypt-binlog", "wsrep-on", "innodb-data-home-dir", "innodb-log-group-home-dir", "innodb-undo-directory"];
+const FACTS: &str = "SHOW SLAVE STATUS; SHOW MASTER STATUS; \
+    SELECT @@version AS version, @@read_only AS read_only, @@server_id AS id, @@event_scheduler AS events; \
+    SELECT COUNT(*) AS user_schemas FROM information_schema.schemata \
+    WHERE schema_name NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema'); \
+    SELECT GROUP_CONCAT(table_schema, '.', table_name LIMIT 5) AS unsafe_tables FROM information_schema.tables \
+    WHERE engine <> 'InnoDB' AND table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema'); \
+    SELECT GROUP_CONCAT(grantee SEPARATOR ', ') AS admins FROM information_schema.user_privileges \
+    WHERE privilege_type = 'READ_ONLY ADMIN' AND grantee NOT LIKE '%@''localhost''';";
+
+pub fn inspect(server: &mut Mariadb) -> Result<Inspection> {
+    let mut found = Inspection::default();
+    inspect_files(&server.instance, &mut found);
+    let unit = server.instance.unit.0.clone();
+    if server.instance.unit.state()? != "active" {
+        if server.instance.directory().has_database() {
+            found.problems.push(format!("{unit} has data but is not running; run: systemctl start {unit}"));
+        }
+        return Ok(found);
+    }
+    let facts = match server.query(FACTS) {
+        Ok(facts) => facts,
+        Err(failure) => {
+            let fix = "let root log in with unix_socket, or put its password in /root/.my.cnf";
+            found.problems.push(format!("cannot query MariaDB ({}); {fix}", failure.message));
+            return Ok(found);
+        }
+    };
+    let version: Vec<u32> = facts.text("version").split(['.', '-']).map_while(|part| part.parse().ok()).collect();
+    if version.as_slice() < VERSION_MIN.as_slice() {
+        found.problems.push("MariaDB 10.11.9 or later is required".into());
+    }
+    let series: Vec<String> = version.iter().take(2).map(u32::to_string).collect();
+    found.settings.insert("the major version".into(), series.join("."));
+    let is_replica = !facts.text("Master_Host").is_empty();
+    found.writable = !is_replica && !facts.is_on("read_only");
+    found.has_data = facts.number("user_schemas") > 0;
+    // MariaDB has no identifier for a data set, so only a running replica is known to belong to its primary.
+    if found.writable {
+        found.identity = facts.text("id").into();
+    } else if facts.is_on("Slave_IO_Running") && facts.is_on("Slave_SQL_Running") {
+        found.identity = facts.text("Master_Server_Id").into();
+    }
+    let mut refuse = |name: &str, problem: &dyn Fn(&str) -> String| {
+        found
+            .problems
+            .extend(Some(facts.text(name)).filter(|value| !matches!(*value, "" | "OFF" | "DISABLED")).map(problem));
+    };
+    refuse("unsafe_tables", &|tables| {
+        format!("{tables} would not survive a crash; run: ALTER TABLE ... ENGINE = InnoDB")
+    });
+    refuse("admins", &|users| {
+        format!("{users} could write to a standby; run: REVOKE READ_ONLY ADMIN ON *.* FROM {users}")
+    });
+    refuse("events", &|_| "events would also run on the standby; set event_scheduler = OFF, and use a timer".into());
+    for filter in FILTERS {
+        refuse(filter, &|_| format!("{filter} leaves writes out of the replication; remove it"));
+    }
+    found
+        .notes
+        .push("Local administrators can write to a standby despite read_only. Such a standby is cloned again.".into());
+    Ok(found)
+}
+
+const FILTERS: [&str; 8] = [
+    "Binlog_Do_DB",
+    "Binlog_Ignore_DB",
+    "Replicate_Do_DB",
+    "Replicate_Ignore_DB",
+    "Replicate_Do_Table",
+    "Replicate_Ignore_Table",
+    "Replicate_Wild_Do_Table",
+    "Replicate_Wild_Ignore_Table",
+];
+
+fn inspect_files(instance: &Instance, found: &mut Inspection) {
+    found.settings.extend(EQUAL.map(|name| (name.into(), instance.option(name).into())));
+    if matches!(instance.option("bind-address"), "127.0.0.1" | "::1" | "localhost")
+        || instance.option("skip-networking") == "TRUE"
+    {
+        found.problems.push("MariaDB does not listen on the network; set bind-address = * in an option file".into());
+    }
+    for name in UNSUPPORTED.into_iter().filter(|name| !matches!(instance.option(name), "" | "FALSE" | "./")) {
+        found.problems.push(format!("{name} is not supported; remove it, or use --data with a volume"));
+    }
+    found.problems.extend(Instance::option_file().err().map(|failure| failure.message.replace('\n', ". ")));
+    found.problems.extend(instance.directory().clone_problem());
+}

@@ -1,0 +1,189 @@
+//! Locates a MariaDB server from its unit, and accesses its files and programs.
+
+use super::client::LOCAL_OPTIONS;
+use crate::cluster::{Cluster, Peer, RUNTIME};
+use crate::data_directory::DataDirectory;
+use crate::process::{self, Owner};
+use crate::unit::Unit;
+use crate::{Result, error};
+use hotspare_core::id::fnv1a;
+use hotspare_daemon::{Exit, atomic_file};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+pub const BINARY_LOG: &str = "hotspare-bin";
+pub const RELAY_LOG: &str = "hotspare-relay";
+/// The directories from which distributions include option files.
+const OPTION_DIRECTORIES: [&str; 2] = ["/etc/mysql/mariadb.conf.d", "/etc/my.cnf.d"];
+const START_OPTIONS: &str = include_str!("start.cnf");
+
+#[derive(Clone)]
+pub struct Instance {
+    pub unit: Unit,
+    pub owner: Owner,
+    parent_owner: Owner,
+    pub data: PathBuf,
+    /// The server's options when this was created, with dashes in their names.
+    options: BTreeMap<String, String>,
+    server: PathBuf,
+}
+
+impl Instance {
+    pub fn locate(name: &str) -> Result<Instance> {
+        if name.contains('@') {
+            return Err(error(format!("cannot manage {name}: only the default MariaDB instance is supported")));
+        }
+        let unit = Unit(name.into());
+        let (owner, server) = (unit.owner()?, find_server(&unit)?);
+        let help = process::output(owner.command(&server).args(["--help", "--verbose"]))?;
+        let table = help.lines().skip_while(|line| !line.starts_with("-----")).filter_map(|line| line.split_once(' '));
+        let value = |text: &str| text.trim().replace("(No default value)", "");
+        let options: BTreeMap<String, String> = table.map(|(name, text)| (name.into(), value(text))).collect();
+        let data = options.get("datadir").ok_or_else(|| error(format!("cannot find the data directory of {name}")))?;
+        let data: PathBuf = Path::new(data).components().collect();
+        Ok(Instance { unit, owner, parent_owner: Owner::of_parent(&data)?, data, options, server })
+    }
+
+    pub fn option(&self, name: &str) -> &str {
+        self.options.get(name).map_or("", String::as_str)
+    }
+
+    pub fn directory(&self) -> DataDirectory<'_> {
+        DataDirectory { path: &self.data, parent_owner: &self.parent_owner, witness: "mysql" }
+    }
+
+    /// Returns the path of a program. Debian has the server in sbin, and the others in bin.
+    fn path_of(&self, name: &str) -> PathBuf {
+        self.server.ancestors().nth(2).unwrap_or(Path::new("/usr")).join("bin").join(name)
+    }
+
+    pub fn program(&self, name: &str) -> Command {
+        self.owner.command(&self.path_of(name))
+    }
+
+    pub fn server(&self) -> Command {
+        self.owner.command(&self.server)
+    }
+
+    /// Prepares a client that logs in as root through a Unix socket.
+    pub fn client_at(&self, socket: &Path) -> Command {
+        let mut client = Command::new(self.path_of("mariadb"));
+        client.env_clear().env("HOME", "/root").args(["--user=root", "--protocol=socket", "--skip-ssl"]);
+        client.arg("--socket").arg(socket);
+        client
+    }
+
+    pub fn local_client(&self) -> Command {
+        self.client_at(Path::new(self.option("socket")))
+    }
+
+    /// Prepares a client whose statements are not replicated.
+    pub fn admin_client(&self) -> Command {
+        let mut client = self.local_client();
+        client.arg(LOCAL_OPTIONS);
+        client
+    }
+
+    /// Writes the option file with which programs log in to `peer`, and returns its path.
+    pub fn credentials(&self, cluster: &Cluster, peer: &Peer) -> Result<PathBuf> {
+        let path = Path::new(RUNTIME).join(format!("{}.cnf", cluster.group));
+        let text = format!("[client]\nuser={}\npassword={}\n", peer.account, password(peer));
+        if !std::fs::read_to_string(&path).is_ok_and(|found| found == text) {
+            self.owner.write_secret(&path, &text)?;
+        }
+        Ok(path)
+    }
+
+    /// Prepares a program that connects to another candidate.
+    pub fn remote(&self, program: &str, credentials: &Path, link: IpAddr) -> Command {
+        let mut command = self.program(program);
+        command.arg(format!("--defaults-file={}", credentials.display()));
+        command.args(["--protocol=tcp", "--host", &link.to_string(), "--port", self.option("port")]);
+        command
+    }
+
+    /// Returns the numbered files of a log in order.
+    pub fn logs(&self, name: &str) -> Result<Vec<PathBuf>> {
+        let numbered = |entry: std::io::Result<std::fs::DirEntry>| {
+            let path = entry.ok()?.path();
+            Some((log_number(path.to_str()?).filter(|_| path.file_stem().is_some_and(|stem| stem == name))?, path))
+        };
+        let entries = self.owner.access(&self.data, |data| std::fs::read_dir(data))?;
+        Ok(entries.filter_map(numbered).collect::<BTreeMap<_, _>>().into_values().collect())
+    }
+
+    /// Takes over the binary log of an existing primary, so that its replica can continue.
+    pub fn import_binary_log(&self) -> Result<()> {
+        let base = self.option("log-bin");
+        if base.is_empty() || base.ends_with(BINARY_LOG) {
+            return Ok(());
+        }
+        let index = Some(self.option("log-bin-index")).filter(|index| !index.is_empty()).unwrap_or(base);
+        let mut names = String::new();
+        for log in self.owner.read(&self.data.join(index).with_extension("index"))?.lines() {
+            let name = format!("{BINARY_LOG}.{:06}", log_number(log).unwrap_or_default());
+            let copy = self.data.join(&name);
+            self.owner.remove(&copy)?;
+            self.owner.access(&self.data.join(log), |log| {
+                std::fs::hard_link(log, &copy).or_else(|_| std::fs::copy(log, &copy).map(drop))?;
+                std::fs::File::open(&copy)?.sync_all()
+            })?;
+            names.push_str(&format!("./{name}\n"));
+        }
+        self.owner.write(&self.data.join(format!("{BINARY_LOG}.index")), &names)
+    }
+
+    pub fn option_file() -> Result<PathBuf> {
+        let directory = OPTION_DIRECTORIES.iter().map(Path::new).find(|directory| directory.is_dir());
+        directory.map(|directory| directory.join("zz-hotspare.cnf")).ok_or_else(|| {
+            error("cannot find a directory for option files\nCreate /etc/my.cnf.d, and name it with !includedir.")
+        })
+    }
+
+    /// Writes the options for the next start. With `truncate`, crash recovery discards the commits that are in doubt.
+    pub fn configure(&self, truncate: bool) -> Result<()> {
+        let host = nix::unistd::gethostname().map_err(Exit::OsErr.context("cannot read the host name"))?;
+        let id = (fnv1a(host.as_encoded_bytes()) % u64::from(u32::MAX)) + 1;
+        let (path, role) = (Instance::option_file()?, if truncate { "SLAVE" } else { "MASTER" });
+        let text = format!("{START_OPTIONS}server_id = {id}\ninit_rpl_role = {role}\n");
+        atomic_file::write(&path, text.as_bytes(), 0o644)
+            .map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))?;
+        // U1 must not depend on a file that the server does not read.
+        let effective = process::output(self.server().arg("--print-defaults"))?;
+        if !effective.contains(&format!("--server_id={id} ")) {
+            return Err(error(format!("MariaDB does not read {}\nAdd !includedir to my.cnf.", path.display())));
+        }
+        Ok(())
+    }
+
+    pub fn create_clone_directory(&self) -> Result<PathBuf> {
+        let path = self.directory().clone_path()?;
+        self.parent_owner.create_directory_for(&self.owner, &path).map(|()| path)
+    }
+}
+
+/// Returns the part of the password that `CHANGE MASTER` accepts in every version: 128 bits.
+pub fn password(peer: &Peer) -> &str {
+    &peer.password[..32]
+}
+
+pub fn log_number(name: &str) -> Option<u64> {
+    name.rsplit_once('.')?.1.parse().ok()
+}
+
+/// Finds the server in the unit's command line, or in the script that the unit runs, as on NixOS.
+fn find_server(unit: &Unit) -> Result<PathBuf> {
+    let words = unit.command_line()?;
+    let server = |word: &str| {
+        let path = Path::new(word);
+        let is_server = path.is_absolute() && (path.ends_with("mariadbd") || path.ends_with("mysqld"));
+        Some(path.with_file_name("mariadbd")).filter(|path| is_server && path.exists())
+    };
+    let in_script = || std::fs::read_to_string(words.first()?).ok()?.split_whitespace().find_map(server);
+    let found = words.iter().find_map(|word| server(word)).or_else(in_script);
+    found.ok_or_else(|| {
+        error(format!("{} does not run mariadbd\nMySQL is not supported; use --unit with --data.", unit.0))
+    })
+}

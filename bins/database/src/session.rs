@@ -1,0 +1,95 @@
+//! A long-lived SQL client process, which runs a query in about a millisecond.
+
+use crate::process::{one_line, program_name};
+use crate::{Result, error};
+use hotspare_daemon::{Exit, Failure};
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError, channel};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(20);
+/// The end of the line that follows the output of each query.
+const END: &str = "end of result";
+
+pub struct Session {
+    client: Child,
+    /// The client's command that prints the text `{}`.
+    echo: &'static str,
+    timeout: Duration,
+    lines: Receiver<String>,
+    /// Returns the last messages once the client has exited.
+    errors: Option<JoinHandle<String>>,
+}
+
+impl Session {
+    pub fn open(mut command: Command, echo: &'static str) -> Result<Session> {
+        let client = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+        let mut client = client.map_err(Exit::OsErr.context(format!("cannot run {}", program_name(&command))))?;
+        let (stdout, stderr) = (client.stdout.take().expect("piped"), client.stderr.take().expect("piped"));
+        let (sender, lines) = channel();
+        std::thread::spawn(move || text_lines(stdout).try_for_each(|line| sender.send(line)));
+        let errors = std::thread::spawn(move || {
+            let messages = text_lines(stderr).filter(|line| !line.starts_with("Enter "));
+            one_line(&messages.take(20).collect::<Vec<_>>().join(" "))
+        });
+        Ok(Session { client, echo, timeout: TIMEOUT, lines, errors: Some(errors) })
+    }
+
+    pub fn with_timeout(mut self, timeout: Duration) -> Session {
+        self.timeout = timeout;
+        self
+    }
+
+    /// Runs `input` and returns its output. The client exits after an error, so the session cannot be used again.
+    pub fn query(&mut self, input: &str) -> Result<String> {
+        self.send(input);
+        let mut rows = Vec::new();
+        loop {
+            match self.lines.recv_timeout(self.timeout) {
+                Ok(line) if line.ends_with(END) => return Ok(rows.join("\n")),
+                Ok(line) => rows.push(line),
+                Err(RecvTimeoutError::Timeout) => {
+                    return Err(error(format!("the server did not answer within {} s", self.timeout.as_secs())));
+                }
+                Err(RecvTimeoutError::Disconnected) => return Err(self.failure()),
+            }
+        }
+    }
+
+    /// Starts `input` without waiting for it.
+    pub fn send(&mut self, input: &str) {
+        let (stdin, end) = (self.client.stdin.as_mut().expect("piped"), self.echo.replace("{}", END));
+        let _ = stdin.write_all(format!("{input}\n{end}\n").as_bytes()); // the reader notices an exit
+    }
+
+    /// Returns how many inputs have completed since the last call, and discards their output.
+    pub fn completed(&mut self) -> Result<usize> {
+        let mut count = 0;
+        loop {
+            match self.lines.try_recv() {
+                Ok(line) => count += usize::from(line.ends_with(END)),
+                Err(TryRecvError::Empty) => return Ok(count),
+                Err(TryRecvError::Disconnected) => return Err(self.failure()),
+            }
+        }
+    }
+
+    fn failure(&mut self) -> Failure {
+        error(self.errors.take().and_then(|errors| errors.join().ok()).unwrap_or_default())
+    }
+}
+
+/// Returns the lines of a stream, whose encoding is the server's.
+pub fn text_lines(stream: impl std::io::Read) -> impl Iterator<Item = String> {
+    let lines = BufReader::new(stream).split(b'\n').map_while(std::io::Result::ok);
+    lines.map(|line| String::from_utf8_lossy(&line).into_owned())
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        let _ = self.client.kill();
+        let _ = self.client.wait();
+    }
+}

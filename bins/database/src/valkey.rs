@@ -1,0 +1,270 @@
+//! The adapter for Valkey and Redis, with asynchronous replication between two candidates.
+//!
+//! Writes cannot wait for a standby. They are refused instead when it has been silent for [`LAG_MAX`] seconds, which
+//! bounds what a failover loses. The stamp is the name of a function, which `FLUSHALL` and eviction leave alone.
+
+mod inspect;
+mod instance;
+mod resp;
+
+use crate::adapter::{Adapter, Connection, Observation, Replication, Stamp, Wait};
+use crate::cluster::{Cluster, Peer};
+use crate::watcher::Watcher;
+use crate::{Result, error};
+use hotspare_local::replica::Inspection;
+use instance::Instance;
+use resp::Fields;
+use std::net::{IpAddr, SocketAddr};
+use std::time::{Duration, Instant};
+
+/// Nothing can listen on port 0, so the server starts read-only and refuses to overwrite its replicas.
+const START_SETTINGS: &str = "# Written by hotspare-database before every start. Do not edit.
+replicaof 127.0.0.1 0
+replica-read-only yes
+replica-serve-stale-data yes
+appendfsync always
+no-appendfsync-on-rewrite no
+repl-diskless-sync no
+repl-diskless-load disabled
+";
+const LAG_MAX: &str = "2";
+const MIN_REPLICAS: &str = "min-replicas-to-write";
+const REMOTE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the server gets to connect before it is pointed to the primary again.
+const CONNECT_INTERVAL: Duration = Duration::from_secs(2);
+
+#[derive(Clone)]
+struct State {
+    info: Fields,
+    stamp: Option<Stamp>,
+}
+
+pub struct Valkey {
+    instance: Instance,
+    connection: Option<resp::Connection>,
+    /// The value of `min-replicas-to-write` that was set on this connection.
+    min_replicas: Option<&'static str>,
+    standby: Option<Watcher<State>>,
+    /// The server was empty when it was last observed.
+    is_empty: bool,
+    connected_at: Option<Instant>,
+}
+
+/// Reads the state. The stamp is read first, so that it is never newer than the rest, and is unknown during a load.
+fn read_state(connection: &mut resp::Connection) -> Result<State> {
+    let mut replies = connection.pipeline(&[
+        &["FUNCTION", "LIST", "LIBRARYNAME", "hotspare"],
+        &["INFO", "server", "replication", "persistence", "keyspace"],
+    ])?;
+    let stamp = |name: &String| {
+        let (generation, number) = name.strip_prefix("hotspare_stamp_")?.split_once('_')?;
+        Some(Stamp { generation: generation.into(), number: number.parse().ok()? })
+    };
+    let info = Fields::from_info(&replies.remove(1).map_err(error)?);
+    match replies.remove(0) {
+        Ok(names) => Ok(State { info, stamp: names.iter().find_map(stamp) }),
+        Err(message) if message.starts_with("LOADING") => Ok(State { info, stamp: None }),
+        Err(message) => Err(error(message)),
+    }
+}
+
+/// Returns whether all data is in the append-only file. After a full synchronization, that takes a rewrite.
+fn is_persistent(info: &Fields) -> bool {
+    let rewrites = info.number("aof_rewrite_in_progress") + info.number("aof_rewrite_scheduled") > 0;
+    info.number("aof_enabled") == 1 && info.text("aof_last_write_status") == "ok" && !rewrites
+}
+
+fn min_replicas(wait: &Wait) -> &'static str {
+    match wait {
+        Wait::None => "0",
+        Wait::All(_) => "1",
+        Wait::Forever => "1000",
+    }
+}
+
+fn connect(peer: &Peer, link: IpAddr, port: u16) -> Result<resp::Connection> {
+    resp::Connection::open(SocketAddr::new(link, port), Some((&peer.account, &peer.password)), REMOTE_TIMEOUT)
+}
+
+impl Valkey {
+    pub fn open(unit: &str) -> Result<Valkey> {
+        let instance = Instance::locate(unit)?;
+        Ok(Valkey {
+            instance,
+            connection: None,
+            min_replicas: None,
+            standby: None,
+            is_empty: false,
+            connected_at: None,
+        })
+    }
+
+    /// Runs `request` on the local server. An error ends the connection.
+    fn with<T>(&mut self, request: impl FnOnce(&mut resp::Connection) -> Result<T>) -> Result<T> {
+        let connection = match &mut self.connection {
+            Some(connection) => connection,
+            None => self.connection.insert(self.instance.connect()?),
+        };
+        request(connection).inspect_err(|_| (self.connection, self.min_replicas) = (None, None))
+    }
+
+    fn call(&mut self, command: &[&str]) -> Result<Vec<String>> {
+        self.with(|connection| connection.call(command))
+    }
+
+    /// Returns a link on which `primary` is writable.
+    fn find_link(&self, primary: &Peer) -> Result<IpAddr> {
+        let (port, mut failure) = (self.instance.settings()?.port(), error("it has no link"));
+        for link in &primary.links {
+            match connect(primary, *link, port).and_then(|mut connection| read_state(&mut connection)) {
+                Ok(state) if state.info.text("role") == "master" => return Ok(*link),
+                Ok(_) => return Err(error("it is not writable yet")),
+                Err(refused) => failure = refused,
+            }
+        }
+        Err(failure)
+    }
+}
+
+impl Adapter for Valkey {
+    fn prepare_start(&mut self) -> Result<()> {
+        if self.instance.settings()?.get("appendonly", "no") != "yes" {
+            let file = self.instance.config.display();
+            return Err(error(format!("the append-only file is off\nSet `appendonly yes` in {file}.")));
+        }
+        self.instance.override_settings(START_SETTINGS)
+    }
+
+    fn release(&mut self) -> Result<()> {
+        self.instance.override_settings("replicaof no one\nmin-replicas-to-write 0\n")
+    }
+
+    fn inspect(&mut self) -> Result<Inspection> {
+        inspect::inspect(self)
+    }
+
+    fn observe(&mut self) -> Result<Observation> {
+        self.is_empty = false;
+        let State { info, stamp } = self.with(read_state)?;
+        if info.number("loading") == 1 {
+            return Err(error("it is loading its data"));
+        }
+        self.is_empty = stamp.is_none() && !info.has_keys();
+        let streams = info.text("master_link_status") == "up" || info.number("master_sync_in_progress") == 1;
+        Ok(Observation {
+            instance: info.text("run_id").into(),
+            writable: info.text("role") == "master",
+            stamp,
+            applied: info.number("master_repl_offset"),
+            backlog: false,
+            stream: streams.then(|| info.text("master_host").to_owned()),
+            damage: None,
+        })
+    }
+
+    /// A replica applies each write as it arrives.
+    fn resume_apply(&mut self) -> Result<()> {
+        Ok(())
+    }
+
+    fn promote(&mut self, wait: &Wait) -> Result<bool> {
+        self.set_wait(wait)?;
+        self.call(&["REPLICAOF", "NO", "ONE"]).map(|_| true)
+    }
+
+    fn admit(&mut self, cluster: &Cluster) -> Result<()> {
+        self.maintain(cluster)?;
+        let port = self.instance.settings()?.port();
+        self.standby = cluster.peers.first().map(|peer| {
+            let standby = peer.clone();
+            Watcher::start(cluster, peer, move |link| connect(&standby, link, port), read_state)
+        });
+        Ok(())
+    }
+
+    fn set_wait(&mut self, wait: &Wait) -> Result<()> {
+        self.call(&["CONFIG", "SET", MIN_REPLICAS, min_replicas(wait), "min-replicas-max-lag", LAG_MAX])?;
+        self.min_replicas = Some(min_replicas(wait));
+        Ok(())
+    }
+
+    /// Lifts the limits that would refuse the stamp, for the duration of one pipeline.
+    fn write_stamp(&mut self, Stamp { generation, number }: &Stamp) -> Result<u64> {
+        let min_replicas = self.min_replicas.ok_or_else(|| error("the connection to the server was lost"))?;
+        let library = format!(
+            "#!lua name=hotspare\nredis.register_function('hotspare_stamp_{generation}_{number}', function() end)"
+        );
+        self.with(|connection| {
+            let memory = Fields::from_pairs(&connection.call(&["CONFIG", "GET", "maxmemory"])?);
+            let replies = connection.pipeline(&[
+                &["CONFIG", "SET", MIN_REPLICAS, "0", "maxmemory", "0"],
+                &["FUNCTION", "LOAD", "REPLACE", &library],
+                &["CONFIG", "SET", MIN_REPLICAS, min_replicas, "maxmemory", memory.text("maxmemory")],
+            ])?;
+            match replies.into_iter().find_map(std::result::Result::err) {
+                Some(message) => Err(error(format!("cannot store the stamp: {message}"))),
+                None => Ok(read_state(connection)?.info.number("master_repl_offset")),
+            }
+        })
+    }
+
+    fn replication(&mut self, _: &Cluster) -> Result<Replication> {
+        let answer = self.standby.as_ref().and_then(|standby| Some((standby.node.clone(), standby.latest()?)));
+        let own = Fields::from_info(&self.call(&["INFO", "replication"])?);
+        let limit = Fields::from_pairs(&self.call(&["CONFIG", "GET", MIN_REPLICAS])?);
+        if own.text("role") != "master" || self.min_replicas != Some(limit.text(MIN_REPLICAS)) {
+            return Err(error(format!("another program has changed the role or {MIN_REPLICAS}")));
+        }
+        let mut replication = Replication { position: own.number("master_repl_offset"), ..Replication::default() };
+        let Some((node, State { info, stamp })) = answer else { return Ok(replication) };
+        if info.number("master_sync_in_progress") == 1 {
+            let percent =
+                (info.number("master_sync_read_bytes") * 100).checked_div(info.number("master_sync_total_bytes"));
+            replication.clones.push((node, percent.unwrap_or_default().min(100) as u8));
+        } else if info.text("master_link_status") == "up" && info.text("master_replid") == own.text("master_replid") {
+            let applied = info.number("slave_repl_offset");
+            let stamp = Some(stamp.filter(|_| is_persistent(&info)).map_or(0, |stamp| stamp.number));
+            let lag_bytes = replication.position.saturating_sub(applied);
+            replication.connections.push(Connection { node, stored: applied, applied, lag_bytes, stamp });
+        }
+        Ok(replication)
+    }
+
+    /// Creates the peer's account, which can replicate and read the replication state. A restart deletes it.
+    fn maintain(&mut self, cluster: &Cluster) -> Result<()> {
+        for Peer { account, password, .. } in &cluster.peers {
+            let rights = ["+psync", "+replconf", "+ping", "+info", "+function|list"];
+            let user = ["ACL", "SETUSER", account, "on", "resetpass", &format!(">{password}")];
+            self.call(&[&user[..], &rights].concat())?;
+        }
+        Ok(())
+    }
+
+    fn probe(&mut self, _: &Cluster, primary: &Peer) -> Result<()> {
+        self.find_link(primary)?;
+        if self.is_empty { Err(error("the server has not connected yet; see its log")) } else { Ok(()) }
+    }
+
+    fn follow(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()> {
+        if self.connection.is_none() || self.connected_at.is_some_and(|at| at.elapsed() < CONNECT_INTERVAL) {
+            return Ok(());
+        }
+        let State { info, stamp } = self.with(read_state)?;
+        let streams = info.text("master_link_status") == "up" || info.number("master_sync_in_progress") == 1;
+        // A synchronization would overwrite data that was never managed here, so that is set aside first.
+        if streams || (stamp.is_none() && info.has_keys()) {
+            return Ok(());
+        }
+        let Ok(link) = self.find_link(primary) else { return Ok(()) };
+        self.connected_at = Some(Instant::now());
+        self.maintain(cluster)?;
+        self.call(&["CONFIG", "SET", "masteruser", &primary.account, "masterauth", &primary.password])?;
+        self.call(&["REPLICAOF", &link.to_string(), &self.instance.settings()?.port().to_string()]).map(drop)
+    }
+
+    /// The empty server then synchronizes by itself.
+    fn clone_from(&mut self, _: &Cluster, _: &Peer, _: &mut dyn FnMut(u8)) -> Result<()> {
+        self.connection = None;
+        self.instance.set_data_aside()
+    }
+}

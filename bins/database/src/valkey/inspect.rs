@@ -1,0 +1,61 @@
+//! Checks whether `hotspare setup` can manage a server.
+
+use super::Valkey;
+use super::resp::Fields;
+use crate::Result;
+use hotspare_local::replica::Inspection;
+
+/// The first version with `WAITAOF`. Valkey reports it too.
+const VERSION_MIN: [u32; 2] = [7, 2];
+
+pub fn inspect(server: &mut Valkey) -> Result<Inspection> {
+    let mut found = Inspection::default();
+    let (settings, unit) = (server.instance.settings()?, server.instance.unit.0.clone());
+    let file = server.instance.config.display().to_string();
+    found.settings.insert("port".into(), settings.port().to_string());
+    found.settings.insert("databases".into(), settings.get("databases", "16").into());
+    let is_local = |address: &str| matches!(address.trim_start_matches('-'), "127.0.0.1" | "::1" | "localhost");
+    let is_open = settings.get("protected-mode", "yes") == "no" || !settings.get("requirepass", "").is_empty();
+    let conditions = [
+        (settings.get("bind", "*").split_whitespace().all(is_local), "the server listens only locally; set `bind *`"),
+        (!is_open, "protected mode refuses other nodes; set `requirepass`"),
+        (settings.port() == 0, "replication over TLS is not supported; set `port`"),
+        (settings.get("cluster-enabled", "no") == "yes", "cluster mode is not supported; remove `cluster-enabled`"),
+        (
+            settings.get("appendonly", "no") != "yes",
+            "the append-only file is off; run `CONFIG SET appendonly yes`, and then set `appendonly yes`",
+        ),
+    ];
+    found
+        .problems
+        .extend(conditions.iter().filter(|(applies, _)| *applies).map(|(_, text)| format!("{text} in {file}")));
+    if server.instance.unit.state()? != "active" {
+        if !server.instance.data_files()?.is_empty() {
+            found.problems.push(format!("{unit} has data but is not running; run: systemctl start {unit}"));
+        }
+        return Ok(found);
+    }
+    let info = match server.call(&["INFO"]) {
+        Ok(reply) => Fields::from_info(&reply),
+        Err(failure) => {
+            let fix = "the default user must have all rights on 127.0.0.1, with the password in `requirepass`";
+            found.problems.push(format!("cannot query the server ({}); {fix}", failure.message));
+            return Ok(found);
+        }
+    };
+    let version: Vec<u32> = info.text("redis_version").split('.').map_while(|part| part.parse().ok()).collect();
+    if version.as_slice() < VERSION_MIN.as_slice() {
+        found.problems.push("Valkey, or Redis 7.2 or later, is required".into());
+    }
+    // A restart would load the missing or incomplete append-only file instead of the snapshot.
+    if settings.get("appendonly", "no") == "yes" && !super::is_persistent(&info) {
+        found.problems.push("the append-only file is not complete; run `CONFIG SET appendonly yes`, and wait".into());
+    }
+    (found.writable, found.has_data) = (info.text("role") == "master", info.has_keys());
+    found.identity = info.text("master_replid").into();
+    found.notes.push(
+        "Replication is asynchronous. A failover can lose the last seconds of writes, unless WAITAOF 1 1 confirmed them."
+            .into(),
+    );
+    Ok(found)
+}

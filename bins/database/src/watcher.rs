@@ -1,0 +1,57 @@
+//! Polls a standby in the background, so that an unreachable one never delays the primary's decisions.
+
+use crate::Result;
+use crate::cluster::{Cluster, Peer};
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::{Duration, Instant};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(300);
+
+type Latest<T> = Mutex<Option<(Instant, T)>>;
+
+/// The latest answer of a standby. The polling ends when this is dropped.
+pub struct Watcher<T> {
+    pub node: String,
+    latest: Arc<Latest<T>>,
+    max_age: Duration,
+}
+
+impl<T: Clone + Send + 'static> Watcher<T> {
+    /// Connects to each of the peer's links in turn, and calls `ask` on the connection until it fails.
+    pub fn start<C: 'static>(
+        cluster: &Cluster,
+        peer: &Peer,
+        connect: impl Fn(IpAddr) -> Result<C> + Send + 'static,
+        ask: fn(&mut C) -> Result<T>,
+    ) -> Watcher<T> {
+        let (latest, links) = (Arc::new(Mutex::new(None)), peer.links.clone());
+        let shared = Arc::downgrade(&latest);
+        std::thread::spawn(move || {
+            for link in links.into_iter().cycle().take_while(|_| shared.strong_count() > 0) {
+                if let Ok(mut connection) = connect(link) {
+                    while publish(&shared, ask(&mut connection).ok()) {
+                        std::thread::sleep(POLL_INTERVAL);
+                    }
+                }
+                std::thread::sleep(RETRY_INTERVAL);
+            }
+        });
+        Watcher { node: peer.name.clone(), latest, max_age: cluster.lease / 2 + POLL_INTERVAL }
+    }
+
+    /// Returns the latest answer, unless it is older than half a lease.
+    pub fn latest(&self) -> Option<T> {
+        let latest = self.latest.lock().ok()?;
+        latest.as_ref().filter(|(at, _)| at.elapsed() <= self.max_age).map(|(_, answer)| answer.clone())
+    }
+}
+
+/// Stores the answer, and returns whether to ask again on the same connection.
+fn publish<T>(shared: &Weak<Latest<T>>, answer: Option<T>) -> bool {
+    let Some(shared) = shared.upgrade() else { return false };
+    let Ok(mut latest) = shared.lock() else { return false };
+    *latest = answer.map(|answer| (Instant::now(), answer));
+    latest.is_some()
+}

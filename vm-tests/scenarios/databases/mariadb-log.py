@@ -1,0 +1,36 @@
+# A MariaDB replica applies its relay log before it is promoted, even after a power cut. One whose history has diverged is
+# cloned with all kinds of objects.
+# lab-packages: mariadb-server openssh-server
+# lab-slow: yes
+import situations
+from replicated import logged
+from replicated_mariadb import Mariadb, holds, mariadb, sql
+
+db = Mariadb([alpha, beta, witness], client)
+sql(alpha, "CREATE DATABASE more; USE more; CREATE TABLE t (n INT, b BLOB); INSERT INTO t VALUES (1, x'00ff5c27')")
+sql(alpha, "USE more; CREATE VIEW v AS SELECT n FROM t; CREATE FUNCTION f() RETURNS INT DETERMINISTIC RETURN 7")
+sql(alpha, "USE more; CREATE TRIGGER g BEFORE INSERT ON t FOR EACH ROW SET NEW.n = f(); CREATE SEQUENCE s; DO NEXTVAL(s)")
+sql(alpha, "USE more; CREATE TABLE h (n INT) WITH SYSTEM VERSIONING; INSERT INTO h VALUES (1); UPDATE h SET n = 2")
+situations.start(db)
+situations.backlog(db)
+t.assertGreater(logged(alpha, "transactions from saved logs"), 0)
+
+with subtest("a query blocks the standby's SQL thread: it is killed for the promotion"):
+    beta.succeed("systemd-run -q " + mariadb("LOCK TABLES shop.orders READ; DO SLEEP(1000)"))
+    beta.wait_until_succeeds(holds("COUNT(*) FROM information_schema.processlist WHERE state LIKE 'Waiting for table%'"))
+    db.await_commits()
+    db.switch_to(beta)
+
+with subtest("an administrator writes to the standby: it is dropped and cloned"):
+    clones = logged(alpha, "cloning from beta")
+    sql(alpha, "INSERT INTO shop.orders VALUES (1)")
+    db.await_in_sync(beta)
+    db.expect_protected(beta)
+    t.assertEqual(logged(alpha, "cloning from beta"), clones + 1)
+    t.assertNotIn(1, db.rows(alpha))
+
+with subtest("the clone has every object, and the history of a versioned table"):
+    db.switch_to(alpha)
+    sql(alpha, "INSERT INTO more.t VALUES (2, '')")
+    found = sql(alpha, "USE more; SELECT n FROM v; SELECT MAX(HEX(b)) FROM t; SELECT NEXTVAL(s) > 1; SELECT n FROM h FOR SYSTEM_TIME ALL ORDER BY n")
+    t.assertEqual(found.split(), ["1", "7", "00FF5C27", "1", "1", "2"])

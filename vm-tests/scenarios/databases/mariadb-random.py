@@ -1,0 +1,9 @@
+# MariaDB loses no acknowledged commit under random, overlapping faults. MINUTES and SEED in the environment select the run.
+# lab-packages: mariadb-server openssh-server
+# lab-slow: yes
+import situations
+from replicated_mariadb import Mariadb
+
+db = Mariadb([alpha, beta, witness], client)
+situations.start(db)
+situations.random_faults(db)

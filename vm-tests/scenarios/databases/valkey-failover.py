@@ -1,0 +1,10 @@
+# `hotspare setup --database` replicates one running Valkey, and no confirmed write is lost in a switchover, a power
+# cut, a partition or a restart. The old primary rejoins by itself.
+# lab-packages: valkey-server openssh-server
+# lab-slow: yes
+import situations
+from replicated_valkey import Valkey
+
+db = Valkey([alpha, beta, witness], client)
+situations.start(db)
+situations.failover(db)

@@ -1,0 +1,29 @@
+# `hotspare setup --database --strict` refuses a Valkey that would lose its data, and adopts an existing replica. Writes are
+# refused without a standby.
+# lab-packages: valkey-server openssh-server
+# lab-slow: yes
+import situations
+from replicated import CONFIG
+from replicated_valkey import CLI, Valkey
+
+db = Valkey([alpha, beta, witness], client)
+
+with subtest("setup refuses a server without an append-only file"):
+    alpha.succeed(f"{CLI} config set appendonly no")
+    t.assertIn("CONFIG SET appendonly yes", alpha.fail(f"{db.setup} --witness witness"))
+    alpha.fail(f"test -e {CONFIG}")
+    alpha.succeed(f"{CLI} config set appendonly yes")
+
+situations.adopt_in_strict_mode(db)
+
+with subtest("the stamp survives a full memory and FLUSHALL"):
+    client.succeed("systemctl stop writer")
+    stamp = alpha.succeed("hotspare-lease in-sync default --json | jq .stamp").strip()
+    alpha.succeed(f"{CLI} flushall", f"{CLI} config set maxmemory 1")
+    alpha.wait_until_succeeds(f"hotspare-lease in-sync default --json | jq -e '.stamp > {stamp} + 1'")
+    t.assertEqual(alpha.succeed(f"{CLI} config get maxmemory", f"{CLI} dbsize").split(), ["maxmemory", "1", "0"])
+    client.succeed("rm /root/commits")
+    db.start_writer(client, "vip")
+    db.switch_to(beta)
+
+situations.release(db, beta)

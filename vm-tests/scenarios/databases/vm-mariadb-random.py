@@ -1,0 +1,9 @@
+# MariaDB loses no acknowledged commit under random faults on machines whose power cuts lose unflushed writes (`make torturedb`).
+# lab-stock: trixie mariadb-server
+# lab-machines: alpha beta
+import situations
+from replicated_mariadb import Mariadb
+
+db = Mariadb([alpha, beta, witness], client)
+situations.start(db)
+situations.random_faults(db)

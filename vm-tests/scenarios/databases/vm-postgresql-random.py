@@ -1,0 +1,9 @@
+# PostgreSQL loses no acknowledged commit under random faults on machines whose power cuts lose unflushed writes (`make torturedb`).
+# lab-stock: trixie postgresql-17
+# lab-machines: alpha beta
+import situations
+from replicated_postgresql import Postgresql
+
+db = Postgresql([alpha, beta, witness], client)
+situations.start(db)
+situations.random_faults(db)

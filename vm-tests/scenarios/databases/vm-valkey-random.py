@@ -1,0 +1,9 @@
+# Valkey loses no confirmed write under random faults on machines whose power cuts lose unflushed writes (`make torturedb`).
+# lab-stock: trixie valkey-server
+# lab-machines: alpha beta
+import situations
+from replicated_valkey import Valkey
+
+db = Valkey([alpha, beta, witness], client)
+situations.start(db)
+situations.random_faults(db)
