@@ -74,7 +74,7 @@ pub fn run(cluster: Cluster) -> Result<()> {
             notify::status(&failure.message);
             logged.clone_from(&failure.message);
         }
-        primary.outage = report_outage(&primary.cluster);
+        primary.outage = report_outage(&primary.cluster, primary.outage.take());
         let unit = &primary.cluster.unit;
         if unit.has_failed()? {
             return Err(error(format!("{0} has failed\nFor the cause, run: journalctl -u {0}", unit.0)));
@@ -93,9 +93,9 @@ pub fn run(cluster: Cluster) -> Result<()> {
 
 /// Keeps the status from being OK while a restarted database runs but is still read-only. The report lasts as long as
 /// the returned connection.
-fn report_outage(cluster: &Cluster) -> Option<Client> {
+fn report_outage(cluster: &Cluster, connection: Option<Client>) -> Option<Client> {
     let reasons = vec![Reason::new(Cause::UnitStopped, format!("{} is not writable", cluster.unit.0))];
-    let mut client = Client::leased().ok()?;
+    let mut client = connection.or_else(|| Client::leased().ok())?;
     client.set_timeout(Some(VOTE_TIMEOUT)).ok()?;
     client.call(&ControlRequest::Reasons { group: cluster.group.clone(), reasons }).ok().map(|_| client)
 }

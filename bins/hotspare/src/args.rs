@@ -67,8 +67,8 @@ pub enum Command {
         /// Unit to make highly available, for example nginx.service. Repeat in start order.
         #[arg(long, value_name = "UNIT", required_unless_present_any = ["address", "database"])]
         unit: Vec<String>,
-        /// Database that replicates its own data, such as postgresql@17-main.service, mariadb.service or
-        /// valkey-server.service. The other nodes clone the one that has data, unless they already are its replicas.
+        /// Database that replicates its own data, for example postgresql@17-main.service. The other nodes clone the
+        /// one that has data, unless they already are its replicas.
         #[arg(long, value_name = "UNIT", conflicts_with_all = ["data", "by_hand"])]
         database: Option<String>,
         /// Make writes to the database wait rather than complete on one node alone.
