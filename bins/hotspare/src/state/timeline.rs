@@ -228,7 +228,9 @@ fn outage_start<'a>(group: &Group, records: &'a [Record], granted: &Record, from
     let near = |record: &&Record| record.at + SEARCH_WINDOW_US > granted.at;
     let before = || records.iter().filter(near).filter(|record| record.at <= granted.at && record.node == from);
     let ends = [id::SWITCHOVER_STARTED, id::LOST, id::GATE_BEGIN_STOP, id::RELEASED];
-    let last_up = before().rfind(|record| record.group == group.name && record.id == id::ROLE_UP).map_or(0, |up| up.at);
+    // A gate that began to stop and then got its renewal has gone on serving.
+    let is_up = |record: &&Record| record.group == group.name && [id::ROLE_UP, id::GATE_RESUMED].contains(&&*record.id);
+    let last_up = before().rfind(is_up).map_or(0, |up| up.at);
     let end = before().find(|record| {
         record.at > last_up && record.group == group.name && ends.contains(&record.id.as_str())
             || record.at > last_up && record.id == FAILED && group.units.contains(&record.unit)
@@ -329,11 +331,29 @@ mod tests {
     /// Journal records of an earlier release: a power cut, then a switchover.
     const RECORDS: &str = include_str!("timeline/records.txt");
 
-    fn timeline(epoch: Option<u64>) -> Timeline {
-        let config = Config::parse("three-node.kdl", include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
+    fn records() -> Vec<Record> {
         let lines = RECORDS.lines().filter_map(|line| line.split_once(' '));
-        let records: Vec<Record> = lines.flat_map(|(node, line)| read(line, node)).collect();
-        build(&config, &config.groups[0], epoch, &records).unwrap()
+        lines.flat_map(|(node, line)| read(line, node)).collect()
+    }
+
+    fn timeline_of(records: &[Record], epoch: Option<u64>) -> Timeline {
+        let config = Config::parse("three-node.kdl", include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
+        build(&config, &config.groups[0], epoch, records).unwrap()
+    }
+
+    fn timeline(epoch: Option<u64>) -> Timeline {
+        timeline_of(&records(), epoch)
+    }
+
+    #[test]
+    fn a_stop_that_a_renewal_cancelled_does_not_start_the_outage() {
+        let mut records = records();
+        let switchover = records.iter().rposition(|record| record.id == id::SWITCHOVER_STARTED).unwrap();
+        for (id, earlier) in [(id::GATE_RESUMED, 2000), (id::GATE_BEGIN_STOP, 1000)] {
+            let next = records[switchover].clone();
+            records.insert(switchover, Record { id: id.into(), at: next.at - earlier, ..next });
+        }
+        assert_eq!(timeline_of(&records, None).out_ms, timeline(None).out_ms);
     }
 
     #[test]
