@@ -23,6 +23,11 @@ pub enum GroupEvent {
     Prerequisites(MissingPrerequisites),
     /// These units of the primary role have failed permanently.
     Failed(String),
+    /// A unit of the primary role has changed its state.
+    UnitState {
+        unit: String,
+        active: bool,
+    },
     /// These units run outside the gate's control.
     Strays(Strays),
     /// These interfaces of the group's addresses have no carrier.

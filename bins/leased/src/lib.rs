@@ -235,6 +235,10 @@ async fn serve(
                         run.eligibility.accounts = accounts;
                         Input::Tick
                     }),
+                    GroupEvent::UnitState { unit, active } => {
+                        node.groups.get_mut(&group).into_iter().for_each(|run| run.outages.note_unit(&unit, active));
+                        None
+                    }
                     GroupEvent::Strays(found) => {
                         node.groups.get_mut(&group).into_iter().for_each(|run| run.note_strays(found.clone()));
                         None

@@ -68,7 +68,8 @@ pub async fn follow(
     for name in &item.units {
         let path = manager.load_unit(name).await?;
         let unit = UnitProxy::builder(manager.inner().connection()).path(path).build().await?;
-        streams.push(unit.receive_active_state_changed().await);
+        let name = name.clone();
+        streams.push(unit.receive_active_state_changed().await.map(move |change| (name.clone(), change)));
     }
     request_reconcile();
     let rarely = IDLE_INTERVAL.max(INTERVAL_PER_GROUP * groups);
@@ -85,7 +86,13 @@ pub async fn follow(
         let again = if found == before { rarely } else { SETTLE_TIME };
         before = found;
         let goes_on = tokio::select! {
-            change = any.next() => change.is_some(),
+            change = any.next() => match change {
+                Some((unit, state)) => {
+                    let active = state.get().await.is_ok_and(|state| state == "active" || state == "reloading");
+                    changes.send((item.group, GroupEvent::UnitState { unit, active })).await.is_ok()
+                }
+                None => false,
+            },
             reload = reloads.next() => reload.inspect(|_| request_reconcile()).is_some(),
             () = tokio::time::sleep(again) => continue,
         };

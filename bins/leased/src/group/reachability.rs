@@ -6,8 +6,9 @@ use hotspare_config::{Config, Group, Node};
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_core::lease::PhaseName;
 use hotspare_core::{NodeId, Timestamp};
-use hotspare_daemon::{Priority, message_id, record};
+use hotspare_daemon::{Priority, clock, message_id, record};
 use hotspare_reachability::{HostNetwork, Monitor, Role};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The monitor of one group and the outages that have not been logged as over yet.
@@ -18,12 +19,29 @@ pub struct OutageTracker {
     takeover: Option<(NodeId, Duration)>,
     /// Since when this node has been primary but unreachable.
     unreachable_since: Option<Duration>,
+    /// When each unit stopped being active on the primary. A crashed unit fails only after its stop commands have run.
+    inactive_since: BTreeMap<String, Timestamp>,
 }
 
 impl OutageTracker {
     pub fn new(config: &Config, group: &Group, me: &Node) -> OutageTracker {
         let monitor = Monitor::new(config, group, me.id, HostNetwork::default());
-        OutageTracker { monitor, is_primary: false, takeover: None, unreachable_since: None }
+        OutageTracker {
+            monitor,
+            is_primary: false,
+            takeover: None,
+            unreachable_since: None,
+            inactive_since: BTreeMap::new(),
+        }
+    }
+
+    /// Records a change of a unit's state.
+    pub fn note_unit(&mut self, unit: &str, active: bool) {
+        if active || !self.is_primary {
+            self.inactive_since.remove(unit);
+        } else {
+            self.inactive_since.entry(unit.into()).or_insert_with(clock::now);
+        }
     }
 
     /// Returns the restriction of a node that has lost the service network.
@@ -48,6 +66,7 @@ impl GroupDriver {
         let tracker = &mut self.outages;
         tracker.monitor.set_unhealthy(now, detection_time);
         if !std::mem::replace(&mut tracker.is_primary, is_primary) && is_primary {
+            tracker.inactive_since.clear();
             tracker.takeover = tracker.monitor.last_served().map(|(node, at)| (node, now.saturating_sub(at)));
         }
         tracker.monitor.set_role(now, role);
@@ -69,16 +88,18 @@ impl GroupDriver {
         }
     }
 
-    /// If a probe, uplink or check has failed, returns the longest time that can have passed since its last success.
+    /// If a unit, probe, uplink or check has failed, returns the longest time that can have passed since its last success.
     fn failed_check_detection_time(&self) -> Option<Duration> {
         let group = &self.config;
-        let has_failed = |index| self.reported.failed.is_some() && self.failed.starts_with(&group.probe_unit(index));
-        let probes = group.probes.iter().enumerate().filter(|(index, _)| has_failed(*index));
+        let has_failed = |unit: &str| self.reported.failed.is_some() && self.failed.starts_with(unit);
+        let units = self.outages.inactive_since.iter().filter(|(unit, _)| has_failed(unit));
+        let units = units.map(|(_, since)| clock::now().longest_since(*since));
+        let probes = group.probes.iter().enumerate().filter(|(index, _)| has_failed(&group.probe_unit(*index)));
         let checks = group.checks.iter().enumerate().filter(|(index, _)| self.eligibility.check_has_failed(index + 1));
         let uplinks_failed = !self.uplinks.is_empty() && self.uplinks.values().all(|good| !good);
         let uplinks = group.uplinks.iter().enumerate().filter(|_| uplinks_failed);
         let failed = probes.chain(checks).chain(uplinks);
-        failed.map(|(_, check)| check.interval.max(check.timeout) * check.fall + check.timeout).max()
+        failed.map(|(_, check)| check.interval.max(check.timeout) * check.fall + check.timeout).chain(units).max()
     }
 
     /// Logs and returns the observed outage of the takeover from `previous`, unless that node runs an earlier release.
