@@ -125,4 +125,12 @@ class Trial:
         self.fail_over(request)
 
     def isolate_primary(self) -> None:
-        self.fail_over(lambda node: node.block(), lambda node: node.unblock())
+        def reconnect(node: Node) -> None:
+            node.unblock()
+            # A node resets itself if a killed process does not exit in time. Unlike real hardware, a test machine then stays off.
+            if node.process and node.process.poll() is not None:
+                self.testbed.log.info(f"{node.name} has reset itself")
+                node.wait_for_shutdown()
+                node.start()
+
+        self.fail_over(lambda node: node.block(), reconnect)

@@ -63,7 +63,8 @@ fn backstops(config: &Config, watchdogs: &[Watchdog]) -> String {
         text,
         "     at once  the gate is killed: its ExecStopPost= and cluster-prove.service kill the group and verify the stop"
     );
-    let _ = writeln!(text, "      {gate} s  the gate hangs: systemd kills it within another second, with the same result");
+    let _ =
+        writeln!(text, "      {gate} s  the gate hangs: systemd kills it within another second, with the same result");
     let (armed, words) = watchdog::summary(watchdogs);
     let _ = writeln!(text, "    {}  systemd or the kernel hangs: {words}", if armed { "hardware" } else { "   never" });
     let timeout = watchdogs.iter().find(|dog| dog.armed).map(|dog| dog.timeout);
