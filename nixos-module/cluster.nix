@@ -123,7 +123,9 @@ let
       children = map route options.routes ++ ifSet options.attach attach;
     in
     # The block applies to all nodes, so only the first line has it.
-    lib.optionals (lines != [ ]) ([ (builtins.head lines // { inherit children; }) ] ++ builtins.tail lines);
+    lib.optionals (lines != [ ]) (
+      [ (builtins.head lines // { inherit children; }) ] ++ builtins.tail lines
+    );
 
   group =
     name: options:

@@ -63,6 +63,8 @@ complete -c hotspare -n "__fish_hotspare_needs_command" -f -a "timeline" -d 'Sho
 complete -c hotspare -n "__fish_hotspare_needs_command" -f -a "events" -d 'Show cluster events from this node\'s journal'
 complete -c hotspare -n "__fish_hotspare_needs_command" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l address -d 'Floating address of the service, for example 192.0.2.10/24' -r
+complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l interface -d 'Interface for addresses outside the nodes\' subnets [default for a /32 or /128: that of the default route]' -r
+complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l attach -d 'Program that makes the provider deliver the addresses to the node that runs it' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l unit -d 'Unit to make highly available, for example nginx.service. Repeat in start order' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l database -d 'Database that replicates its own data, for example postgresql@17-main.service. The other nodes clone the one that has data, unless they already are its replicas' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l witness -d 'Node that only votes' -r

@@ -42,7 +42,21 @@ use std::process::ExitCode;
 fn main() -> ExitCode {
     hotspare_daemon::set_version(env!("HOTSPARE_VERSION"));
     let status = run(|args: Args| match args.command {
-        Command::Setup { nodes, address, interface, attach, unit, database, strict, witness, name, data, dry_run, by_hand, yes } => {
+        Command::Setup {
+            nodes,
+            address,
+            interface,
+            attach,
+            unit,
+            database,
+            strict,
+            witness,
+            name,
+            data,
+            dry_run,
+            by_hand,
+            yes,
+        } => {
             let mut options = setup::SetupOptions {
                 nodes,
                 addresses: address,

@@ -35,6 +35,9 @@ fn an_attach_program_is_retried_and_repeated() {
     let output = command.args(["--attach", "/bin/sh", "-c", script]).output().unwrap();
     let stderr = String::from_utf8_lossy(&output.stderr);
     let expected = ["timed out after 3s; retrying", "failed (exit status: 3); retrying", "203.0.113.7: attached"];
-    assert!(stderr.lines().count() == 3 && stderr.lines().zip(expected).all(|(line, end)| line.ends_with(end)), "{stderr}");
+    assert!(
+        stderr.lines().count() == 3 && stderr.lines().zip(expected).all(|(line, end)| line.ends_with(end)),
+        "{stderr}"
+    );
     assert_eq!(std::fs::read_to_string(directory.path().join("runs")).unwrap(), "203.0.113.7 nosuch0\n".repeat(4));
 }

@@ -51,7 +51,8 @@ pub fn keep_attached(args: &Args) -> Result<Exit, Failure> {
                 attached = true;
             }
             Err(cause) => {
-                let streak = streak.get_or_insert(FailureStreak { since: began, cause: String::new(), connection: None });
+                let streak =
+                    streak.get_or_insert(FailureStreak { since: began, cause: String::new(), connection: None });
                 streak.record(args, format!("{} {cause}", args.attach[0]), attached);
                 if streak.since.elapsed() < ESCALATE_AFTER {
                     pause = pause.min(RETRY_INTERVAL);

@@ -3,7 +3,9 @@
 use crate::permit::Permit;
 use hotspare_address::announce::{Announcer, ConflictingHost};
 use hotspare_address::nonlocal_bind::{LOOPBACK, host_prefix};
-use hotspare_address::{AddressError, InterfaceAddress, Netlink, ResponseWatch, Route, interface_index, is_link_scoped};
+use hotspare_address::{
+    AddressError, InterfaceAddress, Netlink, ResponseWatch, Route, interface_index, is_link_scoped,
+};
 use hotspare_core::Timestamp;
 use hotspare_core::time::nanos;
 use hotspare_daemon::{Exit, Failure, Priority, clock, message_id, notify, record};

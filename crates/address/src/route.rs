@@ -76,7 +76,13 @@ impl Netlink {
     ///
     /// # Errors
     /// Fails if the kernel rejects the route.
-    pub fn add_route(&mut self, index: u32, source: IpAddr, route: &Route, lifetime: Duration) -> Result<(), AddressError> {
+    pub fn add_route(
+        &mut self,
+        index: u32,
+        source: IpAddr,
+        route: &Route,
+        lifetime: Duration,
+    ) -> Result<(), AddressError> {
         let mut message = route.message(index, Some(source));
         let seconds = u32::try_from(lifetime.as_secs()).unwrap_or(u32::MAX).max(1);
         message.attributes.extend(source.is_ipv6().then_some(RouteAttribute::Expires(seconds)));

@@ -137,7 +137,8 @@ pub fn require_addresses_for_adapters(groups: &[RawGroup], nodes: &[Node], probl
     for group in groups.iter().filter(|group| group.replica.as_ref().is_some_and(|it| it.adapter.is_some())) {
         for name in &group.candidates {
             if nodes.iter().any(|node| node.name == name.value && has_only_names(node)) {
-                let message = format!("all links of \"{}\" are names, but a database admits peers by address", name.value);
+                let message =
+                    format!("all links of \"{}\" are names, but a database admits peers by address", name.value);
                 report(problems, name.span, message, "give the node a link that is an IP address");
             }
         }

@@ -87,7 +87,10 @@ fn destination(text: &str, address: IpAddr) -> Result<IpNetwork, ParseError> {
     };
     ensure_same_family(net.ip(), address)?;
     if net.ip() != net.network() {
-        return parse_error(format!("{net} has host bits set"), format!("write \"{}/{}\"", net.network(), net.prefix()));
+        return parse_error(
+            format!("{net} has host bits set"),
+            format!("write \"{}/{}\"", net.network(), net.prefix()),
+        );
     }
     Ok(net)
 }
@@ -114,7 +117,8 @@ fn attach(raw: &RawAttach, problems: &mut Vec<Problem>) -> Attach {
         }
         given.value
     };
-    let (interval, timeout) = (duration(&raw.interval, "interval", INTERVAL), duration(&raw.timeout, "timeout", TIMEOUT));
+    let (interval, timeout) =
+        (duration(&raw.interval, "interval", INTERVAL), duration(&raw.timeout, "timeout", TIMEOUT));
     if let Some(program) = raw.command.first().filter(|program| !program.value.starts_with('/')) {
         let message = format!("program \"{}\" is not an absolute path", program.value);
         report(problems, program.span, message, "for example: \"/usr/local/sbin/attach-address\"");

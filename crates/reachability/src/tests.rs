@@ -233,7 +233,8 @@ fn an_attached_host_address_is_checked_from_other_subnets() {
         Cluster::with_address(Switch::default(), |address| (address.net, address.attach) = (net, attach))
     };
     assert_eq!(start(None).reachable(), [None; 3]);
-    let mut cluster = start(Some(hotspare_config::Attach { command: Vec::new(), interval: INTERVAL, timeout: INTERVAL }));
+    let mut cluster =
+        start(Some(hotspare_config::Attach { command: Vec::new(), interval: INTERVAL, timeout: INTERVAL }));
     assert_eq!(cluster.reachable(), [Some(true); 3]);
     cluster.switch.borrow_mut().owner = None; // The provider delivers it elsewhere, which is no node's fault.
     cluster.run(10);

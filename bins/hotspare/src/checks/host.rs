@@ -145,7 +145,8 @@ pub fn links(config: &Config, me: &Node, report: &mut Report) {
             let help = format!("if it has a different name on this node, set interface=\"...\" node=\"{}\"", me.name);
             report.bad("address", format!("{}: interface {interface} does not exist; {help}", address.net));
         }
-        let is_executable = |path: &&String| Path::new(path).is_file() && access(path.as_str(), AccessFlags::X_OK).is_ok();
+        let is_executable =
+            |path: &&String| Path::new(path).is_file() && access(path.as_str(), AccessFlags::X_OK).is_ok();
         let program = address.attach.as_ref().and_then(|attach| attach.command.first());
         if let Some(program) = program.filter(|program| !is_executable(program)) {
             let text = format!("{}: the attach program {program} is missing or not executable", address.net);

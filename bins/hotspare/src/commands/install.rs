@@ -69,8 +69,13 @@ impl UnpackedFiles {
 
     fn run_script(&self, path: &str, from: &Path, argument: Option<&str>) -> Result<(), Failure> {
         let mut command = Command::new("sh");
-        let result =
-            command.args(["-c", WITHOUT_DPKG, path]).args(argument).current_dir(&self.0).env("FROM", from).stdout(Stdio::null()).status();
+        let result = command
+            .args(["-c", WITHOUT_DPKG, path])
+            .args(argument)
+            .current_dir(&self.0)
+            .env("FROM", from)
+            .stdout(Stdio::null())
+            .status();
         match result.map_err(Exit::Unavailable.context("cannot run sh"))? {
             status if status.success() => Ok(()),
             status => Err(Failure::new(

@@ -20,7 +20,8 @@ impl NetworkMonitor {
     pub fn sample(&mut self, config: &Config, me: &Node) -> Vec<Finding> {
         let here = crate::checks::host::interfaces();
         let mut found = Vec::new();
-        let links = here.into_iter().filter(|(_, ip)| me.link_addresses().any(|link| link == *ip)).map(|(name, _)| name);
+        let links =
+            here.into_iter().filter(|(_, ip)| me.link_addresses().any(|link| link == *ip)).map(|(name, _)| name);
         let addresses = config.groups_of(&me.name).flat_map(|group| &group.addresses);
         let named: BTreeSet<String> =
             links.chain(addresses.map(|address| address.interface_on(&me.name).to_owned())).collect();
