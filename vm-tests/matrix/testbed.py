@@ -125,9 +125,9 @@ class Testbed:
         packages.logins(*(self[name] for name in VOTERS))
         if self.workload.before_guide:
             self.workload.before_guide(self)
-        if self.workload.kernels:
-            self._preconfigure()
         for step in self.guide.steps:
+            if self.workload.kernels and step.text.startswith("hotspare setup"):
+                self._preconfigure()
             for name in step.machines:
                 self._follow(step, self[name])
         self._compare_with_example()

@@ -28,6 +28,13 @@ in
       init = true;
     };
   };
+  # At shutdown, the containers must outlast the address.
+  systemd.packages = [
+    (pkgs.runCommand "docker-scope-order" { } ''
+      mkdir -p $out/lib/systemd/system/docker-.scope.d
+      printf '[Unit]\nBefore=app.service\n' > $out/lib/systemd/system/docker-.scope.d/app.conf
+    '')
+  ];
   systemd.services.app = {
     wants = [ "docker.service" ];
     after = [ "docker.service" ];
