@@ -328,7 +328,7 @@ impl Timeline {
 mod tests {
     use super::*;
 
-    /// Journal records of an earlier release: a power cut, then a switchover.
+    /// Journal records of an earlier release: a cold start, then a power cut.
     const RECORDS: &str = include_str!("timeline/records.txt");
 
     fn records() -> Vec<Record> {
@@ -348,12 +348,11 @@ mod tests {
     #[test]
     fn a_stop_that_a_renewal_cancelled_does_not_start_the_outage() {
         let mut records = records();
-        let switchover = records.iter().rposition(|record| record.id == id::SWITCHOVER_STARTED).unwrap();
-        for (id, earlier) in [(id::GATE_RESUMED, 2000), (id::GATE_BEGIN_STOP, 1000)] {
-            let next = records[switchover].clone();
-            records.insert(switchover, Record { id: id.into(), at: next.at - earlier, ..next });
+        let up = records.iter().position(|record| record.id == id::ROLE_UP).unwrap();
+        for (id, later) in [(id::GATE_RESUMED, 2000), (id::GATE_BEGIN_STOP, 1000)] {
+            records.insert(up + 1, Record { id: id.into(), at: records[up].at + later, ..records[up].clone() });
         }
-        assert_eq!(timeline_of(&records, None).out_ms, timeline(None).out_ms);
+        assert_eq!(timeline_of(&records, Some(2)).out_ms, timeline(Some(2)).out_ms);
     }
 
     #[test]
