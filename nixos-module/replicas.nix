@@ -13,8 +13,8 @@ let
 
   groupsWith =
     adapter:
-    concatLocalGroups (
-      _: group: lib.optional (cfg.enable && group.replica.adapter or null == adapter) group
+    lib.optionals cfg.enable (
+      concatLocalGroups (_: group: lib.optional (group.replica.adapter or null == adapter) group)
     );
   hasMariadb = groupsWith "mariadb" != [ ];
 
