@@ -17,7 +17,7 @@ let
   route.options = {
     to = example "default" (required types.str "Destination network in CIDR notation, or `default`.");
     via = optional types.str "Next hop. Without one, the destination is on the link.";
-    metric = optional types.ints.u32 "Metric. By default, the route takes precedence over the node's own routes.";
+    metric = optional types.ints.unsigned "Metric. By default, the route takes precedence over the node's own routes.";
   };
 
   attach.options = {
