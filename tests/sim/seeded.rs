@@ -136,6 +136,7 @@ fn core() -> Vec<(Seeded, &'static str, &'static str)> {
     vec![
         core(F::PrepareIgnoresLease, "V1", "a prepare is granted while another node's lease is live"),
         core(F::ReleaseOfAnything, "V1a", "any release ends the lease, whatever lease term it names"),
+        core(F::AcceptIgnoresLease, "V1b", "a value is accepted while another node's lease is live"),
         core(F::NoQuarantine, "V2", "a restarted voter promises at once"),
         core(F::PromiseGoesBack, "V3", "a lower ballot is promised after a higher one"),
         core(F::AcceptBelowPromise, "V3", "a value below the promised ballot is accepted"),

@@ -15,6 +15,8 @@ pub enum Fault {
     PromiseGoesBack,
     /// V3: a value below the promised ballot is not accepted.
     AcceptBelowPromise,
+    /// V1b: a value from another node does not replace a valid lease.
+    AcceptIgnoresLease,
     /// V3: accepting a value starts the lease of its holder.
     AcceptGrantsNothing,
     /// V4: a renewal must match the recorded holder, incarnation and epoch.

@@ -270,6 +270,12 @@ impl Voter {
         if ballot < self.register.promised && !is_disabled(Fault::AcceptBelowPromise) {
             return vec![self.refuse(now, from, ballot, Refusal::HigherBallot)];
         }
+        // V1b: the proposer's promises do not prove that the lease has ended, because a voter that promised may have
+        // renewed it since, under a higher ballot of the holder. A promise of this voter has already passed the check.
+        let is_promised = ballot == self.register.promised || is_disabled(Fault::AcceptIgnoresLease);
+        if let Some(why) = self.gate(now, from, None).filter(|_| !is_promised) {
+            return vec![self.refuse(now, from, ballot, why)];
+        }
         let mut commands = Vec::new();
         if self.register.accepted != Some((ballot, value)) {
             self.register = Register { promised: ballot, accepted: Some((ballot, value)) };

@@ -99,6 +99,7 @@ fn register(limit: Duration) -> bool {
         ballots,
         rounds,
         incarnations,
+        v1b: true,
         v4: true,
         confirm: true,
         newest: true,

@@ -154,6 +154,8 @@ pub struct Register {
     pub ballots: u8,
     pub rounds: u8,
     pub incarnations: u8,
+    /// V1b: no value from another node replaces a valid lease.
+    pub v1b: bool,
     /// V4: no renewal after a higher promise to another node.
     pub v4: bool,
     /// A successor renews the lease before it acts.
@@ -203,7 +205,8 @@ impl Register {
                 promise(state, id, ballot);
             }
             Request::Accept(ballot, value) => {
-                if ballot < own.promised {
+                let is_leased = own.lease.is_some_and(|(value, _)| value.1 != ballot.1);
+                if ballot < own.promised || (ballot > own.promised && is_leased && self.v1b) {
                     return None;
                 }
                 own.promised = ballot;

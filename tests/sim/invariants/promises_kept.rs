@@ -1,5 +1,6 @@
-//! V1, V2, V7: a voter makes no promise to another node while a lease it granted is valid in real time, even across
-//! restarts and suspends. Only the holder's release or a fencing proof (F1) ends the lease early.
+//! V1, V1b, V2, V7: while a lease that it granted is valid in real time, a voter makes no promise to another node and
+//! accepts no value from one, even across restarts and suspends. Only the holder's release or a fencing proof (F1) ends
+//! the lease early.
 
 use crate::cluster::World;
 use crate::node::span;
@@ -11,6 +12,15 @@ pub fn note(world: &mut World, node: usize, group: usize, to: NodeId, (asked, sa
     let (now, spread) = (world.now, world.profile.clock_spread_ppm);
     let exact = world.profile.clocks_hold();
     let (part, proofs) = (&mut world.nodes[node].parts[group], &world.proofs);
+    if let FromVoter::Promise { ballot, .. } | FromVoter::Accepted { ballot, .. } = said {
+        let is_fenced = |(node, incarnation)| proofs.contains(&FenceProof { node, incarnation });
+        // A holder may repeat the accept that names its successor.
+        let is_repeated =
+            |owed| matches!(asked, Some(ToVoter::Accept { value, .. }) if (value.holder, value.incarnation) == owed);
+        let owes =
+            part.owes.filter(|(owed, until)| owed.0 != to && now < *until && !is_fenced(*owed) && !is_repeated(*owed));
+        assert!(owes.is_none() || !exact, "promises_kept: voter {node} voted for {ballot:?}, but owes {owes:?}");
+    }
     let released = part.memory.and_then(|memory| memory.released);
     let is_released = |value: &LeaseRecord| released.is_some_and(|over| over.is_same_term(value));
     let mut grant = |incarnation_id, lease| {
@@ -27,13 +37,6 @@ pub fn note(world: &mut World, node: usize, group: usize, to: NodeId, (asked, sa
         }
         (Some(ToVoter::Renew { incarnation, .. }), FromVoter::Renewed { granted: true, lease, .. }) => {
             grant((to, incarnation), lease);
-        }
-        (_, FromVoter::Promise { ballot, .. }) => {
-            let fence_action = |(node, incarnation)| proofs.contains(&FenceProof { node, incarnation });
-            let owes = part.owes.filter(|(incarnation_id, until)| {
-                incarnation_id.0 != to && now < *until && !fence_action(*incarnation_id)
-            });
-            assert!(owes.is_none() || !exact, "promises_kept: voter {node} promised {ballot:?}, but owes {owes:?}");
         }
         _ => {}
     }

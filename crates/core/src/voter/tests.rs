@@ -65,6 +65,33 @@ fn v1_a_live_lease_gates_other_nodes_and_not_its_holder() {
 }
 
 #[test]
+fn v1b_outdated_promises_do_not_replace_a_renewed_lease() {
+    let [mut first, mut second, mut third] = [held_by_a(), held_by_a(), held_by_a()];
+    let prepare = |counter, node| ToVoter::Prepare { ballot: ballot(counter, node), park: false, fenced: None };
+    assert!(renewed(&mut second, at(300), A, 1) && renewed(&mut third, at(300), A, 1));
+    // The first voter has missed that renewal and promises B. A wins it back.
+    assert!(matches!(answer(&first.handle(at(1000), B, prepare(2, B))), FromVoter::Promise { .. }));
+    first.handle(at(1010), A, prepare(3, A));
+    assert!(renewed(&mut first, at(1020), A, 1) && renewed(&mut second, at(1020), A, 1));
+    // B completes a majority of promises while A's lease is valid.
+    assert!(matches!(answer(&third.handle(at(1300), B, prepare(2, B))), FromVoter::Promise { .. }));
+    let accept = ToVoter::Accept { ballot: ballot(2, B), value: value(2, B) };
+    assert!(matches!(answer(&third.handle(at(1310), B, accept)), FromVoter::Accepted { .. }));
+    assert_eq!(refusal(&first.handle(at(1310), B, accept)), Refusal::HigherBallot);
+    assert_eq!(refusal(&second.handle(at(1310), B, accept)), Refusal::LeaseLive);
+    assert!(matches!(answer(&second.handle(at(2020), B, accept)), FromVoter::Accepted { .. }), "the lease has expired");
+}
+
+#[test]
+fn v1b_a_quarantined_voter_accepts_only_from_the_recorded_holder() {
+    let (table, register) = (Timetable::new(Duration::from_secs(1)), *held_by_a().register());
+    let mut voter = Voter::new(vec![A, B], table, register, VolatileState::default(), Some(at(1100)));
+    let successor = |node| ToVoter::Accept { ballot: ballot(2, node), value: value(2, B) };
+    assert_eq!(refusal(&voter.handle(at(500), B, successor(B))), Refusal::Quarantine);
+    assert!(matches!(answer(&voter.handle(at(500), A, successor(A))), FromVoter::Accepted { .. }));
+}
+
+#[test]
 fn v1_parked_is_answered_at_the_very_end_of_the_lease() {
     let mut voter = held_by_a();
     let parked = voter.handle(at(700), B, ToVoter::Prepare { ballot: ballot(2, B), park: true, fenced: None });
