@@ -190,6 +190,21 @@ impl ClusterVoter {
         Ok(out)
     }
 
+    /// Opens a session with the lease client of every candidate.
+    ///
+    /// A restart invalidates the previous sessions. A lease client would notice that only by a timeout, and lose this
+    /// vote for up to two renewals.
+    pub fn connect_to_candidates(&mut self, now: Timestamp) -> Vec<Outgoing> {
+        let candidates: BTreeSet<&String> = self.config.groups.iter().flat_map(|group| &group.candidates).collect();
+        let mut out = Vec::new();
+        for node in candidates.into_iter().map(|name| NodeId::from_name(name)) {
+            let route = self.to_clients.get(&node).cloned().unwrap_or_default();
+            let datagrams = self.clients.send(Duration::from_nanos(now.boot), node, Vec::new());
+            out.extend(datagrams.into_iter().map(|bytes| (bytes, route.clone())));
+        }
+        out
+    }
+
     /// Replies to parked bids that are now due, and queries peer voters for groups that are still joining.
     ///
     /// # Errors

@@ -87,6 +87,12 @@ async fn serve(mut clusters: Vec<ClusterVoter>) -> Result<Exit, Failure> {
                 .push((port, socket.map_err(Exit::Unavailable.context(format!("cannot listen on UDP port {port}")))?));
         }
     }
+    for cluster in &mut clusters {
+        let socket = socket_of(&sockets, cluster);
+        for (bytes, to) in cluster.connect_to_candidates(clock::now()) {
+            sockets[socket].1.send(&bytes, &to);
+        }
+    }
     let mut control = listen_for_status();
     let mut terminate = signal(SignalKind::terminate()).map_err(Exit::OsErr.context("cannot handle signals"))?;
     let names: Vec<_> = clusters.iter().map(|cluster| cluster.config.cluster.as_str()).collect();

@@ -67,7 +67,7 @@ with subtest("a newer package on all nodes, in any order, and nothing moves"):
 def still(node) -> None:
     """Nothing has moved."""
     said = alpha.succeed("hotspare status -v || true; hotspare events | tail -n 20")
-    assert f"{node.name} (primary)" in said, said
+    assert f"{node.name} (primary)" in said, node.succeed("journalctl -o short-precise -n 60 -u 'hotspare*' -u 'cluster-*'") + said
 
 
 with subtest("a changed file is in force everywhere, or nowhere"):
