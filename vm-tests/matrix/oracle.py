@@ -13,8 +13,6 @@ DETECTION_TIME = 8.0
 OUTAGE_TOLERANCE = 1.0
 THAW_TIME = 1.0
 """How long a machine that was frozen has to kill its service. It can kill nothing while it is frozen."""
-KERNEL_THAW_TIME = 15.0
-"""The same for kernel threads, which cannot be killed. They lose their address and volume, and end when systemd stops their unit."""
 
 T = TypeVar("T")
 
@@ -88,11 +86,10 @@ class History:
                         raise Violation(Rule.EXCLUSIVE, f"after {rival.start - since:.1f} s, {evidence}")
 
     def _running_activity(self, node: str, since: float) -> list[Sample[frozenset[str]]]:
-        def frozen(sample: Sample[frozenset[str]], item: str) -> bool:
-            allowed = KERNEL_THAW_TIME if item.endswith("])") else THAW_TIME
-            return any(it.value == node and it.start <= sample.end and sample.start <= it.end + allowed for it in self.freezes)
+        def frozen(sample: Sample[frozenset[str]]) -> bool:
+            return any(it.value == node and it.start <= sample.end and sample.start <= it.end + THAW_TIME for it in self.freezes)
 
-        return [Sample(it.start, it.end, frozenset(item for item in it.value if not frozen(it, item))) for it in self.activity[node] if it.end >= since]
+        return [Sample(it.start, it.end, frozenset()) if frozen(it) else it for it in self.activity[node] if it.end >= since]
 
     def check_durable(self, stored: set[int], read_at: float) -> None:
         acknowledged = {it.value.number for it in self.requests if it.value.ok and it.end < read_at}
