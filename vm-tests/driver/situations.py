@@ -362,6 +362,8 @@ def random_faults(db: Database) -> None:
                 node.start()
                 node.unblock()
                 node.execute("nft delete table inet cut")
+            for node in db.candidates:  # a switchover or restart may still be on its way
+                node.wait_until_fails(f"pgrep -fx '[^ ]*hotspare switchover' || systemctl list-jobs --no-legend | grep {db.UNIT}", timeout=180)
             db.await_commits()
             db.nodes[0].wait_until_succeeds("hotspare status", timeout=180)
             primary = db.primary()
