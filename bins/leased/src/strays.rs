@@ -30,7 +30,7 @@ pub struct Strays {
     pub starting: BTreeSet<String>,
     /// Units that are stopping.
     pub stopping: BTreeSet<String>,
-    /// Units that are not running.
+    /// Units that are not active, including those that are starting or stopping.
     pub stopped: BTreeSet<String>,
     /// All timer units of the group.
     pub timers: BTreeSet<String>,
@@ -139,10 +139,11 @@ async fn scan(manager: &ManagerProxy<'static>, item: &WatchedGroup) -> zbus::Res
     let dependencies = dependencies(manager, item).await?;
     let all = [item.units.as_slice(), &dependencies].concat();
     let [running, starting, stopping] = systemd::active(manager, &all).await?;
+    let is_active = |unit: &String| running.contains(unit) && !starting.contains(unit) && !stopping.contains(unit);
     let mut found = Strays {
+        stopped: item.units.iter().filter(|unit| !is_active(unit)).cloned().collect(),
         starting,
         stopping,
-        stopped: item.units.iter().filter(|unit| !running.contains(*unit)).cloned().collect(),
         running,
         timers: all.iter().filter(|unit| unit.ends_with(".timer")).cloned().collect(),
         ..Strays::default()

@@ -15,6 +15,19 @@ with subtest("a unit is stopped and started by hand: nothing else happens"):
     t.assertEqual(client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who").strip(), "alpha")
     t.assertEqual(alpha.get_unit_property("cluster-lease.service", "MainPID"), gate)
 
+with subtest("status is not OK during a slow restart, and nothing moves"):
+    wait = "/bin/sh -c 'until test -e /run/%s; do sleep 0.1; done'"
+    alpha.succeed("mkdir -p /run/systemd/system/nginx.service.d")
+    alpha.copy_text("/run/systemd/system/nginx.service.d/slow.conf", f"[Service]\nTimeoutStopSec=60\nExecStopPost=+{wait % 'stop'}\nExecStartPre=+{wait % 'start'}\n")
+    alpha.succeed("systemctl daemon-reload; systemctl restart --no-block nginx.service")
+    for step, state in (("stop", "stopping"), ("start", "starting")):
+        beta.wait_until_succeeds(f"(! hotspare status) | grep 'nginx.service is {state}'")
+        witness.wait_until_succeeds("hotspare status --json | jq -e '.[0].answers[0].grade == \"down\"'")
+        alpha.succeed(f"touch /run/{step}")
+    beta.wait_until_succeeds("hotspare status")
+    alpha.succeed("rm /run/systemd/system/nginx.service.d/slow.conf; systemctl daemon-reload")
+    t.assertEqual(alpha.get_unit_property("cluster-lease.service", "MainPID"), gate)
+
 with subtest("the target is stopped: the role is given back, and this node is off"):
     alpha.succeed("systemctl stop cluster-primary.target")
     beta.wait_for_unit("cluster-primary.target")

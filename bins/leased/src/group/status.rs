@@ -66,7 +66,11 @@ impl GroupDriver {
 
     /// Describes the units that are not running on the primary.
     pub(super) fn stopped_units(&self) -> Option<String> {
-        match self.stopped().as_slice() {
+        let stopped = self.stopped();
+        if let Some((unit, state)) = stopped.iter().find_map(|unit| Some((unit, self.transition(unit)?))) {
+            return Some(format!("{unit} is {state} (systemctl status {unit})"));
+        }
+        match stopped.as_slice() {
             [] => None,
             [unit] => Some(format!("{unit} is not running (systemctl start {unit})")),
             units => Some(format!("{} are not running (systemctl start {})", units.join(", "), units.join(" "))),

@@ -118,7 +118,13 @@ impl GroupDriver {
         list(&self.strays.found.stopping)
     }
 
-    /// Lists the units that are not running although the role has been up for a while.
+    /// Returns what systemd is doing to a unit that is starting or stopping.
+    pub(super) fn transition(&self, unit: &str) -> Option<&'static str> {
+        let found = &self.strays.found;
+        found.starting.contains(unit).then_some("starting").or(found.stopping.contains(unit).then_some("stopping"))
+    }
+
+    /// Lists the units that are not active although the role has been up for a while.
     pub(super) fn stopped(&self) -> Vec<String> {
         let found = self.strays.found.stopped.iter().filter(|_| self.is_up_for(LATE));
         let epoch = self.lease_term.map(|lease_term| lease_term.value.epoch);
