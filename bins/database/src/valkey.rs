@@ -24,10 +24,13 @@ replica-read-only yes
 replica-serve-stale-data yes
 appendfsync always
 no-appendfsync-on-rewrite no
+repl-ping-replica-period 1
 repl-diskless-sync no
 repl-diskless-load disabled
 ";
 const LAG_MAX: &str = "2";
+/// After this many seconds without the primary's ping, the replica tries another link. The server itself waits 60.
+const SILENCE_MAX: u64 = 3;
 const MIN_REPLICAS: &str = "min-replicas-to-write";
 const REMOTE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the server gets to connect before it is pointed to the primary again.
@@ -72,6 +75,10 @@ fn read_state(connection: &mut resp::Connection) -> Result<State> {
 fn is_persistent(info: &Fields) -> bool {
     let rewrites = info.number("aof_rewrite_in_progress") + info.number("aof_rewrite_scheduled") > 0;
     info.number("aof_enabled") == 1 && info.text("aof_last_write_status") == "ok" && !rewrites
+}
+
+fn hears_primary(info: &Fields) -> bool {
+    info.text("master_link_status") == "up" && info.number("master_last_io_seconds_ago") < SILENCE_MAX
 }
 
 fn min_replicas(wait: &Wait) -> &'static str {
@@ -221,7 +228,7 @@ impl Adapter for Valkey {
             let percent =
                 (info.number("master_sync_read_bytes") * 100).checked_div(info.number("master_sync_total_bytes"));
             replication.clones.push((node, percent.unwrap_or_default().min(100) as u8));
-        } else if info.text("master_link_status") == "up" && info.text("master_replid") == own.text("master_replid") {
+        } else if hears_primary(&info) && info.text("master_replid") == own.text("master_replid") {
             let applied = info.number("slave_repl_offset");
             let stamp = Some(stamp.filter(|_| is_persistent(&info)).map_or(0, |stamp| stamp.number));
             let lag_bytes = replication.position.saturating_sub(applied);
@@ -250,7 +257,7 @@ impl Adapter for Valkey {
             return Ok(());
         }
         let State { info, stamp } = self.with(read_state)?;
-        let streams = info.text("master_link_status") == "up" || info.number("master_sync_in_progress") == 1;
+        let streams = hears_primary(&info) || info.number("master_sync_in_progress") == 1;
         // A synchronization would overwrite data that was never managed here, so that is set aside first.
         if streams || (stamp.is_none() && info.has_keys()) {
             return Ok(());
