@@ -89,12 +89,11 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
         return Err(Failure::new(Exit::Config, format!("{why}; no changes were made")));
     }
     permissions::writable(Path::new(PATH)).iter().for_each(|why| eprintln!("hotspare: {why}"));
-    let mut running_digest = None;
-    if let Ok(ControlReply::Status(status)) = call(&ControlRequest::Status) {
-        running_digest = Some(status.config.clone());
-        let (before, mut after) = (voters_of(&status), config.voters.iter().map(String::as_str).collect::<Vec<_>>());
+    let running = crate::local::control::status(&call);
+    if let Some(status) = &running {
+        let (before, mut after) = (voters_of(status), config.voters.iter().map(String::as_str).collect::<Vec<_>>());
         after.sort_unstable();
-        if !before.is_empty() && !has_voter_mismatch(&status) && !is_safe_voter_change(&before, &after, &config) {
+        if !before.is_empty() && !has_voter_mismatch(status) && !is_safe_voter_change(&before, &after, &config) {
             let message = format!(
                 "cannot change the voters from {} to {}: the old and new majorities might not overlap\nReplace a \
              machine under its old name (hotspare-arbiter(8), REPLACING A VOTER), or stop the whole cluster first \
@@ -139,12 +138,18 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
     if is_installed("hotspare-heartbeat") {
         systemctl(&["try-restart", "hotspare-heartbeat.service"])?;
     }
-    let verb = if reload_leased(running_digest.as_deref(), &format!("{:016x}", config.digest), &call) {
+    let running_digest = running.as_ref().map(|status| status.config.as_str());
+    let verb = if reload_leased(running_digest, &format!("{:016x}", config.digest), &call) {
         "start" // It is already running; this starts the standby targets of new groups.
     } else {
         "try-restart"
     };
     systemctl(&[verb, LEASED])?;
+    // If this node was a candidate of a group earlier in this boot, the unit that enters standby is still active.
+    let is_new = |name: &str| running.as_ref().is_some_and(|status| status.groups.iter().all(|it| it.name != name));
+    for group in config.groups_of(&me).filter(|group| !group.is_lock() && is_new(&group.name)) {
+        systemctl(&["try-restart", &group.unit_name("hotspare-enter", "service")])?;
+    }
     systemctl(&["try-restart", "hotspare-arbiter.service"])?;
     let votes = crate::local::control::arbiter_status().unwrap_or_default();
     if votes.contains("\"refused\"") {
