@@ -126,6 +126,9 @@ fn listen(listener: &TcpListener, network: &Arc<PeerNetwork>) {
             match handshake {
                 Ok(handshake) if stayed => drop(hand_over(&network, socket, handshake, None)),
                 Ok(_) => {}
+                // The port test of `hotspare push` only connects. A peer that gives up logs its own reason.
+                Err(error) if matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) => {
+                }
                 Err(error) => {
                     let from =
                         socket.peer_addr().map_or("an unknown address".into(), |address| address.ip().to_string());
