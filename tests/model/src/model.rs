@@ -592,3 +592,6 @@ impl Model for Register {
         ]
     }
 }
+
+#[cfg(test)]
+mod tests;
