@@ -13,7 +13,7 @@ LOAD = f"""su postgres -c '/usr/lib/postgresql/17/bin/postgres --single -D /etc/
 -c ssl=off -c fsync=off -c dynamic_shared_memory_type=mmap -c exit_on_error=on postgres' <<END
 create table t as select n, 0 as version, repeat('x', 960) as padding from generate_series(1, {ROWS}) n
 create index on t (n)
-vacuum (freeze, analyze) t
+vacuum analyze t
 END"""
 
 
