@@ -26,10 +26,7 @@ pub fn create_sealed(slice: &str) -> Result<Exit, Failure> {
         std::fs::create_dir(&path)
     };
     match create() {
-        Ok(()) => {
-            reserve_service_cgroups(slice); // A service that was started before it was gated must still be able to stop.
-            set_limit(slice, "0")?;
-        }
+        Ok(()) => set_limit(slice, "0")?,
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
         Err(error) => return Err(Exit::OsErr.context(format!("cannot create {}", path.display()))(error)),
     }

@@ -37,6 +37,7 @@ pub fn render_group(group: &Group, members: &Members, origin: ConfigSource) -> F
     files.insert(names.primary(), primary(&names, &addresses));
     files.insert(names.standby(), standby(&names));
     files.insert(names.up(), up(&names, &addresses, members));
+    files.insert(names.seal(), seal(&names));
     files.insert(names.slice(), slice(&names));
     files.insert(names.enter(), enter(&names));
     files.insert(names.yield_target(), yield_target(&names));
@@ -92,7 +93,6 @@ pub fn render_group(group: &Group, members: &Members, origin: ConfigSource) -> F
     let services = services_variable(&names, &files);
     files.insert(names.gate(), gate(&names, origin) + &services);
     files.insert(names.prove(), prove(&names) + &services);
-    files.insert(names.seal(), seal(&names) + &services);
     // The lease client pulls these in, so nothing else has to be enabled. Upholds= retries a path unit that fails
     // because root has run out of inotify instances (128 by default).
     let uplinks = (0..group.uplinks.len()).map(|n| group.uplink_unit(n));

@@ -80,11 +80,3 @@ with subtest("nothing starts on a standby from which hotspare was removed"):
     beta.wait_for_unit("multi-user.target")
     t.assertEqual(beta.succeed(COUNT).strip(), "0")
     beta.fail("systemctl is-active nginx")
-
-with subtest("a running oneshot service that becomes a member can run its stop command in the sealed slice"):
-    alpha.succeed("systemctl stop hotspare-leased")
-    alpha.wait_until_fails("systemctl is-active cluster-default.slice")
-    alpha.succeed("cp /etc/systemd/system/{setup,late}.service; systemctl start late; systemctl add-wants packaged.target late.service")
-    alpha.fail(f"{SCOPE} true")
-    alpha.succeed("test -e /run/set-up", "systemctl stop late")
-    alpha.fail("test -e /run/set-up")
