@@ -155,10 +155,17 @@ let
     node "forced" [ ] { inherit (options) count reason; } (
       setting "lost" options.lost ++ setting "back" options.back ++ setting "votes" options.votes
     );
+
+  voterChange = change: [
+    (leaf "voters" (if cfg.voters == null then lib.attrNames cfg.nodes else cfg.voters) {
+      inherit (change) generation;
+    })
+    (leaf "previous-voters" change.previous { inherit (change) stage; })
+  ];
 in
 [ (leaf "cluster" cfg.cluster { inherit (cfg) port; }) ]
 ++ mapAttrsToList clusterNode cfg.nodes
-++ setting "voters" cfg.voters
+++ (if cfg.voterChange == null then setting "voters" cfg.voters else voterChange cfg.voterChange)
 ++ optional (lib.any (value: value != null) (lib.attrValues cfg.heartbeat)) heartbeat
 ++ mapAttrsToList group cfg.groups
 ++ ifSet cfg.forced forced

@@ -26,7 +26,8 @@ let
   witnessedClusters = lib.mapAttrs validated cfg.arbiter.clusters;
 
   # With configFile, the node's roles are unknown here. All daemons start, and unneeded ones stay idle.
-  isVoter = !topology.usesOptions || lib.elem topology.host topology.voters;
+  isVoter =
+    !topology.usesOptions || lib.elem topology.host (topology.voters ++ topology.previousVoters);
   isCandidate = !topology.usesOptions || topology.localGroups != { };
 
   daemon = startAtBoot: {

@@ -8,6 +8,12 @@ rec {
   host = config.networking.hostName;
   usesOptions = cfg.configFile == null;
   voters = if cfg.voters == null then lib.attrNames cfg.nodes else cfg.voters;
+  # The previous voters keep running until a change is done.
+  previousVoters =
+    if cfg.voterChange == null || cfg.voterChange.stage == "done" then
+      [ ]
+    else
+      cfg.voterChange.previous;
 
   # The groups for which this node is a candidate.
   localGroups = lib.filterAttrs (_: group: lib.elem host group.candidates) cfg.groups;

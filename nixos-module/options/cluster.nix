@@ -19,6 +19,16 @@ let
     back = optional (types.listOf hostName) "Lost voters that were reinstalled and are catching up.";
     votes = optional (types.listOf hostName) "Reinstalled voters that vote again.";
   };
+
+  voterChange.options = {
+    generation = required types.ints.positive "Number of voter changes so far, including this one.";
+    previous = required (types.listOf hostName) "The voters before this change.";
+    stage = required (types.enum [
+      "prepare"
+      "joint"
+      "done"
+    ]) "Stage of the change. Deploy each stage on all nodes, in this order.";
+  };
 in
 {
   options.services.hotspare = {
@@ -30,6 +40,7 @@ in
     };
     nodes = attrsOf (types.submodule (import ./node.nix lib)) "All nodes of the cluster, by host name.";
     voters = optional (types.listOf hostName) "Nodes that vote: an odd number, or two that can fence each other. By default, all nodes vote.";
+    voterChange = optional (types.submodule voterChange) "The current or latest change of `voters` in a running cluster. Keep it after the change is done.";
     heartbeat = {
       interval = optional duration "Interval between heartbeats.";
       late = optional duration "Time without a heartbeat after which a node is suspect.";

@@ -7,6 +7,7 @@ use crate::role::Step;
 use crate::run::Stats;
 use crate::systemd::Unit;
 use crate::units::Units;
+use crate::voter_change::ChangeHistory;
 use hotspare_core::lease::{Command, Event as CoreEvent, Input, LeaseTerm, PhaseName, Request};
 use hotspare_core::message::{FenceProof, ToVoter};
 use hotspare_core::rng::Rng;
@@ -117,6 +118,8 @@ pub enum SimEvent {
     DataComes {
         node: usize,
     },
+    /// The operator takes a step in changing the voters.
+    Operate,
     Heal,
 }
 
@@ -153,6 +156,7 @@ pub struct World {
     pub written: u64,
     /// The voter whose disk is permanently corrupt, if any.
     pub corrupted: Option<usize>,
+    pub changes: ChangeHistory,
     depth: u32,
 }
 
@@ -163,8 +167,9 @@ impl World {
         let units = Rc::new(Units::load(seed % 4 != 3));
         let mut nodes: Vec<Node> =
             (0..n).map(|i| Node::new(id(i), i < profile.candidates, groups, &units, &mut rng)).collect();
+        let changes = ChangeHistory::new(n, if profile.changes { 3 } else { n });
         for node in &mut nodes {
-            (node.voters, node.data) = ((0..n).map(id).collect(), profile.data && !profile.data_later);
+            (node.voters, node.data) = (changes.latest().voters.clone(), profile.data && !profile.data_later);
         }
         let ledger = (0..groups).map(|_| crate::invariants::chosen_once::Ledger::default()).collect();
         let proposals = (0..groups).map(|_| crate::invariants::proposed_once::Proposals::default()).collect();
@@ -190,6 +195,7 @@ impl World {
             acknowledged: (0..groups).map(|_| Default::default()).collect(),
             written: 0,
             corrupted: None,
+            changes,
             depth: 0,
         };
         for node in 0..n {
@@ -299,6 +305,7 @@ impl World {
                 crate::faults::restart_lease(self, node);
             }
             SimEvent::StartVoter { node, boot } => self.start_voter(node, boot),
+            SimEvent::Operate => self.operate(),
             SimEvent::Heal => {
                 self.cut.iter_mut().flatten().for_each(|cut| *cut = false);
                 self.log(|| "the network heals".into());
@@ -319,8 +326,7 @@ impl World {
                 continue;
             }
             let group = usize::try_from(frame.group.0).expect("few groups");
-            let asks = matches!(frame.body, FrameBody::ToVoter(_));
-            if !self.agrees(to, named, (sender, group), asks) {
+            if !self.agrees(to, named, (sender, group), &frame.body) {
                 continue;
             }
             match frame.body {
@@ -357,7 +363,7 @@ impl World {
         let boots = (self.nodes[from].boot, self.nodes[to].boot);
         // Every request to a voter identifies the sender's voter list.
         let names = matches!(body, FrameBody::ToVoter(_) | FrameBody::PeerVoter(_));
-        let list = names.then(|| Frame::voters(self.list(from).digest()));
+        let list = names.then(|| Frame::voters(self.named_list(from, group, &body)));
         let frames = list.into_iter().chain([Frame { group: GroupId(group as u64), body }]);
         let packet = encode(&frames.collect::<Vec<_>>());
         let copies = if self.faults_on && self.rng.one_in(50) { 2 } else { 1 };

@@ -49,6 +49,9 @@ pub fn find_violation(fault: Seeded) -> Option<Detection> {
     if seeded::all().iter().any(|(other, rule, _)| other.name() == fault.name() && rule.starts_with('U')) {
         profiles.retain(|profile| profile.replica_unit);
     }
+    if seeded::all().iter().any(|(other, rule, _)| other.name() == fault.name() && rule.starts_with('C')) {
+        profiles.retain(|profile| profile.changes);
+    }
     let mut runs = 0;
     let mut found = None;
     while found.is_none() && cpu() - began < BUDGET {

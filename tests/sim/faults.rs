@@ -106,7 +106,7 @@ pub fn restart_voter(world: &mut World, node: usize) {
         return;
     }
     world.log(|| format!("node {node}: arbiter killed"));
-    world.nodes[node].parts.iter_mut().for_each(|part| (part.voter, part.joining) = (None, None));
+    world.nodes[node].parts.iter_mut().for_each(|part| (part.voter, part.joining, part.membership) = (None, None, None));
     let (boot, delay) = (world.nodes[node].boot, restart_time(world));
     world.at(world.now + delay, SimEvent::StartVoter { node, boot });
 }
@@ -407,6 +407,9 @@ fn corrupt_disk(world: &mut World, node: usize) {
         return; // in a fence pair, the remaining register may be incomplete
     }
     let all = world.profile.voters;
+    if world.profile.changes && !one_byte {
+        return lose_registers(world, node);
+    }
     if !one_byte && world.nodes.iter().any(|node| node.voters.len() != all) {
         return; // a new voter cannot detect a wrong voter list
     }
@@ -429,6 +432,14 @@ fn corrupt_disk(world: &mut World, node: usize) {
     }
     world.log(|| format!("node {node}: its disk rots (one byte: {one_byte})"));
     restart_voter(world, node);
+}
+
+/// Replaces the disk of a voter at any point of a change of the voters.
+fn lose_registers(world: &mut World, node: usize) {
+    if world.others_have_registers(node) {
+        world.replace_voter(node);
+        restart_voter(world, node);
+    }
 }
 
 /// Schedules routine operations one at a time, starting at `from`, and returns their end time.

@@ -32,6 +32,7 @@ pub mod seeded;
 pub mod systemd;
 pub mod units;
 pub mod voter;
+pub mod voter_change;
 
 pub use profile::Profile;
 pub use run::{Outcome, Stats, run};

@@ -3,6 +3,7 @@
 use crate::cluster::{World, id, index};
 use crate::faults::{restart_lease, restart_voter};
 use hotspare_core::joining::JoinStage;
+use hotspare_core::membership::Membership;
 use hotspare_core::message::{FromVoter, Refusal};
 use hotspare_core::{Ballot, NodeId, VoterList};
 use hotspare_wire::FrameBody;
@@ -10,13 +11,27 @@ use hotspare_wire::FrameBody;
 impl World {
     /// Returns the voter list in the configuration of `node`.
     pub fn list(&self, node: usize) -> VoterList {
+        if self.profile.changes {
+            return self.changes.of(node).list.clone();
+        }
         VoterList::new(&self.nodes[node].voters, &[])
     }
 
+    /// Returns the list that the voter of `node` writes into its register.
+    pub fn register_list(&self, node: usize, group: usize) -> u64 {
+        self.nodes[node].parts[group].membership.as_ref().map_or_else(|| self.list(node).digest(), Membership::digest)
+    }
+
+    /// Returns the list that `node` names when it sends `body`.
+    pub fn named_list(&self, node: usize, group: usize, body: &FrameBody) -> u64 {
+        if matches!(body, FrameBody::PeerVoter(_)) { self.register_list(node, group) } else { self.list(node).digest() }
+    }
+
     /// Returns whether `node` accepts the sender's voter list, and notifies the sender if it does not.
-    pub fn agrees(&mut self, node: usize, named: Option<u64>, (from, group): (NodeId, usize), asks: bool) -> bool {
-        let agreed = self.list(node).is_compatible(named);
-        if !agreed && asks {
+    pub fn agrees(&mut self, node: usize, named: Option<u64>, (from, group): (NodeId, usize), body: &FrameBody) -> bool {
+        let agreed =
+            if self.profile.changes { self.admits(node, group, named, body) } else { self.list(node).is_compatible(named) };
+        if !agreed && matches!(body, FrameBody::ToVoter(_)) {
             let (ballot, why) = (Ballot::default(), Refusal::OtherVoters);
             self.send(
                 node,

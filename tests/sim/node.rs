@@ -6,6 +6,7 @@ use crate::seeded::{ModelFault, out};
 use crate::systemd::{Manager, State, Unit};
 use crate::units::Units;
 use hotspare_core::joining::{JoinStage, VoterJoin};
+use hotspare_core::membership::Membership;
 use hotspare_core::lease::{GateOutcome, Input, Lease, LeaseTerm, PhaseName};
 use hotspare_core::message::Pause;
 use hotspare_core::rng::Rng;
@@ -187,6 +188,10 @@ pub struct GroupState {
     pub voter: Option<Voter>,
     /// Set while the voter is joining.
     pub joining: Option<VoterJoin>,
+    /// Set while the voter runs, in profiles whose voters change.
+    pub membership: Option<Membership>,
+    /// The list in the last complete write of a joined register.
+    pub recorded_list: Option<u64>,
     pub lease: Option<Lease>,
     pub shell: GateTracker,
     pub manager: Manager,
@@ -257,6 +262,8 @@ impl GroupState {
             prepared: false,
             voter: None,
             joining: None,
+            membership: None,
+            recorded_list: None,
             lease: None,
             shell: GateTracker::default(),
             manager: Manager::new(&units.graph),
@@ -331,7 +338,7 @@ impl GroupState {
     fn cut_power(&mut self, units: &Units) {
         (self.memory, self.page, self.proof, self.claim) = (None, None, None, None);
         (self.take, self.voter, self.lease, self.gate) = (false, None, None, None);
-        self.joining = None;
+        (self.joining, self.membership) = (None, None);
         (self.prepared, self.ordered) = (false, false);
         (self.shell, self.manager) = (GateTracker::default(), Manager::new(&units.graph));
         self.populated.clear();

@@ -8,7 +8,7 @@ pub struct Profile {
     pub name: &'static str,
     /// Nodes that may hold; they come first.
     pub candidates: usize,
-    /// Nodes in all; every node votes.
+    /// Nodes in all. Every node votes, unless the voters change.
     pub voters: usize,
     pub groups: usize,
     /// One message in so many is lost; 0 = none.
@@ -32,6 +32,8 @@ pub struct Profile {
     pub uplinks: bool,
     /// A node's file names other voters for a while.
     pub lists: bool,
+    /// The voters change repeatedly, starting with the first three nodes.
+    pub changes: bool,
     /// Nodes disagree about placement.
     pub places: bool,
     /// How long the safety phase lasts.
@@ -66,6 +68,7 @@ pub fn all() -> Vec<Profile> {
         fence_votes: false,
         uplinks: false,
         lists: false,
+        changes: false,
         places: false,
         faults_for: Duration::from_secs(120),
     };
@@ -105,6 +108,16 @@ pub fn all() -> Vec<Profile> {
         Profile { name: "uplinks", candidates: 3, uplinks: true, ..base.clone() },
         Profile { name: "other-voters", lists: true, ..base.clone() },
         Profile { name: "other-voters-of-five", voters: 5, lists: true, ..base.clone() },
+        Profile { name: "changing-voters", voters: 5, groups: 2, changes: true, ..base.clone() },
+        Profile {
+            name: "changing-voters-with-data",
+            candidates: 3,
+            voters: 6,
+            loss_one_in: 10,
+            data: true,
+            changes: true,
+            ..base.clone()
+        },
         Profile { name: "places", candidates: 3, voters: 5, places: true, ..base },
     ]
 }

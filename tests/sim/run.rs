@@ -19,6 +19,7 @@ pub struct Stats {
     pub kills: u64,
     /// Voters that lost their registers and joined again.
     pub rejoined: u64,
+    pub voter_changes: u64,
     /// Acknowledged writes. The next fields count in-sync set changes and fence actions.
     pub writes: u64,
     pub sets: u64,
@@ -39,6 +40,7 @@ impl Stats {
         self.acquisitions += other.acquisitions;
         self.kills += other.kills;
         self.rejoined += other.rejoined;
+        self.voter_changes += other.voter_changes;
         self.writes += other.writes;
         self.sets += other.sets;
         self.fence_actions += other.fence_actions;
@@ -58,6 +60,7 @@ impl std::fmt::Display for Stats {
             acquisitions,
             kills,
             rejoined,
+            voter_changes,
             writes,
             sets,
             fence_actions,
@@ -67,7 +70,7 @@ impl std::fmt::Display for Stats {
         } = self;
         write!(f, "runs {runs}, failovers {acquisitions}, faults {faults}, crashes {crashes}, kills {kills}, ")?;
         write!(f, "voters replaced {rejoined}, shots {fence_actions}, writes {writes}, sets of copies {sets}, ")?;
-        write!(f, "fsyncs {fsyncs}, events {events}, hours {};", seconds / 3600)
+        write!(f, "voter changes {voter_changes}, fsyncs {fsyncs}, events {events}, hours {};", seconds / 3600)
     }
 }
 
@@ -97,6 +100,9 @@ fn play(world: &mut World) {
     // Safety: everything goes wrong.
     let calm = span(world.profile.faults_for);
     world.at(calm / 20, SimEvent::Fault);
+    if world.profile.changes {
+        world.at(calm / 20, SimEvent::Operate);
+    }
     let later = if world.profile.data_later { world.profile.candidates } else { 0 };
     for node in 0..later {
         let at = world.rng.below(calm);
@@ -107,7 +113,12 @@ fn play(world: &mut World) {
     world.faults_on = false;
     world.apply(SimEvent::Heal);
     world.log(|| "the faults end".into());
-    world.restore_voter_lists();
+    if world.profile.changes {
+        await_voter_change(world); // A transfer may still need a holder (C4), which the following steps bring back.
+    } else {
+        world.restore_voter_lists();
+    }
+    let calm = world.now;
     if world.profile.uplinks {
         // If all uplinks are in the same state, every node is eligible.
         let there = world.rng.one_in(2);
@@ -142,6 +153,7 @@ fn play(world: &mut World) {
     let healed = calm + invariants::heals::bound(world);
     play_until(world, healed);
     invariants::heals::check(world);
+    assert!(!world.profile.changes || world.is_change_finished(), "heals: the change of the voters is stuck");
     invariants::converges::check(world);
     // Calm: routine operations must not cause a failover.
     let before = invariants::stays::holders(world);
@@ -152,6 +164,22 @@ fn play(world: &mut World) {
         invariants::stays::check(world, &before);
     }
     invariants::heals::check(world);
+    if world.profile.changes {
+        world.begin_change();
+        await_voter_change(world);
+        assert!(world.is_change_finished(), "heals: a change of the voters without faults is stuck");
+        play_until(world, world.now + span(world.longest_lease()) * 2);
+        invariants::stays::check(world, &before);
+        invariants::converges::check(world);
+    }
+}
+
+/// Gives the operator time to finish the current change of the voters.
+fn await_voter_change(world: &mut World) {
+    let deadline = world.now + invariants::heals::bound(world);
+    while !world.is_change_finished() && world.now < deadline {
+        play_until(world, world.now + span(world.profile.lease));
+    }
 }
 
 fn play_until(world: &mut World, end: u64) {

@@ -4,9 +4,10 @@ use crate::cluster::{World, id};
 use crate::node::Disk;
 use crate::seeded::{ModelFault, out};
 use hotspare_core::joining::{JoinCommand, JoinStage, VoterJoin};
+use hotspare_core::membership::Membership;
 use hotspare_core::message::{FromVoter, ToVoter, VoterMessage};
 use hotspare_core::voter::{Register, VolatileState, Voter, VoterCommand};
-use hotspare_core::{NodeId, Timestamp, Timetable};
+use hotspare_core::{Ballot, LeaseRecord, NodeId, Timestamp, Timetable};
 use hotspare_wire::FrameBody;
 use hotspare_wire::register::{SLOT, StoredRegister};
 
@@ -16,6 +17,7 @@ impl World {
         if !self.nodes[node].runs(now) {
             return;
         }
+        self.step_membership(node, group, None);
         let stamp = self.nodes[node].clock.read(now);
         let part = &mut self.nodes[node].parts[group];
         if let Some(joining) = &mut part.joining {
@@ -31,7 +33,8 @@ impl World {
             Some((from, message)) => voter.handle(stamp, from, message),
             None => voter.tick(stamp),
         };
-        if let Some(wake) = voter.wake_at(stamp) {
+        let change = part.membership.as_ref().and_then(Membership::wake_at);
+        if let Some(wake) = voter.wake_at(stamp).into_iter().chain(change).min() {
             let when = self.nodes[node].clock.true_time_of(wake.max(stamp.boot + 1_000));
             self.wake_voter_at(node, group, when);
         }
@@ -58,18 +61,23 @@ impl World {
                     crate::invariants::promises_kept::note(self, node, group, to, (asked, message));
                     if let (FromVoter::Accepted { ballot, .. }, Some(ToVoter::Accept { value, .. })) = (message, asked)
                     {
-                        let majority = hotspare_core::majority(self.profile.voters);
-                        self.ledger[group].note((node, self.now), ballot, value, majority);
+                        self.note_vote(node, group, ballot, value);
                         if let FromVoter::Accepted { credit: true, .. } = message {
-                            self.ledger[group].note((1 - node, self.now), ballot, value, majority);
+                            self.note_vote(1 - node, group, ballot, value);
                         }
+                    }
+                    if let FromVoter::Renewed { granted: true, .. } = message
+                        && let Some((ballot, value)) = self.nodes[node].parts[group].register.accepted
+                        && self.profile.changes
+                        && !self.ledger[group].is_chosen(value)
+                    {
+                        self.note_vote(node, group, ballot, value); // A successor confirms with its own list.
                     }
                     if let FromVoter::Renewed { granted: true, credit: true, .. } = message
                         && let Some((ballot, value)) = self.nodes[node].parts[group].register.accepted
                     {
                         // F3: a value accepted before the peer was fenced is also chosen by this vote alone.
-                        let majority = hotspare_core::majority(self.profile.voters);
-                        self.ledger[group].note((1 - node, self.now), ballot, value, majority);
+                        self.note_vote(1 - node, group, ballot, value);
                     }
                     self.send(node, to, group, FrameBody::FromVoter(message));
                 }
@@ -77,10 +85,16 @@ impl World {
         }
     }
 
+    /// Records a vote. While the voters change, only replies count, because only a request names a list.
+    fn note_vote(&mut self, node: usize, group: usize, ballot: Ballot, value: LeaseRecord) {
+        let list = if self.profile.changes { &self.changes.requester } else { &self.changes.latest().voters };
+        self.ledger[group].note((node, self.now), ballot, value, list);
+    }
+
     /// Writes a register; `torn`: the power fails somewhere in the middle.
-    fn persist(&mut self, node: usize, group: usize, register: Register, torn: bool) {
+    pub fn persist(&mut self, node: usize, group: usize, register: Register, torn: bool) {
         let (boot, lease) = (self.nodes[node].boot, self.timetable(node).lease);
-        let voters = Some(self.list(node).digest());
+        let voters = Some(self.register_list(node, group));
         let stamp = self.nodes[node].clock.read(self.now);
         let part = &mut self.nodes[node].parts[group];
         let only_promise = part.register.accepted == register.accepted;
@@ -103,12 +117,12 @@ impl World {
         if !torn {
             crate::invariants::registers_grow::check(&part.register, &register);
             self.stats.fsyncs += 1;
-            part.register = register;
+            (part.register, part.recorded_list) = (register, voters);
         }
     }
 
     pub fn start_voter(&mut self, node: usize, boot: u64) {
-        if self.nodes[node].boot != boot || !self.nodes[node].powered {
+        if self.nodes[node].boot != boot || !self.nodes[node].powered || !self.changes.runs_voter(node) {
             return;
         }
         let (candidates, table) = (self.candidates(), self.timetable(node));
@@ -127,14 +141,23 @@ impl World {
             };
             crate::invariants::registers_grow::check(&reported, &kept.register);
             let list = self.list(node);
-            if kept.stage == JoinStage::Joined && !list.is_compatible(kept.voters) {
+            let nonce = if self.profile.changes { self.rng.bits() } else { 0 };
+            let mut membership = Membership::new(id(node), list, Timetable::new(kept.lease.max(table.lease)), stamp, nonce);
+            let Some(stage) = membership.restore(kept.stage, kept.voters) else {
                 self.log(|| format!("node {node}.{group}: does not vote: its register names other voters"));
                 continue;
+            };
+            let kept = StoredRegister { stage, voters: Some(membership.digest()), ..kept };
+            let recovery_list = membership.recovery_list().map(<[NodeId]>::to_vec);
+            if self.profile.changes {
+                let part = &mut self.nodes[node].parts[group];
+                part.membership = Some(membership);
+                part.recorded_list = kept.voters.filter(|_| stage == JoinStage::Joined);
+                self.wake_voter_at(node, group, self.now);
             }
-            let kept = StoredRegister { voters: Some(list.digest()), ..kept };
-            if let Some((ballot, value)) = kept.register.accepted {
+            if let Some((ballot, value)) = kept.register.accepted.filter(|_| !self.profile.changes) {
                 // The power may have failed after the write and before the answer: it was accepted all the same.
-                self.ledger[group].note((node, self.now), ballot, value, hotspare_core::majority(self.profile.voters));
+                self.note_vote(node, group, ballot, value);
             }
             let part = &mut self.nodes[node].parts[group];
             let active_grant = Timetable::new(kept.lease.max(table.lease));
@@ -142,7 +165,7 @@ impl World {
             let returns =
                 alone && part.memory.is_none() && kept.stage == JoinStage::Joined && !out(ModelFault::VotesUnjoined);
             if kept.stage != JoinStage::Joined || returns {
-                let voters = self.nodes[node].voters.clone();
+                let voters = recovery_list.unwrap_or_else(|| self.nodes[node].voters.clone());
                 let wait = Timetable::new(self.longest_lease()).quarantine();
                 let stage = if returns { JoinStage::Fresh } else { kept.stage };
                 let mut joining = VoterJoin::new(id(node), &voters, stage, stamp, wait, boot, self.rng.bits());
@@ -193,7 +216,7 @@ impl World {
     fn keep(&mut self, node: usize, group: usize, stage: JoinStage, register: Register) {
         let (candidates, table, boot) = (self.candidates(), self.timetable(node), self.nodes[node].boot);
         let active_grant = self.nodes[node].parts[group].owed_until;
-        let voters = Some(self.list(node).digest());
+        let voters = Some(self.register_list(node, group));
         let lease = if active_grant.is_some() { self.nodes[node].parts[group].disk_lease } else { table.lease };
         self.stats.fsyncs += 1;
         // A corrupt byte plus a torn write is a double fault that makes the register unusable. That case is tested
@@ -210,7 +233,7 @@ impl World {
         if stage != JoinStage::Joined {
             return;
         }
-        part.register = register;
+        (part.register, part.recorded_list) = (register, voters);
         // A new recorded holder ends any forgotten lease of its predecessor.
         part.owes.take_if(|((holder, _), _)| register.accepted.is_some_and(|(_, value)| value.holder != *holder));
         let peer_voter = id(1 - node.min(1));
@@ -221,9 +244,9 @@ impl World {
         }
         part.memory = Some(*voter.memory());
         part.voter = Some(voter);
-        if let Some((ballot, value)) = register.accepted {
+        if let Some((ballot, value)) = register.accepted.filter(|_| !self.profile.changes) {
             // Adopting a value is equivalent to a delayed accept.
-            self.ledger[group].note((node, self.now), ballot, value, hotspare_core::majority(self.profile.voters));
+            self.note_vote(node, group, ballot, value);
         }
         if self.corrupted == Some(node) && self.nodes[node].parts.iter().all(|part| part.voter.is_some()) {
             self.stats.rejoined += 1;
@@ -257,7 +280,9 @@ impl World {
                 self.send(node, from, group, FrameBody::PeerVoter(answer));
             }
             VoterMessage::Recalled { round, stage, register, boot } => {
-                let Some(joining) = &mut part.joining else { return };
+                let Some(joining) = &mut part.joining else {
+                    return self.step_membership(node, group, Some((from, message)));
+                };
                 let commands = joining.on_recalled(from, round, stage, register, boot).into_iter().collect();
                 self.join(node, group, commands);
             }
@@ -269,6 +294,7 @@ impl World {
         self.log(|| format!("node {node}: its registers are lost for good, and it begins anew"));
         for part in &mut self.nodes[node].parts {
             (part.disk, part.memory, part.register) = (Disk::blank(), None, Register::default());
+            part.recorded_list = None;
         }
     }
 

@@ -163,15 +163,16 @@ class Cluster:
     """Fresh machines for one scenario."""
 
     def __init__(
-        self, tree: Path, installed: Path, log: Log, more: str = "", peer: dict[str, str] | None = None, machines: tuple[str, ...] = (), kernel: str = "", suite: str = ""
+        self, tree: Path, installed: Path, log: Log, more: str = "", peer: dict[str, str] | None = None, machines: tuple[str, ...] = (), kernel: str = "", suite: str = "", spares: tuple[str, ...] = ()
     ) -> None:
         """`peer`: not hotspare but another program, its files by node and path; nginx runs everywhere then. `machines` are virtual
-        machines, with this `kernel` ([`machines_of`]), the others containers. `suite`: the nodes are stock machines of that Debian."""
+        machines, with this `kernel` ([`machines_of`]), the others containers. `suite`: the nodes are stock machines of that Debian.
+        `spares` are further machines with hotspare installed but not configured."""
         self.log, self.peer = log, peer
         plain = str(stock(log, suite)) if suite else ""
         self.work = Path(tempfile.mkdtemp(prefix="run-", dir=LAB))
         sh("mount", "-t", "tmpfs", "-o", f"size={10 if machines else 4}g", "tmpfs", str(self.work))
-        numbers = {name: number for number, name in enumerate(sorted(NODES), 1)}
+        numbers = {name: number for number, name in enumerate([*sorted(NODES), *spares], 1)}
         # alpha 1, beta 2, client 3, witness 4: sorted, as the NixOS driver numbers them.
         hosts = "".join(f"{NETWORKS[1][0]}.{number} {name}\n" for name, number in numbers.items())
         hosts += f"{VIP4} vip\n{VIP6} vip6\n"
@@ -185,7 +186,7 @@ class Cluster:
             kind, folders = (booted, theirs) if name in machines else (Nspawn, tree)
             return kind(name, numbers[name], f"{installed}:{folders}", self.work, log, hosts)
 
-        self.machines = {name: machine(name) for name in NODES}
+        self.machines = {name: machine(name) for name in [*NODES, *spares]}
         if plain:
             self.without_nginx(self.machines["client"])
             self.disable(self.machines["client"], "keepalived.service")
@@ -215,6 +216,9 @@ class Cluster:
                 continue
             self.disable(machine, "keepalived.service")
             sh("systemd-sysusers", f"--root={machine.root}")
+            if name not in NODES:
+                self.without_nginx(machine)
+                continue
             (machine.root / "etc/hotspare/cluster.kdl").write_text(text)
             self.enable(machine, "hotspare-arbiter.service", "hotspare-heartbeat.service")
             if name == "witness":

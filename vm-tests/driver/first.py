@@ -1,4 +1,4 @@
-"""The first release, built once from its commit, and installed by hand as its README said."""
+"""A release, by default the first, built once from its commit, and installed by hand as its README said."""
 
 from __future__ import annotations
 
@@ -12,27 +12,40 @@ from cluster import LAB, REPO
 from machine import Log, MachineError
 
 COMMIT = "8fb6170"
-MADE = LAB / f"release-{COMMIT}"
 PROGRAMS = "hotspare hotspare-arbiter hotspare-fence hotspare-gate hotspare-generator hotspare-heartbeat hotspare-lease hotspare-leased hotspare-probe hotspare-replicate vip-claim"
 
 
-def build(log: Log) -> None:
+def made(commit: str = COMMIT) -> Path:
+    return LAB / f"release-{commit}"
+
+
+def build(log: Log, commit: str = COMMIT) -> None:
     """What `make build && make install` made of it. Needs the history of this repository, and some minutes."""
-    if MADE.exists():
+    if made(commit).exists():
         return
-    with log.nested(f"building the first release, {COMMIT} (once: some minutes)"), tempfile.TemporaryDirectory(dir=LAB) as folder:
-        source, made, target = Path(folder) / "source", Path(folder) / "made", Path(folder) / "target"
+    with log.nested(f"building release {commit} (once: some minutes)"), tempfile.TemporaryDirectory(dir=LAB) as folder:
+        source, fresh, target = Path(folder) / "source", Path(folder) / "made", Path(folder) / "target"
         source.mkdir()
-        archive = subprocess.run(["git", "archive", COMMIT], cwd=REPO, capture_output=True, check=False)
+        archive = subprocess.run(["git", "archive", commit], cwd=REPO, capture_output=True, check=False)
         if archive.returncode != 0:
-            raise MachineError(f"the history of this repository lacks {COMMIT}: git fetch --unshallow")
+            raise MachineError(f"the history of this repository lacks {commit}: git fetch --unshallow")
         subprocess.run(["tar", "-x", "-C", str(source)], input=archive.stdout, check=True)
-        environment = {**os.environ, "CARGO_TARGET_DIR": str(target), "PROGRAMS": PROGRAMS, "DESTDIR": str(made), "FROM": str(target / "release")}
+        environment = {**os.environ, "CARGO_TARGET_DIR": str(target), "PROGRAMS": PROGRAMS, "DESTDIR": str(fresh), "FROM": str(target / "release")}
         bins = [word for name in PROGRAMS.split() for word in ("--bin", name)]
         subprocess.run(["cargo", "build", "--release", "--quiet", *bins], cwd=source, env=environment, check=True)
         subprocess.run(["sh", "units/install.sh"], cwd=source, env=environment, check=True)
-        made.rename(MADE)
+        fresh.rename(made(commit))
 
 
 def install(node) -> None:
-    shutil.copytree(MADE, node.root, symlinks=True, dirs_exist_ok=True)
+    shutil.copytree(made(), node.root, symlinks=True, dirs_exist_ok=True)
+
+
+def current(node) -> Path:
+    """Returns the installed files of the version under test."""
+    return Path(node.tree.split(":")[0])
+
+
+def replace_files(node, files: Path) -> None:
+    """Installs `files` as a package manager does: a running program keeps its old file."""
+    subprocess.run(["cp", "-a", "--remove-destination", f"{files}/.", str(node.root)], check=True)

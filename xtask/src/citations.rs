@@ -39,7 +39,7 @@ fn row(line: &str) -> Option<(&str, &str)> {
 /// V1, H10, V1a.
 fn is_rule(word: &str) -> bool {
     let number =
-        word.strip_prefix(['V', 'H', 'F', 'D', 'R', 'U', 'I']).map(|rest| rest.strip_suffix('a').unwrap_or(rest));
+        word.strip_prefix(['V', 'C', 'H', 'F', 'D', 'R', 'U', 'I']).map(|rest| rest.strip_suffix('a').unwrap_or(rest));
     number.is_some_and(|number| (1..=2).contains(&number.len()) && number.bytes().all(|byte| byte.is_ascii_digit()))
 }
 

@@ -6,10 +6,11 @@ use clap_complete::Shell;
 const OPTIONS: [(&str, &str); 5] =
     [("to", "nodes"), ("lost", "nodes"), ("back", "nodes"), ("group", "groups"), ("volume", "volumes")];
 /// Subcommands whose positional arguments are names.
-const POSITIONALS: [(&str, &str); 11] = [
+const POSITIONALS: [(&str, &str); 12] = [
     ("switchover", "groups"),
     ("remove-node", "nodes"),
     ("replace-node", "nodes"),
+    ("voters", "nodes"),
     ("replace-peer", "volumes"),
     ("timeline", "groups"),
     ("drill", "groups"),

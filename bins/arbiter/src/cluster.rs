@@ -4,9 +4,10 @@ use crate::digests::{ANNOUNCE_INTERVAL, ConfigDifferences};
 use crate::group::{GroupVoter, VoterState};
 use hotspare_config::{Config, Node};
 use hotspare_core::joining::{JoinCommand, JoinStage};
+use hotspare_core::membership::{MembershipCommand, Phase};
 use hotspare_core::message::{FromVoter, Refusal, VoterMessage};
 use hotspare_core::voter::VoterCommand;
-use hotspare_core::{Ballot, GroupId, LeaseRecord, NodeId, Timestamp, VoterList};
+use hotspare_core::{Ballot, GroupId, LeaseRecord, NodeId, Timestamp};
 use hotspare_daemon::datagrams::Port;
 use hotspare_daemon::routes::Routes;
 use hotspare_daemon::{Exit, Failure, Priority, clock, identity, message_id, record};
@@ -33,8 +34,6 @@ pub struct ClusterVoter {
     to_clients: Routes,
     to_peers: Routes,
     groups: BTreeMap<GroupId, GroupVoter>,
-    /// The configured voter list (V5).
-    list: VoterList,
     /// Nodes whose mismatching voter list has already been logged.
     mismatched: BTreeSet<NodeId>,
     /// Reachability monitors of the groups that this node is not a candidate of.
@@ -54,8 +53,7 @@ impl ClusterVoter {
     /// Fails if this node is not a voter or a register is unusable.
     pub fn open(config: Config, node: Option<&str>, state: &Path, run: &Path) -> Result<ClusterVoter, Failure> {
         let me = identity::this_node(&config, node)?.clone();
-        let rejoining = config.forced.as_ref().is_some_and(|forced| forced.back.contains(&me.name));
-        if !config.voters.contains(&me.name) && !rejoining {
+        if !config.runs_voter(&me.name) {
             let message = format!("node \"{}\" is not a voter of cluster \"{}\"", me.name, config.cluster);
             return Err(Failure::new(Exit::Config, message));
         }
@@ -77,7 +75,6 @@ impl ClusterVoter {
             groups.values_mut().for_each(|group_voter| group_voter.state = VoterState::Refused);
         }
         let (to_clients, to_peers) = (Routes::new(&config, &me, Port::Lease), Routes::new(&config, &me, Port::Arbiter));
-        let (list, mismatched) = (identity::voter_list(&config), BTreeSet::new());
         let observed = config.groups.iter().filter(|group| !group.is_lock() && !group.candidates.contains(&me.name));
         let monitors =
             observed.map(|group| (group.id, Monitor::new(&config, group, me.id, HostNetwork::default()))).collect();
@@ -89,8 +86,7 @@ impl ClusterVoter {
             to_clients,
             to_peers,
             groups,
-            list,
-            mismatched,
+            mismatched: BTreeSet::new(),
             monitors,
             differences: ConfigDifferences::default(),
             next_announcement: 0,
@@ -149,8 +145,14 @@ impl ClusterVoter {
                 }
                 continue;
             }
-            let agreed = self.list.is_compatible(announced_voters) && !matches!(group_voter.state, VoterState::Refused);
-            if !agreed {
+            let admitted = match &body {
+                FrameBody::PeerVoter(message) => group_voter.membership.admits_peer(announced_voters, message),
+                _ => group_voter.membership.admits_client(now, announced_voters),
+            };
+            if !admitted && !from_client && self.config.voter_change.is_some() {
+                continue; // Voters pass through the phases of a change at different times.
+            }
+            if !admitted || matches!(group_voter.state, VoterState::Refused) {
                 // A client that sends no voter list is too old to understand this refusal.
                 if from_client && announced_voters.is_some() {
                     outbox
@@ -179,9 +181,16 @@ impl ClusterVoter {
                     let commands = joining.on_recalled(from, round, stage, register, boot);
                     execute_join_commands(group_voter, commands.into_iter().collect(), &mut outbox)?;
                 }
+                (FrameBody::PeerVoter(reply @ VoterMessage::Recalled { .. }), VoterState::Voting(voter))
+                    if !from_client =>
+                {
+                    let command = group_voter.membership.on_recalled(now, from, &reply, voter);
+                    execute_membership_commands(group_voter, now, command.into_iter().collect(), &mut outbox)?;
+                }
                 (FrameBody::PeerVoter(message), _) if !from_client => {
-                    let answer = group_voter.answer_peer(&message).map(FrameBody::PeerVoter);
-                    outbox.peers.entry(from).or_default().extend(answer.map(|body| Frame { group, body }));
+                    if let Some(answer) = group_voter.answer_peer(&message) {
+                        outbox.send_to_peer(group_voter, from, answer);
+                    }
                 }
                 _ => {} // A voter does not reply until it has joined (V8).
             }
@@ -197,10 +206,13 @@ impl ClusterVoter {
     pub fn tick(&mut self, now: Timestamp) -> Result<Vec<Outgoing>, Failure> {
         let mut outbox = Outbox::default();
         for group_voter in self.groups.values_mut() {
+            let boot = group_voter.boot();
             match &mut group_voter.state {
                 VoterState::Voting(voter) => {
                     let commands = voter.tick(now);
+                    let steps = group_voter.membership.tick(now, voter, boot);
                     execute_voter_commands(&self.config, group_voter, now, commands, &mut outbox)?;
+                    execute_membership_commands(group_voter, now, steps, &mut outbox)?;
                 }
                 VoterState::Refused => {}
                 VoterState::Joining(joining) => {
@@ -211,8 +223,10 @@ impl ClusterVoter {
         }
         if now.boot >= self.next_announcement {
             self.next_announcement = now.plus(ANNOUNCE_INTERVAL).boot;
-            for voter in self.config.voter_ids().into_iter().filter(|voter| *voter != self.me.id) {
-                outbox.peers.entry(voter).or_default().push(Frame::config_digest(self.config.digest));
+            let list = identity::voter_list(&self.config).digest();
+            let peers = self.config.nodes.iter().filter(|node| node.id != self.me.id);
+            for peer in peers.filter(|node| self.config.runs_voter(&node.name)) {
+                outbox.peers.entry((peer.id, list)).or_default().push(Frame::config_digest(self.config.digest));
             }
         }
         let (mut out, now) = (self.encrypt(now, outbox), Duration::from_nanos(now.boot));
@@ -235,18 +249,18 @@ impl ClusterVoter {
 
     fn encrypt(&mut self, now: Timestamp, outbox: Outbox) -> Vec<Outgoing> {
         let mut out = Vec::new();
-        let list = Frame::voters(self.list.digest());
-        for (outbox, endpoint, routes, head) in [
-            (outbox.clients, &mut self.clients, &self.to_clients, &[][..]),
-            (outbox.peers, &mut self.peers, &self.to_peers, std::slice::from_ref(&list)),
-        ] {
-            for (to, frames) in outbox {
-                let route = routes.get(&to).cloned().unwrap_or_default();
-                for chunk in frames.chunks(6) {
-                    let datagrams = endpoint.send(Duration::from_nanos(now.boot), to, encode(&[head, chunk].concat()));
-                    out.extend(datagrams.into_iter().map(|bytes| (bytes, route.clone())));
-                }
+        let mut send = |endpoint: &mut Endpoint, routes: &Routes, to: NodeId, head: &[Frame], frames: &[Frame]| {
+            let route = routes.get(&to).cloned().unwrap_or_default();
+            for chunk in frames.chunks(6) {
+                let datagrams = endpoint.send(Duration::from_nanos(now.boot), to, encode(&[head, chunk].concat()));
+                out.extend(datagrams.into_iter().map(|bytes| (bytes, route.clone())));
             }
+        };
+        for (to, frames) in outbox.clients {
+            send(&mut self.clients, &self.to_clients, to, &[], &frames);
+        }
+        for ((to, list), frames) in outbox.peers {
+            send(&mut self.peers, &self.to_peers, to, &[Frame::voters(list)], &frames);
         }
         out
     }
@@ -303,6 +317,7 @@ impl ClusterVoter {
                     "holder": live.map(|live| name(live.holder)),
                     "left_ms": live.map(|live| u64::try_from(live.left.as_millis()).unwrap_or(u64::MAX)),
                     "quarantine": voter.in_quarantine(now),
+                    "voter_change": self.config.voter_change.as_ref().map(|_| phase_name(group_voter.membership.phase())),
                 })
             }
             VoterState::Refused => json!({"name": group_voter.group.name, "refused": hotspare_local::OTHER_VOTERS}),
@@ -325,11 +340,43 @@ fn stage_name(stage: JoinStage) -> &'static str {
     }
 }
 
+/// Returns the name of `phase` in the status JSON.
+fn phase_name(phase: Phase) -> &'static str {
+    match phase {
+        Phase::Old => "old",
+        Phase::Sealed => "sealed",
+        Phase::New => "new",
+    }
+}
+
 /// Outgoing frames, grouped by recipient so that they share datagrams.
 #[derive(Default)]
 struct Outbox {
     clients: BTreeMap<NodeId, Vec<Frame>>,
-    peers: BTreeMap<NodeId, Vec<Frame>>,
+    /// By recipient and voter list, which can differ between groups during a change.
+    peers: BTreeMap<(NodeId, u64), Vec<Frame>>,
+}
+
+impl Outbox {
+    fn send_to_peer(&mut self, sender: &GroupVoter, to: NodeId, message: VoterMessage) {
+        let frame = Frame { group: sender.group.id, body: FrameBody::PeerVoter(message) };
+        self.peers.entry((to, sender.membership.digest())).or_default().push(frame);
+    }
+}
+
+fn execute_membership_commands(
+    group_voter: &mut GroupVoter,
+    now: Timestamp,
+    commands: Vec<MembershipCommand>,
+    outbox: &mut Outbox,
+) -> Result<(), Failure> {
+    for command in commands {
+        match command {
+            MembershipCommand::Send { to, message } => outbox.send_to_peer(group_voter, to, message),
+            MembershipCommand::Persist(register) => group_voter.persist_membership(now, register)?,
+        }
+    }
+    Ok(())
 }
 
 fn execute_voter_commands(
@@ -369,10 +416,7 @@ fn execute_join_commands(
 ) -> Result<(), Failure> {
     for command in commands {
         match command {
-            JoinCommand::Send { to, message } => {
-                let frame = Frame { group: group_voter.group.id, body: FrameBody::PeerVoter(message) };
-                outbox.peers.entry(to).or_default().push(frame);
-            }
+            JoinCommand::Send { to, message } => outbox.send_to_peer(group_voter, to, message),
             JoinCommand::Persist(stage, register) => group_voter.persist_join_progress(stage, register)?,
         }
     }

@@ -5,6 +5,7 @@ use crate::store::{RegisterError, RegisterFile, StoredRegister};
 use crate::volatile::{StateScope, VolatileStore};
 use hotspare_config::{Config, Group, Node};
 use hotspare_core::joining::{JoinStage, VoterJoin};
+use hotspare_core::membership::{Membership, Phase};
 use hotspare_core::message::VoterMessage;
 use hotspare_core::timetable::LEASE_MAX;
 use hotspare_core::voter::{Register, VolatileState, Voter, VoterCommand};
@@ -29,8 +30,8 @@ pub struct GroupVoter {
     pub store: RegisterFile,
     volatile: VolatileStore,
     era: u32,
-    /// The digest of the voter list.
-    voters: u64,
+    /// The voter lists that it answers.
+    pub membership: Membership,
     /// Until this time, a lease granted by the majority before `hotspare force` may still be valid.
     forced: Option<Timestamp>,
     /// F3: the other voter in a two-voter cluster, which counts as granting once it is fenced.
@@ -61,9 +62,18 @@ impl GroupVoter {
         // The earlier promises of a node that was declared lost are void, so it joins as a new voter
         // (docs/protocol.md).
         let stage = if rejoining { JoinStage::Fresh } else { store.stored.stage };
-        let (voters, list) = (config.voter_ids(), identity::voter_list(config));
+        let (now, list) = (clock::now(), identity::voter_list(config));
         let volatile =
             VolatileStore::new(run.join(format!("{}.json", group.name)), StateScope { boot, voters: list.digest() });
+        let longest_lease = Timetable::new(store.stored.lease.max(group.timetable.lease));
+        // Other voters may have granted a lease until now, regardless of when this node booted.
+        let forced = (store.stored.era < era).then(|| now.plus(longest_lease.quarantine()));
+        // A quorum override replaces the list that the register records. A planned change is no such override.
+        let overridden = forced.is_some() && list.change().is_none();
+        let mut membership = Membership::new(me.id, list, longest_lease, now, clock::seed());
+        let restored = if overridden { Some(stage) } else { membership.restore(stage, store.stored.voters) };
+        let stage = restored.unwrap_or(stage);
+        let voters = membership.recovery_list().map_or_else(|| config.voter_ids(), <[NodeId]>::to_vec);
         let wait = Timetable::new(LEASE_MAX).quarantine(); // An earlier configuration may have had a longer lease.
         let unjoined = if stage == JoinStage::Joined { JoinStage::Fresh } else { stage };
         let mut joining = VoterJoin::new(me.id, &voters, unjoined, clock::now(), wait, boot, clock::seed());
@@ -72,11 +82,8 @@ impl GroupVoter {
         if peer_voter.is_some() {
             joining = joining.waits_for_all(returns.then_some(store.stored.register));
         }
-        let longest_lease = Timetable::new(store.stored.lease.max(group.timetable.lease));
-        // Other voters may have granted a lease until now, regardless of when this node booted.
-        let forced = (store.stored.era < era).then(|| clock::now().plus(longest_lease.quarantine()));
         let (group, state) = (group.clone(), VoterState::Joining(Box::new(joining)));
-        let voters = list.digest();
+        let voters = membership.digest();
         let reports = CandidateReports::default();
         let mut group_voter = GroupVoter {
             group,
@@ -84,13 +91,13 @@ impl GroupVoter {
             store,
             volatile,
             era,
-            voters,
+            membership,
             forced,
             peer_voter,
             quarantine_until: None,
             reports,
         };
-        if stage == JoinStage::Joined && forced.is_none() && !list.is_compatible(group_voter.store.stored.voters) {
+        if restored.is_none() {
             group_voter.state = VoterState::Refused;
             return Ok(group_voter);
         }
@@ -134,7 +141,7 @@ impl GroupVoter {
             boot: self.volatile.scope.boot,
             lease: longest_lease.lease,
             era: self.era.max(self.store.stored.era),
-            voters: Some(self.voters),
+            voters: Some(self.membership.digest()),
             ..self.store.stored
         };
         let memory = memory.unwrap_or_default();
@@ -165,7 +172,7 @@ impl GroupVoter {
             boot: self.volatile.scope.boot,
             lease,
             era: self.era,
-            voters: Some(self.voters),
+            voters: Some(self.membership.digest()),
         };
         self.store.write(stored).map_err(Exit::IoErr.context("cannot write a register; the arbiter is exiting"))?;
         if stage != JoinStage::Joined {
@@ -219,8 +226,29 @@ impl GroupVoter {
             true => self.store.stored.lease,
             false => self.group.timetable.lease, // This value's lease supersedes all earlier ones.
         };
-        let stored = StoredRegister { register, lease, ..self.store.stored };
+        let stored = StoredRegister { register, lease, voters: Some(self.membership.digest()), ..self.store.stored };
         self.store.write(stored).map_err(Exit::IoErr.context("cannot write a register; the arbiter is exiting"))
+    }
+
+    /// Persists a step of a change of the voters.
+    ///
+    /// # Errors
+    /// As [`GroupVoter::persist`].
+    pub fn persist_membership(&mut self, now: Timestamp, register: Register) -> Result<(), Failure> {
+        let is_new_phase = self.store.stored.voters != Some(self.membership.digest());
+        self.persist(now, register)?;
+        match self.membership.phase() {
+            Phase::Sealed if is_new_phase => tracing::info!("{}: stopped voting with the previous voters", self.group.name),
+            Phase::New => tracing::info!("{}: copied the state of the previous voters", self.group.name),
+            Phase::Old | Phase::Sealed => {}
+        }
+        Ok(())
+    }
+
+    /// Returns the identifier of this boot.
+    #[must_use]
+    pub fn boot(&self) -> u64 {
+        self.volatile.scope.boot
     }
 
     pub fn remember(&self, memory: &VolatileState) {
@@ -233,7 +261,7 @@ impl GroupVoter {
         match &self.state {
             VoterState::Refused => None,
             VoterState::Joining(joining) => Some(joining.wake_at()),
-            VoterState::Voting(voter) => voter.wake_at(now),
+            VoterState::Voting(voter) => voter.wake_at(now).into_iter().chain(self.membership.wake_at()).min(),
         }
     }
 }

@@ -8,8 +8,7 @@ use hotspare_config::{Config, FenceKind, unit_of_path};
 pub fn daemon_drop_ins(config: Option<(&Config, &str)>, votes_elsewhere: bool) -> Files {
     let (mut wants, mut votes) = (Vec::new(), votes_elsewhere);
     if let Some((config, me)) = config {
-        let rejoins = config.forced.iter().any(|forced| forced.back.iter().any(|name| name == me));
-        votes |= rejoins || config.voters.iter().any(|name| name == me);
+        votes |= config.runs_voter(me);
         wants.push("hotspare-heartbeat.service");
         wants.extend(config.groups_of(me).next().map(|_| "hotspare-leased.service"));
     }

@@ -18,7 +18,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Monitoring", &["status", "health", "events", "timeline", "metrics", "notify"]),
     ("Operation", &["switchover", "pause", "resume", "out", "back", "maintenance"]),
     ("Configuration", &["check", "push", "apply", "config", "explain"]),
-    ("Nodes", &["setup", "add-node", "remove-node", "replace-node", "rotate-key", "dissolve"]),
+    ("Nodes", &["setup", "add-node", "remove-node", "replace-node", "voters", "rotate-key", "dissolve"]),
     ("Volumes", &["volume", "replace-peer"]),
     ("Testing and recovery", &["doctor", "what-if", "drill", "force"]),
     ("Installation", &["install", "keygen"]),
@@ -110,6 +110,17 @@ pub enum Command {
     /// List, compare and restore configuration revisions.
     #[command(subcommand)]
     Config(ConfigCommand),
+    /// Show or change the voters while the cluster runs.
+    ///
+    /// Name all voters that the cluster should have. A machine that is not in the cluster joins as a witness, and a
+    /// witness that is not named leaves. Repeat the command to resume an interrupted change.
+    Voters {
+        /// Node names or ssh destinations: an odd number, at least three.
+        #[arg(value_name = "NODE")]
+        nodes: Vec<String>,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
     /// Replace the keys of nodes while the cluster runs.
     ///
     /// Nodes are changed one at a time, and a primary is switched over first.

@@ -10,3 +10,4 @@ pub mod retire;
 pub mod switchover;
 pub mod volume;
 pub mod volume_config;
+pub mod voters;

@@ -27,4 +27,5 @@ pub mod status;
 pub mod storage_maintenance;
 pub mod timeline;
 pub mod volume;
+pub mod voters;
 pub mod what_if;

@@ -87,7 +87,7 @@ pub fn arguments(
 /// Keywords that take one value and can be repeated.
 const REPEATED: [&str; 3] = ["unit", "standby-unit", "link"];
 /// Keywords that take a list of node names.
-const LISTS: [&str; 6] = ["candidates", "voters", "lost", "back", "votes", "asynchronous"];
+const LISTS: [&str; 7] = ["candidates", "voters", "previous-voters", "lost", "back", "votes", "asynchronous"];
 
 /// Splits `"alpha, beta"` into two names. Node names never contain commas or spaces.
 fn split(names: Spanned<String>) -> Vec<Spanned<String>> {
@@ -199,6 +199,7 @@ pub fn example(node: &str) -> &'static str {
         "node" => "node \"alpha\" key=\"...\" { link \"192.0.2.1\"; }",
         "link" => "link \"192.0.2.1\"",
         "voters" => "voters \"alpha\" \"beta\" \"witness\"",
+        "previous-voters" => "previous-voters \"alpha\" \"beta\" \"witness\" stage=\"prepare\"",
         "group" => "group \"default\" { candidates \"alpha\" \"beta\"; }",
         "candidates" => "candidates \"alpha\" \"beta\"",
         "address" => "address \"192.0.2.10/24\" interface=\"eth0\"",

@@ -30,6 +30,7 @@ mod schema;
 mod stack;
 mod syntax;
 mod volumes;
+mod voters;
 
 pub use disks::{Mount, unit_of_path};
 pub use encoding::{DecodedText, decode, read};
@@ -43,6 +44,7 @@ pub use stack::{BindMount, LogicalVolume, Stack};
 pub use syntax::quoted;
 
 use hotspare_core::heartbeat::HeartbeatTimes;
+use hotspare_core::voter_change::VoterChange;
 use hotspare_core::{Epoch, GroupId, NodeId, Timetable};
 use ipnetwork::IpNetwork;
 use std::collections::BTreeMap;
@@ -66,8 +68,12 @@ pub struct Config {
     pub cluster: String,
     pub port: u16,
     pub nodes: Vec<Node>,
-    /// The names of the voters, excluding nodes that were declared lost.
+    /// The voters that lease clients use: those of a change's current stage, excluding nodes that were declared lost.
     pub voters: Vec<String>,
+    /// The number of planned changes that led to `voters`.
+    pub voters_generation: u32,
+    /// The current or latest planned change of the voters.
+    pub voter_change: Option<VoterChange>,
     /// Set if an operator forced the cluster to continue without a quorum.
     pub forced: Option<QuorumOverride>,
     pub groups: Vec<Group>,

@@ -15,6 +15,7 @@ pub fn enforce(raw: &mut RawConfig, problems: &mut Vec<Problem>) {
     limit_list(&mut raw.nodes, limits::NODES, "nodes", help, |node| node.name.span, problems);
     limit_list(&mut raw.groups, limits::GROUPS, "groups", help, |group| group.name.span, problems);
     limit_names(&mut raw.voters, "voters", problems);
+    raw.previous_voters.iter_mut().for_each(|previous| limit_names(&mut previous.names, "voters", problems));
     if let Some(forced) = &mut raw.forced {
         for list in [&mut forced.lost, &mut forced.back, &mut forced.votes] {
             limit_names(list, "nodes in this list", problems);

@@ -47,6 +47,7 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
     }
     let names: Vec<&str> = raw.nodes.iter().map(|node| node.name.value.as_str()).collect();
     let mut voters = voters(&raw, &names, &nodes, problems);
+    let (voters_generation, voter_change) = crate::voters::apply_change(&raw, &nodes, &mut voters, problems);
     let mut groups = groups(&raw.groups, &names, problems);
     crate::addresses::reject_link_conflicts(&raw.groups, &nodes, problems);
     let forced = raw.forced.as_ref().and_then(|raw| forced(raw, &voters, &mut groups, problems));
@@ -78,6 +79,8 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
         port: port?,
         nodes,
         voters,
+        voters_generation,
+        voter_change,
         forced,
         groups,
         heartbeat: heartbeat(&raw.heartbeat, problems)?,

@@ -19,6 +19,8 @@ pub struct RawConfig {
     pub nodes: Vec<RawNode>,
     pub voters: Vec<Spanned<String>>,
     pub voters_span: Option<SourceSpan>,
+    pub voters_generation: Option<Spanned<i128>>,
+    pub previous_voters: Option<crate::voters::RawPrevious>,
     pub groups: Vec<RawGroup>,
     pub forced: Option<RawForced>,
     pub heartbeat: RawHeartbeat,
@@ -174,7 +176,7 @@ pub struct RawAddress {
     pub on: Option<Spanned<String>>,
 }
 
-const TOP_LEVEL: &[&str] = &["cluster", "heartbeat", "node", "voters", "group", "forced"];
+const TOP_LEVEL: &[&str] = &["cluster", "heartbeat", "node", "voters", "previous-voters", "group", "forced"];
 const VOLUME: &[&str] = &["backing", "frontend", "mount", "luks", "lvm", "bind", "asynchronous", "abandon"];
 const FORCED: [&str; 3] = ["lost", "back", "votes"];
 const GROUP: &[&str] = &[
@@ -213,6 +215,8 @@ pub fn read(document: &KdlDocument, problems: &mut Vec<Problem>) -> RawConfig {
         nodes: Vec::new(),
         voters: Vec::new(),
         voters_span: None,
+        voters_generation: None,
+        previous_voters: None,
         groups: Vec::new(),
         forced: None,
         heartbeat: RawHeartbeat::default(),
@@ -223,15 +227,19 @@ pub fn read(document: &KdlDocument, problems: &mut Vec<Problem>) -> RawConfig {
             "cluster" if keywords.first(node, problems) => cluster(node, &mut raw, problems),
             "heartbeat" if keywords.first(node, problems) => raw.heartbeat = heartbeat(node, problems),
             "voters" if keywords.first(node, problems) => {
-                check_properties(node, &[], problems);
+                check_properties(node, &["generation"], problems);
                 reject_children(node, problems);
+                raw.voters_generation = integer_property(node, "generation", problems);
                 raw.voters = arguments(node, 1..=usize::MAX, "the names of the voters", problems);
                 raw.voters_span = Some(name_span(node));
+            }
+            "previous-voters" if keywords.first(node, problems) => {
+                raw.previous_voters = Some(crate::voters::read_previous(node, problems));
             }
             "forced" if keywords.first(node, problems) => raw.forced = Some(forced(node, problems)),
             "node" => raw.nodes.extend(cluster_node(node, problems)),
             "group" => raw.groups.extend(group(node, problems)),
-            "cluster" | "heartbeat" | "voters" | "forced" => {}
+            "cluster" | "heartbeat" | "voters" | "previous-voters" | "forced" => {}
             other => report_unknown(node, other, TOP_LEVEL, "the configuration", problems),
         }
     }

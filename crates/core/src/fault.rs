@@ -109,6 +109,20 @@ pub enum Fault {
     HandedToAnyCopy,
     /// U4: a set counts as recorded only when no other proposal can still be chosen.
     UnsettledIsRecorded,
+    /// C1: a majority of the joint list is a majority of the old and of the new list.
+    NoJointList,
+    /// C2: a voter seals only when its grants under the old list have expired.
+    SealWithoutWaiting,
+    /// C2: a sealed voter does not answer the old list.
+    SealAnswersOldList,
+    /// C2: a seal survives a restart.
+    SealForgotten,
+    /// C3: a voter answers the new list only after its transfer.
+    NewListBeforeTransfer,
+    /// C3: a transfer reads a majority of the old voters.
+    TransferFromMinority,
+    /// C4: a transfer adopts the newest value.
+    TransferForgetsValue,
 }
 
 /// Defines `is_disabled` and, with the calling crate's `faults` feature, `disable_rule` for a set of rules.

@@ -22,7 +22,7 @@
 //! at most one incarnation believes it holds at any instant; at most one value is chosen per epoch; epochs only
 //! grow; a register never goes back (and one that is lost is recovered from the others: [`joining`]); nothing is released without a proof that nothing runs.
 //!
-//! Reading order: [`time`], [`id`], [`ballot`], [`copies`], [`timetable`], [`message`], [`voter`], [`voters`], [`joining`], [`lease`], [`heartbeat`].
+//! Reading order: [`time`], [`id`], [`ballot`], [`copies`], [`timetable`], [`message`], [`voter`], [`voters`], [`joining`], [`voter_change`], [`membership`], [`lease`], [`heartbeat`].
 #![forbid(unsafe_code)]
 
 pub mod ballot;
@@ -34,6 +34,7 @@ pub mod heartbeat;
 pub mod id;
 pub mod joining;
 pub mod lease;
+pub mod membership;
 pub mod message;
 pub mod placement;
 pub mod probe;
@@ -42,6 +43,7 @@ pub mod time;
 pub mod timetable;
 pub mod virtual_cluster;
 pub mod voter;
+pub mod voter_change;
 pub mod voters;
 
 pub use ballot::{Ballot, LeaseRecord};

@@ -88,7 +88,7 @@ pub enum Refusal {
     OtherVoters,
 }
 
-/// A message between voters, used only for joining (V8).
+/// A message between voters, used for joining (V8) and for a change of the voters (C3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VoterMessage {
     /// Queries a peer's register and announces that the sender is back in this boot.

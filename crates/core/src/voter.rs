@@ -138,6 +138,30 @@ impl Voter {
         &self.register
     }
 
+    /// Adopts the newest value and the highest promise of `reports`, and returns whether that was possible (C4). The
+    /// caller persists the register.
+    ///
+    /// A value is adopted only where a delayed accept would be. Otherwise the voter promises a ballot of no node, which
+    /// makes it refuse renewals until the holder has proposed its value again (H8).
+    pub fn merge(&mut self, reports: &[Register]) -> bool {
+        let own = &mut self.register;
+        let newest = reports.iter().filter_map(|report| report.accepted).max_by_key(|(ballot, _)| *ballot);
+        let missed = newest.filter(|(ballot, _)| own.accepted.is_none_or(|(known, _)| known < *ballot));
+        match missed.filter(|_| !is_disabled(Fault::TransferForgetsValue)) {
+            Some((ballot, _)) if ballot < own.promised => {
+                if own.promised.node != NodeId::default() {
+                    own.promised = Ballot { counter: own.promised.counter.saturating_add(1), ..Ballot::default() }
+                        .max(own.promised);
+                }
+                return false;
+            }
+            Some(value) => own.accepted = Some(value),
+            None => {}
+        }
+        own.promised = reports.iter().map(|report| report.promised).fold(own.promised, Ballot::max);
+        true
+    }
+
     /// The lease this voter is bound by at `now`.
     #[must_use]
     pub fn live(&self, now: Timestamp) -> Option<LiveLease> {

@@ -2,31 +2,52 @@
 //!
 //! Majorities of different lists need not intersect, so a node with another list could become a second primary. A voter
 //! therefore changes its list only when the cluster is founded, after `hotspare force`, or when an operator readmits
-//! one lost voter, in which case old and new majorities intersect.
+//! one lost voter, in which case old and new majorities intersect. A planned change follows [`crate::membership`].
 //!
 //! It answers lease clients that use the same list, or the list without the readmitted voter, because nodes are updated
-//! one at a time. Clients of the first release send no list and are always answered.
+//! one at a time. Clients of the first release send no list and are answered until the first planned change.
 
 use crate::fault::{Fault, is_disabled};
 use crate::id::{NodeId, fnv1a};
+use crate::voter_change::VoterChange;
 
 /// The digest of a voter list and those of its valid predecessors.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VoterList {
     digest: u64,
     before: Vec<u64>,
+    generation: u32,
+    change: Option<VoterChange>,
 }
 
 impl VoterList {
     /// Creates the list. `again` names lost voters that an operator has readmitted.
     #[must_use]
     pub fn new(voters: &[NodeId], again: &[NodeId]) -> VoterList {
+        VoterList::of_generation(0, voters, again)
+    }
+
+    /// Like [`VoterList::new`], for the list that results from `generation` planned changes.
+    #[must_use]
+    pub fn of_generation(generation: u32, voters: &[NodeId], again: &[NodeId]) -> VoterList {
         let without = |left_out: &NodeId| {
             let others: Vec<NodeId> = voters.iter().copied().filter(|voter| voter != left_out).collect();
-            digest(&others)
+            digest(generation, &others)
         };
         let before = again.iter().filter(|voter| voters.contains(voter)).map(without).collect();
-        VoterList { digest: digest(voters), before }
+        VoterList { digest: digest(generation, voters), before, generation, change: None }
+    }
+
+    /// Creates the list that lease clients use at the configured stage of `change`.
+    #[must_use]
+    pub fn changing(change: VoterChange) -> VoterList {
+        let (digest, generation) = (change.digest_at(change.stage), change.generation());
+        VoterList { digest, before: Vec::new(), generation, change: Some(change) }
+    }
+
+    #[must_use]
+    pub fn change(&self) -> Option<&VoterChange> {
+        self.change.as_ref()
     }
 
     /// Identifies this list on disk and on the wire. Never 0.
@@ -38,15 +59,19 @@ impl VoterList {
     /// Returns whether this list equals or may succeed `other`. `None` comes from releases without lists.
     #[must_use]
     pub fn is_compatible(&self, other: Option<u64>) -> bool {
-        other.is_none_or(|other| other == self.digest || self.before.contains(&other)) || is_disabled(Fault::AnyVoters)
+        other.map_or(self.generation == 0, |other| other == self.digest || self.before.contains(&other)) || is_disabled(Fault::AnyVoters)
     }
 }
 
-/// Hashes the voters regardless of their order.
-fn digest(voters: &[NodeId]) -> u64 {
+/// Hashes the voters regardless of their order. The generation keeps a list that returns distinct from its earlier use.
+pub(crate) fn digest(generation: u32, voters: &[NodeId]) -> u64 {
     let mut voters = voters.to_vec();
     voters.sort_unstable();
-    fnv1a(&voters.iter().flat_map(|voter| voter.0.to_be_bytes()).collect::<Vec<_>>()).max(1)
+    let mut bytes: Vec<u8> = voters.iter().flat_map(|voter| voter.0.to_be_bytes()).collect();
+    if generation > 0 {
+        bytes.extend(generation.to_be_bytes());
+    }
+    fnv1a(&bytes).max(1)
 }
 
 #[cfg(test)]

@@ -162,8 +162,11 @@ pub fn endpoint(config: &Config, key: &Key, service: Service, reply_timeout: Dur
 /// Returns the configured voter list.
 #[must_use]
 pub fn voter_list(config: &Config) -> VoterList {
+    if let Some(change) = &config.voter_change {
+        return VoterList::changing(change.clone());
+    }
     let again = config.forced.iter().flat_map(|forced| &forced.votes).map(|name| NodeId::from_name(name));
-    VoterList::new(&config.voter_ids(), &again.collect::<Vec<_>>())
+    VoterList::of_generation(config.voters_generation, &config.voter_ids(), &again.collect::<Vec<_>>())
 }
 
 /// Reads the cluster secret, which is empty if there is none. An unreadable secret is an error, because no handshake

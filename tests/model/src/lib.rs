@@ -1,14 +1,16 @@
-//! `hotspare-model [--seconds N] [register|copies]` checks every state within small bounds. It then disables one rule
+//! `hotspare-model [--seconds N] [register|copies|voters]` checks every state within small bounds. It then disables one rule
 //! at a time and verifies that a property fails.
 
 mod copies;
 mod model;
+mod voters;
 
 use copies::Copies;
 use model::{Register, Replace};
 use stateright::{Checker, HasDiscoveries, Model};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
+use voters::{VoterChange, Without};
 
 fn number(name: &str, default: u64) -> u64 {
     let args: Vec<String> = std::env::args().collect();
@@ -82,13 +84,16 @@ where
 pub fn main() -> ExitCode {
     let limit = Duration::from_secs(number("--seconds", 120));
     let asked = |part: &str| std::env::args().any(|arg| arg == part);
-    let all = !asked("register") && !asked("copies");
+    let all = !asked("register") && !asked("copies") && !asked("voters");
     let mut well = true;
     if all || asked("register") {
         well &= register(limit);
     }
     if all || asked("copies") {
         well &= copies(limit);
+    }
+    if all || asked("voters") {
+        well &= voters(limit);
     }
     if well { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -159,6 +164,31 @@ fn copies(limit: Duration) -> bool {
         ("D6 (an old epoch writes)", Copies { fenced: false, ..right }),
     ] {
         well &= is_detected(what, wrong, limit);
+    }
+    well
+}
+
+/// Checks the model of a change of the voters.
+fn voters(limit: Duration) -> bool {
+    let mut well = true;
+    let must_see = ["a lease of the old voters outlasts the change", "the new voters build on a value of the old ones"];
+    for (name, change) in [
+        ("one of three voters is replaced", VoterChange::REPLACE),
+        ("three voters grow to five", VoterChange::GROW),
+        ("five voters shrink to three", VoterChange::SHRINK),
+    ] {
+        well &= check_exhaustively(&format!("{name}, ballots up to {}", change.ballots), change, &must_see, limit);
+    }
+    for (what, rule) in [
+        ("C1 (the joint list is the new list)", Without::JointList),
+        ("C2 (a voter seals while its grants are valid)", Without::WaitBeforeSeal),
+        ("C2 (a sealed voter answers the old list)", Without::Seal),
+        ("C3 (the new list is answered before the transfer)", Without::Transfer),
+        ("C3 (a transfer reads a minority)", Without::Majority),
+        ("C4 (a transfer omits the value)", Without::Value),
+        ("C4 (a transfer omits the promise)", Without::Promise),
+    ] {
+        well &= is_detected(what, VoterChange { without: Some(rule), ..VoterChange::REPLACE }, limit);
     }
     well
 }

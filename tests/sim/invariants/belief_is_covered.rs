@@ -2,8 +2,8 @@
 //! long in real time. Because majorities overlap, this implies a single holder (Gray and Cheriton, Leases, 1989).
 //! Checking at publication finds violations even if no second holder appears.
 
-use crate::cluster::World;
-use hotspare_core::Timetable;
+use crate::cluster::{World, index};
+use hotspare_core::{NodeId, Timetable};
 use hotspare_core::lease::LeaseTerm;
 
 pub fn check(world: &World, node: usize, group: usize, lease_term: &LeaseTerm) {
@@ -23,17 +23,19 @@ pub fn check(world: &World, node: usize, group: usize, lease_term: &LeaseTerm) {
         }
     }
     let active_grant = |owes: Option<(_, u64)>| owes.is_some_and(|((to, _), until)| to == holder.id && until >= before);
-    let voters = world.nodes.iter().filter(|voter| active_grant(voter.parts[group].owes)).count();
+    let grants = |voter: &&NodeId| active_grant(world.nodes[index(**voter)].parts[group].owes);
     if world.profile.fence_votes {
         // F3: in a fence pair, every majority includes the holder's voter unless the holder was fenced.
         let own = active_grant(holder.parts[group].owes);
         assert!(own, "belief_is_covered: node {node} believes, and its own voter does not owe it so much");
         return;
     }
-    let majority = hotspare_core::majority(world.profile.voters);
+    // During a change, the deadline may stem from any of its lists.
+    let mut lists = world.changes.configs.iter().rev().take(4).map(|config| &config.voters);
+    let is_covered = lists.any(|list| list.iter().filter(grants).count() >= hotspare_core::majority(list.len()));
     let left = (before - world.now) as f64 / 1e6;
     assert!(
-        voters >= majority || left <= 0.001,
-        "belief_is_covered: node {node} believes for {left:.1} ms more, and only {voters} voters owe it so much"
+        is_covered || left <= 0.001,
+        "belief_is_covered: node {node} believes for {left:.1} ms more, and no majority owes it so much"
     );
 }

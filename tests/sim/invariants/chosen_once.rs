@@ -1,7 +1,8 @@
 //! I1: at most one value is ever chosen for an epoch, and values are chosen in the order of their epochs (CASPaxos,
 //! Rystsov 2018). Holds whatever the clocks do.
 
-use hotspare_core::{Ballot, InSyncSet, LeaseRecord};
+use crate::cluster::id;
+use hotspare_core::{Ballot, InSyncSet, LeaseRecord, NodeId, majority};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The history of accepted and chosen values.
@@ -14,12 +15,13 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// Notes that `voter` said it accepted `value` under `ballot`.
-    pub fn note(&mut self, (voter, now): (usize, u64), ballot: Ballot, value: LeaseRecord, majority: usize) {
+    /// Notes that `voter` said it accepted `value` under `ballot`, in a vote among `list`.
+    pub fn note(&mut self, (voter, now): (usize, u64), ballot: Ballot, value: LeaseRecord, list: &[NodeId]) {
         let (known, voters) = self.accepted.entry(ballot).or_insert_with(|| (value, BTreeSet::new()));
         assert!(*known == value, "chosen_once: {ballot:?} carries {known:?} and {value:?}");
         voters.insert(voter);
-        if voters.len() >= majority && self.chosen.insert(ballot, value).is_none() {
+        let votes = voters.iter().filter(|voter| list.contains(&id(**voter))).count();
+        if votes >= majority(list.len()) && self.chosen.insert(ballot, value).is_none() {
             self.when.push((now, value.copies));
             self.check();
         }

@@ -3,27 +3,12 @@
 # lab-slow: yes
 import json
 import shlex
-import shutil
 
-from nspawn import sh
+from administrator import FILE, as_admin, edit, start_site
 
-FILE = "/etc/hotspare/cluster.kdl"
 SETUP = "hotspare setup alpha admin@192.0.2.2 rented --address 192.0.2.100/24 --unit nginx.service"
 CONTROL = "busctl call org.hotspare.Control1 /org/hotspare/Control1 org.hotspare.Control1"
 nodes = (alpha, beta, witness)
-
-
-def after_wiring(node, commands):
-    wire = node._wire
-    node._wire = lambda: (wire(), sh("ip", "netns", "exec", node.name, "sh", "-ec", commands))
-
-
-def as_admin(command):
-    return f"runuser -l admin -c {shlex.quote('export SUDO_ASKPASS=/usr/local/bin/askpass; ' + command)}"
-
-
-def edit(node, line):
-    node.succeed(f"sed -i {shlex.quote(f'/candidates/a {line}')} {FILE}")
 
 
 def assert_same_configuration():
@@ -34,28 +19,7 @@ def logins(node):
     return node.succeed("journalctl -u ssh -o cat").count("Accepted publickey")
 
 
-for node in nodes:
-    shutil.rmtree(node.root / "etc/hotspare")
-    for link in (node.root / "etc/systemd/system/multi-user.target.wants").glob("hotspare*"):
-        link.unlink()
-(witness.root / "usr/lib/systemd/system/nginx.service").unlink()
-(witness.root / "etc/init.d/nginx").unlink()
-for node in (alpha, beta):
-    after_wiring(node, "ip link set eth2 down; ip addr flush dev eth2; ip route add default via 192.0.2.3")
-after_wiring(witness, "ip link set eth1 down; ip addr flush dev eth1")
-after_wiring(client, "sysctl -qw net.ipv4.ip_forward=1")
-start_all()
-client.succeed("nft 'add table ip nat; add chain ip nat out { type nat hook postrouting priority 100; }; add rule ip nat out oif eth2 masquerade random'")
-key = alpha.succeed("ssh-keygen -q -t ed25519 -N '' -f /root/key; cat /root/key")
-public_key = alpha.succeed("cat /root/key.pub")
-for node in nodes:
-    node.succeed("useradd -m -s /bin/bash -G sudo admin; echo admin:secret | chpasswd; mkdir /home/admin/.ssh")
-    node.copy_text("/usr/local/bin/askpass", "#!/bin/sh\necho secret\n")
-    node.copy_text("/home/admin/.ssh/id_ed25519", key)
-    node.copy_text("/home/admin/.ssh/authorized_keys", public_key)
-    node.copy_text("/home/admin/.ssh/config", "StrictHostKeyChecking accept-new\nRequestTTY force\nHost rented\nHostName 198.51.100.4\n")
-    node.succeed("chmod +x /usr/local/bin/askpass; chown -R admin /home/admin; chmod -R go= /home/admin/.ssh")
-    node.wait_for_unit("ssh.service")
+start_site((alpha, beta), client, (witness,), "Host rented\nHostName 198.51.100.4\n")
 
 with subtest("setup refuses two machines, a missing password, a used address and a port that is blocked on the way"):
     t.assertIn("Add a third machine", alpha.fail(as_admin(SETUP.replace(" rented", ""))))

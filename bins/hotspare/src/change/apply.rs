@@ -13,15 +13,16 @@ const LEASED: &str = "hotspare-leased.service";
 /// How long hotspare-leased may take to reload the configuration.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Checks whether a running cluster may change its voters from `before` to `after`. This is safe only if an operator
-/// has declared voters lost, or restores the vote of one of them (docs/protocol.md). After any other change, an old and
-/// a new majority might not overlap.
+/// Checks whether a running cluster may change its voters from `before` to `after`. This is safe only for the next stage
+/// of a planned change, or if an operator has declared voters lost or restores the vote of one of them
+/// (docs/protocol.md). After any other change, an old and a new majority might not overlap.
 pub(crate) fn is_safe_voter_change(before: &[&str], after: &[&str], config: &Config) -> bool {
     let is_restored =
         |voter: &str| config.forced.as_ref().is_some_and(|forced| forced.votes.iter().any(|name| name == voter));
     let added: Vec<&&str> = after.iter().filter(|voter| !before.contains(voter)).collect();
     let mut removed = before.iter().filter(|voter| !after.contains(voter));
-    removed.all(|voter| config.is_lost(voter)) && added.len() <= 1 && added.iter().all(|voter| is_restored(voter))
+    super::voters::follows(before, config)
+        || (removed.all(|voter| config.is_lost(voter)) && added.len() <= 1 && added.iter().all(|voter| is_restored(voter)))
 }
 
 /// Lists the volumes that have run on this node since boot and that `config` has removed or renamed.
@@ -96,11 +97,10 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
         after.sort_unstable();
         if !before.is_empty() && !has_voter_mismatch(&status) && !is_safe_voter_change(&before, &after, &config) {
             let message = format!(
-                "cannot change the voters from {} to {}: the old and new majorities might not overlap\nReplace a \
-             machine under its old name (hotspare-arbiter(8), REPLACING A VOTER), or stop the whole cluster first \
-             (hotspare-arbiter(8), VOTER LISTS).",
+                "cannot change the voters from {} to {}: the old and new majorities might not overlap\n{}",
                 before.join(", "),
-                after.join(", ")
+                after.join(", "),
+                super::voters::HELP
             );
             return Err(Failure::new(Exit::No, message));
         }
@@ -145,7 +145,8 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
         "try-restart"
     };
     systemctl(&[verb, LEASED])?;
-    systemctl(&["try-restart", "hotspare-arbiter.service"])?;
+    let is_needed = config.runs_voter(&me) || !permissions::other_cluster_files().is_empty();
+    systemctl(&[if is_needed { "try-restart" } else { "stop" }, "hotspare-arbiter.service"])?;
     let votes = crate::local::control::arbiter_status().unwrap_or_default();
     if votes.contains("\"refused\"") {
         return Err(Failure::new(Exit::No, OTHER_VOTERS));

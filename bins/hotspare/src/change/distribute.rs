@@ -26,6 +26,8 @@ pub struct RolloutOptions {
     pub force: bool,
     /// Keep this revision number, and skip the nodes that already have the configuration.
     pub existing: Option<u64>,
+    /// This is one step of a change that can only go forward: do not roll back a failure or print a summary.
+    pub is_step: bool,
 }
 
 /// The reachable nodes, locked against other changes.
@@ -143,12 +145,18 @@ impl Rollout {
         for (done, (name, _)) in targets.iter().enumerate() {
             let result = call(name, &NodeRequest::Install { text: text.into(), open: ports.has_skipped(name) });
             if let Err(error) = result.and_then(|_| call(name, &NodeRequest::Apply)) {
+                if options.is_step {
+                    return Err(error.into_failure(name));
+                }
                 let rollback = roll_back(&targets[..=done]);
                 return Err(Failure::new(Exit::No, format!("{name}: {}; {rollback}", error.reason)));
             }
             eprintln!("hotspare: {name}: applied");
         }
         self.record(text, options.existing);
+        if options.is_step {
+            return Ok(Exit::Done);
+        }
         if self.unreachable.is_empty() {
             say!("applied on all nodes");
             return Ok(Exit::Done);

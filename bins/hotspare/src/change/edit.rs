@@ -81,12 +81,23 @@ pub fn set_keys(document: &mut KdlDocument, keys: &BTreeMap<String, String>) {
     keys.iter().for_each(|(name, key)| set_node_property(document, name, "key", key));
 }
 
+/// Adds a `node` line below the others, and returns its position.
+pub fn insert_node_line(document: &mut KdlDocument, name: &str, key: &str, links: &[IpAddr]) -> usize {
+    let inside: String = links.iter().map(|link| format!("link \"{link}\"; ")).collect();
+    let line = format!("node {} key=\"{key}\" {{ {inside}}}\n", quoted(name));
+    let fresh = KdlDocument::parse_v2(&line).expect("the line is valid KDL");
+    let last = document.nodes().iter().rposition(|node| node.name().value() == "node").map_or(0, |at| at + 1);
+    document.nodes_mut().insert(last, fresh.nodes()[0].clone());
+    last
+}
+
 fn find_node<'a>(document: &'a mut KdlDocument, name: &str) -> Option<&'a mut KdlNode> {
     let mut nodes = document.nodes_mut().iter_mut().filter(|node| node.name().value() == "node");
     nodes.find(|node| node.get(0).and_then(|value| value.as_string()) == Some(name))
 }
 
-fn set_string(entry: &mut KdlEntry, value: &str) {
+/// Sets the value of an entry to a quoted string.
+pub fn set_string(entry: &mut KdlEntry, value: &str) {
     if entry.value().as_string() != Some(value) || entry.format().is_none() {
         entry.set_value(value);
         entry.clear_format();

@@ -1,8 +1,10 @@
 //! Predicts the effect of a configuration on a running node, before `hotspare apply` or a NixOS switch.
 
 use crate::change::apply::is_safe_voter_change;
-use crate::local::active::{has_voter_mismatch, running_config, voters_of};
+use crate::change::voters::{self, progress};
+use crate::local::active::{has_voter_mismatch, running_config, voter_status, voters_of};
 use hotspare_config::{Config, Group, Node, PATH};
+use hotspare_core::voter_change::ChangeStage;
 use hotspare_daemon::{Exit, Failure, identity, permissions, say};
 use hotspare_local::{ControlReply, ControlRequest, NodeStatus};
 use std::path::Path;
@@ -37,6 +39,7 @@ pub fn predict_as(
         return Ok(Exit::Done);
     };
     let mut refused = refusals(&before, &after, &me, status.as_ref());
+    refused.extend(premature_stage(&before, &after, &me));
     refused.extend(crate::change::apply::removed_volume_in_use(&after));
     refused.extend(check_volume_ports(file).err().map(|failure| failure.message));
     refused.extend(permissions::unreadable(file).filter(|_| permissions::is_installed(file)));
@@ -72,6 +75,14 @@ pub fn check_volume_ports(file: &Path) -> Result<(), Failure> {
         Exit::No,
         format!("the TCP port of an existing volume would change\n{help}\n{}", changes.trim_end()),
     ))
+}
+
+/// Refuses the last stage of a change of the voters while this voter would not answer the new list.
+fn premature_stage(before: &Config, after: &Config, me: &str) -> Option<String> {
+    let (generation, stage) = progress(before);
+    let finishes = stage == ChangeStage::Joint && progress(after) == (generation, ChangeStage::Done);
+    let why = voters::obstacle(stage, &voter_status().filter(|_| finishes && after.runs_voter(me))?)?;
+    Some(format!("{me} is not ready for the new voters: {why}\nWait until `hotspare voters` succeeds on all nodes."))
 }
 
 fn primary_groups(status: Option<&NodeStatus>) -> Vec<&str> {
@@ -112,12 +123,19 @@ fn refusals(before: &Config, after: &Config, me: &str, status: Option<&NodeStatu
     wanted.sort_unstable();
     voters.sort_unstable();
     let refused = status.is_some_and(has_voter_mismatch);
-    if before.cluster == after.cluster && !refused && !is_safe_voter_change(voters, &wanted, after) {
+    // A witness has no quorum to lose, and may catch up on the stages that it has missed.
+    let catches_up = status.is_none() && after.voter_change.is_some() && progress(after) > progress(before);
+    let is_checked = before.cluster == after.cluster && !refused && !catches_up;
+    let digest = |config| identity::voter_list(config).digest();
+    if is_checked && status.is_some() && before.voters == after.voters && digest(before) != digest(after) {
+        lines.push(format!("it changes the `generation` of the voters, which would cost quorum\n{}", voters::HELP));
+    }
+    if is_checked && !is_safe_voter_change(voters, &wanted, after) {
         lines.push(format!(
-            "cannot change the voters from {} to {}: the old and new majorities might not overlap \
-             (hotspare-arbiter(8), VOTER LISTS)",
+            "cannot change the voters from {} to {}: the old and new majorities might not overlap\n{}",
             voters.join(", "),
-            wanted.join(", ")
+            wanted.join(", "),
+            voters::HELP
         ));
     }
     lines
@@ -255,6 +273,6 @@ mod tests {
     #[test]
     fn voter_changes_are_refused_on_every_node() {
         let fewer = TEXT.replace("voters \"alpha\" \"beta\" \"witness\"", "voters \"alpha\"");
-        assert!(refused(&fewer, &[]).contains("VOTER LISTS"));
+        assert!(refused(&fewer, &[]).contains("hotspare voters"));
     }
 }

@@ -1,7 +1,7 @@
 //! Tests with real packets that every candidate reaches the ports it needs, and opens firewalls that block them.
 
 use crate::remote::ports::Probe;
-use crate::remote::{NodeReply, NodeRequest, call, hold, login};
+use crate::remote::{Facts, NodeReply, NodeRequest, call, hold, login};
 use hotspare_config::{Config, Node};
 use hotspare_daemon::{Exit, Failure};
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,7 +32,7 @@ pub struct PortTest {
 fn needed_ports(config: &Config, from: &Node, to: &Node) -> BTreeSet<(u16, bool)> {
     let mut ports = BTreeSet::new();
     for group in config.groups_of(&from.name) {
-        ports.extend(config.voters.contains(&to.name).then_some((config.port + 1, false)));
+        ports.extend(config.runs_voter(&to.name).then_some((config.port + 1, false)));
         if group.candidates.contains(&to.name) {
             ports.insert((config.port + 2, false));
             ports.extend(group.volumes.iter().map(|volume| (volume.port, true)));
@@ -133,6 +133,16 @@ impl PortTest {
             }
         }
     }
+}
+
+/// Finds the new node's address in each of the cluster's networks, in link order.
+pub fn find_links(known: &Node, facts: &Facts, config: &Config) -> Option<Vec<IpAddr>> {
+    let taken = |ip: &IpAddr| config.nodes.iter().any(|node| node.links.contains(ip));
+    let beside = |link: &IpAddr| {
+        let mut nets = facts.networks().into_iter().map(|(_, net)| net);
+        nets.find(|net| net.contains(*link) && !taken(&net.ip())).map(|net| net.ip())
+    };
+    known.links.iter().map(beside).collect()
 }
 
 /// Returns the address at which ssh reached a node. For a witness elsewhere, it is the one that the others can use.

@@ -17,7 +17,7 @@ pub fn daemons(config: &Config, me: &Node, report: &mut Report) {
     } else {
         report.passed("daemon", "hotspare-heartbeat (component monitor) is not installed, so links are not monitored");
     }
-    wanted.extend(config.voters.contains(&me.name).then_some("hotspare-arbiter.service"));
+    wanted.extend(config.runs_voter(&me.name).then_some("hotspare-arbiter.service"));
     wanted.extend(config.groups_of(&me.name).next().map(|_| "hotspare-leased.service"));
     if nix::unistd::User::from_name("hotspare").is_ok_and(|user| user.is_none()) {
         report.bad("daemon", "the daemons cannot start because the user hotspare does not exist: systemd-sysusers");

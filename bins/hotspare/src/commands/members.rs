@@ -1,12 +1,12 @@
 //! `hotspare add-node`, `remove-node`, `replace-node` and `dissolve`: change the cluster's membership.
 
 use crate::change::distribute::{distribute, primary_groups};
-use crate::change::edit::{load, set_keys, set_links, set_node_property};
-use crate::change::network::ssh_address;
+use crate::change::edit::{insert_node_line, load, set_keys, set_links, set_node_property};
+use crate::change::network::{find_links, ssh_address};
 use crate::local::file::BACKUP;
 use crate::remote::{Facts, NodeReply, NodeRequest, call, identify, interface_for};
 use crate::ui::prompt::confirm;
-use hotspare_config::{Config, Node, PATH, quoted};
+use hotspare_config::{Config, PATH, quoted};
 use hotspare_daemon::{Exit, Failure, say};
 use kdl::{KdlDocument, KdlEntry, KdlNode};
 use std::collections::BTreeMap;
@@ -134,23 +134,9 @@ fn add_interface_overrides(document: &mut KdlDocument, name: &str, facts: &Facts
     Ok(())
 }
 
-/// Finds the new node's address in each of the cluster's networks, in link order.
-fn find_links(known: &Node, facts: &Facts, config: &Config) -> Option<Vec<IpAddr>> {
-    let taken = |ip: &IpAddr| config.nodes.iter().any(|node| node.links.contains(ip));
-    let beside = |link: &IpAddr| {
-        let mut nets = facts.networks().into_iter().map(|(_, net)| net);
-        nets.find(|net| net.contains(*link) && !taken(&net.ip())).map(|net| net.ip())
-    };
-    known.links.iter().map(beside).collect()
-}
-
 fn insert_node(document: &mut KdlDocument, name: &str, key: &str, links: &[IpAddr], config: &Config) {
-    let inside: String = links.iter().map(|link| format!("link \"{link}\"; ")).collect();
-    let line = format!("node {} key=\"{key}\" {{ {inside}}}\n", quoted(name));
-    let fresh = KdlDocument::parse_v2(&line).expect("the line is valid KDL");
-    let last = document.nodes().iter().rposition(|node| node.name().value() == "node").map_or(0, |at| at + 1);
-    document.nodes_mut().insert(last, fresh.nodes()[0].clone());
-    // Without a `voters` line every node votes, and the voters must not change while the cluster runs.
+    let last = insert_node_line(document, name, key, links);
+    // Without a `voters` line every node votes, and only `hotspare voters` changes the voters.
     if !document.nodes().iter().any(|node| node.name().value() == "voters") {
         let voters: Vec<String> = config.voters.iter().map(|name| quoted(name)).collect();
         let line = KdlDocument::parse_v2(&format!("voters {}\n", voters.join(" "))).expect("names are plain");
@@ -173,9 +159,9 @@ pub fn remove(name: &str, yes: bool) -> Result<Exit, Failure> {
     if config.node(name).is_none() {
         return Err(usage_error(format!("the cluster has no node {name}")));
     }
-    if config.voters.iter().any(|voter| voter == name) {
+    if config.runs_voter(name) {
         let help = format!(
-            "Voters can change only while the cluster is stopped (hotspare-arbiter(8), VOTER LISTS). To replace \
+            "Move its vote to another node with `hotspare voters` first. To replace \
              its machine, run: hotspare replace-node {name}"
         );
         return Err(usage_error(format!("cannot remove {name}: it is a voter\n{help}")));

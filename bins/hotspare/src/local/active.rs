@@ -69,6 +69,8 @@ pub fn pending(status: &NodeStatus, voter: Option<&serde_json::Value>) -> Vec<St
     }
     lines.extend(permissions::unreadable(Path::new(PATH)));
     lines.extend(deferred_changes(&config));
+    let unfinished = config.unfinished_voter_change().map(|change| change.stage.as_str());
+    lines.extend(unfinished.map(|stage| format!("the voters are changing (stage {stage}); see `hotspare voters`")));
     let by_heartbeat = drift(&status.config).map(|(_, names)| names).unwrap_or_default();
     lines.extend(describe_differences(by_heartbeat, voter));
     lines

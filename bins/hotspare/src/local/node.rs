@@ -32,7 +32,7 @@ pub fn names(what: &str) -> String {
 pub fn is_witness() -> bool {
     let is_witness = |config: Config| {
         let me = identity::this_node(&config, None).ok()?;
-        Some(config.voters.contains(&me.name) && config.groups_of(&me.name).next().is_none())
+        Some(config.runs_voter(&me.name) && config.groups_of(&me.name).next().is_none())
     };
     config().and_then(is_witness).unwrap_or_default()
 }
@@ -94,14 +94,13 @@ fn redirect_message(config: &Config, me: &Node, daemon: &str) -> Option<String> 
         config.groups.iter().flat_map(|group| &group.candidates).map(String::as_str).collect();
     candidates.sort_unstable();
     candidates.dedup();
-    let is_rejoining = config.forced.iter().any(|forced| forced.back.contains(&me.name));
     match daemon {
         "hotspare-leased" if !candidates.contains(&me.name.as_str()) => Some(format!(
             "{} is not a candidate and does not run hotspare-leased; run this on {}",
             me.name,
             candidates.join(" or ")
         )),
-        "hotspare-arbiter" if !config.voters.contains(&me.name) && !is_rejoining => Some(format!(
+        "hotspare-arbiter" if !config.runs_voter(&me.name) => Some(format!(
             "{} is not a voter and does not run hotspare-arbiter; run this on {}",
             me.name,
             config.voters.join(" or ")

@@ -79,6 +79,8 @@ pub enum NodeRequest {
     /// Enables and starts hotspare.target.
     Start,
     Status,
+    /// Returns the arbiter's status for this cluster as JSON, or null. Only releases that can change voters know it.
+    VoterStatus,
     /// Returns the journal records of hotspare and of these units. Read-only.
     Journal {
         units: Vec<String>,

@@ -36,6 +36,8 @@ fn render_group(group: &Value, paint: &Paint, text: &mut String) {
         }
         (_, Value::String(_)) => paint.warn(&format!("not voting yet: waiting for {waits}")),
         _ if group["quarantine"] == true => paint.warn("quarantined after a restart until earlier leases have expired"),
+        _ if group["voter_change"] == "old" => "voting with the previous voters".into(),
+        _ if group["voter_change"] == "sealed" => "voting with the joint list".into(),
         _ => "voting".into(),
     };
     let _ = writeln!(text, "\n{}  {state}", paint.bold(word(&group["name"])));

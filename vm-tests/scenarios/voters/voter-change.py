@@ -1,0 +1,95 @@
+# The vote of a dead witness moves to a new machine without an outage, although the command is killed in every stage and resumed on another node.
+# lab-packages: openssh-server openssh-client sudo polkitd
+# lab-spares: cloud
+# lab-config: outage-budget "8s"
+# lab-slow: yes
+import json
+
+from packages import logins
+from watcher import start_watching, stop_watching
+
+FILE = "/etc/hotspare/cluster.kdl"
+COMMAND = "hotspare voters alpha beta cloud"
+
+
+def interrupt(node, watched, condition):
+    """Runs the command on `node`, and kills it as soon as `condition` holds on `watched`."""
+    node.succeed(f"systemd-run -q --collect --unit=change -E HOME=/root {COMMAND}")
+    watched.wait_until_succeeds(condition, 90)
+    node.succeed("systemctl kill --signal=KILL change")
+    for other in (alpha, beta, cloud):
+        other.wait_until_fails("pgrep -f '^(/usr/bin/)?hotspare node'")
+
+
+def register(node, group):
+    """Returns the state of a group at the node's voter."""
+    reply = node.succeed("echo '{\"op\":\"voter-status\"}' | hotspare node")
+    return next(it for it in json.loads(json.loads(reply)["text"])["groups"] if it["name"] == group)
+
+
+start_all()
+logins(alpha, beta, witness, cloud)
+alpha.wait_until_succeeds("hotspare status", 60)
+client.wait_until_succeeds("curl -sf -m 1 http://vip/who | grep -x alpha")
+start_watching(client)
+epoch = register(alpha, "default")["epoch"]
+
+with subtest("invalid lists are refused, and a dry run changes nothing"):
+    t.assertIn("odd number", alpha.fail("hotspare voters alpha beta witness cloud"))
+    t.assertIn("beta is listed twice", alpha.fail("hotspare voters alpha beta 192.0.2.2"))
+    t.assertIn("already are", alpha.succeed("hotspare voters witness beta alpha"))
+    t.assertIn("cloud will join the cluster as a witness at 192.0.2.5", alpha.succeed(f"{COMMAND} --dry-run"))
+    cloud.fail("test -e /etc/hotspare/node.key")
+
+with subtest("a prepared change can be cancelled"):
+    interrupt(alpha, cloud, "systemctl is-active hotspare-arbiter")
+    t.assertEqual(cloud.execute("hotspare voters")[0], 75)
+    t.assertIn("cloud has left the cluster", beta.succeed("hotspare voters alpha beta witness"))
+    t.assertEqual(alpha.succeed("hotspare voters"), "voters: alpha, beta, witness (generation 0)\n")
+
+with subtest("with the witness dead, the first stage is interrupted twice"):
+    witness.crash()
+    interrupt(alpha, alpha, f"grep prepare {FILE}")
+    interrupt(beta, cloud, "systemctl is-active hotspare-arbiter")
+    cloud.wait_until_succeeds("hotspare voters", 90)
+    beta.succeed("hotspare-lease hold jobs --timeout 20 -- true")
+    lock = register(beta, "jobs")["epoch"]
+    t.assertLess(register(cloud, "jobs")["epoch"], lock)
+
+with subtest("a stage cannot be skipped"):
+    alpha.succeed(f"sed s/prepare/done/ {FILE} > /tmp/skipped.kdl")
+    t.assertIn("cannot change the voters", alpha.fail("hotspare apply --dry-run /tmp/skipped.kdl"))
+
+with subtest("the new voter loses power, and the joint stage is interrupted"):
+    cloud.crash()
+    cloud.start()
+    cloud.wait_for_unit("ssh.service")
+    interrupt(beta, alpha, f"grep joint {FILE}")
+    beta.succeed(f"grep prepare {FILE}")
+    alpha.succeed(f"hotspare apply; sed s/joint/done/ {FILE} > /tmp/early.kdl")
+    t.assertIn("alpha is not ready for the new voters", alpha.fail("hotspare apply --dry-run /tmp/early.kdl"))
+
+with subtest("the last stage is interrupted, and the new witness finishes the change"):
+    interrupt(cloud, alpha, f"grep 'stage=.done' {FILE}")
+    t.assertIn("the voters are now alpha, beta, cloud", cloud.succeed(COMMAND, timeout=120))
+    t.assertEqual(len({node.succeed(f"cat {FILE}") for node in (alpha, beta, cloud)}), 1)
+    t.assertEqual(register(cloud, "jobs")["epoch"], lock, "the state of an idle group is transferred")
+    t.assertEqual(list(stop_watching(client)), ["alpha"])
+    t.assertEqual(register(alpha, "default")["epoch"], epoch)
+
+with subtest("the former witness cannot give a node with the old configuration a majority"):
+    witness.start()
+    beta.succeed(f"cp {FILE} /tmp/current.kdl")
+    beta.copy_text(FILE, witness.succeed(f"cat {FILE}"))
+    beta.succeed("systemctl restart hotspare-arbiter hotspare-leased")
+    t.assertIn("refused", register(beta, "jobs"))
+    beta.wait_until_succeeds("(hotspare status --json || true) | jq -e '.groups[0].voters[] | select(.name == \"witness\") | .answering'")
+    beta.fail("hotspare-lease hold jobs --timeout 5 -- true")
+    beta.succeed(f"cp /tmp/current.kdl {FILE}; hotspare apply")
+
+with subtest("the standby takes over with the new witness"):
+    beta.wait_until_succeeds("hotspare status")
+    alpha.crash()
+    client.wait_until_succeeds("curl -sf -m 1 http://vip/who | grep -x beta")
+    beta.succeed("hotspare-lease hold jobs --timeout 20 -- true")
+    t.assertEqual([register(cloud, group)["epoch"] for group in ("default", "jobs")], [epoch + 1, lock + 1])
