@@ -151,6 +151,9 @@ impl World {
             let recovery_list = membership.recovery_list().map(<[NodeId]>::to_vec);
             if self.profile.changes {
                 let part = &mut self.nodes[node].parts[group];
+                if stage != JoinStage::Joined {
+                    part.register = Register::default(); // A former voter's register counts as lost.
+                }
                 part.membership = Some(membership);
                 part.recorded_list = kept.voters.filter(|_| stage == JoinStage::Joined);
                 self.wake_voter_at(node, group, self.now);
