@@ -58,6 +58,7 @@ const ALL: &[&str] = &[
     "probe",
     "proof",
     "reason",
+    "removed-data",
     "replica",
     "rise",
     "room",

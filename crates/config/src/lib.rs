@@ -39,7 +39,7 @@ pub use load::{LoadError, load, load_from, read_as_standard_kdl};
 pub use ports::keep_volume_ports;
 pub use problem::{Problem, Problems};
 pub use quantities::{parse_bytes, parse_duration};
-pub use replica::{ADAPTERS, Replica};
+pub use replica::{ADAPTERS, PAIR_ADAPTERS, Replica};
 pub use stack::{BindMount, LogicalVolume, Stack};
 pub use syntax::quoted;
 
@@ -209,6 +209,8 @@ pub struct Group {
     pub volumes: Vec<Volume>,
     /// The service that replicates its own data and runs in both roles.
     pub replica: Option<Replica>,
+    /// The generation of data that the group had before its last volume or its replica unit was removed.
+    pub removed_data: Option<u64>,
     /// The fencing proofs that end a lease early. Defaults to all.
     pub proofs: Vec<FenceProofKind>,
     /// Disks that all candidates see, and that only the primary may write to.

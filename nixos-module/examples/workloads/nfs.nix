@@ -9,6 +9,7 @@ in
   services.hotspare.cluster = "nfs";
   services.hotspare.groups.default = {
     services = [
+      "rpc-statd.service"
       "nfsdcld.service"
       "nfs-mountd.service"
       "nfs-server.service"
@@ -37,5 +38,6 @@ in
     };
     settings.nfsdcld.storagedir = "/srv/nfs/clients";
   };
+  systemd.services.nfsdcld.partOf = [ "nfs-server.service" ];
   systemd.tmpfiles.rules = [ "d /srv/nfs/export 0755 nobody" ];
 }
