@@ -20,7 +20,6 @@ pub struct Replica {
 #[derive(Clone, Debug, Default)]
 pub struct Writer {
     epoch: u64,
-    frame: u64,
     /// When it began.
     since: u64,
     /// The number of acknowledged log entries.
@@ -77,8 +76,8 @@ impl World {
         self.nodes[node].parts[group].replica.log.push(write);
         for other in (0..self.profile.candidates).filter(|other| *other != node) {
             let part = &mut self.nodes[node].parts[group];
-            part.writer.frame += 1;
-            let (log, frame) = (&part.replica.log, part.writer.frame);
+            // Write numbers keep growing when the writer restarts within an epoch (D7).
+            let (log, frame) = (&part.replica.log, write);
             let from = part.writer.has.get(&other).map_or(0, |(length, _)| *length).min(log.len());
             let frame = Frame::Copy { epoch, frame, from, writes: log[from..].to_vec() };
             self.send_frame(node, other, group, frame);
