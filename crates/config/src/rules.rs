@@ -47,6 +47,7 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
     }
     let names: Vec<&str> = raw.nodes.iter().map(|node| node.name.value.as_str()).collect();
     let mut voters = voters(&raw, &names, &nodes, problems);
+    let (voters_generation, voter_change) = crate::voters::apply_change(&raw, &nodes, &mut voters, problems);
     let mut groups = groups(&raw.groups, &names, problems);
     crate::addresses::reject_link_conflicts(&raw.groups, &nodes, problems);
     crate::links::require_addresses_for_adapters(&raw.groups, &nodes, problems);
@@ -79,6 +80,8 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
         port: port?,
         nodes,
         voters,
+        voters_generation,
+        voter_change,
         forced,
         groups,
         heartbeat: heartbeat(&raw.heartbeat, problems)?,

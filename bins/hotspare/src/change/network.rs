@@ -1,7 +1,7 @@
 //! Tests with real packets that every candidate reaches the ports it needs, and opens firewalls that block them.
 
 use crate::remote::ports::Probe;
-use crate::remote::{NodeReply, NodeRequest, call, hold, login};
+use crate::remote::{Facts, NodeReply, NodeRequest, call, hold, login};
 use hotspare_config::{Config, Link, Node};
 use hotspare_daemon::{Exit, Failure};
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,7 +34,7 @@ pub struct PortTest {
 fn needed_ports(config: &Config, from: &Node, to: &Node) -> BTreeSet<(u16, bool)> {
     let mut ports = BTreeSet::new();
     for group in config.groups_of(&from.name) {
-        if config.voters.contains(&to.name) {
+        if config.runs_voter(&to.name) {
             ports.extend([(config.port, false), (config.port + 1, false)]);
         }
         if group.candidates.contains(&to.name) {
@@ -152,6 +152,17 @@ impl PortTest {
             }
         }
     }
+}
+
+/// Finds the new node's address in each of the cluster's networks, in link order.
+pub fn find_links(known: &Node, facts: &Facts, config: &Config) -> Option<Vec<IpAddr>> {
+    let taken = |ip: &IpAddr| config.nodes.iter().any(|node| node.link_addresses().any(|link| link == *ip));
+    let beside = |link: &Link| {
+        let addresses = hotspare_daemon::resolver::lookup(link).ok()?;
+        let mut nets = facts.networks().into_iter().map(|(_, net)| net);
+        nets.find(|net| addresses.iter().any(|ip| net.contains(*ip)) && !taken(&net.ip())).map(|net| net.ip())
+    };
+    known.links.iter().map(beside).collect()
 }
 
 /// Returns the address at which ssh reached a node. For a witness elsewhere, it is the one that the others can use.
