@@ -38,6 +38,13 @@ let
 in
 {
   options = {
+    boot.kernel.sysctl = settings;
+    networking.nat = {
+      inherit enable;
+      internalInterfaces = option (types.listOf types.str) [ ];
+      externalInterface = option (types.nullOr types.str) null;
+      externalIP = option (types.nullOr types.str) null;
+    };
     networking.resolvconf.useLocalResolver = enable;
     services.bind = { inherit enable; };
     services.haproxy = {
