@@ -23,6 +23,7 @@ def measure():
         sql(alpha, "CHECKPOINT")
         await_sql(alpha, "count(*) = 1 FROM pg_stat_replication WHERE sync_state = 'sync' AND replay_lsn = pg_current_wal_flush_lsn()")
         results.append(float(re.search(r"tps = ([\d.]+)", client.succeed(f"{PGBENCH} -c 4 -T {SECONDS}", timeout=SECONDS + 120))[1]))
+    log.info(f"transactions per second: {results}")
     return results
 
 
@@ -46,6 +47,8 @@ alpha.wait_until_fails("test -e /run/hotspare-gate/default.kdl")
 alpha.succeed(f"sed -i '/^    replica /d' {CONFIG}; hotspare push --yes; hotspare-database release {db.UNIT}")
 for node in db.nodes:
     node.succeed("systemctl stop 'hotspare*'")
+beta.succeed(f"systemctl stop {db.UNIT}")
+await_sql(alpha, "count(*) = 0 FROM pg_replication_slots WHERE active")
 sql(alpha, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots")
 plain += measure_plain()
 
