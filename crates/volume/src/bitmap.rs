@@ -10,6 +10,7 @@
 use crate::fault::{VolumeFault, is_disabled};
 use crate::geometry::{Geometry, Range};
 use crate::layout;
+use crate::pages::Pages;
 use crate::samples::{Sample, Samples};
 use crate::verify::Digest;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,16 +31,6 @@ struct HotExtent {
     users: u32,
     /// The time of the latest write.
     used: Duration,
-}
-
-/// The write-back state of one page index, across the bitmaps of all peers.
-#[derive(Clone, Copy, Debug, Default)]
-struct PageState {
-    wanted: u64,
-    durable: u64,
-    writing: bool,
-    /// The page on disk marks more blocks than necessary.
-    lazy: bool,
 }
 
 /// The blocks that remain to be resynced. They are taken in order and never added back.
@@ -93,7 +84,7 @@ pub struct DirtyBitmaps {
     /// The sequence number of each extent's latest write in this session, or zero for an earlier write.
     last: Vec<u64>,
     hot: BTreeMap<usize, HotExtent>,
-    pages: Vec<PageState>,
+    pages: Pages,
     /// Blocks that are clean but stay dirty on disk until the superblock with the peer's history mark is durable. Maps
     /// (peer, extent) to (superblock sequence, blocks).
     deferred_clears: BTreeMap<(usize, usize), (u64, u64)>,
@@ -117,7 +108,7 @@ impl DirtyBitmaps {
             }
             words.push(all);
         }
-        let pages = vec![PageState::default(); shape.pages()];
+        let pages = Pages::new(shape.pages());
         let last = vec![0; shape.extents()];
         let marked = (0..shape.extents()).filter(|extent| words.iter().any(|words| words[*extent] != 0)).collect();
         let (hot, deferred_clears, samples) = (BTreeMap::new(), BTreeMap::new(), Samples::default());
@@ -136,7 +127,7 @@ impl DirtyBitmaps {
     /// Records the digest that was read for a new sample.
     pub fn sampled(&mut self, id: u64, digest: &Digest) {
         for page in self.samples.take(id, digest, &self.shape) {
-            self.pages[page].wanted += 1;
+            self.pages.schedule(page);
         }
     }
 
@@ -159,7 +150,14 @@ impl DirtyBitmaps {
     /// Returns the number of dirty blocks of `peer`.
     #[must_use]
     pub fn count(&self, peer: usize) -> u64 {
-        self.words[peer].iter().map(|word| u64::from(word.count_ones())).sum()
+        self.count_within(peer, &self.shape)
+    }
+
+    /// Returns the number of dirty blocks of `peer` within `exposed`.
+    #[must_use]
+    pub fn count_within(&self, peer: usize, exposed: &Geometry) -> u64 {
+        let dirty = |&extent: &usize| u64::from((self.words[peer][extent] & exposed.existing(extent)).count_ones());
+        self.marked.range(..exposed.extents()).map(dirty).sum()
     }
 
     /// Returns the bitmap of `peer`, truncated to the size of `exposed`.
@@ -187,7 +185,7 @@ impl DirtyBitmaps {
             self.words[peer][extent] |= mask;
             self.last[extent] = self.last[extent].max(number);
             self.marked.insert(extent);
-            self.pages[extent / self.shape.page_extents].lazy = true; // A lazy write suffices, since verification can find it again.
+            self.pages.defer(extent / self.shape.page_extents); // This suffices, since verification can find it again.
         }
     }
 
@@ -239,7 +237,9 @@ impl DirtyBitmaps {
         let pages = &mut self.pages;
         self.deferred_clears.retain(|(_, extent), (counted, _)| {
             let waits = *counted > number;
-            pages[extent / self.shape.page_extents].lazy |= !waits;
+            if !waits {
+                pages.defer(extent / self.shape.page_extents);
+            }
             waits
         });
     }
@@ -265,8 +265,7 @@ impl DirtyBitmaps {
             self.marked.insert(extent);
             self.last[extent] = UNKNOWN;
         }
-        self.pages.iter_mut().for_each(|page| page.wanted += 1);
-        self.pages.iter().enumerate().map(|(at, page)| (at, page.wanted)).collect()
+        (0..self.shape.pages()).map(|page| (page, self.pages.schedule(page))).collect()
     }
 
     /// Sets the write intent for `range`. Returns the page versions that must be durable before the write is issued.
@@ -284,15 +283,14 @@ impl DirtyBitmaps {
             if cold {
                 self.evict_extent();
             }
-            self.pages[page].wanted += u64::from(anew || cold);
-            let version = self.pages[page].wanted;
+            let version = if anew || cold { self.pages.schedule(page) } else { self.pages.version(page) };
             let hot = self.hot.entry(extent).or_insert(HotExtent { version, users: 0, used: now });
             if reported {
                 hot.version = version;
             }
             hot.users += 1;
             hot.used = now;
-            if self.pages[page].durable < hot.version && !is_disabled(VolumeFault::NoIntent) {
+            if !self.pages.is_durable(page, hot.version) && !is_disabled(VolumeFault::NoIntent) {
                 needs.push((page, hot.version));
             }
         }
@@ -315,25 +313,18 @@ impl DirtyBitmaps {
             self.hot.iter().filter(|(_, hot)| hot.users == 0 && hot.used < before).map(|(extent, _)| *extent).collect();
         for extent in idle {
             self.hot.remove(&extent);
-            self.pages[extent / self.shape.page_extents].lazy = true;
+            self.pages.defer(extent / self.shape.page_extents);
         }
-        for page in self.pages.iter_mut().filter(|page| page.lazy && page.durable == page.wanted) {
-            page.wanted += 1;
-        }
+        self.pages.schedule_deferred(false);
     }
 
     /// Returns the number of blocks within `exposed` that a power failure now would cause to be resynced: hot extents and
     /// dirty blocks.
     #[must_use]
     pub fn after_a_crash(&self, peer: usize, exposed: &Geometry) -> u64 {
-        let word = |(extent, word): (usize, u64)| {
-            let word = if self.hot.contains_key(&extent) { exposed.existing(extent) } else { word };
-            u64::from(word.count_ones())
-        };
-        if peer >= self.words.len() {
-            return 0; // There are no peers.
-        }
-        self.within(peer, exposed).into_iter().enumerate().map(word).sum()
+        let Some(words) = self.words.get(peer) else { return 0 }; // There are no peers.
+        let clean = |(&extent, _): (&usize, _)| u64::from((!words[extent] & exposed.existing(extent)).count_ones());
+        self.count_within(peer, exposed) + self.hot.range(..exposed.extents()).map(clean).sum::<u64>()
     }
 
     /// Evicts the least recently used idle extent if the hot set is full.
@@ -344,55 +335,45 @@ impl DirtyBitmaps {
         let oldest = self.hot.iter().filter(|(_, hot)| hot.users == 0).min_by_key(|(_, hot)| hot.used);
         if let Some(extent) = oldest.map(|(extent, _)| *extent) {
             self.hot.remove(&extent);
-            self.pages[extent / self.shape.page_extents].lazy = true;
+            self.pages.defer(extent / self.shape.page_extents);
         }
     }
 
     /// Cools all extents for a clean shutdown. The bitmaps on disk are exact once [`DirtyBitmaps::settled`] is true.
     pub fn cool_all(&mut self) {
         for (extent, _) in std::mem::take(&mut self.hot) {
-            self.pages[extent / self.shape.page_extents].lazy = true;
+            self.pages.defer(extent / self.shape.page_extents);
         }
-        for page in self.pages.iter_mut().filter(|page| page.lazy) {
-            page.wanted += 1;
-        }
+        self.pages.schedule_deferred(true);
     }
 
     /// Whether the given page versions are durable.
     #[must_use]
     pub fn are_durable(&self, needs: &[(usize, u64)]) -> bool {
-        needs.iter().all(|(page, version)| self.pages[*page].durable >= *version)
+        needs.iter().all(|(page, version)| self.pages.is_durable(*page, *version))
     }
 
     /// Whether all pages are written.
     #[must_use]
     pub fn settled(&self) -> bool {
-        self.deferred_clears.is_empty() && self.pages.iter().all(|page| page.durable == page.wanted)
+        self.deferred_clears.is_empty() && self.pages.are_written()
     }
 
     /// Returns the pages to write now, with their versions. Finish each with [`DirtyBitmaps::written`] or [`DirtyBitmaps::failed`].
     pub fn due(&mut self) -> Vec<(usize, u64)> {
-        let due = |(at, page): (usize, &mut PageState)| {
-            let due = page.wanted > page.durable && !page.writing;
-            due.then(|| {
-                (page.writing, page.lazy) = (true, false);
-                (at, page.wanted)
-            })
-        };
-        let due: Vec<_> = self.pages.iter_mut().enumerate().filter_map(due).collect();
+        let due = self.pages.begin_writes();
         due.iter().for_each(|(page, _)| self.samples.writing(*page));
         due
     }
 
     pub fn written(&mut self, page: usize, version: u64) {
-        let state = &mut self.pages[page];
-        (state.writing, state.durable) = (false, state.durable.max(version));
+        self.pages.finish_write(page, Some(version));
         self.samples.written(page);
     }
 
     /// Makes a page due again after a failed write.
     pub fn failed(&mut self, page: usize) {
-        self.pages[page].writing = false;
+        self.pages.finish_write(page, None);
     }
 
     /// Encodes one page of the bitmap of `peer`.

@@ -18,6 +18,7 @@ pub mod connections;
 pub mod disk;
 mod fragments;
 pub mod reachability;
+mod records;
 pub mod register;
 pub mod replay;
 pub mod report;

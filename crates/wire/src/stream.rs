@@ -8,21 +8,16 @@
 //! Each side announces its features ([`PeerFeatures`]) in a place that older releases leave empty and ignore: the responder
 //! in Noise message 2, and the initiator in its first record.
 //!
-//! Each direction is rekeyed after [`REKEY`] records (Noise, revision 34, section 11.3), so a compromised key does not
-//! reveal earlier traffic. The responder only trusts the session after the first record, because an initiation can be
-//! replayed.
+//! The responder only trusts the session after the first record, because an initiation can be replayed.
 
 use crate::VERSION;
+use crate::records;
+pub use crate::records::{Decryptor, Encryptor, RECORD_MAX, REKEY};
 use crate::session::{HandshakeParameters, Key, PATTERN, PublicKey};
-use snow::{Builder, HandshakeState, StatelessTransportState};
-use std::sync::{Arc, Mutex, MutexGuard};
+use snow::{Builder, HandshakeState};
 
 /// The size of the header that precedes the Noise message of an initiation.
 pub const HEADER_BYTES: usize = 2 + 8 + 8 + 2;
-/// The maximum plaintext size of a record.
-pub const RECORD_MAX: usize = 65_535 - 16;
-/// The number of records per key, which covers at most 4 GiB.
-pub const REKEY: u64 = 1 << 16;
 const KIND: u8 = 4;
 
 /// The optional protocol features that a peer supports, as a bit set.
@@ -30,8 +25,28 @@ const KIND: u8 = 4;
 pub struct PeerFeatures(u8);
 
 impl PeerFeatures {
-    /// The features of this release: stale replica detection and sector size negotiation.
-    pub const ALL: PeerFeatures = PeerFeatures(1 | 2);
+    const AES: u8 = 4;
+
+    /// Returns this node's features: stale replica detection, sector size negotiation, and AES-256-GCM if the processor
+    /// accelerates it.
+    #[must_use]
+    pub fn local() -> PeerFeatures {
+        #[cfg(target_arch = "x86_64")]
+        let aes = is_x86_feature_detected!("aes") && is_x86_feature_detected!("pclmulqdq");
+        #[cfg(target_arch = "aarch64")]
+        let aes = std::arch::is_aarch64_feature_detected!("aes");
+        #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+        let aes = false;
+        PeerFeatures(1 | 2 | if aes { Self::AES } else { 0 })
+    }
+
+    /// Selects the fastest cipher that this peer and the local node share. Both ends call this once, directly after the
+    /// initiator's first record.
+    pub fn negotiate_cipher(self, encryptor: &mut Encryptor, decryptor: &mut Decryptor) {
+        if self.0 & Self::local().0 & Self::AES != 0 {
+            records::switch_to_aes(encryptor, decryptor);
+        }
+    }
 
     #[must_use]
     pub fn has_sector_size(self) -> bool {
@@ -65,25 +80,6 @@ pub enum StreamError {
     Foreign,
     #[error("authentication failed: the peer's key or the cluster secret does not match, or the data was modified")]
     Authentication,
-}
-
-/// The cipher state of both directions. The lock is held for one record at a time.
-type Transport = Arc<Mutex<StatelessTransportState>>;
-
-fn lock(transport: &Transport) -> MutexGuard<'_, StatelessTransportState> {
-    transport.lock().expect("encryption does not panic")
-}
-
-/// The sending half.
-pub struct Encryptor {
-    transport: Transport,
-    next: u64,
-}
-
-/// The receiving half.
-pub struct Decryptor {
-    transport: Transport,
-    next: u64,
 }
 
 /// An initiated handshake that awaits its response.
@@ -133,7 +129,8 @@ impl Initiator {
         let mut payload = [0; 256];
         let length = self.0.read_message(noise, &mut payload).map_err(|_| StreamError::Authentication)?;
         let protocol_features = PeerFeatures(payload[..length].first().copied().unwrap_or(0));
-        halves(self.0).map(|(seal, unseal)| (seal, unseal, protocol_features))
+        let (seal, unseal) = halves(self.0);
+        Ok((seal, unseal, protocol_features))
     }
 }
 
@@ -167,51 +164,16 @@ pub fn respond(
     state.read_message(noise, &mut [0; 256]).map_err(|_| StreamError::Authentication)?;
     let peer = state.get_remote_static().and_then(|key| key.try_into().ok()).ok_or(StreamError::Authentication)?;
     let mut noise = [0; 256];
-    let length = state.write_message(&[PeerFeatures::ALL.0], &mut noise).map_err(|_| StreamError::Authentication)?;
-    let (seal, unseal) = halves(state)?;
+    let length =
+        state.write_message(&[PeerFeatures::local().0], &mut noise).map_err(|_| StreamError::Authentication)?;
+    let (seal, unseal) = halves(state);
     Ok((peer, with_length(&noise[..length]), seal, unseal))
 }
 
-fn halves(state: HandshakeState) -> Result<(Encryptor, Decryptor), StreamError> {
-    let transport = state.into_stateless_transport_mode().map_err(|_| StreamError::Authentication)?;
-    let transport = Arc::new(Mutex::new(transport));
-    Ok((Encryptor { transport: transport.clone(), next: 0 }, Decryptor { transport, next: 0 }))
-}
-
-impl Encryptor {
-    /// Encrypts `plain` and appends the records to `out`.
-    pub fn encrypt(&mut self, plain: &[u8], out: &mut Vec<u8>) {
-        for piece in plain.chunks(RECORD_MAX) {
-            let at = out.len();
-            out.resize(at + 2 + piece.len() + 16, 0);
-            let mut transport = lock(&self.transport);
-            let length = transport.write_message(self.next, piece, &mut out[at + 2..]).expect("it fits");
-            self.next += 1;
-            if self.next.is_multiple_of(REKEY) {
-                transport.rekey_outgoing();
-            }
-            let length = u16::try_from(length).expect("a record is short").to_be_bytes();
-            out[at..at + 2].copy_from_slice(&length);
-        }
-    }
-}
-
-impl Decryptor {
-    /// Decrypts `record`, given without its length prefix, into `out` and returns the plaintext length.
-    ///
-    /// # Errors
-    /// Fails if the record was modified, reordered, replayed or forged.
-    pub fn decrypt(&mut self, record: &[u8], out: &mut [u8]) -> Result<usize, StreamError> {
-        assert!(out.len() >= record.len(), "the buffer must also fit the authentication tag");
-        let mut transport = lock(&self.transport);
-        let opened = transport.read_message(self.next, record, out);
-        let length = opened.map_err(|_| StreamError::Authentication)?;
-        self.next += 1;
-        if self.next.is_multiple_of(REKEY) {
-            transport.rekey_incoming();
-        }
-        Ok(length)
-    }
+fn halves(mut state: HandshakeState) -> (Encryptor, Decryptor) {
+    assert!(state.is_handshake_finished(), "the pattern has two messages");
+    let (first, second) = state.dangerously_get_raw_split();
+    if state.is_initiator() { records::halves(first, second) } else { records::halves(second, first) }
 }
 
 #[cfg(test)]
@@ -285,15 +247,54 @@ mod tests {
         let mut first = Vec::new();
         seal.encrypt(b"recorded", &mut first);
         opened(&mut unseal, &first[2..]).unwrap();
-        unseal.next = 0;
+        unseal.rewind();
         opened(&mut unseal, &first[2..]).expect("the original key decrypts it");
         pass(&mut seal, &mut unseal, REKEY);
         pass(&mut answers, &mut back, 5); // The other direction has its own counter.
         pass(&mut seal, &mut unseal, REKEY);
         pass(&mut answers, &mut back, REKEY);
         // The current key cannot decrypt earlier traffic.
-        unseal.next = 0;
+        unseal.rewind();
         assert_eq!(opened(&mut unseal, &first[2..]), Err(StreamError::Authentication));
+    }
+
+    #[test]
+    fn records_without_aes_are_the_noise_transport_messages_of_earlier_releases() {
+        let (cluster, a, b) = (HandshakeParameters::new("c", b"", 0), Key::generate(), Key::generate());
+        let (Initiator(mut old), first) = initiate(&a, &cluster, &b.public(), 7).unwrap();
+        let (_, second, mut seal, mut unseal) = respond(&b, &cluster, 7, &first[HEADER_BYTES..]).unwrap();
+        old.read_message(&second[2..], &mut [0; 256]).unwrap();
+        let mut old = old.into_transport_mode().unwrap();
+        PeerFeatures::from_record(&[0, 3]).negotiate_cipher(&mut seal, &mut unseal);
+        for n in 1..=REKEY + 1 {
+            let (mut buffer, mut out) = ([0; 32], Vec::new());
+            let length = old.write_message(&n.to_be_bytes(), &mut buffer).unwrap();
+            assert_eq!(opened(&mut unseal, &buffer[..length]), Ok(n.to_be_bytes().to_vec()));
+            seal.encrypt(&n.to_be_bytes(), &mut out);
+            assert_eq!((old.read_message(&out[2..], &mut buffer), &buffer[..8]), (Ok(8), &n.to_be_bytes()[..]));
+            if n == REKEY {
+                old.rekey_incoming();
+                old.rekey_outgoing();
+            }
+        }
+    }
+
+    #[test]
+    fn aes_records_need_both_ends_to_switch_and_survive_a_rekey() {
+        let ((mut seal, mut back), (mut answers, mut unseal)) = pair(&HandshakeParameters::new("c", b"", 0));
+        records::switch_to_aes(&mut seal, &mut back);
+        let (payload, mut out) = (vec![7; RECORD_MAX], Vec::new());
+        seal.encrypt_parts(&[b"head", &[], &payload], &mut out);
+        let all = records(&out);
+        assert_eq!(opened(&mut unseal, &all[0]), Err(StreamError::Authentication));
+        records::switch_to_aes(&mut answers, &mut unseal);
+        let plain: Vec<u8> = all.iter().flat_map(|record| opened(&mut unseal, record).unwrap()).collect();
+        assert_eq!((all.len(), plain), (2, [b"head".as_slice(), &payload].concat()));
+        for n in 0..=REKEY {
+            out.clear();
+            answers.encrypt(&n.to_be_bytes(), &mut out);
+            assert_eq!(opened(&mut back, &out[2..]), Ok(n.to_be_bytes().to_vec()));
+        }
     }
 
     #[test]

@@ -168,7 +168,7 @@ fn connect(network: &Arc<PeerNetwork>, peer: NodeId, key: &PublicKey, to: Socket
     let noise = read_frame(&mut &socket)?;
     let (mut seal, unseal, protocol_features) = call.finish(&noise).map_err(io::Error::other)?;
     let mut hello = Vec::new();
-    seal.encrypt(&PeerFeatures::ALL.first_record(), &mut hello); // the first record authenticates us to the responder
+    seal.encrypt(&PeerFeatures::local().first_record(), &mut hello); // the first record authenticates us to the responder
     (&socket).write_all(&hello)?;
     let (call, ended) = channel();
     hand_over(network, socket, (peer, seal, unseal, protocol_features), Some(call))?;
@@ -216,7 +216,8 @@ fn hand_over(
     handshake: Handshake,
     call: Option<Sender<()>>,
 ) -> io::Result<()> {
-    let (peer, seal, unseal, protocol_features) = handshake;
+    let (peer, mut seal, mut unseal, protocol_features) = handshake;
+    protocol_features.negotiate_cipher(&mut seal, &mut unseal);
     socket.set_read_timeout(None)?;
     let session = network.sessions.fetch_add(1, Ordering::Relaxed);
     let line = PeerConnection::new(socket, seal, unseal, protocol_features, call);

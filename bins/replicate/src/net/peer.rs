@@ -58,8 +58,7 @@ impl PeerConnection {
         }
         let bytes = bytes.map_or([].as_slice(), |bytes| bytes.bytes());
         let head = encode_to_replica(&message, bytes);
-        self.seal.encrypt(&head, self.out.tail());
-        self.seal.encrypt(bytes, self.out.tail());
+        self.seal.encrypt_parts(&[&head, bytes], self.out.tail());
         self.out.flush_if_large(bytes.len(), &mut self.socket);
     }
 
