@@ -106,7 +106,10 @@ pub fn restart_voter(world: &mut World, node: usize) {
         return;
     }
     world.log(|| format!("node {node}: arbiter killed"));
-    world.nodes[node].parts.iter_mut().for_each(|part| (part.voter, part.joining, part.membership) = (None, None, None));
+    world.nodes[node]
+        .parts
+        .iter_mut()
+        .for_each(|part| (part.voter, part.joining, part.membership) = (None, None, None));
     let (boot, delay) = (world.nodes[node].boot, restart_time(world));
     world.at(world.now + delay, SimEvent::StartVoter { node, boot });
 }

@@ -28,9 +28,18 @@ impl World {
     }
 
     /// Returns whether `node` accepts the sender's voter list, and notifies the sender if it does not.
-    pub fn agrees(&mut self, node: usize, named: Option<u64>, (from, group): (NodeId, usize), body: &FrameBody) -> bool {
-        let agreed =
-            if self.profile.changes { self.admits(node, group, named, body) } else { self.list(node).is_compatible(named) };
+    pub fn agrees(
+        &mut self,
+        node: usize,
+        named: Option<u64>,
+        (from, group): (NodeId, usize),
+        body: &FrameBody,
+    ) -> bool {
+        let agreed = if self.profile.changes {
+            self.admits(node, group, named, body)
+        } else {
+            self.list(node).is_compatible(named)
+        };
         if !agreed && matches!(body, FrameBody::ToVoter(_)) {
             let (ballot, why) = (Ballot::default(), Refusal::OtherVoters);
             self.send(

@@ -142,7 +142,8 @@ impl World {
             crate::invariants::registers_grow::check(&reported, &kept.register);
             let list = self.list(node);
             let nonce = if self.profile.changes { self.rng.bits() } else { 0 };
-            let mut membership = Membership::new(id(node), list, Timetable::new(kept.lease.max(table.lease)), stamp, nonce);
+            let mut membership =
+                Membership::new(id(node), list, Timetable::new(kept.lease.max(table.lease)), stamp, nonce);
             let Some(stage) = membership.restore(kept.stage, kept.voters) else {
                 self.log(|| format!("node {node}.{group}: does not vote: its register names other voters"));
                 continue;

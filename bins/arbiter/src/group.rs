@@ -238,7 +238,9 @@ impl GroupVoter {
         let is_new_phase = self.store.stored.voters != Some(self.membership.digest());
         self.persist(now, register)?;
         match self.membership.phase() {
-            Phase::Sealed if is_new_phase => tracing::info!("{}: stopped voting with the previous voters", self.group.name),
+            Phase::Sealed if is_new_phase => {
+                tracing::info!("{}: stopped voting with the previous voters", self.group.name)
+            }
             Phase::New => tracing::info!("{}: copied the state of the previous voters", self.group.name),
             Phase::Old | Phase::Sealed => {}
         }

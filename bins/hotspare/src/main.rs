@@ -72,7 +72,9 @@ fn main() -> ExitCode {
             };
             if by_hand { Ok(setup::print_manual_steps(&options)) } else { setup::setup(&mut options, dry_run, yes) }
         }
-        Command::Push { dry_run, yes, force } => push::push(RolloutOptions { dry_run, yes, force, ..Default::default() }),
+        Command::Push { dry_run, yes, force } => {
+            push::push(RolloutOptions { dry_run, yes, force, ..Default::default() })
+        }
         Command::Config(command) => commands::config::run(command),
         Command::RotateKey { nodes, yes } => commands::rotate_key::rotate(nodes, yes),
         Command::Voters { nodes, .. } if nodes.is_empty() => commands::voters::show(),

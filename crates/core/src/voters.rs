@@ -59,7 +59,8 @@ impl VoterList {
     /// Returns whether this list equals or may succeed `other`. `None` comes from releases without lists.
     #[must_use]
     pub fn is_compatible(&self, other: Option<u64>) -> bool {
-        other.map_or(self.generation == 0, |other| other == self.digest || self.before.contains(&other)) || is_disabled(Fault::AnyVoters)
+        other.map_or(self.generation == 0, |other| other == self.digest || self.before.contains(&other))
+            || is_disabled(Fault::AnyVoters)
     }
 }
 

@@ -3,8 +3,8 @@
 //! Checking at publication finds violations even if no second holder appears.
 
 use crate::cluster::{World, index};
-use hotspare_core::{NodeId, Timetable};
 use hotspare_core::lease::LeaseTerm;
+use hotspare_core::{NodeId, Timetable};
 
 pub fn check(world: &World, node: usize, group: usize, lease_term: &LeaseTerm) {
     if !lease_term.held || !world.profile.clocks_hold() {

@@ -16,7 +16,9 @@ pub fn check(world: &World) {
         }
         for (node, state) in world.nodes.iter().enumerate() {
             let part = &state.parts[group];
-            let Some(voter) = part.voter.as_ref().filter(|_| state.voters.contains(&crate::cluster::id(node))) else { continue };
+            let Some(voter) = part.voter.as_ref().filter(|_| state.voters.contains(&crate::cluster::id(node))) else {
+                continue;
+            };
             let has = voter.register().accepted.map(|(_, value)| value);
             assert!(has == newest, "converges: voter {node} has {has:?}, chosen was {newest:?}");
         }

@@ -22,7 +22,9 @@ pub(crate) fn is_safe_voter_change(before: &[&str], after: &[&str], config: &Con
     let added: Vec<&&str> = after.iter().filter(|voter| !before.contains(voter)).collect();
     let mut removed = before.iter().filter(|voter| !after.contains(voter));
     super::voters::follows(before, config)
-        || (removed.all(|voter| config.is_lost(voter)) && added.len() <= 1 && added.iter().all(|voter| is_restored(voter)))
+        || (removed.all(|voter| config.is_lost(voter))
+            && added.len() <= 1
+            && added.iter().all(|voter| is_restored(voter)))
 }
 
 /// Lists the volumes that have run on this node since boot and that `config` has removed or renamed.

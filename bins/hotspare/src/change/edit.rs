@@ -8,6 +8,7 @@ use hotspare_config::{Config, Link, PATH, limits, quoted};
 use hotspare_daemon::{Exit, Failure, say};
 use kdl::{KdlDocument, KdlEntry, KdlEntryFormat, KdlNode};
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::Path;
 
 pub use hotspare_daemon::strip_controls as plain;

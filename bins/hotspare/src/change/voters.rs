@@ -185,7 +185,9 @@ mod tests {
     #[test]
     fn every_group_must_be_ready() {
         let status = |second: Value| json!({"groups": [{"name": "a", "voter_change": "new"}, second]});
-        let ready = |second: Value| [ChangeStage::Prepare, ChangeStage::Joint].map(|it| obstacle(it, &status(second.clone())).is_none());
+        let ready = |second: Value| {
+            [ChangeStage::Prepare, ChangeStage::Joint].map(|it| obstacle(it, &status(second.clone())).is_none())
+        };
         assert_eq!(ready(json!({"joining": "fresh"})), [false, false]);
         assert_eq!(ready(json!({"refused": "other voters"})), [false, false]);
         assert_eq!(ready(json!({"voter_change": "old"})), [true, false]);

@@ -91,5 +91,6 @@ fn sync(local: &ConfigState, Confirmation { dry_run, yes }: Confirmation) -> Res
             return Err(preflight_error(&["the configuration has changed meanwhile; run this command again".into()]));
         }
     }
-    rollout.apply(&newest.active, RolloutOptions { dry_run, yes, force: true, existing: newest.number(), is_step: false })
+    rollout
+        .apply(&newest.active, RolloutOptions { dry_run, yes, force: true, existing: newest.number(), is_step: false })
 }

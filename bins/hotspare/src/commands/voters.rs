@@ -172,7 +172,9 @@ impl Cluster {
             }
             let differs = |other: &str| other != text && rank(other) == rank(&text);
             if let Some((name, _)) = rollout.nodes.iter().find(|(_, state)| differs(&state.active)) {
-                return Err(refusal(format!("{name} has a different configuration\nRun this first: hotspare config sync")));
+                return Err(refusal(format!(
+                    "{name} has a different configuration\nRun this first: hotspare config sync"
+                )));
             }
             return Ok(Cluster { text, config, rollout });
         }
@@ -195,7 +197,9 @@ impl Cluster {
 
     fn preflight(&self, target: &Target) -> Result<(), Failure> {
         let (config, mut problems) = (&self.config, Vec::new());
-        if let Some(lost) = config.forced.iter().flat_map(|it| it.lost.iter().find(|name| !it.votes.contains(name))).next() {
+        if let Some(lost) =
+            config.forced.iter().flat_map(|it| it.lost.iter().find(|name| !it.votes.contains(name))).next()
+        {
             problems.push(format!("{lost} was declared lost; restore its vote first (see `hotspare force --help`)"));
         } else if config.voters.len() < 3 {
             problems.push("with fewer than three voters, the cluster must be stopped (see operations.md)".into());
@@ -209,7 +213,8 @@ impl Cluster {
         for name in self.rollout.nodes.iter().map(|(name, _)| name).chain(target.witnesses.keys()) {
             match call(name, &NodeRequest::VoterStatus) {
                 Err(error) if error.exit == Exit::Usage => {
-                    problems.push(format!("{name} runs an earlier release that cannot change voters; upgrade it first"));
+                    problems
+                        .push(format!("{name} runs an earlier release that cannot change voters; upgrade it first"));
                 }
                 result => problems.extend(result.err().map(|error| format!("{name}: {}", error.reason))),
             }

@@ -108,7 +108,8 @@ fn a_value_below_the_own_promise_is_left_to_the_holder() {
 #[test]
 fn a_lost_register_is_recovered_within_one_list() {
     let query = VoterMessage::Recall { round: 0, boot: 0 };
-    for (stage, voters, answered) in [(Prepare, [A, B, W], [true, false, false]), (Joint, [A, B, X], [false, false, true])]
+    for (stage, voters, answered) in
+        [(Prepare, [A, B, W], [true, false, false]), (Joint, [A, B, X], [false, false, true])]
     {
         let lost = unjoined(A, stage);
         assert_eq!(lost.recovery_list(), Some(&voters[..]));
