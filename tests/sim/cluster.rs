@@ -258,6 +258,11 @@ impl World {
             }
             // One timer serves all groups of an arbiter: a tick that is early for a group is no harm.
             SimEvent::WakeVoter(node, group) if self.nodes[node].parts[group].voter_wake == self.now => {
+                // No lease client addresses a voter that is not in its list yet, so only the timer can wake it.
+                let resumes = self.nodes[node].asleep_until;
+                if self.now < resumes && self.nodes[node].parts[group].membership.is_some() {
+                    return self.wake_voter_at(node, group, resumes + 1);
+                }
                 (0..self.profile.groups).for_each(|group| self.voter(node, group, None));
             }
             SimEvent::WakeLease(..) | SimEvent::WakeVoter(..) => {}
