@@ -95,7 +95,7 @@ class Nspawn(Machine):
             return
         self._wire()
         command = ["systemd-nspawn", "--quiet", "--register=no", "--keep-unit", "-D", str(self.root), "--boot"]
-        command += [f"--network-namespace-path=/run/netns/{self.name}", "--console=pipe", "--kill-signal=SIGRTMIN+3"]
+        command += [f"--network-namespace-path=/run/netns/{self.name}", "--resolv-conf=off", "--console=pipe", "--kill-signal=SIGRTMIN+3"]
         command += ["--capability=CAP_NET_ADMIN,CAP_IPC_LOCK", *(f"--bind={bind}" for bind in self.binds)]
         with self.console.open("ab") as console:
             self._launch(command, console)

@@ -44,6 +44,7 @@ with subtest("invalid lists are refused, and a dry run changes nothing"):
 with subtest("a prepared change can be cancelled"):
     interrupt(alpha, cloud, "systemctl is-active hotspare-arbiter")
     t.assertEqual(cloud.execute("hotspare voters")[0], 75)
+    cloud.succeed("hotspare status --json | jq -e '.[0].answers == []'")  # It has no reports, which is not an outage.
     t.assertIn("cloud has left the cluster", beta.succeed("hotspare voters alpha beta witness"))
     t.assertEqual(alpha.succeed("hotspare voters"), "voters: alpha, beta, witness (generation 0)\n")
 
@@ -58,7 +59,7 @@ with subtest("with the witness dead, the first stage is interrupted twice"):
 
 with subtest("a stage cannot be skipped"):
     alpha.succeed(f"sed s/prepare/done/ {FILE} > /tmp/skipped.kdl")
-    t.assertIn("cannot change the voters", alpha.fail("hotspare apply --dry-run /tmp/skipped.kdl"))
+    t.assertIn("cannot change the voters", alpha.fail("hotspare apply --dry-run --file /tmp/skipped.kdl"))
 
 with subtest("the new voter loses power, and the joint stage is interrupted"):
     cloud.crash()
@@ -67,7 +68,7 @@ with subtest("the new voter loses power, and the joint stage is interrupted"):
     interrupt(beta, alpha, f"grep joint {FILE}")
     beta.succeed(f"grep prepare {FILE}")
     alpha.succeed(f"hotspare apply; sed s/joint/done/ {FILE} > /tmp/early.kdl")
-    t.assertIn("alpha is not ready for the new voters", alpha.fail("hotspare apply --dry-run /tmp/early.kdl"))
+    t.assertIn("alpha is not ready for the new voters", alpha.fail("hotspare apply --dry-run --file /tmp/early.kdl"))
 
 with subtest("the last stage is interrupted, and the new witness finishes the change"):
     interrupt(cloud, alpha, f"grep 'stage=.done' {FILE}")

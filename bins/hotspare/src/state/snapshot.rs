@@ -87,10 +87,16 @@ impl Snapshot {
         self.arbiter.iter().filter_map(Value::as_array).flatten().find(|reply| reply["cluster"] == self.config.cluster)
     }
 
+    /// Checks whether this witness is part of a change of the voters, but the candidates do not report to it yet.
+    fn is_between_lists(&self) -> bool {
+        let is_changing = self.config.unfinished_voter_change().is_some();
+        is_changing && self.leased.is_none() && !self.config.voters.contains(&self.me)
+    }
+
     /// Returns the state of each group that has a service.
     pub fn groups(&self) -> Vec<GroupState<'_>> {
         let cluster = self.voter();
-        let groups = self.config.groups.iter().filter(|group| !group.is_lock());
+        let groups = self.config.groups.iter().filter(|group| !group.is_lock() && !self.is_between_lists());
         groups.filter_map(|group| facts(&self.config, &self.me, group, cluster, self.leased.as_ref())).collect()
     }
 
@@ -144,7 +150,9 @@ pub fn render_status() -> Result<(Grade, String), Failure> {
     let colour = std::io::stdout().is_terminal();
     let (links, heartbeat_note) = query_links();
     let (mut grade, mut text) = render(&snapshot.config, &snapshot.me, &facts, &links, &clock_time, colour);
-    if facts.is_empty() {
+    if snapshot.is_between_lists() {
+        text.insert_str(0, "The voters are changing, and no node reports to this one. Check the status on a candidate.\n");
+    } else if facts.is_empty() {
         text.insert_str(0, "OK       no group has a service; `hotspare status -v` lists locks\n");
     }
     text.extend(snapshot.replicas().map(|(group, peer)| format!("replica  {group} on {peer}\n")));
