@@ -96,10 +96,8 @@ fn main() -> ExitCode {
         Command::Status { check: true, .. } => Ok(status::check()),
         Command::Status { watch: true, .. } if local::node::config().is_some() => status::watch(),
         Command::Status { json, verbose, .. } => status::show_status(json, verbose),
-        Command::Switchover { group, to: Some(to) } if switchover::must_forward(&group, &to) => {
-            switchover::forward(group, to)
-        }
-        Command::Switchover { group, to } => switchover::switchover(group, to),
+        Command::Switchover { group, to: Some(to) } => switchover::switchover_to(group, to),
+        Command::Switchover { group, to: None } => switchover::switchover(group, None),
         Command::Apply { dry_run: true, file } => impact::predict(&file, call),
         Command::Apply { .. } => {
             // These checks are not part of `apply`, because they must not interrupt `force`.

@@ -18,14 +18,15 @@ pub fn switchover(group: String, to: Option<String>) -> Result<Exit, Failure> {
     wait_for_start(group, to, moved)
 }
 
-/// Checks whether `to` is a candidate of `group` but this node is not, so that it cannot request a switchover itself.
-pub fn must_forward(group: &str, to: &str) -> bool {
-    let Some((config, me)) = crate::local::node::config_and_name() else { return false };
-    config.group(group).is_some_and(|it| it.candidates.iter().any(|name| name == to) && !it.candidates.contains(&me))
-}
-
-/// Requests the switchover on its target, over ssh.
-pub fn forward(group: String, to: String) -> Result<Exit, Failure> {
+/// Switches `group` over to `to`. A node that is not a candidate forwards the request to `to` over ssh.
+pub fn switchover_to(group: String, to: String) -> Result<Exit, Failure> {
+    let candidates = crate::local::node::config_and_name()
+        .and_then(|(config, me)| Some(config.group(&group)?.candidates.clone()).filter(|all| !all.contains(&me)));
+    let Some(candidates) = candidates else { return switchover(group, Some(to)) };
+    if !candidates.contains(&to) {
+        let message = format!("\"{to}\" is not a candidate of {group} (candidates: {})", candidates.join(", "));
+        return Err(Failure::new(Exit::Usage, message));
+    }
     let request = crate::remote::NodeRequest::Switchover { group, to: Some(to.clone()) };
     crate::remote::call(&to, &request).map_err(|error| error.into_failure(&to))?;
     say!("{to} is now primary");
