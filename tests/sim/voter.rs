@@ -148,6 +148,9 @@ impl World {
                 self.log(|| format!("node {node}.{group}: does not vote: its register names other voters"));
                 continue;
             };
+            if self.profile.changes && stage == JoinStage::Joined {
+                crate::invariants::registers_grow::check_phase(kept.voters, membership.digest());
+            }
             let kept = StoredRegister { stage, voters: Some(membership.digest()), ..kept };
             let recovery_list = membership.recovery_list().map(<[NodeId]>::to_vec);
             if self.profile.changes {

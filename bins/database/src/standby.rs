@@ -104,7 +104,7 @@ impl Standby<'_> {
         if !record.running && record.quorum && (record.initial || record.generation.is_some()) {
             match self.cluster.unit.state()?.as_str() {
                 "active" => self.restart("was not started as a replica")?,
-                "failed" => self.restart("has failed")?,
+                _ if self.cluster.unit.has_failed()? => self.restart("has failed")?,
                 // An operator or a package upgrade has stopped it.
                 _ => {
                     (self.stuck_since, self.obstacle) = (None, None);

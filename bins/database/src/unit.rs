@@ -35,11 +35,10 @@ impl Unit {
         self.property("ActiveState")
     }
 
-    /// Returns whether the unit has failed and no job is about to restart it.
+    /// Returns whether the unit has failed and no job is about to restart it, or its start can no longer succeed.
     pub fn has_failed(&self) -> Result<bool> {
-        let properties = self.systemctl(&["show", "-p", "ActiveState,Job"])?;
-        let value = |name| hotspare_daemon::invocation::value(&properties, name);
-        Ok(value("ActiveState") == "failed" && matches!(value("Job"), "" | "0"))
+        let properties = self.systemctl(&["show", "-p", "ActiveState,SubState,Job,MainPID,ControlPID"])?;
+        Ok(is_failure(&properties))
     }
 
     pub fn start(&self) -> Result<()> {
@@ -55,4 +54,12 @@ impl Unit {
         let _ = self.systemctl(&["reset-failed"]); // fails if the unit is not loaded
         self.systemctl(&["restart", "--no-block"]).map(drop)
     }
+}
+
+/// If the start of a forking service is killed and leaves a process behind, systemd keeps waiting for the PID file.
+/// Debian's PostgreSQL unit has no start timeout, so it would wait forever.
+fn is_failure(properties: &str) -> bool {
+    let value = |name| hotspare_daemon::invocation::value(properties, name);
+    (value("ActiveState") == "failed" && matches!(value("Job"), "" | "0"))
+        || (value("SubState") == "start" && value("MainPID") == "0" && value("ControlPID") == "0")
 }

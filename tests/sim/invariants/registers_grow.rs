@@ -9,3 +9,8 @@ pub fn check(old: &Register, new: &Register) {
     assert!(ballot(new) >= ballot(old), "registers_grow: accepted {new:?} after {old:?}");
     assert!(ballot(new).is_none_or(|accepted| accepted <= new.promised), "registers_grow: {new:?}");
 }
+
+/// C2: a restarted voter continues in the phase that its register records.
+pub fn check_phase(stored_list: Option<u64>, list: u64) {
+    assert!(stored_list == Some(list), "registers_grow: a restart changed the list from {stored_list:?} to {list}");
+}
