@@ -161,6 +161,10 @@ impl Standby<'_> {
 
     fn replicate(&mut self, primary: &Peer, record: &ReplicaRecord, seen: Option<Observation>) -> Result<()> {
         let last = std::mem::replace(&mut self.last, seen.clone());
+        // A server cannot replicate while it starts, so that time does not count against it.
+        if seen.is_some() && last.is_none() {
+            self.stuck_since = None;
+        }
         let stamp = seen.as_ref().and_then(|seen| seen.stamp.as_ref());
         // Two generations can have different logs under the same name, so an abandoned one is never continued.
         let abandoned = stamp.is_some_and(|stamp| Some(&stamp.generation) != record.generation.as_ref());
