@@ -85,4 +85,5 @@ uninstall: ## Remove installed files, but keep configuration and state
 deb: build ## Build Debian packages in target/deb
 	@FROM=$(or $(CARGO_TARGET_DIR),target)/release packaging/deb/build.sh
 lintian: deb ## Check the Debian packages with lintian
+	@vm-tests/tools.sh lintian
 	@lintian --fail-on error,warning target/deb/*.deb

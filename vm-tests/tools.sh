@@ -1,5 +1,5 @@
 #!/bin/bash
-# Installs missing tools on Debian. The argument `lab`, `vm` or `nix` selects the tools for container scenarios, virtual machines or Nix.
+# Installs missing tools on Debian. The argument `lab`, `vm`, `nix` or `lintian` selects the tools for that kind of test.
 set -euo pipefail
 need=()
 want() { command -v "$1" >/dev/null || need+=("$2"); }
@@ -18,6 +18,7 @@ want mkfs.ext4 e2fsprogs
 want mkfs.xfs xfsprogs
 want mkfs.btrfs btrfs-progs
 [ "${1:-}" != vm ] || { want qemu-system-x86_64 qemu-system-x86; want fio fio; want flex flex; want bison bison; want bc bc; want depmod kmod; }
+[ "${1:-}" != lintian ] || want lintian lintian
 want nix-instantiate nix-bin
 if [ ${#need[@]} -gt 0 ]; then
     [ "$(id -u)" = 0 ] || { echo "missing: ${need[*]}; run this as root once, or install them" >&2; exit 77; }

@@ -10,7 +10,11 @@ use std::time::Duration;
 pub const BUDGET: Duration = Duration::from_secs(60);
 
 /// Faults that only the exhaustive model detects, because the interleaving is too rare for random seeds.
-const IN_THE_MODEL: [(&str, &str); 1] = [("PromisesCountForEver", "I1, in `make model`")];
+const IN_THE_MODEL: [(&str, &str); 3] = [
+    ("PromisesCountForEver", "I1, in `make model`"),
+    ("TransferFromMinority", "I1, in `make model`"),
+    ("TransferForgetsValue", "I1, in `make model`"),
+];
 
 fn in_the_model(fault: &Seeded) -> Option<&'static str> {
     IN_THE_MODEL.iter().find(|(name, _)| *name == fault.name()).map(|(_, how)| *how)
