@@ -51,11 +51,18 @@ def dead_switch(trial: Trial) -> None:
 
 
 def freeze(trial: Trial) -> None:
+    def stop(node: Node) -> None:
+        node.freeze()
+        if trial.workload.forwards:
+            node.block()
+
     def thaw(node: Node) -> None:
+        if trial.workload.forwards:
+            node.unblock()
         node.thaw()
         trial.history.freezes.append(Sample(trial.started, time.monotonic(), node.name))
 
-    trial.fail_over(lambda node: node.freeze(), thaw)
+    trial.fail_over(stop, thaw)
     trial.isolate_primary()
 
 

@@ -42,6 +42,8 @@ class Workload:
     """Files that only the test needs on the candidates, by path."""
     kernels: tuple[str, ...] = ()
     """The machines that need their own kernel. The others are containers."""
+    forwards: bool = False
+    """Whether the service is packet forwarding. A frozen container would continue it, so a freeze also blocks its links."""
     disk_mb: int = 256
     before_guide: Callable[[Testbed], None] | None = None
     """Provides what the guide assumes that the reader already has, such as an image."""

@@ -45,6 +45,7 @@ WORKLOAD = Workload(
     title="Router pair",
     request=REQUEST,
     crash="systemctl kill --signal=KILL cluster-address-3.service",
+    forwards=True,
     test_packages={"web1": "nginx"},
     before_guide=connect_provider,
     extra_check=routes_live_with_their_addresses,
