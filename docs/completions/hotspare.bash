@@ -124,6 +124,9 @@ _hotspare() {
             hotspare,volume)
                 cmd="hotspare__subcmd__volume"
                 ;;
+            hotspare,voters)
+                cmd="hotspare__subcmd__voters"
+                ;;
             hotspare,what-if)
                 cmd="hotspare__subcmd__what__subcmd__if"
                 ;;
@@ -277,6 +280,9 @@ _hotspare() {
             hotspare__subcmd__help,volume)
                 cmd="hotspare__subcmd__help__subcmd__volume"
                 ;;
+            hotspare__subcmd__help,voters)
+                cmd="hotspare__subcmd__help__subcmd__voters"
+                ;;
             hotspare__subcmd__help,what-if)
                 cmd="hotspare__subcmd__help__subcmd__what__subcmd__if"
                 ;;
@@ -383,7 +389,7 @@ _hotspare() {
 
     case "${cmd}" in
         hotspare)
-            opts="-h --help setup push config rotate-key add-node remove-node replace-node dissolve install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume out back maintenance what-if drill control-bus keep reconcile explain timeline events help"
+            opts="-h --help setup push config voters rotate-key add-node remove-node replace-node dissolve install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume out back maintenance what-if drill control-bus keep reconcile explain timeline events help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -819,7 +825,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help)
-            opts="setup push config rotate-key add-node remove-node replace-node dissolve install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume out back maintenance what-if drill control-bus keep reconcile explain timeline events help"
+            opts="setup push config voters rotate-key add-node remove-node replace-node dissolve install node names check keygen status metrics notify switchover apply health doctor force replace-peer volume pause resume out back maintenance what-if drill control-bus keep reconcile explain timeline events help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1476,6 +1482,20 @@ _hotspare() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hotspare__subcmd__help__subcmd__voters)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hotspare__subcmd__help__subcmd__what__subcmd__if)
             opts="lost cut-off stalled switchover fails"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
@@ -2031,6 +2051,20 @@ _hotspare() {
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__voters)
+            opts="-h --dry-run --yes --help $(hotspare names nodes 2>/dev/null)"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
                 *)
                     COMPREPLY=()
                     ;;

@@ -151,7 +151,10 @@ pub fn render_status() -> Result<(Grade, String), Failure> {
     let (links, heartbeat_note) = query_links();
     let (mut grade, mut text) = render(&snapshot.config, &snapshot.me, &facts, &links, &clock_time, colour);
     if snapshot.is_between_lists() {
-        text.insert_str(0, "The voters are changing, and no node reports to this one. Check the status on a candidate.\n");
+        text.insert_str(
+            0,
+            "The voters are changing, and no node reports to this one. Check the status on a candidate.\n",
+        );
     } else if facts.is_empty() {
         text.insert_str(0, "OK       no group has a service; `hotspare status -v` lists locks\n");
     }
