@@ -18,11 +18,14 @@ fn check_prints_a_summary_or_all_errors() {
     assert!(utf8(&right.get_output().stdout).contains("valid; cluster demo, 3 nodes, 3 voters"));
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("cluster.kdl");
-    let text = std::fs::read_to_string(EXAMPLE).unwrap().replace("192.0.2.2", "x").replace("candidates", "candidats");
+    let text = std::fs::read_to_string(EXAMPLE)
+        .unwrap()
+        .replace("192.0.2.2", "192.0.2.999")
+        .replace("candidates", "candidats");
     std::fs::write(&file, text).unwrap();
     let wrong = program().arg("check").arg(&file).assert().code(78);
     let stderr = utf8(&wrong.get_output().stderr);
-    assert!(stderr.contains("\"x\" is not an IP address") && stderr.contains("did you mean `candidates`?"), "{stderr}");
+    assert!(stderr.contains("neither an IP address") && stderr.contains("did you mean `candidates`?"), "{stderr}");
 }
 
 #[test]
