@@ -4,9 +4,19 @@ use hotspare_sim::{profile, run};
 
 const SEEDS: u64 = 40;
 
+// Two tests share the profiles, so that they run in parallel.
 #[test]
-fn invariants_hold_in_every_profile() {
-    for profile in profile::all() {
+fn invariants_hold_in_even_profiles() {
+    check_every_other_profile(0);
+}
+
+#[test]
+fn invariants_hold_in_odd_profiles() {
+    check_every_other_profile(1);
+}
+
+fn check_every_other_profile(first: usize) {
+    for profile in profile::all().into_iter().skip(first).step_by(2) {
         let mut acquisitions = 0;
         for seed in 1..=SEEDS {
             let outcome = run(&profile, seed, false);

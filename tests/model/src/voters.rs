@@ -74,6 +74,7 @@ pub struct State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
     Promise { ballot: u8, voter: usize },
+    PromiseAtOnce { ballot: u8, by: Set },
     Accept { ballot: u8, voter: usize },
     Renew { ballot: u8, list: List, by: Set },
     Expire { ballot: u8 },
@@ -98,13 +99,17 @@ pub enum Without {
 pub struct VoterChange {
     pub lists: [Set; 3],
     pub ballots: u8,
+    /// Whether a majority promises in one step, which keeps the state space of five voters small enough.
+    pub promises_at_once: bool,
     pub without: Option<Without>,
 }
 
 impl VoterChange {
-    pub const REPLACE: VoterChange = VoterChange { lists: [0b0111, 0b1111, 0b1011], ballots: 2, without: None };
-    pub const GROW: VoterChange = VoterChange { lists: [0b0111, 0b1111, 0b1_1111], ..VoterChange::REPLACE };
-    pub const SHRINK: VoterChange = VoterChange { lists: [0b1_1111, 0b1111, 0b0111], ..VoterChange::REPLACE };
+    pub const REPLACE: VoterChange =
+        VoterChange { lists: [0b0111, 0b1111, 0b1011], ballots: 2, promises_at_once: false, without: None };
+    pub const GROW: VoterChange =
+        VoterChange { lists: [0b0111, 0b1111, 0b1_1111], promises_at_once: true, ..VoterChange::REPLACE };
+    pub const SHRINK: VoterChange = VoterChange { lists: [0b1_1111, 0b1111, 0b0111], ..VoterChange::GROW };
 
     fn lacks(&self, rule: Without) -> bool {
         self.without == Some(rule)
@@ -188,7 +193,11 @@ impl Model for VoterChange {
         for ballot in 1..=self.ballots {
             let own = &state.proposals[usize::from(ballot)];
             for voter in members(self.voters(own.list)) {
-                actions.extend([Action::Promise { ballot, voter }, Action::Accept { ballot, voter }]);
+                actions.extend((!self.promises_at_once).then_some(Action::Promise { ballot, voter }));
+                actions.push(Action::Accept { ballot, voter });
+            }
+            if self.promises_at_once && own.value == 0 {
+                actions.extend(majorities(self.voters(own.list)).map(|by| Action::PromiseAtOnce { ballot, by }));
             }
             for list in LISTS.into_iter().filter(|_| own.value != 0) {
                 actions.extend(majorities(self.voters(list)).map(|by| Action::Renew { ballot, list, by }));
@@ -214,6 +223,9 @@ impl Model for VoterChange {
         let mut state = *before;
         match action {
             Action::Promise { ballot, voter } => self.promise(&mut state, ballot, voter)?,
+            Action::PromiseAtOnce { ballot, by } => {
+                members(by).try_for_each(|id| self.promise(&mut state, ballot, id))?
+            }
             Action::Accept { ballot, voter } => self.accept(&mut state, ballot, voter)?,
             Action::Renew { ballot, list, by } => {
                 let current = Register { promised: ballot, accepted: ballot };
