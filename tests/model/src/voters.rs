@@ -73,9 +73,8 @@ pub struct State {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
-    Promise { ballot: u8, voter: usize },
-    PromiseAtOnce { ballot: u8, by: Set },
-    Accept { ballot: u8, voter: usize },
+    Promise { ballot: u8, by: Set },
+    Accept { ballot: u8, by: Set },
     Renew { ballot: u8, list: List, by: Set },
     Expire { ballot: u8 },
     Seal { voter: usize },
@@ -99,16 +98,16 @@ pub enum Without {
 pub struct VoterChange {
     pub lists: [Set; 3],
     pub ballots: u8,
-    /// Whether a majority promises in one step, which keeps the state space of five voters small enough.
-    pub promises_at_once: bool,
+    /// Keeps five voters within reach: a majority promises and accepts in one step, and no transfer is delayed.
+    pub is_coarse: bool,
     pub without: Option<Without>,
 }
 
 impl VoterChange {
     pub const REPLACE: VoterChange =
-        VoterChange { lists: [0b0111, 0b1111, 0b1011], ballots: 2, promises_at_once: false, without: None };
+        VoterChange { lists: [0b0111, 0b1111, 0b1011], ballots: 2, is_coarse: false, without: None };
     pub const GROW: VoterChange =
-        VoterChange { lists: [0b0111, 0b1111, 0b1_1111], promises_at_once: true, ..VoterChange::REPLACE };
+        VoterChange { lists: [0b0111, 0b1111, 0b1_1111], is_coarse: true, ..VoterChange::REPLACE };
     pub const SHRINK: VoterChange = VoterChange { lists: [0b1_1111, 0b1111, 0b0111], ..VoterChange::GROW };
 
     fn lacks(&self, rule: Without) -> bool {
@@ -192,13 +191,15 @@ impl Model for VoterChange {
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
         for ballot in 1..=self.ballots {
             let own = &state.proposals[usize::from(ballot)];
-            for voter in members(self.voters(own.list)) {
-                actions.extend((!self.promises_at_once).then_some(Action::Promise { ballot, voter }));
-                actions.push(Action::Accept { ballot, voter });
-            }
-            if self.promises_at_once && own.value == 0 {
-                actions.extend(majorities(self.voters(own.list)).map(|by| Action::PromiseAtOnce { ballot, by }));
-            }
+            let list = self.voters(own.list);
+            let sets = if self.is_coarse {
+                Vec::from_iter(majorities(list))
+            } else {
+                members(list).map(|id| 1 << id).collect()
+            };
+            actions.extend(
+                sets.into_iter().flat_map(|by| [Action::Promise { ballot, by }, Action::Accept { ballot, by }]),
+            );
             for list in LISTS.into_iter().filter(|_| own.value != 0) {
                 actions.extend(majorities(self.voters(list)).map(|by| Action::Renew { ballot, list, by }));
             }
@@ -211,7 +212,8 @@ impl Model for VoterChange {
                 List::Joint if new >> voter & 1 == 1 => {
                     for from in majorities(old) {
                         let from = if self.lacks(Without::Majority) { from & (from - 1) } else { from };
-                        actions.extend([false, true].map(|delayed| Action::Transfer { voter, from, delayed }));
+                        let delays = [false, true].into_iter().filter(|delayed| !(*delayed && self.is_coarse));
+                        actions.extend(delays.map(|delayed| Action::Transfer { voter, from, delayed }));
                     }
                 }
                 List::Joint | List::New => {}
@@ -222,11 +224,8 @@ impl Model for VoterChange {
     fn next_state(&self, before: &State, action: Action) -> Option<State> {
         let mut state = *before;
         match action {
-            Action::Promise { ballot, voter } => self.promise(&mut state, ballot, voter)?,
-            Action::PromiseAtOnce { ballot, by } => {
-                members(by).try_for_each(|id| self.promise(&mut state, ballot, id))?
-            }
-            Action::Accept { ballot, voter } => self.accept(&mut state, ballot, voter)?,
+            Action::Promise { ballot, by } => members(by).try_for_each(|id| self.promise(&mut state, ballot, id))?,
+            Action::Accept { ballot, by } => members(by).try_for_each(|id| self.accept(&mut state, ballot, id))?,
             Action::Renew { ballot, list, by } => {
                 let current = Register { promised: ballot, accepted: ballot };
                 let mut voters = members(by).map(|id| &state.voters[id]);
@@ -241,7 +240,7 @@ impl Model for VoterChange {
                 (!has_old_grant || self.lacks(Without::WaitBeforeSeal)).then_some(())?;
                 let voter = &mut state.voters[id];
                 voter.phase = List::Joint;
-                if self.voters(List::Old) >> id & 1 == 1 {
+                if self.voters(List::Old) >> id & 1 == 1 && !self.is_coarse {
                     voter.sealed_with = voter.register;
                 }
             }
