@@ -101,10 +101,11 @@ impl Standby<'_> {
             return self.restart("is writable on a standby");
         }
         // An existing database keeps running as it is until the cluster can promote one.
-        if !record.running && record.quorum && (record.initial || record.generation.is_some()) {
+        if seen.is_none() && record.quorum && (record.initial || record.generation.is_some()) {
             match self.cluster.unit.state()?.as_str() {
-                "active" => self.restart("was not started as a replica")?,
                 _ if self.cluster.unit.has_failed()? => self.restart("has failed")?,
+                _ if record.running => {} // It is starting.
+                "active" => self.restart("was not started as a replica")?,
                 // An operator or a package upgrade has stopped it.
                 _ => {
                     (self.stuck_since, self.obstacle) = (None, None);

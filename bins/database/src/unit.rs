@@ -56,7 +56,7 @@ impl Unit {
     }
 }
 
-/// If the start of a forking service is killed and leaves a process behind, systemd keeps waiting for the PID file.
+/// If the start of a forking service is killed, systemd can keep waiting for the PID file.
 /// Debian's PostgreSQL unit has no start timeout, so it would wait forever.
 fn is_failure(properties: &str) -> bool {
     let value = |name| hotspare_daemon::invocation::value(properties, name);

@@ -10,7 +10,7 @@ situations.start(db)
 
 
 def kill_during_start(node):
-    """Kills the start, and leaves one process in the unit. With an empty cgroup, systemd would fail the unit by itself."""
+    """Kills the start, and leaves one process in the unit. With an empty cgroup, systemd usually fails the unit by itself."""
     node.succeed("systemd-run -q --collect --unit=leftover sleep infinity")
     leftover = node.succeed("systemctl show --value -p MainPID leftover").strip()
     node.succeed(f"systemctl stop {db.UNIT}; systemctl start --no-block {db.UNIT}")
