@@ -1,5 +1,6 @@
 //! Facts about a host, gathered before it is changed.
 
+use super::firewall::Firewall;
 use crate::local::process::output;
 use hotspare_address::announce::Announcer;
 use hotspare_address::interface_index;
@@ -31,6 +32,8 @@ pub struct Facts {
     pub active: Vec<String>,
     /// Required UDP ports that another program has bound.
     pub busy: Vec<u16>,
+    /// The active firewall. Release aebd3ae reads it.
+    firewall: Option<String>,
     /// Requested floating addresses that are already in use.
     pub taken: Vec<String>,
 }
@@ -65,6 +68,7 @@ impl Facts {
             installed: units.iter().filter(loaded).cloned().collect(),
             active: units.iter().filter(|unit| is("is-active", unit)).cloned().collect(),
             busy: if runs { Vec::new() } else { (port..port + 3).filter(|port| is_busy(*port)).collect() },
+            firewall: Firewall::active().map(|firewall| firewall.name()),
             taken: addresses.iter().filter(|ip| ip.parse().is_ok_and(is_in_use)).cloned().collect(),
         })
     }
