@@ -365,8 +365,6 @@ def random_faults(db: Database) -> None:
             for node in db.candidates:  # a switchover or restart may still be on its way
                 node.wait_until_fails(f"pgrep -fx '[^ ]*hotspare switchover' || systemctl list-jobs --no-legend | grep {db.UNIT}", timeout=180)
             db.await_commits()
-            # After repeated failures of its database, a node backs off for up to an hour by design.
-            db.nodes[0].wait_until_fails("(hotspare status --json || true) | grep 'backing off'", timeout=3600)
             db.nodes[0].wait_until_succeeds("hotspare status", timeout=180)
             primary = db.primary()
             db.expect_protected(primary)
