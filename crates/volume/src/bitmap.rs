@@ -3,7 +3,7 @@
 //! Before a write reaches the disk or the network, its extent becomes *hot*: all of its blocks are marked dirty on disk
 //! (write intent, R4), while the bitmap in memory stays exact. An idle extent cools, and its exact bits are written
 //! lazily. One structure thus serves as both the write-intent log and the record of what a disconnected peer has missed
-//! (R2).
+//! (R2). Writes that are spread over many extents of one bitmap page make all of its extents hot at once.
 //!
 //! Invariant: every block that a write may have reached and that is dirty in memory is also dirty on disk.
 
@@ -16,8 +16,12 @@ use crate::verify::Digest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The maximum number of hot extents. At 4 MiB each, a working set of 4 GiB needs no further metadata writes.
-pub const HOT_MAX: usize = 1024;
+/// The maximum number of hot extents. At 4 MiB each, they add at most 128 GiB to the resync after a crash.
+pub const HOT_MAX: usize = 32 * 1024;
+/// A page with this many hot extents, an eighth of them, becomes hot as a whole.
+const BUSY_PAGE: usize = 64;
+/// The number of idle extents among which the least recently used one is evicted.
+const EVICTION_CANDIDATES: usize = 32;
 
 /// The sequence number of a write from another session. It sorts after all numbers of this session.
 const UNKNOWN: u64 = u64::MAX;
@@ -33,61 +37,27 @@ struct HotExtent {
     used: Duration,
 }
 
-/// The blocks that remain to be resynced. They are taken in order and never added back.
-#[derive(Clone, Debug, Default)]
-pub struct ResyncQueue {
-    words: Vec<u64>,
-    /// All earlier extents are done.
-    from: usize,
-    /// The number of remaining blocks.
-    left: u64,
-}
-
-impl ResyncQueue {
-    /// Creates a queue of the blocks that are set in `words`.
-    #[must_use]
-    pub fn new(words: Vec<u64>) -> ResyncQueue {
-        let left = words.iter().map(|word| u64::from(word.count_ones())).sum();
-        ResyncQueue { words, from: 0, left }
-    }
-
-    /// Removes the next block and returns its extent and its index in that extent.
-    pub fn take(&mut self) -> Option<(usize, u32)> {
-        let extent = self.from + self.words[self.from.min(self.words.len())..].iter().position(|word| *word != 0)?;
-        let block = self.words[extent].trailing_zeros();
-        self.words[extent] &= self.words[extent] - 1;
-        (self.from, self.left) = (extent, self.left - 1);
-        Some((extent, block))
-    }
-
-    /// Whether all blocks of `mask` are still queued.
-    #[must_use]
-    pub fn has(&self, extent: usize, mask: u64) -> bool {
-        self.words.get(extent).is_some_and(|word| word & mask == mask)
-    }
-
-    #[must_use]
-    pub fn left(&self) -> u64 {
-        self.left
-    }
-}
-
 /// The dirty bitmaps of all peers.
 #[derive(Clone, Debug)]
 pub struct DirtyBitmaps {
     shape: Geometry,
     hot_max: usize,
+    busy_page: usize,
     /// One word per peer and extent.
     words: Vec<Vec<u64>>,
-    /// Extents that are dirty for any peer. There are few unless a peer is disconnected.
+    /// The number of dirty blocks of each peer.
+    dirty: Vec<u64>,
+    /// Pages that may be dirty for any peer. There are few unless a peer is disconnected.
     marked: BTreeSet<usize>,
     /// The sequence number of each extent's latest write in this session, or zero for an earlier write.
     last: Vec<u64>,
     hot: BTreeMap<usize, HotExtent>,
+    /// The argument of the latest [`DirtyBitmaps::cool_idle`].
+    cooled_before: Duration,
     pages: Pages,
     /// Blocks that are clean but stay dirty on disk until the superblock with the peer's history mark is durable. Maps
-    /// (peer, extent) to (superblock sequence, blocks).
-    deferred_clears: BTreeMap<(usize, usize), (u64, u64)>,
+    /// (page, peer, superblock sequence) to the words of that page.
+    deferred_clears: BTreeMap<(usize, usize, u64), Vec<u64>>,
     /// Data checksums, used with external metadata.
     pub samples: Samples,
 }
@@ -108,11 +78,22 @@ impl DirtyBitmaps {
             }
             words.push(all);
         }
-        let pages = Pages::new(shape.pages());
-        let last = vec![0; shape.extents()];
-        let marked = (0..shape.extents()).filter(|extent| words.iter().any(|words| words[*extent] != 0)).collect();
-        let (hot, deferred_clears, samples) = (BTreeMap::new(), BTreeMap::new(), Samples::default());
-        DirtyBitmaps { shape, hot_max: HOT_MAX, words, marked, last, hot, pages, deferred_clears, samples }
+        let is_dirty =
+            |page: &usize| words.iter().any(|all| all[shape.extents_of(*page)].iter().any(|word| *word != 0));
+        DirtyBitmaps {
+            shape,
+            hot_max: HOT_MAX,
+            busy_page: BUSY_PAGE,
+            dirty: words.iter().map(|all| all.iter().map(|word| u64::from(word.count_ones())).sum()).collect(),
+            marked: (0..shape.pages()).filter(is_dirty).collect(),
+            words,
+            last: vec![0; shape.extents()],
+            hot: BTreeMap::new(),
+            cooled_before: Duration::ZERO,
+            pages: Pages::new(shape.pages()),
+            deferred_clears: BTreeMap::new(),
+            samples: Samples::default(),
+        }
     }
 
     /// Enables sampling for external metadata, starting with the samples found on disk.
@@ -131,10 +112,10 @@ impl DirtyBitmaps {
         }
     }
 
-    /// Overrides the maximum number of hot extents.
+    /// Overrides the maximum number of hot extents, and the number at which a page becomes hot as a whole.
     #[must_use]
-    pub fn with_hot_max(self, hot_max: usize) -> DirtyBitmaps {
-        DirtyBitmaps { hot_max, ..self }
+    pub fn with_hot_limits(self, hot_max: usize, busy_page: usize) -> DirtyBitmaps {
+        DirtyBitmaps { hot_max, busy_page, ..self }
     }
 
     #[must_use]
@@ -150,14 +131,17 @@ impl DirtyBitmaps {
     /// Returns the number of dirty blocks of `peer`.
     #[must_use]
     pub fn count(&self, peer: usize) -> u64 {
-        self.count_within(peer, &self.shape)
+        self.dirty[peer]
     }
 
     /// Returns the number of dirty blocks of `peer` within `exposed`.
     #[must_use]
     pub fn count_within(&self, peer: usize, exposed: &Geometry) -> u64 {
-        let dirty = |&extent: &usize| u64::from((self.words[peer][extent] & exposed.existing(extent)).count_ones());
-        self.marked.range(..exposed.extents()).map(dirty).sum()
+        let last = exposed.extents().saturating_sub(1);
+        let beyond = |extent: usize| u64::from((self.words[peer][extent] & !exposed.existing(extent)).count_ones());
+        let pages = self.marked.range(last / self.shape.page_extents..);
+        let extents = pages.flat_map(|page| self.shape.extents_of(*page)).filter(|extent| *extent >= last);
+        self.dirty[peer] - extents.map(beyond).sum::<u64>()
     }
 
     /// Returns the bitmap of `peer`, truncated to the size of `exposed`.
@@ -173,30 +157,34 @@ impl DirtyBitmaps {
             return; // There are no peers.
         }
         for (extent, mask) in self.shape.touched(range) {
-            self.words.iter_mut().for_each(|words| words[extent] |= mask);
-            self.marked.insert(extent);
+            (0..self.words.len()).for_each(|peer| self.set(peer, extent, mask));
             self.last[extent] = self.last[extent].max(number); // `UNKNOWN` is preserved.
+        }
+    }
+
+    /// Marks the blocks of `mask` dirty.
+    fn set(&mut self, peer: usize, extent: usize, mask: u64) {
+        let added = mask & !self.words[peer][extent];
+        if added != 0 {
+            self.words[peer][extent] |= added;
+            self.dirty[peer] += u64::from(added.count_ones());
+            self.marked.insert(extent / self.shape.page_extents);
         }
     }
 
     /// Marks `range` dirty for one peer after a verification mismatch. `number` is the latest write.
     pub fn mark_one(&mut self, peer: usize, range: Range, number: u64) {
         for (extent, mask) in self.shape.touched(range) {
-            self.words[peer][extent] |= mask;
+            self.set(peer, extent, mask);
             self.last[extent] = self.last[extent].max(number);
-            self.marked.insert(extent);
             self.pages.defer(extent / self.shape.page_extents); // This suffices, since verification can find it again.
         }
     }
 
     /// Merges the bitmap that `peer` sent.
     pub fn join(&mut self, peer: usize, words: &[u64]) {
-        let existing = (0..).map(|extent| self.shape.existing(extent));
-        for (extent, ((word, other), existing)) in self.words[peer].iter_mut().zip(words).zip(existing).enumerate() {
-            *word |= other & existing;
-            if *word != 0 {
-                self.marked.insert(extent);
-            }
+        for (extent, word) in words.iter().enumerate().take(self.shape.extents()) {
+            self.set(peer, extent, word & self.shape.existing(extent));
         }
     }
 
@@ -216,32 +204,35 @@ impl DirtyBitmaps {
     /// They stay on disk until superblock `counted` is durable.
     pub fn clear_up_to(&mut self, peer: usize, number: u64, size: u64, counted: u64) {
         let known = Geometry { size: size.min(self.shape.size), ..self.shape };
-        let (last, words) = (&self.last, &mut self.words);
-        let mut clean = Vec::new();
-        for &extent in self.marked.range(..known.extents()) {
-            let word = words[peer][extent];
-            if word & known.existing(extent) != 0 && last[extent] <= number {
-                words[peer][extent] = word & !known.existing(extent);
-                let (last, deferred_clears) = self.deferred_clears.entry((peer, extent)).or_default();
-                (*last, *deferred_clears) = ((*last).max(counted), *deferred_clears | word & known.existing(extent));
+        let pages: Vec<usize> = self.marked.range(..known.pages()).copied().collect();
+        for page in pages {
+            let extents = self.shape.extents_of(page);
+            for (place, (extent, word)) in extents.clone().zip(&mut self.words[peer][extents.clone()]).enumerate() {
+                if *word == 0 || self.last[extent] > number {
+                    continue;
+                }
+                let cleared = *word & known.existing(extent);
+                if cleared != 0 {
+                    *word &= !cleared;
+                    self.dirty[peer] -= u64::from(cleared.count_ones());
+                    let deferred = self.deferred_clears.entry((page, peer, counted));
+                    deferred.or_insert_with(|| vec![0; extents.len()])[place] |= cleared;
+                }
             }
-            if words.iter().all(|words| words[extent] == 0) {
-                clean.push(extent);
+            if self.words.iter().all(|all| all[extents.clone()].iter().fold(0, |any, word| any | word) == 0) {
+                self.marked.remove(&page);
             }
         }
-        clean.iter().for_each(|extent| _ = self.marked.remove(extent));
     }
 
-    /// Allows the clears that waited for superblock `number` to be written.
+    /// Allows the clears that waited for superblock `number` to be written. A hot extent is written when it cools.
     pub fn on_superblock_durable(&mut self, number: u64) {
-        let pages = &mut self.pages;
-        self.deferred_clears.retain(|(_, extent), (counted, _)| {
-            let waits = *counted > number;
-            if !waits {
-                pages.defer(extent / self.shape.page_extents);
+        for ((page, ..), cleared) in self.deferred_clears.extract_if(.., |(.., counted), _| *counted <= number) {
+            let mut extents = self.shape.extents_of(page).zip(cleared);
+            if extents.any(|(extent, cleared)| cleared != 0 && !self.hot.contains_key(&extent)) {
+                self.pages.defer(page);
             }
-            waits
-        });
+        }
     }
 
     /// Whether any clear is waiting for a superblock.
@@ -261,8 +252,7 @@ impl DirtyBitmaps {
     pub fn mark_all_dirty(&mut self) -> Vec<(usize, u64)> {
         for extent in 0..self.shape.extents() {
             let existing = self.shape.existing(extent);
-            self.words.iter_mut().for_each(|words| words[extent] = existing);
-            self.marked.insert(extent);
+            (0..self.words.len()).for_each(|peer| self.set(peer, extent, existing));
             self.last[extent] = UNKNOWN;
         }
         (0..self.shape.pages()).map(|page| (page, self.pages.schedule(page))).collect()
@@ -281,9 +271,12 @@ impl DirtyBitmaps {
             let (anew, reported) = self.samples.forget(page, range);
             let cold = !self.hot.contains_key(&extent);
             if cold {
-                self.evict_extent();
+                self.evict_extent(extent);
             }
             let version = if anew || cold { self.pages.schedule(page) } else { self.pages.version(page) };
+            if cold {
+                self.widen_intent(page, HotExtent { version, users: 0, used: now });
+            }
             let hot = self.hot.entry(extent).or_insert(HotExtent { version, users: 0, used: now });
             if reported {
                 hot.version = version;
@@ -295,6 +288,15 @@ impl DirtyBitmaps {
             }
         }
         needs
+    }
+
+    /// Makes every extent of a busy page hot. The page is being written anyway, and would be again for each of them.
+    fn widen_intent(&mut self, page: usize, intent: HotExtent) {
+        let extents = self.shape.extents_of(page);
+        let hot = self.hot.range(extents.clone()).count();
+        if hot >= self.busy_page && self.hot.len() + extents.len() - hot <= self.hot_max {
+            extents.for_each(|extent| _ = self.hot.entry(extent).or_insert(intent));
+        }
     }
 
     /// Records that a write to `range` has completed locally.
@@ -309,11 +311,10 @@ impl DirtyBitmaps {
     /// Cools extents that have been idle since `before` and schedules lazy pages, which shortens the resync after a
     /// crash.
     pub fn cool_idle(&mut self, before: Duration) {
-        let idle: Vec<usize> =
-            self.hot.iter().filter(|(_, hot)| hot.users == 0 && hot.used < before).map(|(extent, _)| *extent).collect();
-        for extent in idle {
-            self.hot.remove(&extent);
-            self.pages.defer(extent / self.shape.page_extents);
+        if std::mem::replace(&mut self.cooled_before, before) != before {
+            for (extent, _) in self.hot.extract_if(.., |_, hot| hot.users == 0 && hot.used < before) {
+                self.pages.defer(extent / self.shape.page_extents);
+            }
         }
         self.pages.schedule_deferred(false);
     }
@@ -327,12 +328,13 @@ impl DirtyBitmaps {
         self.count_within(peer, exposed) + self.hot.range(..exposed.extents()).map(clean).sum::<u64>()
     }
 
-    /// Evicts the least recently used idle extent if the hot set is full.
-    fn evict_extent(&mut self) {
+    /// Evicts an idle extent if the hot set is full. One that is `near` the new extent often shares its page write.
+    fn evict_extent(&mut self, near: usize) {
         if self.hot.len() < self.hot_max {
             return;
         }
-        let oldest = self.hot.iter().filter(|(_, hot)| hot.users == 0).min_by_key(|(_, hot)| hot.used);
+        let idle = self.hot.range(near..).chain(self.hot.range(..near)).filter(|(_, hot)| hot.users == 0);
+        let oldest = idle.take(EVICTION_CANDIDATES).min_by_key(|(_, hot)| hot.used);
         if let Some(extent) = oldest.map(|(extent, _)| *extent) {
             self.hot.remove(&extent);
             self.pages.defer(extent / self.shape.page_extents);
@@ -379,15 +381,13 @@ impl DirtyBitmaps {
     /// Encodes one page of the bitmap of `peer`.
     #[must_use]
     pub fn page(&self, volume: u64, peer: usize, page: usize) -> Vec<u8> {
-        let first = page * self.shape.page_extents;
-        let extents = first..(first + self.shape.page_extents).min(self.shape.extents());
-        let hot = |extent: &usize| self.hot.contains_key(extent);
-        let deferred_clears = |extent: usize| {
-            self.deferred_clears.get(&(peer, extent)).map_or(0, |(_, deferred_clears)| *deferred_clears)
-        };
-        let words = extents
-            .map(|extent| if hot(&extent) { u64::MAX } else { self.words[peer][extent] | deferred_clears(extent) });
-        let sheet = layout::page(volume, peer, page, words);
+        let extents = self.shape.extents_of(page);
+        let mut words = self.words[peer][extents.clone()].to_vec();
+        for (_, cleared) in self.deferred_clears.range((page, peer, 0)..=(page, peer, u64::MAX)) {
+            words.iter_mut().zip(cleared).for_each(|(word, cleared)| *word |= cleared);
+        }
+        self.hot.range(extents.clone()).for_each(|(extent, _)| words[extent - extents.start] = u64::MAX);
+        let sheet = layout::page(volume, peer, page, words.into_iter());
         match self.samples.for_page(page) {
             samples if peer == 0 && !samples.is_empty() => layout::with_samples(sheet, &self.shape, page, &samples),
             _ => sheet,
@@ -446,7 +446,7 @@ mod tests {
 
     #[test]
     fn only_idle_extents_are_evicted_and_written_exactly() {
-        let mut bits = clean().with_hot_max(1);
+        let mut bits = clean().with_hot_limits(1, BUSY_PAGE);
         bits.enter(extent(0), Duration::from_secs(4));
         bits.mark(extent(0), 1);
         bits.enter(extent(2), Duration::from_secs(5));
@@ -486,17 +486,33 @@ mod tests {
     }
 
     #[test]
-    fn the_resync_queue_yields_each_block_once_in_order() {
-        let mut resync_queue = ResyncQueue::new(vec![0, 0b101, 0, 1 << 63]);
-        assert_eq!(resync_queue.left(), 3);
-        assert!(resync_queue.has(1, 0b101) && !resync_queue.has(1, 0b111) && !resync_queue.has(9, 1));
-        assert_eq!(resync_queue.take(), Some((1, 0)));
-        assert!(!resync_queue.has(1, 1) && resync_queue.has(1, 0b100));
-        assert_eq!(
-            [resync_queue.take(), resync_queue.take(), resync_queue.take(), resync_queue.take()],
-            [Some((1, 2)), Some((3, 63)), None, None]
-        );
-        assert_eq!((resync_queue.left(), ResyncQueue::default().take()), (0, None));
+    fn a_busy_page_becomes_hot_as_a_whole_within_the_limit() {
+        let shape = Geometry { size: 64 * 512 * 24, block: 512, page_extents: 8 };
+        let mut bits = DirtyBitmaps::new(shape, 1, |_, _| Some(vec![0; 8])).with_hot_limits(12, 2);
+        let write = |bits: &mut DirtyBitmaps, at, now| {
+            let needs = bits.enter(extent(at), Duration::from_secs(now));
+            bits.leave(extent(at));
+            write_pages(bits);
+            needs.len()
+        };
+        assert_eq!([0, 1, 2, 3, 7].map(|at| write(&mut bits, at, 1)), [1, 1, 1, 0, 0]);
+        assert_eq!(layout::read_page(5, 0, 0, &bits.page(5, 0, 0)).unwrap()[..8], [u64::MAX; 8]);
+        assert_eq!([8, 9, 10, 11, 12, 13].map(|at| write(&mut bits, at, 2)), [1; 6], "a second page does not fit");
+        assert_eq!(bits.after_a_crash(0, &shape), 12 * 64);
+        bits.cool_idle(Duration::from_secs(2));
+        assert_eq!(bits.after_a_crash(0, &shape), 6 * 64, "unused extents cool like any other");
+    }
+
+    #[test]
+    fn clears_in_a_hot_extent_write_no_page() {
+        let mut bits = clean();
+        bits.enter(extent(0), Duration::from_secs(1));
+        bits.mark(extent(0), 1);
+        write_pages(&mut bits);
+        bits.clear_up_to(0, 1, SHAPE.size, 5);
+        bits.on_superblock_durable(5);
+        bits.cool_idle(Duration::ZERO);
+        assert_eq!(write_pages(&mut bits), 0);
     }
 
     #[test]

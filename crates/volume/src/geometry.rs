@@ -58,6 +58,12 @@ impl Geometry {
         self.extents().div_ceil(self.page_extents)
     }
 
+    /// Returns the extents that a bitmap page covers.
+    #[must_use]
+    pub fn extents_of(&self, page: usize) -> std::ops::Range<usize> {
+        page * self.page_extents..self.extents().min((page + 1) * self.page_extents)
+    }
+
     /// Whether `range` is non-empty, sector-aligned and within the volume.
     #[must_use]
     pub fn holds(&self, range: Range) -> bool {

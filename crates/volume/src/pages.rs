@@ -4,6 +4,9 @@
 
 use std::collections::BTreeSet;
 
+/// Deferred pages wait while this many are scheduled, so that they cannot saturate the disk.
+const SCHEDULED_MAX: usize = 64;
+
 /// The state of one page index, across the bitmaps of all peers.
 #[derive(Clone, Copy, Debug, Default)]
 struct Page {
@@ -56,7 +59,8 @@ impl Pages {
     /// Schedules the deferred pages. Those with a write pending are left for later, unless this is `urgent`.
     pub fn schedule_deferred(&mut self, urgent: bool) {
         let pages = self.deferred.iter().filter(|page| urgent || !self.scheduled.contains(page));
-        for page in pages.copied().collect::<Vec<_>>() {
+        let most = if urgent { usize::MAX } else { SCHEDULED_MAX.saturating_sub(self.scheduled.len()) };
+        for page in pages.take(most).copied().collect::<Vec<_>>() {
             self.schedule(page);
         }
     }

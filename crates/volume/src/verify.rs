@@ -22,6 +22,9 @@ const DIFFERENCES_MAX: usize = 1024;
 /// The hash of a block.
 pub type Digest = [u8; 32];
 
+/// Stands for the digest of a range of any length that is unallocated, and therefore reads as zeros.
+pub const HOLE: Digest = [0xff; 32];
+
 /// A verification in progress.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Verification {

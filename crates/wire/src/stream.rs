@@ -26,9 +26,10 @@ pub struct PeerFeatures(u8);
 
 impl PeerFeatures {
     const AES: u8 = 4;
+    const HOLES: u8 = 8;
 
-    /// Returns this node's features: stale replica detection, sector size negotiation, and AES-256-GCM if the processor
-    /// accelerates it.
+    /// Returns this node's features: stale replica detection, sector size negotiation, checks for holes, and AES-256-GCM
+    /// if the processor accelerates it.
     #[must_use]
     pub fn local() -> PeerFeatures {
         #[cfg(target_arch = "x86_64")]
@@ -37,7 +38,7 @@ impl PeerFeatures {
         let aes = std::arch::is_aarch64_feature_detected!("aes");
         #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
         let aes = false;
-        PeerFeatures(1 | 2 | if aes { Self::AES } else { 0 })
+        PeerFeatures(1 | 2 | Self::HOLES | if aes { Self::AES } else { 0 })
     }
 
     /// Selects the fastest cipher that this peer and the local node share. Both ends call this once, directly after the
@@ -51,6 +52,11 @@ impl PeerFeatures {
     #[must_use]
     pub fn has_sector_size(self) -> bool {
         self.0 & 2 != 0
+    }
+
+    #[must_use]
+    pub fn finds_holes(self) -> bool {
+        self.0 & Self::HOLES != 0
     }
 
     #[must_use]

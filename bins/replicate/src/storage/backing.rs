@@ -115,8 +115,10 @@ impl Backing {
     pub fn write_all(&self, last: u64, content: &Superblock) -> io::Result<u64> {
         let geometry = content.geometry(self.capacity);
         // An invalid bitmap page counts as entirely dirty.
-        for page in 0..geometry.pages() * content.peer_count() {
-            self.write_meta(layout::page_at(&geometry, 0, 0) + (page * METADATA_BLOCK) as u64, &[0; METADATA_BLOCK])?;
+        let (zeros, end) = (Buffer::zeros(1 << 20), layout::metadata_bytes(&geometry, content.peer_count()));
+        for at in (layout::page_at(&geometry, 0, 0)..end).step_by(zeros.bytes().len()) {
+            let length = usize::try_from(end - at).unwrap_or(usize::MAX).min(zeros.bytes().len());
+            self.write_meta(at, &zeros.bytes()[..length])?;
         }
         for sequence in [last + 1, last + 2] {
             let (at, bytes) = layout::superblock(sequence, content);

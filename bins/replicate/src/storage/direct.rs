@@ -12,6 +12,7 @@ use hotspare_volume::{Range, SectorSizes};
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, FcntlArg, OFlag, fallocate, fcntl};
 use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
+use nix::unistd::{Whence, lseek};
 use rustix::fs::{AtFlags, FlockOperation, StatxFlags, flock, ioctl_blkpbszget, ioctl_blksszget, statx};
 use rustix::io::{ReadWriteFlags, pwritev2, retry_on_intr};
 use std::fs::{self, File, OpenOptions};
@@ -171,6 +172,15 @@ impl DirectFile {
     /// Returns I/O errors from the disk.
     pub fn length(&self) -> io::Result<u64> {
         if self.is_device { (&self.file).seek(SeekFrom::End(0)) } else { Ok(self.file.metadata()?.len()) }
+    }
+
+    /// Returns whether `range` is known to be unallocated. A block device cannot tell.
+    pub fn is_hole(&self, range: Range) -> bool {
+        !self.is_device
+            && match lseek(&self.file, range.at.cast_signed(), Whence::SeekData) {
+                Ok(data) => data.cast_unsigned() >= range.end(),
+                Err(error) => error == Errno::ENXIO && self.length().is_ok_and(|length| length >= range.end()),
+            }
     }
 
     /// Returns the open file. Check [`DirectFile::is_aligned`] and take [`DirectFile::try_lock`] before using it.

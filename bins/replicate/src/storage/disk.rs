@@ -7,10 +7,11 @@ use crate::net::sockets::{EventSender, Poll};
 use crate::storage::backing::Backing;
 use crate::storage::ring::{Outcome, Ring};
 use blake2::{Blake2s256, Digest};
-use hotspare_volume::{Range, WriteKind};
+use hotspare_volume::geometry::BLOCK;
+use hotspare_volume::{HOLE, Range, WriteKind};
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Size of the thread pool without and with io_uring.
@@ -24,6 +25,8 @@ pub enum Job {
     Read(Range),
     /// Hashes a range.
     Digest(Range),
+    /// Checks whether a range is unallocated.
+    FindHole(Range),
     Write {
         what: WriteKind,
         range: Range,
@@ -49,6 +52,8 @@ pub struct Disk {
     backing: Arc<Backing>,
     jobs: Sender<(u64, Job)>,
     ring: Option<Ring>,
+    /// Jobs that do not block, and run when completions are collected.
+    inline: Vec<(u64, Job)>,
     completions: Vec<(u64, Outcome)>,
     /// During a drill, jobs are held in `waiting` until this instant.
     stalled: Option<Instant>,
@@ -78,7 +83,15 @@ impl Disk {
                 .name(format!("disk-{n}"))
                 .spawn(move || run_worker(&jobs, &backing, &sender))?;
         }
-        Ok(Disk { backing, jobs: queue, ring, completions: Vec::new(), stalled: None, waiting: Vec::new() })
+        Ok(Disk {
+            backing,
+            jobs: queue,
+            ring,
+            inline: Vec::new(),
+            completions: Vec::new(),
+            stalled: None,
+            waiting: Vec::new(),
+        })
     }
 
     pub fn backing(&self) -> &Backing {
@@ -103,7 +116,7 @@ impl Disk {
         if self.backing.disk().in_memory
             && matches!(job, Job::Read(_) | Job::Write { what: WriteKind::Data, .. } | Job::Flush)
         {
-            return self.completions.push((id, Outcome::Done(run_job(&self.backing, job))));
+            return self.inline.push((id, job));
         }
         let left = match &mut self.ring {
             Some(ring) => ring.enqueue(id, job),
@@ -112,6 +125,11 @@ impl Disk {
         if let Some(job) = left {
             self.jobs.send((id, job)).expect("the disk's threads live as long as this program");
         }
+    }
+
+    /// Returns whether jobs will complete without a poll event.
+    pub fn has_inline_jobs(&self) -> bool {
+        !self.inline.is_empty()
     }
 
     /// Submits the jobs queued in this loop iteration.
@@ -127,17 +145,15 @@ impl Disk {
             std::mem::take(&mut self.waiting).into_iter().for_each(|(id, job)| self.enqueue(id, job));
             self.submit();
         }
+        let inline = self.inline.drain(..).map(|(id, job)| (id, Outcome::Done(run_job(&self.backing, job))));
+        self.completions.extend(inline);
         if let Some(ring) = &mut self.ring {
             ring.collect_completions(&mut self.completions);
         }
         let mut events = Vec::new();
         for (id, end) in self.completions.drain(..) {
             match end {
-                Outcome::Done(Ok(bytes)) => events.push(EngineEvent::Done { id, ok: true, bytes }),
-                Outcome::Done(Err(error)) => {
-                    tracing::error!("{}: {error}", self.backing.path().display());
-                    events.push(EngineEvent::Done { id, ok: false, bytes: None });
-                }
+                Outcome::Done(done) => events.push(completion(&self.backing, id, done)),
                 Outcome::Retry(job) => {
                     self.jobs.send((id, job)).expect("the disk's threads live as long as this program");
                 }
@@ -151,21 +167,30 @@ fn run_worker(jobs: &Mutex<Receiver<(u64, Job)>>, backing: &Backing, sender: &Ev
     loop {
         let next = jobs.lock().unwrap_or_else(PoisonError::into_inner).recv();
         let Ok((id, job)) = next else { return };
-        let digests = matches!(job, Job::Digest(_));
-        let done = run_job(backing, job);
-        if let Err(error) = &done {
-            tracing::error!("{}: {error}", backing.path().display());
-        }
-        let (ok, bytes) = (done.is_ok(), done.ok().flatten());
-        let kept = bytes.clone().filter(|_| !digests);
-        let end = match bytes.filter(|_| digests) {
-            Some(bytes) => EngineEvent::Digested { id, digest: Blake2s256::digest(bytes.bytes()).into() },
-            None => EngineEvent::Done { id, ok, bytes: kept },
+        let end = match job {
+            Job::FindHole(range) if backing.disk().is_hole(range) => EngineEvent::Digested { id, digest: HOLE },
+            Job::Digest(_) => match run_job(backing, job) {
+                Ok(Some(bytes)) => EngineEvent::Digested { id, digest: digest(bytes.bytes()) },
+                other => completion(backing, id, other),
+            },
+            _ => completion(backing, id, run_job(backing, job)),
         };
         if sender.send(end).is_err() {
             return;
         }
     }
+}
+
+fn completion(backing: &Backing, id: u64, done: io::Result<Option<Shared>>) -> EngineEvent {
+    let done = done.inspect_err(|error| tracing::error!("{}: {error}", backing.path().display()));
+    EngineEvent::Done { id, ok: done.is_ok(), bytes: done.ok().flatten() }
+}
+
+/// Hashes a block. Unused blocks are common, and recognising them is much cheaper.
+fn digest(bytes: &[u8]) -> hotspare_volume::Digest {
+    static ZEROS: [u8; BLOCK as usize] = [0; BLOCK as usize];
+    static OF_ZEROS: LazyLock<hotspare_volume::Digest> = LazyLock::new(|| Blake2s256::digest(ZEROS).into());
+    if bytes == ZEROS { *OF_ZEROS } else { Blake2s256::digest(bytes).into() }
 }
 
 fn run_job(backing: &Backing, job: Job) -> io::Result<Option<Shared>> {
@@ -176,6 +201,7 @@ fn run_job(backing: &Backing, job: Job) -> io::Result<Option<Shared>> {
             backing.disk().write(range, bytes.bytes(), durable)?;
         }
         Job::Write { what, range, durable, .. } => backing.disk().zero(range, what == WriteKind::Discard, durable)?,
+        Job::FindHole(_) => {}
         Job::Flush => backing.disk().flush()?,
         Job::Meta { at, bytes } => backing.write_meta(at, &bytes)?,
     }
