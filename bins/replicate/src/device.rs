@@ -1,10 +1,10 @@
-//! `hotspare-replicate serve`: the device server, which exposes the volume on the primary. It retains every request
-//! until it is answered, so that the engine (network, metadata, peers) can crash, hang or be upgraded without I/O
-//! errors. It is deliberately simple: no network, no disk, and no format other than the 28-byte NBD header.
+//! `hotspare-replicate serve`: the device server, which exposes the volume on the primary. It owns the clients'
+//! connections, so that the engine (network, metadata, peers) can crash, hang or be upgraded without I/O errors. It is
+//! deliberately simple: no network, no disk, and no format other than the 28-byte NBD header.
 //!
 //! ```text
-//!  file system --- /dev/hotspare/NAME --- kernel --- ublk's queue, or NBD's socket --.
-//!  QEMU, libnbd --- NAME.nbd --------------------- socket ---+-- Relay -- NAME.engine -- the engine
+//!  /dev/hotspare/NAME as an NBD device, or NAME.nbd --- socket, lent with its request log --- the engine
+//!  /dev/hotspare/NAME as a ublk device ---------------- queue --- Relay --- NAME.engine ----- the engine
 //! ```
 //! When the lease term ends, all I/O fails (R10). The server learns this from the engine or from the lease page.
 
@@ -13,6 +13,7 @@ mod client;
 pub mod flush;
 mod ioctl;
 mod kernel;
+mod lender;
 mod netlink;
 pub mod queue;
 mod relay;
@@ -24,9 +25,8 @@ mod ublk;
 
 use crate::commands::{connect, receive};
 use crate::control::{self, EngineReply, EngineRequest};
-use crate::net::nbd::{self, Export};
+use crate::net::nbd::{self, Export, Mode};
 use crate::net::sockets::EventSender;
-use client::SocketClient;
 use flush::Stage;
 use hotspare_config::{Frontend, Volume};
 use hotspare_daemon::{Exit, Failure, block, clock, journal, notify, say};
@@ -36,7 +36,6 @@ use hotspare_volume::SectorSizes;
 use kernel::Transport;
 use nix::sys::signal::{SigSet, Signal};
 use relay::{Relay, RelayCommand};
-use request::Client;
 use std::io::BufReader;
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::net::UnixStream;
@@ -70,6 +69,8 @@ struct DeviceServer {
     sender: EventSender<RelayCommand>,
     /// Number of clients, including those in the handshake.
     clients: Arc<AtomicUsize>,
+    /// Set once requests pass through the relay, which lasts until the end of the lease term.
+    relays: AtomicBool,
     /// Set once all requests must fail.
     revoked: AtomicBool,
     /// Set once a stop was requested.
@@ -100,7 +101,7 @@ pub fn serve(spec: &Volume, group: &str) -> Result<Exit, Failure> {
     [Signal::SIGTERM, Signal::SIGINT].into_iter().for_each(|signal| set.add(signal));
     set.thread_block().map_err(Exit::OsErr.context("cannot handle signals"))?;
     journal::init();
-    crate::memlock::lock_and_reserve(2); // the kernel's buffers and our retained copies
+    crate::memlock::lock();
     let lease = LeaseWatch::open(group);
     let lease = lease.map_err(|why| Failure::new(Exit::TempFail, format!("volume {volume}: {why}")))?;
     let _lock = lock_server(volume)?;
@@ -120,6 +121,7 @@ pub fn serve(spec: &Volume, group: &str) -> Result<Exit, Failure> {
         sectors: OnceLock::new(),
         sender,
         clients,
+        relays: AtomicBool::new(false),
         revoked: AtomicBool::new(false),
         stopping: AtomicBool::new(false),
         control: Mutex::new(None),
@@ -308,23 +310,28 @@ impl DeviceServer {
     fn open(self: &Arc<Self>, frontend: Frontend) -> Result<Option<kernel::Device>, Failure> {
         let volume = &self.volume;
         let mut device = None;
-        let (engine, export) =
-            connect_engine(volume).map_err(Exit::Unavailable.context("cannot connect to the replication daemon"))?;
+        let unreachable = || Exit::Unavailable.context("cannot connect to the replication daemon");
+        let (_, export, _) = connect_engine(volume, Mode::Requests).map_err(unreachable())?;
         self.size.store(export.size, Ordering::Release);
         self.trims.store(export.trims, Ordering::Release);
         self.sectors.get_or_init(|| export.sectors);
-        self.send(RelayCommand::Engine(engine));
         if frontend == Frontend::Socket {
+            self.attach_engine().map_err(unreachable())?;
             say!("{}", control::nbd_path(volume).display()); // a closed stdout is not an error
         } else {
             let module = if frontend == Frontend::Ublk { "ublk_drv" } else { "nbd" };
             let help = format!("cannot create a block device (run `modprobe {module}`, or set `frontend \"socket\"`)");
             let (made, transport) =
                 kernel::Device::create(frontend, volume, self.id, export).map_err(Exit::OsErr.context(help))?;
+            self.clients.fetch_add(1, Ordering::AcqRel);
             match transport {
-                Transport::Socket(socket) => self.add_socket(socket, true)?,
-                Transport::Queue(queue) => self.add_client(queue, true),
+                Transport::Socket(socket) => self.send(RelayCommand::Socket { socket, device: true }),
+                Transport::Queue(client) => {
+                    self.start_relaying();
+                    self.send(RelayCommand::Client { client, device: true });
+                }
             }
+            self.attach_engine().map_err(unreachable())?;
             self.device.get_or_init(|| made.name.clone());
             let made = device.insert(made);
             made.activate(volume).map_err(Exit::OsErr.context(format!("cannot activate /dev/{}", made.name)))?;
@@ -361,26 +368,31 @@ impl DeviceServer {
         let _ = client.set_read_timeout(Some(nbd::TIMEOUT));
         let sectors = self.sectors.get().copied().unwrap_or_default();
         let export = Export { size: self.size.load(Ordering::Acquire), trims: self.is_set(&self.trims), sectors };
-        match nbd::server_handshake(&mut &client, export, !self.is_set(&self.revoked)) {
-            Ok(true) if self.add_socket(client, false).is_ok() => return,
-            Ok(_) => {}
+        match nbd::server_handshake(&mut &client, export, !self.is_set(&self.revoked), Mode::Requests) {
+            Ok(Some(_)) => return self.send(RelayCommand::Socket { socket: client, device: false }),
+            Ok(None) => {}
             Err(error) => tracing::info!("NBD handshake failed: {error}"),
         }
         self.clients.fetch_sub(1, Ordering::AcqRel);
     }
 
-    fn add_socket(&self, client: UnixStream, device: bool) -> Result<(), Failure> {
-        let client = SocketClient::new(client).map_err(Exit::OsErr.context("cannot configure the NBD socket"))?;
-        self.add_client(Box::new(client), device);
+    /// Connects the clients to the engine, by lending them if possible.
+    fn attach_engine(&self) -> std::io::Result<()> {
+        let wanted = if self.is_set(&self.relays) { Mode::Requests } else { Mode::Lending };
+        match connect_engine(&self.volume, wanted)? {
+            (channel, _, Mode::Lending) => self.send(RelayCommand::Lend(channel)),
+            (stream, _, Mode::Requests) => {
+                self.start_relaying();
+                self.send(RelayCommand::Engine(stream));
+            }
+        }
         Ok(())
     }
 
-    /// Hands a client to the relay. `device` marks the kernel device, whose loss ends the lease term.
-    fn add_client(&self, client: Box<dyn Client + Send>, device: bool) {
-        if device {
-            self.clients.fetch_add(1, Ordering::AcqRel); // socket clients are counted on accept
+    fn start_relaying(&self) {
+        if !self.relays.swap(true, Ordering::AcqRel) {
+            crate::memlock::reserve(2); // the kernel's buffers and our retained copies
         }
-        self.send(RelayCommand::Client { client, device });
     }
 
     /// Sends a command to the relay, unless it has already exited.
@@ -407,8 +419,7 @@ impl DeviceServer {
         while lost.recv().is_ok() {
             while !self.is_set(&self.revoked) {
                 std::thread::sleep(RETRY_DELAY); // avoid a tight reconnect loop
-                if let Ok((stream, _)) = connect_engine(&self.volume) {
-                    self.send(RelayCommand::Engine(stream));
+                if self.attach_engine().is_ok() {
                     break;
                 }
             }
@@ -483,8 +494,8 @@ fn set_engine_timeout(reader: &BufReader<UnixStream>) -> Result<(), Failure> {
 }
 
 /// Connects to the engine's NBD socket and completes the handshake.
-fn connect_engine(volume: &str) -> std::io::Result<(UnixStream, Export)> {
+fn connect_engine(volume: &str, wanted: Mode) -> std::io::Result<(UnixStream, Export, Mode)> {
     let stream = UnixStream::connect(control::engine_path(volume))?;
-    let export = nbd::client_handshake(&mut &stream)?;
-    Ok((stream, export))
+    let (export, mode) = nbd::client_handshake(&mut &stream, wanted)?;
+    Ok((stream, export, mode))
 }

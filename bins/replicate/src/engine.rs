@@ -8,8 +8,8 @@
 //!  lease client, control socket, handshakes, blocking disk jobs: separate threads that send events
 //! ```
 //! It is single-threaded, because every thread on a request's path adds a wake-up to its latency. It checks the lease
-//! page before each step: completions are suspended at 8/12 of the lease and all I/O fails at 9/12 (R10), without
-//! relying on any other process.
+//! page after each wait and before it sends replies: completions are suspended at 8/12 of the lease and all I/O fails at
+//! 9/12 (R10), without relying on any other process.
 
 pub mod bus;
 pub mod leased;
@@ -26,18 +26,19 @@ use crate::control::{self, EngineReply};
 use crate::events::EngineEvent;
 use crate::net::clients::{Clients, Segment};
 use crate::net::export::ExportState;
+use crate::net::nbd::Mode;
 use crate::net::peer::PeerConnection;
 use crate::net::sockets::{Poll, WAKER};
 use crate::storage::disk::{Disk, Job, RING};
 use hotspare_config::Config;
-use hotspare_core::{Checkpoint, Epoch, NodeId, NodeSet};
+use hotspare_core::{Checkpoint, Epoch, NodeId, NodeSet, Timestamp};
 use hotspare_daemon::{clock, notify};
 use hotspare_local::ControlRequest;
 use hotspare_local::page::LeaseWatch;
 use hotspare_volume::codec::Message;
 use hotspare_volume::{BufferId, Command, DiskTask, Event, Input, Request, ToPrimary, ToReplica, Volume, WriteKind};
 use progress::ResyncRates;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender};
@@ -128,12 +129,16 @@ pub struct Engine {
     connections: BTreeMap<(NodeId, u64), (u64, Box<PeerConnection>)>,
     /// Counter for socket tokens and request tags.
     next: u64,
-    segments: HashMap<u64, Segment>,
+    /// When the lease page was last checked. Reading the clocks for every input would be too expensive.
+    time: Timestamp,
+    segments: BTreeMap<u64, Segment>,
+    /// Segments that have completed since then, and whether they succeeded.
+    completed: Vec<(Segment, bool)>,
     /// Payloads received from the primary, with their session.
-    payloads: HashMap<u64, (u64, Shared)>,
-    reads: HashMap<u64, Shared>,
+    payloads: BTreeMap<u64, (u64, Shared)>,
+    reads: BTreeMap<u64, Shared>,
     /// Maps the disk tasks of client reads to request tags.
-    read_tags: HashMap<u64, u64>,
+    read_tags: BTreeMap<u64, u64>,
     next_bytes: u64,
     /// Disk jobs that have not completed.
     pub disk_jobs: usize,
@@ -189,10 +194,12 @@ impl Engine {
             served,
             connections: BTreeMap::new(),
             next: FIRST_TOKEN,
-            segments: HashMap::new(),
-            payloads: HashMap::new(),
-            reads: HashMap::new(),
-            read_tags: HashMap::new(),
+            time: clock::now(),
+            segments: BTreeMap::new(),
+            completed: Vec::new(),
+            payloads: BTreeMap::new(),
+            reads: BTreeMap::new(),
+            read_tags: BTreeMap::new(),
             next_bytes: 0,
             disk_jobs: 0,
             serving: None,
@@ -218,11 +225,15 @@ impl Engine {
             // Resume throttled clients first: no poll event announces input that is already buffered.
             let resumable = self.clients.resumable();
             let wait = tick_at.saturating_sub(self.now()).min(self.until_step());
-            poll.wait(if resumable.is_empty() { wait } else { Duration::ZERO }, &mut ready);
+            poll.wait(
+                if resumable.is_empty() && !self.disk.has_inline_jobs() { wait } else { Duration::ZERO },
+                &mut ready,
+            );
+            self.watch_lease();
             for number in resumable.into_iter().chain(ready.drain(..)) {
                 match number {
                     WAKER | RING => {}
-                    number => self.on_socket_ready(number),
+                    number => self.on_socket_ready(number, poll),
                 }
             }
             while let Ok(item) = events.try_recv() {
@@ -233,6 +244,7 @@ impl Engine {
                 }
                 self.on_event(item, poll);
             }
+            self.start_io(poll);
             loop {
                 let ends = self.disk.collect_completions();
                 if ends.is_empty() {
@@ -245,29 +257,43 @@ impl Engine {
                 self.try_promote();
                 self.apply_in_sync_set();
                 self.handle(Input::Tick);
+                self.connections.values_mut().for_each(|(_, line)| line.hurry());
                 self.report_replica_state();
                 self.publish_status();
                 notify::ping_watchdog();
             }
-            self.watch_lease();
+            self.reply();
             self.finish_demotion();
-            self.flush_output(poll);
+            if ends_at.is_some() {
+                self.connections.values_mut().for_each(|(_, line)| line.hurry());
+            }
+            self.start_io(poll);
             if ends_at.is_some_and(|at| self.volume.is_quiesced() || self.now() >= at) {
-                return; // the device server replays unanswered requests to the next engine
+                return; // the next engine repeats the unanswered requests
             }
         }
     }
 
-    /// Submits the disk I/O and sends the messages queued in this iteration.
-    fn flush_output(&mut self, poll: &Poll) {
-        self.disk.submit();
+    /// Sends the queued messages and then submits the disk I/O, so that the peers work in parallel.
+    fn start_io(&mut self, poll: &Poll) {
         let gone = self.connections.iter_mut().filter_map(|((peer, session), (number, line))| {
             line.flush(poll, *number).err().map(|error| (*peer, *session, error))
         });
         for (peer, session, error) in gone.collect::<Vec<_>>() {
             self.on_connection_closed(peer, session, &error);
         }
-        self.clients.flush(poll);
+        self.disk.submit();
+    }
+
+    /// Answers the completed requests, unless the lease has run out since they arrived.
+    fn reply(&mut self) {
+        if !self.completed.is_empty() {
+            self.watch_lease();
+        }
+        if self.serving.as_ref().is_none_or(|serving| !serving.suspended) {
+            self.completed.drain(..).for_each(|(segment, ok)| self.clients.complete(segment, ok));
+        }
+        self.clients.flush();
     }
 
     fn on_connection_closed(&mut self, peer: NodeId, session: u64, error: &std::io::Error) {
@@ -282,14 +308,13 @@ impl Engine {
     }
 
     /// Handles readiness of a client or peer socket.
-    fn on_socket_ready(&mut self, number: u64) {
+    fn on_socket_ready(&mut self, number: u64, poll: &Poll) {
         let line = self.connections.iter().find(|(_, (known, _))| *known == number).map(|(key, _)| *key);
         let Some((peer, session)) = line else {
             let mut segments = Vec::new();
             self.clients.ignore_discards = !self.disk.trims() || !self.peers_without_discard.is_empty();
-            self.clients.read(number, &mut segments);
+            self.clients.read(number, poll, &mut segments);
             for segment in segments {
-                self.watch_lease();
                 self.next += 1;
                 let (tag, request) = (self.next, Request { tag: self.next, op: segment.op, range: segment.range });
                 self.segments.insert(tag, segment);
@@ -309,7 +334,6 @@ impl Engine {
             });
         });
         for incoming in incoming {
-            self.watch_lease();
             if !self.connections.contains_key(&(peer, session)) {
                 return; // an earlier message closed the connection
             }
@@ -337,16 +361,19 @@ impl Engine {
     }
 
     fn now(&self) -> Duration {
-        Duration::from_nanos(clock::now().boot)
+        Duration::from_nanos(self.time.boot)
     }
 
     fn on_event(&mut self, event: EngineEvent, poll: &Poll) {
-        self.watch_lease();
         self.disk_jobs -= usize::from(matches!(event, EngineEvent::Done { .. } | EngineEvent::Digested { .. }));
         match event {
-            EngineEvent::Client { stream } => {
-                self.next += 1;
-                if let Err(error) = self.clients.add(self.next, stream, poll) {
+            EngineEvent::Client { stream, mode } => {
+                let added = match mode {
+                    Mode::Requests => self.clients.add(stream, poll).map(drop),
+                    Mode::Lending if self.serving.is_some() => self.clients.add_lender(stream, poll),
+                    Mode::Lending => Ok(()), // demoted since the handshake
+                };
+                if let Err(error) = added {
                     tracing::info!("NBD connection closed: {error}");
                 }
             }
@@ -434,9 +461,7 @@ impl Engine {
                 self.drop_connection(peer, session);
             }
             Command::Complete { tag, ok } => {
-                if let Some(segment) = self.segments.remove(&tag) {
-                    self.clients.complete(segment, ok);
-                }
+                self.completed.extend(self.segments.remove(&tag).map(|segment| (segment, ok)));
             }
             Command::RequestInSync { epoch, set_request, set, noted } => {
                 let set = set.iter().map(|node| self.config.node_name(node).to_owned()).collect();
@@ -478,6 +503,7 @@ impl Engine {
             }
             DiskTask::Flush => Job::Flush,
             DiskTask::Digest { range } => Job::Digest(range),
+            DiskTask::FindHole { range } => Job::FindHole(range),
         };
         self.disk.enqueue(id, job);
     }

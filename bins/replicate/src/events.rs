@@ -2,6 +2,7 @@
 
 use crate::buffer::Shared;
 use crate::control::{EngineReply, EngineRequest};
+use crate::net::nbd::Mode;
 use crate::net::peer::PeerConnection;
 use hotspare_core::NodeId;
 use std::os::unix::net::UnixStream;
@@ -11,6 +12,7 @@ use tokio::sync::mpsc::Sender as ReplySender;
 pub enum EngineEvent {
     Client {
         stream: UnixStream,
+        mode: Mode,
     },
     Done {
         id: u64,

@@ -185,7 +185,8 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
     [Signal::SIGTERM, Signal::SIGINT].into_iter().for_each(|signal| set.add(signal));
     set.thread_block().map_err(Exit::OsErr.context("cannot handle signals"))?;
     journal::init();
-    memlock::lock_and_reserve(1);
+    memlock::lock();
+    memlock::reserve(1);
     let mut backing = Backing::open(place)?;
     let shown = backing.path().display().to_string();
     let dir = &length::directory();

@@ -3,12 +3,13 @@
 
 /// In-flight bytes per client before backpressure applies. Equal to a full ublk queue.
 pub const MAX_IN_FLIGHT_BYTES: usize = 16 << 20;
+/// The same in the engine, which also keeps these bytes in the client's request log.
+pub const LENT_BYTES: usize = 8 << 20;
 /// Heap to reserve for those bytes, one more request and fragmentation.
 const RESERVE: usize = MAX_IN_FLIGHT_BYTES / 4 * 5;
 
-/// Locks this process's memory and reserves `times` the in-flight limit. Call it before spawning threads, which inherit
-/// the settings.
-pub fn lock_and_reserve(times: usize) {
+/// Locks this process's memory. Call it before spawning threads, which inherit the settings.
+pub fn lock() {
     use rustix::mm::{MlockAllFlags, mlockall};
     if let Err(error) = mlockall(MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT) {
         tracing::warn!("cannot lock memory, so it may be swapped out: {error}");
@@ -17,7 +18,10 @@ pub fn lock_and_reserve(times: usize) {
         tracing::warn!("cannot set PR_SET_IO_FLUSHER, so I/O may deadlock under memory pressure: {error}");
     }
     disable_heap_trimming();
-    // Prefault in the background, to keep start-up fast.
+}
+
+/// Reserves `times` the in-flight limit, in the background to keep start-up fast.
+pub fn reserve(times: usize) {
     if let Err(error) = std::thread::Builder::new().spawn(move || prefault_heap(times)) {
         tracing::warn!("cannot preallocate memory, so writes may stall under memory pressure: {error}");
     }

@@ -2,8 +2,11 @@
 
 mod busy_poll;
 pub mod clients;
+pub mod connection;
 pub mod dial;
 pub mod export;
+pub mod lending;
 pub mod nbd;
 pub mod peer;
+pub mod request_log;
 pub mod sockets;

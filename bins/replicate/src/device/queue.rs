@@ -5,7 +5,7 @@
 //! fetch ---> [owned by the kernel] --- completion ---> [sent to the engine] --- commit and fetch ---> ...
 //! ```
 
-use super::request::{Client, ClientInput, Payload, READ, REPLY_HEADER_LEN, RawRequest, WRITE, handle};
+use super::request::{Client, Payload, READ, REPLY_HEADER_LEN, RawRequest, WRITE, handle};
 use super::ublk::command_code;
 use crate::buffer::{Buffer, Shared};
 use crate::net::nbd::{HEADER_LEN, NO_HOLE, REQUEST_MAGIC, protocol_error};
@@ -168,11 +168,11 @@ impl Client for Queue {
         poll.add(unsafe { BorrowedFd::borrow_raw(self.ring.as_raw_fd()) }, number)
     }
 
-    fn next(&mut self) -> io::Result<ClientInput> {
+    fn next(&mut self) -> io::Result<Option<RawRequest>> {
         loop {
             while let Some(tag) = self.ready.pop_front() {
                 match self.read_request(tag) {
-                    Some(request) => return Ok(ClientInput::Request(request)),
+                    Some(request) => return Ok(Some(request)),
                     None => self.submit_tag(COMMIT_AND_FETCH, tag, -nix::libc::EOPNOTSUPP),
                 }
             }
@@ -184,13 +184,9 @@ impl Client for Queue {
                 }
             }
             if self.ready.is_empty() {
-                return Ok(if self.gone { ClientInput::Disconnect } else { ClientInput::Pending });
+                return if self.gone { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(None) };
             }
         }
-    }
-
-    fn has_partial_request(&self) -> bool {
-        false
     }
 
     fn answer(&mut self, head: &[u8; REPLY_HEADER_LEN], data: Payload<'_>) {
@@ -212,7 +208,7 @@ impl Client for Queue {
         0
     }
 
-    fn flush(&mut self, _: &Poll, _: bool) -> io::Result<()> {
+    fn flush(&mut self, _: bool) -> io::Result<()> {
         while !self.ring.submission().is_empty() {
             match self.ring.submit() {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}

@@ -9,9 +9,14 @@
 //! Replay is idempotent: the same bytes go to the same offset, and the client has not seen a reply. All clients share
 //! one engine connection, so requests have a single order, also on replay. A reader that saw two writes to one block
 //! therefore never sees the first again (R1). A single thread polls all sockets and forwards requests in batches.
+//!
+//! The relay is needed for a ublk device and for the engine of an earlier release. Otherwise it lends all clients to the
+//! engine ([`Lender`]) and stays idle. It never does both, because that would break the single order.
 
+use super::lender::{Lender, LentClient};
 use super::request::{Client, PartialMessage, Payload, READ, REPLY_HEADER_LEN, RawRequest, handle, set_handle};
 use super::session::Session;
+use crate::net::connection::Connection;
 use crate::net::nbd::{self, FAILED, REPLY_MAGIC, answer, protocol_error};
 use crate::net::sockets::{EventSender, Interest, Poll, RecvBuffer, SendQueue, WAKER};
 use std::collections::BTreeMap;
@@ -71,8 +76,12 @@ impl EngineConnection {
 pub enum RelayCommand {
     /// Adds a client. `device` marks the kernel device, whose loss ends the lease term.
     Client { client: Box<dyn Client + Send>, device: bool },
-    /// Switches to this engine connection and replays the pending requests.
+    /// Adds an NBD client after its handshake.
+    Socket { socket: UnixStream, device: bool },
+    /// Switches to this engine connection and replays the pending requests. No client is lent after this.
     Engine(UnixStream),
+    /// Lends the clients to the engine at the other end of this channel.
+    Lend(UnixStream),
     /// Fails all pending and future requests (R10), and reports how many were pending.
     Revoke(Sender<usize>),
 }
@@ -86,6 +95,8 @@ pub struct Relay {
     /// limit.
     open: Arc<AtomicUsize>,
     engine: Option<EngineConnection>,
+    /// `None` once requests are relayed.
+    lender: Option<Lender>,
     /// Notified when the engine connection is lost.
     lost: Sender<()>,
     pending: BTreeMap<u64, PendingRequest>,
@@ -104,9 +115,9 @@ impl Relay {
     pub fn new(lost: Sender<()>, open: Arc<AtomicUsize>) -> io::Result<(Relay, EventSender<RelayCommand>)> {
         let (poll, sender, commands) = Poll::new()?;
         let (sessions, pending) = (BTreeMap::new(), BTreeMap::new());
-        let (engine, revoked, device_gone) = (None, false, false);
+        let (engine, lender, revoked, device_gone) = (None, Some(Lender::default()), false, false);
         Ok((
-            Relay { poll, commands, sessions, open, engine, lost, pending, next: ENGINE, revoked, device_gone },
+            Relay { poll, commands, sessions, open, engine, lender, lost, pending, next: ENGINE, revoked, device_gone },
             sender,
         ))
     }
@@ -121,13 +132,19 @@ impl Relay {
             self.poll.wait(POLL_TIMEOUT, &mut ready);
             for number in ready.drain(..) {
                 match number {
+                    ENGINE if self.lender.as_mut().is_some_and(Lender::on_channel_ended) => {
+                        let _ = self.lost.send(());
+                    }
                     ENGINE => self.forward_replies()?,
                     WAKER => {
                         while let Ok(command) = self.commands.try_recv() {
                             self.execute(command);
                         }
                     }
-                    client => self.read_requests(client),
+                    client => match self.lender.as_mut().and_then(|lender| lender.remove(client)) {
+                        Some(lent) => self.count_out(lent.device),
+                        None => self.read_requests(client),
+                    },
                 }
             }
             self.flush();
@@ -146,8 +163,7 @@ impl Relay {
     }
 
     fn flush(&mut self) {
-        let flushed =
-            |(number, session): (&u64, &mut Session)| session.flush(&self.poll).err().map(|error| (*number, error));
+        let flushed = |(number, session): (&u64, &mut Session)| session.flush().err().map(|error| (*number, error));
         let lost: Vec<(u64, io::Error)> = self.sessions.iter_mut().filter_map(flushed).collect();
         lost.into_iter().for_each(|(client, error)| self.disconnect(client, &error));
         if self.engine.as_mut().is_some_and(|engine| engine.flush(&self.poll).is_err()) {
@@ -180,24 +196,67 @@ impl Relay {
         }
     }
 
+    /// Accounts for a client that is gone and has no pending requests here.
+    fn count_out(&mut self, device: bool) {
+        self.open.fetch_sub(1, Ordering::AcqRel);
+        self.device_gone |= device;
+    }
+
+    fn add_session(&mut self, client: Box<dyn Client + Send>, device: bool) -> io::Result<()> {
+        self.next += 1;
+        self.sessions.insert(self.next, Session::new(client, device, &self.poll, self.next)?);
+        self.read_requests(self.next);
+        Ok(())
+    }
+
+    fn add_socket(&mut self, socket: UnixStream, device: bool) -> io::Result<()> {
+        self.next += 1;
+        match self.lender.as_mut().filter(|_| !self.revoked) {
+            Some(lender) => lender.add(socket, device, &self.poll, self.next),
+            None => self.add_session(Box::new(Connection::new(socket)?), device),
+        }
+    }
+
+    fn check_added(&mut self, added: io::Result<()>, device: bool) {
+        if let Err(error) = added {
+            tracing::warn!("cannot register an NBD client: {error}");
+            self.count_out(device);
+        }
+    }
+
+    /// Resumes the lent clients here. Their writes are replayed before their reads (R1).
+    fn stop_lending(&mut self) {
+        for LentClient { socket, log, device, .. } in self.lender.take().map(Lender::into_clients).unwrap_or_default() {
+            let added = Connection::resume(socket, &log).and_then(|client| self.add_session(Box::new(client), device));
+            self.check_added(added, device);
+        }
+        let is_read = |_: &u64, pending: &mut PendingRequest| RawRequest::kind(&pending.request.head) == READ;
+        for (_, mut read) in self.pending.extract_if(.., is_read).collect::<Vec<_>>() {
+            self.next += 1;
+            set_handle(&mut read.request.head, self.next);
+            self.pending.insert(self.next, read);
+        }
+    }
+
     fn execute(&mut self, command: RelayCommand) {
         match command {
             RelayCommand::Client { client, device } => {
-                self.next += 1;
-                match Session::new(client, device, &self.poll, self.next) {
-                    Ok(session) => {
-                        self.sessions.insert(self.next, session);
-                        self.read_requests(self.next);
-                    }
-                    Err(error) => {
-                        tracing::warn!("cannot register an NBD client: {error}");
-                        self.open.fetch_sub(1, Ordering::AcqRel);
-                        self.device_gone |= device;
-                    }
-                }
+                let added = self.add_session(client, device);
+                self.check_added(added, device);
             }
-            RelayCommand::Engine(_) if self.revoked => {}
+            RelayCommand::Socket { socket, device } => {
+                let added = self.add_socket(socket, device);
+                self.check_added(added, device);
+            }
+            RelayCommand::Engine(_) | RelayCommand::Lend(_) if self.revoked => {}
+            RelayCommand::Lend(channel) => match (&mut self.lender, self.poll.add(&channel, ENGINE)) {
+                (Some(lender), Ok(())) => lender.connect(channel),
+                _ => drop(self.lost.send(())),
+            },
             RelayCommand::Engine(stream) => {
+                if self.lender.is_some() {
+                    self.stop_lending();
+                }
                 let Ok(mut engine) = EngineConnection::new(stream, &self.poll) else {
                     let _ = self.lost.send(());
                     return;
@@ -215,6 +274,7 @@ impl Relay {
     /// Fails all pending and future requests. Returns how many were pending.
     pub fn fail_all(&mut self) -> usize {
         self.revoked = true;
+        self.lender.iter().for_each(Lender::shut_down);
         self.engine = None; // late replies must not reach clients
         let failed = std::mem::take(&mut self.pending);
         for (number, pending) in &failed {

@@ -1,17 +1,17 @@
 use super::*;
-use crate::device::client::SocketClient;
-use crate::device::request::{DISCONNECT, WRITE};
+use crate::device::request::WRITE;
 use crate::device::session::MAX_PENDING_BYTES;
-use crate::net::nbd::{DATA_MAX, HEADER_LEN, REQUEST_MAGIC};
+use crate::net::lending;
+use crate::net::nbd::{DATA_MAX, HEADER_LEN};
 use std::io::{Read, Write};
 use std::sync::mpsc::channel;
 use std::thread::JoinHandle;
 use std::time::Instant;
 
+const DISCONNECT: u16 = 2;
+
 fn request(kind: u16, handle: u64, length: u32, data: &[u8]) -> Vec<u8> {
-    let magic = REQUEST_MAGIC.to_be_bytes();
-    let head = [magic.as_slice(), &[0, 0], &kind.to_be_bytes(), &handle.to_be_bytes(), &[0; 8]].concat();
-    [&head, length.to_be_bytes().as_slice(), data].concat()
+    nbd::testing::request(kind, handle, 0, length, data)
 }
 
 fn reply(handle: u64, error: u32, data: &[u8]) -> Vec<u8> {
@@ -37,7 +37,7 @@ impl Fixture {
     fn client(&self, device: bool) -> UnixStream {
         let (client, ours) = UnixStream::pair().unwrap();
         self.open.fetch_add(1, Ordering::AcqRel);
-        self.sender.send(RelayCommand::Client { client: Box::new(SocketClient::new(ours).unwrap()), device }).unwrap();
+        self.sender.send(RelayCommand::Socket { socket: ours, device }).unwrap();
         client
     }
 
@@ -45,6 +45,16 @@ impl Fixture {
         let (engine, theirs) = UnixStream::pair().unwrap();
         self.sender.send(RelayCommand::Engine(theirs)).unwrap();
         FakeEngine(engine)
+    }
+
+    /// Connects an engine that borrows the clients. Returns its end of the channel and `count` connections.
+    fn borrow(&self, count: usize) -> (UnixStream, Vec<Connection>) {
+        let ((channel, theirs), mut connections) = (UnixStream::pair().unwrap(), Vec::new());
+        self.sender.send(RelayCommand::Lend(theirs)).unwrap();
+        while connections.len() < count {
+            connections.extend(lending::borrow(&channel).unwrap());
+        }
+        (channel, connections)
     }
 
     fn revoke(&self) -> usize {
@@ -318,4 +328,39 @@ fn relay_exits_on_an_engine_protocol_error() {
     let fixture = fixture();
     fixture.engine().send(&[7; REPLY_HEADER_LEN]);
     assert_eq!(fixture.ended.join().unwrap().unwrap_err().kind(), io::ErrorKind::InvalidData);
+}
+
+#[test]
+fn lent_clients_pass_to_the_next_engine_and_to_the_relay() {
+    let mut fixture = fixture();
+    let mut other = fixture.client(false);
+    let all = [request(WRITE, 1, 3, b"one"), request(READ, 2, 4, b""), request(WRITE, 3, 3, b"two")];
+    fixture.client.write_all(&all[..2].concat()).unwrap();
+    other.write_all(&all[2]).unwrap();
+    let mut first = fixture.borrow(2);
+    assert_eq!(first.1[0].next(true).unwrap().unwrap().payload, b"one");
+    drop(first);
+    fixture.lost.recv().unwrap();
+    let mut second = fixture.borrow(2);
+    let id = second.1[0].next(true).unwrap().unwrap().id;
+    second.1[0].answer(id, 0, Vec::new()); // the engine dies before it sends the reply
+    drop(second);
+    fixture.lost.recv().unwrap();
+    let mut earlier_release = fixture.engine();
+    let numbers = [earlier_release.receive(&all[2]), earlier_release.receive(&all[1])];
+    earlier_release.send(&[reply(numbers[0], 0, b""), reply(numbers[1], 0, b"read")].concat());
+    assert_eq!(receive(&mut fixture.client, 36), [reply(1, 0, b""), reply(2, 0, b"read")].concat());
+    assert_eq!(receive(&mut other, 16), reply(3, 0, b""));
+}
+
+#[test]
+fn revoking_disconnects_lent_clients_although_the_engine_hangs() {
+    let mut fixture = fixture();
+    let (_channel, mut connections) = fixture.borrow(1);
+    fixture.client.write_all(&request(WRITE, 1, 2, b"hi")).unwrap();
+    let id = connections[0].next(true).unwrap().unwrap().id;
+    fixture.revoke();
+    connections[0].answer(id, 0, Vec::new());
+    assert!(connections[0].flush().is_err());
+    assert_eq!(fixture.client.read(&mut [0]).unwrap(), 0, "the late reply does not arrive");
 }

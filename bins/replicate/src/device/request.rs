@@ -8,7 +8,6 @@ use std::os::unix::net::UnixStream;
 
 pub const READ: u16 = 0;
 pub const WRITE: u16 = 1;
-pub const DISCONNECT: u16 = 2;
 /// Length of an NBD reply header.
 pub const REPLY_HEADER_LEN: usize = 16;
 
@@ -45,7 +44,7 @@ impl RawRequest {
     }
 }
 
-/// A request or reply whose payload is still arriving.
+/// A reply whose payload is still arriving.
 pub struct PartialMessage<const N: usize> {
     pub head: [u8; N],
     pub buffer: Buffer,
@@ -73,14 +72,6 @@ impl<const N: usize> PartialMessage<N> {
     }
 }
 
-/// The next input from a client.
-pub enum ClientInput {
-    Request(RawRequest),
-    /// No complete request is available.
-    Pending,
-    Disconnect,
-}
-
 /// The payload of a reply.
 pub enum Payload<'a> {
     Empty,
@@ -96,14 +87,11 @@ pub trait Client {
     /// Returns epoll errors.
     fn register(&mut self, poll: &Poll, number: u64) -> io::Result<()>;
 
-    /// Reads the next input.
+    /// Returns the next request, or `None` if there is none yet.
     ///
     /// # Errors
-    /// Fails on a protocol or connection error.
-    fn next(&mut self) -> io::Result<ClientInput>;
-
-    /// Returns whether a request has been admitted but only partly received.
-    fn has_partial_request(&self) -> bool;
+    /// Fails on a protocol or connection error. A clean disconnect is [`io::ErrorKind::UnexpectedEof`].
+    fn next(&mut self) -> io::Result<Option<RawRequest>>;
 
     /// Queues a reply, given as an NBD header and its payload.
     fn answer(&mut self, head: &[u8; REPLY_HEADER_LEN], data: Payload<'_>);
@@ -115,5 +103,5 @@ pub trait Client {
     ///
     /// # Errors
     /// Fails if the connection is lost.
-    fn flush(&mut self, poll: &Poll, reads: bool) -> io::Result<()>;
+    fn flush(&mut self, reads: bool) -> io::Result<()>;
 }

@@ -1,6 +1,6 @@
 //! Per-client accounting and backpressure in the relay.
 
-use super::request::{Client, ClientInput, Payload, REPLY_HEADER_LEN, RawRequest, set_handle};
+use super::request::{Client, Payload, REPLY_HEADER_LEN, RawRequest, set_handle};
 use crate::net::nbd::{FAILED, answer};
 use crate::net::sockets::Poll;
 use std::io;
@@ -51,15 +51,8 @@ impl Session {
     pub fn next(&mut self) -> io::Result<Option<RawRequest>> {
         let room = self.has_room();
         let Some(client) = &mut self.client else { return Ok(None) };
-        self.stalled = !client.has_partial_request() && !room;
-        if self.stalled {
-            return Ok(None);
-        }
-        match client.next()? {
-            ClientInput::Request(request) => Ok(Some(request)),
-            ClientInput::Pending => Ok(None),
-            ClientInput::Disconnect => Err(io::ErrorKind::UnexpectedEof.into()),
-        }
+        self.stalled = !room;
+        if room { client.next() } else { Ok(None) }
     }
 
     /// Returns whether paused reading can resume. No poll event announces input that is already buffered.
@@ -91,10 +84,10 @@ impl Session {
     ///
     /// # Errors
     /// Fails if the connection is lost.
-    pub fn flush(&mut self, poll: &Poll) -> io::Result<()> {
+    pub fn flush(&mut self) -> io::Result<()> {
         let room = self.has_room();
         let Some(client) = &mut self.client else { return Ok(()) };
-        client.flush(poll, client.has_partial_request() || room)
+        client.flush(room)
     }
 
     /// Closes the connection.

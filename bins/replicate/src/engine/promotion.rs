@@ -41,13 +41,15 @@ impl Engine {
 
     /// Returns the time until the next lease deadline.
     pub(super) fn until_step(&self) -> Duration {
-        self.serving.as_ref().map_or(TICK, |serving| serving.lease.until_step(clock::now(), true).min(TICK))
+        self.serving.as_ref().map_or(TICK, |serving| serving.lease.until_step(self.time, true).min(TICK))
     }
 
-    /// Enforces the stop timetable (R10): suspend completions at 8/12 of the lease and revoke I/O at 9/12.
+    /// Reads the clocks and enforces the stop timetable (R10): suspend completions at 8/12 of the lease and revoke I/O at
+    /// 9/12.
     pub(super) fn watch_lease(&mut self) {
+        self.time = clock::now();
         let Some(serving) = &mut self.serving else { return };
-        let standing = serving.lease.check(clock::now());
+        let standing = serving.lease.check(self.time);
         if standing == LeaseState::Expired {
             let _ = serving.answer.try_send(EngineReply::Refused { reason: "the lease expired".into() });
             return self.demote("the lease expired");
@@ -80,5 +82,6 @@ impl Engine {
         self.clients.disconnect_all();
         self.handle(Input::Demote);
         self.segments.clear();
+        self.completed.clear();
     }
 }

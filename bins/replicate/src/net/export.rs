@@ -1,7 +1,7 @@
 //! The engine's NBD listener. It performs the handshake and passes clients to the engine's loop.
 
 use crate::events::EngineEvent;
-use crate::net::nbd::{Export, TIMEOUT, server_handshake};
+use crate::net::nbd::{Export, Mode, TIMEOUT, server_handshake};
 use crate::net::sockets::{EventSender, accepted};
 use hotspare_volume::SectorSizes;
 use std::io;
@@ -40,9 +40,9 @@ pub fn listen(listener: UnixListener, state: Arc<ExportListener>) {
             let served = state.serving.get();
             let sectors = served.unwrap_or_default();
             let export = Export { size: state.size.load(Ordering::Acquire), trims: state.trims, sectors };
-            match server_handshake(&mut &stream, export, served.is_some()) {
-                Ok(true) => drop(state.sender.send(EngineEvent::Client { stream })),
-                Ok(false) => {}
+            match server_handshake(&mut &stream, export, served.is_some(), Mode::Lending) {
+                Ok(Some(mode)) => drop(state.sender.send(EngineEvent::Client { stream, mode })),
+                Ok(None) => {}
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
                 Err(error) => tracing::info!("NBD connection closed: {error}"),
             }

@@ -24,6 +24,9 @@ pub const CONNECTIONS_MAX: usize = 16;
 pub const NO_HOLE: u16 = 1 << 1;
 /// Length of a request header.
 pub const HEADER_LEN: usize = 28;
+/// A private option, with which the device server asks to use the connection for [`crate::net::lending`]. The last byte
+/// is the version of the request log.
+pub const LEND_OPTION: u32 = u32::from_be_bytes(*b"hsl\x01");
 /// Timeout of the handshake.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
 /// Error codes in replies: EIO, EINVAL and ENOSPC.
@@ -57,11 +60,25 @@ pub fn read_array<const N: usize>(stream: &mut impl Read) -> io::Result<[u8; N]>
     Ok(bytes)
 }
 
-/// Performs the server side of the handshake. Returns false if the client aborts cleanly.
+/// What a connection carries after the handshake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    Requests,
+    Lending,
+}
+
+/// Performs the server side of the handshake, and agrees to lending only if that is `offered`. Returns `None` if the
+/// client aborts cleanly.
 ///
 /// # Errors
 /// Fails if the peer is not a supported NBD client.
-pub fn server_handshake(wire: &mut &UnixStream, export: Export, serving: bool) -> io::Result<bool> {
+pub fn server_handshake(
+    wire: &mut &UnixStream,
+    export: Export,
+    serving: bool,
+    offered: Mode,
+) -> io::Result<Option<Mode>> {
+    let mut mode = Mode::Requests;
     let info = [export.size.to_be_bytes().as_slice(), &export.flags().to_be_bytes()].concat();
     wire.write_all(b"NBDMAGICIHAVEOPT")?;
     wire.write_all(&(1_u16 | 2).to_be_bytes())?;
@@ -86,11 +103,15 @@ pub fn server_handshake(wire: &mut &UnixStream, export: Export, serving: bool) -
                 if client & 2 == 0 {
                     wire.write_all(&[0; 124])?;
                 }
-                return Ok(true);
+                return Ok(Some(mode));
             }
             2 => {
                 option_reply(wire, option, 1, &[])?;
-                return Ok(false);
+                return Ok(None);
+            }
+            LEND_OPTION if offered == Mode::Lending => {
+                mode = Mode::Lending;
+                option_reply(wire, option, 1, &[])?;
             }
             3 => {
                 option_reply(wire, option, 2, &[0; 4])?;
@@ -106,7 +127,7 @@ pub fn server_handshake(wire: &mut &UnixStream, export: Export, serving: bool) -
                 option_reply(wire, option, 3, &sizes)?;
                 option_reply(wire, option, 1, &[])?;
                 if option == 7 {
-                    return Ok(true);
+                    return Ok(Some(mode));
                 }
             }
             _ => option_reply(wire, option, 0x8000_0001, &[])?,
@@ -114,19 +135,20 @@ pub fn server_handshake(wire: &mut &UnixStream, export: Export, serving: bool) -
     }
 }
 
-/// Performs the client side of the handshake and returns the export.
+/// Performs the client side of the handshake. Returns the export, and the `wanted` mode if the server supports it.
 ///
 /// # Errors
 /// Fails if the peer is not an NBD server or has no export.
-pub fn client_handshake(wire: &mut &UnixStream) -> io::Result<Export> {
+pub fn client_handshake(wire: &mut &UnixStream, wanted: Mode) -> io::Result<(Export, Mode)> {
     let greeting: [u8; 18] = read_array(wire)?;
     if greeting[..16] != *b"NBDMAGICIHAVEOPT" {
         return Err(protocol_error("bad magic in the NBD handshake"));
     }
     let flags = 1_u32 | 2; // fixed newstyle, no zeros
-    let [flags, go, length] = [flags, 7, 6].map(u32::to_be_bytes);
-    wire.write_all(&[flags.as_slice(), b"IHAVEOPT", &go, &length, &[0; 6]].concat())?;
-    let (mut export, mut sectors) = (None, SectorSizes::default());
+    let [flags, lend, go, length] = [flags, LEND_OPTION, 7, 6].map(u32::to_be_bytes);
+    let lend = if wanted == Mode::Lending { [b"IHAVEOPT".as_slice(), &lend, &[0; 4]].concat() } else { Vec::new() };
+    wire.write_all(&[flags.as_slice(), &lend, b"IHAVEOPT", &go, &length, &[0; 6]].concat())?;
+    let (mut export, mut sectors, mut mode) = (None, SectorSizes::default(), Mode::Requests);
     loop {
         let head: [u8; 20] = read_array(wire)?;
         let word = |at: usize| u32::from_be_bytes(*head[at..].first_chunk().expect("four bytes"));
@@ -136,7 +158,9 @@ pub fn client_handshake(wire: &mut &UnixStream) -> io::Result<Export> {
         let mut data = vec![0; word(16) as usize];
         wire.read_exact(&mut data)?;
         match (word(12), export) {
-            (1, Some((size, trims))) => return Ok(Export { size, trims, sectors }),
+            (1, _) if word(8) == LEND_OPTION => mode = Mode::Lending,
+            _ if word(8) == LEND_OPTION => {} // an earlier release
+            (1, Some((size, trims))) => return Ok((Export { size, trims, sectors }, mode)),
             (3, _) if data.starts_with(&[0, 0]) => {
                 let Some((size, flags)) = data[2..].split_first_chunk() else { continue };
                 let trims = flags.first_chunk().is_some_and(|flags| u16::from_be_bytes(*flags) & TRIM != 0);
@@ -246,22 +270,37 @@ fn split(range: Range) -> Vec<Range> {
 }
 
 #[cfg(test)]
+pub mod testing {
+    /// Encodes a request without flags.
+    pub fn request(kind: u16, handle: u64, at: u64, length: u32, data: &[u8]) -> Vec<u8> {
+        let head = [super::REQUEST_MAGIC.to_be_bytes().as_slice(), &[0, 0], &kind.to_be_bytes(), &handle.to_be_bytes()];
+        [head.concat().as_slice(), &at.to_be_bytes(), &length.to_be_bytes(), data].concat()
+    }
+}
+
+#[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn handshake_returns_the_export_or_an_error() {
         let export = Export { size: 12345, trims: false, sectors: SectorSizes::new(4096, 16384).unwrap() };
-        let meet = |serving| {
+        let meet = |serving, offered, wanted| {
             let (client, server) = UnixStream::pair().unwrap();
-            let greeting = std::thread::spawn(move || server_handshake(&mut &server, export, serving));
-            let joined = client_handshake(&mut &client);
+            let greeting = std::thread::spawn(move || server_handshake(&mut &server, export, serving, offered));
+            let joined = client_handshake(&mut &client, wanted);
             drop(client);
             (joined, greeting.join().unwrap())
         };
-        let (joined, greeted) = meet(true);
-        assert_eq!((joined.unwrap(), greeted.unwrap()), (export, true));
-        let (joined, greeted) = meet(false);
+        for (offered, wanted, mode) in [
+            (Mode::Lending, Mode::Lending, Mode::Lending),
+            (Mode::Lending, Mode::Requests, Mode::Requests),
+            (Mode::Requests, Mode::Lending, Mode::Requests),
+        ] {
+            let (joined, greeted) = meet(true, offered, wanted);
+            assert_eq!((joined.unwrap(), greeted.unwrap()), ((export, mode), Some(mode)));
+        }
+        let (joined, greeted) = meet(false, Mode::Lending, Mode::Lending);
         assert_eq!(joined.unwrap_err().to_string(), "the volume is not served on this node");
         assert!(greeted.is_err(), "the client disconnected during negotiation");
     }

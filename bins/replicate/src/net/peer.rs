@@ -2,8 +2,10 @@
 
 use crate::buffer::Shared;
 use crate::net::sockets::{Interest, Poll, RecvBuffer, SendQueue};
+use hotspare_core::Checkpoint;
 use hotspare_volume::codec::{MESSAGE_MAX, Message, decode, encode_to_primary, encode_to_replica};
-use hotspare_volume::{SectorSizes, ToPrimary, ToReplica};
+use hotspare_volume::geometry::SECTOR;
+use hotspare_volume::{HOLE, SectorSizes, ToPrimary, ToReplica};
 use hotspare_wire::stream::{Decryptor, Encryptor, PeerFeatures};
 use std::io;
 use std::net::TcpStream;
@@ -20,6 +22,10 @@ pub struct PeerConnection {
     /// Decrypted bytes that do not yet form a complete message.
     plain: RecvBuffer,
     out: SendQueue,
+    /// Whether `out` holds a message that somebody waits for.
+    urgent: bool,
+    /// The checkpoint in the latest flush progress.
+    checkpoint: Checkpoint,
     writes: bool,
     /// Tells the dialer whether the session reached sync and, when dropped, that it has ended.
     dialer: Option<Sender<()>>,
@@ -34,7 +40,20 @@ impl PeerConnection {
         dialer: Option<Sender<()>>,
     ) -> PeerConnection {
         let (inbox, plain, out) = (RecvBuffer::new(), RecvBuffer::new(), SendQueue::default());
-        PeerConnection { socket, seal, unseal, protocol_features, inbox, plain, out, writes: false, dialer }
+        let (urgent, checkpoint, writes) = (false, Checkpoint::default(), false);
+        PeerConnection {
+            socket,
+            seal,
+            unseal,
+            protocol_features,
+            inbox,
+            plain,
+            out,
+            urgent,
+            checkpoint,
+            writes,
+            dialer,
+        }
     }
 
     /// # Errors
@@ -56,6 +75,17 @@ impl PeerConnection {
                 SectorSizes::default()
             );
         }
+        // An older release would hash the whole range. One sector is enough for it to report a mismatch.
+        if let ToReplica::Check { range, digest: HOLE, .. } = &mut message
+            && !self.protocol_features.finds_holes()
+        {
+            range.len = SECTOR;
+        }
+        // Flush progress only lets the peer clear bits, so it shares a packet with the next message.
+        self.urgent |= match &message {
+            ToReplica::Durable(progress) => std::mem::replace(&mut self.checkpoint, progress.noted) != progress.noted,
+            _ => true,
+        };
         let bytes = bytes.map_or([].as_slice(), |bytes| bytes.bytes());
         let head = encode_to_replica(&message, bytes);
         self.seal.encrypt_parts(&[&head, bytes], self.out.tail());
@@ -64,6 +94,12 @@ impl PeerConnection {
 
     pub fn send_to_primary(&mut self, message: &ToPrimary) {
         self.seal.encrypt(&encode_to_primary(message), self.out.tail());
+        self.urgent = true;
+    }
+
+    /// Makes the next [`PeerConnection::flush`] send even the messages that can wait.
+    pub fn hurry(&mut self) {
+        self.urgent = true;
     }
 
     /// Passes received messages to `take`, in order. Reads at most one buffer per call, for fairness.
@@ -115,8 +151,12 @@ impl PeerConnection {
     /// # Errors
     /// Fails if the connection is closed.
     pub fn flush(&mut self, poll: &Poll, number: u64) -> io::Result<()> {
+        if !self.urgent {
+            return Ok(());
+        }
         self.out.flush(&mut self.socket)?;
         let writes = !self.out.is_empty();
+        self.urgent = writes;
         if std::mem::replace(&mut self.writes, writes) != writes {
             poll.change(&self.socket, number, Interest { reads: true, writes })?;
         }

@@ -7,7 +7,7 @@ use nix::sys::eventfd::{EfdFlags, EventFd};
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, Read, Write};
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
@@ -130,11 +130,6 @@ impl SendQueue {
         self.chunks.is_empty()
     }
 
-    /// Returns the number of unsent bytes.
-    pub fn waiting(&self) -> usize {
-        self.chunks.iter().map(|chunk| chunk.bytes().len()).sum::<usize>() - self.sent
-    }
-
     /// Returns a buffer at the end of the queue to append to.
     pub fn tail(&mut self) -> &mut Vec<u8> {
         let fits = matches!(self.chunks.back(), Some(Chunk::Owned(bytes)) if bytes.len() < COALESCE_MAX);
@@ -222,9 +217,35 @@ impl<T> EventSender<T> {
 
 /// An epoll instance with a waker and adaptive busy-polling.
 pub struct Poll {
-    epoll: Epoll,
+    epoll: Arc<Epoll>,
     waker: Arc<EventFd>,
-    busy_poll: Cell<BusyPoll>,
+    /// `None` with a single processor, where spinning would only delay the process that it waits for.
+    busy_poll: Option<Cell<BusyPoll>>,
+}
+
+/// Polls a socket until it is dropped. Closing is not enough for a socket that another process has open too.
+pub struct Registration {
+    epoll: Arc<Epoll>,
+    socket: OwnedFd,
+    number: u64,
+    interest: Interest,
+}
+
+impl Registration {
+    /// # Errors
+    /// Returns epoll errors.
+    pub fn change(&mut self, interest: Interest) -> io::Result<()> {
+        if std::mem::replace(&mut self.interest, interest) != interest {
+            self.epoll.modify(&self.socket, &mut interest.event(self.number))?;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        let _ = self.epoll.delete(&self.socket);
+    }
 }
 
 /// The events that a socket is polled for.
@@ -236,6 +257,13 @@ pub struct Interest {
 
 impl Interest {
     pub const READ: Interest = Interest { reads: true, writes: false };
+
+    fn event(self, number: u64) -> EpollEvent {
+        let mut flags = EpollFlags::empty();
+        flags.set(EpollFlags::EPOLLIN, self.reads);
+        flags.set(EpollFlags::EPOLLOUT, self.writes);
+        EpollEvent::new(flags, number)
+    }
 }
 
 /// The waker's token in [`Poll::wait`].
@@ -248,8 +276,9 @@ impl Poll {
     /// Fails if no file descriptor is available.
     pub fn new<T>() -> io::Result<(Poll, EventSender<T>, Receiver<T>)> {
         let waker = Arc::new(EventFd::from_value_and_flags(0, EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC)?);
-        let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?;
-        let poll = Poll { epoll, waker: waker.clone(), busy_poll: Cell::default() };
+        let epoll = Arc::new(Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?);
+        let spins = std::thread::available_parallelism().is_ok_and(|count| count.get() > 1);
+        let poll = Poll { epoll, waker: waker.clone(), busy_poll: spins.then(Cell::default) };
         poll.add(&*waker, WAKER)?;
         let (sender, events) = channel();
         Ok((poll, EventSender { events: sender, waker }, events))
@@ -267,11 +296,18 @@ impl Poll {
     ///
     /// # Errors
     /// Returns epoll errors.
-    pub fn change(&self, what: impl AsFd, number: u64, Interest { reads, writes }: Interest) -> io::Result<()> {
-        let mut flags = EpollFlags::empty();
-        flags.set(EpollFlags::EPOLLIN, reads);
-        flags.set(EpollFlags::EPOLLOUT, writes);
-        Ok(self.epoll.modify(what, &mut EpollEvent::new(flags, number))?)
+    pub fn change(&self, what: impl AsFd, number: u64, interest: Interest) -> io::Result<()> {
+        Ok(self.epoll.modify(what, &mut interest.event(number))?)
+    }
+
+    /// Polls `socket` under the token `number`, for as long as the result lives.
+    ///
+    /// # Errors
+    /// Returns epoll errors.
+    pub fn register(&self, socket: impl AsFd, number: u64, interest: Interest) -> io::Result<Registration> {
+        let socket = socket.as_fd().try_clone_to_owned()?;
+        self.epoll.add(&socket, interest.event(number))?;
+        Ok(Registration { epoll: self.epoll.clone(), socket, number, interest })
     }
 
     /// Waits up to `limit` and stores the tokens of the ready descriptors in `ready`.
@@ -280,16 +316,21 @@ impl Poll {
         let least = Duration::from_millis(u64::from(!limit.is_zero()));
         let (waits, limit) = (!limit.is_zero(), EpollTimeout::try_from(limit.max(least)).unwrap_or(EpollTimeout::ZERO));
         let mut events = [EpollEvent::empty(); 32];
-        let (began, mut busy_poll, mut count) = (Instant::now(), self.busy_poll.get(), 0);
+        let mut count = 0;
         let mut wait = |limit| {
             count = self.epoll.wait(&mut events, limit).unwrap_or(0); // treat EINTR as no events
             count > 0
         };
-        if !(waits && busy_poll.spin(Instant::now, || wait(EpollTimeout::ZERO))) {
+        if let Some(state) = &self.busy_poll {
+            let (began, mut busy_poll) = (Instant::now(), state.get());
+            if !(waits && busy_poll.spin(Instant::now, || wait(EpollTimeout::ZERO))) {
+                wait(limit);
+            }
+            busy_poll.record_wait(began.elapsed());
+            state.set(busy_poll);
+        } else {
             wait(limit);
         }
-        busy_poll.record_wait(began.elapsed());
-        self.busy_poll.set(busy_poll);
         ready.extend(events[..count].iter().map(EpollEvent::data));
         if ready.contains(&WAKER) {
             let _ = self.waker.read();
@@ -352,7 +393,7 @@ mod tests {
             ],
             [0, EARLY_FLUSH_BYTES, 0]
         );
-        assert_eq!(out.waiting(), EARLY_FLUSH_BYTES / 2);
+        assert!(!out.is_empty());
     }
 
     #[test]

@@ -1,0 +1,52 @@
+//! The channel on which the device server lends its clients' sockets to the engine, each with its request log.
+//!
+//! The engine may use them only while it keeps the channel open. Once the device server reads the end of the channel, it
+//! can therefore give them to another process.
+
+use crate::net::connection::Connection;
+use crate::net::nbd::{CONNECTIONS_MAX, protocol_error};
+use nix::errno::Errno;
+use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, recvmsg, sendmsg};
+use std::fs::File;
+use std::io::{self, IoSlice, IoSliceMut};
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
+use std::os::unix::net::UnixStream;
+
+/// Sends sockets and their logs in one message, so that the engine resumes them together.
+///
+/// # Errors
+/// Fails if the engine has exited or does not read the channel.
+pub fn lend<'a>(channel: &UnixStream, clients: impl Iterator<Item = (&'a UnixStream, &'a File)>) -> io::Result<()> {
+    let descriptors: Vec<RawFd> = clients.flat_map(|(socket, log)| [socket.as_raw_fd(), log.as_raw_fd()]).collect();
+    if !descriptors.is_empty() {
+        let (rights, flags) =
+            ([ControlMessage::ScmRights(&descriptors)], MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_NOSIGNAL);
+        sendmsg::<()>(channel.as_raw_fd(), &[IoSlice::new(&[0])], &rights, flags, None)?;
+    }
+    Ok(())
+}
+
+/// Receives the next message, if there is one, and resumes its connections.
+///
+/// # Errors
+/// Fails if the channel has ended or a log cannot be mapped.
+#[allow(unsafe_code)]
+pub fn borrow(channel: &UnixStream) -> io::Result<Vec<Connection>> {
+    let (mut byte, mut space) = ([0], nix::cmsg_space!([RawFd; 2 * (CONNECTIONS_MAX + 1)]));
+    let (mut data, flags) = ([IoSliceMut::new(&mut byte)], MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_CMSG_CLOEXEC);
+    let message = match recvmsg::<()>(channel.as_raw_fd(), &mut data, Some(&mut space), flags) {
+        Err(Errno::EAGAIN | Errno::EINTR) => return Ok(Vec::new()),
+        Ok(message) if message.bytes == 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+        other => other?,
+    };
+    let Some(ControlMessageOwned::ScmRights(descriptors)) = message.cmsgs()?.next() else {
+        return Err(protocol_error("the device server sent no socket"));
+    };
+    // SAFETY: the kernel has just created these descriptors for this process.
+    let descriptors: Vec<OwnedFd> = descriptors.into_iter().map(|raw| unsafe { OwnedFd::from_raw_fd(raw) }).collect();
+    let (mut descriptors, mut connections) = (descriptors.into_iter(), Vec::new());
+    while let (Some(socket), Some(log)) = (descriptors.next(), descriptors.next()) {
+        connections.push(Connection::resume(socket.into(), &log.into())?);
+    }
+    Ok(connections)
+}
