@@ -77,6 +77,15 @@ impl Postgresql {
         session.query(sql).inspect_err(|_| (self.session, self.confirmed) = (None, None))
     }
 
+    /// Runs a query that is repeated several times a second. Planning it each time would slow down the applications.
+    fn query_prepared(&mut self, name: &'static str, sql: &str) -> Result<String> {
+        if !self.session.as_ref().is_some_and(|session| session.prepared.contains(&name)) {
+            self.query(&format!("PREPARE {name} AS {sql};"))?;
+            self.session.iter_mut().for_each(|session| session.prepared.push(name));
+        }
+        self.query(&format!("EXECUTE {name};"))
+    }
+
     fn holds(&mut self, condition: &str) -> Result<bool> {
         Ok(self.query(&format!("SELECT {condition};"))? == "t")
     }
@@ -106,11 +115,12 @@ impl Adapter for Postgresql {
     }
 
     fn observe(&mut self) -> Result<Observation> {
-        let row = self.query(
+        let row = self.query_prepared(
+            "observe",
             "SELECT pg_postmaster_start_time(), pg_is_in_recovery(), coalesce(pg_last_wal_replay_lsn() - '0/0', 0), \
              pg_is_in_recovery() AND pg_last_wal_receive_lsn() > pg_last_wal_replay_lsn(), \
              (SELECT pid FROM pg_stat_wal_receiver WHERE status = 'streaming'), \
-             to_regclass('hotspare.stamp') IS NOT NULL;",
+             to_regclass('hotspare.stamp') IS NOT NULL",
         )?;
         let [instance, recovering, applied, backlog, stream, stamped] = fields(&row)?;
         let stamp =
@@ -177,13 +187,15 @@ impl Adapter for Postgresql {
     }
 
     fn replication(&mut self, cluster: &Cluster) -> Result<Replication> {
-        let rows = self.query(
-            "SELECT pg_current_wal_flush_lsn() - '0/0', current_setting('synchronous_standby_names'); \
-             SELECT slot_name, application_name, flush_lsn - '0/0', coalesce(replay_lsn - '0/0', 0) \
-             FROM pg_replication_slots JOIN pg_stat_replication ON pid = active_pid \
-             WHERE state = 'streaming' AND flush_lsn IS NOT NULL; \
-             SELECT application_name, '', 0, coalesce(100 * backup_streamed / nullif(backup_total, 0), 0) \
-             FROM pg_stat_progress_basebackup JOIN pg_stat_replication USING (pid);",
+        let rows = self.query_prepared(
+            "senders",
+            "SELECT (pg_current_wal_flush_lsn() - '0/0') || '|' || current_setting('synchronous_standby_names') \
+             UNION ALL SELECT concat_ws('|', slot_name, (SELECT application_name FROM pg_stat_get_activity(sender.pid)), \
+             flush_lsn - '0/0', coalesce(replay_lsn - '0/0', 0)) \
+             FROM pg_replication_slots JOIN pg_stat_get_wal_senders() sender ON pid = active_pid \
+             WHERE state = 'streaming' AND flush_lsn IS NOT NULL \
+             UNION ALL SELECT concat_ws('|', (SELECT application_name FROM pg_stat_get_activity(backup.pid)), '', 0, \
+             coalesce(100 * backup_streamed / nullif(backup_total, 0), 0)) FROM pg_stat_progress_basebackup backup",
         )?;
         let mut rows = rows.lines();
         let [position, names] = fields(rows.next().unwrap_or_default())?;

@@ -21,6 +21,8 @@ pub struct Session {
     lines: Receiver<String>,
     /// Returns the last messages once the client has exited.
     errors: Option<JoinHandle<String>>,
+    /// The names of its prepared statements.
+    pub prepared: Vec<&'static str>,
 }
 
 impl Session {
@@ -34,7 +36,7 @@ impl Session {
             let messages = text_lines(stderr).filter(|line| !line.starts_with("Enter "));
             one_line(&messages.take(20).collect::<Vec<_>>().join(" "))
         });
-        Ok(Session { client, echo, timeout: TIMEOUT, lines, errors: Some(errors) })
+        Ok(Session { client, echo, timeout: TIMEOUT, lines, errors: Some(errors), prepared: Vec::new() })
     }
 
     pub fn with_timeout(mut self, timeout: Duration) -> Session {
