@@ -5,8 +5,10 @@ from __future__ import annotations
 
 import os
 import random
+import re
 import time
 import unittest
+from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
@@ -326,6 +328,22 @@ def release(db: Database, primary: Nspawn) -> None:
         db.assert_has_all(primary)
 
 
+def await_recovery(db: Database, crashes: Counter[str]) -> None:
+    """Waits until the status is OK. A backoff of 60 s must end by itself. It doubles with each further failure, so a longer
+    one must be explained by the node's injected `crashes`, and is then ended as an operator would."""
+    deadline = time.monotonic() + 180
+    while (status := db.nodes[0].execute("hotspare status"))[0] != 0:
+        assert time.monotonic() < deadline, status[1]
+        for node in db.candidates:
+            backoff = re.search(r"standby: backing off for another (\d+) s", node.execute("hotspare status -v")[1])
+            if backoff and int(backoff[1]) > 61:
+                t.assertLessEqual(int(backoff[1]), 30 * 2 ** crashes[node.name] + 1, f"{node.name} has failed more often than it was made to")
+                db.log.info(f"ending the backoff of {node.name} ({backoff[1]} s)")
+                node.execute(f"hotspare switchover --to {node.name}", timeout=TIMEOUT)  # refused while it is not in sync
+        time.sleep(1)
+    db.await_commits()
+
+
 def random_faults(db: Database) -> None:
     """Injects overlapping faults for MINUTES minutes. SEED in the environment repeats a sequence."""
     seed = int(os.environ.get("SEED") or random.randrange(10**6))
@@ -349,6 +367,7 @@ def random_faults(db: Database) -> None:
     for node in db.candidates:
         node.succeed("sync -f /etc")  # the test's own files must survive a power cut
     end = time.monotonic() + 60 * float(os.environ.get("MINUTES") or 3)
+    crashes: Counter[str] = Counter()
     while time.monotonic() < end:
         applied = []
         for _ in range(choice.randint(1, 3)):
@@ -356,6 +375,7 @@ def random_faults(db: Database) -> None:
             if node.process:
                 faults[name](node)
                 applied.append(f"{name} on {node.name}")
+                crashes[node.name] += name in ("database crash", "database restart", "adapter crash")
             time.sleep(choice.uniform(0, 5))
         with db.step(", ".join(applied)):
             for node in db.candidates:
@@ -364,8 +384,7 @@ def random_faults(db: Database) -> None:
                 node.execute("nft delete table inet cut")
             for node in db.candidates:  # a switchover or restart may still be on its way
                 node.wait_until_fails(f"pgrep -fx '[^ ]*hotspare switchover' || systemctl list-jobs --no-legend | grep {db.UNIT}", timeout=180)
-            db.await_commits()
-            db.nodes[0].wait_until_succeeds("hotspare status", timeout=180)
+            await_recovery(db, crashes)
             primary = db.primary()
             db.expect_protected(primary)
             log.info(f"{db.assert_has_all(primary)} commits checked on {primary.name}")
