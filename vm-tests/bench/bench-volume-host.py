@@ -3,9 +3,11 @@
 # lab-config: volume "data" { backing "/run/data.img"; frontend "socket"; }; unit "user.service"; outage-budget "11s"
 import os
 import subprocess
+from functools import partial
 from pathlib import Path
 
 import fio
+from comparison import compare
 
 SIZE = 256 << 20
 EQUAL = "hotspare-replicate status data --json | jq -e '[.copies[] | select(.joined and .counts)] | length == 1'"
@@ -14,9 +16,9 @@ HOME.mkdir()
 started: list[subprocess.Popen] = []
 
 
-def busy() -> float:
-    ticks = [int(word) for word in Path("/proc/stat").read_text().splitlines()[0].split()[1:9]]
-    return (sum(ticks) - ticks[3] - ticks[4]) / os.sysconf("SC_CLK_TCK")
+def iops(socket: Path, how: str) -> float:
+    command = fio.command(f"--ioengine=nbd --uri='nbd+unix:///?socket={socket}' --size={SIZE}", how, 2)
+    return fio.result(subprocess.run(["timeout", "60", "sh", "-c", command], capture_output=True, text=True, check=True).stdout, how, 0)["iops"]
 
 
 def start(where: str, *command: str) -> None:
@@ -77,26 +79,19 @@ for node in (witness, alpha, beta):
 for node in (alpha, beta):
     node.succeed("mkdir -p /run/systemd/system; printf '[Service]\\nExecStart=sleep infinity\\n' > /run/systemd/system/user.service")
     node.succeed(f"systemctl daemon-reload; systemctl stop hotspare-replicate@data; truncate -s {SIZE + (8 << 20)} /run/data.img")
-alpha.succeed("hotspare-replicate create data --first")
+alpha.succeed(f"dd if=/dev/urandom of=/run/data.img bs=1M count={SIZE >> 20} conv=notrunc; hotspare-replicate create data --first")
 beta.succeed("hotspare-replicate create data")
 for node in (alpha, beta):
     node.succeed("systemctl reset-failed; systemctl start hotspare-replicate@data")
 alpha.wait_for_unit("cluster-up.service", timeout=60)
 alpha.wait_until_succeeds(EQUAL, timeout=120)
 run = Path(f"/proc/{alpha.leader}/root/run/hotspare-replicate")
-sockets = {"volume": run / "data.nbd", "volume, without its holder": run / "data.engine", "QEMU quorum": qemu()}
+sockets = {"volume": run / "data.nbd", "QEMU quorum": qemu()}
 if programs := os.environ.get("LIMITS_BIN"):
     sockets["yardstick"] = yardstick(programs)
 try:
-    found = {(name, job): [] for name in sockets for job in fio.JOBS}
-    for turn in range(2):
-        for job, how in fio.JOBS.items():
-            for name, socket in list(sockets.items())[:: 1 if turn == 0 else -1]:
-                before = busy()
-                command = fio.command(f"--ioengine=nbd --uri='nbd+unix:///?socket={socket}' --size={SIZE}", how, 3)
-                said = subprocess.run(["timeout", "60", "sh", "-c", command], capture_output=True, text=True, check=True).stdout
-                found[name, job].append(fio.result(said, how, busy() - before))
-    print(fio.table(found, list(sockets), "volume"))
+    for job, how in fio.JOBS.items():
+        compare(f"{job} (IOPS)", {name: partial(iops, socket, how) for name, socket in sockets.items()})
     for node, how in ((alpha, "restart"), (alpha, "kill -s KILL"), (beta, "restart"), (beta, "kill -s KILL")):
         print(pause(node, how), flush=True)
     print(alpha.succeed("journalctl -o cat -u hotspare-replicate@data | grep ' to beta' | tail -n 4"))

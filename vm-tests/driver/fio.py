@@ -1,4 +1,4 @@
-"""The jobs of the volume benchmarks, and their table: ratios of the same run."""
+"""The jobs of the volume benchmarks."""
 
 from __future__ import annotations
 
@@ -34,15 +34,3 @@ def median(values: list[float]) -> float:
     values = sorted(values)
     half = len(values) // 2
     return values[half] if len(values) % 2 else (values[half - 1] + values[half]) / 2
-
-
-def table(found: dict[tuple[str, str], list[dict[str, float]]], names: list[str], ours: str) -> str:
-    """`found`: what was measured, by stack and job; each of `names` next to `ours`."""
-    lines = ["| job | stack | requests a second | p50 us | p99 us | CPU us per request | requests, ours to it | p50, ours to it |", "|---|---|---|---|---|---|---|---|"]
-    for job in JOBS:
-        of = {name: {key: median([one[key] for one in found[name, job]]) for key in ("iops", "p50", "p99", "cpu")} for name in names}
-        for name in names:
-            it, us = of[name], of[ours]
-            ratios = "" if name == ours else f"{us['iops'] / it['iops']:.2f} | {us['p50'] / it['p50']:.2f}"
-            lines.append(f"| {job} | {name} | {it['iops']:.0f} | {it['p50']:.0f} | {it['p99']:.0f} | {it['cpu']:.1f} | {ratios or ' | '} |")
-    return "\n".join(lines)

@@ -13,7 +13,7 @@ from nspawn import NETWORKS, sh
 from virtual import MAC, MEMORY_MB, Virtual
 
 # The distribution's kernel, and the peer that volumes are compared with.
-PACKAGES = "linux-image-amd64,initramfs-tools,zstd,drbd-utils"
+PACKAGES = "linux-image-amd64,initramfs-tools,zstd"
 # What it takes to mount the system: a distribution's own looks for a quarter of a minute where it could be.
 FIRST = """#!/bin/sh
 /bin/mount -t devtmpfs dev /dev

@@ -21,7 +21,7 @@ from machine import Log, MachineError
 from nspawn import NETWORKS, Nspawn, sh
 
 # Beside what a container has; the kernel comes from whoever runs the machine.
-PACKAGES = "dmsetup,fdisk,lvm2,thin-provisioning-tools,cryptsetup-bin,mdadm,open-iscsi,multipath-tools,sg3-utils,nvme-cli,e2fsprogs,xfsprogs,postgresql,fio,network-manager"
+PACKAGES = "dmsetup,fdisk,lvm2,thin-provisioning-tools,cryptsetup-bin,mdadm,open-iscsi,multipath-tools,sg3-utils,nvme-cli,e2fsprogs,xfsprogs,postgresql,fio,network-manager,drbd-utils"
 MEMORY_MB = 1024
 DATA_MB = 128
 MAC = "52:54:00:00:{vlan:02x}:{number:02x}"
