@@ -41,8 +41,9 @@ impl Fixture {
 #[test]
 fn fragmented_request_is_reassembled_and_answered_after_its_last_segment() {
     let mut fixture = Fixture::new();
-    let data: Vec<u8> = (0..LONG).map(|at| at.to_le_bytes()[1]).collect();
-    let header = [request(1, 1, 4096, LONG, &data), request(3, 2, 0, 0, &[])].concat();
+    let length = LONG - nbd::SEGMENT_LEN as u32; // leaves room for the flush
+    let data: Vec<u8> = (0..length).map(|at| at.to_le_bytes()[1]).collect();
+    let header = [request(1, 1, 4096, length, &data), request(3, 2, 0, 0, &[])].concat();
     for part in header.chunks(70_001) {
         fixture.send(part);
     }
@@ -50,7 +51,7 @@ fn fragmented_request_is_reassembled_and_answered_after_its_last_segment() {
         fixture.segments.iter().map(|segment| (segment.range.at, segment.range.len)).collect();
     let flush = fixture.segments.pop().unwrap();
     assert_eq!((flush.op, ranges.last()), (Op::Flush, Some(&(0, 0))));
-    assert_eq!(ranges[..ranges.len() - 1].iter().map(|(_, len)| len).sum::<u64>(), u64::from(LONG));
+    assert_eq!(ranges[..ranges.len() - 1].iter().map(|(_, len)| len).sum::<u64>(), u64::from(length));
     let came: Vec<u8> =
         fixture.segments.iter().flat_map(|segment| segment.bytes.as_ref().unwrap().bytes().to_vec()).collect();
     assert!(came == data && ranges.len() > 2);

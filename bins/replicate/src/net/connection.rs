@@ -122,6 +122,7 @@ impl Connection {
             let Positions { area, admitted, received, .. } = self.log.positions();
             let (at, started) = (self.parsed, self.parsed < admitted);
             if !room && !started {
+                self.more = true;
                 return Ok(None);
             }
             let mut end = at + HEADER_LEN;

@@ -273,7 +273,8 @@ fn split(range: Range) -> Vec<Range> {
 pub mod testing {
     /// Encodes a request without flags.
     pub fn request(kind: u16, handle: u64, at: u64, length: u32, data: &[u8]) -> Vec<u8> {
-        let head = [super::REQUEST_MAGIC.to_be_bytes().as_slice(), &[0, 0], &kind.to_be_bytes(), &handle.to_be_bytes()];
+        let magic = super::REQUEST_MAGIC.to_be_bytes();
+        let head = [magic.as_slice(), &[0, 0], &kind.to_be_bytes(), &handle.to_be_bytes()];
         [head.concat().as_slice(), &at.to_be_bytes(), &length.to_be_bytes(), data].concat()
     }
 }
