@@ -52,7 +52,7 @@ benchvolume: vmtools ## Compare volume throughput with QEMU's storage daemon and
 	SAMPLES=$(RUNS) vm-tests/run bench-volume-host bench-volume-size bench-resync bench-volume
 benchpatroni: labtools ## Compare PostgreSQL failover with Patroni on an idle machine: RUNS=5
 	SAMPLES=$(RUNS) vm-tests/run bench-patroni
-benchpgbench: labtools ## Compare pgbench with plain synchronous replication on an idle machine: RUNS=5 TIME=30
+benchpgbench: labtools ## Compare pgbench with plain synchronous replication on an idle machine: RUNS=40 TIME=2
 	SAMPLES=$(RUNS) TIME=$(TIME) vm-tests/run bench-pgbench
 model:   ## Model-check the lease and in-sync protocols
 	cargo run -q --profile sim -p hotspare-model --example hotspare-model

@@ -1,58 +1,58 @@
-# pgbench under hotspare is within 3 % of plain synchronous replication between the same two servers. Plain replication is
-# measured before and after, so that drift cancels out. SAMPLES (5) and TIME (30 s) in the environment set the runs.
+# pgbench under hotspare is within 3 % of plain synchronous replication between two identical servers. The two pairs take turns
+# in short runs, because the speed of a shared host drifts by more than that. SAMPLES (40) and TIME (2 s) set the runs.
 # lab-packages: postgresql-17 openssh-server
+# lab-spares: gamma delta
 import os
 import re
 import statistics
+import time
 
-from replicated import CONFIG
 from replicated_postgresql import PROGRAMS, Postgresql, await_sql, sql
 
-SAMPLES, SECONDS = int(os.environ.get("SAMPLES") or 5), int(os.environ.get("TIME") or 30)
-PGBENCH = f"PGSSLMODE=disable {PROGRAMS}/pgbench -h alpha -U shop shop"
-
-db = Postgresql([alpha, beta, witness], client)
-db.create(alpha)
+SAMPLES, SECONDS = int(os.environ.get("SAMPLES") or 40), int(os.environ.get("TIME") or 2)
+managed, plain = Postgresql([alpha, beta, witness], client), Postgresql([gamma, delta], client)
 
 
-def measure():
-    """Returns transactions per second, each on fresh tables."""
-    results = []
-    for _ in range(SAMPLES):
-        client.succeed(f"{PGBENCH} -q -i -s 4", timeout=300)
-        sql(alpha, "CHECKPOINT")
-        await_sql(alpha, "count(*) = 1 FROM pg_stat_replication WHERE sync_state = 'sync' AND replay_lsn = pg_current_wal_flush_lsn()")
-        results.append(float(re.search(r"tps = ([\d.]+)", client.succeed(f"{PGBENCH} -c 4 -T {SECONDS}", timeout=SECONDS + 120))[1]))
-    log.info(f"transactions per second: {results}")
-    return results
+def pgbench(db, arguments):
+    return client.succeed(f"PGSSLMODE=disable {PROGRAMS}/pgbench -h {db.nodes[0].name} -U shop {arguments} shop", timeout=SECONDS + 300)
 
 
-def measure_plain():
-    db.make_replica(beta, alpha)
-    sql(alpha, "ALTER SYSTEM SET synchronous_standby_names = '*'")
-    sql(alpha, "SELECT pg_reload_conf()")
-    return measure()
+def cpu_seconds(db):
+    return sum(int((node.cgroup / "cpu.stat").read_text().split()[1]) for node in db.nodes) / 1e6
 
 
-plain = measure_plain()
+def settle(db):
+    await_sql(db.nodes[0], "count(*) = 1 FROM pg_stat_replication WHERE sync_state = 'sync' AND replay_lsn = pg_current_wal_flush_lsn()")
 
-db.set_up(settings="")
-db.expect_protected(alpha)
+
+for db in (managed, plain):
+    db.create(db.nodes[0])
+    db.make_replica(db.nodes[1], db.nodes[0])
+    sql(db.nodes[0], "ALTER SYSTEM SET synchronous_standby_names = '*'")
+    sql(db.nodes[0], "SELECT pg_reload_conf()")
+managed.set_up(settings="")
+managed.expect_protected(alpha)
 client.succeed("systemctl stop writer")
-managed = measure()
+for db in (managed, plain):
+    pgbench(db, "-q -i -s 4")
+    sql(db.nodes[0], "CHECKPOINT")
+    pgbench(db, "-c 4 -T 5")  # every page is logged in full once after a checkpoint
+    settle(db)
+
+# hotspare's daemons and polling also take CPU time from the plain pair's runs, so that share counts against hotspare.
+before = cpu_seconds(managed) - cpu_seconds(plain)
+time.sleep(10)
+background = max(0, cpu_seconds(managed) - cpu_seconds(plain) - before) / 10 / len(os.sched_getaffinity(0))
+
+rates = {managed: [], plain: []}
+for turn in range(SAMPLES):
+    for db in (managed, plain)[:: -1 if turn % 2 else 1]:
+        rates[db].append(float(re.search(r"tps = ([\d.]+)", pgbench(db, f"-n -c 4 -T {SECONDS}"))[1]))
 alpha.fail("journalctl -u cluster-promote | grep 'has stopped replicating'")  # a run without the standby would be faster
+settle(plain)
 
-alpha.succeed("hotspare pause", "systemctl start cluster-standby.target")
-alpha.wait_until_fails("test -e /run/hotspare-gate/default.kdl")
-alpha.succeed(f"sed -i '/^    replica /d' {CONFIG}; hotspare push --yes; hotspare-database release {db.UNIT}")
-for node in db.nodes:
-    node.succeed("systemctl stop 'hotspare*'")
-beta.succeed(f"systemctl stop {db.UNIT}")
-await_sql(alpha, "count(*) = 0 FROM pg_replication_slots WHERE active")
-sql(alpha, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots")
-plain += measure_plain()
-
-print("\n| pgbench, 4 clients | Transactions per second: median (range) |\n|---|---|")
-for name, results in (("Plain synchronous replication", plain), ("hotspare", managed)):
-    print(f"| {name} | {statistics.median(results):.0f} ({min(results):.0f} to {max(results):.0f}) |", flush=True)
-t.assertGreaterEqual(statistics.median(managed) / statistics.median(plain), 0.97)
+ratios = [ours / theirs * (1 - background) for ours, theirs in zip(rates[managed], rates[plain], strict=True)]
+ratio, error = statistics.geometric_mean(ratios), statistics.stdev(ratios) / SAMPLES**0.5
+print(f"transactions per second: hotspare {statistics.median(rates[managed]):.0f}, plain {statistics.median(rates[plain]):.0f}")
+print(f"ratio {ratio:.3f} (standard error {error:.3f}), including {background:.1%} of the machine for hotspare's background work", flush=True)
+t.assertGreaterEqual(ratio, 0.97)
