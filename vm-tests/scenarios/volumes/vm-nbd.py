@@ -1,0 +1,66 @@
+# The engine serves the kernel's NBD device directly. Its crashes are only pauses, and I/O still fails in time if it hangs (R10).
+# lab-machines: alpha beta
+# lab-config: volume "data" { backing "/dev/vdb"; frontend "nbd"; mount "/srv/data" type="ext4"; }; unit "log.service"; hold-down "1s"; outage-budget "10s"
+from volumes import create_copies, use_volume, wait_equal
+
+TIMEOUT = 180
+LOG = """[Service]
+ExecStart=/bin/sh -c 'while :; do echo $$((n += 1)) >> /srv/data/log && sync /srv/data/log && echo $$n > /run/acknowledged; sleep 0.1; done'
+"""
+LOAD = "fio --name=load --filename=/srv/data/load --size=16M --direct=1 --ioengine=libaio --iodepth=32 --rw=randwrite --bsrange=4k-1m --verify=crc32c --verify_fatal=1 --verify_state_save=0"
+ENGINE = "hotspare-replicate@data"
+
+
+def acknowledged(node):
+    return int(node.wait_until_succeeds("grep . /run/acknowledged", timeout=TIMEOUT))
+
+
+def expect_failover(old, new, last):
+    new.wait_for_unit("cluster-up.service", timeout=TIMEOUT)
+    new.succeed(f"grep -qx {last} /srv/data/log")
+    old.wait_until_fails("findmnt /srv/data || grep -s hotspare /sys/block/nbd*/backend", timeout=TIMEOUT)
+
+
+for node in (witness, alpha, beta):
+    node.start()
+for node in (alpha, beta):
+    use_volume(node, "log", LOG)
+create_copies(alpha, beta, kind="ext4")
+alpha.wait_for_unit("cluster-up.service", timeout=TIMEOUT)
+wait_equal(alpha, beta, timeout=TIMEOUT)
+t.assertIn("/dev/nbd", alpha.succeed("readlink -f /dev/hotspare/data"))
+
+with subtest("I/O does not pass through the device server"):
+    server = alpha.get_unit_property("hotspare-volume@data.service", "MainPID")
+    alpha.succeed(f"trap 'kill -CONT {server}' EXIT; kill -STOP {server}; timeout 5 dd if=/dev/hotspare/data of=/dev/null bs=64k count=4 iflag=direct")
+
+with subtest("killing and restarting the engine under verified load causes no error"):
+    alpha.succeed(f"systemd-run -q --unit=load --remain-after-exit sh -ec 'until test -e /run/stop; do {LOAD}; touch /run/verified; done'")
+    for action in ("kill -s KILL", "restart", "kill -s KILL"):
+        alpha.succeed("rm -f /run/verified")
+        alpha.wait_for_file("/run/verified", timeout=TIMEOUT)
+        alpha.succeed(f"systemctl {action} {ENGINE}")
+    alpha.succeed("touch /run/stop")
+    alpha.wait_until_succeeds("systemctl show -P SubState load | grep -E 'exited|failed'", timeout=TIMEOUT)
+    t.assertEqual(alpha.get_unit_property("load", "Result"), "success")
+    t.assertEqual(alpha.get_unit_property("hotspare-volume@data.service", "MainPID"), server)
+    alpha.fail("journalctl -k -o cat | grep -E 'I/O error|EXT4-fs (error|warning)'")
+    wait_equal(alpha, beta, timeout=TIMEOUT)
+    alpha.succeed("hotspare-replicate verify data", timeout=TIMEOUT)
+
+with subtest("a switchover removes the device"):
+    last = acknowledged(alpha)
+    alpha.succeed("hotspare switchover", timeout=TIMEOUT)
+    expect_failover(alpha, beta, last)
+    wait_equal(beta, alpha, timeout=TIMEOUT)
+
+with subtest("a partitioned primary whose engine hangs fails its I/O and stops without a reset"):
+    boot, last = beta.succeed("cat /proc/sys/kernel/random/boot_id"), acknowledged(beta)
+    beta.block()
+    beta.succeed(f"systemctl kill -s STOP {ENGINE}; systemd-run -q --unit=reader dd if=/dev/hotspare/data of=/dev/null iflag=direct")
+    expect_failover(beta, alpha, last)
+    beta.wait_until_succeeds("systemctl is-failed reader", timeout=TIMEOUT)
+    beta.unblock()
+    wait_equal(alpha, beta, timeout=TIMEOUT)
+    t.assertEqual(beta.succeed("cat /proc/sys/kernel/random/boot_id"), boot)
+    beta.fail("journalctl -k -o cat | grep -E 'BUG:|Oops|blocked for more than'")
