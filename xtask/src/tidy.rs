@@ -9,21 +9,24 @@ use std::path::Path;
 const LINES_MAX: usize = 600;
 /// The files that may contain `unsafe`, each with its reason.
 const UNSAFE: &[&str] = &[
-    "crates/local/src/page.rs",             // a shared mapping
-    "crates/address/src/netlink.rs",        // a borrowed descriptor
-    "crates/address/src/link.rs",           // ioctl results
-    "crates/address/src/announce.rs",       // a socket address that the library can only read
-    "bins/lease/src/hold.rs",               // between fork and exec
-    "crates/daemon/src/alarm.rs",           // a descriptor and its owner
-    "crates/daemon/src/clock.rs",           // a system call without a safe wrapper
-    "crates/daemon/src/disk.rs",            // a descriptor passed by systemd
-    "bins/fence/src/reservation/disk.rs",   // reservation ioctls
-    "bins/replicate/src/storage/direct.rs", // an ioctl
-    "bins/replicate/src/storage/ring.rs",   // memory that the kernel reads and writes meanwhile
-    "bins/replicate/src/device/queue.rs",   // the same, and a shared mapping
-    "bins/replicate/src/device/ublk.rs",    // the same
-    "bins/replicate/src/memlock.rs",        // mallopt
-    "bins/replicate/src/device/ioctl.rs",   // flush, loop and unmount calls
+    "crates/local/src/page.rs",                   // a shared mapping
+    "crates/address/src/netlink.rs",              // a borrowed descriptor
+    "crates/address/src/link.rs",                 // ioctl results
+    "crates/address/src/announce.rs",             // a socket address that the library can only read
+    "bins/lease/src/hold.rs",                     // between fork and exec
+    "crates/daemon/src/alarm.rs",                 // a descriptor and its owner
+    "crates/daemon/src/clock.rs",                 // a system call without a safe wrapper
+    "crates/daemon/src/disk.rs",                  // a descriptor passed by systemd
+    "bins/fence/src/reservation/disk.rs",         // reservation ioctls
+    "bins/replicate/src/storage/direct.rs",       // an ioctl
+    "bins/replicate/src/storage/ring.rs",         // memory that the kernel reads and writes meanwhile
+    "bins/replicate/src/device/queue.rs",         // the same, and a shared mapping
+    "bins/replicate/src/device/ublk.rs",          // the same
+    "bins/replicate/src/memlock.rs",              // mallopt
+    "bins/replicate/src/device/ioctl.rs",         // flush, loop and unmount calls
+    "bins/replicate/src/net/request_log.rs",      // a shared mapping, and calls that write to it
+    "bins/replicate/src/net/lending.rs",          // received descriptors
+    "bins/replicate/src/net/connection_tests.rs", // fork
 ];
 /// APIs that the sans-io crates must not use.
 const IO_APIS: [&str; 7] = ["Instant::now", "SystemTime", "std::fs", "std::net", "std::thread", "tokio", "std::env"];

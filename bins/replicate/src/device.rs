@@ -445,11 +445,15 @@ impl DeviceServer {
         }
     }
 
-    /// Watches the lease page and revokes I/O at the kill deadline, independently of the engine.
+    /// Watches the lease page and revokes I/O just before the gate kills this process, independently of the engine.
     fn watch_lease(&self, mut lease: LeaseWatch) {
-        while lease.check(clock::now()) != LeaseState::Expired {
+        loop {
             let now = clock::now();
-            clock::sleep_until(now.boot + hotspare_core::time::nanos(lease.until_step(now, false)));
+            let ahead = now.plus(lease.timetable().step() / 16);
+            if lease.check(ahead) == LeaseState::Expired {
+                break;
+            }
+            clock::sleep_until(now.boot + hotspare_core::time::nanos(lease.until_step(ahead, false)));
         }
         if !self.is_set(&self.stopping) {
             self.revoke();
@@ -474,11 +478,11 @@ impl DeviceServer {
     }
 
     fn close(&self, device: &mut kernel::Device) {
-        let users = device.users();
+        let (users, removed) = device.remove_and_list_users();
         if !users.is_empty() {
             tracing::error!("{}: {} is still in use: {}", self.volume, device.name, users.join(", "));
         }
-        if let Err(error) = device.remove() {
+        if let Err(error) = removed {
             tracing::error!("{}: cannot remove {}: {error}", self.volume, device.name);
         }
     }

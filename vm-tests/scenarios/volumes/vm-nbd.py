@@ -54,13 +54,17 @@ with subtest("a switchover removes the device"):
     expect_failover(alpha, beta, last)
     wait_equal(beta, alpha, timeout=TIMEOUT)
 
-with subtest("a partitioned primary whose engine hangs fails its I/O and stops without a reset"):
-    boot, last = beta.succeed("cat /proc/sys/kernel/random/boot_id"), acknowledged(beta)
-    beta.block()
-    beta.succeed(f"systemctl kill -s STOP {ENGINE}; systemd-run -q --unit=reader dd if=/dev/hotspare/data of=/dev/null iflag=direct")
-    expect_failover(beta, alpha, last)
-    beta.wait_until_succeeds("systemctl is-failed reader", timeout=TIMEOUT)
-    beta.unblock()
-    wait_equal(alpha, beta, timeout=TIMEOUT)
-    t.assertEqual(beta.succeed("cat /proc/sys/kernel/random/boot_id"), boot)
-    beta.fail("journalctl -k -o cat | grep -E 'BUG:|Oops|blocked for more than'")
+for old, new, hangs in ((beta, alpha, False), (alpha, beta, True)):
+    with subtest(f"a partitioned primary whose engine {'hangs' if hangs else 'runs'} fails its I/O and stops without a reset"):
+        boot, last = old.succeed("cat /proc/sys/kernel/random/boot_id"), acknowledged(old)
+        old.block()
+        if hangs:
+            old.succeed(f"systemctl kill -s STOP {ENGINE}")
+        old.succeed("systemd-run -q --unit=reader sh -ec 'while :; do dd if=/dev/hotspare/data of=/dev/null count=1 iflag=direct; sleep 1; done'")
+        new.wait_for_unit("cluster-up.service", timeout=TIMEOUT)
+        t.assertEqual(old.succeed("cat /proc/sys/kernel/random/boot_id"), boot)
+        expect_failover(old, new, last)
+        old.wait_until_succeeds("systemctl is-failed reader", timeout=TIMEOUT)
+        old.unblock()
+        wait_equal(new, old, timeout=TIMEOUT)
+        old.fail("journalctl -k -o cat | grep -E 'BUG:|Oops|blocked for more than'")

@@ -122,9 +122,14 @@ impl Device {
         }
     }
 
-    /// Describes the device's users, for example "pid 123 (postgres)" or "mounted on /srv".
-    pub fn users(&self) -> Vec<String> {
-        block::users(&dev(&self.name))
+    /// Removes the device and describes its users, for example "pid 123 (postgres)" or "mounted on /srv".
+    ///
+    /// Listing them is slow. An NBD device is removed first, because only that fails the requests on a closed socket,
+    /// and the gate may be about to kill this process. A ublk device has no node afterwards.
+    pub fn remove_and_list_users(&mut self) -> (Vec<String>, io::Result<()>) {
+        let removed = self.name.starts_with(NBD).then(|| self.remove());
+        let users = block::users(&dev(&self.name));
+        (users, removed.unwrap_or_else(|| self.remove()))
     }
 
     /// Removes the device. Pending and future I/O fails.

@@ -1,13 +1,19 @@
 //! Promotion and demotion. The primary role begins when the voters report the in-sync set, and ends with the lease or
 //! the volume's unit.
 
-use super::{Engine, IN_SYNC_TIMEOUT, TICK};
+use super::{Engine, IN_SYNC_TIMEOUT, Promotion, TICK};
 use crate::control::{self, EngineReply};
-use hotspare_core::NodeSet;
+use hotspare_core::{NodeSet, Timestamp};
 use hotspare_daemon::clock;
 use hotspare_local::page::LeaseState;
 use hotspare_volume::Input;
 use std::time::Duration;
+
+/// Returns the time by which the engine follows the lease. It is slightly ahead, so that its errors reach the clients
+/// before the device server shuts their sockets down, and that happens before the gate kills the device server.
+fn ahead(serving: &Promotion, now: Timestamp) -> Timestamp {
+    now.plus(serving.lease.timetable().step() / 8)
+}
 
 impl Engine {
     /// Promotes the replica once the in-sync set for the current epoch is known.
@@ -41,7 +47,9 @@ impl Engine {
 
     /// Returns the time until the next lease deadline.
     pub(super) fn until_step(&self) -> Duration {
-        self.serving.as_ref().map_or(TICK, |serving| serving.lease.until_step(self.time, true).min(TICK))
+        self.serving
+            .as_ref()
+            .map_or(TICK, |serving| serving.lease.until_step(ahead(serving, self.time), true).min(TICK))
     }
 
     /// Reads the clocks and enforces the stop timetable (R10): suspend completions at 8/12 of the lease and revoke I/O at
@@ -49,8 +57,9 @@ impl Engine {
     pub(super) fn watch_lease(&mut self) {
         self.time = clock::now();
         let Some(serving) = &mut self.serving else { return };
-        let standing = serving.lease.check(self.time);
+        let standing = serving.lease.check(ahead(serving, self.time));
         if standing == LeaseState::Expired {
+            self.clients.fail_lent(); // before the refusal makes the device server shut the sockets down
             let _ = serving.answer.try_send(EngineReply::Refused { reason: "the lease expired".into() });
             return self.demote("the lease expired");
         }

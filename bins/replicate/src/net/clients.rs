@@ -157,6 +157,12 @@ impl Clients {
         Ok(())
     }
 
+    /// Fails the requests of the lent clients, which would otherwise see only a disconnect.
+    pub fn fail_lent(&mut self) {
+        let lent = self.open.values_mut().filter(|client| client.lent);
+        lent.filter_map(|client| client.connection.as_mut()).for_each(Connection::fail_all);
+    }
+
     /// Drops all clients without answering their requests. The device server decides what becomes of the lent ones.
     pub fn disconnect_all(&mut self) {
         self.open.clear();

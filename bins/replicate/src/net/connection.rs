@@ -23,6 +23,8 @@ const GARBAGE: Range<usize> = 128 << 10..8 << 20;
 const OUTPUT_BATCH: usize = 256 << 10;
 /// The memory that a connection with small requests uses in each area of its log.
 const SMALL_AREA: usize = 512 << 10;
+/// The number of new requests that [`Connection::fail_all`] reads, which exceeds the kernel's queue depth.
+const FAILED_MAX: usize = 1024;
 /// Replaces the first byte of an answered request.
 const ANSWERED: u8 = 0;
 
@@ -225,6 +227,17 @@ impl Connection {
         if let Some(at) = answered.checked_sub(1) {
             self.log.input_mut(area)[at] = ANSWERED;
         }
+    }
+
+    /// Fails the unanswered requests and those that have arrived since, on a best-effort basis.
+    pub fn fail_all(&mut self) {
+        for _ in 0..FAILED_MAX {
+            let Ok(Some(_)) = self.next(self.retained < GARBAGE.end) else { break };
+        }
+        while let Some((&id, _)) = self.unanswered.first_key_value() {
+            self.append_reply(id, nbd::FAILED, &[]);
+        }
+        let _ = self.flush();
     }
 
     /// Returns the memory that replies take up until the client has read them.

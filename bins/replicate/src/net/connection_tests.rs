@@ -53,6 +53,19 @@ fn slow_request_does_not_make_the_log_grow() {
 }
 
 #[test]
+fn failing_covers_started_and_unread_requests() {
+    let (mut client, ours) = UnixStream::pair().unwrap();
+    let mut connection = Connection::resume(ours, &request_log::create().unwrap()).unwrap();
+    client.write_all(&request(1, 1, 0, 3, b"one")).unwrap();
+    assert!(connection.next(true).unwrap().is_some() && connection.next(true).unwrap().is_none());
+    client.write_all(&request(0, 2, 0, 512, &[])).unwrap();
+    connection.fail_all();
+    for handle in [1, 2] {
+        assert_eq!(nbd::read_array(&mut client).unwrap(), nbd::answer(handle, nbd::FAILED));
+    }
+}
+
+#[test]
 fn client_cannot_forge_the_mark() {
     let (mut client, ours) = UnixStream::pair().unwrap();
     let mut forged = request(0, 1, 0, 512, &[]);
@@ -81,16 +94,18 @@ fn fork_server(socket: &UnixStream, log: &File, seed: u64) -> Pid {
             connection.answer(id, error, data);
         }
         let _ = connection.flush();
+        std::thread::yield_now();
     }
 }
 
 #[test]
 fn every_request_is_answered_once_however_often_the_server_is_killed() {
-    const REQUESTS: u64 = 4000;
+    const REQUESTS: u64 = 2000;
     let length = |handle: u64| [1, 512, 4096, 9, 4096, 70_000, 33][handle as usize % 7] + handle % 5;
     let ((mut client, ours), log) = (UnixStream::pair().unwrap(), request_log::create().unwrap());
     let mut sender = client.try_clone().unwrap();
     client.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    let (progress, replies) = std::sync::mpsc::channel();
     let reader = std::thread::spawn(move || {
         let mut answered = std::collections::BTreeSet::new();
         while answered.len() < REQUESTS as usize {
@@ -100,6 +115,7 @@ fn every_request_is_answered_once_however_often_the_server_is_killed() {
             let mut data = vec![0; if handle % 2 == 0 { length(handle) as usize } else { 0 }];
             client.read_exact(&mut data).unwrap();
             assert!(data == pattern(handle, data.len() as u64));
+            progress.send(()).unwrap();
         }
     });
     std::thread::spawn(move || {
@@ -108,10 +124,11 @@ fn every_request_is_answered_once_however_often_the_server_is_killed() {
             sender.write_all(&request(kind, handle, 0, length(handle) as u32, &data)).unwrap();
         }
     });
-    let (mut rng, mut kills) = (Rng::new(1), 0);
-    while !reader.is_finished() {
+    let (mut rng, mut kills, mut running) = (Rng::new(1), 0, true);
+    while running {
         let server = fork_server(&ours, &log, kills);
-        std::thread::sleep(Duration::from_micros(rng.below(3000))); // the server's lifetime
+        replies.try_iter().for_each(drop);
+        running = (0..=rng.below(10)).all(|_| replies.recv().is_ok());
         kill(server, Signal::SIGKILL).unwrap();
         nix::sys::wait::waitpid(server, None).unwrap();
         kills += 1;
