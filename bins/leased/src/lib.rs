@@ -31,7 +31,6 @@ mod timers;
 use args::Args;
 use bus::{BusRequest, GroupEvent, WatchedGroup};
 use control::Call;
-use futures_util::FutureExt;
 use group::{GroupAction, GroupDriver};
 use hotspare_config::{Config, Node};
 use hotspare_core::lease::Input;
@@ -52,8 +51,6 @@ use tokio::sync::mpsc::{Sender, channel};
 
 /// Longest sleep of the main loop, in nanoseconds, so that the watchdog is fed.
 const MAX_SLEEP_NS: u64 = 1_000_000_000;
-/// Up to this many waiting datagrams share one sweep over the groups. Every voter replies on every link at once.
-const DATAGRAM_BURST: usize = 16;
 /// Each group beyond this count adds a delay between sweeps over all groups, so that a datagram does not cost hundreds
 /// of checks.
 const UNTHROTTLED_GROUPS: usize = 16;
@@ -221,13 +218,7 @@ async fn serve(
         };
         let mut out = Outgoing::default();
         match event {
-            Event::Datagram(length, source) => {
-                node.datagram(&buffer[..length], source, &mut out);
-                for _ in 1..DATAGRAM_BURST {
-                    let Some(Ok((length, source))) = socket.receive(&mut buffer).now_or_never() else { break };
-                    node.datagram(&buffer[..length], source, &mut out);
-                }
-            }
+            Event::Datagram(length, source) => node.datagram(&buffer[..length], source, &mut out),
             Event::Timer => {}
             Event::Call(call) => node.call(call, &mut out),
             Event::Systemd(group, observed) => {
