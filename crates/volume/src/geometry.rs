@@ -82,6 +82,12 @@ impl Geometry {
         })
     }
 
+    /// Like [`Geometry::touched`], but only for the blocks that lie entirely within `range`.
+    pub fn covered(&self, range: Range) -> impl Iterator<Item = (usize, u64)> + use<> {
+        let (at, end) = (range.at.next_multiple_of(self.block), range.end() - range.end() % self.block);
+        (at < end).then(|| self.touched(Range { at, len: end - at })).into_iter().flatten()
+    }
+
     /// Returns the number of blocks.
     #[must_use]
     pub fn blocks(&self) -> u64 {
@@ -124,6 +130,11 @@ mod tests {
         assert_eq!(touched(62 * 4096, 4 * 4096), [(0, 3 << 62), (1, 3)]);
         assert_eq!(touched(64 * 4096, 64 * 4096), [(1, u64::MAX)]);
         assert_eq!(touched(63 * 4096 + 512, 4096), [(0, 1 << 63), (1, 1)]);
+        let covered = |at, len| shape.covered(Range { at, len }).collect::<Vec<_>>();
+        assert_eq!(
+            [covered(512, 4096), covered(512, 3 * 4096), covered(0, 4096)],
+            [vec![], vec![(0, 6)], vec![(0, 1)]]
+        );
         assert_eq!(shape.existing(3), 0xff, "200 blocks are three words and eight bits");
         assert_eq!(shape.existing(0), u64::MAX);
         assert_eq!(shape.block_range(3, 7), Range { at: 199 * 4096, len: 4096 });

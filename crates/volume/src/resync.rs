@@ -31,7 +31,8 @@ impl Volume {
             let Role::Primary(primary) = &mut self.role else { return };
             let (sent, next) = (primary.number, primary.next + 1);
             let Some(peer) = primary.peers.get_mut(&node) else { continue };
-            let left = peer.resync_queue.left() > 0 || !peer.copies.is_empty();
+            let zeroing = peer.covers(sent) < peer.zeroed_by;
+            let left = peer.resync_queue.left() > 0 || !peer.copies.is_empty() || zeroing;
             if left && !is_disabled(VolumeFault::JoinsTooEarly) {
                 continue;
             }

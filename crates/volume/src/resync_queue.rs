@@ -75,6 +75,17 @@ impl ResyncQueue {
         self.words[run].fill(u64::MAX);
     }
 
+    /// Removes blocks, given as extents and masks. Returns whether any of them was queued.
+    pub fn remove(&mut self, blocks: impl Iterator<Item = (usize, u64)>) -> bool {
+        let before = self.left;
+        for (extent, mask) in blocks {
+            let Some(word) = self.words.get_mut(extent) else { break };
+            self.left -= u64::from((*word & mask).count_ones());
+            *word &= !mask;
+        }
+        self.left < before
+    }
+
     /// Whether all blocks of `mask` are still queued.
     pub fn has(&self, extent: usize, mask: u64) -> bool {
         self.words.get(extent).is_some_and(|word| word & mask == mask)
@@ -98,6 +109,13 @@ mod tests {
         assert!(!queue.has(1, 1) && queue.has(1, 0b100));
         assert_eq!([queue.take(), queue.take(), queue.take(), queue.take()], [Some((1, 2)), Some((3, 63)), None, None]);
         assert_eq!((queue.left(), ResyncQueue::default().take()), (0, None));
+    }
+
+    #[test]
+    fn removed_blocks_are_not_taken() {
+        let mut queue = ResyncQueue::new(vec![0b110, 0b1]);
+        assert!(queue.remove([(0, 0b11), (1, 0b1), (2, 0b1)].into_iter()) && !queue.remove([(0, 0b11)].into_iter()));
+        assert_eq!((queue.left(), queue.take(), queue.take()), (1, Some((0, 2)), None));
     }
 
     #[test]

@@ -105,11 +105,11 @@ fn a_lagging_replica_is_disconnected_and_resynced_later() {
 fn unacknowledged_flushes_count_towards_the_lag() {
     let mut harness = with_async_peer();
     harness.stalled.insert(B);
-    harness.submit(write(1));
-    for tag in 2..300 {
-        harness.submit(flush(tag));
+    // The 200 writes alone stay below the limit.
+    for tag in 1..=300 {
+        harness.submit(if tag % 3 == 0 { flush(tag) } else { write(tag) });
     }
-    assert_eq!(harness.completed.len(), 299, "no request was delayed");
+    assert_eq!(harness.completed.len(), 300, "no request was delayed");
     assert!(harness.happened(|event| matches!(event, Event::LagExceeded { peer: B, .. })));
 }
 

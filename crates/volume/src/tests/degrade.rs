@@ -41,7 +41,9 @@ fn a_replica_that_returns_in_time_stays_in_the_set() {
     harness.run(1000);
     harness.restart(B, harness.image(B));
     harness.differing.insert((B, 0));
+    assert_eq!(harness.completed, []);
     harness.connect();
+    harness.completed.sort_unstable();
     assert_eq!(harness.completed, [(1, true), (2, true)]);
     assert_eq!(harness.requested_sets, []);
     let copied = harness.sent.iter().filter(|message| matches!(message, ToReplica::Copy { .. })).count();

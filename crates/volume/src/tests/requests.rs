@@ -32,6 +32,22 @@ fn a_flush_completes_when_both_disks_have_flushed() {
 }
 
 #[test]
+fn repeated_commits_take_one_round_trip() {
+    let mut harness = Harness::both();
+    [write(1), flush(2)].into_iter().for_each(|request| harness.submit(request));
+    harness.tasks.clear();
+    [write(3), flush(4)].into_iter().for_each(|request| harness.submit(request));
+    let is_fua = |(_, task): &(NodeId, DiskTask)| matches!(task, DiskTask::Write { durable: true, .. });
+    assert!(harness.tasks.len() == 2 && harness.tasks.iter().all(is_fua), "{:?}", harness.tasks);
+    assert_eq!(harness.completed.last(), Some(&(4, true)));
+
+    [write(5), write(6)].into_iter().for_each(|request| harness.submit(request));
+    harness.stalled.insert(B);
+    [flush(7), flush(8)].into_iter().for_each(|request| harness.submit(request));
+    assert_eq!(harness.completed.last(), Some(&(6, true)), "the second write is still in B's cache");
+}
+
+#[test]
 fn write_type_and_fua_are_replicated() {
     let mut harness = Harness::both();
     for (tag, what, durable) in

@@ -201,3 +201,28 @@ fn sector_sizes_are_learned_and_never_erased() {
         assert_eq!(harness.copies[&B].sectors(), has.unwrap_or_default());
     }
 }
+
+#[test]
+fn discarded_blocks_are_not_resynced() {
+    let blank = replica(B, A, |block| (block.generation, block.consistent) = (0, false));
+    let mut harness = Harness::new(replica(A, B, |_| {}), blank);
+    harness.promote(A, 1);
+    harness.sets(1, &[A], &[A]);
+    harness.stalled.insert(B);
+    harness.input(A, Input::Request(read(1))); // an active client limits the resync to one block at a time
+    harness.connect();
+    let op = Op::Write { what: WriteKind::Discard, durable: false };
+    harness.submit(Request { tag: 2, op, range: range(0, SIZE) });
+    assert_eq!(harness.completed, [(1, true), (2, true)]);
+
+    // B finishes the first block, but not the discard.
+    let (_, id, task) = harness.stalled_tasks.pop_front().unwrap();
+    assert!(matches!(task, DiskTask::Digest { .. }), "{task:?}");
+    harness.input(B, harness.done(B, id, task));
+    assert!(matches!(harness.sent.last(), Some(ToReplica::Write { .. })), "the resync has ended too early");
+
+    harness.release(B);
+    assert!(harness.copies[&A].is_joined(B));
+    let resynced = harness.sent.iter().filter(|sent| matches!(sent, ToReplica::Check { .. } | ToReplica::Copy { .. }));
+    assert_eq!(resynced.count(), 1);
+}
