@@ -5,9 +5,9 @@
 use std::time::{Duration, Instant};
 
 /// Maximum spin time before each sleep.
-const MAX_SPIN: Duration = Duration::from_micros(50);
+const MAX_SPIN: Duration = Duration::from_micros(100);
 /// A wait shorter than this predicts more work soon.
-const SHORT_WAIT: Duration = Duration::from_micros(200);
+const SHORT_WAIT: Duration = Duration::from_micros(400);
 /// A yield that takes this long indicates CPU contention.
 const CONTENDED_YIELD: Duration = Duration::from_micros(500);
 /// How long spinning is disabled after contention.

@@ -15,8 +15,8 @@ use std::net::Shutdown;
 use std::ops::Range;
 use std::os::unix::net::UnixStream;
 
-/// How much is read beyond the current request. Larger batches would leave the peers idle.
-const READ_AHEAD: usize = 128 << 10;
+/// How much is read beyond the current request.
+const READ_AHEAD: usize = 256 << 10;
 /// Answered requests are dropped from the input once they take up three times as much as the others, within these limits.
 const GARBAGE: Range<usize> = 128 << 10..8 << 20;
 /// Read replies enter the output while it is shorter than this.

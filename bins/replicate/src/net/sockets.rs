@@ -14,12 +14,12 @@ use std::time::{Duration, Instant};
 
 /// Maximum length of an encrypted record, and so the minimum free space for a read.
 const RECORD: usize = (64 << 10) + 2;
-/// Room for one record and the rest of another. Each batch is answered as a whole, so larger ones leave the peer idle.
-const RECV_BUFFER_LEN: usize = 2 * RECORD;
+/// Room for several records, so that large writes share their system calls.
+const RECV_BUFFER_LEN: usize = 8 * RECORD;
 /// Maximum buffers per vectored write.
 const SLICES: usize = 64;
 /// This many queued bytes are sent without waiting for the end of the loop iteration.
-const EARLY_FLUSH_BYTES: usize = 16 << 10;
+const EARLY_FLUSH_BYTES: usize = 256 << 10;
 /// Small writes are coalesced up to this length.
 const COALESCE_MAX: usize = 256 << 10;
 
@@ -374,16 +374,12 @@ mod tests {
 
     #[test]
     fn large_output_is_flushed_early() {
-        let (mut ours, mut theirs) = UnixStream::pair().unwrap();
-        [&ours, &theirs].iter().for_each(|end| end.set_nonblocking(true).unwrap());
-        let (mut out, mut inbox) = (SendQueue::default(), RecvBuffer::new());
-        let mut came = |out: &mut SendQueue, length: usize| {
+        let mut out = SendQueue::default();
+        let came = |out: &mut SendQueue, length: usize| {
+            let mut sent = Vec::new();
             out.tail().extend(vec![7; length]);
-            out.flush_if_large(length, &mut ours);
-            inbox.fill(&mut theirs).unwrap();
-            let came = inbox.rest().len();
-            inbox.skip(came);
-            came
+            out.flush_if_large(length, &mut sent);
+            sent.len()
         };
         assert_eq!(
             [
