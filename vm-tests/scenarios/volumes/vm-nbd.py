@@ -29,6 +29,7 @@ create_copies(alpha, beta, kind="ext4")
 alpha.wait_for_unit("cluster-up.service", timeout=TIMEOUT)
 wait_equal(alpha, beta, timeout=TIMEOUT)
 t.assertIn("/dev/nbd", alpha.succeed("readlink -f /dev/hotspare/data"))
+t.assertIn("[none]", alpha.succeed("cat /sys/block/$(basename $(readlink -f /dev/hotspare/data))/queue/scheduler"))
 
 with subtest("I/O does not pass through the device server"):
     server = alpha.get_unit_property("hotspare-volume@data.service", "MainPID")

@@ -45,6 +45,7 @@ with subtest("the device is ublk's, and says what it can"):
     leads(alpha)
     wait_equal(alpha, beta, timeout=SLOW)
     t.assertEqual(alpha.succeed("readlink -f /dev/hotspare/data; findmnt -n -o SOURCE /srv/data").split(), ["/dev/ublkb0"] * 2)
+    t.assertIn("[none]", alpha.succeed("cat /sys/block/ublkb0/queue/scheduler"))
     queue = alpha.succeed("cd /sys/block/ublkb0/queue; cat write_cache fua; echo $(($(cat discard_max_bytes) > 0 && $(cat write_zeroes_max_bytes) > 0))")
     t.assertEqual(queue.split(), ["write", "back", "1", "1"])
 
