@@ -50,12 +50,11 @@ pub fn find_violation(fault: Seeded) -> Option<Detection> {
     if fault.name() == "AnyVoters" {
         profiles.retain(|profile| profile.lists);
     }
-    let rule = seeded::all().into_iter().find(|(other, ..)| other.name() == fault.name());
-    match rule.and_then(|(_, rule, _)| rule.chars().next()) {
-        Some('C') => profiles.retain(|profile| profile.changes),
-        Some('D') => profiles.retain(|profile| profile.data || profile.data_later),
-        Some('U') => profiles.retain(|profile| profile.replica_unit),
-        _ => {}
+    if seeded::all().iter().any(|(other, rule, _)| other.name() == fault.name() && rule.starts_with('U')) {
+        profiles.retain(|profile| profile.replica_unit);
+    }
+    if seeded::all().iter().any(|(other, rule, _)| other.name() == fault.name() && rule.starts_with('C')) {
+        profiles.retain(|profile| profile.changes);
     }
     let mut runs = 0;
     let mut found = None;
