@@ -212,7 +212,7 @@ impl Lease {
                     self.abandon_bid();
                 }
             }
-            Phase::Held(held) => held.on_refused(from, ballot, is_final, voters - majority + 1),
+            Phase::Held(held) if is_final => held.on_refused(from, ballot, why, voters - majority + 1),
             _ => {}
         }
     }

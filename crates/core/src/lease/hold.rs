@@ -8,7 +8,7 @@ use crate::ballot::{Ballot, LeaseRecord};
 use crate::copies::InSyncSet;
 use crate::fault::{Fault, is_disabled};
 use crate::id::{Incarnation, NodeId};
-use crate::message::ToVoter;
+use crate::message::{Refusal, ToVoter};
 use crate::time::Timestamp;
 use crate::timetable::Timetable;
 use std::collections::{BTreeMap, BTreeSet};
@@ -131,12 +131,16 @@ impl Held {
         attempt.min(now.wake_before(self.kill_at())).min(refresh).min(claim)
     }
 
-    /// Handles a refused refresh (H8). Once no majority is possible, it is retried later with a higher ballot.
-    pub fn on_refused(&mut self, from: NodeId, ballot: Ballot, is_final: bool, blocking: usize) {
-        let Some(refresh) = self.refresh.as_mut().filter(|refresh| refresh.ballot == ballot && is_final) else {
-            return;
-        };
+    /// Handles the final refusal of a refresh (H8), and drops the refresh once no majority is possible.
+    ///
+    /// A ballot that was too low, such as the first one after a restart, is replaced at once. The refusal has raised
+    /// the counter, and writes and renewals may be waiting.
+    pub fn on_refused(&mut self, from: NodeId, ballot: Ballot, why: Refusal, blocking: usize) {
+        let Some(refresh) = self.refresh.as_mut().filter(|refresh| refresh.ballot == ballot) else { return };
         if refresh.on_refused(from, blocking, 1) {
+            if why == Refusal::HigherBallot {
+                self.refresh_not_before = refresh.began;
+            }
             self.refresh = None;
         }
     }
@@ -295,10 +299,11 @@ impl Lease {
     /// Proposes the value again under a higher ballot, for voters that missed it or promised another node (H8). V1 does
     /// not block the holder, so this can run at any time.
     fn consider_refresh(&mut self) {
-        let (now, majority, step) = (self.now, self.majority(), self.config.timetable.step());
-        let proof = self.proof();
+        let (now, majority, proof) = (self.now, self.majority(), self.proof());
         let lease = self.config.timetable.lease;
         let Phase::Held(held) = &mut self.phase else { return };
+        // Retries must fit into the granted lease, which is shorter if the voters have a different configuration.
+        let pace = Timetable::new(lease.min(held.lease_term.lease));
         // The final flush blocks on a lost replica until it is dropped, so the in-sync set may change during a stop.
         let prepared_for_handover =
             held.ending.is_some() && !(self.flush.required && held.set_is_due(self.config.data));
@@ -309,7 +314,7 @@ impl Lease {
             && !is_disabled(Fault::NoRefresh)
             && now.any_past(held.refresh_not_before)
         {
-            held.refresh_not_before = now.plus(lease / 4);
+            held.refresh_not_before = now.plus(pace.lease / 4);
             self.begin_refresh();
         }
         let Phase::Held(held) = &mut self.phase else { return };
@@ -345,7 +350,7 @@ impl Lease {
         if now.boot < refresh.next_send.boot {
             return;
         }
-        refresh.next_send = now.plus(step);
+        refresh.next_send = now.plus(pace.step());
         let message = match &refresh.accept {
             None => ToVoter::Prepare { ballot, park: false, fenced: proof },
             Some(accept) => ToVoter::Accept { ballot, value: accept.value },

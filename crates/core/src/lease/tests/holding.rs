@@ -3,11 +3,11 @@
 use super::fixture::*;
 use crate::lease::hold::Held;
 use crate::lease::{
-    CLAIM_TIMEOUT, Command, Event, GateOutcome, Input, Lease, LeaseConfig, LeaseTerm, PhaseName, STOP_RETRY_INTERVAL,
-    StopReason,
+    CLAIM_TIMEOUT, Command, Event, GateOutcome, Input, Lease, LeaseConfig, LeaseTerm, PhaseName, ReplicaState,
+    STOP_RETRY_INTERVAL, StopReason,
 };
 use crate::message::{FromVoter, Pause, PeerMessage, Refusal, SendTime, ToVoter};
-use crate::voter::{VolatileState, Voter};
+use crate::voter::{Register, VolatileState, Voter};
 use crate::{Epoch, Timetable};
 use std::time::Duration;
 
@@ -340,6 +340,48 @@ fn a_refresh_that_a_majority_refuses_for_good_is_tried_again_with_a_higher_ballo
     refuse(&mut desk, Refusal::HigherBallot);
     let next = *ballots(&desk).last().unwrap();
     assert!(next.counter > 50, "{next:?}");
+}
+
+/// Makes every voter promise a high ballot of B, as the state transfer of a voter change can (C4).
+fn promise_everywhere_to_b(desk: &mut VirtualCluster, counter: u64) {
+    for voter in VOTERS {
+        let old = &desk.voters[&voter];
+        let register = Register { promised: crate::Ballot { counter, node: B, nonce: 0 }, ..*old.register() };
+        let new = Voter::new(vec![A, B], Timetable::new(LEASE), register, *old.memory(), None);
+        desk.voters.insert(voter, new);
+    }
+}
+
+fn restart_a(desk: &mut VirtualCluster, config: LeaseConfig) {
+    let mut lease_term = desk.published(A).unwrap();
+    lease_term.value.copies = crate::InSyncSet::default(); // the lease page does not store it
+    let lease = Lease::new(config, desk.now, A.0, 99).readopt(lease_term, false);
+    desk.leases.insert(A, lease);
+    desk.input(A, Input::Tick);
+}
+
+/// Writes wait until the set is known. A restarted client's first ballot is always too low.
+#[test]
+fn restarted_holder_reads_the_in_sync_set_without_delay() {
+    let data = Some(ReplicaState { is_initial: true, promotable: true });
+    let mut desk = VirtualCluster::new(&[A], &[A], |config| config.data = data);
+    desk.run(2000);
+    promise_everywhere_to_b(&mut desk, 50);
+    restart_a(&mut desk, LeaseConfig { data, ..config(A, &[A]) });
+    assert!(desk.leases[&A].ack_set().is_some());
+}
+
+/// While a new lease duration is being distributed, the voters may grant less than the holder's configuration says.
+#[test]
+fn refresh_is_paced_by_the_granted_lease() {
+    let mut desk = VirtualCluster::led_by_a();
+    restart_a(&mut desk, LeaseConfig { timetable: Timetable::new(LEASE * 10), ..config(A, &[A, B]) });
+    for counter in [50, 100] {
+        promise_everywhere_to_b(&mut desk, counter);
+        desk.run(800);
+    }
+    desk.run(2000);
+    assert_eq!(desk.when(A, |event| matches!(event, Event::Lost { .. })), None);
 }
 
 #[test]
