@@ -42,6 +42,11 @@ impl World {
         if let Some((from, message)) = &message {
             crate::invariants::promises_kept::release(self, node, group, *from, message);
         }
+        for command in &commands {
+            if let VoterCommand::Reply { to, message } = *command {
+                crate::invariants::promises_kept::check(self, node, group, to, asked, message);
+            }
+        }
         for command in commands {
             // Power may fail between any two steps: what was not persisted is lost, what was not sent is not sent.
             if self.faults_on && self.rng.one_in(4000) {
@@ -58,7 +63,7 @@ impl World {
                     self.nodes[node].parts[group].memory = Some(memory);
                 }
                 VoterCommand::Reply { to, message } => {
-                    crate::invariants::promises_kept::note(self, node, group, to, (asked, message));
+                    crate::invariants::promises_kept::note(self, node, group, to, asked, message);
                     if let (FromVoter::Accepted { ballot, .. }, Some(ToVoter::Accept { value, .. })) = (message, asked)
                     {
                         self.note_vote(node, group, ballot, value);

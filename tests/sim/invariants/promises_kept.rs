@@ -7,11 +7,10 @@ use crate::node::span;
 use hotspare_core::message::{FenceProof, FromVoter, ToVoter};
 use hotspare_core::{LeaseRecord, NodeId};
 
-/// Records a voter's reply together with the request.
-pub fn note(world: &mut World, node: usize, group: usize, to: NodeId, (asked, said): (Option<ToVoter>, FromVoter)) {
-    let (now, spread) = (world.now, world.profile.clock_spread_ppm);
-    let exact = world.profile.clocks_hold();
-    let (part, proofs) = (&mut world.nodes[node].parts[group], &world.proofs);
+/// Checks a reply that a voter has decided on. Call this before its register is written, which replaces the lease.
+pub fn check(world: &World, node: usize, group: usize, to: NodeId, asked: Option<ToVoter>, said: FromVoter) {
+    let (now, exact) = (world.now, world.profile.clocks_hold());
+    let (part, proofs) = (&world.nodes[node].parts[group], &world.proofs);
     if let FromVoter::Promise { ballot, .. } | FromVoter::Accepted { ballot, .. } = said {
         let is_fenced = |(node, incarnation)| proofs.contains(&FenceProof { node, incarnation });
         // A holder may repeat the accept that names its successor.
@@ -21,6 +20,12 @@ pub fn note(world: &mut World, node: usize, group: usize, to: NodeId, (asked, sa
             part.owes.filter(|(owed, until)| owed.0 != to && now < *until && !is_fenced(*owed) && !is_repeated(*owed));
         assert!(owes.is_none() || !exact, "promises_kept: voter {node} voted for {ballot:?}, but owes {owes:?}");
     }
+}
+
+/// Records the lease that a voter has granted with its reply.
+pub fn note(world: &mut World, node: usize, group: usize, to: NodeId, asked: Option<ToVoter>, said: FromVoter) {
+    let (now, spread) = (world.now, world.profile.clock_spread_ppm);
+    let part = &mut world.nodes[node].parts[group];
     let released = part.memory.and_then(|memory| memory.released);
     let is_released = |value: &LeaseRecord| released.is_some_and(|over| over.is_same_term(value));
     let mut grant = |incarnation_id, lease| {
