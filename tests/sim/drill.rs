@@ -1,7 +1,7 @@
 //! Disables one rule at a time and verifies that an invariant fails.
 
 use crate::seeded::{self, Seeded};
-use crate::{profile, run};
+use crate::{Profile, profile, run};
 use std::fmt::Write;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -39,6 +39,14 @@ fn cpu() -> Duration {
     Duration::from_nanos(nanos)
 }
 
+/// Returns whether a seed passes with all rules enabled. Otherwise its failure says nothing about `fault`.
+fn passes_without(fault: Seeded, profile: &Profile, seed: u64) -> bool {
+    Seeded::enforce(None);
+    let passes = run(profile, seed, false).broken.is_none();
+    Seeded::enforce(Some(fault));
+    passes
+}
+
 /// Runs seeds with `fault` enabled in every relevant profile until an invariant fails.
 #[must_use]
 pub fn find_violation(fault: Seeded) -> Option<Detection> {
@@ -63,7 +71,7 @@ pub fn find_violation(fault: Seeded) -> Option<Detection> {
         let seed = 1 + runs / profiles.len() as u64;
         runs += 1;
         let outcome = run(profile, seed, false);
-        found = outcome.broken.map(|text| {
+        found = outcome.broken.filter(|_| passes_without(fault, profile, seed)).map(|text| {
             let promise = text.split(':').next().unwrap_or_default();
             let promise = if promise.contains(' ') { format!("assert: {promise}") } else { promise.to_owned() };
             Detection { promise, profile: profile.name, runs, seconds: (cpu() - began).as_secs_f64() }

@@ -132,7 +132,8 @@ impl Lease {
     pub(super) fn ready_peer(&self, peer: NodeId) -> Option<Incarnation> {
         let view = self.peers.get(&peer)?;
         let fresh = self.now.longest_since(view.last_seen) <= self.config.timetable.lease;
-        view.ready.filter(|_| fresh && (self.copies().is_none() || self.has_current_data(peer)))
+        let in_sync = self.copies().is_none() || self.has_current_data(peer) || is_disabled(Fault::HandedToAnyCopy);
+        view.ready.filter(|_| fresh && in_sync)
     }
 
     pub(super) fn is_reachable(&self, peer: NodeId) -> bool {
