@@ -241,8 +241,11 @@ impl GroupDriver {
             inputs.push(Input::StopProof { incarnation, how });
         }
         // A gate sets the stale marker before it contacts this daemon, so timers and datagrams only need to check for
-        // its removal.
-        let quiet = |input: &Input| matches!(input, Input::Tick | Input::Voter { .. } | Input::Peer { .. });
+        // its removal. On a primary, each of them is followed by a repeated claim.
+        let quiet = |input: &Input| match input {
+            Input::Claimed(_) => self.lease.is_claimed(),
+            _ => matches!(input, Input::Tick | Input::Voter { .. } | Input::Peer { .. }),
+        };
         if self.stale || !inputs.iter().all(quiet) {
             let stale = is_stale(&self.config.name);
             if std::mem::replace(&mut self.stale, stale) != stale {

@@ -34,6 +34,7 @@ use control::Call;
 use group::{GroupAction, GroupDriver};
 use hotspare_config::{Config, Node};
 use hotspare_core::lease::Input;
+use hotspare_core::message::FromVoter;
 use hotspare_core::{GroupId, NodeId, Timestamp};
 use hotspare_daemon::alarm::AsyncTimer;
 use hotspare_daemon::datagrams::{Port, UdpSockets};
@@ -49,8 +50,8 @@ use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{Sender, channel};
 
-/// Longest sleep of the main loop, in nanoseconds, so that the watchdog is fed.
-const MAX_SLEEP_NS: u64 = 1_000_000_000;
+/// Longest time between two sweeps, in nanoseconds. It also keeps the watchdog fed.
+const MAX_SWEEP_INTERVAL_NS: u64 = 1_000_000_000;
 /// Each group beyond this count adds a delay between sweeps over all groups, so that a datagram does not cost hundreds
 /// of checks.
 const UNTHROTTLED_GROUPS: usize = 16;
@@ -161,6 +162,7 @@ struct Daemon {
     history: history::History,
     /// Earliest time of the next sweep over all groups.
     next_sweep: u64,
+    /// Something may have changed since the last sweep.
     sweep_pending: bool,
 }
 
@@ -200,7 +202,7 @@ async fn serve(
         let checks = node.groups.values().filter_map(|run| run.outages.monitor.wake_at()).min();
         let due = checks.map_or(due, |at| due.min(at.max(node.next_sweep)));
         let due = if node.sweep_pending { due.min(node.next_sweep) } else { due };
-        let due = due.min(node.fence_deadline()).min(now.boot + MAX_SLEEP_NS);
+        let due = due.min(node.fence_deadline()).min(node.next_sweep + MAX_SWEEP_INTERVAL_NS);
         let mut buffer = [0; 2048];
         let event = tokio::select! {
             received = socket.receive(&mut buffer) => {
@@ -217,6 +219,7 @@ async fn serve(
             },
         };
         let mut out = Outgoing::default();
+        node.sweep_pending |= !matches!(event, Event::Datagram(..)); // for a datagram, its content decides
         match event {
             Event::Datagram(length, source) => node.datagram(&buffer[..length], source, &mut out),
             Event::Timer => {}
@@ -326,6 +329,9 @@ impl Daemon {
             routes.learn(now, from, source);
         }
         for Frame { group, body } in frames {
+            // Most datagrams of an idle primary are renewals, or duplicates from a second link that were dropped above.
+            let is_renewal = matches!(body, FrameBody::FromVoter(FromVoter::Renewed { granted: true, .. }));
+            self.sweep_pending |= !(is_renewal && self.groups.get(&group).is_some_and(GroupDriver::is_stable_primary));
             let input = match body {
                 FrameBody::FromVoter(message) if from_voter => Input::Voter { from, message },
                 FrameBody::Peer(message) if !from_voter => Input::Peer { from, message },
@@ -383,13 +389,14 @@ impl Daemon {
     fn tick(&mut self, out: &mut Outgoing) {
         let now = clock::now().boot;
         let due: Vec<GroupId> = self.groups.iter().filter(|(_, run)| run.wake_at() <= now).map(|(id, _)| *id).collect();
+        self.sweep_pending |= !due.is_empty();
         for group in due {
             self.input(group, Input::Tick, out);
         }
         let stamp = clock::now();
         self.expire_fence_requests(stamp, out);
-        self.sweep_pending = stamp.boot < self.next_sweep;
-        if !self.sweep_pending {
+        if self.sweep_pending && stamp.boot >= self.next_sweep {
+            self.sweep_pending = false;
             self.sweep_groups(stamp, out);
             let many = u32::try_from(self.groups.len()).expect("few").saturating_sub(UNTHROTTLED_GROUPS as u32);
             self.next_sweep = clock::now().plus(SWEEP_DELAY_PER_GROUP * many).boot;
