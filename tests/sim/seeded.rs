@@ -153,6 +153,7 @@ fn core() -> Vec<(Seeded, &'static str, &'static str)> {
         core(F::NewListBeforeTransfer, "C3", "a voter answers the new list before its transfer"),
         core(F::TransferFromMinority, "C3", "a transfer reads fewer than a majority of the old voters"),
         core(F::TransferForgetsValue, "C4", "a transfer does not adopt the newest value"),
+        core(F::TransferIgnoresLease, "C4", "a transfer adopts another node's ballot while a lease is live"),
         core(F::PromiseShrinks, "V7", "a shorter lease of a new configuration shortens what was promised"),
         core(F::VoterCountsFast, "V7", "a grant expires on the faster clock"),
         core(F::AnybodysBallot, "V6", "a node speaks for another node's ballot"),

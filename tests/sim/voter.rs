@@ -43,8 +43,8 @@ impl World {
             crate::invariants::promises_kept::release(self, node, group, *from, message);
         }
         for command in &commands {
-            if let VoterCommand::Reply { to, message } = *command {
-                crate::invariants::promises_kept::check(self, node, group, to, asked, message);
+            if let VoterCommand::Reply { message, .. } = *command {
+                crate::invariants::promises_kept::check(self, node, group, asked, message);
             }
         }
         for command in commands {

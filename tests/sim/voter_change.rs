@@ -170,6 +170,7 @@ impl World {
             match command {
                 MembershipCommand::Send { to, message } => self.send(node, to, group, FrameBody::PeerVoter(message)),
                 MembershipCommand::Persist(register) => {
+                    crate::invariants::promises_kept::check_transfer(self, node, group, &register);
                     // The power fails during or just after every fifth write.
                     let crashes = self.faults_on && self.rng.one_in(5);
                     let torn = crashes && self.rng.one_in(2);

@@ -125,6 +125,8 @@ pub enum Fault {
     TransferFromMinority,
     /// C4: a transfer adopts the newest value.
     TransferForgetsValue,
+    /// C4: V1 and V2 apply to what a transfer adopts.
+    TransferIgnoresLease,
 }
 
 /// Defines `is_disabled` and, with the calling crate's `faults` feature, `disable_rule` for a set of rules.

@@ -208,7 +208,7 @@ impl Membership {
         if reports.len() < majority(old.len()) && !is_disabled(Fault::TransferFromMinority) {
             return None;
         }
-        if voter.merge(&reports) {
+        if voter.merge(now, &reports) {
             self.phase = Phase::New;
         }
         (self.phase == Phase::New || *voter.register() != before).then(|| MembershipCommand::Persist(*voter.register()))

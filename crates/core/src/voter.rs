@@ -141,24 +141,29 @@ impl Voter {
     /// Adopts the newest value and the highest promise of `reports`, and returns whether that was possible (C4). The
     /// caller persists the register.
     ///
-    /// A value is adopted only where a delayed accept would be. Otherwise the voter promises a ballot of no node, which
-    /// makes it refuse renewals until the holder has proposed its value again (H8).
-    pub fn merge(&mut self, reports: &[Register]) -> bool {
-        let own = &mut self.register;
+    /// A value is adopted only where a delayed accept would be, and a promise only where a delayed prepare would be.
+    /// Otherwise the voter promises a higher ballot of no node, which makes it refuse renewals until the holder has
+    /// proposed its value again (H8).
+    pub fn merge(&mut self, now: Timestamp, reports: &[Register]) -> bool {
+        let own = self.register;
+        let refusal =
+            |ballot: Ballot| self.gate(now, ballot.node, None).filter(|_| !is_disabled(Fault::TransferIgnoresLease));
+        let highest = reports.iter().map(|report| report.promised).fold(own.promised, Ballot::max);
+        let promised = if highest > own.promised && refusal(highest).is_some() { outbid(highest) } else { highest };
         let newest = reports.iter().filter_map(|report| report.accepted).max_by_key(|(ballot, _)| *ballot);
         let missed = newest.filter(|(ballot, _)| own.accepted.is_none_or(|(known, _)| known < *ballot));
-        match missed.filter(|_| !is_disabled(Fault::TransferForgetsValue)) {
-            Some((ballot, _)) if ballot < own.promised => {
-                if own.promised.node != NodeId::default() {
-                    own.promised = Ballot { counter: own.promised.counter.saturating_add(1), ..Ballot::default() }
-                        .max(own.promised);
+        let missed = missed.filter(|_| !is_disabled(Fault::TransferForgetsValue));
+        if let Some((ballot, _)) = missed {
+            match refusal(ballot) {
+                Some(Refusal::Quarantine) => return false, // it ends without a holder's help
+                None if ballot >= own.promised => {}
+                _ => {
+                    self.register.promised = outbid(own.promised.max(ballot));
+                    return false;
                 }
-                return false;
             }
-            Some(value) => own.accepted = Some(value),
-            None => {}
         }
-        own.promised = reports.iter().map(|report| report.promised).fold(own.promised, Ballot::max);
+        self.register = Register { promised, accepted: missed.or(own.accepted) };
         true
     }
 
@@ -372,6 +377,14 @@ impl Voter {
         commands.extend(self.tick(now));
         commands
     }
+}
+
+/// Returns the lowest ballot of no node that is not below `ballot`.
+fn outbid(ballot: Ballot) -> Ballot {
+    if ballot.node == NodeId::default() {
+        return ballot;
+    }
+    Ballot { counter: ballot.counter.saturating_add(1), ..Ballot::default() }.max(ballot)
 }
 
 fn is_ahead(end: Option<Timestamp>, now: Timestamp) -> bool {

@@ -1,25 +1,43 @@
-//! V1, V1b, V2, V7: while a lease that it granted is valid in real time, a voter makes no promise to another node and
+//! V1, V1b, V2, V7, C4: while a lease that it granted is valid in real time, a voter makes no promise to another node and
 //! accepts no value from one, even across restarts and suspends. Only the holder's release or a fencing proof (F1) ends
 //! the lease early.
 
 use crate::cluster::World;
 use crate::node::span;
 use hotspare_core::message::{FenceProof, FromVoter, ToVoter};
-use hotspare_core::{LeaseRecord, NodeId};
+use hotspare_core::voter::Register;
+use hotspare_core::{Ballot, LeaseRecord, NodeId};
 
 /// Checks a reply that a voter has decided on. Call this before its register is written, which replaces the lease.
-pub fn check(world: &World, node: usize, group: usize, to: NodeId, asked: Option<ToVoter>, said: FromVoter) {
-    let (now, exact) = (world.now, world.profile.clocks_hold());
-    let (part, proofs) = (&world.nodes[node].parts[group], &world.proofs);
+pub fn check(world: &World, node: usize, group: usize, asked: Option<ToVoter>, said: FromVoter) {
     if let FromVoter::Promise { ballot, .. } | FromVoter::Accepted { ballot, .. } = said {
-        let is_fenced = |(node, incarnation)| proofs.contains(&FenceProof { node, incarnation });
-        // A holder may repeat the accept that names its successor.
-        let is_repeated =
-            |owed| matches!(asked, Some(ToVoter::Accept { value, .. }) if (value.holder, value.incarnation) == owed);
-        let owes =
-            part.owes.filter(|(owed, until)| owed.0 != to && now < *until && !is_fenced(*owed) && !is_repeated(*owed));
-        assert!(owes.is_none() || !exact, "promises_kept: voter {node} voted for {ballot:?}, but owes {owes:?}");
+        let value = if let Some(ToVoter::Accept { value, .. }) = asked { Some(value) } else { None };
+        check_vote(world, node, group, ballot, value);
     }
+}
+
+/// Checks the ballots that a voter has adopted from its peers (C4), before its register is written.
+pub fn check_transfer(world: &World, node: usize, group: usize, new: &Register) {
+    let old = world.nodes[node].parts[group].register;
+    if new.promised != old.promised && new.promised.node != NodeId::default() {
+        check_vote(world, node, group, new.promised, None);
+    }
+    if let Some((ballot, value)) = new.accepted.filter(|_| new.accepted != old.accepted) {
+        check_vote(world, node, group, ballot, Some(value));
+    }
+}
+
+fn check_vote(world: &World, node: usize, group: usize, ballot: Ballot, value: Option<LeaseRecord>) {
+    let is_fenced = |(node, incarnation)| world.proofs.contains(&FenceProof { node, incarnation });
+    // A holder may repeat the accept that names its successor.
+    let is_repeated = |owed| value.is_some_and(|value| (value.holder, value.incarnation) == owed);
+    let owes = world.nodes[node].parts[group].owes.filter(|(owed, until)| {
+        owed.0 != ballot.node && world.now < *until && !is_fenced(*owed) && !is_repeated(*owed)
+    });
+    assert!(
+        owes.is_none() || !world.profile.clocks_hold(),
+        "promises_kept: voter {node} voted for {ballot:?}, but owes {owes:?}"
+    );
 }
 
 /// Records the lease that a voter has granted with its reply.

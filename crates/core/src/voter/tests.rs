@@ -33,6 +33,12 @@ fn held_by_a() -> Voter {
     voter
 }
 
+/// The same voter in quarantine until 1100 ms.
+fn rebooted_after_granting_a() -> Voter {
+    let (table, register) = (Timetable::new(Duration::from_secs(1)), *held_by_a().register());
+    Voter::new(vec![A, B], table, register, VolatileState::default(), Some(at(1100)))
+}
+
 fn answer(commands: &[VoterCommand]) -> FromVoter {
     match commands.last() {
         Some(VoterCommand::Reply { message, .. }) => *message,
@@ -84,11 +90,40 @@ fn v1b_outdated_promises_do_not_replace_a_renewed_lease() {
 
 #[test]
 fn v1b_a_quarantined_voter_accepts_only_from_the_recorded_holder() {
-    let (table, register) = (Timetable::new(Duration::from_secs(1)), *held_by_a().register());
-    let mut voter = Voter::new(vec![A, B], table, register, VolatileState::default(), Some(at(1100)));
+    let mut voter = rebooted_after_granting_a();
     let successor = |node| ToVoter::Accept { ballot: ballot(2, node), value: value(2, B) };
     assert_eq!(refusal(&voter.handle(at(500), B, successor(B))), Refusal::Quarantine);
     assert!(matches!(answer(&voter.handle(at(500), A, successor(A))), FromVoter::Accepted { .. }));
+}
+
+/// An accept skips the check of V1b for a ballot that the voter has promised, so a transfer must not create that promise.
+#[test]
+fn c4_a_transferred_promise_does_not_replace_a_valid_lease() {
+    let reports = [Register { promised: ballot(2, B), ..*held_by_a().register() }];
+    let accept = ToVoter::Accept { ballot: ballot(2, B), value: value(2, B) };
+    for mut voter in [held_by_a(), rebooted_after_granting_a()] {
+        assert!(voter.merge(at(500), &reports));
+        assert_eq!(refusal(&voter.handle(at(510), B, accept)), Refusal::HigherBallot);
+    }
+    let mut voter = held_by_a();
+    assert!(voter.merge(at(1000), &reports), "the lease has expired");
+    assert!(matches!(answer(&voter.handle(at(1010), B, accept)), FromVoter::Accepted { .. }));
+}
+
+#[test]
+fn c4_a_transferred_value_does_not_replace_a_valid_lease() {
+    let proposed = |by| Register { promised: ballot(5, by), accepted: Some((ballot(5, by), value(2, B))) };
+    let mut voter = held_by_a();
+    assert!(!voter.merge(at(500), &[proposed(B)]));
+    assert_eq!(voter.register().accepted, held_by_a().register().accepted);
+    assert!(voter.register().promised > ballot(5, B) && !renewed(&mut voter, at(510), A, 1), "A must propose again");
+
+    let mut voter = rebooted_after_granting_a();
+    assert!(!voter.merge(at(500), &[proposed(B)]));
+    assert!(voter.merge(at(1100), &[proposed(B)]), "the quarantine has ended");
+    assert_eq!(*voter.register(), proposed(B));
+
+    assert!(held_by_a().merge(at(500), &[proposed(A)]), "the holder itself has handed over");
 }
 
 #[test]
