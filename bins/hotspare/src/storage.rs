@@ -38,6 +38,7 @@ fn run(local: &LocalVolume, action: VolumeAction) -> Result<Value, Failure> {
         VolumeAction::StopReplicas { volumes } => service::control_replicas("stop", &volumes)?,
         VolumeAction::StartReplicas => service::start_replicas(&local.group)?,
         VolumeAction::Extend { size, dry_run } => disk::extend(local, size, dry_run)?,
+        VolumeAction::Trim => disk::trim(local)?,
         VolumeAction::WriteImage { image, dry_run } => disk::write_image(local, &image, dry_run)?,
     }
     Ok(Value::Null)

@@ -41,9 +41,13 @@ with subtest("it grows without a restart"):
     t.assertGreater(int(alpha.succeed(f"df --output=size -m {DATA} | tail -n 1")), before + 10)
     t.assertEqual(alpha.get_unit_property(UNIT, "MainPID"), pid)
 
-with subtest("a second volume is added"):
+with subtest("a second volume is added on a block device, and its free space is discarded instead of copied"):
     alpha.succeed("mkdir /srv/files; echo one > /srv/files/file")
-    volume(alpha, "add files --data /srv/files --size 32M")
+    for node in (alpha, beta):
+        node.succeed("truncate -s 2G /var/lib/thin; ln -s $(losetup --find --show /var/lib/thin) /dev/thin")
+    volume(alpha, "add files --data /srv/files --disk /dev/thin")
+    statistics = alpha.succeed("cat /sys/block/$(basename $(realpath /dev/hotspare/files))/stat").split()
+    t.assertGreater(int(statistics[13]) * 512, 3 << 29, "discarded bytes")
     assert_no_commit_lost(client, alpha)
 
 with subtest("the primary's disk is replaced"):

@@ -182,6 +182,14 @@ impl ClusterVolume {
         Err(timeout(node, "its replica to resync"))
     }
 
+    /// Waits for the initial sync of a new volume, and spares it the free space by discarding that.
+    pub fn finish_initial_sync(&self, primary: &str) -> Result<(), Failure> {
+        if let Err(failure) = self.run(primary, VolumeAction::Trim) {
+            eprintln!("hotspare: the initial sync includes the free space: {}", failure.message);
+        }
+        self.wait_all_in_sync(primary)
+    }
+
     pub fn wait_all_in_sync(&self, primary: &str) -> Result<(), Failure> {
         self.others(primary).try_for_each(|node| self.wait_in_sync(primary, node))
     }

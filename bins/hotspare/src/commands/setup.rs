@@ -163,7 +163,7 @@ pub fn setup(options: &mut SetupOptions, dry_run: bool, yes: bool) -> Result<Exi
     }
     drop(guard);
     let primary = wait_for_primary(&plan.candidates)?;
-    migration.iter().try_for_each(|migration| migration.cluster.wait_all_in_sync(&primary))?;
+    migration.iter().try_for_each(|migration| migration.cluster.finish_initial_sync(&primary))?;
     if options.database.is_some() {
         database::wait_in_sync(&primary)?;
     }

@@ -60,6 +60,8 @@ pub enum VolumeAction {
     },
     /// Grows the volume and its file system on the primary, and returns the new size.
     Resize,
+    /// Discards the free space of the primary's file system, if the backing is a block device.
+    Trim,
     /// Overwrites the replica with an image.
     WriteImage {
         image: PathBuf,

@@ -177,6 +177,17 @@ pub fn resize(local: &LocalVolume) -> Result<u64, Failure> {
     Ok(size)
 }
 
+/// Discards the free space of the mounted volume. A backing file is left alone, because it would lose the space that was
+/// reserved for it, and a resync skips its unwritten ranges anyway.
+pub fn trim(local: &LocalVolume) -> Result<(), Failure> {
+    if !Path::new(local.backing()?).is_file() {
+        let mount_point = &local.mount()?.mount_point;
+        process::run("mountpoint", &["--quiet", mount_point])?;
+        process::run("fstrim", &[mount_point])?;
+    }
+    Ok(())
+}
+
 /// Overwrites the replica with `image` and declares it to be the volume's data.
 pub fn write_image(local: &LocalVolume, image: &Path, dry_run: bool) -> Result<(), Failure> {
     let (image, backing) = (&*image.to_string_lossy(), local.backing()?);

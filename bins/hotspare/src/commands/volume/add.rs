@@ -49,7 +49,7 @@ pub fn run(
         distribute(&cluster.text, false, true)?;
         migration.set_originals_aside()
     })?;
-    cluster.wait_all_in_sync(&cluster.primary(&cluster.states()?)?)?;
+    cluster.finish_initial_sync(&cluster.primary(&cluster.states()?)?)?;
     say!("volume {name} is replicated on {}", cluster.nodes.join(", "));
     Ok(())
 }
