@@ -75,8 +75,12 @@ pub fn read(bytes: &[u8], owner: u64) -> Result<(u64, StoredRegister), InvalidRe
 
 fn read_slot(slot: &[u8], owner: u64) -> Result<(u64, StoredRegister), InvalidRegister> {
     let (one, other) = (read_copy(&slot[..SECTOR], owner)?, read_copy(&slot[SECTOR..], owner)?);
-    let newest = [one, other].into_iter().flatten().max_by_key(|(sequence, _)| *sequence);
-    newest.ok_or(InvalidRegister::Damaged("both copies in a slot have a bad checksum"))
+    let copies = [one, other].into_iter().flatten();
+    let newest = copies.clone().max_by_key(|(sequence, _)| *sequence);
+    // A copy that was torn just before its voter list is still valid. If its twin is older, the write was never
+    // acknowledged and can be ignored.
+    let chosen = newest.filter(|(_, kept)| kept.voters.is_some()).or(copies.min_by_key(|(sequence, _)| *sequence));
+    chosen.ok_or(InvalidRegister::Damaged("both copies in a slot have a bad checksum"))
 }
 
 /// Returns `Ok(None)` if the copy fails its checksum.

@@ -58,6 +58,19 @@ fn register_format() {
 }
 
 #[test]
+fn torn_register_keeps_its_voter_list() {
+    let old = StoredRegister { register: Register::default(), voters: Some(16), ..kept() };
+    let new = StoredRegister { voters: Some(16), ..kept() };
+    let before = [slot(20, 77, &old).1, slot(21, 77, &old).1].concat();
+    for cut in 0..=SLOT {
+        let mut torn = before.clone();
+        torn[..cut].copy_from_slice(&slot(22, 77, &new).1[..cut]);
+        let found = read(&torn, 77).unwrap();
+        assert!(found == (21, old) || found == (22, new), "torn at {cut}: {found:?}");
+    }
+}
+
+#[test]
 fn join_stage_encoding() {
     for (byte, stage) in
         [JoinStage::Fresh, JoinStage::Ready, JoinStage::Joined, JoinStage::Returning].into_iter().enumerate()
