@@ -76,7 +76,10 @@ impl World {
             let (seed, now) = (self.rng.bits(), self.now);
             let stamp = self.nodes[node].clock.read(now);
             let part = &mut self.nodes[node].parts[group];
-            let lease = hotspare_core::lease::Lease::new(config, stamp, boot, seed).with_pause(part.pause);
+            let mut lease = hotspare_core::lease::Lease::new(config, stamp, boot, seed).with_pause(part.pause);
+            if std::mem::take(&mut part.left_prestart) {
+                lease.cancel_previous_prestart();
+            }
             part.paused = part.pause.on;
             // As in bins/leased, a term without a claim has no gate, and one with a stop proof has ended.
             part.lease = Some(match part.page {

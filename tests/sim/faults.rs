@@ -90,7 +90,8 @@ pub fn restart_lease(world: &mut World, node: usize) {
     }
     world.log(|| format!("node {node}: lease client killed"));
     for group in 0..world.profile.groups {
-        world.nodes[node].parts[group].lease = None;
+        let part = &mut world.nodes[node].parts[group];
+        part.left_prestart = part.lease.take().is_some_and(|lease| lease.has_prestart());
         world.hang_up(node, group);
         let part = &mut world.nodes[node].parts[group];
         // The daemon's volatile state is lost.

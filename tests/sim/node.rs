@@ -184,6 +184,8 @@ pub struct GroupState {
     pub take: bool,
     /// The start of the role was queued for a handover that was announced, and no gate has asked since.
     pub prepared: bool,
+    /// The lease client was stopped while an early gate start was outstanding.
+    pub left_prestart: bool,
     // processes
     pub voter: Option<Voter>,
     /// Set while the voter is joining.
@@ -260,6 +262,7 @@ impl GroupState {
             proof: None,
             take: false,
             prepared: false,
+            left_prestart: false,
             voter: None,
             joining: None,
             membership: None,
@@ -339,7 +342,7 @@ impl GroupState {
         (self.memory, self.page, self.proof, self.claim) = (None, None, None, None);
         (self.take, self.voter, self.lease, self.gate) = (false, None, None, None);
         (self.joining, self.membership) = (None, None);
-        (self.prepared, self.ordered) = (false, false);
+        (self.prepared, self.ordered, self.left_prestart) = (false, false, false);
         (self.shell, self.manager) = (GateTracker::default(), Manager::new(&units.graph));
         self.populated.clear();
         self.shown.clear();

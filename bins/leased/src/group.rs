@@ -33,6 +33,8 @@ use tokio::sync::mpsc::Sender;
 
 /// Number of lease periods to wait for the stop proof of a gate that has exited.
 const PROOF_TIMEOUT_LEASES: u32 = 2;
+/// A trigger file that no unit watches. It tells a restarted daemon that a starting gate is not an operator's request.
+const PRESTART: &str = "prestart";
 
 /// A client that is waiting for a reply.
 struct PendingReply {
@@ -60,6 +62,8 @@ pub struct GroupDriver {
     /// The incarnation whose gate disconnected, and when. Later unit failures are a consequence, and a stop proof is
     /// due.
     gate_gone: Option<(Incarnation, Timestamp)>,
+    /// The [`PRESTART`] file exists.
+    prestarted: bool,
     waiting: BTreeMap<u64, PendingReply>,
     next_request: u64,
     /// Description of the last decision.
@@ -127,7 +131,7 @@ impl GroupDriver {
         )
         .with_pause(crate::pause::load(&group.name));
         let former = former.filter(|lease_term| lease_term.value.incarnation.boot == boot);
-        let lease = match former {
+        let mut lease = match former {
             // Without a claim file there is no gate, so nothing runs. A gate creates the file before it requests the
             // lease, which rules out a race.
             Some(lease_term) => {
@@ -142,6 +146,10 @@ impl GroupDriver {
             }
             None => lease,
         };
+        let prestarted = Trigger::new(&group.name, PRESTART).is_set();
+        if prestarted {
+            lease.cancel_previous_prestart();
+        }
         let mut run = GroupDriver {
             config: group.clone(),
             lease,
@@ -149,6 +157,7 @@ impl GroupDriver {
             lease_term: former,
             gate: None,
             gate_gone: None,
+            prestarted,
             waiting: BTreeMap::new(),
             next_request: 1,
             why: String::new(),
@@ -266,6 +275,10 @@ impl GroupDriver {
             }
         }
         self.replicas.send_updates(config, &self.lease);
+        if self.prestarted && !self.lease.has_prestart() {
+            self.prestarted = false;
+            self.set_trigger(PRESTART, false);
+        }
         actions
     }
 
@@ -284,7 +297,12 @@ impl GroupDriver {
             }
             // If a gate is already waiting, the target is starting.
             Command::StartPrimary if self.waiting.values().any(|waiting| waiting.gate) => {}
-            Command::StartPrimary | Command::PrestartRole => self.set_trigger("take", true),
+            Command::StartPrimary => self.set_trigger("take", true),
+            Command::PrestartRole => {
+                self.prestarted = true;
+                self.set_trigger(PRESTART, true);
+                self.set_trigger("take", true);
+            }
             Command::CancelPrestart => self.set_trigger("take", false),
             Command::StartStandby => {
                 self.set_trigger("yield", true);

@@ -141,6 +141,17 @@ impl Lease {
         self.expected.take_if(|expected| self.standby && expected.withdrawn);
     }
 
+    /// Returns whether a gate that was started early may still attach. The daemon keeps this across its own restart.
+    #[must_use]
+    pub fn has_prestart(&self) -> bool {
+        self.expected.is_some()
+    }
+
+    /// Cancels the early start of a previous daemon instance, so that its gate does not request a switchover (H9).
+    pub fn cancel_previous_prestart(&mut self) {
+        self.expected = Some(Prestart { epoch: Epoch(0), until: self.now.plus(CLAIM_TIMEOUT), withdrawn: true });
+    }
+
     /// Returns whether a gate is starting for an expected lease.
     pub(super) fn awaits_gate(&self) -> bool {
         self.expected.is_some_and(|expected| !expected.withdrawn)

@@ -3,7 +3,7 @@
 use super::fixture::*;
 use crate::ballot::Ballot;
 use crate::lease::view::LeaseView;
-use crate::lease::{CLAIM_TIMEOUT, Command, Event, GateOutcome, Input, PhaseName, Request, Verdict};
+use crate::lease::{CLAIM_TIMEOUT, Command, Event, GateOutcome, Input, Lease, PhaseName, Request, Verdict};
 use crate::message::{FromVoter, LiveLease, Pause, PeerMessage, SendTime};
 use crate::timetable::Timetable;
 use crate::voter::Voter;
@@ -85,6 +85,20 @@ fn cancelled_handover_sends_no_request() {
         desk.input(B, Input::Request(Request { id: 41, to: None, ask: true }));
         assert!(has_asked(&desk), "an operator's gate does");
     }
+}
+
+#[test]
+fn gate_that_was_started_early_sends_no_request_after_a_restart() {
+    let mut desk = slow_to_stop();
+    says(&mut desk, A, 1, Some(B));
+    assert!(desk.leases[&B].has_prestart());
+    let mut restarted = Lease::new(config(B, &[A, B]), desk.now, B.0, 99);
+    restarted.cancel_previous_prestart();
+    desk.leases.insert(B, restarted);
+    desk.run(100);
+    gate_comes(&mut desk, B);
+    assert_eq!(desk.last_answer().map(|(node, _, verdict)| (node, verdict)), Some((B, Verdict::Lost)));
+    assert!(!has_asked(&desk) && !desk.leases[&B].has_prestart());
 }
 
 #[test]
