@@ -2,6 +2,7 @@
 # The volume is measured as an NBD device and as a ublk device. KERNEL=backports emulates Debian's kernel instead of user-mode Linux.
 # lab-machines: alpha beta
 # lab-config: volume "data" { backing "/dev/vdb"; frontend "nbd"; }; unit "user.service"; outage-budget "22s"; hold-down "1s"
+import os
 import re
 import time
 from functools import partial
@@ -11,7 +12,9 @@ from comparison import compare
 from replicated_postgresql import PROGRAMS
 from volumes import create_copies, use_volume, wait_equal
 
-MEGABYTES = 384
+# Emulated machines are too slow for a disk that holds a database.
+IS_EMULATED = bool(os.environ.get("KERNEL"))
+MEGABYTES = 64 if IS_EMULATED else 384
 VOLUME, PEER = "/dev/hotspare/data", "/dev/drbd0"
 DRBD = """resource r0 {
     net { protocol C; max-buffers 8000; }
@@ -70,6 +73,8 @@ def compare_devices(kind: str) -> None:
     devices = {f"volume ({kind})": VOLUME, "DRBD": PEER}
     for job, how in fio.JOBS.items():
         compare(f"{job} (IOPS)", {name: partial(iops, device, how) for name, device in devices.items()})
+    if IS_EMULATED:
+        return
     for device in devices.values():
         start_database(device)
     compare("pgbench on ext4 (transactions per second)", {name: partial(pgbench, device) for name, device in devices.items()})
