@@ -7,6 +7,7 @@ says for how long at a time in the run with the longest outage.
 
 from __future__ import annotations
 
+import itertools
 import json
 import os
 import statistics
@@ -48,6 +49,7 @@ class Bench:
         self.added: list[float] = []
         self.halts = Halts()
         self.halted = 0.0
+        self.phases = (step * 0.618 % 1 for step in itertools.count())  # evenly spread for any number of runs
         self.alpha, self.beta, self.client = (lab.machines[name] for name in ("alpha", "beta", "client"))
 
     def who(self) -> str:
@@ -79,6 +81,8 @@ class Bench:
 
     def power(self) -> float:
         one, other = self.settled()
+        # A standby becomes ready at a fixed point of the renewal cycle. Three seconds span whole cycles of every stack.
+        time.sleep(next(self.phases) * 3)
         took = self.watched(one.crash, other)
         if self.ours:
             self.added.append(took - self.start_of(other))
