@@ -81,7 +81,7 @@ class Bench:
 
     def power(self) -> float:
         one, other = self.settled()
-        # A standby becomes ready at a fixed point of the renewal cycle. Three seconds span whole cycles of every stack.
+        # The outage depends on the time since the last renewal. Three seconds span whole cycles of every stack.
         time.sleep(next(self.phases) * 3)
         took = self.watched(one.crash, other)
         if self.ours:

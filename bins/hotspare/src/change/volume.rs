@@ -182,7 +182,7 @@ impl ClusterVolume {
         Err(timeout(node, "its replica to resync"))
     }
 
-    /// Waits for the initial sync of a new volume, and spares it the free space by discarding that.
+    /// Discards the free space of a new volume, so that the initial sync skips it, and waits for that sync.
     pub fn finish_initial_sync(&self, primary: &str) -> Result<(), Failure> {
         if let Err(failure) = self.run(primary, VolumeAction::Trim) {
             eprintln!("hotspare: the initial sync includes the free space: {}", failure.message);
