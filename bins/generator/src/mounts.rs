@@ -26,8 +26,7 @@ pub(crate) struct MountSource<'a> {
 
 /// Returns all mounts of a group.
 pub fn all(group: &Group) -> impl Iterator<Item = &Mount> {
-    let volumes = group.volumes.iter().flat_map(|volume| volume.mounts());
-    volumes.chain(group.shared.iter().filter_map(|disk| disk.mount.as_ref()))
+    group.mounts()
 }
 
 /// Returns the mounts whose mount point is on the local disk, and not on another of the group's file systems.

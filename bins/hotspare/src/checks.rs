@@ -6,6 +6,7 @@ pub mod containers;
 mod dependencies;
 pub mod health;
 pub mod host;
+pub mod locations;
 mod mtu;
 pub mod properties;
 pub mod start;
@@ -141,6 +142,7 @@ pub fn check_all(config: &Config, me: &Node, report: &mut Report) {
     host::key(config, me, report);
     host::files(report);
     host::links(config, me, report);
+    locations::problems(config).iter().for_each(|text| report.warn("storage", text.replace('\n', ". ")));
     host::clocks(report);
     host::pauses(config, report);
     host::disk(config, me, report);

@@ -101,10 +101,9 @@ fn main() -> ExitCode {
         Command::Apply { dry_run: true, file } => impact::predict(&file, call),
         Command::Apply { .. } => {
             // These checks are not part of `apply`, because they must not interrupt `force`.
-            checks::ensure_gateable(
-                &hotspare_config::load(Path::new(PATH))?,
-                local::active::running_config().as_ref(),
-            )?;
+            let config = hotspare_config::load(Path::new(PATH))?;
+            checks::locations::ensure_safe(&config)?;
+            checks::ensure_gateable(&config, local::active::running_config().as_ref())?;
             impact::check_volume_ports(Path::new(PATH))?;
             // Record the revisions before and after. A failure to do so must not prevent the change.
             let _ = local::revisions::ConfigState::read();

@@ -4,6 +4,7 @@ use crate::fields::{Spanned, report};
 use crate::problem::{Problem, suggest};
 use crate::schema::{RawConfig, RawGroup, RawMount};
 use crate::{Group, SharedDisk};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 /// A file system that is mounted on the primary.
@@ -101,26 +102,25 @@ pub fn check_mount_points(groups: &[RawGroup], problems: &mut Vec<Problem>) {
         let mut nodes = one.candidates.iter();
         nodes.any(|node| other.candidates.iter().any(|candidate| candidate.value == node.value))
     };
-    let mut seen: Vec<(&RawGroup, &Spanned<String>)> = Vec::new();
+    let mut seen: BTreeMap<&str, Vec<&RawGroup>> = BTreeMap::new();
     for group in groups {
         // Additional mounts of the same volume or disk have already been reported.
         let of_volumes = group.volumes.iter().flat_map(|volume| volume.mount_points());
         for mount in
             of_volumes.chain(group.shared.iter().filter_map(|disk| disk.mounts.first()).map(|mount| &mount.place))
         {
-            if seen.iter().any(|(other, taken)| place(taken) == place(mount) && share_a_node(group, other)) {
+            let users = seen.entry(place(mount)).or_default();
+            if users.iter().any(|other| share_a_node(group, other)) {
                 let message = format!("mount point \"{}\" is already in use", mount.value);
                 report(problems, mount.span, message, "give each file system its own mount point");
             }
-            seen.push((group, mount));
+            users.push(group);
         }
     }
 }
 
 /// Single-host file systems that are known to recover after a power failure.
 const FILE_SYSTEMS: [&str; 3] = ["ext4", "xfs", "btrfs"];
-/// Top-level directories that a mount must not hide.
-const SYSTEM_DIRECTORIES: [&str; 10] = ["bin", "boot", "dev", "etc", "lib", "proc", "run", "sbin", "sys", "usr"];
 
 /// Validates and normalises the path of a mount point.
 pub fn mount_point(raw: &Spanned<String>, problems: &mut Vec<Problem>) -> String {
@@ -129,11 +129,10 @@ pub fn mount_point(raw: &Spanned<String>, problems: &mut Vec<Problem>) -> String
     let fits = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     let plain = |part: &str| !matches!(part, "" | "." | "..") && part.chars().all(fits);
     let first = parts.next().unwrap_or_default();
-    let inside = parts.clone().next().is_some();
     if !place.starts_with('/') || !plain(first) || !parts.all(plain) {
         let help = "use an absolute path made of letters, digits and - _ . such as \"/srv/data\"";
         report(problems, raw.span, format!("\"{}\" is not a valid mount point", raw.value), help);
-    } else if SYSTEM_DIRECTORIES.contains(&first) || (first == "var" && !inside) {
+    } else if crate::locations::is_system_directory(place.as_ref()) {
         let help = "use a data directory such as \"/srv/data\" or \"/var/lib/postgresql\"";
         report(problems, raw.span, format!("cannot mount on the system directory \"{place}\""), help);
     }

@@ -5,6 +5,7 @@ use crate::fields::{Spanned, report};
 use crate::problem::Problem;
 use crate::schema::{RawGroup, RawVolume};
 use crate::{Frontend, Mount, Volume, parse_bytes};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// What is stacked on a volume, from the bottom up.
@@ -112,6 +113,7 @@ pub fn stack(volume: &RawVolume, frontend: Frontend, direct: Option<&Mount>, pro
         }
         stack.volume_group = Some(group.value.clone());
     }
+    let sources: BTreeSet<&Path> = raw.binds.iter().map(|[source, _]| Path::new(&source.value)).collect();
     for [source, target] in &raw.binds {
         let (path, place) = (mount_point(source, problems), mount_point(target, problems));
         let mounts = direct.into_iter().chain(stack.logical_volumes.iter().map(|logical| &logical.mount));
@@ -124,7 +126,8 @@ pub fn stack(volume: &RawVolume, frontend: Frontend, direct: Option<&Mount>, pro
             report(problems, source.span, format!("\"{path}\" is not on this volume"), help);
             continue;
         };
-        if raw.binds.iter().any(|[source, _]| Path::new(&source.value).starts_with(&place)) {
+        // The paths below a directory sort directly after it.
+        if sources.range(Path::new(&place)..).next().is_some_and(|source| source.starts_with(&place)) {
             let message = format!("\"{place}\" would hide the source of a bind mount");
             report(problems, target.span, message, "choose a mount point outside the source directories");
         }

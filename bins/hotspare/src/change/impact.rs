@@ -25,6 +25,7 @@ pub fn predict_as(
     call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
 ) -> Result<Exit, Failure> {
     let after = hotspare_config::load(file)?;
+    crate::checks::locations::ensure_safe(&after)?;
     let Some(before) = running_config().or_else(|| hotspare_config::load(Path::new(PATH)).ok()) else {
         say!("this node has no active configuration; {name} would be the first");
         return Ok(Exit::Done);

@@ -22,6 +22,7 @@ pub fn check(file: &Path) -> Result<Exit, Failure> {
             if !isolating_agents.is_empty() {
                 return Err(Failure::new(Exit::Config, format!("{}: {}", file.display(), isolating_agents.join("\n"))));
             }
+            checks::locations::ensure_safe(&config)?;
             checks::ensure_gateable(&config, active::running_config().as_ref())?;
             let groups: Vec<_> = config.groups.iter().map(|group| group.name.as_str()).collect();
             print(format!(
@@ -33,6 +34,7 @@ pub fn check(file: &Path) -> Result<Exit, Failure> {
                 groups.join(", ")
             ));
             print(caveats(&config));
+            checks::locations::problems(&config).iter().for_each(|text| say!("note: {text}"));
             print(checks::notes(&config).iter().map(|note| format!("note: {note}\n")).collect::<String>());
             let missing = components::missing(&config);
             if permissions::is_installed(file) && !missing.is_empty() {

@@ -55,6 +55,7 @@ fn handle(request: NodeRequest) -> Result<NodeReply, Failure> {
             file::ensure_config_writable()?;
             let config = parse(&text)?;
             identity::this_node(&config, None)?;
+            checks::locations::ensure_safe(&config)?;
             if active::text().is_empty() {
                 let _ = checks::ensure_gateable(&config, None); // Prints warnings; its errors are also among the notes.
             }

@@ -12,6 +12,12 @@ pub fn running_config() -> Option<Config> {
     Config::parse(PATH, &hotspare_config::decode(&text).ok()?.text).ok()
 }
 
+/// Returns the configuration that a changed file would replace, also on a node where hotspare-leased does not run.
+pub fn last_applied() -> Option<Config> {
+    let copies = active_config::last_good_paths(Path::new(PATH));
+    running_config().or_else(|| copies.iter().find_map(|copy| hotspare_config::load(copy).ok()))
+}
+
 /// Returns the text of the active configuration, also on a witness. It is empty on a new node.
 pub fn text() -> String {
     let digest = digest().or_else(|| Some(voter_status()?["config"].as_str()?.to_owned()));
