@@ -166,6 +166,7 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
             "If it is a symbolic link, move its target out of /home and /root. For details, run: hotspare events";
         return Err(Failure::new(Exit::Config, format!("the daemons have not loaded {PATH}\n{help}")));
     }
+    crate::remote::firewall::boot_file::repair();
     say!("{PATH} is applied on this node");
     crate::checks::notes(&config).iter().for_each(|note| eprintln!("hotspare: {note}"));
     for line in deferred_changes(&config) {

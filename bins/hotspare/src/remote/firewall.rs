@@ -3,17 +3,14 @@
 //! The rules accept any source, because a peer behind NAT has no fixed address. All traffic on these ports is
 //! authenticated.
 
+pub mod boot_file;
+
 use crate::checks::host::interface_of;
 use crate::local::process::output;
 use hotspare_config::Config;
 use hotspare_daemon::identity;
 use serde_json::Value;
-use std::path::Path;
 
-/// The ruleset that Debian's nftables.service loads.
-const RULES: &str = "/etc/nftables.conf";
-/// A copy of the ruleset with hotspare's rules added, for a syntax check.
-const DRAFT: &str = "/run/hotspare-nftables.conf";
 /// The comment that identifies hotspare's rules.
 const MARK: &str = "hotspare";
 
@@ -51,6 +48,10 @@ fn succeeds(command: &str) -> bool {
     output(words[0], &words[1..]).is_some()
 }
 
+fn uses_iptables() -> bool {
+    output("iptables", &["-S", "INPUT"]).is_some_and(|rules| rules.trim() != "-P INPUT ACCEPT")
+}
+
 impl Firewall {
     /// Returns the firewall that filters this host's input.
     pub fn active() -> Option<Firewall> {
@@ -60,7 +61,7 @@ impl Firewall {
         if output("ufw", &["status"]).is_some_and(|status| status.contains("Status: active")) {
             return Some(Firewall::Ufw);
         }
-        let uses_iptables = output("iptables", &["-S", "INPUT"]).is_some_and(|rules| rules.trim() != "-P INPUT ACCEPT");
+        let uses_iptables = uses_iptables();
         let mut chains = filtering_chains(&ruleset());
         chains.retain(|chain| !uses_iptables || !chain.ends_with(" filter INPUT"));
         if chains.is_empty() { uses_iptables.then_some(Firewall::Iptables) } else { Some(Firewall::Nftables(chains)) }
@@ -78,34 +79,50 @@ impl Firewall {
     /// Opens the ports of the daemons and volumes, and returns a message for the operator.
     pub fn open(&self, config: &Config) -> Result<String, String> {
         let commands = self.commands(config, true);
-        let mut limit = String::new();
+        if matches!(self, Firewall::Nftables(_) | Firewall::Iptables) {
+            self.remove_rules(config);
+        }
+        // A host may have IPv6 disabled.
+        if let Some(failed) = commands.iter().find(|command| !succeeds(command) && !command.starts_with("ip6tables")) {
+            return Err(format!("cannot open the cluster ports: `{failed}` failed"));
+        }
+        let mut message = format!("opened the cluster ports in {}", self.name());
         match self {
             Firewall::Nftables(_) => {
-                remove_marked_rules();
-                let rules: String = commands.iter().map(|line| format!("{}\n", &line["nft ".len()..])).collect();
-                if !persist_rules(&rules) {
-                    let rules = rules.trim().replace('\n', "; ");
-                    limit = format!(" until the next boot; add this to the persistent ruleset: {rules}");
+                let rules: Vec<&str> = commands.iter().map(|line| &line["nft ".len()..]).collect();
+                let temporary = boot_file::store(&rules).join("; ");
+                if !temporary.is_empty() {
+                    message += &format!(
+                        "\nthese rules last until the next boot; if their chain blocks the ports, add them where that \
+                         chain is created: {temporary}"
+                    );
+                }
+                // A packet has to pass both, as when fail2ban uses nftables beside an iptables firewall.
+                if uses_iptables() {
+                    message += &format!("\n{}", Firewall::Iptables.open(config)?);
                 }
             }
             Firewall::Iptables => {
-                self.close(config);
-                limit = " until the next boot; save the rules, for example with `netfilter-persistent save`".into();
+                message += " until the next boot; add them to the saved rules (`netfilter-persistent save` does, but \
+                            it also saves the temporary rules of programs such as fail2ban)";
             }
             Firewall::Firewalld | Firewall::Ufw => {}
         }
-        // A host may have IPv6 disabled.
-        match commands.iter().find(|command| !succeeds(command) && !command.starts_with("ip6tables")) {
-            Some(failed) => Err(format!("cannot open the cluster ports: `{failed}` failed")),
-            None => Ok(format!("opened the cluster ports in {}{limit}", self.name())),
-        }
+        Ok(message)
     }
 
     /// Removes the rules that [`Firewall::open`] has added.
     pub fn close(&self, config: &Config) {
+        self.remove_rules(config);
+        boot_file::clear();
+    }
+
+    fn remove_rules(&self, config: &Config) {
         if let Firewall::Nftables(_) = self {
+            if uses_iptables() {
+                Firewall::Iptables.remove_rules(config);
+            }
             remove_marked_rules();
-            persist_rules("");
         } else {
             self.commands(config, false).iter().for_each(|command| _ = succeeds(command));
         }
@@ -113,15 +130,15 @@ impl Firewall {
 
     /// Returns the commands that add or remove the rules.
     fn commands(&self, config: &Config, add: bool) -> Vec<String> {
-        let zones = if *self == Firewall::Firewalld { link_zones(config) } else { Vec::new() };
+        let zones = if *self == Firewall::Firewalld { zone_options(config) } else { Vec::new() };
         let mut commands = Vec::new();
         for ports in Ports::all(config) {
             let (protocol, dashed, colon) = (ports.protocol, ports.range('-'), ports.range(':'));
             match self {
                 Firewall::Firewalld => {
                     let verb = if add { "add" } else { "remove" };
-                    for (zone, scope) in zones.iter().flat_map(|zone| [(zone, ""), (zone, " --permanent")]) {
-                        commands.push(format!("firewall-cmd{zone}{scope} --{verb}-port={dashed}/{protocol}"));
+                    for zone in &zones {
+                        commands.push(format!("firewall-cmd{zone} --{verb}-port={dashed}/{protocol}"));
                     }
                 }
                 Firewall::Ufw if add => commands.push(format!("ufw allow {colon}/{protocol} comment {MARK}")),
@@ -141,11 +158,19 @@ impl Firewall {
     }
 }
 
+/// Returns the options that select each firewalld zone to change. An interface may be in another zone after a reboot.
+fn zone_options(config: &Config) -> Vec<String> {
+    let current = link_zones(config, &[]);
+    let at_boot = link_zones(config, &["--permanent"]);
+    let permanent = current.iter().chain(at_boot.iter().filter(|zone| !current.contains(zone)));
+    current.iter().cloned().chain(permanent.map(|zone| format!("{zone} --permanent"))).collect()
+}
+
 /// Returns firewalld's `--zone` option for each link of this node. It is empty for the default zone.
-fn link_zones(config: &Config) -> Vec<String> {
+fn link_zones(config: &Config, scope: &[&str]) -> Vec<String> {
     let links = identity::this_node(config, None).map(|me| me.links.clone()).unwrap_or_default();
     let zone = |interface: String| {
-        let zone = output("firewall-cmd", &[&format!("--get-zone-of-interface={interface}")]);
+        let zone = output("firewall-cmd", &[scope, &[&format!("--get-zone-of-interface={interface}")]].concat());
         zone.map(|zone| format!(" --zone={}", zone.trim())).unwrap_or_default()
     };
     let mut zones: Vec<String> = links.iter().filter_map(interface_of).map(zone).collect();
@@ -174,17 +199,6 @@ fn remove_marked_rules() {
     for rule in ruleset().iter().map(|item| &item["rule"]).filter(|rule| rule["comment"] == MARK) {
         succeeds(&format!("nft delete rule {} handle {}", chain_name(rule, "chain"), rule["handle"]));
     }
-}
-
-/// Replaces hotspare's rules in the boot-time ruleset, if nftables.service is enabled and the result is valid.
-fn persist_rules(rules: &str) -> bool {
-    let is_enabled = succeeds("systemctl is-enabled -q nftables.service");
-    let Some(before) = std::fs::read_to_string(RULES).ok().filter(|_| is_enabled) else { return false };
-    let is_ours = |line: &str| line.starts_with("insert rule ") && line.ends_with(&format!("comment \"{MARK}\""));
-    let text = before.lines().filter(|line| !is_ours(line)).flat_map(|line| [line, "\n"]).collect::<String>() + rules;
-    let is_valid = std::fs::write(DRAFT, &text).is_ok() && succeeds(&format!("nft -c -f {DRAFT}"));
-    let _ = std::fs::remove_file(DRAFT);
-    is_valid && (text == before || crate::local::file::replace(Path::new(RULES), &text).is_ok())
 }
 
 #[cfg(test)]
