@@ -3,15 +3,17 @@
 
 mod credentials;
 mod error;
+pub mod exchange;
 mod facts;
 pub mod firewall;
 pub mod login;
 pub mod ports;
 mod protocol;
+pub mod recipient;
 mod ssh;
 pub mod volume;
 
 pub use error::RemoteError;
 pub use facts::{Facts, interface_for};
-pub use protocol::{DrillAction, NodeReply, NodeRequest, READY};
+pub use protocol::{DrillAction, Envelope, NodeReply, NodeRequest, READY};
 pub use ssh::{PendingCall, call, hold, identify, spawn};

@@ -113,6 +113,7 @@ impl Rollout {
     /// Checks `text` on all nodes, shows the changes and applies them.
     pub fn apply(&self, text: &str, options: RolloutOptions) -> Result<Exit, Failure> {
         let config = parse(text)?;
+        login::register(&config);
         let is_target = |(_, state): &&(String, ConfigState)| options.existing.is_none() || state.active != text;
         let targets: Vec<&(String, ConfigState)> = self.nodes.iter().filter(is_target).collect();
         let (mut refusals, mut problems) = (Vec::new(), Vec::new());

@@ -4,6 +4,7 @@ use crate::change::distribute::{distribute, primary_groups};
 use crate::change::edit::{insert_node_line, load, set_keys, set_links, set_node_property};
 use crate::change::network::{find_links, ssh_address};
 use crate::local::file::BACKUP;
+use crate::remote::recipient::wrong_machine;
 use crate::remote::{Facts, NodeReply, NodeRequest, call, identify, interface_for};
 use crate::ui::prompt::confirm;
 use hotspare_config::{Config, Link, PATH, quoted};
@@ -214,6 +215,9 @@ pub fn replace(destination: &str, yes: bool) -> Result<Exit, Failure> {
     })?;
     let name = name.as_str();
     let old = config.node(name).ok_or_else(|| unknown(name))?;
+    if destination != name && config.node(destination).is_some() {
+        return Err(Failure::new(Exit::No, wrong_machine(destination, name)));
+    }
     let mut document = load_document()?;
     if destination != name {
         set_node_property(&mut document, name, "ssh", destination);

@@ -10,17 +10,15 @@ use crate::local::control::call;
 use crate::local::revisions::{ConfigState, REPLACED_EDIT, RevisionStore};
 use crate::local::{active, file, key, process};
 use crate::remote::firewall::Firewall;
-use crate::remote::{Facts, NodeReply, NodeRequest, READY, ports};
+use crate::remote::recipient::Machine;
+use crate::remote::{Envelope, Facts, NodeReply, NodeRequest, READY, exchange, ports};
 use crate::state::timeline;
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::{Exit, Failure, active_config, atomic_file, identity, permissions};
-use std::io::{BufRead, Read};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::process::Command;
 
-/// The maximum size of a request, which may contain a JSON-encoded configuration.
-const REQUEST_MAX: u64 = 4 * hotspare_config::limits::FILE as u64;
 /// The arbiter's state directory.
 const REGISTERS: &str = "/var/lib/hotspare-arbiter";
 /// Locked by the command that is changing the configuration.
@@ -30,15 +28,18 @@ const STATE: &str = "/var/lib/hotspare";
 
 /// Reads one request line, handles it and prints the reply.
 pub fn serve() -> Result<Exit, Failure> {
-    let mut text = String::new();
-    std::io::stdin()
-        .lock()
-        .take(REQUEST_MAX)
-        .read_line(&mut text)
-        .map_err(Exit::IoErr.context("cannot read the request"))?;
-    let request: NodeRequest =
+    let text = exchange::read_request()?;
+    if text.is_empty() {
+        exchange::greet(); // The caller tests its login.
+    }
+    let Envelope { request, recipient } =
         serde_json::from_str(&text).map_err(Exit::Usage.context("this version does not support the request"))?;
-    let reply = handle(request).unwrap_or_else(|failure| NodeReply::Refused { reason: failure.message });
+    let accepted = recipient.map_or(Ok(()), |recipient| {
+        exchange::greet();
+        Machine::local()?.accept(&recipient, &request)
+    });
+    let reply = accepted.and_then(|()| handle(request));
+    let reply = reply.unwrap_or_else(|failure| NodeReply::Refused { reason: failure.message });
     say!("{}", serde_json::to_string(&reply).expect("serialization cannot fail"));
     Ok(Exit::Done)
 }

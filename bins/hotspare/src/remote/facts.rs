@@ -16,6 +16,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Facts {
     pub host: String,
+    /// The public key, if the host has one.
+    pub key: Option<String>,
     pub version: String,
     /// Unix time in seconds.
     pub clock: u64,
@@ -58,6 +60,7 @@ impl Facts {
         let version = output("systemctl", &["--version"]).unwrap_or_default();
         Ok(Facts {
             host: identity::host_name()?,
+            key: crate::local::key::public(identity::KEY).ok(),
             version: env!("CARGO_PKG_VERSION").into(),
             clock: SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()),
             systemd: version.split_whitespace().nth(1).and_then(|word| word.parse().ok()).unwrap_or(0),

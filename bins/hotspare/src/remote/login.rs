@@ -2,14 +2,17 @@
 
 use super::credentials::{Invoker, ask_password};
 use super::error::RemoteError;
+use super::exchange::{Exchange, GREETING, TIMEOUT, Timeouts, has_greeting};
+use super::recipient::{Recipient, cluster_keys, is_host_name_of};
 use crate::checks::host::interfaces;
+use crate::local::{active, node};
 use hotspare_config::Config;
 use hotspare_daemon::{Exit, identity};
-use std::collections::BTreeMap;
-use std::io::Write;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::process::{Child, Command, Output, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::process::{Command, Output};
+use std::sync::{Mutex, MutexGuard, Once, PoisonError};
+use std::time::Duration;
 
 /// Keepalives detect a node that loses power during a request. The last option overrides the user's ssh configuration.
 const SSH_OPTIONS: [&str; 5] =
@@ -17,6 +20,11 @@ const SSH_OPTIONS: [&str; 5] =
 const SSH_FAILED: i32 = 255;
 /// With `-k`, sudo always consumes the first line of input, so the password never reaches hotspare.
 const SUDO_WITH_PASSWORD: [&str; 3] = ["-S", "-k", "--prompt="];
+/// sudo-rs reads its input through a buffer and discards what follows the password in it. This many spaces, a full
+/// pipe, keep the request out of that buffer. Every release skips them, whereas not every release sends a greeting.
+const PASSWORD_PADDING: usize = 64 << 10;
+/// The time for a login on a terminal, where ssh may ask for a passphrase. It equals sshd's `LoginGraceTime`.
+const INTERACTIVE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A way to run `hotspare node` as root on one node.
 #[derive(Clone)]
@@ -26,6 +34,8 @@ pub struct Login {
     /// The user who ran this command with sudo, if ssh runs with that user's keys.
     invoker: Option<Invoker>,
     password: Option<String>,
+    /// Whether the node's release sends a greeting and checks the recipient of a request.
+    pub greets: bool,
 }
 
 /// The logins of this process.
@@ -33,6 +43,10 @@ struct Registry {
     /// The destinations to try for each node, in order.
     destinations: BTreeMap<String, Vec<String>>,
     established: BTreeMap<String, Login>,
+    /// The identity of each node according to the active and the wanted configuration.
+    configured: BTreeMap<String, Recipient>,
+    /// The keys of the machines that this command sets up. They replace the configured ones.
+    identified: BTreeMap<String, BTreeSet<String>>,
     /// The directories of ssh's control sockets, by the uid that owns them.
     sockets: BTreeMap<Option<u32>, PathBuf>,
     /// The last password that sudo accepted. It is tried first on the next node.
@@ -43,24 +57,63 @@ fn registry() -> MutexGuard<'static, Registry> {
     static REGISTRY: Mutex<Registry> = Mutex::new(Registry {
         destinations: BTreeMap::new(),
         established: BTreeMap::new(),
+        configured: BTreeMap::new(),
+        identified: BTreeMap::new(),
         sockets: BTreeMap::new(),
         password: None,
     });
     REGISTRY.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Registers the destinations of the nodes in `config`: `ssh=`, the name and, if neither resolves, the first link.
+/// Registers the keys of the nodes in `config`, and their destinations: `ssh=`, the name and, if neither resolves, the
+/// first link.
 pub fn register(config: &Config) {
     for node in &config.nodes {
         let link = node.links.first().map(ToString::to_string);
         let all = node.ssh.iter().cloned().chain([node.name.clone()]).chain(link).collect();
-        registry().destinations.entry(node.name.clone()).or_insert(all);
+        let mut registry = registry();
+        registry.destinations.entry(node.name.clone()).or_insert(all);
+        let recipient = registry.configured.entry(node.name.clone()).or_default();
+        recipient.keys.insert(identity::format_public_key(&node.key));
+        recipient.cluster.extend(cluster_keys(config));
     }
 }
 
-/// Reuses the login to `destination` for the node `name` that was found there.
-pub fn rename(destination: &str, name: &str) {
+fn register_own_cluster() {
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| node::config().iter().chain(&active::last_applied()).for_each(register));
+}
+
+/// Returns the identity that node `name` must have.
+pub fn recipient(name: &str) -> Recipient {
+    if is_local(name) {
+        return Recipient::default();
+    }
+    register_own_cluster();
+    let registry = registry();
+    let configured = registry.configured.get(name).cloned().unwrap_or_default();
+    let keys = registry.identified.get(name).cloned().unwrap_or(configured.keys);
+    Recipient { name: Some(name.into()), keys, cluster: configured.cluster }
+}
+
+/// Records a key that node `name` has generated.
+pub fn add_key(name: &str, key: &str) {
     let mut registry = registry();
+    match registry.identified.get_mut(name) {
+        Some(keys) => keys.insert(key.into()),
+        None => registry.configured.entry(name.into()).or_default().keys.insert(key.into()),
+    };
+}
+
+/// Checks whether `host` is the host name of a node other than `name`.
+pub fn is_other_node(host: &str, name: &str) -> bool {
+    !is_host_name_of(host, name) && registry().configured.keys().any(|other| is_host_name_of(host, other))
+}
+
+/// Makes the machine that was found at `destination`, with this key, the node `name`.
+pub fn adopt(destination: &str, name: &str, key: Option<String>) {
+    let mut registry = registry();
+    registry.identified.insert(name.into(), key.into_iter().collect());
     if let Some(login) = registry.established.get(destination).cloned() {
         registry.established.insert(name.into(), login);
     }
@@ -69,14 +122,14 @@ pub fn rename(destination: &str, name: &str) {
 /// Returns the effective ssh configuration for node `name`, as `ssh -G` prints it.
 pub fn ssh_settings(name: &str) -> Option<String> {
     let login = registry().established.get(name)?.clone();
-    let result = login.ssh().args(["-G", "--", login.destination.as_ref()?]).stdin(Stdio::null()).output().ok()?;
+    let result = login.control(&["-G"])?;
     String::from_utf8(result.stdout).ok()
 }
 
 /// Checks whether a node name or ssh destination refers to this host.
 pub fn is_local(name: &str) -> bool {
     let name = name.rsplit('@').next().unwrap_or(name);
-    identity::host_name().is_ok_and(|host| host == name || host.split('.').next() == Some(name))
+    identity::host_name().is_ok_and(|host| is_host_name_of(&host, name))
         || name.parse::<std::net::IpAddr>().is_ok_and(|address| interfaces().iter().any(|(_, own)| *own == address))
 }
 
@@ -84,14 +137,14 @@ pub fn is_local(name: &str) -> bool {
 pub fn close_all() {
     let logins = std::mem::take(&mut registry().established);
     for login in logins.values() {
-        let Some(destination) = &login.destination else { continue };
-        let _ = login.ssh().args(["-O", "exit", "--", destination]).stdin(Stdio::null()).output();
+        login.control(&["-O", "exit"]);
     }
     registry().sockets.values().for_each(|directory| drop(std::fs::remove_dir_all(directory)));
 }
 
 /// Returns a working login to node `name`. The first call connects, and asks for a sudo password if one is needed.
-pub fn establish(name: &str) -> Result<Login, RemoteError> {
+/// A new login must pass `verify`.
+pub fn establish(name: &str, verify: impl FnOnce(&Login) -> Result<(), RemoteError>) -> Result<Login, RemoteError> {
     if let Some(login) = registry().established.get(name) {
         return Ok(login.clone());
     }
@@ -111,19 +164,19 @@ pub fn establish(name: &str) -> Result<Login, RemoteError> {
     if !is_ready(&result) {
         return Err(login.explain(&result));
     }
+    login.greets = has_greeting(&result.stderr);
+    verify(&login).inspect_err(|_| drop(login.control(&["-O", "exit"])))?;
     registry().established.insert(name.into(), login.clone());
     Ok(login)
 }
 
 /// Tries the destinations and local users in turn, and returns the last attempt.
 fn connect(name: &str) -> Result<(Login, Output), RemoteError> {
-    let mut login = Login { destination: None, invoker: None, password: None };
+    let mut login = Login { destination: None, invoker: None, password: None, greets: false };
     if is_local(name) {
         return login.test().map(|result| (login, result));
     }
-    if !registry().destinations.contains_key(name) {
-        crate::local::node::config().iter().for_each(register);
-    }
+    register_own_cluster();
     let destinations = registry().destinations.get(name).cloned().unwrap_or_else(|| vec![name.into()]);
     let mut last = None;
     for destination in destinations {
@@ -157,12 +210,22 @@ fn needs_password(result: &Output) -> bool {
 }
 
 fn stderr(result: &Output) -> String {
-    String::from_utf8_lossy(&result.stderr).trim().to_owned()
+    String::from_utf8_lossy(&result.stderr).replace(GREETING, "").trim().to_owned()
+}
+
+fn login_timeout() -> Duration {
+    if std::fs::File::open("/dev/tty").is_ok() { INTERACTIVE_TIMEOUT } else { TIMEOUT }
 }
 
 impl Login {
     /// Starts `hotspare node` and writes `request` to it.
-    pub fn spawn(&self, request: &str) -> Result<Child, RemoteError> {
+    pub fn spawn(&self, request: &str, reply: Duration) -> Result<Exchange, RemoteError> {
+        let padding = " ".repeat(if self.password.is_some() { PASSWORD_PADDING } else { 0 });
+        let greeting = if self.greets { login_timeout() } else { Duration::MAX };
+        self.start(&format!("{padding}{request}\n"), Timeouts { greeting, keepalive: TIMEOUT, reply })
+    }
+
+    fn start(&self, input: &str, timeouts: Timeouts) -> Result<Exchange, RemoteError> {
         let sudo = if self.password.is_some() { &SUDO_WITH_PASSWORD[..] } else { &["-n"] };
         let program = std::env::current_exe().map_err(|error| RemoteError::refused(error.to_string()))?;
         let mut command;
@@ -179,18 +242,23 @@ impl Login {
             command = Command::new("sudo");
             command.env("LC_ALL", "C").args(sudo).arg(program).arg("node");
         }
-        let started = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-        let mut child = started.map_err(|error| match self.destination {
+        let password = self.password.as_ref().map(|password| format!("{password}\n")).unwrap_or_default();
+        Exchange::start(&mut command, password + input, timeouts).map_err(|error| match self.destination {
             Some(_) => RemoteError::new(Exit::Unavailable, format!("cannot run ssh: {error}")),
             None => RemoteError::new(Exit::NoPerm, format!("only root can run this command (sudo: {error})")),
-        })?;
-        let password = self.password.as_ref().map(|password| format!("{password}\n")).unwrap_or_default();
-        let _ = child.stdin.as_mut().map(|stdin| stdin.write_all((password + request).as_bytes()));
-        Ok(child)
+        })
     }
 
     fn test(&self) -> Result<Output, RemoteError> {
-        self.spawn("")?.wait_with_output().map_err(|error| RemoteError::refused(error.to_string()))
+        let greeting = login_timeout();
+        self.start("", Timeouts { greeting, keepalive: TIMEOUT, reply: greeting + TIMEOUT })?.finish()
+    }
+
+    /// Runs ssh with options that start no remote command.
+    fn control(&self, options: &[&str]) -> Option<Output> {
+        let destination = self.destination.as_ref()?;
+        let timeouts = Timeouts { greeting: TIMEOUT, keepalive: TIMEOUT, reply: TIMEOUT };
+        Exchange::start(self.ssh().args(options).args(["--", destination]), String::new(), timeouts).ok()?.finish().ok()
     }
 
     fn ssh(&self) -> Command {

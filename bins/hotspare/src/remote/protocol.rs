@@ -2,12 +2,22 @@
 
 use super::facts::Facts;
 use super::ports::Probe;
+use super::recipient::Recipient;
 use super::volume::VolumeAction;
 use crate::local::revisions::ConfigState;
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 /// The line with which a long-running request signals that it is active.
 pub const READY: &str = "ready";
+
+/// A request as it is sent. Earlier releases omit the recipient and ignore it.
+#[derive(Serialize, Deserialize)]
+pub struct Envelope {
+    #[serde(flatten)]
+    pub request: NodeRequest,
+    pub recipient: Option<Recipient>,
+}
 
 /// An operation that a cluster-wide command runs on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -109,6 +119,18 @@ pub enum NodeRequest {
     },
 }
 
+impl NodeRequest {
+    /// Returns how long the caller waits for a node that is alive. Holding a request open is not waiting.
+    pub fn timeout(&self) -> Duration {
+        match self {
+            // These copy or flush data, or wait for services.
+            Self::Volume { .. } | Self::Switchover { .. } | Self::Drill { .. } | Self::Leave { .. } => Duration::MAX,
+            Self::Lock | Self::Read | Self::ConfigState | Self::Status | Self::VoterStatus => Duration::from_secs(60),
+            _ => Duration::from_secs(600),
+        }
+    }
+}
+
 /// The result of a [`NodeRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "kebab-case")]
@@ -159,4 +181,19 @@ pub enum DrillAction {
     Daemon,
     /// Stalls the disks of the group's volumes for this long.
     Disk { group: String, seconds: u64 },
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn releases_with_and_without_a_recipient_understand_each_other() {
+        for request in [NodeRequest::Apply, NodeRequest::Listen { token: u64::MAX, tcp_ports: vec![1] }] {
+            let old: Envelope = serde_json::from_str(&serde_json::to_string(&request).unwrap()).unwrap();
+            assert!(old.request == request && old.recipient.is_none());
+            let new = serde_json::to_string(&Envelope { recipient: Some(Recipient::default()), ..old }).unwrap();
+            assert_eq!(serde_json::from_str::<NodeRequest>(&new).unwrap(), request);
+        }
+    }
 }

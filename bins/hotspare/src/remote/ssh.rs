@@ -1,41 +1,68 @@
 //! Runs requests with `hotspare node` on a node, locally or over ssh.
 
 use super::error::RemoteError;
+use super::exchange::Exchange;
 use super::facts::Facts;
 use super::login::{self, Login};
-use super::protocol::{NodeReply, NodeRequest, READY};
+use super::protocol::{Envelope, NodeReply, NodeRequest, READY};
+use super::recipient::{Recipient, wrong_machine};
+use hotspare_config::PORT_DEFAULT;
 use hotspare_daemon::Exit;
-use std::io::{BufRead, BufReader};
-use std::process::Child;
 
 /// Runs a request on node `name` and returns its reply.
 pub fn call(name: &str, request: &NodeRequest) -> Result<NodeReply, RemoteError> {
-    spawn(name, request)?.finish()
+    let reply = spawn(name, request)?.finish()?;
+    if let (NodeRequest::Key | NodeRequest::SpareKey, NodeReply::Text { text }) = (request, &reply) {
+        login::add_key(name, text);
+    }
+    Ok(reply)
 }
 
 /// Runs a [`NodeRequest::Facts`] at an ssh destination. Returns the node's name, under which later requests reach it.
 pub fn identify(destination: &str, request: &NodeRequest) -> Result<(String, Facts), RemoteError> {
-    let NodeReply::Facts(facts) = call(destination, request)? else {
+    let login = login::establish(destination, |_| Ok(()))?;
+    let NodeReply::Facts(facts) = send(login, destination, Recipient::default(), request)?.finish()? else {
         return Err(RemoteError::refused("a different version of hotspare is installed".into()));
     };
     let short = facts.host.split('.').next().unwrap_or_default();
     let name = if facts.host == destination { destination } else { short }.to_owned();
-    login::rename(destination, &name);
+    login::adopt(destination, &name, facts.key.clone());
     Ok((name, *facts))
 }
 
 /// A request that is still running on a node. Dropping it closes its input, which ends it.
 pub struct PendingCall {
-    child: Child,
+    exchange: Exchange,
+    /// A refusal that arrived in place of a line of output.
+    refusal: Option<String>,
     name: String,
     login: Login,
 }
 
 /// Starts a request without waiting for its reply.
 pub fn spawn(name: &str, request: &NodeRequest) -> Result<PendingCall, RemoteError> {
-    let login = login::establish(name)?;
-    let child = login.spawn(&(serde_json::to_string(request).expect("serialization cannot fail") + "\n"))?;
-    Ok(PendingCall { child, name: name.into(), login })
+    let login = login::establish(name, |login| verify_earlier_release(login, name))?;
+    send(login, name, login::recipient(name), request)
+}
+
+fn send(login: Login, name: &str, recipient: Recipient, request: &NodeRequest) -> Result<PendingCall, RemoteError> {
+    let envelope = Envelope { request: request.clone(), recipient: Some(recipient) };
+    let line = serde_json::to_string(&envelope).expect("serialization cannot fail");
+    Ok(PendingCall { exchange: login.spawn(&line, request.timeout())?, refusal: None, name: name.into(), login })
+}
+
+/// Fails if a machine whose release ignores the recipient of a request is another node of the cluster.
+fn verify_earlier_release(login: &Login, name: &str) -> Result<(), RemoteError> {
+    if login.greets {
+        return Ok(());
+    }
+    let request = NodeRequest::Facts { units: Vec::new(), addresses: Vec::new(), port: PORT_DEFAULT };
+    match send(login.clone(), name, Recipient::default(), &request)?.finish() {
+        Ok(NodeReply::Facts(facts)) if login::is_other_node(&facts.host, name) => {
+            Err(RemoteError::refused(wrong_machine(name, &facts.host)))
+        }
+        result => result.map(drop),
+    }
 }
 
 /// Starts a request that stays active until it is finished, and waits until it is. Returns `None` if the node runs a
@@ -43,14 +70,8 @@ pub fn spawn(name: &str, request: &NodeRequest) -> Result<PendingCall, RemoteErr
 pub fn hold(name: &str, request: &NodeRequest) -> Result<Option<PendingCall>, RemoteError> {
     let mut call = spawn(name, request)?;
     // Shell startup files may print lines of their own.
-    loop {
-        let line = call.line();
-        match serde_json::from_str(&line) {
-            Ok(NodeReply::Refused { reason }) => return Err(RemoteError::refused(reason)),
-            _ if line == READY => return Ok(Some(call)),
-            _ if line.is_empty() => break,
-            _ => {}
-        }
+    if std::iter::repeat_with(|| call.line()).take_while(|line| !line.is_empty()).any(|line| line == READY) {
+        return Ok(Some(call));
     }
     match call.finish() {
         Err(error) if error.exit != Exit::Usage => Err(error),
@@ -59,18 +80,20 @@ pub fn hold(name: &str, request: &NodeRequest) -> Result<Option<PendingCall>, Re
 }
 
 impl PendingCall {
-    /// Reads the next line of output. Returns an empty string at the end.
+    /// Reads the next line of output. Returns an empty string at the end or after an error, which `finish` reports.
     pub fn line(&mut self) -> String {
-        let mut line = String::new();
-        // Read unbuffered, so that `finish` receives the rest.
-        let _ = self.child.stdout.as_mut().map(|stdout| BufReader::with_capacity(1, stdout).read_line(&mut line));
-        line.trim().to_owned()
+        let line = std::iter::from_fn(|| self.exchange.line()).find(|line| !line.is_empty()).unwrap_or_default();
+        let Ok(NodeReply::Refused { reason }) = serde_json::from_str(&line) else { return line };
+        self.refusal = Some(reason);
+        String::new()
     }
 
     /// Closes the request's input and waits for the reply.
     pub fn finish(self) -> Result<NodeReply, RemoteError> {
-        let done = self.child.wait_with_output();
-        let done = done.map_err(|error| RemoteError::new(Exit::Unavailable, error.to_string()))?;
+        let done = self.exchange.finish()?;
+        if let Some(reason) = self.refusal {
+            return Err(RemoteError::refused(reason));
+        }
         let stdout = String::from_utf8_lossy(&done.stdout);
         let last = stdout.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or_default();
         match serde_json::from_str(last) {
