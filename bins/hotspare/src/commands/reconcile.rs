@@ -28,6 +28,7 @@ pub fn run(remove: bool) -> Result<Exit, Failure> {
         let loaded = gate_members(&groups)?;
         protect_mount_points(&loaded, &groups)?;
     }
+    crate::remote::firewall::boot_file::repair();
     Ok(Exit::Done)
 }
 
