@@ -45,8 +45,8 @@ fn check(group: &str, device: &Path, kind: &str) -> Result<(), Failure> {
             Exit::No,
             format!(
                 "cannot mount {name}: the file system needs manual repair ({program}: {status})\n\
-                 Run these commands one at a time:\n  hotspare maintenance on {group}\n  {program} {name}\n  \
-                 hotspare maintenance off {group}"
+                 Run these commands one at a time:\n  hotspare volume repair {group}\n  {program} {name}\n  \
+                 hotspare volume repair --done {group}"
             ),
         )),
         Err(error) if error.kind() == ErrorKind::NotFound => {

@@ -34,7 +34,7 @@ pub fn skip_unless_gate_open(names: &UnitNames) -> String {
     format!("ConditionPathExists=/run/hotspare-gate/{}.open\n{}", names.name(), assert_gate_open(names))
 }
 
-/// Skips a unit while `hotspare maintenance` has the group's devices to itself.
+/// Skips a unit while `hotspare volume repair` has the group's devices to itself.
 pub fn skip_in_maintenance(names: &UnitNames) -> String {
     if names.0.storage_units().is_empty() {
         return String::new();

@@ -16,7 +16,7 @@ use std::time::Duration;
 /// The headings under which `--help` lists the commands.
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Monitoring", &["status", "health", "events", "timeline", "metrics", "notify"]),
-    ("Operation", &["switchover", "pause", "resume", "out", "back", "maintenance"]),
+    ("Operation", &["switchover", "pause", "resume", "out", "back"]),
     ("Configuration", &["check", "push", "apply", "config", "explain"]),
     ("Nodes", &["setup", "add-node", "remove-node", "replace-node", "voters", "rotate-key", "dissolve"]),
     ("Volumes", &["volume", "replace-peer"]),
@@ -367,9 +367,8 @@ pub enum Command {
     },
     /// Return this node from maintenance.
     Back,
-    /// Expose a group's volumes for repair, without mounts or services.
-    ///
-    /// This node becomes primary and failover is paused. Writes to the devices, for example by fsck, are replicated.
+    /// The former name of `volume repair`. It stops the services without asking.
+    #[command(hide = true)]
     Maintenance {
         /// Enter or leave maintenance mode.
         #[arg(value_parser = ["on", "off"])]

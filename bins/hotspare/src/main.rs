@@ -26,7 +26,7 @@ mod state;
 mod storage;
 mod ui;
 
-use args::{Args, Command, Explain};
+use args::{Args, Command, Explain, VolumeCommand};
 use change::distribute::RolloutOptions;
 use change::{apply, edit, impact, switchover};
 use commands::{
@@ -123,6 +123,9 @@ fn main() -> ExitCode {
         Command::ReplacePeer { volume, old, new, yes } => replace_peer::replace(&volume, &old, &new, yes, call),
         Command::Doctor { config, json, start } => doctor::run(&config, json, start),
         Command::Health { json, every } => health::health(json, every),
+        Command::Volume { command: Some(VolumeCommand::Repair { group, done, confirmation }), .. } => {
+            commands::storage_maintenance::run(!done, group.as_deref(), confirmation)
+        }
         Command::Volume { command: Some(command), .. } => volume::run(command),
         Command::Volume { arguments, .. } => Err(volume::forward(&arguments)),
         Command::Pause => pause::set_paused(true),
@@ -135,7 +138,9 @@ fn main() -> ExitCode {
         Command::Timeline { group, list: true, json, .. } => timeline::list(&group, json),
         Command::Timeline { group, epoch, json, html, .. } => timeline::show(&group, epoch, json, html.as_deref()),
         Command::WhatIf { event } => what_if::what_if(&event),
-        Command::Maintenance { mode, group } => commands::storage_maintenance::run(mode == "on", group.as_deref()),
+        Command::Maintenance { mode, group } => {
+            commands::storage_maintenance::run_by_former_name(mode == "on", group.as_deref())
+        }
         Command::Reconcile { remove } => commands::reconcile::run(remove),
         Command::ControlBus => commands::control_bus::serve(),
         Command::Keep => keep::keep(),

@@ -64,6 +64,19 @@ pub enum VolumeCommand {
         #[command(flatten)]
         confirmation: Confirmation,
     },
+    /// Stop a group's services and expose its volumes for repair.
+    ///
+    /// This node becomes primary and failover is paused. Writes to the devices, for example by fsck, are replicated.
+    Repair {
+        /// The group, or one of its volumes [default: the only group with a volume or shared disk]
+        #[arg(value_name = "GROUP")]
+        group: Option<String>,
+        /// End the repair and start the services again.
+        #[arg(long, conflicts_with = "dry_run")]
+        done: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
     /// Rebuild a node's replica on a new disk.
     ReplaceDisk {
         #[arg(value_name = "VOLUME")]

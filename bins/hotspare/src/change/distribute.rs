@@ -5,7 +5,7 @@ use super::network::PortTest;
 use crate::local::revisions::ConfigState;
 use crate::remote::{NodeReply, NodeRequest, PendingCall, RemoteError, call, hold, login};
 use crate::ui::diff::difference;
-use crate::ui::prompt::confirm;
+use crate::ui::prompt::{confirm, explain_undo, reveal};
 use hotspare_config::Config;
 use hotspare_daemon::{Exit, Failure, print, say};
 use std::collections::BTreeMap;
@@ -131,7 +131,8 @@ impl Rollout {
             return Err(preflight_error(&problems));
         }
         problems.iter().for_each(|line| eprintln!("hotspare: warning: {line}"));
-        print(render_changes(&targets, text) + &ports.plan());
+        let plan = render_changes(&targets, text) + &ports.plan();
+        print(&plan);
         for name in &self.unreachable {
             eprintln!("hotspare: warning: {name} is unreachable and keeps its old configuration");
         }
@@ -139,6 +140,7 @@ impl Rollout {
             return Ok(Exit::Done);
         }
         if !options.yes {
+            reveal(&plan);
             confirm("Apply this configuration?")?;
         }
         ports.open(&config, text)?;
@@ -165,6 +167,20 @@ impl Rollout {
         let (done, all) = (self.nodes.len(), self.nodes.len() + self.unreachable.len());
         say!("applied on {done} of {all} nodes\nWhen the others are reachable again, run: hotspare config sync");
         Ok(Exit::TempFail)
+    }
+
+    /// Like [`Rollout::apply`], for a change that a rollback of the configuration undoes.
+    pub fn apply_reversibly(&self, text: &str, options: RolloutOptions) -> Result<Exit, Failure> {
+        let exit = self.apply(text, options)?;
+        let changed = self.nodes.iter().filter(|(_, state)| state.active != text && !options.dry_run);
+        if let Some((name, state)) = changed.max_by_key(|(name, state)| (state.number(), login::is_local(name))) {
+            let hint = match state.number() {
+                Some(number) => format!("To undo this, run on {name}: hotspare config rollback {number}"),
+                None => "To undo this, revert the changes shown above and run: hotspare push".into(),
+            };
+            explain_undo(options.yes, &hint);
+        }
+        Ok(exit)
     }
 
     /// Gives `text` the same revision number on all nodes. A node that misses this numbers it by itself later.

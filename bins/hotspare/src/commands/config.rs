@@ -32,7 +32,10 @@ pub fn run(command: ConfigCommand) -> Result<Exit, Failure> {
         }
         ConfigCommand::Rollback { revision, confirmation: Confirmation { dry_run, yes } } => {
             let text = with_current_keys(&text_of(revision)?, &local.active)?;
-            crate::change::distribute::distribute(&text, dry_run, yes)
+            let config = parse(&text)?;
+            let rollout = Rollout::begin(&config)?;
+            rollout.ensure_current(&text)?;
+            rollout.apply_reversibly(&text, RolloutOptions { dry_run, yes, ..RolloutOptions::default() })
         }
         ConfigCommand::Sync { confirmation } => sync(&local, confirmation),
     }
@@ -91,6 +94,8 @@ fn sync(local: &ConfigState, Confirmation { dry_run, yes }: Confirmation) -> Res
             return Err(preflight_error(&["the configuration has changed meanwhile; run this command again".into()]));
         }
     }
-    rollout
-        .apply(&newest.active, RolloutOptions { dry_run, yes, force: true, existing: newest.number(), is_step: false })
+    rollout.apply_reversibly(
+        &newest.active,
+        RolloutOptions { dry_run, yes, force: true, existing: newest.number(), is_step: false },
+    )
 }

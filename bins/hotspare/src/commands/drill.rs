@@ -15,12 +15,11 @@ use crate::remote::{self, DrillAction, NodeReply, NodeRequest};
 use crate::state::assessment;
 use crate::state::snapshot::{Snapshot, clock_time};
 use crate::state::timeline::{self, Timeline};
-use crate::ui::prompt::confirm;
+use crate::ui::prompt::{confirm, is_interactive, reveal};
 use history::{DrillResult, seconds};
 use hotspare_daemon::{Exit, Failure, print};
 use hotspare_wire::CandidateCondition;
 use plan::Plan;
-use std::io::IsTerminal;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// How long the client samples before the fault and after recovery.
@@ -65,12 +64,13 @@ fn run(what: Fault, args: &Drill) -> Result<(Exit, String), Failure> {
         return Ok((Exit::Done, String::new()));
     }
     if !args.yes {
-        if !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal() {
+        if !is_interactive() {
             return Err(Failure::new(
                 Exit::Usage,
                 "drill not started: cannot ask for confirmation without a terminal\nPass --yes to confirm.",
             ));
         }
+        reveal(&plan.text);
         confirm("Start the drill?")?;
     }
     let result = plan.execute()?;

@@ -6,7 +6,7 @@ use crate::change::network::{find_links, ssh_address};
 use crate::local::file::BACKUP;
 use crate::remote::recipient::wrong_machine;
 use crate::remote::{Facts, NodeReply, NodeRequest, call, identify, interface_for};
-use crate::ui::prompt::confirm;
+use crate::ui::prompt::{confirm, explain_undo};
 use hotspare_config::{Config, Link, PATH, quoted};
 use hotspare_daemon::{Exit, Failure, say};
 use kdl::{KdlDocument, KdlEntry, KdlNode};
@@ -101,6 +101,7 @@ pub fn add(destination: &str, yes: bool) -> Result<Exit, Failure> {
         set_node_property(&mut document, name, "ssh", destination);
     }
     distribute(&document.to_string(), false, yes)?;
+    explain_undo(yes, &format!("To undo this, run: hotspare remove-node {name}"));
     start_node(name)
 }
 
@@ -185,6 +186,8 @@ pub fn remove(name: &str, yes: bool) -> Result<Exit, Failure> {
         }
         left => drop(left.map_err(|error| error.into_failure(name))?),
     }
+    let destination = config.node(name).and_then(|node| node.ssh.as_deref()).unwrap_or(name);
+    explain_undo(yes, &format!("To undo this, run: hotspare add-node {}", hotspare_daemon::shell_quote(destination)));
     distribute(&text, false, true)
 }
 
@@ -235,6 +238,7 @@ pub fn replace(destination: &str, yes: bool) -> Result<Exit, Failure> {
     set_links(&mut document, name, &links);
     set_keys(&mut document, &BTreeMap::from([(name.to_owned(), fetch_public_key(name)?)]));
     distribute(&document.to_string(), false, yes)?;
+    explain_undo(yes, "To undo this, reinstall the old machine and run `hotspare replace-node` with its address.");
     for (_, volume) in config.volumes().filter(|(_, volume)| volume.backings.contains_key(name)) {
         say!(
             "To create the replica, run on {name}: hotspare volume create {0} && systemctl start \

@@ -21,5 +21,5 @@ pub fn push(options: RolloutOptions) -> Result<Exit, Failure> {
     if !options.force {
         rollout.ensure_current(&text)?;
     }
-    rollout.apply(&text, options)
+    rollout.apply_reversibly(&text, options)
 }

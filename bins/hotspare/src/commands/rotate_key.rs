@@ -3,7 +3,7 @@
 use crate::change::distribute::{Rollout, RolloutOptions, preflight_error, primary_groups};
 use crate::change::edit::{load, refusal, set_keys};
 use crate::remote::{NodeReply, NodeRequest, call};
-use crate::ui::prompt::confirm;
+use crate::ui::prompt::{confirm, explain_undo};
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::{Exit, Failure, say};
 use hotspare_local::ControlReply;
@@ -40,6 +40,7 @@ pub fn rotate(names: Vec<String>, yes: bool) -> Result<Exit, Failure> {
         rotate_one(&config, name)?;
         say!("{name} has a new key");
     }
+    explain_undo(yes, "The old keys are deleted. To undo a switchover, run: hotspare switchover GROUP --to NODE");
     wait_for_redundancy(&config).map(|()| Exit::Done)
 }
 

@@ -1,8 +1,9 @@
-//! `hotspare maintenance`: expose a group's devices on this node without its mounts, services or addresses.
+//! `hotspare volume repair`: expose a group's devices on this node without its mounts, services or addresses.
 //!
 //! The node stays primary, so writes are replicated and the lease still excludes other writers. A flag file makes
 //! systemd skip the other units. Failover is paused, so that no node starts the services on half-repaired data.
 
+use crate::args::Confirmation;
 use crate::local::control::{call, into_result};
 use crate::local::node;
 use crate::local::process::{output, systemctl};
@@ -15,7 +16,20 @@ use std::path::{Path, PathBuf};
 /// The content of a flag file if maintenance mode paused failover and has to resume it.
 const RESUME: &str = "resume";
 
-pub fn run(on: bool, name: Option<&str>) -> Result<Exit, Failure> {
+/// `hotspare maintenance on|off`, which never asks.
+pub fn run_by_former_name(on: bool, name: Option<&str>) -> Result<Exit, Failure> {
+    if on {
+        let group = name.map(|name| format!(" {name}")).unwrap_or_default();
+        eprintln!(
+            "hotspare: `maintenance on` stops the services, and is now called `volume repair`\n\
+             To keep them running without failover, use `hotspare pause` instead.\n\
+             To start them again, run: hotspare maintenance off{group}"
+        );
+    }
+    run(on, name, Confirmation { dry_run: false, yes: true })
+}
+
+pub fn run(on: bool, name: Option<&str>, confirmation: Confirmation) -> Result<Exit, Failure> {
     if !nix::unistd::geteuid().is_root() {
         return Err(Failure::new(Exit::NoPerm, "changing maintenance mode requires root"));
     }
@@ -30,7 +44,14 @@ pub fn run(on: bool, name: Option<&str>) -> Result<Exit, Failure> {
     let flags: Vec<String> = groups.iter().filter_map(|group| std::fs::read_to_string(flag(group)).ok()).collect();
     let owns_pause = flags.iter().any(|content| content == RESUME);
     if on {
-        enter(group, status.paused, owns_pause)?;
+        let plan = format!(
+            "The services, addresses and mounts of group {} will stop until the repair is done.\n\
+             {} will be its primary, and failover will be paused for all groups.\n",
+            group.name, status.node
+        );
+        if (confirmation.yes && !confirmation.dry_run) || confirmation.approve(&plan)? {
+            enter(group, status.paused, owns_pause)?;
+        }
     } else if flag(group).exists() {
         leave(group, owns_pause)?;
         if owns_pause && flags.len() == 1 {
@@ -45,7 +66,8 @@ pub fn run(on: bool, name: Option<&str>) -> Result<Exit, Failure> {
 
 fn select<'a>(groups: &[&'a Group], name: Option<&str>) -> Result<&'a Group, Failure> {
     let found = groups.iter().find(|group| name.map_or(groups.len() == 1, |name| group.name == name));
-    found.copied().ok_or_else(|| {
+    let of_volume = || groups.iter().find(|group| group.volumes.iter().any(|it| Some(it.name.as_str()) == name));
+    found.or_else(of_volume).copied().ok_or_else(|| {
         let names: Vec<&str> = groups.iter().map(|group| group.name.as_str()).collect();
         let hint = if names.is_empty() {
             "This node has none.".to_owned()
@@ -79,7 +101,7 @@ fn enter(group: &Group, was_paused: bool, owns_pause: bool) -> Result<(), Failur
     for device in volumes.chain(group.shared.iter().map(|disk| disk.device.clone())).filter(|device| device.exists()) {
         say!("  {} is available", device.display());
     }
-    say!("When you are done, run: hotspare maintenance off {}", group.name);
+    say!("When you are done, run: hotspare volume repair --done {}", group.name);
     Ok(())
 }
 

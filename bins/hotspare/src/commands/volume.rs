@@ -24,6 +24,7 @@ pub fn run(command: VolumeCommand) -> Result<Exit, Failure> {
         VolumeCommand::Grow { volume, size, confirmation } => grow::run(&find(&volume)?, size, confirmation),
         VolumeCommand::Restore { volume, from, confirmation } => restore::run(&find(&volume)?, &from, confirmation),
         VolumeCommand::Remove { volume, discard, confirmation } => remove::run(&find(&volume)?, discard, confirmation),
+        VolumeCommand::Repair { .. } => unreachable!("main runs it on this node alone"),
         VolumeCommand::ReplaceDisk { volume, node, disk, overwrite, confirmation } => {
             replace_disk::run(&find(&volume)?, &node, disk.as_deref(), overwrite, confirmation)
         }

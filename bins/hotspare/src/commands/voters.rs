@@ -10,10 +10,11 @@ use crate::change::network::{find_links, ssh_address};
 use crate::change::voters::{advance, begin, cancel, document, names, next_list, obstacle, progress};
 use crate::local::active;
 use crate::remote::{NodeReply, NodeRequest, call, identify};
+use crate::ui::prompt::explain_undo;
 use hotspare_config::{Config, PATH};
 use hotspare_core::NodeId;
 use hotspare_core::voter_change::{ChangeStage, VoterChange};
-use hotspare_daemon::{Exit, Failure, identity, say};
+use hotspare_daemon::{Exit, Failure, identity, say, shell_quote};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -78,6 +79,12 @@ pub fn change(destinations: &[String], confirmation: Confirmation) -> Result<Exi
     if !confirmation.approve(&cluster.describe_plan(&target))? {
         return Ok(Exit::Done);
     }
+    let old = cluster.config.unfinished_voter_change().map(|change| names(&cluster.config, change.old_voters()));
+    let old = old.unwrap_or_else(|| cluster.config.voters.clone());
+    let destination =
+        |name: &String| shell_quote(cluster.config.node(name).and_then(|node| node.ssh.as_ref()).unwrap_or(name));
+    let old: Vec<String> = old.iter().map(destination).collect();
+    explain_undo(confirmation.yes, &format!("To undo this, run: hotspare voters {}", old.join(" ")));
     let resume = |failure: Failure| {
         let help = "The cluster keeps running. To continue, fix the cause and repeat this command.";
         Failure::new(failure.exit, format!("{}\n{help}", failure.message))

@@ -1,14 +1,48 @@
 //! Confirmation prompts.
 
 use crate::args::Confirmation;
-use hotspare_daemon::{Exit, Failure, print};
-use std::io::{self, IsTerminal};
+use hotspare_daemon::{Exit, Failure, escape_controls, print};
+use std::fs::File;
+use std::io::{self, IsTerminal, Write};
+use std::os::fd::AsFd;
+use std::os::unix::fs::FileTypeExt;
+
+/// Checks whether a user can answer questions. Where the output goes does not matter.
+pub fn is_interactive() -> bool {
+    io::stdin().is_terminal()
+}
+
+/// Writes to the terminal that provides the input. That descriptor may be read-only.
+fn show_on_terminal(text: &str) {
+    let write = |mut terminal: File| terminal.write_all(escape_controls(text, true).as_bytes());
+    let _ = (io::stdin().as_fd().try_clone_to_owned().and_then(|input| write(input.into())))
+        .or_else(|_| File::options().write(true).open("/dev/tty").and_then(write));
+}
+
+/// Repeats a printed plan on the terminal if the output goes to a file. A pipe, as to tee, normally shows it.
+pub fn reveal(plan: &str) {
+    let is_piped = std::fs::metadata("/dev/stdout").is_ok_and(|output| output.file_type().is_fifo());
+    if is_interactive() && !io::stdout().is_terminal() && !is_piped {
+        show_on_terminal(plan);
+    }
+}
+
+/// Prints how to undo a change that was made without `--yes` and without a question.
+pub fn explain_undo(yes: bool, text: &str) {
+    if !yes && !is_interactive() {
+        eprintln!("{text}");
+    }
+}
 
 /// Asks for confirmation on a terminal. Without a terminal the answer is yes.
 pub fn confirm(question: &str) -> Result<(), Failure> {
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+    if !is_interactive() {
         return Ok(());
     }
+    if !io::stderr().is_terminal() {
+        show_on_terminal(&format!("{question} [y/N]\n"));
+    }
+    // Through a pipe, this copy is certain to appear after the plan.
     eprint!("{question} [y/N] ");
     let mut answer = String::new();
     io::stdin().read_line(&mut answer).map_err(Exit::IoErr.context("cannot read the answer"))?;
@@ -23,8 +57,34 @@ impl Confirmation {
     pub fn approve(self, plan: &str) -> Result<bool, Failure> {
         print(plan);
         if !self.dry_run && !self.yes {
+            reveal(plan);
             confirm("Continue?")?;
         }
         Ok(!self.dry_run)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs itself on a pseudo-terminal, where it declines.
+    #[test]
+    fn redirected_output_does_not_skip_the_question() {
+        if std::env::var_os("PROMPT_TEST").is_some() {
+            assert!(Confirmation { dry_run: false, yes: false }.approve("the plan\n").is_err());
+            return show_on_terminal("declined\n");
+        }
+        for redirection in ["", "2>&1 | cat", "2>/dev/null", ">/dev/null 2>&1", "</dev/tty >/dev/null 2>&1"] {
+            let command = format!("\"$PROMPT_TEST\" redirected_output_does_not_skip {redirection}");
+            let mut script = assert_cmd::Command::new("script");
+            script.env("PROMPT_TEST", std::env::current_exe().unwrap()).env("SHELL", "/bin/sh");
+            let output = script.args(["-qc", &command, "/dev/null"]).write_stdin("n\n").output().unwrap();
+            let screen = String::from_utf8_lossy(&output.stdout);
+            assert!(
+                ["the plan", "Continue? [y/N]", "declined"].iter().all(|it| screen.contains(it)),
+                "{command}: {screen}"
+            );
+        }
     }
 }

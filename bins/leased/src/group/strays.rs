@@ -143,7 +143,7 @@ impl GroupDriver {
         let name = &self.config.name;
         file(name, "maintenance")
             .exists()
-            .then(|| format!("in storage maintenance mode (hotspare maintenance off {name})"))
+            .then(|| format!("in storage maintenance mode (hotspare volume repair --done {name})"))
     }
 
     /// Describes stray units for `status`.
