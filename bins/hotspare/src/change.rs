@@ -7,6 +7,7 @@ pub mod impact;
 pub mod migration;
 pub mod network;
 pub mod retire;
+pub mod reversal;
 pub mod switchover;
 pub mod volume;
 pub mod volume_config;

@@ -103,6 +103,7 @@ fn main() -> ExitCode {
             // These checks are not part of `apply`, because they must not interrupt `force`.
             let config = hotspare_config::load(Path::new(PATH))?;
             checks::locations::ensure_safe(&config)?;
+            change::reversal::check_local(&config)?;
             checks::ensure_gateable(&config, local::active::running_config().as_ref())?;
             impact::check_volume_ports(Path::new(PATH))?;
             // Record the revisions before and after. A failure to do so must not prevent the change.

@@ -44,7 +44,8 @@ pub(crate) fn removed_volume_in_use(config: &Config) -> Option<String> {
 fn find_removed_volume_in_use(config: &Config, dir: &Path) -> Option<String> {
     let served = removed_volumes(config, dir).into_iter().find(|name| dir.join(format!("{name}.open")).exists())?;
     Some(format!(
-        "cannot remove volume \"{served}\": it is in use on this node\nApply the configuration on the other \
+        "cannot remove volume \"{served}\": it is in use on this node\nTo keep its data, undo the edit and run: \
+             hotspare volume remove {served}\nTo rename it or continue without it, apply the configuration on the other \
              nodes, then run here:\n  systemctl stop cluster-primary.target hotspare-volume@{served} && hotspare \
              apply && systemctl start cluster-standby.target"
     ))

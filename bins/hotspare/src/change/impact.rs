@@ -15,6 +15,7 @@ use std::path::Path;
 ///
 /// Fails with [`Exit::No`] if a group would go down or lose quorum, and with [`Exit::Config`] if the file is invalid.
 pub fn predict(file: &Path, call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) -> Result<Exit, Failure> {
+    super::reversal::check_local(&hotspare_config::load(file)?)?;
     predict_as(file, &file.display().to_string(), call)
 }
 

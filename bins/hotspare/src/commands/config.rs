@@ -3,6 +3,7 @@
 use crate::args::{ConfigCommand, Confirmation};
 use crate::change::distribute::{Rollout, RolloutOptions, preflight_error, read_state};
 use crate::change::edit::{parse, refusal, set_keys};
+use crate::change::reversal::{self, Route};
 use crate::local::revisions::ConfigState;
 use crate::remote::{NodeReply, NodeRequest, call};
 use crate::ui::diff::difference;
@@ -33,6 +34,7 @@ pub fn run(command: ConfigCommand) -> Result<Exit, Failure> {
         ConfigCommand::Rollback { revision, confirmation: Confirmation { dry_run, yes } } => {
             let text = with_current_keys(&text_of(revision)?, &local.active)?;
             let config = parse(&text)?;
+            reversal::check_rollback(&parse(&local.active)?, &config)?;
             let rollout = Rollout::begin(&config)?;
             rollout.ensure_current(&text)?;
             rollout.apply_reversibly(&text, RolloutOptions { dry_run, yes, ..RolloutOptions::default() })
@@ -94,6 +96,7 @@ fn sync(local: &ConfigState, Confirmation { dry_run, yes }: Confirmation) -> Res
             return Err(preflight_error(&["the configuration has changed meanwhile; run this command again".into()]));
         }
     }
+    reversal::check_rollout(&rollout, &newest.active, Route::Push)?;
     rollout.apply_reversibly(
         &newest.active,
         RolloutOptions { dry_run, yes, force: true, existing: newest.number(), is_step: false },

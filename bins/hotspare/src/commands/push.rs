@@ -2,6 +2,7 @@
 
 use crate::change::distribute::{Rollout, RolloutOptions, preflight_error};
 use crate::change::edit::parse;
+use crate::change::reversal::{self, Route};
 use crate::local::revisions::REPLACED_EDIT;
 use hotspare_config::PATH;
 use hotspare_daemon::{Exit, Failure};
@@ -21,5 +22,6 @@ pub fn push(options: RolloutOptions) -> Result<Exit, Failure> {
     if !options.force {
         rollout.ensure_current(&text)?;
     }
+    reversal::check_rollout(&rollout, &text, if options.force { Route::Manual } else { Route::Push })?;
     rollout.apply_reversibly(&text, options)
 }

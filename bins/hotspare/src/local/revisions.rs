@@ -84,6 +84,10 @@ impl RevisionStore {
         all
     }
 
+    pub fn texts(&self) -> Vec<String> {
+        self.list().iter().filter_map(|revision| self.text(revision.number).ok()).collect()
+    }
+
     pub fn text(&self, number: u64) -> Result<String, Failure> {
         let what = format!("cannot read revision {number} (see `hotspare config list`)");
         std::fs::read_to_string(self.path(number)).map_err(Exit::No.context(what))
