@@ -46,7 +46,10 @@ fn open(args: &Args) -> Result<Vec<ClusterVoter>, Failure> {
         let mut more: Vec<PathBuf> = more.filter(|path| path.extension().is_some_and(|kdl| kdl == "kdl")).collect();
         more.sort();
         // A witness may have only files in clusters.d.
-        if !more.is_empty() && files == [Path::new(hotspare_config::PATH)] && !files[0].exists() {
+        let own = Path::new(hotspare_config::PATH);
+        let has_copy =
+            !args.check && hotspare_daemon::active_config::last_good_paths(own).iter().any(|copy| copy.exists());
+        if !more.is_empty() && files == [own] && !own.exists() && !has_copy {
             files.clear();
         }
         files.extend(more);

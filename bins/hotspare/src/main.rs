@@ -146,7 +146,7 @@ fn main() -> ExitCode {
         Command::ControlBus => commands::control_bus::serve(),
         Command::Keep => keep::keep(),
         Command::Explain { what: Explain::Timing { config } } => {
-            print(explain::explain(&hotspare_config::load(&config)?));
+            print(explain::explain(&local::node::load(&config)?));
             Ok(Exit::Done)
         }
         Command::Events { follow, group, json, explain } => events::show(follow, group.as_deref(), json, explain),

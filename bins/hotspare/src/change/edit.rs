@@ -15,10 +15,15 @@ pub use hotspare_daemon::strip_controls as plain;
 
 /// Loads this node's configuration for a command that changes it. Requires root.
 pub fn load() -> Result<Config, Failure> {
+    require_root()?;
+    Ok(hotspare_config::load(Path::new(PATH))?)
+}
+
+pub fn require_root() -> Result<(), Failure> {
     if !nix::unistd::geteuid().is_root() {
         return Err(Failure::new(Exit::NoPerm, "only root can run this command"));
     }
-    Ok(hotspare_config::load(Path::new(PATH))?)
+    Ok(())
 }
 
 /// Applies `edit` to the configuration file.

@@ -3,7 +3,7 @@
 use crate::change::apply::is_safe_voter_change;
 use crate::change::voters::{self, progress};
 use crate::local::active::{has_voter_mismatch, running_config, voter_status, voters_of};
-use hotspare_config::{Config, Group, Node, PATH};
+use hotspare_config::{Config, Group, Node};
 use hotspare_core::voter_change::ChangeStage;
 use hotspare_daemon::{Exit, Failure, identity, permissions, say};
 use hotspare_local::{ControlReply, ControlRequest, NodeStatus};
@@ -27,7 +27,7 @@ pub fn predict_as(
 ) -> Result<Exit, Failure> {
     let after = hotspare_config::load(file)?;
     crate::checks::locations::ensure_safe(&after)?;
-    let Some(before) = running_config().or_else(|| hotspare_config::load(Path::new(PATH)).ok()) else {
+    let Some(before) = running_config().or_else(crate::local::node::config) else {
         say!("this node has no active configuration; {name} would be the first");
         return Ok(Exit::Done);
     };

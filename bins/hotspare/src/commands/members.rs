@@ -1,7 +1,7 @@
 //! `hotspare add-node`, `remove-node`, `replace-node` and `dissolve`: change the cluster's membership.
 
 use crate::change::distribute::{distribute, primary_groups};
-use crate::change::edit::{insert_node_line, load, set_keys, set_links, set_node_property};
+use crate::change::edit::{insert_node_line, load, require_root, set_keys, set_links, set_node_property};
 use crate::change::network::{find_links, ssh_address};
 use crate::local::file::BACKUP;
 use crate::remote::recipient::wrong_machine;
@@ -251,7 +251,8 @@ pub fn replace(destination: &str, yes: bool) -> Result<Exit, Failure> {
 
 /// Dissolves the cluster. Each group's services keep running on its primary.
 pub fn dissolve(yes: bool) -> Result<Exit, Failure> {
-    let config = load()?;
+    require_root()?;
+    let config = crate::local::node::load(Path::new(PATH))?;
     if let Some(group) = config.groups.iter().find(|group| !group.volumes.is_empty() || !group.shared.is_empty()) {
         let help = "Move the data to local storage and remove the `volume` or `shared` lines first.";
         return Err(usage_error(format!(

@@ -25,7 +25,7 @@ const STAGE_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Prints the voters. During a change, it exits with status 75 until this node is ready for the next stage.
 pub fn show() -> Result<Exit, Failure> {
-    let config = parse(&active::text()).or_else(|_| hotspare_config::load(PATH.as_ref()))?;
+    let config = parse(&active::text()).or_else(|_| crate::local::node::load(PATH.as_ref()))?;
     let Some(change) = config.unfinished_voter_change() else {
         say!("voters: {} (generation {})", config.voters.join(", "), config.voters_generation);
         return Ok(Exit::Done);

@@ -21,6 +21,9 @@ pub fn last_applied() -> Option<Config> {
 /// Returns the text of the active configuration, also on a witness. It is empty on a new node.
 pub fn text() -> String {
     let digest = digest().or_else(|| Some(voter_status()?["config"].as_str()?.to_owned()));
+    // Without a running daemon, an invalid file is not active either.
+    let loadable = || super::node::config().filter(|_| Path::new(PATH).exists());
+    let digest = digest.or_else(|| loadable().map(|config| format!("{:016x}", config.digest)));
     decode(&active_config::text(Path::new(PATH), digest.as_deref()).unwrap_or_default())
 }
 
@@ -135,3 +138,6 @@ pub fn drift(own: &str) -> Option<(usize, Vec<String>)> {
     }
     Some((last_seen, other))
 }
+
+#[cfg(test)]
+mod tests;

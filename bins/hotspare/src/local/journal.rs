@@ -3,7 +3,6 @@
 use hotspare_daemon::message_id;
 use nix::unistd::User;
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::process::Command;
 
 /// The daemons' units, which may run as any user.
@@ -32,7 +31,7 @@ pub fn units() -> BTreeSet<String> {
     let known = Command::new("journalctl").args(["--field", "_SYSTEMD_UNIT"]).output();
     let known = known.map(|known| String::from_utf8_lossy(&known.stdout).into_owned()).unwrap_or_default();
     let mut units: BTreeSet<String> = hotspare_units(&known).chain(UNITS.map(str::to_owned)).collect();
-    if let Ok(config) = hotspare_config::load(Path::new(hotspare_config::PATH)) {
+    if let Some(config) = crate::local::node::config() {
         let probes = config.groups.iter().flat_map(|group| (0..group.probes.len()).map(|n| group.probe_unit(n)));
         units.extend(probes);
     }

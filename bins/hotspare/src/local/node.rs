@@ -16,6 +16,15 @@ pub fn config() -> Option<Config> {
     active_config::find(Path::new(PATH), hotspare_config::load).ok().map(|found| found.config)
 }
 
+/// Returns the active configuration for `file`, with a warning if that is not the file itself.
+pub fn load(file: &Path) -> Result<Config, Failure> {
+    let found = active_config::find(file, hotspare_config::load)?;
+    if let Some(why) = &found.refused {
+        eprintln!("hotspare: warning: {}", active_config::fallback_message(file, &found.file, why));
+    }
+    Ok(found.config)
+}
+
 /// Lists the configured `nodes`, `groups` or `volumes`, one per line.
 pub fn names(what: &str) -> String {
     let Some(config) = config() else { return String::new() };

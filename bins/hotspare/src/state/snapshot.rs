@@ -320,7 +320,7 @@ fn query_links() -> (Vec<LinkSummary>, Option<String>) {
 
 /// Returns a `(group, message)` pair for each local volume whose writes are waiting for a replica.
 pub fn blocked_writes(status: &NodeStatus) -> Vec<(String, String)> {
-    let Ok(config) = hotspare_config::load(Path::new(hotspare_config::PATH)) else { return Vec::new() };
+    let Some(config) = crate::local::node::config() else { return Vec::new() };
     let led =
         status.groups.iter().filter(|group| group.role == "primary").filter_map(|group| config.group(&group.name));
     let volumes = led.flat_map(|group| group.volumes.iter().map(|volume| (group.name.clone(), volume.name.as_str())));

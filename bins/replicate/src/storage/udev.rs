@@ -3,9 +3,9 @@
 
 use crate::storage::backing::data_bytes;
 use crate::storage::length;
-use hotspare_config::{BackingConfig, Config, Node, Volume};
+use hotspare_config::{BackingConfig, Config, Node, PATH, Volume};
 use hotspare_core::NodeId;
-use hotspare_daemon::{identity, say};
+use hotspare_daemon::{active_config, identity, say};
 use hotspare_volume::layout::{METADATA_BLOCK, MetadataError, either_superblock, read_superblocks};
 use std::fs::{self, File};
 use std::io::{Seek, SeekFrom};
@@ -35,7 +35,7 @@ pub fn filter_links(arguments: &[PathBuf]) -> ExitCode {
 
 /// Prints the volume that a disk backs. `names` holds the device node followed by its symlinks in /dev.
 pub fn print_properties(names: &[PathBuf]) -> ExitCode {
-    let config = hotspare_config::load(Path::new(hotspare_config::PATH)).ok();
+    let config = active_config::find(Path::new(PATH), hotspare_config::load).ok().map(|found| found.config);
     let found = config.as_ref().and_then(|config| {
         let me = identity::this_node(config, None).ok()?;
         let names: Vec<PathBuf> = names.iter().map(|name| Path::new("/dev").join(name)).collect();

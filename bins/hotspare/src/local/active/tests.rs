@@ -1,0 +1,51 @@
+//! Only code that checks, edits, applies or saves the configuration file, or reads a saved copy, may load it directly.
+//! Everything else uses `active_config`, so that an error in the file changes nothing.
+
+use std::path::{Path, PathBuf};
+
+const DIRECT_READERS: &[&str] = &[
+    "bins/hotspare/src/change/apply.rs",
+    "bins/hotspare/src/change/edit.rs",
+    "bins/hotspare/src/change/impact.rs",
+    "bins/hotspare/src/commands/check.rs",
+    "bins/hotspare/src/commands/keep.rs",
+    "bins/hotspare/src/commands/members.rs",
+    "bins/hotspare/src/commands/push.rs",
+    "bins/hotspare/src/commands/reconcile.rs",
+    "bins/hotspare/src/commands/rotate_key.rs",
+    "bins/hotspare/src/commands/volume.rs",
+    "bins/hotspare/src/local/active.rs",
+    "bins/hotspare/src/main.rs",
+    "bins/leased/src/group/strays.rs",
+    "bins/leased/src/lib.rs",
+    "crates/daemon/src/active_config.rs",
+];
+
+fn files(path: PathBuf) -> Vec<PathBuf> {
+    match std::fs::read_dir(&path) {
+        _ if path.file_stem().is_some_and(|name| name == "tests") => Vec::new(),
+        Ok(entries) => entries.flat_map(|entry| files(entry.unwrap().path())).collect(),
+        Err(_) => vec![path],
+    }
+}
+
+/// Checks whether a statement calls or imports a function that ignores the last good copy.
+fn reads_directly(statement: &str) -> bool {
+    statement.split("hotspare_config::").skip(1).any(|rest| {
+        let count = if rest.starts_with('{') { usize::MAX } else { 1 };
+        let mut names = rest.split(|c: char| !c.is_alphanumeric() && c != '_').take(count);
+        names.any(|name| ["load", "read_as_standard_kdl"].contains(&name)) && !statement.contains("active_config::")
+    })
+}
+
+#[test]
+fn only_the_listed_modules_load_the_file_directly() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let read = |file: &PathBuf| String::from_utf8_lossy(&std::fs::read(file).unwrap()).into_owned();
+    let mut found = [files(root.join("bins")), files(root.join("crates"))].concat();
+    found.retain(|file| read(file).split(';').any(reads_directly));
+    found.extend(files(root.join("units")).into_iter().filter(|file| read(file).contains(hotspare_config::PATH)));
+    found.sort();
+    let found: Vec<_> = found.iter().map(|file| file.strip_prefix(&root).unwrap().to_str().unwrap()).collect();
+    assert_eq!(found, DIRECT_READERS);
+}
