@@ -5,6 +5,8 @@
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::time::Duration;
+use tokio::sync::watch;
 use zbus::message::{Flags, Header};
 
 use zbus::{Connection, Variant, fdo, interface};
@@ -12,12 +14,18 @@ use zbus::{Connection, Variant, fdo, interface};
 pub const NAME: &str = "org.hotspare.Control1";
 const PATH: &str = "/org/hotspare/Control1";
 const POLKIT: &str = "org.freedesktop.PolicyKit1";
+/// The service exits after this long without a call.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The time to dispatch a call that arrived just before the name was released, and to send its reply.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The control object.
 #[derive(Default)]
 pub struct Control1 {
     /// The path of the `hotspare` program.
     program: PathBuf,
+    /// The number of calls in progress.
+    calls: watch::Sender<usize>,
 }
 
 #[interface(name = "org.hotspare.Control1")]
@@ -78,8 +86,22 @@ impl Control1 {
 }
 
 impl Control1 {
-    /// Runs `hotspare` if the caller may perform `action`, and returns its output.
+    /// Handles one call, during which the service is not idle.
     async fn run(
+        &self,
+        bus: &Connection,
+        header: &Header<'_>,
+        action: &str,
+        arguments: Vec<String>,
+    ) -> fdo::Result<(String,)> {
+        self.calls.send_modify(|count| *count += 1);
+        let result = self.execute(bus, header, action, arguments).await;
+        self.calls.send_modify(|count| *count -= 1);
+        result
+    }
+
+    /// Runs `hotspare` if the caller may perform `action`, and returns its output.
+    async fn execute(
         &self,
         bus: &Connection,
         header: &Header<'_>,
@@ -121,15 +143,30 @@ async fn is_authorised(bus: &Connection, header: &Header<'_>, action: &str) -> z
     Ok(authorised)
 }
 
-/// Serves the interface until the process is stopped. `program` is the path of `hotspare`.
+/// Returns when no call has been in progress for `period`.
+async fn wait_until_idle(calls: &mut watch::Receiver<usize>, period: Duration) {
+    while calls.wait_for(|count| *count == 0).await.is_ok() {
+        if !matches!(tokio::time::timeout(period, calls.changed()).await, Ok(Ok(()))) {
+            return;
+        }
+    }
+}
+
+/// Serves the interface until it is idle. `program` is the path of `hotspare`. `stopping` is called before the name is
+/// released, so that systemd starts a new process for the next call.
 ///
 /// # Errors
 /// Fails if the system bus is unavailable or refuses the name.
-pub fn serve(program: PathBuf) -> Result<(), Box<dyn std::error::Error>> {
+pub fn serve(program: PathBuf, stopping: impl FnOnce()) -> Result<(), Box<dyn std::error::Error>> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let bus = Connection::system().await?;
-        bus.object_server().at(PATH, Control1 { program }).await?;
+        let (calls, mut activity) = watch::channel(0);
+        bus.object_server().at(PATH, Control1 { program, calls }).await?;
         bus.request_name(NAME).await?;
-        std::future::pending().await
+        wait_until_idle(&mut activity, IDLE_TIMEOUT).await;
+        stopping();
+        bus.release_name(NAME).await?;
+        wait_until_idle(&mut activity, DRAIN_TIMEOUT).await;
+        Ok(())
     })
 }
