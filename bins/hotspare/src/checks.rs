@@ -8,6 +8,7 @@ pub mod health;
 pub mod host;
 pub mod locations;
 mod mtu;
+mod programs;
 pub mod properties;
 pub mod start;
 mod strays;
@@ -140,7 +141,7 @@ pub fn check_all(config: &Config, me: &Node, report: &mut Report) {
     host::systemd(config, report);
     host::tools(report);
     host::key(config, me, report);
-    host::files(report);
+    host::files(config, me, report);
     host::links(config, me, report);
     locations::problems(config).iter().for_each(|text| report.warn("storage", text.replace('\n', ". ")));
     host::clocks(report);

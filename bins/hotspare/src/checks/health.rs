@@ -8,6 +8,8 @@ mod network;
 mod plugins;
 mod space;
 
+pub use plugins::DIRECTORY as PLUGIN_DIRECTORY;
+
 use crate::local::node;
 use crate::ui::color::Paint;
 use hotspare_config::{Config, Group, Node};

@@ -57,18 +57,19 @@ pub fn key(config: &Config, me: &Node, report: &mut Report) {
     }
 }
 
-/// Checks the permissions of the configuration, keys and hooks.
-pub fn files(report: &mut Report) {
+/// Checks the permissions of the configuration, keys, hooks and programs.
+pub fn files(config: &Config, me: &Node, report: &mut Report) {
     let mut texts = permissions::other_cluster_files();
     texts.push(hotspare_config::PATH.into());
-    let secrets = [Path::new(identity::KEY), Path::new(identity::SECRET)];
+    let secrets = [Path::new(identity::KEY), Path::new(crate::local::key::SPARE), Path::new(identity::SECRET)];
     let of_texts = texts.iter().flat_map(|file| [permissions::unreadable(file), permissions::writable(file)]);
     let of_secrets = secrets.into_iter().filter(|file| file.exists());
     let found = of_texts.chain(of_secrets.flat_map(|file| [permissions::writable(file), permissions::disclosed(file)]));
     let trusted_files = texts
         .iter()
         .flat_map(|file| hotspare_daemon::active_config::last_good_paths(file))
-        .chain([crate::local::hook::PROGRAM.into()]);
+        .chain([crate::local::hook::PROGRAM.into()])
+        .chain(super::programs::run_as_root(config, &me.name));
     let found = found.chain(trusted_files.filter(|file| file.exists()).map(|file| permissions::writable(&file)));
     let mut found: Vec<String> = found.flatten().collect();
     found.sort();
