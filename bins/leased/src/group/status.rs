@@ -231,15 +231,14 @@ impl GroupDriver {
             (true, true) => return None,
             (true, false) if asynchronous() => "its replica is not in sync (it is asynchronous)".into(),
             (true, false) if data.copies.is_none() => format!(
-                "the volume has no initial replica (if it was removed earlier, its replicas are outdated: take it out of \
-                 the configuration and use hotspare volume add {}; otherwise see hotspare-replicate create --help)",
+                "the volume has no initial replica (if it was removed, it is outdated: take it out of the \
+                 configuration and use hotspare volume add {}; otherwise see hotspare volume create --help)",
                 self.replicas.first()
             ),
             (true, false) => "its replica is not in sync (it lacks the latest writes)".into(),
             (false, _) if data.copies.is_none() => format!(
                 "its replica is empty or offline, and the volume never had a primary (hotspare-replicate status {0}; \
-                 if the data is in a local directory, take the volume out of the configuration and use hotspare volume \
-                 add {0}; otherwise see hotspare-replicate create --help)",
+                 unless the data is in a local directory: hotspare-replicate create {0} --first --again on one node)",
                 self.replicas.promotion_blocker().unwrap_or_default()
             ),
             (false, _) => format!(
