@@ -32,6 +32,8 @@ const ZERO_CHUNK: u64 = 64 << 10;
 pub struct DirectFile {
     file: File,
     is_device: bool,
+    /// Whether the file was fully allocated when it was opened. A discard then keeps its space reserved.
+    is_reserved: bool,
     /// Whether the file is on tmpfs.
     pub in_memory: bool,
     /// The alignment that direct I/O requires, in bytes.
@@ -105,7 +107,9 @@ impl DirectFile {
         // For a device, fstatfs would describe /dev rather than the disk.
         let in_memory = !is_device && fstatfs(&file).is_ok_and(|found| found.filesystem_type() == TMPFS_MAGIC);
         let (busy, free) = (Mutex::default(), Condvar::new());
-        let mut direct = DirectFile { file, is_device, in_memory, unit: SECTOR, discards: false, busy, free };
+        let is_reserved = !is_device && file.metadata().is_ok_and(|file| file.blocks() * SECTOR >= file.len());
+        let mut direct =
+            DirectFile { file, is_device, is_reserved, in_memory, unit: SECTOR, discards: false, busy, free };
         direct.discards = direct.supports_discard();
         direct.unit = direct.choose_unit().map_err(Exit::IoErr.context(format!("cannot read {shown}")))?;
         Ok(direct)
@@ -314,7 +318,7 @@ impl DirectFile {
                 other => Ok(other?),
             };
         }
-        let hole = deallocate && !self.is_device;
+        let hole = deallocate && !self.is_device && !self.is_reserved;
         let how = if hole { FallocateFlags::FALLOC_FL_PUNCH_HOLE } else { FallocateFlags::FALLOC_FL_ZERO_RANGE };
         match self.allocate(how, range) {
             Err(Errno::EOPNOTSUPP) => self.write_aligned(range.at, Buffer::zeros(length(range)).bytes(), false),

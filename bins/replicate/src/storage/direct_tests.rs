@@ -223,3 +223,17 @@ fn sector_sizes_come_from_the_device_or_the_defaults() {
         }
     }
 }
+
+#[test]
+fn a_discard_keeps_the_space_of_a_preallocated_file() {
+    for kind in ["ext4", "xfs", "btrfs"] {
+        let (_disk, path) = Disk::with(kind);
+        run("fallocate", &["--length", "16M", path.to_str().unwrap()]);
+        let file = DirectFile::open(&path).unwrap();
+        let range = Range { at: MIB, len: MIB };
+        file.write(range, &vec![7; length(range)], true).unwrap();
+        file.zero(range, true, true).unwrap();
+        assert!(file.read(range).unwrap().bytes().iter().all(|byte| *byte == 0), "{kind}");
+        assert!(fs::metadata(&path).unwrap().blocks() * SECTOR >= 16 * MIB, "{kind}");
+    }
+}
