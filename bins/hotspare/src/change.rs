@@ -6,6 +6,7 @@ pub mod edit;
 pub mod impact;
 pub mod migration;
 pub mod network;
+pub mod procedure;
 pub mod retire;
 pub mod reversal;
 pub mod switchover;

@@ -20,6 +20,8 @@ mod commands;
 #[cfg(test)]
 mod escaping_tests;
 mod faults;
+#[cfg(test)]
+mod interruption_tests;
 mod local;
 mod remote;
 mod state;
@@ -121,7 +123,7 @@ fn main() -> ExitCode {
         Command::Force { lost, reason, .. } => {
             force::declare_lost(&lost, &edit::plain(reason.as_deref().unwrap_or_default()), call)
         }
-        Command::ReplacePeer { volume, old, new, yes } => replace_peer::replace(&volume, &old, &new, yes, call),
+        Command::ReplacePeer { volume, old, new, yes } => replace_peer::replace(&volume, &old, &new, yes),
         Command::Doctor { config, json, start } => doctor::run(&config, json, start),
         Command::Health { json, every } => health::health(json, every),
         Command::Volume { command: Some(VolumeCommand::Repair { group, done, confirmation }), .. } => {

@@ -10,6 +10,7 @@ pub mod login;
 pub mod ports;
 mod protocol;
 pub mod recipient;
+pub mod session;
 mod ssh;
 pub mod volume;
 

@@ -3,26 +3,32 @@
 mod context;
 mod directory;
 mod disk;
+mod image;
+mod probe;
 mod rsync;
-mod service;
+mod sandbox;
+pub mod service;
+mod tree;
+mod writers;
 
 use crate::local::{control, node, process};
-use crate::remote::volume::{PROGRESS_END, VolumeAction, VolumeState};
+use crate::remote::volume::{DiskIdentity, VolumeAction, VolumeState};
 use context::LocalVolume;
 use hotspare_daemon::Failure;
 use serde_json::{Value, json};
 
 /// Runs one step for the volume `name` of the configuration `text`, and returns its result as JSON.
-pub fn handle(text: &str, name: &str, action: VolumeAction) -> Result<String, Failure> {
-    let result = LocalVolume::new(text, name).and_then(|local| run(&local, action));
-    say!("{PROGRESS_END}");
-    result.map(|value| value.to_string())
+pub fn handle(text: &str, name: &str, action: VolumeAction, disk: Option<DiskIdentity>) -> Result<String, Failure> {
+    run(&LocalVolume::new(text, name, disk)?, action).map(|value| value.to_string())
 }
 
 fn run(local: &LocalVolume, action: VolumeAction) -> Result<Value, Failure> {
-    let _lock = (action != VolumeAction::State).then(|| local.lock()).transpose()?;
+    let _lock = (!matches!(action, VolumeAction::State | VolumeAction::Survey)).then(|| local.lock()).transpose()?;
     match action {
         VolumeAction::State => return Ok(json!(state(local))),
+        VolumeAction::Survey => return Ok(json!(probe::survey(local)?)),
+        VolumeAction::CheckImage { image } => return Ok(json!(image::check(local, &image)?)),
+        VolumeAction::ChooseImagePath { directory } => return Ok(json!(image::choose_path(local, &directory)?)),
         VolumeAction::InspectData { source } => return Ok(json!(directory::inspect(local, source)?)),
         VolumeAction::ResolveIds { accounts } => return Ok(accounts.iter().map(service::resolve_id).collect()),
         VolumeAction::CheckDisk { size, overwrite } => return Ok(json!(disk::check(local, size, overwrite)?)),
@@ -32,14 +38,24 @@ fn run(local: &LocalVolume, action: VolumeAction) -> Result<Value, Failure> {
         VolumeAction::StopUnits => return Ok(json!(service::stop_units(&local.group)?)),
         VolumeAction::Resize => return Ok(json!(disk::resize(local)?)),
         VolumeAction::Create { size, overwrite, migration } => disk::create(local, size, overwrite, migration)?,
-        VolumeAction::StopGroup => service::stop_group(&local.group)?,
+        VolumeAction::CancelImport => directory::cancel_import(local)?,
+        VolumeAction::CheckExport => directory::check_export(local)?,
+        VolumeAction::Reclaim => directory::reclaim(local)?,
+        VolumeAction::CancelExport { was_used } => directory::cancel_export(local, was_used)?,
+        VolumeAction::StopGroup => service::stop_group(&local.group.name)?,
         VolumeAction::StartGroup => service::start_group(&local.group.name)?,
         VolumeAction::StartUnits { units } => service::systemctl("start", &units)?,
         VolumeAction::StopReplicas { volumes } => service::control_replicas("stop", &volumes)?,
         VolumeAction::StartReplicas => service::start_replicas(&local.group)?,
         VolumeAction::Extend { size, dry_run } => disk::extend(local, size, dry_run)?,
-        VolumeAction::Trim => disk::trim(local)?,
-        VolumeAction::WriteImage { image, dry_run } => disk::write_image(local, &image, dry_run)?,
+        VolumeAction::Trim => disk::trim(local).unwrap_or_else(|failure| {
+            say!("the initial sync includes the free space: {}", failure.message);
+        }),
+        VolumeAction::SaveImage { image } => image::save(local, &image)?,
+        VolumeAction::WriteImage { image, dry_run: true, .. } => drop(image::check(local, &image)?),
+        VolumeAction::WriteImage { image, id, .. } => image::write(local, &image, id.as_deref())?,
+        VolumeAction::RevertImage { saved } => image::revert(local, saved.as_deref())?,
+        VolumeAction::EndRestore => local.set_restoring(None)?,
     }
     Ok(Value::Null)
 }
@@ -49,11 +65,12 @@ fn state(local: &LocalVolume) -> VolumeState {
     let replica = process::output("hotspare-replicate", &["status", &local.volume.name, "--json"]);
     VolumeState {
         configured: local.is_configured(),
-        migration: local.migration(),
+        migration: local.marker().map(|marker| marker.role),
+        restoring: local.restoring(),
         paused: status.as_ref().is_some_and(|status| status.paused),
         group: status.and_then(|status| status.groups.into_iter().find(|group| group.name == local.group.name)),
         generation: recorded_generation(&local.group.name),
-        capacity: local.backing().and_then(disk::capacity).ok(),
+        capacity: local.backing().and_then(probe::capacity).ok(),
         replica: replica.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default(),
     }
 }

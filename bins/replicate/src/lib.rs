@@ -17,6 +17,8 @@ mod net;
 mod stack;
 mod storage;
 
+pub use storage::offline;
+
 use args::{Action, Args};
 use engine::{Engine, bus, leased};
 use events::EngineEvent;

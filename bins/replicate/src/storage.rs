@@ -8,6 +8,7 @@ pub mod disk;
 mod external;
 pub mod fingerprint;
 pub mod length;
+pub mod offline;
 mod restored;
 mod ring;
 pub mod udev;

@@ -48,6 +48,7 @@ pub use replica::{ADAPTERS, PAIR_ADAPTERS, Replica};
 pub use routing::{Attach, Route};
 pub use stack::{BindMount, LogicalVolume, Stack};
 pub use syntax::quoted;
+pub use syntax::standardize;
 
 use hotspare_core::heartbeat::HeartbeatTimes;
 use hotspare_core::voter_change::VoterChange;

@@ -42,13 +42,20 @@ pub enum VolumeCommand {
     },
     /// Replace a volume's data with a backup image.
     ///
-    /// Run it on the candidate that has the image, which becomes primary. All newer data is lost.
+    /// Run it on the candidate that has the image, which becomes primary. The current data is first saved in
+    /// an image of its own, which stays until you delete it.
     Restore {
         #[arg(value_name = "VOLUME")]
         volume: String,
         /// Copy or snapshot of a backing device.
         #[arg(long, value_name = "IMAGE")]
         from: PathBuf,
+        /// Directory for the image of the current data.
+        #[arg(long, value_name = "DIR", value_parser = parse_directory, default_value = "/var/lib/hotspare-volumes")]
+        keep_in: String,
+        /// Keep no copy of the current data.
+        #[arg(long, conflicts_with = "keep_in")]
+        discard: bool,
         #[command(flatten)]
         confirmation: Confirmation,
     },
@@ -94,6 +101,19 @@ pub enum VolumeCommand {
     },
 }
 
+impl VolumeCommand {
+    pub fn confirmation(&self) -> Confirmation {
+        match self {
+            Self::Add { confirmation, .. }
+            | Self::Grow { confirmation, .. }
+            | Self::Restore { confirmation, .. }
+            | Self::Remove { confirmation, .. }
+            | Self::Repair { confirmation, .. }
+            | Self::ReplaceDisk { confirmation, .. } => *confirmation,
+        }
+    }
+}
+
 #[derive(Clone, Debug, Default, Args)]
 pub struct DataOptions {
     /// Data directory to replicate, for example /var/lib/postgresql.
@@ -114,6 +134,9 @@ pub struct DataOptions {
     /// Continue even if the service's configuration files differ between the nodes.
     #[arg(long, requires = "data")]
     pub ignore_differences: bool,
+    /// Continue even if the directory has links to data outside it, which is not replicated.
+    #[arg(long, requires = "data")]
+    pub ignore_links: bool,
 }
 
 #[derive(Clone, Copy, Debug, Args)]

@@ -6,7 +6,7 @@ use crate::local::revisions::ConfigState;
 use crate::remote::{NodeReply, NodeRequest, PendingCall, RemoteError, call, hold, login};
 use crate::ui::diff::difference;
 use crate::ui::prompt::{confirm, explain_undo, reveal};
-use hotspare_config::Config;
+use hotspare_config::{Config, PATH};
 use hotspare_daemon::{Exit, Failure, print, say};
 use std::collections::BTreeMap;
 
@@ -59,6 +59,18 @@ pub fn read_state(name: &str) -> Result<ConfigState, RemoteError> {
         NodeReply::ConfigState(state) => state,
         NodeReply::Text { text } => ConfigState { active: text, ..ConfigState::default() },
         _ => ConfigState::default(),
+    })
+}
+
+/// Returns the state whose configuration takes those of all other nodes into account.
+pub fn newest(nodes: &[(String, ConfigState)]) -> Result<&ConfigState, Failure> {
+    let states = || nodes.iter().map(|(_, state)| state);
+    let complete = states().filter(|it| it.number().is_some() && states().all(|other| it.includes(other)));
+    complete.max_by_key(|state| state.number()).ok_or_else(|| {
+        preflight_error(&[format!(
+            "the nodes have conflicting changes (see `hotspare config list`)\nMerge them in {PATH} on one node, and \
+             run there: hotspare push --force"
+        )])
     })
 }
 

@@ -2,8 +2,6 @@
 
 use crate::local::file::{override_read_only, replace};
 use crate::local::manual;
-use crate::ui::diff::difference;
-use crate::ui::prompt::confirm;
 use hotspare_config::{Config, Link, PATH, limits, quoted};
 use hotspare_daemon::{Exit, Failure, say};
 use kdl::{KdlDocument, KdlEntry, KdlEntryFormat, KdlNode};
@@ -28,17 +26,13 @@ pub fn require_root() -> Result<(), Failure> {
 
 /// Applies `edit` to the configuration file.
 pub fn change(edit: impl FnOnce(&mut KdlDocument)) -> Result<(), Failure> {
-    change_if(edit, |_, _| Ok(()))
+    write(&edited(&hotspare_config::read_as_standard_kdl(Path::new(PATH))?, edit)?)
 }
 
-/// Like [`change`], but writes the file only if `approve` accepts the old and the new text.
-pub fn change_if(
-    edit: impl FnOnce(&mut KdlDocument),
-    approve: impl FnOnce(&str, &str) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    let path = Path::new(PATH);
-    let before = hotspare_config::read_as_standard_kdl(path)?;
-    let mut document = KdlDocument::parse_v2(&before).map_err(Exit::Config.context(format!("cannot read {PATH}")))?;
+/// Applies `edit` to a configuration, and validates the result.
+pub fn edited(before: &str, edit: impl FnOnce(&mut KdlDocument)) -> Result<String, Failure> {
+    let mut document = KdlDocument::parse_v2(&hotspare_config::standardize(before))
+        .map_err(Exit::Config.context(format!("cannot read {PATH}")))?;
     edit(&mut document);
     let text = document.to_string();
     if text.len() > limits::FILE {
@@ -49,11 +43,15 @@ pub fn change_if(
         );
         return Err(Failure::new(Exit::Config, message));
     }
-    Config::parse(PATH, &text).map_err(|problems| Failure::new(Exit::Config, problems.render(false)))?;
-    approve(&before, &text)?;
-    let written = match replace(path, &text) {
+    parse(&text).map(|_| text)
+}
+
+/// Replaces the configuration file, even if it is read-only.
+pub fn write(text: &str) -> Result<(), Failure> {
+    let path = Path::new(PATH);
+    let written = match replace(path, text) {
         Err(error) if error.kind() == std::io::ErrorKind::ReadOnlyFilesystem => {
-            override_read_only(path, &text).map(|target| {
+            override_read_only(path, text).map(|target| {
                 say!("{PATH} is read-only, so the change is mounted over it. To undo that, run: umount {PATH}");
                 Some(target)
             })
@@ -66,11 +64,6 @@ pub fn change_if(
         say!("Make the same change in this node's NixOS configuration before then (see {}).", manual::page("nixos.md"));
     }
     Ok(())
-}
-
-/// Shows the difference and asks for confirmation on a terminal.
-pub fn confirm_change(before: &str, after: &str) -> Result<(), Failure> {
-    confirm(&format!("{PATH} would change:\n{}Write and apply this on this node?", difference(before, after)))
 }
 
 /// Builds the `reason` property from an operator's text.

@@ -1,14 +1,12 @@
-//! Migrates a service's data directory to a new volume.
-//!
-//! ```text
-//! check -> create replicas -> copy -> stop service -> last pass -> COMMIT -> set original aside -> start -> resync
-//! ```
+//! Checks and plans the move of a service's data directory to a new volume.
 //!
 //! The commit is the moment at which the source node's configuration gains the volume. Before it, the directory is
 //! authoritative and a rerun copies again. After it, the volume is, and nothing is ever copied over it.
 
-use super::edit::refusal;
-use super::volume::{ClusterVolume, StatesByNode};
+use super::distribute::preflight_error;
+use super::procedure::Plan;
+use super::procedure::cluster::Cluster;
+use super::volume::{ClusterVolume, LAST_PASS};
 use crate::args::DataOptions;
 use crate::remote::volume::{Account, DataFacts, MigrationRole, VolumeAction};
 use crate::ui::format::bytes;
@@ -19,89 +17,133 @@ const DEFAULT_SIZE_MIN: u64 = 1 << 30;
 /// A rough allowance for the journal and the replica's metadata.
 const OVERHEAD: u64 = 24 << 20;
 
-/// A plan to move a local directory onto a new volume.
+/// The checked move of a local directory onto a new volume.
+#[derive(Clone)]
 pub struct Migration {
-    pub cluster: ClusterVolume,
+    pub volume: ClusterVolume,
     /// The node whose data is used.
     pub source: String,
-    pub committed: bool,
+    pub is_committed: bool,
     /// A description for the confirmation prompt.
-    pub plan: String,
+    pub summary: String,
+    /// The units that run on the source.
+    pub running: Vec<String>,
     size: u64,
     overwrite: bool,
 }
 
 /// Returns the source of an unfinished migration.
-pub fn interrupted_source(states: &StatesByNode) -> Option<String> {
-    states.iter().find(|(_, state)| state.migration == Some(MigrationRole::Source)).map(|(node, _)| node.clone())
+pub fn interrupted_source(volume: &ClusterVolume) -> Option<String> {
+    let found = volume.states.iter().find(|(_, state)| state.migration == Some(MigrationRole::Source));
+    found.map(|(node, _)| node.clone())
+}
+
+/// Adds the steps that move the data of a stopped volume back into the original directory.
+pub fn reclaim(
+    cluster: &dyn Cluster,
+    volume: &mut ClusterVolume,
+    plan: &mut Plan,
+    source: &str,
+) -> Result<(), Failure> {
+    volume.survey(cluster, source)?;
+    volume.run(plan, source, volume.stop_replica());
+    volume.run_with_undo(plan, source, VolumeAction::Reclaim, VolumeAction::CancelExport { was_used: false });
+    plan.result = "The service runs on its local directory again. To reuse the disks, add --overwrite.".into();
+    Ok(())
 }
 
 impl Migration {
     /// Runs all checks without changing anything.
-    pub fn plan(cluster: ClusterVolume, source: String, options: &DataOptions) -> Result<Migration, Failure> {
-        let state = cluster.state(&source)?;
-        let plan = format!("Volume {} already exists, so no data will be copied.\n", cluster.volume.name);
-        let mut migration =
-            Migration { cluster, source, committed: state.configured, plan, size: 0, overwrite: options.overwrite };
-        if !migration.committed {
-            let problems = migration.check(options, state.capacity)?;
-            if !problems.is_empty() {
-                return Err(refusal(format!("no changes were made:\n  {}", problems.join("\n  "))));
-            }
+    pub fn check(
+        cluster: &dyn Cluster,
+        mut volume: ClusterVolume,
+        source: &str,
+        options: &DataOptions,
+    ) -> Result<Migration, Failure> {
+        let disk = volume.survey(cluster, source)?;
+        let name = &volume.volume.name;
+        let is_configured = volume.states[source].configured;
+        if is_configured && disk.replica.is_none() && !disk.is_staged {
+            return Err(preflight_error(&[format!(
+                "{source}: volume {name} is configured, but {} does not hold its replica; check that path, or remove a \
+                 volume that was never created from the configuration",
+                volume.backing(source)
+            )]));
         }
-        Ok(migration)
+        let mut migration = Migration {
+            summary: format!("Volume {name} already exists, so no data will be copied.\n"),
+            is_committed: is_configured && disk.replica.is_some(),
+            source: source.into(),
+            running: Vec::new(),
+            size: disk.capacity.max(options.size.filter(|_| !volume.backing(source).starts_with("/dev/"))).unwrap_or(0),
+            overwrite: options.overwrite,
+            volume,
+        };
+        let problems = if migration.is_committed { Vec::new() } else { migration.problems(cluster, options)? };
+        if problems.is_empty() { Ok(migration) } else { Err(preflight_error(&problems)) }
     }
 
-    fn check(&mut self, options: &DataOptions, capacity: Option<u64>) -> Result<Vec<String>, Failure> {
-        let (cluster, source) = (&self.cluster, &self.source);
-        let mut facts: BTreeMap<&String, DataFacts> = BTreeMap::new();
-        for node in &cluster.nodes {
-            facts.insert(node, cluster.query(node, VolumeAction::InspectData { source: node == source })?);
+    fn problems(&mut self, cluster: &dyn Cluster, options: &DataOptions) -> Result<Vec<String>, Failure> {
+        let source = &self.source;
+        let mut facts: BTreeMap<String, DataFacts> = BTreeMap::new();
+        for node in &self.volume.nodes {
+            let inspect = VolumeAction::InspectData { source: node == source };
+            facts.insert(node.clone(), self.volume.query(cluster, node, inspect)?);
         }
         let data = &facts[source];
-        self.size = capacity.or(options.size).unwrap_or((data.bytes * 2).max(1).next_multiple_of(DEFAULT_SIZE_MIN));
-        let mut problems = self.compare_ids(&data.accounts)?;
+        self.running.clone_from(&data.running);
+        if self.size == 0 {
+            self.size = (data.bytes * 2).max(1).next_multiple_of(DEFAULT_SIZE_MIN);
+        }
+        let mut problems = self.compare_ids(cluster, &data.accounts)?;
         if data.bytes + data.bytes / 16 + OVERHEAD > self.size {
             problems.push(format!("{} of data does not fit on a volume of {}", bytes(data.bytes), bytes(self.size)));
         }
         let dir = options.data.as_deref().unwrap_or_default();
-        let mut plan =
-            format!("{dir} on {source} ({}) will be copied to volume {}.\n", bytes(data.bytes), cluster.volume.name);
-        for node in &cluster.nodes {
-            let backing = cluster.volume.backings[node].path.display();
-            match cluster.query::<u64>(node, VolumeAction::CheckDisk { size: self.size, overwrite: self.overwrite }) {
-                Ok(size) if size < self.size => problems.push(format!(
-                    "{node}: {backing} has {}, less than the {} on {source}; use partitions of equal size",
-                    bytes(size),
-                    bytes(self.size)
-                )),
-                Ok(size) => plan += &format!("{node}: the replica will be written to {backing} ({}).\n", bytes(size)),
+        let name = &self.volume.volume.name;
+        let mut summary = format!("{dir} on {source} ({}) will be copied to volume {name}.\n", bytes(data.bytes));
+        for link in &data.outside_links {
+            if options.ignore_links {
+                summary += &format!("warning: {link}, which will not be replicated.\n");
+            } else {
+                problems.push(format!(
+                    "{source}: {link}, which would not be replicated; move that data into {dir}, or use --ignore-links"
+                ));
+            }
+        }
+        for (node, theirs) in &facts {
+            match self.volume.check_disk(cluster, node, self.size, self.overwrite) {
+                Ok(line) => summary += &line,
                 Err(failure) => problems.push(failure.message),
             }
-            if node != source && facts[node].bytes > 0 {
-                plan += &format!("{node}: its own {dir} ({}) will no longer be used.\n", bytes(facts[node].bytes));
+            if node != source && theirs.bytes > 0 {
+                summary += &format!("{node}: its own {dir} ({}) will no longer be used.\n", bytes(theirs.bytes));
             }
-            let paths: BTreeSet<&String> = data.files.keys().chain(facts[node].files.keys()).collect();
-            for path in paths.into_iter().filter(|path| data.files.get(*path) != facts[node].files.get(*path)) {
+            let paths: BTreeSet<&String> = data.files.keys().chain(theirs.files.keys()).collect();
+            for path in paths.into_iter().filter(|path| data.files.get(*path) != theirs.files.get(*path)) {
                 let difference = format!("{path} differs between {source} and {node}");
                 if options.ignore_differences {
-                    plan += &format!("warning: {difference}.\n");
+                    summary += &format!("warning: {difference}.\n");
                 } else {
                     problems.push(format!("{difference}; copy it, or use --ignore-differences"));
                 }
             }
         }
-        self.plan = plan + "The service stops only for the last pass. Every node keeps its original directory.\n";
+        self.summary = summary + "The service stops only for the last pass. Every node keeps its original directory.\n";
         Ok(problems)
     }
 
     /// Reports accounts whose numeric id differs, because the file system stores only the numbers.
-    fn compare_ids(&self, accounts: &BTreeSet<Account>) -> Result<Vec<String>, Failure> {
+    fn compare_ids(&self, cluster: &dyn Cluster, accounts: &BTreeSet<Account>) -> Result<Vec<String>, Failure> {
         let resolve = |node: &str| {
-            self.cluster.query::<Vec<Option<u32>>>(node, VolumeAction::ResolveIds { accounts: accounts.clone() })
+            self.volume.query::<Vec<Option<u32>>>(
+                cluster,
+                node,
+                VolumeAction::ResolveIds { accounts: accounts.clone() },
+            )
         };
         let (source, expected, mut problems) = (&self.source, resolve(&self.source)?, Vec::new());
-        for node in self.cluster.others(source) {
+        for node in self.volume.others(source) {
             for ((account, expected), found) in accounts.iter().zip(&expected).zip(resolve(node)?) {
                 let Some(id) = expected.filter(|id| found != Some(*id)) else { continue };
                 let (kind, label, name) = match account {
@@ -118,52 +160,42 @@ impl Migration {
         Ok(problems)
     }
 
-    /// Creates the replicas and copies the data while the service runs. Returns the last pass, unless it is done.
-    pub fn prepare(&self) -> Result<Option<VolumeAction>, Failure> {
-        if self.committed {
-            return Ok(None);
+    /// Creates the replicas and copies the data while the service runs. A rollback keeps both for the next attempt.
+    pub fn prepare(&self, plan: &mut Plan) {
+        let volume = &self.volume;
+        plan.summary += &self.summary;
+        plan.way_back = match volume.group.volumes.len() {
+            1 => format!("To undo this, run: hotspare volume remove {}", volume.volume.name),
+            _ => format!(
+                "To undo this, copy the data back and run: hotspare volume remove {} --discard",
+                volume.volume.name
+            ),
+        };
+        if self.is_committed {
+            return;
         }
-        for node in &self.cluster.nodes {
-            eprintln!("hotspare: {node}: preparing the replica");
+        for node in &volume.nodes {
             let migration = Some(if *node == self.source { MigrationRole::Source } else { MigrationRole::Target });
-            self.cluster.run(node, VolumeAction::Create { size: self.size, overwrite: self.overwrite, migration })?;
-        }
-        self.cluster.precopy(&self.source, VolumeAction::Import).map(Some)
-    }
-
-    pub fn finish_copy(&self, last_pass: VolumeAction) -> Result<(), Failure> {
-        self.cluster.with_progress::<u64>(&self.source, last_pass, "last pass, service stopped").map(drop)
-    }
-
-    /// Runs the last pass and `commit` on hosts that are not in a cluster yet. After a failure, the services are started
-    /// again on the nodes that are known not to have the new configuration.
-    pub fn commit_standalone(
-        &self,
-        last_pass: VolumeAction,
-        commit: impl FnOnce() -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
-        let mut stopped = Vec::new();
-        let result = self.cluster.others(&self.source).chain([&self.source]).try_for_each(|node| {
-            self.cluster.query(node, VolumeAction::StopUnits).map(|units| stopped.push((node, units)))
-        });
-        result.and_then(|()| self.finish_copy(last_pass)).and_then(|()| commit()).inspect_err(|_| {
-            for (node, units) in stopped.into_iter().rev() {
-                if self.cluster.state(node).is_ok_and(|state| !state.configured)
-                    && let Err(failure) = self.cluster.run(node, VolumeAction::StartUnits { units })
-                {
-                    eprintln!("hotspare: {}", failure.message);
-                }
-            }
-        })
-    }
-
-    /// Renames the original directories after the commit, so that the volume hides nothing.
-    pub fn set_originals_aside(&self) -> Result<(), Failure> {
-        for node in self.cluster.others(&self.source).chain([&self.source]) {
-            if let Some(path) = self.cluster.query::<Option<String>>(node, VolumeAction::SetAside)? {
-                say!("{node}: the original directory is kept in {path}");
+            let create = VolumeAction::Create { size: self.size, overwrite: self.overwrite, migration };
+            if volume.states[node].replica.is_null() {
+                volume.run(plan, node, create);
+            } else {
+                // An interrupted `setup` has started this replica already.
+                volume.run_with_undo(plan, node, volume.stop_replica(), VolumeAction::StartReplicas);
+                volume.run(plan, node, create);
+                plan.resume(node);
             }
         }
-        Ok(())
+        volume.precopy(plan, &self.source, VolumeAction::Import);
+    }
+
+    pub fn last_pass(&self, plan: &mut Plan) {
+        self.volume.run_with_undo(plan, &self.source, VolumeAction::Import(LAST_PASS), VolumeAction::CancelImport);
+    }
+
+    /// Discards the free space of the new volume, so that the initial sync skips it, and waits for that sync.
+    pub fn initial_sync(&self, plan: &mut Plan) {
+        self.volume.run(plan, &self.source, VolumeAction::Trim);
+        self.volume.wait_for_standbys(plan, &self.source);
     }
 }

@@ -1,24 +1,55 @@
-//! Coordinates the steps of a volume command across the candidates of its group.
+//! The current state of a volume across the cluster, and the steps that several volume commands share.
 
+use super::distribute::newest;
 use super::edit::{parse, refusal};
-use crate::remote::volume::{CopyPass, PROGRESS, PROGRESS_END, VolumeAction, VolumeState};
-use crate::remote::{self, NodeReply, NodeRequest};
-use crate::ui::progress::ProgressBar;
+use super::procedure::Plan;
+use super::procedure::cluster::Cluster;
+use super::procedure::wait::{Condition, query};
+use super::volume_config;
+use crate::local::revisions::ConfigState;
+use crate::remote::volume::{CopyPass, DiskFacts, VolumeAction, VolumeState};
+use crate::remote::{NodeReply, NodeRequest};
+use crate::ui::format::bytes;
 use hotspare_config::{Group, Volume};
 use hotspare_daemon::{Exit, Failure};
-use nix::sys::signal::{SigSet, Signal};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
 
-/// How long to wait for a state change, or for a resync that makes no progress.
-const TIMEOUT: Duration = Duration::from_secs(180);
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The last pass after [`ClusterVolume::precopy`].
+pub const LAST_PASS: CopyPass = CopyPass { since: Some(0), last: true };
 
-/// The state of a volume's replica on each node.
-pub type StatesByNode = BTreeMap<String, VolumeState>;
+/// The active configurations of the reachable nodes. An interrupted command may have reached only one of them.
+pub struct Configurations {
+    pub nodes: Vec<(String, ConfigState)>,
+    pub newest: String,
+}
 
-/// A volume in a configuration, which may be a draft.
+impl Configurations {
+    /// Reads the nodes that `text` names. Unless this is a dry run, their sessions are opened first.
+    pub fn read(cluster: &dyn Cluster, text: &str, dry_run: bool) -> Result<Configurations, Failure> {
+        let mut nodes = Vec::new();
+        for name in parse(text)?.active_nodes().map(|node| &node.name) {
+            let opened = if dry_run { Ok(()) } else { cluster.open(name) };
+            match opened.and_then(|()| cluster.call(name, &NodeRequest::ConfigState)) {
+                Ok(NodeReply::ConfigState(state)) => nodes.push((name.clone(), state)),
+                // A witness is not needed, and the command fails later without a candidate.
+                Err(failure) if failure.exit != Exit::Unavailable && parse(text)?.groups_of(name).next().is_some() => {
+                    return Err(failure);
+                }
+                _ => {}
+            }
+        }
+        Ok(Configurations { newest: newest(&nodes)?.active.clone(), nodes })
+    }
+
+    /// Returns the active configuration of a node.
+    pub fn of(&self, node: &str) -> &str {
+        self.nodes.iter().find(|(name, _)| name == node).map_or(&self.newest, |(_, state)| &state.active)
+    }
+}
+
+/// A volume in a configuration, which may be a draft, as the candidates have reported it.
+#[derive(Clone)]
 pub struct ClusterVolume {
     pub text: String,
     pub group: Group,
@@ -26,200 +57,186 @@ pub struct ClusterVolume {
     voters: Vec<String>,
     /// The candidates that have not been declared lost.
     pub nodes: Vec<String>,
+    pub states: BTreeMap<String, VolumeState>,
+    /// The disks that were surveyed. Every later request for such a node names its disk.
+    disks: BTreeMap<String, DiskFacts>,
 }
 
 impl ClusterVolume {
-    pub fn new(text: String, name: &str) -> Result<ClusterVolume, Failure> {
-        let config = parse(&text)?;
+    pub fn read(cluster: &dyn Cluster, text: &str, name: &str) -> Result<ClusterVolume, Failure> {
+        let config = parse(text)?;
         let Some((group, volume)) = config.volume(name) else {
             let known: Vec<&str> = config.volumes().map(|(_, volume)| volume.name.as_str()).collect();
             let known = if known.is_empty() { "none".into() } else { known.join(", ") };
             return Err(Failure::new(Exit::Usage, format!("there is no volume \"{name}\" (volumes: {known})")));
         };
-        let nodes = group.candidates.iter().filter(|name| !config.is_lost(name)).cloned().collect();
-        Ok(ClusterVolume { text, group: group.clone(), volume: volume.clone(), voters: config.voters.clone(), nodes })
-    }
-
-    pub fn run(&self, node: &str, action: VolumeAction) -> Result<(), Failure> {
-        self.query(node, action)
-    }
-
-    pub fn query<T: DeserializeOwned>(&self, node: &str, action: VolumeAction) -> Result<T, Failure> {
-        self.call(node, action, |_| {})
-    }
-
-    pub fn with_progress<T: DeserializeOwned>(
-        &self,
-        node: &str,
-        action: VolumeAction,
-        label: &str,
-    ) -> Result<T, Failure> {
-        let mut bar = ProgressBar::new(label);
-        bar.set(0);
-        self.call(node, action, |percent| bar.set(percent.min(99))).inspect(|_| bar.set(100))
-    }
-
-    fn call<T: DeserializeOwned>(
-        &self,
-        node: &str,
-        action: VolumeAction,
-        mut report: impl FnMut(u64),
-    ) -> Result<T, Failure> {
-        let request = NodeRequest::Volume { text: self.text.clone(), name: self.volume.name.clone(), action };
-        let mut call = remote::spawn(node, &request).map_err(|error| error.into_failure(node))?;
-        let lines = std::iter::repeat_with(|| call.line()).take_while(|line| !line.is_empty() && line != PROGRESS_END);
-        lines.filter_map(|line| line.strip_prefix(PROGRESS)?.parse().ok()).for_each(&mut report);
-        match call.finish().map_err(|error| error.into_failure(node))? {
-            NodeReply::Text { text } => {
-                serde_json::from_str(&text).map_err(Exit::Protocol.context(format!("{node}: invalid reply")))
-            }
-            other => Err(Failure::new(Exit::Protocol, format!("{node}: unexpected reply {other:?}"))),
+        let mut found = ClusterVolume {
+            text: text.into(),
+            group: group.clone(),
+            volume: volume.clone(),
+            voters: config.voters.clone(),
+            nodes: group.candidates.iter().filter(|name| !config.is_lost(name)).cloned().collect(),
+            states: BTreeMap::new(),
+            disks: BTreeMap::new(),
+        };
+        for node in &found.nodes {
+            let state = found.query(cluster, node, VolumeAction::State)?;
+            found.states.insert(node.clone(), state);
         }
+        Ok(found)
     }
 
-    pub fn state(&self, node: &str) -> Result<VolumeState, Failure> {
-        self.query(node, VolumeAction::State)
+    pub fn request(&self, node: &str, action: VolumeAction) -> NodeRequest {
+        let disk = self.disks.get(node).map(|disk| disk.identity.clone());
+        NodeRequest::Volume { text: self.text.clone(), name: self.volume.name.clone(), action, disk }
     }
 
-    pub fn states(&self) -> Result<StatesByNode, Failure> {
-        self.nodes.iter().map(|node| Ok((node.clone(), self.state(node)?))).collect()
+    pub fn query<T: DeserializeOwned>(
+        &self,
+        cluster: &dyn Cluster,
+        node: &str,
+        action: VolumeAction,
+    ) -> Result<T, Failure> {
+        query(cluster, node, &self.request(node, action))
+    }
+
+    /// Identifies the disk of a node, once.
+    pub fn survey(&mut self, cluster: &dyn Cluster, node: &str) -> Result<DiskFacts, Failure> {
+        if !self.disks.contains_key(node) {
+            self.disks.insert(node.into(), self.query(cluster, node, VolumeAction::Survey)?);
+        }
+        Ok(self.disks[node].clone())
+    }
+
+    pub fn backing(&self, node: &str) -> String {
+        self.volume.backings[node].path.display().to_string()
+    }
+
+    /// Checks that a node's disk can take a new replica of `size` bytes, and returns a line for the plan.
+    pub fn check_disk(
+        &mut self,
+        cluster: &dyn Cluster,
+        node: &str,
+        size: u64,
+        overwrite: bool,
+    ) -> Result<String, Failure> {
+        let disk = self.survey(cluster, node)?;
+        let capacity: u64 = self.query(cluster, node, VolumeAction::CheckDisk { size, overwrite })?;
+        let backing = self.backing(node);
+        if capacity < size {
+            return Err(refusal(format!("{node}: {backing} has {}, but {} is needed", bytes(capacity), bytes(size))));
+        }
+        let content = match (disk.content, disk.capacity) {
+            (Some(content), _) => format!("This overwrites: {content}"),
+            (None, Some(_)) => "It is blank".into(),
+            (None, None) => "It is a new file".into(),
+        };
+        Ok(format!("{node}: the replica will be written to {backing} ({}). {content}.\n", bytes(capacity)))
     }
 
     pub fn others<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a String> {
         self.nodes.iter().filter(move |other| *other != node)
     }
 
-    pub fn primary(&self, states: &StatesByNode) -> Result<String, Failure> {
-        let primary = states.iter().find(|(_, state)| state.is_primary()).map(|(node, _)| node.clone());
+    pub fn primary(&self) -> Result<String, Failure> {
+        let primary = self.states.iter().find(|(_, state)| state.is_primary()).map(|(node, _)| node.clone());
         primary.ok_or_else(|| {
             refusal(format!("group {} has no primary\nFor the reason, run: hotspare status", self.group.name))
         })
     }
 
+    /// Checks whether no candidate knows of newer data than `node` has.
+    pub fn is_current(&self, node: &String) -> bool {
+        self.states.values().all(|state| state.in_sync().is_empty() || state.in_sync().contains(node))
+    }
+
     /// Returns the group's data generation as the voters have recorded it, if it has ever had data.
-    pub fn generation(&self) -> Option<String> {
-        let newest = self.voters.iter().filter_map(|voter| self.state(voter).ok()?.generation).max();
+    pub fn generation(&self, cluster: &dyn Cluster) -> Option<String> {
+        let state = |voter: &String| {
+            self.states.get(voter).cloned().or_else(|| self.query(cluster, voter, VolumeAction::State).ok())
+        };
+        let newest = self.voters.iter().filter_map(|voter| state(voter)?.generation).max();
         newest.map(|(_, generation)| generation).filter(|generation| generation != "0")
     }
 
-    /// Copies twice while the service runs, so that little is left for the last pass, which is returned.
-    pub fn precopy(&self, node: &str, action: fn(CopyPass) -> VolumeAction) -> Result<VolumeAction, Failure> {
-        let mut since = None;
-        for label in ["copying the data", "copying recent changes"] {
-            since = Some(self.with_progress(node, action(CopyPass { since, last: false }), label)?);
+    /// Completes `text`, which no longer has this volume, so that the voters' in-sync set stops restricting the group.
+    pub fn confirm_removal(&self, cluster: &dyn Cluster, text: &str) -> Result<String, Failure> {
+        match self.generation(cluster).filter(|_| self.group.volumes.len() == 1) {
+            Some(generation) => volume_config::confirm_removal(text, &self.group.name, &generation),
+            None => Ok(text.into()),
         }
-        Ok(action(CopyPass { since, last: true }))
     }
 
-    /// Stops the group on every node but `primary`, so that it cannot fail over.
-    pub fn stop_standbys(&self, primary: &str) -> Result<(), Failure> {
-        for node in self.others(primary) {
-            if self.state(node)?.is_primary() {
-                return Err(refusal(format!("{node} has become primary in place of {primary}")));
-            }
-            self.run(node, VolumeAction::StopGroup)?;
+    /// Fails if failover is paused, because a group that is stopped would then not start again.
+    pub fn ensure_not_paused(&self) -> Result<(), Failure> {
+        if self.states.values().any(|state| state.paused) {
+            return Err(refusal("cannot restart the group while failover is paused\nRun this first: hotspare resume"));
         }
         Ok(())
     }
 
-    /// Runs `work`, which stops the group, and then starts it again on `primary` even if `work` has failed.
-    pub fn with_downtime(&self, primary: &str, work: impl FnOnce() -> Result<(), Failure>) -> Result<(), Failure> {
-        let _guard = SignalGuard::new();
-        let result = work();
-        let restarted = self.start(primary);
-        match (result, restarted) {
-            (Err(first), Err(second)) => {
-                Err(Failure::new(first.exit, format!("{}\n{}", first.message, second.message)))
+    pub fn run(&self, plan: &mut Plan, node: &str, action: VolumeAction) {
+        plan.run(node, self.request(node, action));
+    }
+
+    pub fn run_with_undo(&self, plan: &mut Plan, node: &str, action: VolumeAction, undo: VolumeAction) {
+        plan.run_with_undo(node, self.request(node, action), self.request(node, undo));
+    }
+
+    pub fn stop_replica(&self) -> VolumeAction {
+        VolumeAction::StopReplicas { volumes: vec![self.volume.name.clone()] }
+    }
+
+    pub fn stop_all_replicas(&self) -> VolumeAction {
+        VolumeAction::StopReplicas { volumes: self.group.volumes.iter().map(|volume| volume.name.clone()).collect() }
+    }
+
+    /// Copies twice while the service runs, so that little is left for the last pass.
+    pub fn precopy(&self, plan: &mut Plan, node: &str, action: fn(CopyPass) -> VolumeAction) {
+        for since in [None, LAST_PASS.since] {
+            self.run(plan, node, action(CopyPass { since, last: false }));
+        }
+    }
+
+    pub fn ensure_current(&self, plan: &mut Plan, node: &str) {
+        plan.wait(Condition::StillCurrent { node: node.into(), group: self.group.name.clone() });
+    }
+
+    /// Stops the group everywhere, so that only `node` has its data afterwards. With `shrink`, the standbys first leave
+    /// the in-sync set, which keeps them from taking over even if they reboot (D5).
+    pub fn stop_group(&self, plan: &mut Plan, node: &str, shrink: bool) {
+        let group = &self.group.name;
+        self.ensure_current(plan, node);
+        for standby in self.others(node) {
+            plan.stop_standby(standby, group, false);
+            if shrink {
+                self.run(plan, standby, self.stop_all_replicas());
             }
-            (result, restarted) => result.and(restarted),
         }
-    }
-
-    /// Starts the group on `primary`, and then on the standbys.
-    pub fn start(&self, primary: &str) -> Result<(), Failure> {
-        eprintln!("hotspare: {primary}: starting group {}", self.group.name);
-        let is_settled = |state: &VolumeState| {
-            let holder = state.group.as_ref().and_then(|group| group.holder.as_ref());
-            state.is_primary() || holder.is_some_and(|holder| holder != primary)
-        };
-        let started = self
-            .run(primary, VolumeAction::StartGroup)
-            .and_then(|()| self.wait(primary, "the group to start", is_settled));
-        self.others(primary).map(|node| self.run(node, VolumeAction::StartGroup)).fold(started, Result::and)
-    }
-
-    pub fn wait(&self, node: &str, what: &str, is_done: impl Fn(&VolumeState) -> bool) -> Result<(), Failure> {
-        let started = Instant::now();
-        while !is_done(&self.state(node)?) {
-            if started.elapsed() > TIMEOUT {
-                return Err(timeout(node, what));
-            }
-            std::thread::sleep(POLL_INTERVAL);
+        if shrink {
+            plan.wait(Condition::OnlyInSync { node: node.into(), group: group.clone(), observer: node.into() });
         }
-        Ok(())
+        plan.stop_primary(node, group);
+        self.ensure_current(plan, node);
     }
 
-    /// Waits until the replica on `node` is up to date, for as long as its resync makes progress.
-    pub fn wait_in_sync(&self, primary: &str, node: &str) -> Result<(), Failure> {
-        let mut bar = ProgressBar::new(format!("syncing {} to {node}", self.volume.name));
-        let asynchronous = self.volume.asynchronous.nodes.iter().any(|name| name == node);
-        let (mut last_left, mut last_progress) = (None, Instant::now());
-        while last_progress.elapsed() < TIMEOUT {
-            let status = self.state(primary)?.replica;
-            if let Some(peer) = status["copies"].as_array().into_iter().flatten().find(|peer| peer["node"] == node) {
-                if peer["joined"] == true && (asynchronous || peer["counts"] == true) {
-                    bar.set(100);
-                    return Ok(());
-                }
-                let (left, total) = (peer["resync"]["bytes_left"].as_u64(), status["bytes"].as_u64().unwrap_or(1));
-                if let Some(bytes) = left.filter(|_| left != last_left) {
-                    bar.set((total.saturating_sub(bytes) * 100 / total.max(1)).min(99));
-                    (last_left, last_progress) = (left, Instant::now());
-                }
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        }
-        Err(timeout(node, "its replica to resync"))
+    /// Waits for the service on `node`, which has committed `base`, and then gives the other nodes `text`.
+    pub fn publish(&self, plan: &mut Plan, node: &str, base: &str, text: &str) {
+        plan.check_service(&[node.into()], Some(&self.group.name));
+        plan.distribute(base, text);
+        self.others(node).for_each(|standby| plan.resume(standby));
     }
 
-    /// Discards the free space of a new volume, so that the initial sync skips it, and waits for that sync.
-    pub fn finish_initial_sync(&self, primary: &str) -> Result<(), Failure> {
-        if let Err(failure) = self.run(primary, VolumeAction::Trim) {
-            eprintln!("hotspare: the initial sync includes the free space: {}", failure.message);
-        }
-        self.wait_all_in_sync(primary)
+    pub fn wait_for_resync(&self, plan: &mut Plan, node: &String) {
+        plan.wait(Condition::Resynced {
+            node: node.clone(),
+            candidates: self.nodes.clone(),
+            state: Box::new(self.request(node, VolumeAction::State)),
+            asynchronous: self.volume.asynchronous.nodes.contains(node),
+        });
     }
 
-    pub fn wait_all_in_sync(&self, primary: &str) -> Result<(), Failure> {
-        self.others(primary).try_for_each(|node| self.wait_in_sync(primary, node))
-    }
-}
-
-fn timeout(node: &str, what: &str) -> Failure {
-    Failure::new(Exit::TempFail, format!("{node}: timed out waiting for {what}\nFor the reason, run: hotspare status"))
-}
-
-/// Fails if failover is paused, because a group that is stopped would then not start again.
-pub fn ensure_not_paused(states: &StatesByNode) -> Result<(), Failure> {
-    if states.values().any(|state| state.paused) {
-        return Err(refusal("cannot restart the group while failover is paused\nRun this first: hotspare resume"));
-    }
-    Ok(())
-}
-
-/// Defers Ctrl-C and hangups, in this process and its children, so that they cannot leave the service stopped.
-pub struct SignalGuard(SigSet);
-
-impl SignalGuard {
-    pub fn new() -> SignalGuard {
-        let signals = SigSet::from_iter([Signal::SIGINT, Signal::SIGHUP]);
-        let _ = signals.thread_block();
-        SignalGuard(signals)
-    }
-}
-
-impl Drop for SignalGuard {
-    fn drop(&mut self) {
-        let _ = self.0.thread_unblock();
+    pub fn wait_for_standbys(&self, plan: &mut Plan, primary: &str) {
+        self.others(primary).for_each(|node| self.wait_for_resync(plan, node));
     }
 }

@@ -30,7 +30,8 @@ fn append(block: &mut Vec<KdlNode>, text: &str) {
 
 /// Applies `edit` to the lines of a group, and validates the result.
 fn edit_group(text: &str, group: &str, edit: impl FnOnce(&mut Vec<KdlNode>)) -> Result<String, Failure> {
-    let mut document = KdlDocument::parse_v2(text).map_err(Exit::Config.context("cannot parse the configuration"))?;
+    let mut document = KdlDocument::parse_v2(&hotspare_config::standardize(text))
+        .map_err(Exit::Config.context("cannot parse the configuration"))?;
     let node = document.nodes_mut().iter_mut().find(|node| is(node, "group") && argument(node) == Some(group));
     let node = node
         .ok_or_else(|| Failure::new(Exit::Usage, format!("there is no group \"{group}\"; choose one with --group")))?;
@@ -40,15 +41,28 @@ fn edit_group(text: &str, group: &str, edit: impl FnOnce(&mut Vec<KdlNode>)) -> 
     Ok(hotspare_config::keep_volume_ports(&parse(text)?, &edited))
 }
 
-/// Adds a volume. If it exists already, as after an interrupted run, it must have the same mount point.
+/// Splits the value of `--disk` into its node and path.
+fn split_disk(disk: &str) -> (Option<&str>, &str) {
+    disk.split_once('=').filter(|_| !disk.starts_with('/')).map_or((None, disk), |(node, path)| (Some(node), path))
+}
+
+/// Adds a volume. If it exists already, as after an interrupted run, it must match the options.
 pub fn add(text: &str, group: &str, name: &str, options: &DataOptions) -> Result<String, Failure> {
     let (config, dir) = (parse(text)?, options.data.as_deref().unwrap_or_default());
     if let Some((_, volume)) = config.volume(name) {
-        let same = volume.mount.as_ref().is_some_and(|mount| mount.mount_point == dir);
-        return if same {
-            Ok(text.into())
-        } else {
-            Err(refusal(format!("volume {name} already exists and is not mounted on {dir}")))
+        let has_disk = |disk: &String| {
+            let (node, path) = split_disk(disk);
+            volume.backings.iter().any(|(name, it)| node.is_none_or(|node| node == name) && it.path == Path::new(path))
+        };
+        // ext4 is the default, so it need not have been asked for.
+        let has_format = |kind: &str| kind == options.format || options.format == "ext4";
+        return match volume.mount.as_ref().filter(|mount| mount.mount_point == dir) {
+            None => Err(refusal(format!("volume {name} already exists and is not mounted on {dir}"))),
+            Some(mount) if has_format(&mount.kind) && options.disk.iter().all(has_disk) => Ok(text.into()),
+            Some(_) => Err(refusal(format!(
+                "volume {name} already exists with other disks or another file system\n\
+                 Omit --disk and --format. To move it afterwards, use: hotspare volume replace-disk"
+            ))),
         };
     }
     let mut mounts = config.volumes().filter_map(|(_, volume)| volume.mount.as_ref());
@@ -57,12 +71,12 @@ pub fn add(text: &str, group: &str, name: &str, options: &DataOptions) -> Result
     }
     let mut lines = Vec::new();
     for disk in &options.disk {
-        lines.push(match disk.split_once('=').filter(|_| !disk.starts_with('/')) {
-            Some((node, path)) => format!("backing {} node={}", quoted(path), quoted(node)),
-            None => format!("backing {}", quoted(disk)),
+        lines.push(match split_disk(disk) {
+            (Some(node), path) => format!("backing {} node={}", quoted(path), quoted(node)),
+            (None, path) => format!("backing {}", quoted(path)),
         });
     }
-    if options.disk.iter().all(|disk| !disk.starts_with('/') && disk.contains('=')) {
+    if options.disk.iter().all(|disk| split_disk(disk).0.is_some()) {
         lines.insert(0, format!("backing {}", quoted(&format!("/var/lib/hotspare-volumes/{name}.img"))));
     }
     lines.push(format!("mount {} type={}", quoted(dir), quoted(&options.format)));
@@ -90,7 +104,10 @@ pub fn remove(text: &str, group: &str, name: &str, only_candidate: Option<&str>)
 
 /// Records that the data of `generation` was removed, so that the voters' in-sync set no longer restricts the group.
 pub fn confirm_removal(text: &str, group: &str, generation: &str) -> Result<String, Failure> {
-    edit_group(text, group, |block| append(block, &format!("    removed-data {}\n", quoted(generation))))
+    edit_group(text, group, |block| {
+        block.retain(|node| !is(node, "removed-data"));
+        append(block, &format!("    removed-data {}\n", quoted(generation)));
+    })
 }
 
 /// Sets the backing of one node, keeping the path of its external metadata.
@@ -152,6 +169,7 @@ mod tests {
     fn conflicting_and_invalid_volumes_are_refused() {
         for (group, name, dir, disk) in [
             ("default", "data", "/srv/other", "/dev/sdc"),
+            ("default", "data", "/srv/data", "/dev/sdc"),
             ("default", "log", "/srv/data/log", "/dev/sdc"),
             ("default", "log", "/srv/log", "/dev/vg0/data"),
             ("default", "log", "/srv/log", "gamma=/dev/sdc"),

@@ -12,7 +12,7 @@ pub fn problems(config: &Config) -> BTreeSet<String> {
 }
 
 /// Follows the symbolic links in the part of `path` that exists.
-fn resolve(path: &Path) -> Option<PathBuf> {
+pub fn resolve(path: &Path) -> Option<PathBuf> {
     path.ancestors().find_map(|parent| {
         let mut real = parent.canonicalize().ok()?;
         real.extend(path.strip_prefix(parent).ok()?);

@@ -1,13 +1,12 @@
 //! `hotspare config`: list, compare, restore and synchronise revisions of the configuration.
 
 use crate::args::{ConfigCommand, Confirmation};
-use crate::change::distribute::{Rollout, RolloutOptions, preflight_error, read_state};
+use crate::change::distribute::{Rollout, RolloutOptions, newest, preflight_error, read_state};
 use crate::change::edit::{parse, refusal, set_keys};
 use crate::change::reversal::{self, Route};
 use crate::local::revisions::ConfigState;
 use crate::remote::{NodeReply, NodeRequest, call};
 use crate::ui::diff::difference;
-use hotspare_config::PATH;
 use hotspare_daemon::{Exit, Failure, identity, print, say};
 use kdl::KdlDocument;
 
@@ -80,14 +79,7 @@ fn with_current_keys(text: &str, active: &str) -> Result<String, Failure> {
 /// Applies the newest revision on the nodes that have missed it.
 fn sync(local: &ConfigState, Confirmation { dry_run, yes }: Confirmation) -> Result<Exit, Failure> {
     let mut rollout = Rollout::begin(&parse(&local.active)?)?;
-    let includes_all = |it: &&(String, ConfigState)| rollout.nodes.iter().all(|(_, other)| it.1.includes(other));
-    let newest = rollout.nodes.iter().filter(|(_, it)| it.number().is_some()).filter(includes_all);
-    let Some((_, newest)) = newest.max_by_key(|(_, state)| state.number()).cloned() else {
-        return Err(preflight_error(&[format!(
-            "the nodes have conflicting changes (see `hotspare config list`)\nMerge them in {PATH} on one node, and \
-             run there: hotspare push --force"
-        )]));
-    };
+    let newest = newest(&rollout.nodes)?.clone();
     if newest.active != local.active {
         // The newer revision may have other nodes.
         rollout.release();

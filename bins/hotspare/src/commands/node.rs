@@ -1,9 +1,12 @@
 //! `hotspare node`: the remote end of cluster-wide commands such as `hotspare setup`.
 
+mod leave;
+mod session;
+
 use crate::change::apply;
-use crate::change::edit::parse;
+use crate::change::edit::{self, parse, refusal};
 use crate::change::impact;
-use crate::change::{retire, switchover};
+use crate::change::switchover;
 use crate::checks;
 use crate::checks::components;
 use crate::local::control::call;
@@ -11,20 +14,19 @@ use crate::local::revisions::{ConfigState, REPLACED_EDIT, RevisionStore};
 use crate::local::{active, file, key, process};
 use crate::remote::firewall::Firewall;
 use crate::remote::recipient::Machine;
+use crate::remote::session::HostAction;
+use crate::remote::volume::PROGRESS_END;
 use crate::remote::{Envelope, Facts, NodeReply, NodeRequest, READY, exchange, ports};
 use crate::state::timeline;
+use crate::storage::service;
 use hotspare_config::{Config, PATH};
-use hotspare_daemon::{Exit, Failure, active_config, atomic_file, identity, permissions};
+use hotspare_daemon::{Exit, Failure, atomic_file, identity, permissions};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::process::Command;
 
-/// The arbiter's state directory.
-const REGISTERS: &str = "/var/lib/hotspare-arbiter";
 /// Locked by the command that is changing the configuration.
 const LOCK: &str = "/run/hotspare-change.lock";
-/// The state directory of hotspare-leased.
-const STATE: &str = "/var/lib/hotspare";
 
 /// Reads one request line, handles it and prints the reply.
 pub fn serve() -> Result<Exit, Failure> {
@@ -38,7 +40,11 @@ pub fn serve() -> Result<Exit, Failure> {
         exchange::greet();
         Machine::local()?.accept(&recipient, &request)
     });
+    let reports_progress = request.reports_progress();
     let reply = accepted.and_then(|()| handle(request));
+    if reports_progress {
+        say!("{PROGRESS_END}");
+    }
     let reply = reply.unwrap_or_else(|failure| NodeReply::Refused { reason: failure.message });
     say!("{}", serde_json::to_string(&reply).expect("serialization cannot fail"));
     Ok(Exit::Done)
@@ -50,6 +56,7 @@ fn handle(request: NodeRequest) -> Result<NodeReply, Failure> {
     }
     match request {
         NodeRequest::Facts { units, addresses, port } => {
+            session::wait_for_recovery();
             Ok(NodeReply::Facts(Box::new(Facts::gather(&units, &addresses, port)?)))
         }
         NodeRequest::Check { text } => {
@@ -85,7 +92,11 @@ fn handle(request: NodeRequest) -> Result<NodeReply, Failure> {
             key::public(key::SPARE).map(|text| NodeReply::Text { text })
         }
         NodeRequest::Read => Ok(NodeReply::Text { text: active::text() }),
-        NodeRequest::Lock => lock(),
+        NodeRequest::Lock => {
+            let _lock = lock_configuration()?;
+            wait_for_caller();
+            Ok(NodeReply::Done)
+        }
         NodeRequest::ConfigState => ConfigState::read().map(NodeReply::ConfigState),
         NodeRequest::Revision { number } => RevisionStore::system().text(number).map(|text| NodeReply::Text { text }),
         NodeRequest::Record { number, text } => {
@@ -120,8 +131,8 @@ fn handle(request: NodeRequest) -> Result<NodeReply, Failure> {
         NodeRequest::Journal { units } => timeline::journal(&units).map(|text| NodeReply::Text { text }),
         NodeRequest::Moves { group } => timeline::local_history(&group).map(|moves| NodeReply::Moves { moves }),
         NodeRequest::Drill { act } => crate::faults::agent::execute(act),
-        NodeRequest::Volume { text, name, action } => {
-            crate::storage::handle(&text, &name, action).map(|text| NodeReply::Text { text })
+        NodeRequest::Volume { text, name, action, disk } => {
+            crate::storage::handle(&text, &name, action, disk).map(|text| NodeReply::Text { text })
         }
         NodeRequest::Database { unit } => {
             let program = components::find_program("hotspare-database").ok_or_else(|| {
@@ -129,8 +140,43 @@ fn handle(request: NodeRequest) -> Result<NodeReply, Failure> {
             })?;
             process::run(&program.to_string_lossy(), &["inspect", "--", &unit]).map(|text| NodeReply::Text { text })
         }
-        NodeRequest::Leave { keep } => leave(&keep),
+        NodeRequest::Leave { keep } => leave::leave(&keep).map(|()| NodeReply::Done),
+        NodeRequest::Session { id, act } => session::handle(id, act, handle),
+        NodeRequest::Host { act } => handle_host(act).map(|()| NodeReply::Done),
     }
+}
+
+fn handle_host(action: HostAction) -> Result<(), Failure> {
+    match action {
+        HostAction::StopGroup { group } => service::stop_group(&group),
+        HostAction::StartGroup { group, promote: false } => service::start_group(&group),
+        HostAction::StartGroup { group, promote: true } => service::start_primary(&group),
+        HostAction::Configure { before, text } => configure(&before, &text),
+        HostAction::Withdraw { database, units, text } => {
+            leave::withdraw(database.as_deref(), &units)?;
+            text.map_or(Ok(()), |text| install(&text, false).map(drop))
+        }
+    }
+}
+
+/// Replaces the configuration `before` with `text`, and restores it if that fails.
+fn configure(before: &str, text: &str) -> Result<(), Failure> {
+    let _lock = lock_configuration()?;
+    let state = ConfigState::read()?;
+    if state.active == text && state.edit.is_none() {
+        return Ok(());
+    }
+    if state.active != before && state.edit.as_ref().is_none_or(|edit| edit != before && edit != text) {
+        return Err(refusal("another command has changed the configuration meanwhile"));
+    }
+    if state.edit.is_some_and(|edit| edit != before) {
+        save_edit(text)?;
+    }
+    let activate = |text| {
+        if Path::new(PATH).exists() { edit::write(text) } else { install(text, false).map(drop) }?;
+        apply::apply(call).map(drop)
+    };
+    activate(text).inspect_err(|_| drop(activate(before)))
 }
 
 /// Tells the caller that the request is active, and waits until the caller closes standard input.
@@ -139,13 +185,12 @@ fn wait_for_caller() {
     let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
 }
 
-fn lock() -> Result<NodeReply, Failure> {
+fn lock_configuration() -> Result<std::fs::File, Failure> {
     let file = std::fs::File::options().append(true).create(true).mode(0o600).open(LOCK);
     let file = file.map_err(Exit::CantCreate.context(format!("cannot open {LOCK}")))?;
     let busy = "another command is changing the configuration; try again when it has finished";
     file.try_lock().map_err(|_| Failure::new(Exit::TempFail, busy))?;
-    wait_for_caller();
-    Ok(NodeReply::Done)
+    Ok(file)
 }
 
 /// Refuses a configuration that would lock this node out because it names another key.
@@ -203,59 +248,6 @@ fn primary_groups() -> Vec<String> {
     let all = std::fs::read_dir(hotspare_local::GATES).into_iter().flatten().flatten().map(|entry| entry.path());
     let open = all.filter(|path| path.extension().is_some_and(|open| open == "open"));
     open.filter_map(|path| Some(path.file_stem()?.to_str()?.to_owned())).collect()
-}
-
-/// Leaves the cluster, after handing this node's groups to another node if one is left.
-fn leave(keep: &[String]) -> Result<NodeReply, Failure> {
-    let config = active_config::find(Path::new(PATH), hotspare_config::load).ok().map(|found| found.config);
-    let active = active::text();
-    if !active.is_empty() {
-        let failed = Exit::CantCreate.context(format!("cannot write {}", file::BACKUP));
-        atomic_file::write(Path::new(file::BACKUP), active.as_bytes(), 0o600).map_err(failed)?;
-    }
-    systemctl(&["stop", "hotspare-enter*.service", "cluster-standby*.target", "cluster-primary*.target"])?;
-    // A witness may also vote in other clusters.
-    let elsewhere = !permissions::other_cluster_files().is_empty();
-    let mut units = vec!["hotspare-leased.service", "hotspare-heartbeat.service", "hotspare-doctor.timer"];
-    if !elsewhere {
-        units.extend(["hotspare.target", "hotspare-arbiter.service", "hotspare-health.service"]);
-    }
-    for unit in units {
-        systemctl(&["disable", "--now", unit])?;
-    }
-    let (kept, mut retired): (Vec<_>, Vec<_>) =
-        config.iter().flat_map(|config| &config.groups).partition(|group| keep.contains(&group.name));
-    let me = config.as_ref().and_then(|config| hotspare_daemon::identity::this_node(config, None).ok());
-    retired.retain(|group| me.is_none_or(|me| group.candidates.contains(&me.name)));
-    retire::unblock_units(&kept);
-    retire::disable_units(&retired)?.iter().for_each(|line| eprintln!("{line}"));
-    retire::release_mount_points(&[kept, retired].concat())?;
-    let mut files = active_config::last_good_paths(Path::new(PATH));
-    files.extend([PATH, hotspare_generator::membership::DISCOVERED_FILE].map(Into::into));
-    files.iter().for_each(|file| drop(std::fs::remove_file(file)));
-    for entry in std::fs::read_dir(STATE).into_iter().flatten().flatten() {
-        let _ = std::fs::remove_file(entry.path()); // Pause state and failover history.
-    }
-    if let Some(config) = &config {
-        let _ = std::fs::remove_dir_all(Path::new(REGISTERS).join(&config.cluster));
-        Firewall::active().filter(|_| !elsewhere).iter().for_each(|firewall| firewall.close(config));
-    }
-    RevisionStore::system().clear();
-    systemctl(&["daemon-reload"])?;
-    if elsewhere {
-        systemctl(&["restart", "hotspare-arbiter.service"])?;
-    }
-    // The units are no longer gated, so each must be enabled on only one host.
-    for group in config.iter().flat_map(|config| &config.groups) {
-        let stays = keep.contains(&group.name);
-        for unit in &group.units {
-            let _ = systemctl(&[if stays { "enable" } else { "disable" }, "--", unit]);
-            if stays {
-                systemctl(&["start", "--", unit])?;
-            }
-        }
-    }
-    Ok(NodeReply::Done)
 }
 
 fn systemctl(arguments: &[&str]) -> Result<(), Failure> {

@@ -1,12 +1,16 @@
 //! `hotspare volume replace-peer`: move a group's replicas to another node. Redundancy never drops: the old replica
 //! stays until the new one is in sync, and running the command again then removes it.
 
-use crate::change::apply;
-use crate::change::edit::{change_if, confirm_change, load, refusal};
-use crate::local::control::status;
+use crate::args::Confirmation;
+use crate::change::edit::{edited, load, parse, refusal};
+use crate::change::procedure::Plan;
+use crate::change::procedure::cluster::{Cluster, SshCluster};
+use crate::change::procedure::wait::group_status;
+use crate::local::{active, control};
+use crate::remote::NodeRequest;
+use crate::ui::diff::difference;
 use hotspare_config::{Group, PATH};
-use hotspare_daemon::{Exit, Failure, say};
-use hotspare_local::{ControlReply, ControlRequest};
+use hotspare_daemon::{Exit, Failure, identity};
 use kdl::{KdlDocument, KdlNode};
 
 /// The next step of the replacement.
@@ -47,14 +51,27 @@ fn next_step(group: &Group, old: &str, new: &str, in_sync: &[String], primary: O
 }
 
 /// Performs the next step of moving all replicas of `volume`'s group from `old` to `new`.
-pub fn replace(
+pub fn replace(volume: &str, old: &str, new: &str, yes: bool) -> Result<Exit, Failure> {
+    let me = identity::this_node(&load()?, None)?.name.clone();
+    let cluster = SshCluster::new();
+    let plan = plan(&cluster, &active::file_text().unwrap_or_default(), &me, volume, old, new).map_err(|failure| {
+        let is_down = failure.exit == Exit::No && control::status(control::call).is_none();
+        if is_down { Failure::new(Exit::Unavailable, "hotspare-leased is not running here") } else { failure }
+    })?;
+    plan.execute(&cluster, Confirmation { dry_run: false, yes: yes || plan.summary.is_empty() })?;
+    Ok(Exit::Done)
+}
+
+/// Plans the change of the file `before` on node `me`. It reaches no other node, so it needs no ssh.
+pub fn plan(
+    cluster: &dyn Cluster,
+    before: &str,
+    me: &str,
     volume: &str,
     old: &str,
     new: &str,
-    yes: bool,
-    call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
-) -> Result<Exit, Failure> {
-    let config = load()?;
+) -> Result<Plan, Failure> {
+    let config = parse(before)?;
     let Some((group, _)) = config.volume(volume) else {
         return Err(Failure::new(Exit::Usage, format!("the configuration has no volume \"{volume}\"")));
     };
@@ -63,37 +80,37 @@ pub fn replace(
             format!("Run `hotspare keygen` on {new}, then add `node \"{new}\" key=\"...\" {{ link \"...\"; }}`.");
         return Err(Failure::new(Exit::Usage, format!("{PATH} has no node \"{new}\"\n{help}")));
     }
-    let seen = status(&call).ok_or_else(|| Failure::new(Exit::Unavailable, "hotspare-leased is not running here"))?;
-    let seen = seen.groups.iter().find(|seen| seen.name == group.name);
-    let seen =
-        seen.ok_or_else(|| refusal(format!("this node has no replica of {volume}; run this on a node that has one")))?;
+    let seen = group_status(cluster, me, Some(&group.name))?;
     let step = next_step(group, old, new, &seen.copies, seen.holder.as_deref())?;
-    if step != Step::Done {
-        let edit = |document: &mut KdlDocument| edit(document, &group.name, old, new, step);
-        change_if(edit, |before, after| if yes { Ok(()) } else { confirm_change(before, after) })?;
-    }
-    let all: Vec<&str> = group.volumes.iter().map(|volume| volume.name.as_str()).collect();
-    match step {
+    let names: Vec<&str> = group.volumes.iter().map(|volume| volume.name.as_str()).collect();
+    let all = names.join(", ");
+    let mut plan = Plan::default();
+    plan.result = match step {
         Step::Add => {
-            say!("{new} gets a replica of {}. The replica on {old} stays until the new one is in sync.", all.join(", "))
+            format!("{new} gets a replica of {all}. The replica on {old} stays until the new one is in sync.\n")
         }
-        Step::Swap => say!("{new} gets a replica of {} in place of {old}, which is out of sync.", all.join(", ")),
-        Step::Remove => say!("{old} no longer replicates {}. Its disk was not erased.", all.join(", ")),
-        Step::Done => {
-            say!("{new} has already replaced {old}.");
-            return Ok(Exit::Done);
-        }
+        Step::Swap => format!("{new} gets a replica of {all} in place of {old}, which is out of sync.\n"),
+        Step::Remove => format!("{old} no longer replicates {all}. Its disk was not erased.\n"),
+        Step::Done => format!("{new} has already replaced {old}.\n"),
+    };
+    if step == Step::Done {
+        return Ok(plan);
     }
-    say!("Copy {PATH} to every other node, and run `hotspare apply` there.");
+    let text = edited(before, |document| edit(document, &group.name, old, new, step))?;
+    plan.summary = format!("{PATH} will change on this node:\n{}", difference(before, &text));
+    // Reading the state records the new revision.
+    plan.commit(me, before, &text, vec![NodeRequest::ConfigState]);
+    plan.result += &format!("Copy {PATH} to every other node, and run `hotspare apply` there.\n");
     if step != Step::Remove {
-        say!("Before that, run on {new}:");
-        all.iter().for_each(|name| say!("  hotspare volume create {name}"));
-        say!("  systemctl enable --now hotspare.target");
+        plan.result += &format!("Before that, run on {new}:\n");
+        plan.result.extend(names.iter().map(|name| format!("  hotspare volume create {name}\n")));
+        plan.result += "  systemctl enable --now hotspare.target\n";
     }
     if step == Step::Add {
-        say!("When `hotspare status` shows that {new} is in sync, run this command again.");
+        plan.result += &format!("When `hotspare status` shows that {new} is in sync, run this command again.\n");
     }
-    apply::apply(call)
+    plan.way_back = format!("To undo this, run: hotspare volume replace-peer {volume} {new} {old}");
+    Ok(plan)
 }
 
 /// Applies `step` to the group's configuration.

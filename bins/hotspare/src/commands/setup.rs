@@ -2,31 +2,26 @@
 
 mod addresses;
 mod database;
+pub mod rollout;
 
 use crate::args::{Confirmation, DataOptions};
 use crate::change::distribute::preflight_error;
 use crate::change::edit::set_keys;
 use crate::change::migration::{Migration, interrupted_source};
 use crate::change::network::{PortTest, source_address, ssh_address};
-use crate::change::volume::{ClusterVolume, SignalGuard};
+use crate::change::procedure::cluster::{Cluster, SshCluster};
+use crate::change::volume::ClusterVolume;
 use crate::change::volume_config;
 use crate::checks::host::SYSTEMD_MIN;
-use crate::remote::{Facts, NodeReply, NodeRequest, RemoteError, call, identify, login};
+use crate::remote::{Facts, NodeReply, NodeRequest, call, identify, login};
 use hotspare_config::{Config, PATH, PORT_DEFAULT, quoted};
-use hotspare_daemon::{Exit, Failure, identity, print, say};
-use hotspare_local::ControlReply;
+use hotspare_daemon::{Exit, Failure, identity, print};
 use hotspare_wire::Key;
 use ipnetwork::IpNetwork;
 use kdl::KdlDocument;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::time::{Duration, Instant};
 
-/// How long the service may take to start.
-const START_TIMEOUT: Duration = Duration::from_secs(120);
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// The states of a normal start, such as a lack of quorum, are not shown for this long.
-const QUIET_PERIOD: Duration = Duration::from_secs(15);
 /// The clock skew, in seconds, above which the nodes' logs are hard to correlate. Failover is not affected.
 const CLOCK_SKEW_MAX: u64 = 5;
 
@@ -83,8 +78,10 @@ struct Plan {
 }
 
 pub fn setup(options: &mut SetupOptions, dry_run: bool, yes: bool) -> Result<Exit, Failure> {
+    let cluster = SshCluster::new();
     let all = gather_facts(options)?;
     let options = &*options;
+    options.nodes.iter().filter(|_| !dry_run).try_for_each(|name| cluster.open(name))?;
     let mut plan = plan(options, &all)?;
     // An earlier run may have configured some or all of these nodes.
     let mut existing: Vec<String> = all
@@ -116,17 +113,19 @@ pub fn setup(options: &mut SetupOptions, dry_run: bool, yes: bool) -> Result<Exi
     if !ports.problems().is_empty() {
         return Err(preflight_error(&ports.problems()));
     }
-    let migration = options.data.data.is_some().then(|| plan_migration(options, &draft, &plan, &all)).transpose()?;
+    let migration =
+        options.data.data.as_ref().map(|_| plan_migration(&cluster, &options.data, &draft, &plan.candidates[0], &all));
+    let migration = migration.transpose()?;
     let summary = render_plan(options, &plan, &all, existing.is_some())
         + &ports.plan()
-        + migration.as_ref().map_or("", |migration| &migration.plan);
+        + migration.as_ref().map_or("", |migration| &migration.summary);
     if !(Confirmation { dry_run, yes }).approve(&summary)? {
         return Ok(Exit::Done);
     }
     ports.open(&config, &draft)?;
     let mut keys = BTreeMap::new();
     for name in &options.nodes {
-        let NodeReply::Text { text } = call_node(name, &NodeRequest::Key)? else { continue };
+        let NodeReply::Text { text } = cluster.call(name, &NodeRequest::Key)? else { continue };
         keys.insert(name.clone(), text);
     }
     let text = match existing {
@@ -140,60 +139,46 @@ pub fn setup(options: &mut SetupOptions, dry_run: bool, yes: bool) -> Result<Exi
         None => render_config(options, &plan, &all, &|name| keys[name].clone()),
     };
     let text = options.with_volume(text)?;
-    let last_pass = migration.as_ref().map(Migration::prepare).transpose()?.flatten();
-    let guard = SignalGuard::new();
-    // The source node commits a migration, so it is configured last: until then its service can simply restart.
-    let is_source = |name: &&String| migration.as_ref().is_some_and(|migration| migration.source == **name);
-    let install = |name: &String| {
-        eprintln!("hotspare: {name}: writing {PATH}");
-        call_node(name, &NodeRequest::Install { text: text.clone(), open: ports.has_skipped(name) }).map(drop)
-    };
-    let mut order = options.nodes.iter().filter(|name| !is_source(name)).chain(options.nodes.iter().filter(is_source));
-    match migration.as_ref().zip(last_pass) {
-        Some((migration, last_pass)) => migration.commit_standalone(last_pass, || order.try_for_each(install))?,
-        None => order.try_for_each(install)?,
-    }
-    migration.iter().try_for_each(Migration::set_originals_aside)?;
-    for name in &options.nodes {
-        eprintln!("hotspare: {name}: starting");
-        if all[name].runs && all[name].text.as_ref() != Some(&text) {
-            call_node(name, &NodeRequest::Apply)?;
-        }
-        call_node(name, &NodeRequest::Start)?;
-    }
-    drop(guard);
-    let primary = wait_for_primary(&plan.candidates)?;
-    migration.iter().try_for_each(|migration| migration.cluster.finish_initial_sync(&primary))?;
-    if options.database.is_some() {
-        database::wait_in_sync(&primary)?;
-    }
-    say!("{primary} is primary. The configuration is in {PATH} on every node. For details, run: hotspare status");
+    let closed = options.nodes.iter().filter(|name| ports.has_skipped(name)).cloned().collect();
+    let database = options.database.clone();
+    let rollout = rollout::Rollout { text, facts: all, candidates: plan.candidates, closed, database, migration };
+    rollout.plan().carry_out(&cluster)?;
     Ok(Exit::Done)
 }
 
-/// Plans the migration of `--data` from the preferred candidate, or from the source of an interrupted run.
-fn plan_migration(options: &SetupOptions, draft: &str, plan: &Plan, all: &FactsByNode) -> Result<Migration, Failure> {
-    let cluster = ClusterVolume::new(draft.into(), VOLUME)?;
-    let states = cluster.states()?;
+/// Plans the migration of `--data` from the `preferred` candidate, or from the source of an interrupted run.
+pub fn plan_migration(
+    cluster: &dyn Cluster,
+    options: &DataOptions,
+    draft: &str,
+    preferred: &str,
+    all: &FactsByNode,
+) -> Result<Migration, Failure> {
+    let volume = ClusterVolume::read(cluster, draft, VOLUME)?;
+    let states = &volume.states;
     let configured = || states.iter().find(|(_, state)| state.configured).map(|(node, _)| node.clone());
-    let source = interrupted_source(&states).or_else(configured).unwrap_or_else(|| plan.candidates[0].clone());
-    if !states.get(&source).is_some_and(|state| state.configured) && all.values().any(|facts| facts.runs) {
-        let dir = hotspare_daemon::shell_quote(options.data.data.as_deref().unwrap_or_default());
+    let source = interrupted_source(&volume).or_else(|| volume.primary().ok()).or_else(configured);
+    let source = source.unwrap_or_else(|| preferred.into());
+    if !states.contains_key(&source) {
+        return Err(preflight_error(&[format!(
+            "{source} has the data, but is not a candidate in the existing {PATH}"
+        )]));
+    }
+    // An interrupted run has started the other nodes with the volume, and none of them can be primary.
+    let is_interrupted = configured().is_some() && volume.primary().is_err() && !all[&source].runs;
+    if !states[&source].configured && !is_interrupted && all.values().any(|facts| facts.runs) {
+        let dir = hotspare_daemon::shell_quote(options.data.as_deref().unwrap_or_default());
         return Err(preflight_error(&[format!(
             "the cluster already exists; run: hotspare volume add {VOLUME} --data {dir}"
         )]));
     }
-    if source != plan.candidates[0] && !states[&source].configured {
+    if source != preferred && !states[&source].configured {
         return Err(preflight_error(&[format!(
             "an interrupted run was copying the data of {source}. To resume it, start the service there and list that node first.\n  \
              To start over, add --overwrite after running on {source}: rm /var/lib/hotspare-volumes/{VOLUME}.migration"
         )]));
     }
-    Migration::plan(cluster, source, &options.data)
-}
-
-fn call_node(name: &str, request: &NodeRequest) -> Result<NodeReply, Failure> {
-    call(name, request).map_err(|error: RemoteError| error.into_failure(name))
+    Migration::check(cluster, volume, &source, options)
 }
 
 /// Gathers the facts of every node, and replaces the ssh destinations in `options` with node names.
@@ -397,37 +382,6 @@ fn render_plan(options: &SetupOptions, plan: &Plan, all: &FactsByNode, existing:
         text.push_str(&format!("{PATH} already exists and will be kept.\n"));
     }
     text
-}
-
-/// Waits until a candidate is primary with all units running, and returns its name.
-fn wait_for_primary(candidates: &[String]) -> Result<String, Failure> {
-    let began = Instant::now();
-    let mut last_state = String::new();
-    loop {
-        let mut state = String::new();
-        for name in candidates {
-            let Ok(NodeReply::Text { text }) = call(name, &NodeRequest::Status) else { continue };
-            let Ok(ControlReply::Status(status)) = serde_json::from_str(&text) else { continue };
-            // An existing configuration may use another group name. Lock groups have no primary.
-            let Some(group) = status.groups.iter().find(|group| group.role != "lock") else { continue };
-            if group.role == "primary" && group.stopped.is_empty() {
-                return Ok(name.clone());
-            }
-            state = format!("{name}: {}", group.state);
-        }
-        if state != last_state && !state.is_empty() && began.elapsed() > QUIET_PERIOD {
-            eprintln!("hotspare: {state}");
-            last_state.clone_from(&state);
-        }
-        if began.elapsed() > START_TIMEOUT {
-            let help = "Run `hotspare doctor` on each node, fix what it reports, and run this command again.";
-            return Err(Failure::new(
-                Exit::TempFail,
-                format!("no node became primary within {} s ({last_state})\n{help}", START_TIMEOUT.as_secs()),
-            ));
-        }
-        std::thread::sleep(POLL_INTERVAL);
-    }
 }
 
 /// Prints instructions for nodes that cannot be reached with ssh.

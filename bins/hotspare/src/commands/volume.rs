@@ -7,29 +7,57 @@ mod replace_disk;
 mod restore;
 
 use crate::args::VolumeCommand;
-use crate::change::volume::ClusterVolume;
+use crate::change::edit::parse;
+use crate::change::procedure::Plan;
+use crate::change::procedure::cluster::{Cluster, SshCluster};
+use crate::change::volume::{ClusterVolume, Configurations};
+use crate::local::{active, node};
+use crate::ui::prompt::is_interactive;
 use hotspare_config::PATH;
-use hotspare_daemon::{Exit, Failure};
+use hotspare_daemon::{Exit, Failure, identity};
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 
-pub fn run(command: VolumeCommand) -> Result<Exit, Failure> {
-    let text = hotspare_config::read_as_standard_kdl(Path::new(PATH))?;
-    let find = |name: &str| ClusterVolume::new(text.clone(), name);
-    match command {
-        VolumeCommand::Add { volume, group, data, confirmation } => {
-            add::run(&text, &group, &volume, &data, confirmation)
+pub fn run(mut command: VolumeCommand) -> Result<Exit, Failure> {
+    let config = node::load(Path::new(PATH))?;
+    let me = identity::this_node(&config, None).map(|me| me.name.as_str()).unwrap_or_default();
+    let confirmation = command.confirmation();
+    if let VolumeCommand::Restore { from, .. } = &mut command {
+        *from = from.canonicalize().map_err(Exit::Usage.context(format!("cannot read {}", from.display())))?;
+        if !(confirmation.yes || confirmation.dry_run || is_interactive()) {
+            return Err(Failure::new(Exit::Usage, "a restore replaces the current data; confirm it with --yes"));
         }
-        VolumeCommand::Grow { volume, size, confirmation } => grow::run(&find(&volume)?, size, confirmation),
-        VolumeCommand::Restore { volume, from, confirmation } => restore::run(&find(&volume)?, &from, confirmation),
-        VolumeCommand::Remove { volume, discard, confirmation } => remove::run(&find(&volume)?, discard, confirmation),
-        VolumeCommand::Repair { .. } => unreachable!("main runs it on this node alone"),
-        VolumeCommand::ReplaceDisk { volume, node, disk, overwrite, confirmation } => {
-            replace_disk::run(&find(&volume)?, &node, disk.as_deref(), overwrite, confirmation)
-        }
-    }?;
+    }
+    let cluster = SshCluster::new();
+    plan(&cluster, &active::text(), me, &command)?.execute(&cluster, confirmation)?;
     Ok(Exit::Done)
+}
+
+/// Plans a command that was given on node `me`, whose active configuration is `text`.
+pub fn plan(cluster: &dyn Cluster, text: &str, me: &str, command: &VolumeCommand) -> Result<Plan, Failure> {
+    let configs = &Configurations::read(cluster, text, command.confirmation().dry_run)?;
+    match command {
+        VolumeCommand::Add { volume, group, data, .. } => {
+            // An edit of the file, such as the unit that will use the volume, is applied along with it.
+            let local = configs.nodes.iter().find(|(name, state)| name == me && state.active == configs.newest);
+            let edit = local.and_then(|(_, state)| state.edit.as_ref()).filter(|edit| parse(edit).is_ok());
+            add::plan(cluster, configs, edit.unwrap_or(&configs.newest), group, volume, data)
+        }
+        VolumeCommand::Grow { volume, size, .. } => {
+            grow::plan(cluster, ClusterVolume::read(cluster, &configs.newest, volume)?, *size)
+        }
+        VolumeCommand::Restore { volume, from, keep_in, discard, .. } => {
+            let image = from.display().to_string();
+            let keep_in = (!discard).then(|| keep_in.clone());
+            restore::Restore { volume: volume.clone(), node: me.into(), image, keep_in }.plan(cluster, configs)
+        }
+        VolumeCommand::Remove { volume, discard, .. } => remove::plan(cluster, configs, volume, *discard),
+        VolumeCommand::ReplaceDisk { volume, node, disk, overwrite, .. } => {
+            replace_disk::plan(cluster, configs, volume, node, disk.as_deref(), *overwrite)
+        }
+        VolumeCommand::Repair { .. } => unreachable!("main runs it on this node alone"),
+    }
 }
 
 /// Executes the program that implements a single-node volume command. Returns only if that fails.

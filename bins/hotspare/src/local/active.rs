@@ -27,6 +27,11 @@ pub fn text() -> String {
     decode(&active_config::text(Path::new(PATH), digest.as_deref()).unwrap_or_default())
 }
 
+/// Returns the text of the configuration file, which need not be valid or applied.
+pub fn file_text() -> Option<String> {
+    hotspare_config::read(Path::new(PATH)).ok().map(|bytes| decode(&bytes))
+}
+
 /// Converts a configuration file in any supported encoding to text.
 pub fn decode(bytes: &[u8]) -> String {
     String::from_utf8(bytes.to_vec())

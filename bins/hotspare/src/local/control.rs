@@ -27,6 +27,11 @@ pub fn call(request: &ControlRequest) -> Result<ControlReply, Failure> {
     }
 }
 
+/// Returns a group as hotspare-leased sees it.
+pub fn group_status(name: &str) -> Option<hotspare_local::GroupStatus> {
+    status(call)?.groups.into_iter().find(|group| group.name == name)
+}
+
 /// Sends a request that has several replies, and passes each to `on_reply` until that returns a value.
 pub fn follow<T>(request: &ControlRequest, mut on_reply: impl FnMut(ControlReply) -> Option<T>) -> Result<T, Failure> {
     let mut client = Client::leased().map_err(to_failure)?;

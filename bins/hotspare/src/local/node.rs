@@ -4,6 +4,9 @@ use hotspare_config::{Config, Node, PATH};
 use hotspare_daemon::{Exit, Failure, active_config, identity};
 use std::path::Path;
 
+/// The arbiter's state directory.
+pub const REGISTERS: &str = "/var/lib/hotspare-arbiter";
+
 /// Returns the active configuration and this node's name in it.
 pub fn config_and_name() -> Option<(Config, String)> {
     let config = config()?;

@@ -1,10 +1,9 @@
 //! The numbered revisions of the configuration that this node has applied.
 
 use super::active;
-use hotspare_config::PATH;
 use hotspare_daemon::{Exit, Failure, active_config, atomic_file};
 use serde::{Deserialize, Serialize};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::UNIX_EPOCH;
 
 const DIRECTORY: &str = "/var/lib/hotspare-keep/revisions";
@@ -40,7 +39,7 @@ impl ConfigState {
         if !active.is_empty() && latest.as_ref().is_none_or(|latest| latest.digest != digest(&active)) {
             store.record(latest.map_or(1, |latest| latest.number + 1), &active)?;
         }
-        let file = hotspare_config::read(Path::new(PATH)).ok().map(|bytes| active::decode(&bytes));
+        let file = active::file_text();
         let revisions = if active.is_empty() { Vec::new() } else { store.list() };
         Ok(ConfigState { edit: file.filter(|file| *file != active), active, revisions })
     }

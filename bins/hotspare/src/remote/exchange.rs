@@ -11,6 +11,7 @@ use nix::sys::signal::SigSet;
 use std::io::{self, BufRead, ErrorKind, Read, Write};
 use std::os::fd::AsFd;
 use std::process::{Child, Command, Output, Stdio};
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 pub const GREETING: &str = "hotspare node: connected\n";
@@ -44,6 +45,15 @@ pub fn greet() {
             let _ = io::stderr().write_all(&[KEEPALIVE]);
         }
     });
+}
+
+/// Returns when the caller closes standard input, or sends no keepalive in time.
+pub fn wait_while_caller_is_alive() {
+    let stdin = io::stdin();
+    let timeout = u16::try_from(TIMEOUT.as_millis()).unwrap_or(u16::MAX);
+    while poll(&mut [PollFd::new(stdin.as_fd(), PollFlags::POLLIN)], timeout).is_ok_and(|ready| ready > 0)
+        && nix::unistd::read(&stdin, &mut [0; 64]).is_ok_and(|count| count > 0)
+    {}
 }
 
 /// The limits of each wait. [`Duration::MAX`] disables one.
@@ -91,6 +101,14 @@ impl Exchange {
         self.wait_until(|it| it.stdout.contains(&b'\n') || it.child.stdout.is_none());
         let end = self.stdout.iter().position(|byte| *byte == b'\n')?;
         Some(String::from_utf8_lossy(self.stdout.drain(..=end).as_slice()).trim().to_owned())
+    }
+
+    /// Sends keepalives until the sender of `stop` is dropped.
+    pub fn keep_alive(&mut self, stop: &Receiver<()>) {
+        while stop.recv_timeout(KEEPALIVE_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+            self.unsent.push(KEEPALIVE);
+            self.transfer();
+        }
     }
 
     /// Closes the input, and returns the remaining output when the process has exited.

@@ -30,6 +30,9 @@ pub struct Facts {
     /// The installed configuration, and whether the daemons are running.
     pub text: Option<String>,
     pub runs: bool,
+    /// The host has no registers, so leaving a cluster loses nothing.
+    #[serde(default)]
+    pub has_never_voted: bool,
     pub installed: Vec<String>,
     pub active: Vec<String>,
     /// Required UDP ports that another program has bound.
@@ -68,6 +71,7 @@ impl Facts {
             default_interfaces: ["-4", "-6"].map(default_interface),
             text: std::fs::read_to_string(Path::new(PATH)).ok(),
             runs,
+            has_never_voted: !std::fs::read_dir(crate::local::node::REGISTERS).is_ok_and(|mut it| it.next().is_some()),
             installed: units.iter().filter(loaded).cloned().collect(),
             active: units.iter().filter(|unit| is("is-active", unit)).cloned().collect(),
             busy: if runs { Vec::new() } else { (port..port + 3).filter(|port| is_busy(*port)).collect() },

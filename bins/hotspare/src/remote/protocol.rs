@@ -3,7 +3,8 @@
 use super::facts::Facts;
 use super::ports::Probe;
 use super::recipient::Recipient;
-use super::volume::VolumeAction;
+use super::session::{HostAction, SessionAction};
+use super::volume::{DiskIdentity, VolumeAction};
 use crate::local::revisions::ConfigState;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -107,6 +108,15 @@ pub enum NodeRequest {
         text: String,
         name: String,
         action: VolumeAction,
+        /// The disk that the plan found at the backing's path. Steps refuse to write to any other.
+        disk: Option<DiskIdentity>,
+    },
+    Host {
+        act: HostAction,
+    },
+    Session {
+        id: u64,
+        act: SessionAction,
     },
     /// Returns the output of `hotspare-database inspect` for this unit. Read-only.
     Database {
@@ -120,11 +130,19 @@ pub enum NodeRequest {
 }
 
 impl NodeRequest {
+    /// Checks whether the node prints lines while it works, up to [`super::volume::PROGRESS_END`].
+    pub fn reports_progress(&self) -> bool {
+        use SessionAction::{Resume, Step};
+        matches!(self, Self::Volume { .. } | Self::Session { act: Step { .. } | Resume { .. }, .. })
+    }
+
     /// Returns how long the caller waits for a node that is alive. Holding a request open is not waiting.
     pub fn timeout(&self) -> Duration {
         match self {
             // These copy or flush data, or wait for services.
             Self::Volume { .. } | Self::Switchover { .. } | Self::Drill { .. } | Self::Leave { .. } => Duration::MAX,
+            Self::Session { act: SessionAction::Step { request, .. }, .. } => request.timeout(),
+            Self::Host { .. } | Self::Session { .. } => Duration::MAX,
             Self::Lock | Self::Read | Self::ConfigState | Self::Status | Self::VoterStatus => Duration::from_secs(60),
             _ => Duration::from_secs(600),
         }

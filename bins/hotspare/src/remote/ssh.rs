@@ -8,6 +8,7 @@ use super::protocol::{Envelope, NodeReply, NodeRequest, READY};
 use super::recipient::{Recipient, wrong_machine};
 use hotspare_config::PORT_DEFAULT;
 use hotspare_daemon::Exit;
+use std::sync::mpsc::{Sender, channel};
 
 /// Runs a request on node `name` and returns its reply.
 pub fn call(name: &str, request: &NodeRequest) -> Result<NodeReply, RemoteError> {
@@ -86,6 +87,13 @@ impl PendingCall {
         let Ok(NodeReply::Refused { reason }) = serde_json::from_str(&line) else { return line };
         self.refusal = Some(reason);
         String::new()
+    }
+
+    /// Keeps the request open, with keepalives, until the returned value is dropped.
+    pub fn keep_alive(mut self) -> Sender<()> {
+        let (sender, stop) = channel();
+        std::thread::spawn(move || self.exchange.keep_alive(&stop));
+        sender
     }
 
     /// Closes the request's input and waits for the reply.

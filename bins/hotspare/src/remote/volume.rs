@@ -3,12 +3,16 @@
 use hotspare_local::GroupStatus;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 
 /// A step prints lines with this prefix and a percentage while it runs.
 pub const PROGRESS: &str = "progress ";
 /// The line that ends the progress reports and precedes the reply.
 pub const PROGRESS_END: &str = "end";
+
+/// Reports progress to the command, and returns whether it is still listening.
+pub fn report_progress(percent: u64) -> bool {
+    matches!(hotspare_daemon::try_print(format!("{PROGRESS}{percent}\n")), Ok(true))
+}
 
 /// One step on one node. The request also carries the volume's name and a configuration, which may be a draft.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,6 +20,8 @@ pub const PROGRESS_END: &str = "end";
 pub enum VolumeAction {
     /// Returns a [`VolumeState`]. Read-only.
     State,
+    /// Returns the [`DiskFacts`] of the backing. Read-only.
+    Survey,
     /// Returns the [`DataFacts`] of the directory on which the volume will be mounted. Read-only.
     InspectData {
         source: bool,
@@ -37,11 +43,21 @@ pub enum VolumeAction {
     },
     /// Copies the directory to the replica, and returns the time at which the pass started.
     Import(CopyPass),
+    /// Undoes the last pass of `Import`, so that the copy cannot be promoted once it is outdated.
+    CancelImport,
     /// Renames the original directory, ends the migration, and returns the new name.
     SetAside,
     /// Copies the volume to a local directory, and returns the time at which the pass started.
     Export(CopyPass),
-    /// Stops the group and waits for it. The node does not become primary again before `StartGroup`.
+    /// Checks that `Export` has its programs and enough space. Read-only.
+    CheckExport,
+    /// Like the last pass of `Export`, but updates the original directory that `SetAside` has kept.
+    Reclaim,
+    /// Moves an exported directory off the mount point. With `was_used`, it is kept under a name of its own.
+    CancelExport {
+        was_used: bool,
+    },
+    /// Like the host actions of the same names, for the group of this volume.
     StopGroup,
     StartGroup,
     /// Stops the group's units on a host that is not yet in a cluster, and returns those that were running.
@@ -62,17 +78,75 @@ pub enum VolumeAction {
     Resize,
     /// Discards the free space of the primary's file system, if the backing is a block device.
     Trim,
-    /// Overwrites the replica with an image.
-    WriteImage {
-        image: PathBuf,
-        dry_run: bool,
+    /// Returns an unused path for `SaveImage` in a directory with enough space. Read-only.
+    ChooseImagePath {
+        directory: String,
     },
+    /// Copies the stopped replica to a new file.
+    SaveImage {
+        image: String,
+    },
+    /// Returns the [`ImageFacts`] of a usable image. Read-only.
+    CheckImage {
+        image: String,
+    },
+    /// Overwrites the replica with an image, if that still has this `id`.
+    WriteImage {
+        image: String,
+        dry_run: bool,
+        id: Option<String>,
+    },
+    /// Undoes `WriteImage`, from the `saved` image if there is one.
+    RevertImage {
+        saved: Option<String>,
+    },
+    /// Records that the restore is complete.
+    EndRestore,
+}
+
+/// What distinguishes a disk from any other that may appear under its path.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskIdentity {
+    /// Derived from the device and inode numbers. Empty for a file that does not exist yet.
+    pub device: String,
+    /// The UUIDs of the file systems, partition tables and containers on it.
+    pub uuids: Vec<String>,
+}
+
+/// The disk at a backing's path.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct DiskFacts {
+    pub identity: DiskIdentity,
+    /// `None` for a file that does not exist yet.
+    pub capacity: Option<u64>,
+    /// A description of the data. `None` if the disk is blank.
+    pub content: Option<String>,
+    /// Set if it holds this node's replica of the volume.
+    pub replica: Option<ReplicaFacts>,
+    /// It holds the copy that an unfinished migration made, and no service has used that copy.
+    pub is_staged: bool,
+}
+
+/// The metadata of a replica.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaFacts {
+    /// Zero until the replica has been used.
+    pub generation: u64,
+    pub consistent: bool,
+}
+
+/// A backup image.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ImageFacts {
+    /// Changes when the image is replaced or modified.
+    pub id: String,
+    pub content: String,
 }
 
 /// One rsync run of a data migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyPass {
-    /// The Unix time at which the previous pass started. Without it, existing files are compared by content.
+    /// Set unless this is the first pass of a command, which compares all files. Release 0ff8945 reads it as a time.
     pub since: Option<u64>,
     /// The service is stopped, and the copy must be exact.
     pub last: bool,
@@ -87,11 +161,13 @@ pub enum MigrationRole {
 }
 
 /// The state of a volume and its group on one node.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct VolumeState {
     /// The node's own configuration has the volume.
     pub configured: bool,
     pub migration: Option<MigrationRole>,
+    /// The id of the image of an unfinished restore.
+    pub restoring: Option<String>,
     pub group: Option<GroupStatus>,
     pub paused: bool,
     /// The epoch and data generation that the node's arbiter has recorded.
@@ -130,4 +206,10 @@ pub struct DataFacts {
     pub accounts: BTreeSet<Account>,
     /// A digest of each unit file and configuration file, by path.
     pub files: BTreeMap<String, u64>,
+    /// Describes the links to data that the volume would not contain.
+    #[serde(default)]
+    pub outside_links: Vec<String>,
+    /// The running units of the group, and the sockets and timers that trigger them.
+    #[serde(default)]
+    pub running: Vec<String>,
 }

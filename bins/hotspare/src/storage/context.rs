@@ -1,9 +1,11 @@
-//! The volume that a step operates on, and the persistent marker of an unfinished migration.
+//! The volume that a step operates on, and the persistent markers of unfinished commands.
 
 use crate::change::edit::{parse, refusal};
+use crate::checks::locations::resolve;
 use crate::local::{node, process};
-use crate::remote::volume::MigrationRole;
-use hotspare_config::{Group, Mount, Volume};
+use crate::remote::volume::{DiskIdentity, MigrationRole};
+use hotspare_config::{BackingConfig, Config, Group, Mount, Volume};
+use hotspare_core::NodeId;
 use hotspare_daemon::{Exit, Failure, atomic_file, identity};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
@@ -17,29 +19,61 @@ const MARKER_DIR: &str = "/var/lib/hotspare-volumes";
 pub struct LocalVolume {
     pub group: Group,
     pub volume: Volume,
+    /// The disk that the plan found. Release 0ff8945 does not send it.
+    pub planned: Option<DiskIdentity>,
+    config: Config,
     node: String,
     text: String,
 }
 
-/// Records that the replica on `backing` was created for a migration of `directory`, so that a rerun may reuse it.
+/// Records an unfinished migration of `directory`.
 #[derive(Serialize, Deserialize)]
-struct MigrationMarker {
-    role: MigrationRole,
+pub struct MigrationMarker {
+    pub role: MigrationRole,
     directory: String,
     backing: String,
+    /// The UUID of the file system that was created for the copy. Only this, and not the path, permits its reuse.
+    #[serde(default)]
+    pub uuids: Vec<String>,
+    /// The digest of the directory at the last pass.
+    pub digest: Option<u64>,
 }
 
 impl LocalVolume {
-    pub fn new(text: &str, name: &str) -> Result<LocalVolume, Failure> {
+    pub fn new(text: &str, name: &str, planned: Option<DiskIdentity>) -> Result<LocalVolume, Failure> {
         let config = parse(text)?;
         let node = identity::this_node(&config, None)?.name.clone();
         let (group, volume) = config.volume(name).ok_or_else(|| refusal(format!("there is no volume \"{name}\"")))?;
-        Ok(LocalVolume { group: group.clone(), volume: volume.clone(), node, text: text.into() })
+        Ok(LocalVolume { group: group.clone(), volume: volume.clone(), planned, config, node, text: text.into() })
+    }
+
+    pub fn node_id(&self) -> NodeId {
+        NodeId::from_name(&self.node)
+    }
+
+    pub fn place(&self) -> Result<&BackingConfig, Failure> {
+        let place = self.volume.backings.get(&self.node);
+        place.ok_or_else(|| refusal(format!("this node has no replica of {}", self.volume.name)))
     }
 
     pub fn backing(&self) -> Result<&str, Failure> {
-        let path = self.volume.backings.get(&self.node).and_then(|backing| backing.path.to_str());
-        path.ok_or_else(|| refusal(format!("this node has no replica of {}", self.volume.name)))
+        Ok(self.place()?.path.to_str().expect("the configuration is UTF-8"))
+    }
+
+    pub fn mount_points(&self) -> Vec<&str> {
+        hotspare_generator::mounts::all(&self.group).map(|mount| mount.mount_point.as_str()).collect()
+    }
+
+    /// Returns the mount point of the group that `path` is below, following symbolic links.
+    pub fn mount_containing(&self, path: &str) -> Option<&str> {
+        let real = resolve(Path::new(path))?;
+        self.mount_points().into_iter().find(|mount| real.starts_with(mount))
+    }
+
+    /// Returns the name of the volume with this id, unless it is this volume.
+    pub fn other_volume(&self, id: u64) -> Option<&str> {
+        let found = self.config.volumes().find(|(_, volume)| volume.id == id && id != self.volume.id);
+        found.map(|(_, volume)| volume.name.as_str())
     }
 
     /// Returns the file system that is directly on the volume.
@@ -78,27 +112,58 @@ impl LocalVolume {
         process::run("hotspare-replicate", &[&arguments, flags].concat()).map(drop)
     }
 
-    fn marker_path(&self) -> String {
-        format!("{MARKER_DIR}/{}.migration", self.volume.name)
+    fn marker_path(&self, kind: &str) -> String {
+        format!("{MARKER_DIR}/{}.{kind}", self.volume.name)
     }
 
-    /// Returns this node's role in an unfinished migration of the same directory to the same backing.
-    pub fn migration(&self) -> Option<MigrationRole> {
-        let marker: MigrationMarker = serde_json::from_slice(&fs::read(self.marker_path()).ok()?).ok()?;
-        (marker.directory == self.mount().ok()?.mount_point && marker.backing == self.backing().ok()?)
-            .then_some(marker.role)
+    /// Writes or removes a marker durably.
+    fn store(&self, kind: &str, content: Option<&str>) -> Result<(), Failure> {
+        let path = self.marker_path(kind);
+        let result = fs::create_dir_all(MARKER_DIR).and_then(|()| match content {
+            Some(content) => atomic_file::write(Path::new(&path), content.as_bytes(), 0o600),
+            None if Path::new(&path).exists() => {
+                fs::remove_file(&path).and_then(|()| File::open(MARKER_DIR)?.sync_all())
+            }
+            None => Ok(()),
+        });
+        result.map_err(Exit::CantCreate.context(format!("cannot update {path}")))
     }
 
-    pub fn mark_migration(&self, role: MigrationRole) -> Result<(), Failure> {
-        let marker =
-            MigrationMarker { role, directory: self.mount()?.mount_point.clone(), backing: self.backing()?.into() };
-        let (path, bytes) = (self.marker_path(), serde_json::to_vec(&marker).expect("serialization cannot fail"));
-        let written = fs::create_dir_all(MARKER_DIR).and_then(|()| atomic_file::write(Path::new(&path), &bytes, 0o600));
-        written.map_err(Exit::CantCreate.context(format!("cannot write {path}")))
+    /// Returns the marker of an unfinished migration of the same directory.
+    pub fn marker(&self) -> Option<MigrationMarker> {
+        let marker: MigrationMarker = serde_json::from_slice(&fs::read(self.marker_path("migration")).ok()?).ok()?;
+        (marker.directory == self.mount().ok()?.mount_point).then_some(marker)
+    }
+
+    pub fn mark_migration(&self, role: MigrationRole, uuids: Vec<String>, digest: Option<u64>) -> Result<(), Failure> {
+        let directory = self.mount()?.mount_point.clone();
+        let marker = MigrationMarker { role, directory, backing: self.backing()?.into(), uuids, digest };
+        self.store("migration", Some(&serde_json::to_string(&marker).expect("serialization cannot fail")))
     }
 
     pub fn clear_migration(&self) -> Result<(), Failure> {
-        let removed = fs::remove_file(self.marker_path()).and_then(|()| File::open(MARKER_DIR)?.sync_all());
-        removed.map_err(Exit::IoErr.context(format!("cannot remove {}", self.marker_path())))
+        self.store("migration", None)
+    }
+
+    /// Returns the id of the image that an unfinished restore has written.
+    pub fn restoring(&self) -> Option<String> {
+        fs::read_to_string(self.marker_path("restore")).ok()
+    }
+
+    pub fn set_restoring(&self, image: Option<&str>) -> Result<(), Failure> {
+        self.store("restore", image)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_marker_of_release_0ff8945_opens_and_vouches_for_no_disk() {
+        let text = r#"{"role":"source","directory":"/srv/data","backing":"/dev/sdb"}"#;
+        let marker: MigrationMarker = serde_json::from_str(text).unwrap();
+        assert!(marker.role == MigrationRole::Source && marker.uuids.is_empty() && marker.digest.is_none());
+        assert!(serde_json::to_string(&marker).unwrap().starts_with(text.trim_end_matches('}')));
     }
 }

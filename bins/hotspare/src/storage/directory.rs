@@ -1,7 +1,8 @@
 //! Moves data between a local directory and a volume.
 
 use super::context::LocalVolume;
-use super::{disk, rsync, service};
+use super::rsync::DirectoryCopy;
+use super::{disk, probe, service, tree, writers};
 use crate::change::edit::refusal;
 use crate::local::process;
 use crate::remote::volume::{Account, CopyPass, DataFacts, MigrationRole};
@@ -11,14 +12,21 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
 
+/// The number of links to other data that are reported.
+const LINKS_SHOWN: usize = 10;
+
+fn ensure_rsync() -> Result<(), Failure> {
+    let result = process::run("rsync", &["--version"]).map(drop);
+    result.map_err(|_| refusal("rsync is not installed; it is needed to copy the data"))
+}
+
 /// Checks that the directory can be replaced by a mount, and describes its data and its service.
 pub fn inspect(local: &LocalVolume, source: bool) -> Result<DataFacts, Failure> {
     let (dir, kind) = (&local.mount()?.mount_point, &local.mount()?.kind);
     let mut facts = service::inspect(&local.group, dir);
     let reject = |reason: String| Err(refusal(format!("cannot replicate {dir}: {reason}")));
     if source {
-        process::run("rsync", &["--version"])
-            .map_err(|_| refusal("rsync is not installed; it is needed to copy the data"))?;
+        ensure_rsync()?;
         process::run(&format!("mkfs.{kind}"), &["-V"])?;
     }
     match fs::canonicalize(dir) {
@@ -28,12 +36,12 @@ pub fn inspect(local: &LocalVolume, source: bool) -> Result<DataFacts, Failure> 
         Ok(real) if !real.is_dir() => return reject("it is not a directory".into()),
         Ok(_) => {}
     }
-    let own = [local.backing()?, "/var/lib/hotspare", "/etc/hotspare", "/usr/bin"];
-    if let Some(path) = own.iter().find(|path| Path::new(path).starts_with(dir)) {
-        return reject(format!("it contains {path}, which must stay local"));
-    }
     if let Some(mount) = mounts_under(dir)?.first() {
         return reject(format!("{mount} is a mount point\nChoose a subdirectory, or unmount it."));
+    }
+    if source {
+        facts.outside_links = tree::outside_links(dir, &local.mount_points())?;
+        facts.outside_links.truncate(LINKS_SHOWN);
     }
     for line in process::run("find", &[dir, "-ignore_readdir_race", "-printf", "%k:%u:%g\\n"])?.lines() {
         let [kib, user, group] = line.split(':').collect::<Vec<_>>()[..] else { continue };
@@ -45,60 +53,174 @@ pub fn inspect(local: &LocalVolume, source: bool) -> Result<DataFacts, Failure> 
 
 /// Lists the mount points at or below `dir`.
 fn mounts_under(dir: &str) -> Result<Vec<String>, Failure> {
-    let json = process::run("findmnt", &["--list", "--json", "--output", "TARGET"])?;
-    let json: serde_json::Value =
-        serde_json::from_str(&json).map_err(Exit::Protocol.context("cannot parse findmnt's output"))?;
-    let targets = json["filesystems"].as_array().into_iter().flatten().filter_map(|mount| mount["target"].as_str());
-    Ok(targets.filter(|target| Path::new(target).starts_with(dir)).map(str::to_owned).collect())
+    let targets = writers::mounts(Path::new("/proc/self"))?.into_iter().map(|mount| mount.target);
+    Ok(targets.filter(|target| target.starts_with(dir)).map(|target| target.display().to_string()).collect())
+}
+
+/// Fails unless `dir` is missing or is a plain directory, so that a write to it cannot reach another disk.
+fn ensure_plain(dir: &str) -> Result<(), Failure> {
+    if fs::symlink_metadata(dir).is_ok_and(|file| !file.is_dir()) || !mounts_under(dir)?.is_empty() {
+        return Err(refusal(format!("{dir} is not a plain directory, or contains a mount point\nMove or unmount it.")));
+    }
+    Ok(())
 }
 
 /// Copies the directory to a replica that has not been activated yet.
 pub fn import(local: &LocalVolume, pass: CopyPass) -> Result<u64, Failure> {
-    if local.is_configured() || local.migration() != Some(MigrationRole::Source) {
-        return Err(refusal(format!("cannot copy to volume {}: it may hold newer data", local.volume.name)));
+    let disk = probe::survey(local)?;
+    if !disk.is_staged || (local.is_configured() && disk.replica.is_some()) {
+        return Err(probe::changed(local.backing()?));
     }
     let dir = &local.mount()?.mount_point;
-    if pass.last {
-        ensure_no_writers(dir)?;
-    }
-    let started =
-        disk::with_mounted(local, "rw", |staging| rsync::copy(dir, staging, pass, &local.runtime_path("list")))?;
-    if pass.last {
-        ensure_no_writers(dir)?;
+    ensure_plain(dir)?;
+    let digest = pass.last.then(|| writers::ensure_none(dir).and_then(|()| tree::digest(dir))).transpose()?;
+    let scratch = &local.runtime_path("import");
+    let copy = |to: &str| DirectoryCopy { from: dir, to, scratch, backup: None }.run(pass);
+    let started = disk::with_mounted(local, "rw", copy)?;
+    if let Some(digest) = digest {
+        ensure_unchanged(dir, digest)?;
+        disk::reserve(local.backing()?)?;
+        local.mark_migration(MigrationRole::Source, disk.identity.uuids, Some(digest))?;
         // Declare the finished copy to be the volume's data as of the current epoch (R12).
-        local.create_replica(&["--first", "--again"])?;
+        local.create_replica(&["--first", "--again", "--destroy", "last-copy"])?;
     }
     Ok(started)
 }
 
-/// Copies the volume to a sibling of its mount point. The last pass moves that copy into the mount point's place.
-pub fn export(local: &LocalVolume, pass: CopyPass) -> Result<u64, Failure> {
-    let dir = &local.mount()?.mount_point;
-    let (copy, list) = (format!("{dir}.hotspare-export"), local.runtime_path("list"));
-    if !pass.last {
-        return rsync::copy(dir, &copy, pass, &list);
+fn ensure_unchanged(dir: &str, digest: u64) -> Result<(), Failure> {
+    writers::ensure_none(dir)?;
+    if tree::digest(dir)? != digest {
+        let help = "Stop the job that writes to it, or add its unit to the group.";
+        return Err(refusal(format!("{dir} was written to while the service was stopped\n{help}")));
     }
-    let started = disk::with_mounted(local, "ro", |staging| rsync::copy(staging, &copy, pass, &list))?;
-    service::settle_mount_points();
-    set_aside(dir)?;
-    fs::rename(&copy, dir).map_err(Exit::IoErr.context(format!("cannot rename {copy} to {dir}")))?;
-    process::run("sync", &["--file-system", dir])?;
-    Ok(started)
+    Ok(())
+}
+
+pub fn cancel_import(local: &LocalVolume) -> Result<(), Failure> {
+    if probe::survey(local)?.is_staged { disk::invalidate_copy(local) } else { Ok(()) }
 }
 
 /// Empties the mount point and removes the migration marker. Returns where the original data is kept.
 pub fn end_migration(local: &LocalVolume) -> Result<Option<String>, Failure> {
-    if local.migration().is_none() {
-        return Ok(None);
-    }
+    let Some(marker) = local.marker() else { return Ok(None) };
     let dir = &local.mount()?.mount_point;
     service::settle_mount_points();
     // After a reboot in the middle of the command, the volume may be mounted already.
-    let kept = if mounts_under(dir)?.is_empty() { set_aside(dir)? } else { Some(format!("{dir}, under the mount")) };
+    if !mounts_under(dir)?.is_empty() {
+        say!("the original directory is kept in {dir}, under the mount");
+        return local.clear_migration().map(|()| None);
+    }
+    service::stop_units(&local.group)?; // A standby may still run its own instance.
+    let kept = set_aside(dir)?;
+    remember(local, "original", kept.as_deref().unwrap_or_default())?;
     local.clear_migration()?;
     // Have the new, empty mount point write-protected. The nightly run repeats this if it fails.
     let _ = process::run("systemctl", &["start", "--no-block", "hotspare-reconcile.service"]);
+    let Some(path) = &kept else { return Ok(None) };
+    say!("the original directory is kept in {path}");
+    match marker.digest {
+        Some(digest) => ensure_unchanged(path, digest).map_err(|failure| {
+            refusal(format!("{}\nThose writes are not on the volume. Do not delete {path} yet.", failure.message))
+        })?,
+        None => writers::ensure_none(path).unwrap_or_else(|failure| say!("warning: {}", failure.message)),
+    }
     Ok(kept)
+}
+
+/// Stores a fact for the step that undoes this one.
+fn remember(local: &LocalVolume, name: &str, value: &str) -> Result<(), Failure> {
+    let path = local.runtime_path(name);
+    fs::write(&path, value).map_err(Exit::CantCreate.context(format!("cannot write {path}")))
+}
+
+fn export_path(local: &LocalVolume) -> Result<String, Failure> {
+    let path = format!("{}.hotspare-export", local.mount()?.mount_point);
+    ensure_plain(&path).map(|()| path)
+}
+
+pub fn check_export(local: &LocalVolume) -> Result<(), Failure> {
+    ensure_rsync()?;
+    let dir = &local.mount()?.mount_point;
+    match &mounts_under(dir)?[..] {
+        [] => Ok(()), // The group is down. The last pass checks the space.
+        [only] if only == dir => ensure_room(dir, &export_path(local)?),
+        [.., inner] => Err(refusal(format!("cannot copy {dir}: {inner} is a mount point\nUnmount it first."))),
+    }
+}
+
+fn ensure_room(from: &str, to: &str) -> Result<(), Failure> {
+    let usage = |dir| {
+        let mut bytes = 0;
+        tree::walk(dir, |_, file| bytes += file.blocks() * 512 / file.nlink().max(1)).map(|()| bytes)
+    };
+    disk::ensure_free_space(to, usage(from)?.saturating_sub(usage(to).unwrap_or_default()))
+}
+
+/// Copies the volume to a sibling of its mount point. The last pass moves that copy into the mount point's place.
+pub fn export(local: &LocalVolume, pass: CopyPass) -> Result<u64, Failure> {
+    if pass.last {
+        // Without a read-only loop device, even a read-only mount can write to the replica.
+        return export_backing(local, "ro,loop", pass, None);
+    }
+    let from = &local.mount()?.mount_point;
+    process::run("mountpoint", &["--quiet", from]).map_err(|_| refusal(format!("{from} is no longer mounted")))?;
+    check_export(local)?;
+    DirectoryCopy { from, to: &export_path(local)?, scratch: &local.runtime_path("export"), backup: None }.run(pass)
+}
+
+/// Moves the original directory back, with any changes from the volume. The files that these replace stay behind.
+pub fn reclaim(local: &LocalVolume) -> Result<(), Failure> {
+    let copy = export_path(local)?;
+    let original = fs::read_to_string(local.runtime_path("original")).ok();
+    let original = original.filter(|path| Path::new(path).is_dir() && !Path::new(&copy).exists());
+    original.iter().try_for_each(|path| rename(path, &copy))?;
+    let result = export_backing(local, "rw", CopyPass { since: None, last: true }, original.as_deref());
+    result.map(drop).map_err(|failure| match original {
+        Some(_) => refusal(format!("{}\nThe original directory is now {copy}.", failure.message)),
+        None => failure,
+    })
+}
+
+fn export_backing(local: &LocalVolume, mode: &str, pass: CopyPass, backup: Option<&str>) -> Result<u64, Failure> {
+    if !probe::verify(local)?.replica.is_some_and(|replica| replica.consistent) {
+        return Err(refusal(format!("{} holds no consistent replica of {}", local.backing()?, local.volume.name)));
+    }
+    let mount = local.mount()?;
+    let to = &export_path(local)?;
+    // The configured options may select a subvolume.
+    let options = format!("{},{mode}", mount.options.as_deref().unwrap_or("defaults"));
+    let started = disk::with_mounted(local, &options, |from| {
+        ensure_room(from, to)?;
+        DirectoryCopy { from, to, scratch: &local.runtime_path("export"), backup }.run(pass)
+    })?;
+    service::settle_mount_points();
+    if let Some(path) = set_aside(&mount.mount_point)? {
+        say!("the files that the volume was hiding are kept in {path}");
+    }
+    remember(local, "exported", &probe::device_id(to)?)?;
+    rename(to, &mount.mount_point)?;
+    Ok(started)
+}
+
+pub fn cancel_export(local: &LocalVolume, was_used: bool) -> Result<(), Failure> {
+    // Without the volume in the configuration, the service uses the directory.
+    let Some(mount) = local.mount().ok().filter(|_| local.is_configured()) else { return Ok(()) };
+    let dir = &mount.mount_point;
+    if !was_used {
+        if fs::read_to_string(local.runtime_path("exported")).ok() == Some(probe::device_id(dir)?) {
+            hotspare_gate::mount_point::release(Path::new(dir))?;
+            replace_with_empty(dir, &export_path(local)?)?;
+        }
+    } else if mounts_under(dir)?.is_empty() {
+        service::settle_mount_points();
+        set_aside(dir)?.iter().for_each(|path| say!("the local copy on which the service failed is kept in {path}"));
+    }
+    Ok(())
+}
+
+fn rename(from: &str, to: &str) -> Result<(), Failure> {
+    let result = fs::rename(from, to).and_then(|()| File::open(format!("{to}/.."))?.sync_all());
+    result.map_err(Exit::IoErr.context(format!("cannot rename {from} to {to}")))
 }
 
 /// Replaces a directory that has content with an empty one, and returns its new name.
@@ -107,42 +229,19 @@ fn set_aside(dir: &str) -> Result<Option<String>, Failure> {
     if !fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
         return Ok(None);
     }
-    let (mut kept, mut number) = (format!("{dir}.before-hotspare"), 1);
-    while fs::symlink_metadata(&kept).is_ok() {
-        number += 1;
-        kept = format!("{dir}.before-hotspare-{number}");
-    }
-    let replace = || {
-        let original = fs::metadata(dir)?;
-        fs::rename(dir, &kept)?;
-        fs::create_dir(dir)?;
-        chown(dir, Some(original.uid()), Some(original.gid()))?;
-        fs::set_permissions(dir, original.permissions())?;
-        File::open(format!("{dir}/.."))?.sync_all()
-    };
-    replace().map_err(Exit::IoErr.context(format!("cannot rename {dir} to {kept}")))?;
-    Ok(Some(kept))
+    let kept = disk::unused_path(&format!("{dir}.before-hotspare"));
+    replace_with_empty(dir, &kept).map(|()| Some(kept))
 }
 
-/// Fails if a process has a file in `dir` open for writing, because its later writes would miss the volume.
-fn ensure_no_writers(dir: &str) -> Result<(), Failure> {
-    let entries = |path: &Path| fs::read_dir(path).into_iter().flatten().flatten();
-    for process in entries(Path::new("/proc")) {
-        for descriptor in entries(&process.path().join("fd")) {
-            let Ok(file) = fs::read_link(descriptor.path()) else { continue };
-            // The mode of the link reflects the descriptor's access mode.
-            if file.starts_with(dir) && descriptor.metadata().is_ok_and(|link| link.mode() & 0o200 != 0) {
-                let name = fs::read_to_string(process.path().join("comm")).unwrap_or_default();
-                return Err(refusal(format!(
-                    "process {} ({}) is still writing to {}\nStop it, or add its unit to the group.",
-                    process.file_name().display(),
-                    name.trim(),
-                    file.display()
-                )));
-            }
-        }
-    }
-    Ok(())
+fn replace_with_empty(dir: &str, new_name: &str) -> Result<(), Failure> {
+    rename(dir, new_name)?;
+    let create = || {
+        let original = fs::metadata(new_name)?;
+        fs::create_dir_all(dir)?;
+        chown(dir, Some(original.uid()), Some(original.gid()))?;
+        fs::set_permissions(dir, original.permissions())
+    };
+    create().map_err(Exit::IoErr.context(format!("cannot create {dir}")))
 }
 
 #[cfg(test)]

@@ -1,68 +1,86 @@
-//! Checks, creates, enlarges and overwrites the backing of this node's replica.
+//! Checks, creates, mounts and enlarges the backing of this node's replica.
 
 use super::context::LocalVolume;
-use super::service;
+use super::probe::{self, capacity};
+use super::{sandbox, service};
 use crate::change::edit::refusal;
 use crate::local::process;
-use crate::remote::volume::{MigrationRole, PROGRESS};
+use crate::remote::volume::{DiskFacts, MigrationRole};
 use crate::ui::format::bytes;
 use hotspare_daemon::{Exit, Failure};
+use hotspare_replicate::offline;
+use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use std::fs::{self, File};
-use std::io::{self, Read, Seek, SeekFrom};
-use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
+use std::io;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// How much of a disk without a known signature must be zero for it to count as blank.
-const BLANK_PREFIX: u64 = 1 << 20;
-const COPY_CHUNK: u64 = 16 << 20;
 const RESIZE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The space that is left free for the services and the system.
+const HEADROOM: u64 = 16 << 20;
 
-/// Returns the size of a block device or file.
-pub fn capacity(path: &str) -> Result<u64, Failure> {
-    let failed = || Exit::IoErr.context(format!("cannot read {path}"));
-    let kind = fs::metadata(path).map_err(failed())?.file_type();
-    if !kind.is_file() && !kind.is_block_device() {
-        return Err(refusal(format!("{path} is neither a block device nor a file")));
-    }
-    File::open(path).and_then(|mut file| file.seek(SeekFrom::End(0))).map_err(failed())
-}
-
-fn signatures(path: &str) -> Result<Vec<String>, Failure> {
-    let listing = process::run("wipefs", &["--noheadings", "--output", "TYPE", path])?;
-    let mut found: Vec<String> = listing.split_whitespace().map(str::to_owned).collect();
-    found.dedup();
-    Ok(found)
-}
-
-fn ensure_free_space(path: &str, needed: u64) -> Result<(), Failure> {
+pub fn ensure_free_space(path: &str, needed: u64) -> Result<(), Failure> {
     let stats = Path::new(path).ancestors().find_map(|dir| nix::sys::statvfs::statvfs(dir).ok());
-    let free = stats.map_or(0, |stats| stats.blocks_available() * stats.fragment_size());
+    let free = stats.map_or(0, |stats| stats.blocks_available() * stats.fragment_size()).saturating_sub(HEADROOM);
     if free < needed {
         return Err(refusal(format!("{path} needs {}, but only {} is free", bytes(needed), bytes(free))));
     }
     Ok(())
 }
 
-/// Checks that a replica can be created without destroying data, and returns its capacity.
+/// Fails if a file at `path` would be kept in memory.
+pub fn ensure_persistent(path: &str) -> Result<(), Failure> {
+    let stats = Path::new(path).ancestors().find_map(|dir| statfs(dir).ok());
+    if stats.is_some_and(|stats| stats.filesystem_type() == TMPFS_MAGIC) {
+        return Err(refusal(format!("{path} is on tmpfs and would not survive a reboot; choose a path on a disk")));
+    }
+    Ok(())
+}
+
+/// Returns the space that a copy of a file or device can take.
+pub fn allocated(path: &str) -> Result<u64, Failure> {
+    let file = fs::metadata(path).map_err(probe::unreadable(path))?;
+    if file.is_file() { Ok(file.blocks() * 512) } else { capacity(path) }
+}
+
+/// Returns `path`, with a number if it is taken.
+pub fn unused_path(path: &str) -> String {
+    let mut names = [path.to_owned()].into_iter().chain((2..u64::MAX).map(|number| format!("{path}-{number}")));
+    names.find(|name| fs::symlink_metadata(name).is_err()).expect("a directory has fewer entries")
+}
+
+fn ensure_expendable(path: &str, disk: &DiskFacts, overwrite: bool) -> Result<(), Failure> {
+    match &disk.content {
+        Some(content) if !overwrite && !disk.is_staged => {
+            Err(refusal(format!("{path} is not empty ({content}); use --overwrite to erase it")))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns the capacity of the new replica. A file that is missing or smaller gets `size` bytes.
+fn new_capacity(path: &str, disk: &DiskFacts, size: u64) -> u64 {
+    let is_own_file = Path::new(path).is_file() && (disk.is_staged || disk.replica.is_some());
+    disk.capacity.map_or(size, |capacity| if is_own_file { capacity.max(size) } else { capacity })
+}
+
+/// Checks that a replica can be created without destroying data, and that its daemon can use it. Returns its capacity.
 pub fn check(local: &LocalVolume, size: u64, overwrite: bool) -> Result<u64, Failure> {
     let path = local.backing()?;
-    if !Path::new(path).exists() && !path.starts_with("/dev/") {
-        return ensure_free_space(path, size).map(|()| size);
+    let disk = probe::verify(local)?;
+    ensure_expendable(path, &disk, overwrite)?;
+    let total = new_capacity(path, &disk, size);
+    if disk.capacity.is_none() || Path::new(path).is_file() {
+        ensure_persistent(path)?;
+        ensure_free_space(path, total.saturating_sub(allocated(path).unwrap_or_default()))?;
     }
-    let total = capacity(path)?;
-    if overwrite || local.migration().is_some() {
-        return Ok(total);
+    // The daemon of this replica is stopped before the disk is erased.
+    if disk.capacity.is_some() && !(disk.replica.is_some() && local.is_configured()) {
+        probe::ensure_unused(path)?;
     }
-    let mut head = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(BLANK_PREFIX).read_to_end(&mut head));
-    read.map_err(Exit::IoErr.context(format!("cannot read {path}")))?;
-    let content = match signatures(path)? {
-        found if !found.is_empty() => found.join(", "),
-        _ if head.iter().any(|byte| *byte != 0) => "unknown data".into(),
-        _ => return Ok(total),
-    };
-    Err(refusal(format!("{path} is not empty ({content}); use --overwrite to erase it")))
+    sandbox::ensure_writable(&local.volume.name, Path::new(path))?;
+    Ok(total)
 }
 
 /// Creates or enlarges a backing file. Its space is reserved, so that a full file system cannot fail writes.
@@ -76,6 +94,14 @@ fn allocate(path: &str, size: u64) -> Result<(), Failure> {
     attempt().map_err(Exit::CantCreate.context(format!("cannot allocate {} for {path}", bytes(size))))
 }
 
+/// Replaces whatever is on the backing with a new replica. The caller has verified the disk's identity.
+pub fn erase(local: &LocalVolume, flags: &[&str]) -> Result<(), Failure> {
+    probe::ensure_unused(local.backing()?)?;
+    let signatures = offline::scan(&local.place()?.path)?;
+    let destroy: Vec<&str> = signatures.iter().flat_map(|signature| ["--destroy", &signature.kind]).collect();
+    local.create_replica(&[&["--again"], flags, &destroy].concat())
+}
+
 pub fn create(
     local: &LocalVolume,
     size: u64,
@@ -83,45 +109,59 @@ pub fn create(
     migration: Option<MigrationRole>,
 ) -> Result<(), Failure> {
     let path = local.backing()?;
-    if migration.is_some() && migration == local.migration() && Path::new(path).exists() {
-        return Ok(());
+    let disk = probe::verify(local)?;
+    ensure_expendable(path, &disk, overwrite)?;
+    let size = new_capacity(path, &disk, size);
+    let is_source = migration == Some(MigrationRole::Source);
+    // A new volume has no last good replica to protect, but a removed one may have had the same name.
+    let mut flags = if migration.is_some() { vec!["--destroy", "last-copy"] } else { Vec::new() };
+    if is_source {
+        let kind = &local.mount()?.kind;
+        if disk.is_staged && disk.capacity == Some(size) && offline::scan(Path::new(path))?.iter().all(|it| it.is(kind))
+        {
+            return invalidate_copy(local);
+        }
+        flags.extend(["--first", "--format", kind]);
     }
-    let size = check(local, size, overwrite)?;
-    if !Path::new(path).exists() {
+    if disk.capacity != Some(size) {
         allocate(path, size)?;
     }
-    // `check` has established that the content may be lost.
-    let mut destroy = signatures(path)?;
-    if destroy.iter().any(|kind| kind == "gpt") {
-        destroy.retain(|kind| kind != "PMBR");
+    erase(local, &flags)?;
+    if let Some(role) = migration {
+        local.mark_migration(role, probe::survey(local)?.identity.uuids, None)?;
     }
-    // A new volume has no last good replica to protect, but a removed one may have had the same name.
-    destroy.extend(migration.map(|_| "last-copy".into()));
-    let mut flags = vec!["--again"];
-    flags.extend(destroy.iter().flat_map(|kind| ["--destroy", kind]));
-    if migration == Some(MigrationRole::Source) {
-        flags.extend(["--first", "--format", &local.mount()?.kind]);
+    if is_source {
+        invalidate_copy(local)?;
     }
-    local.create_replica(&flags)?;
-    if Path::new(path).is_file() {
-        allocate(path, size)?; // mkfs discards the reserved space.
-    }
-    migration.map_or(Ok(()), |role| local.mark_migration(role))
+    reserve(path)
 }
 
-/// Runs `work` with the backing mounted directly, which requires its replica daemon to be stopped.
+/// Reserves the space of a backing file again, after a file system on it may have discarded some.
+pub fn reserve(path: &str) -> Result<(), Failure> {
+    if Path::new(path).is_file() { allocate(path, capacity(path)?) } else { Ok(()) }
+}
+
+/// Removes the replica's metadata from a migration's copy, so that no configuration can activate it.
+pub fn invalidate_copy(local: &LocalVolume) -> Result<(), Failure> {
+    let path = local.backing()?;
+    let result = File::options().write(true).open(path).and_then(|file| offline::erase_superblocks(&file));
+    result.map_err(Exit::IoErr.context(format!("cannot write to {path}")))
+}
+
+/// Runs `work` with the backing mounted directly. The caller has verified the disk's identity.
 pub fn with_mounted<T>(
     local: &LocalVolume,
-    mode: &str,
+    options: &str,
     work: impl FnOnce(&str) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
+    probe::ensure_unused(local.backing()?)?;
     // In a private mount namespace, the kernel unmounts the backing even if this process is killed.
     nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS)
         .map_err(Exit::OsErr.context("cannot create a mount namespace"))?;
     process::run("mount", &["--make-rslave", "/"])?;
     let staging = local.runtime_path("mount");
     fs::create_dir_all(&staging).map_err(Exit::CantCreate.context(format!("cannot create {staging}")))?;
-    process::run("mount", &["-t", &local.mount()?.kind, "-o", mode, local.backing()?, &staging])?;
+    process::run("mount", &["-t", &local.mount()?.kind, "-o", options, local.backing()?, &staging])?;
     let result = work(&staging)?;
     process::run("umount", &[&staging])?;
     process::run("sync", &[local.backing()?])?;
@@ -131,6 +171,9 @@ pub fn with_mounted<T>(
 /// Enlarges a file or logical volume to `size`, and makes the replica daemon pick up the backing's size.
 pub fn extend(local: &LocalVolume, size: Option<u64>, dry_run: bool) -> Result<(), Failure> {
     let path = local.backing()?;
+    if probe::verify(local)?.replica.is_none() {
+        return Err(refusal(format!("{path} does not hold the replica of {}; check its path", local.volume.name)));
+    }
     let current = capacity(path)?;
     match size.filter(|size| *size > current) {
         None => {}
@@ -160,6 +203,9 @@ pub fn resize(local: &LocalVolume) -> Result<u64, Failure> {
     };
     if status("room")? > status("bytes")? {
         process::run("hotspare-replicate", &["resize", name])?;
+        say!("volume {name} now has {}", bytes(status("bytes")?));
+    } else {
+        say!("volume {name} already fills its disks ({}); use --size or enlarge them", bytes(status("bytes")?));
     }
     let (size, device, started) = (status("bytes")?, format!("/dev/hotspare/{name}"), Instant::now());
     let Ok(mount) = local.mount() else { return Ok(size) };
@@ -169,6 +215,7 @@ pub fn resize(local: &LocalVolume) -> Result<u64, Failure> {
         }
         std::thread::sleep(Duration::from_millis(100));
     }
+    process::run("mountpoint", &["--quiet", &mount.mount_point])?;
     match mount.kind.as_str() {
         "xfs" => process::run("xfs_growfs", &[&mount.mount_point]),
         "btrfs" => process::run("btrfs", &["filesystem", "resize", "max", &mount.mount_point]),
@@ -177,8 +224,7 @@ pub fn resize(local: &LocalVolume) -> Result<u64, Failure> {
     Ok(size)
 }
 
-/// Discards the free space of the mounted volume. A backing file is left alone, because it would lose the space that was
-/// reserved for it, and a resync skips its unwritten ranges anyway.
+/// Discards the free space of the mounted volume. A resync skips the unwritten ranges of a backing file anyway.
 pub fn trim(local: &LocalVolume) -> Result<(), Failure> {
     if !Path::new(local.backing()?).is_file() {
         let mount_point = &local.mount()?.mount_point;
@@ -186,49 +232,4 @@ pub fn trim(local: &LocalVolume) -> Result<(), Failure> {
         process::run("fstrim", &[mount_point])?;
     }
     Ok(())
-}
-
-/// Overwrites the replica with `image` and declares it to be the volume's data.
-pub fn write_image(local: &LocalVolume, image: &Path, dry_run: bool) -> Result<(), Failure> {
-    let (image, backing) = (&*image.to_string_lossy(), local.backing()?);
-    let (size, available) = (capacity(image)?, capacity(backing)?);
-    let reject = |reason: String| Err(refusal(format!("cannot restore from {image}: {reason}")));
-    let inode = |path: &str| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
-    if inode(image) == inode(backing) {
-        return reject("it is the volume's own backing".into());
-    }
-    if size == 0 || size > available {
-        return reject(format!("it has {}, and {backing} has {}", bytes(size), bytes(available)));
-    }
-    let mut mounts = local.group.volumes.iter().flat_map(hotspare_config::Volume::mounts);
-    if let Some(mount) = mounts.find(|mount| Path::new(image).starts_with(&mount.mount_point)) {
-        return reject(format!("{} is unmounted during the restore; copy the image elsewhere", mount.mount_point));
-    }
-    if let Ok(mount) = local.mount()
-        && !signatures(image)?.contains(&mount.kind)
-    {
-        return reject(format!("it contains no {} file system", mount.kind));
-    }
-    if local.volume.stack.has_devices() {
-        let expected = if local.volume.stack.key_file.is_some() { "crypto_LUKS" } else { "LVM2_member" };
-        if !signatures(image)?.iter().any(|kind| kind == expected) {
-            return reject(format!("it has no {expected} signature"));
-        }
-    }
-    if dry_run {
-        return Ok(());
-    }
-    // Invalidate the replica first, so that a partly written image can never be promoted.
-    process::run("wipefs", &["--all", "--quiet", backing])?;
-    local.create_replica(&["--again", "--destroy", "last-copy"])?;
-    let copy = || {
-        let (source, mut target) = (File::open(image)?, File::options().write(true).open(backing)?);
-        while io::copy(&mut (&source).take(COPY_CHUNK), &mut target)? > 0 {
-            target.sync_data()?;
-            say!("{PROGRESS}{}", target.stream_position()? * 100 / size);
-        }
-        target.sync_all()
-    };
-    copy().map_err(Exit::IoErr.context(format!("cannot copy {image} to {backing}")))?;
-    local.create_replica(&["--first", "--again"])
 }

@@ -1,15 +1,18 @@
 //! Inspects, stops and starts the units of a group on this host.
 
 use crate::change::edit::refusal;
-use crate::local::{node, process};
+use crate::local::{control, node, process};
 use crate::remote::volume::{Account, DataFacts};
 use hotspare_config::Group;
+use hotspare_core::eligibility::Cause;
 use hotspare_daemon::Failure;
+use hotspare_local::ControlRequest;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(600);
+const PROMOTE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How deep configuration directories are searched. This also ends symbolic link loops.
 const DEPTH_MAX: usize = 6;
 
@@ -22,7 +25,7 @@ fn property(unit: &str, name: &str) -> String {
 /// The files are the unit files, the files under /etc that the units refer to, and those named after a unit or the
 /// data directory.
 pub fn inspect(group: &Group, dir: &str) -> DataFacts {
-    let mut facts = DataFacts::default();
+    let mut facts = DataFacts { running: running_units(group), ..DataFacts::default() };
     for unit in &group.units {
         let account = |name| Some(property(unit, name)).filter(|value| !value.is_empty());
         facts
@@ -77,18 +80,30 @@ fn is_running(unit: &str) -> bool {
     !matches!(property(unit, "ActiveState").as_str(), "inactive" | "failed")
 }
 
-/// Stops the units and the sockets or timers that would start them again. Returns what was running.
-pub fn stop_units(group: &Group) -> Result<Vec<String>, Failure> {
+/// Lists the running units, and the sockets or timers that would start them again.
+fn running_units(group: &Group) -> Vec<String> {
     let mut units = group.units.clone();
     for unit in &group.units {
         units.extend(property(unit, "TriggeredBy").split_whitespace().map(str::to_owned));
     }
     units.retain(|unit| is_running(unit));
-    systemctl("stop", &units)?;
-    Ok(units)
+    units
 }
 
-pub fn stop_group(group: &Group) -> Result<(), Failure> {
+/// Stops the group's units, and returns those that were running.
+pub fn stop_units(group: &Group) -> Result<Vec<String>, Failure> {
+    let units = running_units(group);
+    systemctl("stop", &units).map(|()| units)
+}
+
+/// Returns the group as the active configuration defines it, if this node is a candidate.
+fn own_group(name: &str) -> Option<Group> {
+    let (config, me) = node::config_and_name()?;
+    config.groups_of(&me).find(|group| group.name == name).cloned()
+}
+
+pub fn stop_group(name: &str) -> Result<(), Failure> {
+    let group = own_group(name).ok_or_else(|| refusal(format!("this node is not a candidate of {name}")))?;
     systemctl("stop", &[group.unit_name("cluster-primary", "target"), group.unit_name("cluster-standby", "target")])?;
     // The gate stops last, once it has proved that nothing of the group is left.
     let started = Instant::now();
@@ -115,14 +130,31 @@ pub fn settle_mount_points() {
 /// Starts the group as the active configuration defines it, if this node is still a candidate.
 pub fn start_group(name: &str) -> Result<(), Failure> {
     settle_mount_points();
-    let Some((config, me)) = node::config_and_name() else { return Ok(()) };
-    let Some(group) = config.groups_of(&me).find(|group| group.name == name) else { return Ok(()) };
+    let Some(group) = &own_group(name) else { return Ok(()) };
     let replicas = start_replicas(group);
     // Starting the standby target would demote a primary.
     if !is_running(&group.unit_name("cluster-lease", "service")) {
         systemctl("start", &[group.unit_name("cluster-standby", "target")])?;
     }
     replicas
+}
+
+/// Starts the group, and waits a while for it to have a lease holder. This is a planned start, so a backoff or the
+/// limit on failovers must not delay it. The command checks the outcome, which includes a replica that fails to start.
+pub fn start_primary(name: &str) -> Result<(), Failure> {
+    start_group(name).unwrap_or_else(|failure| say!("{}", failure.message));
+    let Some((_, me)) = node::config_and_name() else { return Ok(()) };
+    let started = Instant::now();
+    while let Some(group) = control::group_status(name).filter(|group| group.holder.is_none())
+        && started.elapsed() < PROMOTE_TIMEOUT
+    {
+        let mut reasons = group.candidates.iter().filter(|it| it.name == me).flat_map(|it| it.reasons.iter().flatten());
+        if reasons.any(|reason| matches!(reason.cause, Cause::Backoff | Cause::TooManyFailovers)) {
+            let _ = control::call(&ControlRequest::Switchover { group: name.into(), to: Some(me.clone()) });
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    Ok(())
 }
 
 pub fn start_replicas(group: &Group) -> Result<(), Failure> {

@@ -5,7 +5,7 @@
 
 mod blank;
 mod existing;
-mod signatures;
+pub mod signatures;
 
 pub use blank::{create_if_blank, has_metadata};
 

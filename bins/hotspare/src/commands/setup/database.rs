@@ -1,12 +1,10 @@
 //! `hotspare setup --database`: finds the node that has the data, and checks that the others can follow it.
 
-use super::{POLL_INTERVAL, START_TIMEOUT, SetupOptions, call_node, preflight_error};
+use super::{SetupOptions, preflight_error};
 use crate::remote::{NodeReply, NodeRequest, call};
 use hotspare_config::{Config, PAIR_ADAPTERS, PATH, quoted};
-use hotspare_daemon::{Exit, Failure};
-use hotspare_local::ControlReply;
-use hotspare_local::replica::{Inspection, SyncState};
-use std::time::Instant;
+use hotspare_daemon::Failure;
+use hotspare_local::replica::Inspection;
 
 pub struct DatabasePlan {
     /// The `replica` line of the configuration.
@@ -23,7 +21,8 @@ pub fn plan(
 ) -> Result<Option<DatabasePlan>, Failure> {
     let Some(unit) = &options.database else { return Ok(None) };
     if let Some(config) = existing.and_then(|text| Config::parse(PATH, text).ok()) {
-        if config.groups.iter().flat_map(|group| &group.replica).any(|replica| replica.unit == *unit) {
+        if let Some(replica) = config.groups.iter().flat_map(|group| &group.replica).find(|it| it.unit == *unit) {
+            candidates.sort_by_key(|name| Some(name) != replica.first.as_ref());
             return Ok(None);
         }
         let why = format!("the cluster already exists; add a group with `replica` to {PATH} and run `hotspare push`");
@@ -95,30 +94,6 @@ fn choose_source<'a>(unit: &str, found: &'a [(String, Inspection)]) -> Result<&'
         }
     }
     if problems.is_empty() { Ok(chosen) } else { Err(problems) }
-}
-
-/// Waits until all replicas are in sync, for as long as they make progress.
-pub fn wait_in_sync(primary: &str) -> Result<(), Failure> {
-    let (mut last, mut changed) = (String::new(), Instant::now());
-    loop {
-        let NodeReply::Text { text } = call_node(primary, &NodeRequest::Status)? else { return Ok(()) };
-        let Ok(ControlReply::Status(status)) = serde_json::from_str(&text) else { return Ok(()) };
-        let peers: Vec<_> = status.groups.iter().flat_map(|group| &group.replicas).collect();
-        if !peers.is_empty() && peers.iter().all(|peer| peer.state == SyncState::InSync) {
-            return Ok(());
-        }
-        let state = peers.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
-        if state != last {
-            eprintln!("hotspare: {state}");
-            (last, changed) = (state, Instant::now());
-        }
-        if changed.elapsed() > START_TIMEOUT && peers.iter().all(|peer| peer.state != SyncState::Cloning) {
-            let help = "The replicas keep trying. For the cause, run: hotspare status";
-            let message = format!("{primary} is primary, but not all replicas are in sync ({last})\n{help}");
-            return Err(Failure::new(Exit::TempFail, message));
-        }
-        std::thread::sleep(POLL_INTERVAL);
-    }
 }
 
 #[cfg(test)]

@@ -1,68 +1,78 @@
 //! `hotspare volume add`: move a directory of a running group to a new volume.
 
-use crate::args::{Confirmation, DataOptions};
-use crate::change::distribute::distribute;
+use crate::args::DataOptions;
 use crate::change::edit::parse;
-use crate::change::migration::{Migration, interrupted_source};
-use crate::change::volume::{ClusterVolume, ensure_not_paused};
+use crate::change::migration::{Migration, interrupted_source, reclaim};
+use crate::change::procedure::cluster::Cluster;
+use crate::change::procedure::{Plan, start_primary};
+use crate::change::volume::{ClusterVolume, Configurations};
 use crate::change::volume_config;
+use crate::remote::session::HostAction;
 use crate::remote::volume::VolumeAction;
 use hotspare_daemon::Failure;
 
-pub fn run(
-    text: &str,
+/// Plans the addition of volume `name` to the configuration `base`.
+pub fn plan(
+    cluster: &dyn Cluster,
+    configs: &Configurations,
+    base: &str,
     group: &str,
     name: &str,
     options: &DataOptions,
-    confirmation: Confirmation,
-) -> Result<(), Failure> {
-    let mut cluster = ClusterVolume::new(volume_config::add(text, group, name, options)?, name)?;
-    let states = cluster.states()?;
-    ensure_not_paused(&states)?;
-    let source = match interrupted_source(&states) {
-        Some(source) if states[&source].configured => source,
-        interrupted => cluster.primary(&states).or_else(|failure| interrupted.ok_or(failure))?,
+) -> Result<Plan, Failure> {
+    let mut volume = ClusterVolume::read(cluster, &volume_config::add(base, group, name, options)?, name)?;
+    volume.ensure_not_paused()?;
+    let group = &volume.group.name.clone();
+    let primary = volume.primary();
+    let is_running = primary.is_ok();
+    let only_candidate = volume.nodes.first().filter(|_| volume.nodes.len() == 1).cloned();
+    let source = &match interrupted_source(&volume) {
+        Some(source) if volume.states[&source].configured => source,
+        interrupted => primary.or_else(|failure| interrupted.or(only_candidate).ok_or(failure))?,
     };
     // The voters still record the data of a volume that the group had earlier.
-    if parse(text)?.group(&cluster.group.name).is_some_and(|group| group.volumes.is_empty())
-        && !states[&source].configured
-        && let Some(generation) = cluster.generation()
+    if parse(base)?.group(group).is_some_and(|group| group.volumes.is_empty())
+        && let Some(generation) = volume.generation(cluster)
     {
-        let text =
-            volume_config::abandon(&cluster.text, group, &generation, &source, "the previous volume was removed")?;
-        cluster = ClusterVolume::new(text, name)?;
+        volume.text =
+            volume_config::abandon(&volume.text, group, &generation, source, "the previous volume was removed")?;
     }
-    let migration = Migration::plan(cluster, source, options)?;
-    let (cluster, source) = (&migration.cluster, &migration.source);
-    distribute(&cluster.text, true, true)?;
-    if !confirmation.approve(&migration.plan)? {
-        return Ok(());
+    let migration = Migration::check(cluster, volume, source, options)?;
+    let volume = &migration.volume;
+    cluster.preview(&volume.text)?;
+    let mut plan = Plan::default();
+    migration.prepare(&mut plan);
+    if !migration.is_committed {
+        plan.summary += &format!("Group {group} will restart once on {source}.\n");
+        // The standbys do not have the new volume's data yet (D0).
+        volume.stop_group(&mut plan, source, volume.group.volumes.len() > 1);
+        migration.last_pass(&mut plan);
     }
-    let last_pass = migration.prepare()?;
-    cluster.with_downtime(source, || {
-        if let Some(last_pass) = last_pass {
-            cluster.stop_standbys(source)?;
-            shrink_in_sync_set(cluster, source)?;
-            cluster.run(source, VolumeAction::StopGroup)?;
-            migration.finish_copy(last_pass)?;
-        }
-        distribute(&cluster.text, false, true)?;
-        migration.set_originals_aside()
-    })?;
-    cluster.finish_initial_sync(&cluster.primary(&cluster.states()?)?)?;
-    say!("volume {name} is replicated on {}", cluster.nodes.join(", "));
-    Ok(())
+    if !migration.is_committed && is_running {
+        let [before, text, name, source] = [configs.of(source), &volume.text, name, source].map(str::to_owned);
+        plan.reversal = Some(Box::new(move |cluster| reverse(cluster, &before, &text, &name, &source)));
+    }
+    let finish = vec![volume.request(source, VolumeAction::SetAside), start_primary(group)];
+    plan.commit(source, configs.of(source), &volume.text, finish);
+    plan.check_service(&volume.nodes, Some(group));
+    plan.distribute(&volume.text, &volume.text);
+    for node in volume.others(source) {
+        let start = HostAction::StartGroup { group: group.clone(), promote: false };
+        plan.run_with_undo(node, volume.request(node, VolumeAction::SetAside), start);
+        plan.resume(node);
+    }
+    migration.initial_sync(&mut plan);
+    plan.result = format!("volume {name} is replicated on {}\n", volume.nodes.join(", "));
+    Ok(plan)
 }
 
-/// Takes the standbys out of the in-sync set, because they do not have the new volume's data yet (D0).
-fn shrink_in_sync_set(cluster: &ClusterVolume, source: &str) -> Result<(), Failure> {
-    let names = cluster.group.volumes.iter().map(|volume| volume.name.clone());
-    let volumes: Vec<String> = names.filter(|name| *name != cluster.volume.name).collect();
-    if volumes.is_empty() {
-        return Ok(());
-    }
-    for node in cluster.others(source) {
-        cluster.run(node, VolumeAction::StopReplicas { volumes: volumes.clone() })?;
-    }
-    cluster.wait(source, "the standbys to leave the in-sync set", |state| state.in_sync() == [source])
+fn reverse(cluster: &dyn Cluster, before: &str, text: &str, name: &str, source: &str) -> Result<Plan, Failure> {
+    let mut volume = ClusterVolume::read(cluster, text, name)?;
+    let before = &volume.confirm_removal(cluster, before)?;
+    let mut plan = Plan::default();
+    volume.stop_group(&mut plan, source, false);
+    reclaim(cluster, &mut volume, &mut plan, source)?;
+    plan.commit(source, text, before, vec![start_primary(&volume.group.name)]);
+    volume.publish(&mut plan, source, before, before);
+    Ok(plan)
 }

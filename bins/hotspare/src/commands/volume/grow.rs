@@ -1,40 +1,39 @@
 //! `hotspare volume grow`: enlarge the backings, the volume and its file system while the service runs.
 
-use crate::args::Confirmation;
 use crate::change::edit::refusal;
+use crate::change::procedure::Plan;
+use crate::change::procedure::cluster::Cluster;
 use crate::change::volume::ClusterVolume;
 use crate::remote::volume::VolumeAction;
 use crate::ui::format::bytes;
 use hotspare_daemon::Failure;
 
-pub fn run(cluster: &ClusterVolume, size: Option<u64>, confirmation: Confirmation) -> Result<(), Failure> {
-    let (name, states) = (&cluster.volume.name, cluster.states()?);
-    let primary = cluster.primary(&states)?;
-    let before = states[&primary].replica["bytes"].as_u64().unwrap_or_default();
+/// The service runs after each step, and a larger backing does no harm, so this plan has no commit.
+pub fn plan(cluster: &dyn Cluster, mut volume: ClusterVolume, size: Option<u64>) -> Result<Plan, Failure> {
+    let name = volume.volume.name.clone();
+    let primary = &volume.primary()?;
+    let before = volume.states[primary].replica["bytes"].as_u64().unwrap_or_default();
     if size.is_some_and(|size| size < before) {
         return Err(refusal(format!("volume {name} has {} and cannot shrink", bytes(before))));
     }
-    cluster.nodes.iter().try_for_each(|node| cluster.run(node, VolumeAction::Extend { size, dry_run: true }))?;
-    let smallest = states.values().filter_map(|state| state.capacity).min();
-    let target = bytes(size.max(smallest).unwrap_or_default());
-    if !confirmation.approve(&format!(
-        "Volume {name} ({}) will grow to fill {target}. The service keeps running.\n",
-        bytes(before)
-    ))? {
-        return Ok(());
+    for node in &volume.nodes.clone() {
+        volume.survey(cluster, node)?;
+        volume.query::<()>(cluster, node, VolumeAction::Extend { size, dry_run: true })?;
     }
-    for node in cluster.others(&primary).chain([&primary]) {
-        cluster.run(node, VolumeAction::Extend { size, dry_run: false })?;
-        cluster.wait_all_in_sync(&primary)?;
+    let smallest = volume.states.values().filter_map(|state| state.capacity).min();
+    let mut plan = Plan::default();
+    plan.summary = format!(
+        "Volume {name} ({}) will grow to fill {}. The service keeps running. A volume cannot shrink again.\n",
+        bytes(before),
+        bytes(size.max(smallest).unwrap_or_default())
+    );
+    for node in volume.others(primary).chain([primary]) {
+        volume.run(&mut plan, node, VolumeAction::Extend { size, dry_run: false });
+        volume.wait_for_standbys(&mut plan, primary);
     }
-    let after: u64 = cluster.query(&primary, VolumeAction::Resize)?;
-    if after == before {
-        say!("volume {name} already fills its disks ({}); use --size or enlarge them", bytes(after));
-    } else {
-        say!("volume {name} now has {}", bytes(after));
+    volume.run(&mut plan, primary, VolumeAction::Resize);
+    if volume.volume.mount.is_none() || volume.volume.stack.has_devices() {
+        plan.result = "The volume is not a plain file system. Grow the layers on it with their own tools.\n".into();
     }
-    if cluster.volume.mount.is_none() || cluster.volume.stack.has_devices() {
-        say!("The volume is not a plain file system. Grow the layers on it with their own tools.");
-    }
-    Ok(())
+    Ok(plan)
 }

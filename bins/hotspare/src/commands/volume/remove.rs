@@ -1,28 +1,98 @@
 //! `hotspare volume remove`: take a volume out of the cluster. Its disks are never erased.
 
-use crate::args::Confirmation;
-use crate::change::distribute::distribute;
-use crate::change::edit::refusal;
-use crate::change::volume::{ClusterVolume, ensure_not_paused};
+use crate::change::edit::{parse, refusal};
+use crate::change::procedure::cluster::Cluster;
+use crate::change::procedure::{Plan, start_primary};
+use crate::change::volume::{ClusterVolume, Configurations, LAST_PASS};
 use crate::change::volume_config;
-use crate::local::file::ensure_config_writable;
+use crate::remote::NodeRequest;
 use crate::remote::volume::VolumeAction;
-use hotspare_daemon::Failure;
+use hotspare_daemon::{Failure, shell_quote};
 
-pub fn run(cluster: &ClusterVolume, discard: bool, confirmation: Confirmation) -> Result<(), Failure> {
-    ensure_config_writable()?;
-    let (name, group, states) = (&cluster.volume.name, &cluster.group.name, cluster.states()?);
-    ensure_not_paused(&states)?;
-    let primary = &cluster.primary(&states)?;
-    let is_last = cluster.group.volumes.len() == 1;
-    let is_plain = !cluster.volume.stack.has_devices() && cluster.volume.stack.binds.is_empty();
-    let plan = match &cluster.volume.mount {
-        _ if discard => format!("Group {group} will restart without the data of volume {name}.\n"),
-        Some(mount) if is_last && is_plain => format!(
-            "Volume {name} will be copied to the local directory {} on {primary}.\n\
-             Group {group} will restart once, with {primary} as its only candidate: no other node will have the data.\n",
-            mount.mount_point
-        ),
+pub fn plan(cluster: &dyn Cluster, configs: &Configurations, name: &str, discard: bool) -> Result<Plan, Failure> {
+    let newest = &configs.newest;
+    // After an interrupted run, only the nodes that it has not reached still have the volume.
+    let mut texts = [newest].into_iter().chain(configs.nodes.iter().map(|(_, state)| &state.active));
+    let text = texts.find(|text| parse(text).is_ok_and(|config| config.volume(name).is_some()));
+    let mut volume = ClusterVolume::read(cluster, text.unwrap_or(newest), name)?;
+    let group = &volume.group.name.clone();
+    let mut plan = Plan::default();
+    plan.result = format!("volume {name} is removed; these disks are no longer used and were not erased:\n");
+    plan.result.extend(volume.nodes.iter().map(|node| format!("  {node}: {}\n", volume.backing(node))));
+    if volume.text != *newest {
+        plan.summary = format!("The removal of volume {name} will be completed on the remaining nodes.\n");
+        volume.publish(&mut plan, &volume.primary()?, newest, &volume.confirm_removal(cluster, newest)?);
+        return Ok(plan);
+    }
+    volume.ensure_not_paused()?;
+    let is_running = volume.primary().is_ok();
+    let node = &volume.primary().or_else(|failure| node_with_data(cluster, &mut volume)?.ok_or(failure))?;
+    describe(&mut plan, &volume, node, discard)?;
+    let removed = volume_config::remove(newest, group, name, (!discard).then_some(node))?;
+    let confirmed = volume.confirm_removal(cluster, &removed)?;
+    for (name, _) in &configs.nodes {
+        cluster.call(name, &NodeRequest::Check { text: confirmed.clone() })?;
+    }
+    if !discard {
+        volume.survey(cluster, node)?;
+        volume.query::<()>(cluster, node, VolumeAction::CheckExport)?;
+        if is_running {
+            volume.precopy(&mut plan, node, VolumeAction::Export);
+        }
+    }
+    volume.stop_group(&mut plan, node, is_running);
+    if !discard {
+        volume.run(&mut plan, node, volume.stop_replica());
+        let undo = VolumeAction::CancelExport { was_used: false };
+        volume.run_with_undo(&mut plan, node, VolumeAction::Export(LAST_PASS), undo);
+    }
+    // The in-sync set outlives the volume until the removal is confirmed. That keeps the standbys from taking over, and
+    // the replicas valid. A group that is down cannot shrink the set, so it has to drop it.
+    let text = if is_running { removed } else { confirmed.clone() };
+    plan.commit(node, configs.of(node), &text, vec![start_primary(group)]);
+    volume.publish(&mut plan, node, &text, &confirmed);
+    if is_running {
+        let node = node.clone();
+        plan.reversal = Some(Box::new(move |_| Ok(reverse(&volume, &node, &text))));
+    }
+    Ok(plan)
+}
+
+/// Finds a node with all data of a group that is down.
+fn node_with_data(cluster: &dyn Cluster, volume: &mut ClusterVolume) -> Result<Option<String>, Failure> {
+    for node in volume.nodes.clone() {
+        if volume.is_current(&node) && volume.survey(cluster, &node)?.replica.is_some_and(|it| it.consistent) {
+            return Ok(Some(node));
+        }
+    }
+    Ok(None)
+}
+
+fn describe(plan: &mut Plan, volume: &ClusterVolume, node: &str, discard: bool) -> Result<(), Failure> {
+    let name = &volume.volume.name;
+    let group = &volume.group.name;
+    let is_last = volume.group.volumes.len() == 1;
+    let is_plain = !volume.volume.stack.has_devices() && volume.volume.stack.binds.is_empty();
+    let backing = shell_quote(volume.backing(node));
+    match &volume.volume.mount {
+        _ if discard => {
+            plan.summary = format!("Group {group} will restart without the data of volume {name}.\n");
+            plan.way_back = format!(
+                "To undo this, add the volume again on other disks, and run on {node}: hotspare volume restore {name} \
+                 --from {backing}"
+            );
+        }
+        Some(mount) if is_last && is_plain => {
+            plan.summary = format!(
+                "Volume {name} will be copied to the local directory {} on {node}.\n\
+                 Group {group} will restart once, with {node} as its only candidate: no other node will have the data.\n",
+                mount.mount_point
+            );
+            plan.way_back = format!(
+                "To undo this, run: hotspare volume add {name} --group {group} --data {} --disk {backing} --overwrite",
+                shell_quote(&mount.mount_point)
+            );
+        }
         _ => {
             let reason =
                 if is_last { "it is not a single plain file system" } else { "local data would not follow a failover" };
@@ -31,25 +101,16 @@ pub fn run(cluster: &ClusterVolume, discard: bool, confirmation: Confirmation) -
                  Move the data that you need, then run: hotspare volume remove {name} --discard"
             )));
         }
-    };
-    let mut text = volume_config::remove(&cluster.text, group, name, (!discard).then_some(primary))?;
-    if is_last && let Some(generation) = cluster.generation() {
-        text = volume_config::confirm_removal(&text, group, &generation)?;
     }
-    if !confirmation.approve(&plan)? {
-        return Ok(());
-    }
-    let last_pass = (!discard).then(|| cluster.precopy(primary, VolumeAction::Export)).transpose()?;
-    cluster.with_downtime(primary, || {
-        cluster.stop_standbys(primary)?;
-        cluster.run(primary, VolumeAction::StopGroup)?;
-        if let Some(last_pass) = last_pass {
-            cluster.run(primary, VolumeAction::StopReplicas { volumes: vec![name.clone()] })?;
-            cluster.with_progress::<u64>(primary, last_pass, "last pass, service stopped")?;
-        }
-        distribute(&text, false, true).map(drop)
-    })?;
-    say!("volume {name} is removed; these disks are no longer used and were not erased:");
-    cluster.volume.backings.iter().for_each(|(node, backing)| say!("  {node}: {}", backing.path.display()));
     Ok(())
+}
+
+fn reverse(volume: &ClusterVolume, node: &str, committed: &str) -> Plan {
+    let mut plan = Plan::default();
+    volume.stop_group(&mut plan, node, false);
+    let vacate = volume.request(node, VolumeAction::CancelExport { was_used: true });
+    plan.commit(node, committed, &volume.text, vec![vacate, start_primary(&volume.group.name)]);
+    volume.publish(&mut plan, node, &volume.text, &volume.text);
+    plan.result = "The service runs on the volume again.".into();
+    plan
 }

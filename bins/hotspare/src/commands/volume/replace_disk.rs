@@ -1,61 +1,79 @@
 //! `hotspare volume replace-disk`: rebuild one node's replica on a new disk.
 
-use crate::args::Confirmation;
-use crate::change::distribute::distribute;
 use crate::change::edit::refusal;
-use crate::change::volume::ClusterVolume;
+use crate::change::procedure::Plan;
+use crate::change::procedure::cluster::Cluster;
+use crate::change::volume::{ClusterVolume, Configurations};
 use crate::change::volume_config;
+use crate::remote::NodeRequest;
 use crate::remote::volume::VolumeAction;
-use crate::remote::{self, DrillAction, NodeRequest};
-use crate::ui::format::bytes;
-use hotspare_daemon::{Exit, Failure};
+use hotspare_daemon::{Exit, Failure, shell_quote};
 
-pub fn run(
-    current: &ClusterVolume,
-    node: &str,
+pub fn plan(
+    cluster: &dyn Cluster,
+    configs: &Configurations,
+    name: &str,
+    node: &String,
     disk: Option<&str>,
     overwrite: bool,
-    confirmation: Confirmation,
-) -> Result<(), Failure> {
-    let (name, group) = (&current.volume.name, &current.group.name);
-    if !current.nodes.iter().any(|known| known == node) {
+) -> Result<Plan, Failure> {
+    let current = ClusterVolume::read(cluster, &configs.newest, name)?;
+    let group = &current.group.name;
+    if !current.nodes.contains(node) {
         let message = format!("{node} has no replica of {name} (replicas: {})", current.nodes.join(", "));
         return Err(Failure::new(Exit::Usage, message));
     }
-    let states = current.states()?;
-    let mut primary = current.primary(&states)?;
-    if states[&primary].in_sync().iter().all(|member| member == node) {
+    let primary = &current.primary()?;
+    let in_sync = current.states[primary].in_sync();
+    if in_sync.iter().all(|member| member == node) {
         return Err(refusal(format!("cannot replace the disk: {node} has the only in-sync replica of {name}")));
     }
-    let text = disk.map(|disk| volume_config::set_backing(&current.text, group, name, node, disk)).transpose()?;
-    let cluster = ClusterVolume::new(text.unwrap_or_else(|| current.text.clone()), name)?;
-    let backing = cluster.volume.backings[node].path.display();
-    // The smallest backing of a running replica is known to hold both the data and the metadata.
-    let running = states.values().filter(|state| !state.replica.is_null());
-    let size = running.filter_map(|state| state.capacity).min().unwrap_or_default();
-    let capacity: u64 = cluster.query(node, VolumeAction::CheckDisk { size, overwrite })?;
-    if capacity < size {
-        return Err(refusal(format!("{node}: {backing} has {}, but {} is needed", bytes(capacity), bytes(size))));
+    let old = current.backing(node);
+    let mut plan = Plan::default();
+    let mut volume = current.clone();
+    if let Some(disk) = disk.filter(|disk| *disk != old) {
+        volume =
+            ClusterVolume::read(cluster, &volume_config::set_backing(&current.text, group, name, node, disk)?, name)?;
+        cluster.preview(&volume.text)?;
+        plan.way_back = format!(
+            "The old disk was not erased. To undo this, run: hotspare volume replace-disk {name} {node} --disk {} --overwrite",
+            shell_quote(&old)
+        );
     }
+    let backing = volume.backing(node);
+    let is_moved = backing != old;
+    let replica = volume.survey(cluster, node)?.replica.filter(|_| !current.states[node].replica.is_null());
+    // An earlier run may have created the replica, which is then running.
+    if !is_moved && !overwrite && replica.is_some_and(|it| disk.is_some() || !it.consistent) {
+        plan.summary = format!("{node}: {backing} already holds the replica of {name}.\n");
+    } else {
+        // The smallest backing of a running replica is known to hold both the data and the metadata.
+        let running = current.states.values().filter(|state| !state.replica.is_null());
+        let size = running.filter_map(|state| state.capacity).min().unwrap_or_default();
+        plan.summary = volume.check_disk(cluster, node, size, overwrite)?;
+        if primary == node {
+            plan.summary += "The group is switched over first.\n";
+            plan.run(node, NodeRequest::Switchover { group: group.clone(), to: None });
+        } else {
+            plan.summary += "The service keeps running.\n";
+            volume.ensure_current(&mut plan, primary);
+        }
+        volume.run_with_undo(&mut plan, node, volume.stop_replica(), VolumeAction::StartReplicas);
+        let create = VolumeAction::Create { size, overwrite, migration: None };
+        if is_moved {
+            // Creating the replica replaces this node's record of the old one, so it follows the commit.
+            volume.run(&mut plan, node, VolumeAction::CheckDisk { size, overwrite });
+            let finish = [volume.stop_replica(), create, VolumeAction::StartReplicas];
+            plan.commit(node, configs.of(node), &volume.text, finish.map(|it| volume.request(node, it)).into());
+        } else {
+            volume.run(&mut plan, node, create);
+        }
+    }
+    plan.resume(node);
     if disk.is_some() {
-        distribute(&cluster.text, true, true)?;
+        plan.distribute(&volume.text, &volume.text);
     }
-    let effect = if primary == node { "The group is switched over first" } else { "The service keeps running" };
-    if !confirmation.approve(&format!("{node}: the replica of {name} will be rebuilt on {backing}. {effect}.\n"))? {
-        return Ok(());
-    }
-    if primary == node {
-        let request = NodeRequest::Drill { act: DrillAction::Switchover { group: group.clone() } };
-        remote::call(node, &request).map_err(|error| error.into_failure(node))?;
-        primary = current.primary(&current.states()?)?;
-    }
-    let rebuild = || {
-        cluster.run(node, VolumeAction::StopReplicas { volumes: vec![name.clone()] })?;
-        cluster.run(node, VolumeAction::Create { size, overwrite, migration: None })?;
-        disk.map_or(Ok(()), |_| distribute(&cluster.text, false, true).map(drop))
-    };
-    rebuild().and(cluster.run(node, VolumeAction::StartReplicas))?;
-    cluster.wait_in_sync(&primary, node)?;
-    say!("{node}: the replica of {name} on {backing} is up to date");
-    Ok(())
+    volume.wait_for_resync(&mut plan, node);
+    plan.result = format!("{node}: the replica of {name} on {backing} is up to date\n");
+    Ok(plan)
 }

@@ -1,95 +1,181 @@
 //! `hotspare volume restore`: replace a volume's data on all nodes with a backup image.
 //!
-//! The other replicas keep the current data until the group has started on the restored one.
+//! The current data is saved in an image first. The other replicas also keep it until the service runs on the backup.
 
-use crate::args::Confirmation;
-use crate::change::distribute::distribute;
 use crate::change::edit::refusal;
-use crate::change::volume::{ClusterVolume, SignalGuard, ensure_not_paused};
+use crate::change::procedure::cluster::Cluster;
+use crate::change::procedure::wait::Condition;
+use crate::change::procedure::{Plan, start_primary};
+use crate::change::volume::{ClusterVolume, Configurations};
 use crate::change::volume_config;
-use crate::local::node::config_and_name;
-use crate::remote::volume::{VolumeAction, VolumeState};
-use hotspare_daemon::{Exit, Failure};
-use std::io::IsTerminal;
-use std::path::Path;
+use crate::remote::volume::{ImageFacts, VolumeAction};
+use hotspare_daemon::{Failure, shell_quote};
 
-pub fn run(cluster: &ClusterVolume, image: &Path, confirmation: Confirmation) -> Result<(), Failure> {
-    let (name, group) = (&cluster.volume.name, &cluster.group.name);
-    let me = config_and_name().map(|(_, me)| me).filter(|me| cluster.nodes.contains(me));
-    let me =
-        &me.ok_or_else(|| refusal(format!("this node has no replica; run this on {}", cluster.nodes.join(" or "))))?;
-    let image = image.canonicalize().map_err(Exit::Usage.context(format!("cannot read {}", image.display())))?;
-    cluster.run(me, VolumeAction::WriteImage { image: image.clone(), dry_run: true })?;
-    let states = cluster.states()?;
-    ensure_not_paused(&states)?;
-    ensure_other_volumes_current(cluster, me)?;
-    if let Some(node) = cluster.others(me).find(|node| states[*node].capacity < states[me].capacity) {
-        return Err(refusal(format!(
-            "the disk on {node} is missing or smaller than this node's\nRestore on the node with the smallest disk."
-        )));
-    }
-    let text = match cluster.generation() {
-        Some(generation) => volume_config::abandon(&cluster.text, group, &generation, me, "restored from a backup")?,
-        None => cluster.text.clone(),
-    };
-    distribute(&text, true, true)?;
-    let interactive = std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
-    if !(confirmation.yes || confirmation.dry_run || interactive) {
-        return Err(Failure::new(Exit::Usage, "a restore discards the current data; confirm it with --yes"));
-    }
-    let plan = format!(
-        "Group {group} will stop, and volume {name} will be replaced with {} on all nodes.\n\
-         Everything written since that backup will be lost.\n",
-        image.display()
-    );
-    if !confirmation.approve(&plan)? {
-        return Ok(());
-    }
-    let guard = SignalGuard::new();
-    let primary = cluster.primary(&states).unwrap_or_else(|_| me.clone());
-    let restored = promote_image(cluster, me, &primary, &image, &text);
-    let started =
-        cluster.nodes.iter().map(|node| cluster.run(node, VolumeAction::StartGroup)).fold(Ok(()), Result::and);
-    restored.and(started)?;
-    drop(guard);
-    cluster.wait_all_in_sync(me)?;
-    say!("volume {name} is restored, and {me} is primary");
-    Ok(())
+#[derive(Clone)]
+pub struct Restore {
+    pub volume: String,
+    /// The node that has the image, and that becomes primary.
+    pub node: String,
+    pub image: String,
+    /// The directory in which the current data is saved, unless it is discarded.
+    pub keep_in: Option<String>,
 }
 
-/// The group's other volumes continue from this node's replicas (D0), so those must have every write.
-fn ensure_other_volumes_current(cluster: &ClusterVolume, me: &String) -> Result<(), Failure> {
-    if cluster.group.volumes.len() > 1 && !cluster.states()?.values().all(|state| state.in_sync().contains(me)) {
-        return Err(refusal(format!(
-            "{me} is not in sync, so the group's other volumes would lose data\nRestore on an in-sync node."
-        )));
-    }
-    Ok(())
-}
-
-fn promote_image(cluster: &ClusterVolume, me: &String, primary: &str, image: &Path, text: &str) -> Result<(), Failure> {
-    let volumes: Vec<String> = cluster.group.volumes.iter().map(|volume| volume.name.clone()).collect();
-    let stop_replicas = VolumeAction::StopReplicas { volumes: volumes.clone() };
-    cluster.stop_standbys(primary)?;
-    cluster.run(primary, VolumeAction::StopGroup)?;
-    ensure_other_volumes_current(cluster, me)?;
-    cluster.run(me, stop_replicas.clone())?;
-    cluster.with_progress::<()>(
-        me,
-        VolumeAction::WriteImage { image: image.into(), dry_run: false },
-        "writing the image",
-    )?;
-    distribute(text, false, true)?;
-    cluster.run(me, VolumeAction::StartGroup)?;
-    cluster.wait(me, "the group to start", VolumeState::is_primary)?;
-    for node in cluster.others(me) {
-        cluster.wait(node, "the new in-sync set", |state| state.in_sync() == [me.as_str()])?;
-        cluster.run(node, stop_replicas.clone())?;
-        for name in &volumes {
-            let volume = ClusterVolume::new(text.into(), name)?;
-            let size = volume.state(me)?.capacity.unwrap_or_default();
-            volume.run(node, VolumeAction::Create { size, overwrite: true, migration: None })?;
+impl Restore {
+    pub fn plan(&self, cluster: &dyn Cluster, configs: &Configurations) -> Result<Plan, Failure> {
+        let Restore { volume: name, node: me, image, .. } = self;
+        let mut volume = ClusterVolume::read(cluster, &configs.newest, name)?;
+        let group = &volume.group.name.clone();
+        if !volume.nodes.contains(me) {
+            return Err(refusal(format!("this node has no replica; run this on {}", volume.nodes.join(" or "))));
         }
+        let facts: ImageFacts = volume.query(cluster, me, VolumeAction::CheckImage { image: image.clone() })?;
+        let state = &volume.states[me];
+        let is_unfinished = configs.nodes.iter().any(|(_, it)| it.active != configs.newest)
+            || volume.others(me).any(|node| !volume.is_current(node));
+        let mut plan = Plan::default();
+        let mut text = volume.text.clone();
+        if state.is_primary() && is_unfinished && state.restoring.as_ref() == Some(&facts.id) {
+            plan.summary =
+                format!("An interrupted run has restored {image} on {me}. Only the other nodes will change.\n");
+        } else {
+            if let Some(generation) = volume.generation(cluster) {
+                text = volume_config::abandon(&text, group, &generation, me, "restored from a backup")?;
+            }
+            self.replace_data(cluster, &mut volume, &mut plan, facts)?;
+            cluster.preview(&text)?;
+            plan.commit(me, configs.of(me), &text, vec![start_primary(group)]);
+            plan.check_service(std::slice::from_ref(me), Some(group));
+        }
+        self.rebuild_standbys(cluster, &volume, &mut plan)?;
+        plan.distribute(&text, &text);
+        volume.wait_for_standbys(&mut plan, me);
+        volume.run(&mut plan, me, VolumeAction::EndRestore);
+        plan.result = format!("volume {name} is restored\n");
+        Ok(plan)
     }
-    Ok(())
+
+    /// Adds the steps up to the commit.
+    fn replace_data(
+        &self,
+        cluster: &dyn Cluster,
+        volume: &mut ClusterVolume,
+        plan: &mut Plan,
+        facts: ImageFacts,
+    ) -> Result<(), Failure> {
+        let Restore { volume: name, node: me, image, .. } = self;
+        let group = &volume.group.name.clone();
+        volume.ensure_not_paused()?;
+        // The group's other volumes continue from this node's replicas (D0), so those must have every write.
+        let has_siblings = volume.group.volumes.len() > 1;
+        if has_siblings && !volume.is_current(me) {
+            return Err(refusal(format!(
+                "{me} is not in sync, so the group's other volumes would lose data\nRestore on an in-sync node."
+            )));
+        }
+        plan.summary = format!(
+            "Group {group} will stop, and volume {name} will be replaced with {image} ({}) on all nodes.\n\
+             Everything written since that backup will be missing from it.\n{}",
+            facts.content,
+            check_replica(cluster, volume, me, 0)?
+        );
+        let kept = self.choose_copy(cluster, volume)?;
+        let primary = volume.primary().ok();
+        let last = primary.as_ref().unwrap_or(me);
+        volume.others(last).chain([last]).for_each(|node| match node {
+            _ if node == me => plan.stop_primary(node, group),
+            _ => plan.stop_standby(node, group, true),
+        });
+        volume.nodes.iter().for_each(|node| volume.run(plan, node, volume.stop_all_replicas()));
+        if has_siblings {
+            volume.ensure_current(plan, me);
+        }
+        if let Some((node, path)) = &kept {
+            if volume.is_current(node) {
+                volume.ensure_current(plan, node);
+            }
+            volume.run(plan, node, VolumeAction::SaveImage { image: path.clone() });
+            plan.summary += &format!("{node}: the current data will be kept in {path} until you delete that file.\n");
+            plan.way_back =
+                format!("To undo this, run on {node}: hotspare volume restore {name} --from {}", shell_quote(path));
+            let back = Restore { node: node.clone(), image: path.clone(), keep_in: None, ..self.clone() };
+            let text = volume.text.clone();
+            if primary.is_some() {
+                plan.reversal = Some(Box::new(move |cluster| {
+                    let mut plan = back.plan(cluster, &Configurations::read(cluster, &text, false)?)?;
+                    plan.result =
+                        format!("The service runs on its previous data, which is also kept in {}.", back.image);
+                    Ok(plan)
+                }));
+            }
+        } else {
+            plan.summary += "No copy of the current data is kept, so this cannot be undone.\n";
+        }
+        let saved = kept.filter(|(node, _)| node == me).map(|(_, path)| path);
+        let write = VolumeAction::WriteImage { image: image.clone(), dry_run: false, id: Some(facts.id) };
+        volume.run_with_undo(plan, me, write, VolumeAction::RevertImage { saved });
+        Ok(())
+    }
+
+    /// Chooses the node and the file in which the newest consistent replica is saved.
+    fn choose_copy(
+        &self,
+        cluster: &dyn Cluster,
+        volume: &mut ClusterVolume,
+    ) -> Result<Option<(String, String)>, Failure> {
+        let Some(directory) = self.keep_in.clone() else { return Ok(None) };
+        let mut nodes = volume.nodes.clone();
+        nodes.sort_by_key(|node| (!volume.is_current(node), *node != self.node));
+        for node in nodes {
+            if volume.survey(cluster, &node)?.replica.is_some_and(|it| it.consistent && it.generation != 0) {
+                let path = volume.query(cluster, &node, VolumeAction::ChooseImagePath { directory });
+                let help = "Choose another directory with --keep-in, or give the current data up with --discard.";
+                let path =
+                    path.map_err(|it| refusal(format!("cannot keep the current data: {}\n{help}", it.message)))?;
+                return Ok(Some((node, path)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Replicas of different generations reject each other (R6), so those of the standbys are created again.
+    fn rebuild_standbys(&self, cluster: &dyn Cluster, volume: &ClusterVolume, plan: &mut Plan) -> Result<(), Failure> {
+        let me = &self.node;
+        let group = &volume.group.name;
+        let all = volume.group.volumes.iter().map(|it| ClusterVolume::read(cluster, &volume.text, &it.name));
+        let mut all = all.collect::<Result<Vec<_>, _>>()?;
+        for node in volume.others(me) {
+            volume.run_with_undo(plan, node, volume.stop_all_replicas(), VolumeAction::StartReplicas);
+        }
+        for node in volume.others(me) {
+            plan.wait(Condition::OnlyInSync { node: me.clone(), group: group.clone(), observer: node.clone() });
+            for each in &mut all {
+                // Only the restored volume grows to the size of this node's disk.
+                let is_restored = each.volume.name == self.volume;
+                let size = each.states[node].capacity.filter(|_| !is_restored).or(each.states[me].capacity);
+                let size = size.unwrap_or_default();
+                plan.summary += &check_replica(cluster, each, node, size)?;
+                each.run(plan, node, VolumeAction::Create { size, overwrite: true, migration: None });
+            }
+        }
+        for node in volume.others(me) {
+            volume.run(plan, node, VolumeAction::StartGroup);
+            plan.resume(node);
+        }
+        Ok(())
+    }
+}
+
+/// Checks that a restore may overwrite a node's disk: it must hold that node's replica, or nothing.
+fn check_replica(cluster: &dyn Cluster, volume: &mut ClusterVolume, node: &str, size: u64) -> Result<String, Failure> {
+    let disk = volume.survey(cluster, node)?;
+    if let Some(content) = disk.content.filter(|_| disk.replica.is_none()) {
+        let name = &volume.volume.name;
+        return Err(refusal(format!(
+            "{node}: {} is not its replica of {name} ({content})\n\
+             If it is the right disk, run there: hotspare volume create {name} --again",
+            volume.backing(node)
+        )));
+    }
+    volume.check_disk(cluster, node, size, true)
 }

@@ -13,7 +13,6 @@ const DIRECT_READERS: &[&str] = &[
     "bins/hotspare/src/commands/push.rs",
     "bins/hotspare/src/commands/reconcile.rs",
     "bins/hotspare/src/commands/rotate_key.rs",
-    "bins/hotspare/src/commands/volume.rs",
     "bins/hotspare/src/local/active.rs",
     "bins/hotspare/src/main.rs",
     "bins/leased/src/group/strays.rs",

@@ -25,7 +25,7 @@ pub struct Signature {
     #[serde(default)]
     label: Option<String>,
     #[serde(default)]
-    uuid: Option<String>,
+    pub uuid: Option<String>,
 }
 
 impl fmt::Display for Signature {

@@ -1,0 +1,235 @@
+//! The one way in which `setup` and the volume commands change a cluster.
+//!
+//! A command only computes a [`Plan`] from the state that it finds, so repeating it resumes it. Each plan has this form:
+//!
+//! ```text
+//! prepare -> stop -> verify -> COMMIT on one node -> start -> check the service -> update the other nodes
+//! ```
+//!
+//! Every step carries the [`Recovery`] of its node. The node runs it when the plan resumes that node, when a step
+//! fails, or by itself when the command disappears. Before the commit it undoes the steps, and afterwards it starts the
+//! service on the new state. If the service does not start there, a second plan reverses the first.
+
+pub mod cluster;
+pub mod wait;
+
+use crate::args::Confirmation;
+use crate::remote::session::{Commit, HostAction, Recovery, SessionAction, StandbyWait};
+use crate::remote::{NodeReply, NodeRequest};
+use cluster::Cluster;
+use hotspare_daemon::{Failure, print};
+use std::collections::{BTreeMap, BTreeSet};
+use wait::Condition;
+
+/// Plans the reversal of a committed change from the state that it has left.
+pub type Reversal = Box<dyn Fn(&dyn Cluster) -> Result<Plan, Failure>>;
+
+enum Step {
+    Run {
+        node: String,
+        request: Box<NodeRequest>,
+        recovery: Box<Recovery>,
+    },
+    Resume(String),
+    Wait(Condition),
+    /// Waits for the service on one of these nodes, and reverses the change if it fails.
+    CheckService {
+        nodes: Vec<String>,
+        group: Option<String>,
+    },
+    /// Applies `text` on all nodes, if the newest configuration is still `base`.
+    Distribute {
+        base: String,
+        text: String,
+    },
+}
+
+/// The steps of a command, and what the user is told about them.
+#[derive(Default)]
+pub struct Plan {
+    /// Shown before the confirmation.
+    pub summary: String,
+    /// Shown after the last step.
+    pub result: String,
+    /// A sentence that says how to undo the committed change.
+    pub way_back: String,
+    pub reversal: Option<Reversal>,
+    /// Undoes steps on other nodes. It is safe only once the committing node has confirmed that it did not commit.
+    pub cleanup: Vec<(String, NodeRequest)>,
+    steps: Vec<Step>,
+    recoveries: BTreeMap<String, Recovery>,
+    /// The position of the commit among the steps, its node and its configuration.
+    commit: Option<(usize, String, String)>,
+}
+
+impl Plan {
+    /// Adds a step that need not be undone.
+    pub fn run(&mut self, node: &str, request: impl Into<NodeRequest>) {
+        let recovery = Box::new(self.recovery(node).clone());
+        self.steps.push(Step::Run { node: node.into(), request: Box::new(request.into()), recovery });
+    }
+
+    pub fn run_with_undo(&mut self, node: &str, request: impl Into<NodeRequest>, undo: impl Into<NodeRequest>) {
+        self.recovery(node).undo.push(undo.into());
+        self.run(node, request);
+    }
+
+    fn recovery(&mut self, node: &str) -> &mut Recovery {
+        self.recoveries.entry(node.into()).or_default()
+    }
+
+    /// Stops the group on a node that must not take over until it is resumed.
+    pub fn stop_standby(&mut self, node: &str, group: &str, has_data: bool) {
+        self.recovery(node).standby = Some(StandbyWait { group: group.into(), has_data });
+        let start = HostAction::StartGroup { group: group.into(), promote: false };
+        self.run_with_undo(node, HostAction::StopGroup { group: group.into() }, start);
+    }
+
+    pub fn stop_primary(&mut self, node: &str, group: &str) {
+        self.run_with_undo(node, HostAction::StopGroup { group: group.into() }, start_primary(group));
+    }
+
+    /// Commits the change by replacing the configuration `before` on one node, which then runs `finish`.
+    pub fn commit(&mut self, node: &str, before: &str, text: &str, finish: Vec<NodeRequest>) {
+        let request = HostAction::Configure { before: before.into(), text: text.into() }.into();
+        self.commit_with(node, Commit { text: text.into(), request, finish });
+    }
+
+    pub fn commit_with(&mut self, node: &str, commit: Commit) {
+        // A standby that has lost its session may have started again, and refuses this.
+        for (standby, recovery) in self.recoveries.clone() {
+            if let Some(StandbyWait { group, .. }) = recovery.standby {
+                self.run(&standby, HostAction::StopGroup { group });
+            }
+        }
+        self.commit = Some((self.steps.len(), node.into(), commit.text.clone()));
+        self.recovery(node).commit = Some(commit.clone());
+        self.run(node, commit.request);
+        self.resume(node);
+    }
+
+    /// Returns a node to service by running its recovery.
+    pub fn resume(&mut self, node: &str) {
+        self.recoveries.remove(node);
+        self.steps.push(Step::Resume(node.into()));
+    }
+
+    pub fn wait(&mut self, condition: Condition) {
+        self.steps.push(Step::Wait(condition));
+    }
+
+    /// Waits until one of `nodes` runs `group`, by default its first one.
+    pub fn check_service(&mut self, nodes: &[String], group: Option<&str>) {
+        self.steps.push(Step::CheckService { nodes: nodes.into(), group: group.map(Into::into) });
+    }
+
+    pub fn distribute(&mut self, base: &str, text: &str) {
+        self.steps.push(Step::Distribute { base: base.into(), text: text.into() });
+    }
+
+    /// Shows the plan, asks for confirmation, and carries it out.
+    pub fn execute(&self, cluster: &dyn Cluster, confirmation: Confirmation) -> Result<(), Failure> {
+        if confirmation.approve(&self.summary)? { self.carry_out(cluster) } else { Ok(()) }
+    }
+
+    /// Carries out a plan that has been confirmed.
+    pub fn carry_out(&self, cluster: &dyn Cluster) -> Result<(), Failure> {
+        self.run_steps(cluster, false)?;
+        print(&self.result);
+        self.way_back.lines().for_each(|line| say!("{line}"));
+        Ok(())
+    }
+
+    fn run_steps(&self, cluster: &dyn Cluster, is_reversal: bool) -> Result<(), Failure> {
+        for (position, step) in self.steps.iter().enumerate() {
+            if self.steps[position..].iter().all(|step| matches!(step, Step::Wait(_))) {
+                cluster.close(); // A long resync must not block other commands.
+            }
+            let result = match step {
+                Step::Run { node, request, recovery } => {
+                    cluster.send(node, SessionAction::Step { request: request.clone(), recovery: recovery.clone() })
+                }
+                Step::Resume(node) => cluster.send(node, SessionAction::Resume { force: true }),
+                Step::Wait(condition) => condition.wait(cluster),
+                Step::Distribute { base, text } => cluster.distribute(base, text),
+                Step::CheckService { nodes, group } => match wait::service_failure(cluster, nodes, group.as_deref()) {
+                    Ok(Some(failure)) => return Err(self.reverse(cluster, failure)),
+                    result => result.map(drop),
+                },
+            };
+            result.map_err(|failure| {
+                let (mut failure, is_committed) = self.recover(cluster, position, failure);
+                if !is_reversal {
+                    failure.message += &self.advice(is_committed);
+                }
+                failure
+            })?;
+        }
+        Ok(())
+    }
+
+    fn advice(&self, is_committed: Option<bool>) -> String {
+        let text = match is_committed {
+            Some(false) => "The change was rolled back. Correct the cause, and run the command again.".into(),
+            Some(true) => format!("The change is incomplete. To finish it, run the command again.\n{}", self.way_back),
+            None => "A node that lost contact returns to service by itself. Check `hotspare status`, and run the \
+                     command again."
+                .into(),
+        };
+        format!("\n{}", text.trim_end())
+    }
+
+    /// Returns the nodes to service after the step at `position` has failed, and reports whether the change is committed.
+    fn recover(&self, cluster: &dyn Cluster, position: usize, mut failure: Failure) -> (Failure, Option<bool>) {
+        let mut succeeds = |result: Result<(), Failure>| {
+            let new = result.as_ref().err().filter(|it| !failure.message.contains(&it.message));
+            failure.message.extend(new.map(|it| format!("\n{}", it.message)));
+            result.is_ok()
+        };
+        let mut touched = BTreeSet::new();
+        for step in &self.steps[..=position] {
+            if let Step::Run { node, .. } = step {
+                touched.insert(node);
+            }
+        }
+        let mut is_committed = Some(true);
+        if let Some((at, node, text)) = &self.commit {
+            let is_resumed =
+                !touched.remove(node) || succeeds(cluster.send(node, SessionAction::Resume { force: true }));
+            is_committed = match (position == *at).then(|| cluster.call(node, &NodeRequest::ConfigState)) {
+                _ if !is_resumed => None,
+                None => Some(position > *at),
+                Some(Ok(NodeReply::ConfigState(state))) => Some(state.edit.unwrap_or(state.active) == *text),
+                Some(_) => None,
+            };
+        }
+        let is_rolled_back = is_committed == Some(false);
+        for node in &touched {
+            succeeds(cluster.send(node, SessionAction::Resume { force: is_rolled_back }));
+        }
+        for (node, request) in self.cleanup.iter().filter(|(node, _)| is_rolled_back && touched.contains(node)) {
+            let step = SessionAction::Step { request: Box::new(request.clone()), recovery: Box::default() };
+            succeeds(cluster.send(node, step));
+        }
+        (failure, is_committed)
+    }
+
+    /// Handles a service that does not start after the commit.
+    fn reverse(&self, cluster: &dyn Cluster, failure: Failure) -> Failure {
+        let outcome = self.reversal.as_ref().map(|reversal| {
+            eprintln!("hotspare: the service did not start; rolling back");
+            reversal(cluster).and_then(|plan| plan.run_steps(cluster, true).map(|()| plan.result))
+        });
+        let text = match outcome {
+            Some(Ok(result)) => format!("The change was rolled back. {result}"),
+            Some(Err(second)) => format!("The rollback failed: {}\n{}", second.message, self.way_back),
+            None => format!("Correct the cause, and run the command again.\n{}", self.way_back),
+        };
+        Failure::new(failure.exit, format!("{}\n{}", failure.message, text.trim_end()))
+    }
+}
+
+/// Returns the request that starts a group on the node that should be its primary.
+pub fn start_primary(group: &str) -> NodeRequest {
+    HostAction::StartGroup { group: group.into(), promote: true }.into()
+}

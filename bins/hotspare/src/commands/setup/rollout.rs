@@ -1,0 +1,136 @@
+//! The steps that turn the checked hosts into a cluster, and those that undo it.
+
+use super::FactsByNode;
+use crate::change::edit::parse;
+use crate::change::migration::{Migration, reclaim};
+use crate::change::procedure::Plan;
+use crate::change::procedure::cluster::Cluster;
+use crate::change::procedure::wait::Condition;
+use crate::change::volume::ClusterVolume;
+use crate::remote::NodeRequest;
+use crate::remote::session::{Commit, HostAction};
+use crate::remote::volume::VolumeAction;
+use hotspare_config::PATH;
+use hotspare_daemon::Failure;
+
+#[derive(Clone)]
+pub struct Rollout {
+    pub text: String,
+    pub facts: FactsByNode,
+    /// In order of preference.
+    pub candidates: Vec<String>,
+    /// The nodes whose firewall has not been opened yet.
+    pub closed: Vec<String>,
+    /// The unit of `--database`.
+    pub database: Option<String>,
+    pub migration: Option<Migration>,
+}
+
+impl Rollout {
+    /// Returns the node whose service and data continue.
+    fn source(&self) -> &String {
+        self.migration.as_ref().map_or(&self.candidates[0], |migration| &migration.source)
+    }
+
+    fn others(&self) -> impl Iterator<Item = &String> {
+        self.facts.keys().filter(|name| *name != self.source())
+    }
+
+    fn install(&self, node: &String) -> NodeRequest {
+        NodeRequest::Install { text: self.text.clone(), open: self.closed.contains(node) }
+    }
+
+    fn start(&self, node: &str) -> Vec<NodeRequest> {
+        let facts = &self.facts[node];
+        let apply = (facts.runs && facts.text.as_ref() != Some(&self.text)).then_some(NodeRequest::Apply);
+        apply.into_iter().chain([NodeRequest::Start]).collect()
+    }
+
+    /// Returns the request that restores a host as `setup` found it. A standby's database may hold a clone by then, so
+    /// it is not started beside the original.
+    fn withdraw(&self, node: &String) -> NodeRequest {
+        let is_source = node == self.source();
+        let mut units = self.facts[node].active.clone();
+        units.extend(self.migration.iter().filter(|_| is_source).flat_map(|it| it.running.clone()));
+        units.retain(|unit| is_source || Some(unit) != self.database.as_ref());
+        let database = self.database.clone().filter(|_| is_source);
+        HostAction::Withdraw { database, units, text: self.facts[node].text.clone() }.into()
+    }
+
+    pub fn plan(self) -> Plan {
+        let source = self.source();
+        let mut plan = Plan::default();
+        plan.way_back = match &self.database {
+            Some(_) => "To undo this, see \"Stop using replication\" in replicas.md of the manual.".into(),
+            None => "To undo this, run: hotspare dissolve".into(),
+        };
+        self.migration.iter().for_each(|migration| migration.prepare(&mut plan));
+        self.others().for_each(|node| plan.run(node, self.install(node)));
+        let mut commit = Commit { text: self.text.clone(), request: self.install(source), finish: Vec::new() };
+        let start = |plan: &mut Plan, node: &String| self.start(node).into_iter().for_each(|it| plan.run(node, it));
+        if self.migration.is_none() && self.database.is_none() {
+            // The service keeps running until the group has a primary. The preferred node starts first, so that it wins.
+            plan.commit_with(source, commit);
+            [source].into_iter().chain(self.others()).for_each(|node| start(&mut plan, node));
+        } else {
+            // Only the source is eligible. It starts last, so that it finds quorum once its service has stopped.
+            self.others().for_each(|node| start(&mut plan, node));
+            if let Some(migration @ Migration { volume, .. }) = &self.migration {
+                if !migration.is_committed {
+                    let restart = VolumeAction::StartUnits { units: migration.running.clone() };
+                    volume.run_with_undo(&mut plan, source, VolumeAction::StopUnits, restart);
+                    migration.last_pass(&mut plan);
+                }
+                commit.finish.push(volume.request(source, VolumeAction::SetAside));
+            }
+            commit.finish.extend(self.start(source));
+            plan.commit_with(source, commit);
+        }
+        plan.check_service(&self.candidates, None);
+        if let Some(migration @ Migration { volume, .. }) = &self.migration {
+            volume.others(source).for_each(|node| volume.run(&mut plan, node, VolumeAction::SetAside));
+            migration.initial_sync(&mut plan);
+        }
+        if self.database.is_some() {
+            plan.wait(Condition::DatabaseInSync { candidates: self.candidates.clone() });
+        }
+        plan.result = format!("The configuration is in {PATH} on every node. For details, run: hotspare status\n");
+        // Only a cluster that this run has founded is taken apart again.
+        let is_new = self.facts.values().all(|facts| !facts.runs && facts.has_never_voted);
+        if is_new && self.migration.as_ref().is_none_or(|migration| !migration.is_committed) {
+            plan.cleanup = self.others().map(|node| (node.clone(), self.withdraw(node))).collect();
+            plan.reversal = Some(Box::new(move |cluster| self.reverse(cluster)));
+        }
+        plan
+    }
+
+    fn reverse(&self, cluster: &dyn Cluster) -> Result<Plan, Failure> {
+        let source = self.source();
+        let mut plan = Plan::default();
+        plan.result = "The services run as before, without a cluster.".into();
+        for group in parse(&self.text)?.groups.iter().filter(|group| !group.is_lock()) {
+            for node in group.candidates.iter().filter(|node| *node != source) {
+                plan.stop_standby(node, &group.name, true);
+            }
+            if group.candidates.contains(source) {
+                plan.stop_primary(source, &group.name);
+            }
+            if group.has_data() {
+                plan.wait(Condition::StillCurrent { node: source.clone(), group: group.name.clone() });
+            }
+        }
+        if let Some(migration) = &self.migration {
+            let mut volume = ClusterVolume::read(cluster, &self.text, &migration.volume.volume.name)?;
+            reclaim(cluster, &mut volume, &mut plan, source)?;
+        }
+        if let Some(unit) = &self.database {
+            plan.result += &format!(" {unit} is writable on {source}, and stopped on the other nodes.");
+        }
+        // The source leaves once no other node can become primary, and while it still has quorum for a recovery.
+        let (standbys, witnesses): (Vec<_>, Vec<_>) = self.others().partition(|node| self.candidates.contains(node));
+        for node in standbys.into_iter().chain([source]).chain(witnesses) {
+            plan.run(node, self.withdraw(node));
+        }
+        Ok(plan)
+    }
+}

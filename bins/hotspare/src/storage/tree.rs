@@ -1,0 +1,117 @@
+//! Walks a directory, and finds what a copy of it would not contain.
+
+use hotspare_daemon::{Exit, Failure};
+use std::collections::HashMap;
+use std::fs::{self, Metadata};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Component, Path, PathBuf};
+
+/// Links into these directories lead to programs, configuration, logs and temporary files, which every node has itself.
+const NOT_DATA: &str = "/bin /dev /etc /lib /lib64 /nix /proc /run /sbin /sys /tmp /usr/bin /usr/lib /usr/lib64 \
+                        /usr/libexec /usr/local/bin /usr/sbin /usr/share /var/cache /var/log";
+
+/// Calls `visit` with the relative path of `root` and of everything below it. Files that vanish meanwhile are skipped.
+pub fn walk(root: &str, mut visit: impl FnMut(&Path, &Metadata)) -> Result<(), Failure> {
+    let mut pending = vec![PathBuf::new()];
+    while let Some(relative) = pending.pop() {
+        let path = Path::new(root).join(&relative);
+        let result = fs::symlink_metadata(&path).and_then(|metadata| {
+            visit(&relative, &metadata);
+            for entry in metadata.is_dir().then(|| fs::read_dir(&path)).transpose()?.into_iter().flatten() {
+                pending.push(relative.join(entry?.file_name()));
+            }
+            Ok(())
+        });
+        match result {
+            Err(error) if error.kind() == io::ErrorKind::NotFound && relative != Path::new("") => {}
+            result => result.map_err(Exit::IoErr.context(format!("cannot read {}", path.display())))?,
+        }
+    }
+    Ok(())
+}
+
+pub fn hash(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Returns a number that changes with any write below `root`, but not when `root` is renamed or write-protected.
+pub fn digest(root: &str) -> Result<u64, Failure> {
+    let mut digest = 0;
+    walk(root, |path, file| digest ^= hash((path, file.ino(), file.len(), file.mtime(), file.mtime_nsec())))?;
+    Ok(digest)
+}
+
+/// Describes the links in `root` to data that is neither in it nor in one of the `replicated` directories.
+pub fn outside_links(root: &str, replicated: &[&str]) -> Result<Vec<String>, Failure> {
+    let mut found = Vec::new();
+    let mut unseen_names: HashMap<(u64, u64), (u64, PathBuf)> = HashMap::new();
+    walk(root, |relative, file| {
+        let path = Path::new(root).join(relative);
+        if file.is_symlink() {
+            let target = link_target(&path);
+            let mut allowed = NOT_DATA.split_whitespace().chain([root]).chain(replicated.iter().copied());
+            if !allowed.any(|directory| target.starts_with(directory)) {
+                found.push(format!("{} is a link to {}", path.display(), target.display()));
+            }
+        } else if file.is_file() && file.nlink() > 1 {
+            let (count, _) = unseen_names.entry((file.dev(), file.ino())).or_insert((file.nlink(), path));
+            *count = count.saturating_sub(1);
+        }
+    })?;
+    let shared = unseen_names.into_values().filter(|(count, _)| *count > 0);
+    found.extend(shared.map(|(_, path)| format!("{} has a hard link outside {root}", path.display())));
+    found.sort();
+    Ok(found)
+}
+
+/// Resolves a link as far as its target exists. The rest may be on a disk that is not mounted.
+fn link_target(link: &Path) -> PathBuf {
+    let mut target = link.with_file_name("");
+    for component in fs::read_link(link).unwrap_or_default().components() {
+        if component == Component::ParentDir {
+            target.pop();
+        } else {
+            target.push(component);
+        }
+        target = target.canonicalize().unwrap_or(target);
+    }
+    target
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_links_to_other_data_are_reported() {
+        for (target, reported) in [
+            ("/srv/tablespace", 1),
+            ("../../../../../../../../mnt/wal", 1),
+            ("/proc/self/root/srv/tablespace", 1),
+            ("sub/../file", 0),
+            ("/etc/ssl/server.pem", 0),
+            ("/srv/replicated/x", 0),
+        ] {
+            let root = tempfile::tempdir().unwrap();
+            std::os::unix::fs::symlink(target, root.path().join("link")).unwrap();
+            let found = outside_links(root.path().to_str().unwrap(), &["/srv/replicated"]).unwrap();
+            assert_eq!(found.len(), reported, "{target}");
+        }
+    }
+
+    #[test]
+    fn a_hard_link_is_reported_if_it_has_a_name_outside() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = format!("{}/data", root.path().display());
+        fs::create_dir(&dir).unwrap();
+        fs::write(format!("{dir}/file"), "").unwrap();
+        for (name, reported) in [("inside", 0), ("../outside", 1)] {
+            fs::hard_link(format!("{dir}/file"), format!("{dir}/{name}")).unwrap();
+            assert_eq!(outside_links(&dir, &[]).unwrap().len(), reported);
+        }
+    }
+}

@@ -1,0 +1,48 @@
+# A directory moves to a volume and back. Commands that are refused, fail or are killed leave the data and the service intact.
+# lab-packages: openssh-server rsync e2fsprogs xfsprogs btrfs-progs libnbd-bin fuse3 jq
+from data_site import BACKING, DATA, SETUP, DataSite, interrupt, refuse, run
+
+COMMAND = f"{SETUP} --data {DATA} --size 40M"
+RESTORE = "hotspare volume restore data --yes --from"
+site = DataSite(alpha, beta, witness)
+
+with subtest("a link to other data and a backing outside the daemon's sandbox are refused"):
+    alpha.succeed(f"ln -s /srv/tablespace {DATA}/link")
+    refuse(alpha, f"{COMMAND} --disk beta=/home/data.img", "is a link to /srv/tablespace", "from its sandbox")
+    alpha.succeed(f"rm {DATA}/link; test ! -e {BACKING}")
+
+with subtest("a writer that sees the directory under another path rolls the setup back"):
+    alpha.succeed(f"systemd-run -q --service-type=exec --unit=container -p BindPaths={DATA}:/mnt sleep infinity")
+    refuse(alpha, COMMAND, "through a mount on /mnt", "rolled back")
+    alpha.succeed("systemctl stop container")
+    beta.fail("test -e /etc/hotspare/cluster.kdl", "systemctl is-active hotspare-arbiter")
+    site.assert_intact()
+
+with subtest("a repeated command does not mistake another disk for its own"):
+    alpha.succeed(f"mv {BACKING} /root/own; mkfs.ext4 -q -L archive -d /etc/ssh {BACKING} 40M; cp {BACKING} /root/bystander")
+    refuse(alpha, COMMAND, 'is not empty (ext4 file system "archive")')
+    alpha.succeed(f"cmp {BACKING} /root/bystander; mv /root/own {BACKING}")
+
+with subtest("the service starts again after the command is killed, and the command resumes"):
+    interrupt(alpha, COMMAND, "last pass")
+    site.assert_intact()
+    run(alpha, COMMAND)
+    site.assert_intact().succeed(f"mountpoint {DATA}; test -s {DATA}.before-hotspare/log")
+
+with subtest("incomplete images are refused"):
+    beta.succeed(f"systemctl stop hotspare-replicate@data; cp {BACKING} /root/backup; systemctl start hotspare-replicate@data")
+    beta.succeed("head -c 15M /root/backup > /root/short")
+    refuse(beta, f"{RESTORE} /root/short", "truncated")
+    beta.succeed("truncate -r /root/backup /root/short")
+    refuse(beta, f"{RESTORE} /root/short", "incomplete")
+
+with subtest("a backup on which the service does not start is rolled back"):
+    alpha.wait_until_succeeds("hotspare status", timeout=60)
+    alpha.succeed(f"touch {DATA}/newer")
+    site.require(f"test -e {DATA}/newer")
+    refuse(beta, f"{RESTORE} /root/backup", "rolled back")
+    site.assert_intact().succeed("test -s /var/lib/hotspare-volumes/data.before-restore")
+
+with subtest("the data returns to a local directory"):
+    run(witness, "hotspare volume remove data")
+    site.assert_intact().fail(f"mountpoint {DATA}")
