@@ -56,7 +56,7 @@ mod tests {
     fn every_setting_that_runs_a_program_as_root_is_covered() {
         let text = r#"
             node "n" key="3Hn0sUuAMiBgwvO0JrEFmSHs2p9x1eWJBlhgVvN8tFI=" {
-                link "192.0.2.9"; fence "agent" "/ROOT/agent"; fence "run" "/ROOT/fence"
+                link "192.0.2.9"; fence "agent" "fence_x"; fence "run" "/ROOT/fence"
             }
             group "g" {
                 candidates "alpha" "n"; unit "g.service"
@@ -73,6 +73,7 @@ mod tests {
         files().for_each(|file| std::fs::write(file, "").unwrap());
         let head = include_str!("../../../../kdl-examples/three-node.kdl");
         let config = Config::parse("", &format!("{head}{text}")).unwrap_or_else(|it| panic!("{}", it.render(false)));
+        assert!(root_commands(&config, "alpha").iter().any(|words| words[0] == "fence_x"));
         let found = run_as_root(&config, "alpha");
         files().for_each(|file| assert_eq!(found.contains(&file.into()), file.starts_with(&place("root")), "{file}"));
     }

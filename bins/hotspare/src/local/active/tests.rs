@@ -10,6 +10,7 @@ const DIRECT_READERS: &[&str] = &[
     "bins/hotspare/src/commands/check.rs",
     "bins/hotspare/src/commands/keep.rs",
     "bins/hotspare/src/commands/members.rs",
+    "bins/hotspare/src/commands/node.rs",
     "bins/hotspare/src/commands/push.rs",
     "bins/hotspare/src/commands/reconcile.rs",
     "bins/hotspare/src/commands/rotate_key.rs",
@@ -31,10 +32,11 @@ fn files(path: PathBuf) -> Vec<PathBuf> {
 
 /// Checks whether a statement calls or imports a function that ignores the last good copy.
 fn reads_directly(statement: &str) -> bool {
+    let has_fallback = ["active_config::find", "active_config::load"].iter().any(|name| statement.contains(name));
     statement.split("hotspare_config::").skip(1).any(|rest| {
         let count = if rest.starts_with('{') { usize::MAX } else { 1 };
         let mut names = rest.split(|c: char| !c.is_alphanumeric() && c != '_').take(count);
-        names.any(|name| ["load", "read_as_standard_kdl"].contains(&name)) && !statement.contains("active_config::")
+        names.any(|name| ["load", "read_as_standard_kdl"].contains(&name)) && !has_fallback
     })
 }
 
