@@ -20,6 +20,7 @@ const CONNECTED: &str = "connected.lock";
 /// Locked while a step or a recovery runs.
 const WORKING: &str = "working.lock";
 const STATE: &str = "state.json";
+const WATCH_REQUEST: &str = "watch.json";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a new command waits for the recovery of an earlier one.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -147,7 +148,7 @@ fn start_watcher(id: u64) -> Result<(), Failure> {
     if process::output("systemctl", &["is-active", "--quiet", &unit]).is_some() {
         return Ok(());
     }
-    let request = serde_json::to_string(&NodeRequest::Session { id, act: SessionAction::Watch });
+    write(WATCH_REQUEST, &NodeRequest::Session { id, act: SessionAction::Watch })?;
     let program = std::env::current_exe().map_err(Exit::OsErr.context("cannot find this program"))?;
     let arguments = [
         &format!("--unit={unit}"),
@@ -157,7 +158,7 @@ fn start_watcher(id: u64) -> Result<(), Failure> {
         "--setenv=PATH",
         "--property=IgnoreOnIsolate=yes",
         "--property=RestartForceExitStatus=SIGTERM SIGKILL",
-        &format!("--property=StandardInputText={}", request.expect("serialization cannot fail")),
+        &format!("--property=StandardInput=file:{DIRECTORY}/{WATCH_REQUEST}"),
         &program.to_string_lossy(),
         "node",
     ];
