@@ -67,3 +67,10 @@ def lifecycle(site: DataSite, log: Log, kind: str, size: str, cut: bool) -> None
             site.assert_intact()
         run(witness, "hotspare volume remove data")
         site.assert_intact().fail(mounted)
+
+    with log.nested("the volume and the second candidate return in one step"):
+        alpha.succeed("""sed -i 's/candidates "alpha"/& "beta"/' /etc/hotspare/cluster.kdl""")
+        run(alpha, add)
+        beta.wait_until_succeeds("hotspare status", timeout=60)
+        run(alpha, "hotspare switchover")
+        assert site.assert_intact() is beta

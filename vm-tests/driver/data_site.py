@@ -128,4 +128,4 @@ def interrupt(node: Nspawn, command: str, at: str, cut: bool = False) -> None:
     """Runs a command until it prints `at`. Then kills all of its processes, or with `cut` its ssh connections."""
     victims = f"pkill -KILL --cgroup /system.slice/command.service -x '{'ssh' if cut else 'hotspare|ssh'}'"
     script = f"{command} 2>&1 | tee /root/output | (grep -m1 {shlex.quote(at)} && {victims} && cat)"
-    node.succeed(f"systemd-run -q --wait --collect --unit=command sh -c {shlex.quote(script)} || ! cat /root/output", timeout=300)
+    node.succeed(f"systemd-run -q --wait --collect --unit=command sh -c {shlex.quote(script)} || (cat /root/output; false)", timeout=300)

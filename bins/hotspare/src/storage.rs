@@ -3,6 +3,7 @@
 mod context;
 mod directory;
 mod disk;
+mod export;
 mod image;
 mod probe;
 mod rsync;
@@ -33,15 +34,16 @@ fn run(local: &LocalVolume, action: VolumeAction) -> Result<Value, Failure> {
         VolumeAction::ResolveIds { accounts } => return Ok(accounts.iter().map(service::resolve_id).collect()),
         VolumeAction::CheckDisk { size, overwrite } => return Ok(json!(disk::check(local, size, overwrite)?)),
         VolumeAction::Import(pass) => return Ok(json!(directory::import(local, pass)?)),
-        VolumeAction::Export(pass) => return Ok(json!(directory::export(local, pass)?)),
+        VolumeAction::Export(pass) => return Ok(json!(export::copy(local, pass)?)),
         VolumeAction::SetAside => return Ok(json!(directory::end_migration(local)?)),
         VolumeAction::StopUnits => return Ok(json!(service::stop_units(&local.group)?)),
         VolumeAction::Resize => return Ok(json!(disk::resize(local)?)),
         VolumeAction::Create { size, overwrite, migration } => disk::create(local, size, overwrite, migration)?,
         VolumeAction::CancelImport => directory::cancel_import(local)?,
-        VolumeAction::CheckExport => directory::check_export(local)?,
-        VolumeAction::Reclaim => directory::reclaim(local)?,
-        VolumeAction::CancelExport { was_used } => directory::cancel_export(local, was_used)?,
+        VolumeAction::CheckExport => export::check(local)?,
+        VolumeAction::Reclaim => export::reclaim(local)?,
+        VolumeAction::CheckExportUnchanged => export::ensure_unchanged(local)?,
+        VolumeAction::CancelExport => export::cancel(local)?,
         VolumeAction::StopGroup => service::stop_group(&local.group.name)?,
         VolumeAction::StartGroup => service::start_group(&local.group.name)?,
         VolumeAction::StartUnits { units } => service::systemctl("start", &units)?,

@@ -47,7 +47,7 @@ pub fn reclaim(
 ) -> Result<(), Failure> {
     volume.survey(cluster, source)?;
     volume.run(plan, source, volume.stop_replica());
-    volume.run_with_undo(plan, source, VolumeAction::Reclaim, VolumeAction::CancelExport { was_used: false });
+    volume.run_with_undo(plan, source, VolumeAction::Reclaim, VolumeAction::CancelExport);
     plan.result = "The service runs on its local directory again. To reuse the disks, add --overwrite.".into();
     Ok(())
 }
@@ -63,16 +63,17 @@ impl Migration {
         let disk = volume.survey(cluster, source)?;
         let name = &volume.volume.name;
         let is_configured = volume.states[source].configured;
-        if is_configured && disk.replica.is_none() && !disk.is_staged {
+        let has_data = disk.replica.is_some_and(|replica| replica.consistent || replica.generation != 0);
+        if is_configured && !has_data && !disk.is_staged {
             return Err(preflight_error(&[format!(
-                "{source}: volume {name} is configured, but {} does not hold its replica; check that path, or remove a \
+                "{source}: volume {name} is configured, but {} does not hold its data; check that path, or remove a \
                  volume that was never created from the configuration",
                 volume.backing(source)
             )]));
         }
         let mut migration = Migration {
             summary: format!("Volume {name} already exists, so no data will be copied.\n"),
-            is_committed: is_configured && disk.replica.is_some(),
+            is_committed: is_configured && has_data,
             source: source.into(),
             running: Vec::new(),
             size: disk.capacity.max(options.size.filter(|_| !volume.backing(source).starts_with("/dev/"))).unwrap_or(0),

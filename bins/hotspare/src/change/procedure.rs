@@ -54,6 +54,8 @@ pub struct Plan {
     /// A sentence that says how to undo the committed change.
     pub way_back: String,
     pub reversal: Option<Reversal>,
+    /// The nodes, one of which must run this group again after a rollback.
+    pub running_on: Option<(Vec<String>, String)>,
     /// Undoes steps on other nodes. It is safe only once the committing node has confirmed that it did not commit.
     pub cleanup: Vec<(String, NodeRequest)>,
     steps: Vec<Step>,
@@ -142,7 +144,8 @@ impl Plan {
 
     fn run_steps(&self, cluster: &dyn Cluster, is_reversal: bool) -> Result<(), Failure> {
         for (position, step) in self.steps.iter().enumerate() {
-            if self.steps[position..].iter().all(|step| matches!(step, Step::Wait(_))) {
+            let is_complete = self.steps[position..].iter().all(|step| matches!(step, Step::Wait(_)));
+            if is_complete {
                 cluster.close(); // A long resync must not block other commands.
             }
             let result = match step {
@@ -157,30 +160,40 @@ impl Plan {
                     result => result.map(drop),
                 },
             };
-            result.map_err(|failure| {
-                let (mut failure, is_committed) = self.recover(cluster, position, failure);
-                if !is_reversal {
-                    failure.message += &self.advice(is_committed);
-                }
-                failure
-            })?;
+            let Err(mut failure) = result else { continue };
+            if is_complete {
+                failure.message += "\nThe change has been made. The replicas continue to sync in the background.";
+                return Err(failure);
+            }
+            let is_committed = self.recover(cluster, position, &mut failure);
+            if !is_reversal {
+                failure.message += &format!("\n{}", self.advice(cluster, is_committed).trim_end());
+            }
+            return Err(failure);
         }
         Ok(())
     }
 
-    fn advice(&self, is_committed: Option<bool>) -> String {
-        let text = match is_committed {
-            Some(false) => "The change was rolled back. Correct the cause, and run the command again.".into(),
-            Some(true) => format!("The change is incomplete. To finish it, run the command again.\n{}", self.way_back),
-            None => "A node that lost contact returns to service by itself. Check `hotspare status`, and run the \
-                     command again."
+    fn advice(&self, cluster: &dyn Cluster, is_committed: Option<bool>) -> String {
+        let is_up = |nodes, group| matches!(wait::service_failure(cluster, nodes, Some(group)), Ok(None));
+        match (is_committed, &self.running_on) {
+            (Some(false), Some((nodes, group))) if !is_up(nodes, group) => format!(
+                "The change was not made, but {group} does not run on {}. For the cause, run: hotspare status",
+                nodes.join(" or ")
+            ),
+            (Some(false), _) => "The change was rolled back. Correct the cause, and run the command again.".into(),
+            (Some(true), _) => {
+                format!("The change is incomplete. To finish it, run the command again.\n{}", self.way_back)
+            }
+            (None, _) => "Not every node has confirmed its recovery; one that lost contact recovers by itself. Check \
+                          `hotspare status`, and run the command again."
                 .into(),
-        };
-        format!("\n{}", text.trim_end())
+        }
     }
 
-    /// Returns the nodes to service after the step at `position` has failed, and reports whether the change is committed.
-    fn recover(&self, cluster: &dyn Cluster, position: usize, mut failure: Failure) -> (Failure, Option<bool>) {
+    /// Returns the nodes to service after the step at `position` has failed, and adds their errors to `failure`.
+    /// Returns whether the change is committed, or `None` if a node has not confirmed its state.
+    fn recover(&self, cluster: &dyn Cluster, position: usize, failure: &mut Failure) -> Option<bool> {
         let mut succeeds = |result: Result<(), Failure>| {
             let new = result.as_ref().err().filter(|it| !failure.message.contains(&it.message));
             failure.message.extend(new.map(|it| format!("\n{}", it.message)));
@@ -204,14 +217,15 @@ impl Plan {
             };
         }
         let is_rolled_back = is_committed == Some(false);
+        let mut is_confirmed = true;
         for node in &touched {
-            succeeds(cluster.send(node, SessionAction::Resume { force: is_rolled_back }));
+            is_confirmed &= succeeds(cluster.send(node, SessionAction::Resume { force: is_rolled_back }));
         }
         for (node, request) in self.cleanup.iter().filter(|(node, _)| is_rolled_back && touched.contains(node)) {
             let step = SessionAction::Step { request: Box::new(request.clone()), recovery: Box::default() };
-            succeeds(cluster.send(node, step));
+            is_confirmed &= succeeds(cluster.send(node, step));
         }
-        (failure, is_committed)
+        is_committed.filter(|_| is_confirmed)
     }
 
     /// Handles a service that does not start after the commit.

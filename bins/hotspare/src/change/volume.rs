@@ -206,6 +206,7 @@ impl ClusterVolume {
     /// the in-sync set, which keeps them from taking over even if they reboot (D5).
     pub fn stop_group(&self, plan: &mut Plan, node: &str, shrink: bool) {
         let group = &self.group.name;
+        plan.running_on = self.primary().ok().map(|primary| (vec![primary], group.clone()));
         self.ensure_current(plan, node);
         for standby in self.others(node) {
             plan.stop_standby(standby, group, false);

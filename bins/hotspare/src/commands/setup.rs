@@ -156,7 +156,8 @@ pub fn plan_migration(
 ) -> Result<Migration, Failure> {
     let volume = ClusterVolume::read(cluster, draft, VOLUME)?;
     let states = &volume.states;
-    let configured = || states.iter().find(|(_, state)| state.configured).map(|(node, _)| node.clone());
+    let configured = states.iter().find(|(_, state)| state.configured && state.migration.is_none());
+    let configured = || configured.map(|(node, _)| node.clone());
     let source = interrupted_source(&volume).or_else(|| volume.primary().ok()).or_else(configured);
     let source = source.unwrap_or_else(|| preferred.into());
     if !states.contains_key(&source) {
@@ -164,8 +165,8 @@ pub fn plan_migration(
             "{source} has the data, but is not a candidate in the existing {PATH}"
         )]));
     }
-    // An interrupted run has started the other nodes with the volume, and none of them can be primary.
-    let is_interrupted = configured().is_some() && volume.primary().is_err() && !all[&source].runs;
+    // An interrupted run may have started the other nodes.
+    let is_interrupted = all.values().all(|facts| facts.knows_no_primary) && !all[&source].runs;
     if !states[&source].configured && !is_interrupted && all.values().any(|facts| facts.runs) {
         let dir = hotspare_daemon::shell_quote(options.data.as_deref().unwrap_or_default());
         return Err(preflight_error(&[format!(

@@ -236,6 +236,7 @@ impl World {
                     assert!([before, text].contains(&&self.hosts[node].config.active));
                     self.install(node, text);
                 }
+                HostAction::Enable => {}
                 HostAction::Withdraw { units, .. } => {
                     self.set_standby(node, false);
                     let host = self.host(node);
@@ -316,7 +317,7 @@ impl World {
             CancelImport => disk.replica = None,
             SetAside if host.migration.take().is_some() && !is_mounted => host.directory.clear(),
             Export(_) | Reclaim => host.directory.clone_from(&disk.data),
-            CancelExport { .. } if backing(&host.config.active, node).is_some() => host.directory.clear(),
+            CancelExport if backing(&host.config.active, node).is_some() => host.directory.clear(),
             SaveImage { image } => drop(host.disks.insert(image.clone(), disk.clone())),
             WriteImage { image, id, .. } => {
                 disk.data.clone_from(&host.disks[image].data);
@@ -331,7 +332,7 @@ impl World {
             StopUnits | StartUnits { .. } => host.is_standalone = *action != StopUnits,
             StopReplicas { .. } | StartReplicas => host.replicates = *action == StartReplicas,
             StopGroup | StartGroup => self.set_standby(node, *action == StartGroup),
-            State | SetAside | CancelExport { .. } | CheckExport | Extend { .. } | Resize | Trim => {}
+            State | SetAside | CancelExport | CheckExportUnchanged | CheckExport | Extend { .. } | Resize | Trim => {}
         }
         self.host(node).disks.insert(path.into(), disk);
         if fails { Err(refusal("injected")) } else { Ok(Value::Null) }

@@ -30,9 +30,9 @@ pub struct Facts {
     /// The installed configuration, and whether the daemons are running.
     pub text: Option<String>,
     pub runs: bool,
-    /// The host has no registers, so leaving a cluster loses nothing.
+    /// The host's registers, if it has any, record no lease term. Leaving the cluster then loses nothing.
     #[serde(default)]
-    pub has_never_voted: bool,
+    pub knows_no_primary: bool,
     pub installed: Vec<String>,
     pub active: Vec<String>,
     /// Required UDP ports that another program has bound.
@@ -71,7 +71,7 @@ impl Facts {
             default_interfaces: ["-4", "-6"].map(default_interface),
             text: std::fs::read_to_string(Path::new(PATH)).ok(),
             runs,
-            has_never_voted: !std::fs::read_dir(crate::local::node::REGISTERS).is_ok_and(|mut it| it.next().is_some()),
+            knows_no_primary: knows_no_primary(),
             installed: units.iter().filter(loaded).cloned().collect(),
             active: units.iter().filter(|unit| is("is-active", unit)).cloned().collect(),
             busy: if runs { Vec::new() } else { (port..port + 3).filter(|port| is_busy(*port)).collect() },
@@ -79,6 +79,14 @@ impl Facts {
             taken: addresses.iter().filter(|ip| ip.parse().is_ok_and(is_in_use)).cloned().collect(),
         })
     }
+}
+
+fn knows_no_primary() -> bool {
+    let Some(status) = crate::local::active::voter_status() else {
+        return !std::fs::read_dir(crate::local::node::REGISTERS).is_ok_and(|mut entries| entries.next().is_some());
+    };
+    let is_unused = |group: &serde_json::Value| group["epoch"] == 0 || group["joining"].is_string();
+    status["groups"].as_array().is_some_and(|groups| groups.iter().all(is_unused))
 }
 
 /// Checks whether this host or a neighbour has `ip`. ARP and neighbour discovery also find hosts that ignore pings.

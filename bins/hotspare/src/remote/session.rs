@@ -32,6 +32,8 @@ pub enum HostAction {
     StartGroup { group: String, promote: bool },
     /// Replaces the configuration `before` with `text` on this node, or leaves it unchanged.
     Configure { before: String, text: String },
+    /// Enables hotspare.target without starting it.
+    Enable,
     /// Undoes `setup`: leaves the cluster, makes `database` standalone, starts `units`, and restores the file `text`.
     Withdraw { database: Option<String>, units: Vec<String>, text: Option<String> },
 }

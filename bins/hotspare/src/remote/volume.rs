@@ -53,10 +53,10 @@ pub enum VolumeAction {
     CheckExport,
     /// Like the last pass of `Export`, but updates the original directory that `SetAside` has kept.
     Reclaim,
-    /// Moves an exported directory off the mount point. With `was_used`, it is kept under a name of its own.
-    CancelExport {
-        was_used: bool,
-    },
+    /// Fails if the exported directory has been written to, so that the volume is outdated. Read-only.
+    CheckExportUnchanged,
+    /// Moves an exported directory off the mount point, back to its previous name.
+    CancelExport,
     /// Like the host actions of the same names, for the group of this volume.
     StopGroup,
     StartGroup,

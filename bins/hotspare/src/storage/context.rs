@@ -7,6 +7,7 @@ use crate::remote::volume::{DiskIdentity, MigrationRole};
 use hotspare_config::{BackingConfig, Config, Group, Mount, Volume};
 use hotspare_core::NodeId;
 use hotspare_daemon::{Exit, Failure, atomic_file, identity};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::os::unix::fs::DirBuilderExt;
@@ -92,6 +93,17 @@ impl LocalVolume {
 
     pub fn runtime_path(&self, extension: &str) -> String {
         format!("{RUNTIME_DIR}/{}.{extension}", self.volume.name)
+    }
+
+    /// Stores a fact for a later step, until the next boot.
+    pub fn remember(&self, name: &str, value: &impl Serialize) -> Result<(), Failure> {
+        let path = self.runtime_path(name);
+        let bytes = serde_json::to_vec(value).expect("serialization cannot fail");
+        fs::write(&path, bytes).map_err(Exit::CantCreate.context(format!("cannot write {path}")))
+    }
+
+    pub fn recall<T: DeserializeOwned>(&self, name: &str) -> Option<T> {
+        serde_json::from_slice(&fs::read(self.runtime_path(name)).ok()?).ok()
     }
 
     /// Excludes other steps on this volume, such as one left over from an interrupted command.

@@ -1,4 +1,4 @@
-//! Moves data between a local directory and a volume.
+//! Moves the data of a local directory to a volume.
 
 use super::context::LocalVolume;
 use super::rsync::DirectoryCopy;
@@ -15,7 +15,7 @@ use std::path::Path;
 /// The number of links to other data that are reported.
 const LINKS_SHOWN: usize = 10;
 
-fn ensure_rsync() -> Result<(), Failure> {
+pub fn ensure_rsync() -> Result<(), Failure> {
     let result = process::run("rsync", &["--version"]).map(drop);
     result.map_err(|_| refusal("rsync is not installed; it is needed to copy the data"))
 }
@@ -52,13 +52,13 @@ pub fn inspect(local: &LocalVolume, source: bool) -> Result<DataFacts, Failure> 
 }
 
 /// Lists the mount points at or below `dir`.
-fn mounts_under(dir: &str) -> Result<Vec<String>, Failure> {
+pub fn mounts_under(dir: &str) -> Result<Vec<String>, Failure> {
     let targets = writers::mounts(Path::new("/proc/self"))?.into_iter().map(|mount| mount.target);
     Ok(targets.filter(|target| target.starts_with(dir)).map(|target| target.display().to_string()).collect())
 }
 
 /// Fails unless `dir` is missing or is a plain directory, so that a write to it cannot reach another disk.
-fn ensure_plain(dir: &str) -> Result<(), Failure> {
+pub fn ensure_plain(dir: &str) -> Result<(), Failure> {
     if fs::symlink_metadata(dir).is_ok_and(|file| !file.is_dir()) || !mounts_under(dir)?.is_empty() {
         return Err(refusal(format!("{dir} is not a plain directory, or contains a mount point\nMove or unmount it.")));
     }
@@ -112,7 +112,7 @@ pub fn end_migration(local: &LocalVolume) -> Result<Option<String>, Failure> {
     }
     service::stop_units(&local.group)?; // A standby may still run its own instance.
     let kept = set_aside(dir)?;
-    remember(local, "original", kept.as_deref().unwrap_or_default())?;
+    local.remember("original", &kept)?;
     local.clear_migration()?;
     // Have the new, empty mount point write-protected. The nightly run repeats this if it fails.
     let _ = process::run("systemctl", &["start", "--no-block", "hotspare-reconcile.service"]);
@@ -127,104 +127,13 @@ pub fn end_migration(local: &LocalVolume) -> Result<Option<String>, Failure> {
     Ok(kept)
 }
 
-/// Stores a fact for the step that undoes this one.
-fn remember(local: &LocalVolume, name: &str, value: &str) -> Result<(), Failure> {
-    let path = local.runtime_path(name);
-    fs::write(&path, value).map_err(Exit::CantCreate.context(format!("cannot write {path}")))
-}
-
-fn export_path(local: &LocalVolume) -> Result<String, Failure> {
-    let path = format!("{}.hotspare-export", local.mount()?.mount_point);
-    ensure_plain(&path).map(|()| path)
-}
-
-pub fn check_export(local: &LocalVolume) -> Result<(), Failure> {
-    ensure_rsync()?;
-    let dir = &local.mount()?.mount_point;
-    match &mounts_under(dir)?[..] {
-        [] => Ok(()), // The group is down. The last pass checks the space.
-        [only] if only == dir => ensure_room(dir, &export_path(local)?),
-        [.., inner] => Err(refusal(format!("cannot copy {dir}: {inner} is a mount point\nUnmount it first."))),
-    }
-}
-
-fn ensure_room(from: &str, to: &str) -> Result<(), Failure> {
-    let usage = |dir| {
-        let mut bytes = 0;
-        tree::walk(dir, |_, file| bytes += file.blocks() * 512 / file.nlink().max(1)).map(|()| bytes)
-    };
-    disk::ensure_free_space(to, usage(from)?.saturating_sub(usage(to).unwrap_or_default()))
-}
-
-/// Copies the volume to a sibling of its mount point. The last pass moves that copy into the mount point's place.
-pub fn export(local: &LocalVolume, pass: CopyPass) -> Result<u64, Failure> {
-    if pass.last {
-        // Without a read-only loop device, even a read-only mount can write to the replica.
-        return export_backing(local, "ro,loop", pass, None);
-    }
-    let from = &local.mount()?.mount_point;
-    process::run("mountpoint", &["--quiet", from]).map_err(|_| refusal(format!("{from} is no longer mounted")))?;
-    check_export(local)?;
-    DirectoryCopy { from, to: &export_path(local)?, scratch: &local.runtime_path("export"), backup: None }.run(pass)
-}
-
-/// Moves the original directory back, with any changes from the volume. The files that these replace stay behind.
-pub fn reclaim(local: &LocalVolume) -> Result<(), Failure> {
-    let copy = export_path(local)?;
-    let original = fs::read_to_string(local.runtime_path("original")).ok();
-    let original = original.filter(|path| Path::new(path).is_dir() && !Path::new(&copy).exists());
-    original.iter().try_for_each(|path| rename(path, &copy))?;
-    let result = export_backing(local, "rw", CopyPass { since: None, last: true }, original.as_deref());
-    result.map(drop).map_err(|failure| match original {
-        Some(_) => refusal(format!("{}\nThe original directory is now {copy}.", failure.message)),
-        None => failure,
-    })
-}
-
-fn export_backing(local: &LocalVolume, mode: &str, pass: CopyPass, backup: Option<&str>) -> Result<u64, Failure> {
-    if !probe::verify(local)?.replica.is_some_and(|replica| replica.consistent) {
-        return Err(refusal(format!("{} holds no consistent replica of {}", local.backing()?, local.volume.name)));
-    }
-    let mount = local.mount()?;
-    let to = &export_path(local)?;
-    // The configured options may select a subvolume.
-    let options = format!("{},{mode}", mount.options.as_deref().unwrap_or("defaults"));
-    let started = disk::with_mounted(local, &options, |from| {
-        ensure_room(from, to)?;
-        DirectoryCopy { from, to, scratch: &local.runtime_path("export"), backup }.run(pass)
-    })?;
-    service::settle_mount_points();
-    if let Some(path) = set_aside(&mount.mount_point)? {
-        say!("the files that the volume was hiding are kept in {path}");
-    }
-    remember(local, "exported", &probe::device_id(to)?)?;
-    rename(to, &mount.mount_point)?;
-    Ok(started)
-}
-
-pub fn cancel_export(local: &LocalVolume, was_used: bool) -> Result<(), Failure> {
-    // Without the volume in the configuration, the service uses the directory.
-    let Some(mount) = local.mount().ok().filter(|_| local.is_configured()) else { return Ok(()) };
-    let dir = &mount.mount_point;
-    if !was_used {
-        if fs::read_to_string(local.runtime_path("exported")).ok() == Some(probe::device_id(dir)?) {
-            hotspare_gate::mount_point::release(Path::new(dir))?;
-            replace_with_empty(dir, &export_path(local)?)?;
-        }
-    } else if mounts_under(dir)?.is_empty() {
-        service::settle_mount_points();
-        set_aside(dir)?.iter().for_each(|path| say!("the local copy on which the service failed is kept in {path}"));
-    }
-    Ok(())
-}
-
-fn rename(from: &str, to: &str) -> Result<(), Failure> {
+pub fn rename(from: &str, to: &str) -> Result<(), Failure> {
     let result = fs::rename(from, to).and_then(|()| File::open(format!("{to}/.."))?.sync_all());
     result.map_err(Exit::IoErr.context(format!("cannot rename {from} to {to}")))
 }
 
 /// Replaces a directory that has content with an empty one, and returns its new name.
-fn set_aside(dir: &str) -> Result<Option<String>, Failure> {
+pub fn set_aside(dir: &str) -> Result<Option<String>, Failure> {
     hotspare_gate::mount_point::release(Path::new(dir))?;
     if !fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
         return Ok(None);
@@ -233,7 +142,7 @@ fn set_aside(dir: &str) -> Result<Option<String>, Failure> {
     replace_with_empty(dir, &kept).map(|()| Some(kept))
 }
 
-fn replace_with_empty(dir: &str, new_name: &str) -> Result<(), Failure> {
+pub fn replace_with_empty(dir: &str, new_name: &str) -> Result<(), Failure> {
     rename(dir, new_name)?;
     let create = || {
         let original = fs::metadata(new_name)?;

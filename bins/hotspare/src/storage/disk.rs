@@ -161,7 +161,13 @@ pub fn with_mounted<T>(
     process::run("mount", &["--make-rslave", "/"])?;
     let staging = local.runtime_path("mount");
     fs::create_dir_all(&staging).map_err(Exit::CantCreate.context(format!("cannot create {staging}")))?;
-    process::run("mount", &["-t", &local.mount()?.kind, "-o", options, local.backing()?, &staging])?;
+    process::run("mount", &["-t", &local.mount()?.kind, "-o", options, local.backing()?, &staging]).map_err(|mut failure| {
+        if local.is_configured() {
+            failure.message += "\nThe file system may not have been unmounted cleanly. Stop whatever else uses it, or \
+                                check it with `hotspare volume repair`.";
+        }
+        failure
+    })?;
     let result = work(&staging)?;
     process::run("umount", &[&staging])?;
     process::run("sync", &[local.backing()?])?;

@@ -103,7 +103,7 @@ fn own_group(name: &str) -> Option<Group> {
 }
 
 pub fn stop_group(name: &str) -> Result<(), Failure> {
-    let group = own_group(name).ok_or_else(|| refusal(format!("this node is not a candidate of {name}")))?;
+    let Some(group) = own_group(name) else { return Ok(()) };
     systemctl("stop", &[group.unit_name("cluster-primary", "target"), group.unit_name("cluster-standby", "target")])?;
     // The gate stops last, once it has proved that nothing of the group is left.
     let started = Instant::now();

@@ -8,9 +8,10 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
-/// Links into these directories lead to programs, configuration, logs and temporary files, which every node has itself.
-const NOT_DATA: &str = "/bin /dev /etc /lib /lib64 /nix /proc /run /sbin /sys /tmp /usr/bin /usr/lib /usr/lib64 \
-                        /usr/libexec /usr/local/bin /usr/sbin /usr/share /var/cache /var/log";
+/// Links into these directories lead to configuration and temporary files, which every node has itself.
+const NOT_DATA: [&str; 7] = ["/dev", "/etc", "/proc", "/run", "/sys", "/tmp", "/var/cache"];
+/// These hold programs and logs, unless the target belongs to a service.
+const SYSTEM: [&str; 5] = ["/bin", "/lib", "/nix", "/usr", "/var/log"];
 
 /// Calls `visit` with the relative path of `root` and of everything below it. Files that vanish meanwhile are skipped.
 pub fn walk(root: &str, mut visit: impl FnMut(&Path, &Metadata)) -> Result<(), Failure> {
@@ -53,8 +54,10 @@ pub fn outside_links(root: &str, replicated: &[&str]) -> Result<Vec<String>, Fai
         let path = Path::new(root).join(relative);
         if file.is_symlink() {
             let target = link_target(&path);
-            let mut allowed = NOT_DATA.split_whitespace().chain([root]).chain(replicated.iter().copied());
-            if !allowed.any(|directory| target.starts_with(directory)) {
+            let mut allowed = NOT_DATA.iter().copied().chain([root]).chain(replicated.iter().copied());
+            let is_system = SYSTEM.iter().any(|directory| target.starts_with(directory))
+                && fs::metadata(&target).is_ok_and(|it| it.uid() == 0 && it.mode() & 0o022 == 0);
+            if !is_system && !allowed.any(|directory| target.starts_with(directory)) {
                 found.push(format!("{} is a link to {}", path.display(), target.display()));
             }
         } else if file.is_file() && file.nlink() > 1 {
@@ -92,6 +95,8 @@ mod tests {
             ("/srv/tablespace", 1),
             ("../../../../../../../../mnt/wal", 1),
             ("/proc/self/root/srv/tablespace", 1),
+            ("/var/log/unmounted-wal", 1),
+            ("/usr/bin/env", 0),
             ("sub/../file", 0),
             ("/etc/ssl/server.pem", 0),
             ("/srv/replicated/x", 0),

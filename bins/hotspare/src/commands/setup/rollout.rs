@@ -54,7 +54,8 @@ impl Rollout {
         units.extend(self.migration.iter().filter(|_| is_source).flat_map(|it| it.running.clone()));
         units.retain(|unit| is_source || Some(unit) != self.database.as_ref());
         let database = self.database.clone().filter(|_| is_source);
-        HostAction::Withdraw { database, units, text: self.facts[node].text.clone() }.into()
+        let text = self.facts[node].text.clone().filter(|text| *text != self.text || !self.facts[node].runs);
+        HostAction::Withdraw { database, units, text }.into()
     }
 
     pub fn plan(self) -> Plan {
@@ -81,7 +82,7 @@ impl Rollout {
                     volume.run_with_undo(&mut plan, source, VolumeAction::StopUnits, restart);
                     migration.last_pass(&mut plan);
                 }
-                commit.finish.push(volume.request(source, VolumeAction::SetAside));
+                commit.finish = vec![HostAction::Enable.into(), volume.request(source, VolumeAction::SetAside)];
             }
             commit.finish.extend(self.start(source));
             plan.commit_with(source, commit);
@@ -95,8 +96,8 @@ impl Rollout {
             plan.wait(Condition::DatabaseInSync { candidates: self.candidates.clone() });
         }
         plan.result = format!("The configuration is in {PATH} on every node. For details, run: hotspare status\n");
-        // Only a cluster that this run has founded is taken apart again.
-        let is_new = self.facts.values().all(|facts| !facts.runs && facts.has_never_voted);
+        // Only a cluster that has never had a primary is taken apart again.
+        let is_new = !self.facts[source].runs && self.facts.values().all(|facts| facts.knows_no_primary);
         if is_new && self.migration.as_ref().is_none_or(|migration| !migration.is_committed) {
             plan.cleanup = self.others().map(|node| (node.clone(), self.withdraw(node))).collect();
             plan.reversal = Some(Box::new(move |cluster| self.reverse(cluster)));

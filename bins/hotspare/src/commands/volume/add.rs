@@ -25,7 +25,9 @@ pub fn plan(
     let group = &volume.group.name.clone();
     let primary = volume.primary();
     let is_running = primary.is_ok();
-    let only_candidate = volume.nodes.first().filter(|_| volume.nodes.len() == 1).cloned();
+    let candidates = parse(&configs.newest)?.group(group).map(|group| group.candidates.clone());
+    let only_candidate = candidates.filter(|all| all.len() == 1).and_then(|mut all| all.pop());
+    let only_candidate = only_candidate.filter(|node| volume.nodes.contains(node));
     let source = &match interrupted_source(&volume) {
         Some(source) if volume.states[&source].configured => source,
         interrupted => primary.or_else(|failure| interrupted.or(only_candidate).ok_or(failure))?,
@@ -54,7 +56,7 @@ pub fn plan(
     }
     let finish = vec![volume.request(source, VolumeAction::SetAside), start_primary(group)];
     plan.commit(source, configs.of(source), &volume.text, finish);
-    plan.check_service(&volume.nodes, Some(group));
+    plan.check_service(if migration.is_committed { &volume.nodes } else { std::slice::from_ref(source) }, Some(group));
     plan.distribute(&volume.text, &volume.text);
     for node in volume.others(source) {
         let start = HostAction::StartGroup { group: group.clone(), promote: false };

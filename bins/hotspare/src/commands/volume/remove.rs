@@ -7,6 +7,7 @@ use crate::change::volume::{ClusterVolume, Configurations, LAST_PASS};
 use crate::change::volume_config;
 use crate::remote::NodeRequest;
 use crate::remote::volume::VolumeAction;
+use hotspare_config::PATH;
 use hotspare_daemon::{Failure, shell_quote};
 
 pub fn plan(cluster: &dyn Cluster, configs: &Configurations, name: &str, discard: bool) -> Result<Plan, Failure> {
@@ -43,8 +44,7 @@ pub fn plan(cluster: &dyn Cluster, configs: &Configurations, name: &str, discard
     volume.stop_group(&mut plan, node, is_running);
     if !discard {
         volume.run(&mut plan, node, volume.stop_replica());
-        let undo = VolumeAction::CancelExport { was_used: false };
-        volume.run_with_undo(&mut plan, node, VolumeAction::Export(LAST_PASS), undo);
+        volume.run_with_undo(&mut plan, node, VolumeAction::Export(LAST_PASS), VolumeAction::CancelExport);
     }
     // The in-sync set outlives the volume until the removal is confirmed. That keeps the standbys from taking over, and
     // the replicas valid. A group that is down cannot shrink the set, so it has to drop it.
@@ -53,7 +53,7 @@ pub fn plan(cluster: &dyn Cluster, configs: &Configurations, name: &str, discard
     volume.publish(&mut plan, node, &text, &confirmed);
     if is_running {
         let node = node.clone();
-        plan.reversal = Some(Box::new(move |_| Ok(reverse(&volume, &node, &text))));
+        plan.reversal = Some(Box::new(move |_| Ok(reverse(&volume, &node, &text, discard))));
     }
     Ok(plan)
 }
@@ -88,9 +88,14 @@ fn describe(plan: &mut Plan, volume: &ClusterVolume, node: &str, discard: bool) 
                  Group {group} will restart once, with {node} as its only candidate: no other node will have the data.\n",
                 mount.mount_point
             );
+            let disk = |node: &String| format!(" --disk {}", shell_quote(format!("{node}={}", volume.backing(node))));
             plan.way_back = format!(
-                "To undo this, run: hotspare volume add {name} --group {group} --data {} --disk {backing} --overwrite",
-                shell_quote(&mount.mount_point)
+                "To undo this, list the candidates {} in {PATH} on {node}, and run there:\n  \
+                 hotspare volume add {name} --group {group} --data {} --format {}{} --overwrite",
+                volume.nodes.join(" and "),
+                shell_quote(&mount.mount_point),
+                shell_quote(&mount.kind),
+                volume.nodes.iter().map(disk).collect::<String>()
             );
         }
         _ => {
@@ -105,11 +110,15 @@ fn describe(plan: &mut Plan, volume: &ClusterVolume, node: &str, discard: bool) 
     Ok(())
 }
 
-fn reverse(volume: &ClusterVolume, node: &str, committed: &str) -> Plan {
+fn reverse(volume: &ClusterVolume, node: &str, committed: &str, discard: bool) -> Plan {
     let mut plan = Plan::default();
     volume.stop_group(&mut plan, node, false);
-    let vacate = volume.request(node, VolumeAction::CancelExport { was_used: true });
-    plan.commit(node, committed, &volume.text, vec![vacate, start_primary(&volume.group.name)]);
+    let mut finish = vec![start_primary(&volume.group.name)];
+    if !discard {
+        volume.run(&mut plan, node, VolumeAction::CheckExportUnchanged);
+        finish.insert(0, volume.request(node, VolumeAction::CancelExport));
+    }
+    plan.commit(node, committed, &volume.text, finish);
     volume.publish(&mut plan, node, &volume.text, &volume.text);
     plan.result = "The service runs on the volume again.".into();
     plan

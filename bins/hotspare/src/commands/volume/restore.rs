@@ -30,9 +30,12 @@ impl Restore {
             return Err(refusal(format!("this node has no replica; run this on {}", volume.nodes.join(" or "))));
         }
         let facts: ImageFacts = volume.query(cluster, me, VolumeAction::CheckImage { image: image.clone() })?;
+        let generation = volume.survey(cluster, me)?.replica.map(|it| it.generation);
+        let mut is_unfinished = configs.nodes.iter().any(|(_, it)| it.active != configs.newest);
+        for node in &volume.nodes.clone() {
+            is_unfinished |= volume.survey(cluster, node)?.replica.map(|it| it.generation) != generation;
+        }
         let state = &volume.states[me];
-        let is_unfinished = configs.nodes.iter().any(|(_, it)| it.active != configs.newest)
-            || volume.others(me).any(|node| !volume.is_current(node));
         let mut plan = Plan::default();
         let mut text = volume.text.clone();
         if state.is_primary() && is_unfinished && state.restoring.as_ref() == Some(&facts.id) {
@@ -49,8 +52,8 @@ impl Restore {
         }
         self.rebuild_standbys(cluster, &volume, &mut plan)?;
         plan.distribute(&text, &text);
-        volume.wait_for_standbys(&mut plan, me);
         volume.run(&mut plan, me, VolumeAction::EndRestore);
+        volume.wait_for_standbys(&mut plan, me);
         plan.result = format!("volume {name} is restored\n");
         Ok(plan)
     }
@@ -81,6 +84,7 @@ impl Restore {
         );
         let kept = self.choose_copy(cluster, volume)?;
         let primary = volume.primary().ok();
+        plan.running_on = primary.as_ref().map(|_| (volume.nodes.clone(), group.clone()));
         let last = primary.as_ref().unwrap_or(me);
         volume.others(last).chain([last]).for_each(|node| match node {
             _ if node == me => plan.stop_primary(node, group),
@@ -98,7 +102,7 @@ impl Restore {
             plan.summary += &format!("{node}: the current data will be kept in {path} until you delete that file.\n");
             plan.way_back =
                 format!("To undo this, run on {node}: hotspare volume restore {name} --from {}", shell_quote(path));
-            let back = Restore { node: node.clone(), image: path.clone(), keep_in: None, ..self.clone() };
+            let back = Restore { node: node.clone(), image: path.clone(), ..self.clone() };
             let text = volume.text.clone();
             if primary.is_some() {
                 plan.reversal = Some(Box::new(move |cluster| {
