@@ -93,7 +93,7 @@ class DataSite:
 
         for node in self.candidates:
             node.wait_until_succeeds("! jq -e '.pending and (.pending.standby | not)' /run/hotspare-session/state.json", timeout=120)
-        running = until(writers, 60, 0.3)
+        running = until(lambda: writers() or None, 60, 0.3)
         assert running and len(running) == 1, f"the service runs on {running}"
         node = running[0]
         count = int(node.succeed("wc -l < /root/acknowledged"))

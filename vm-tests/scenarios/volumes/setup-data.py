@@ -1,5 +1,5 @@
 # One command turns a running stock PostgreSQL into a replicated one without losing a commit.
-# lab-stock: trixie postgresql rsync e2fsprogs kmod
+# lab-stock: trixie postgresql rsync e2fsprogs xfsprogs btrfs-progs kmod
 # lab-machines: alpha beta
 # lab-slow: yes
 from stock_postgresql import DATA, SETUP, UNIT, assert_no_commit_lost, prepare, start_writer
@@ -17,7 +17,7 @@ with subtest("different uids, different configuration and a used disk are all re
     beta.succeed(f"useradd -u 2002 report; touch {EXTRA}; mkswap /dev/vdb")
     output = alpha.fail(COMMAND)
     log.info(output)
-    for problem in ("usermod --uid 2001 report", f"{EXTRA} differs", "beta: /dev/vdb is not empty (swap)"):
+    for problem in ("usermod --uid 2001 report", f"{EXTRA} differs", "beta: /dev/vdb is not empty (swap "):
         t.assertIn(problem, output)
     t.assertEqual(alpha.succeed("wipefs /dev/vdb"), "")
     beta.succeed(f"usermod --uid 2001 report; rm {EXTRA}")

@@ -1,5 +1,5 @@
 # Volumes of a running PostgreSQL cluster are added, grown, moved to another disk, restored and removed, with one command each.
-# lab-stock: trixie postgresql rsync e2fsprogs kmod
+# lab-stock: trixie postgresql rsync e2fsprogs xfsprogs btrfs-progs kmod
 # lab-machines: alpha beta
 # lab-slow: yes
 from stock_postgresql import DATA, SETUP, UNIT, assert_no_commit_lost, prepare, sql, start_writer
@@ -87,3 +87,12 @@ with subtest("the group can get a volume again"):
     volume(alpha, f"add data --data {DATA} --disk /dev/vdc")
     switch_to(beta)
     assert_no_commit_lost(client, beta)
+
+for kind in ("xfs", "btrfs"):
+    with subtest(f"{kind} grows as well"):
+        beta.succeed(f"mkdir /srv/{kind}; echo one > /srv/{kind}/file")
+        beta.wait_until_succeeds("hotspare status", timeout=120)
+        volume(beta, f"add {kind} --data /srv/{kind} --format {kind} --size 320M")
+        volume(beta, f"grow {kind} --size 480M")
+        t.assertGreater(int(beta.succeed(f"df --output=size -m /srv/{kind} | tail -n 1")), 320)
+        t.assertEqual(beta.succeed(f"cat /srv/{kind}/file"), "one\n")
