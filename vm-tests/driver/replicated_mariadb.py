@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from pathlib import Path
 
 from nspawn import Nspawn
 from replicated import TIMEOUT, Database, append
@@ -20,6 +21,20 @@ def holds(condition: str) -> str:
 
 def sql(node: Nspawn, query: str) -> str:
     return node.succeed(mariadb(query), timeout=TIMEOUT).strip()
+
+
+def create_samples(node: Nspawn) -> None:
+    """Creates the database `samples`, whose values and definitions are hard to copy."""
+    node.copy_from_host(str(Path(__file__).with_name("mariadb_samples.sql")), "/root/samples.sql")
+    node.succeed("mariadb --skip-ssl --default-character-set=utf8mb4 < /root/samples.sql", timeout=TIMEOUT)
+
+
+def describe_samples(node: Nspawn) -> list[str]:
+    """Returns the definitions in `samples`, and the server's checksums of the stored bytes."""
+    definitions = node.succeed("mariadb-dump --skip-ssl --no-data --routines --events --skip-comments samples", timeout=TIMEOUT)
+    checksums = sql(node, "SET NAMES utf8mb4; USE samples; CHECKSUM TABLE numbers, times, strings, others, large, `Odd ``näme'; x`, history, periods, child")
+    assert "NULL" not in checksums, checksums
+    return [*definitions.splitlines(), *checksums.splitlines(), sql(node, "SELECT *, samples.twice(a) FROM samples.computed, samples.doubled")]
 
 
 class Mariadb(Database):

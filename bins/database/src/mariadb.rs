@@ -12,6 +12,7 @@ mod instance;
 mod pipe;
 mod saved;
 mod standby_state;
+mod table;
 
 use crate::adapter::{Adapter, Observation, Replication, Stamp, Wait};
 use crate::cluster::{Cluster, Peer};
@@ -316,7 +317,9 @@ impl Adapter for Mariadb {
         Ok(replication)
     }
 
-    /// Creates the peer's account. It can replicate, read the replication state, and dump the data.
+    /// Creates the peer's account. It can replicate, read the replication state, and read the data.
+    ///
+    /// Release 0ff8945 rounds FLOAT values when it clones. Only its clone needs EVENT, and fails without it.
     fn maintain(&mut self, cluster: &Cluster) -> Result<()> {
         if self.serving.is_none() && self.admitted == Some(self.sessions) {
             return Ok(());
@@ -325,8 +328,8 @@ impl Adapter for Mariadb {
         for peer in &cluster.peers {
             for account in peer.links.iter().map(|link| format!("'{}'@'{link}'", peer.account)) {
                 self.query(&format!(
-                    "GRANT REPLICATION SLAVE, SLAVE MONITOR, BINLOG MONITOR, SELECT, SHOW VIEW, TRIGGER, EVENT \
-                     ON *.* TO {account} IDENTIFIED BY '{}';",
+                    "GRANT REPLICATION SLAVE, SLAVE MONITOR, BINLOG MONITOR, SELECT, SHOW VIEW, TRIGGER \
+                     ON *.* TO {account} IDENTIFIED BY '{}'; REVOKE EVENT ON *.* FROM {account};",
                     password(peer)
                 ))?;
                 accounts.push(format!("\"{account}\""));

@@ -4,9 +4,7 @@ use crate::process::{one_line, program_name};
 use crate::session::text_lines;
 use crate::{Result, error};
 use hotspare_daemon::Exit;
-use std::io::{Read, Write};
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU64, Ordering};
 
 fn spawn(command: &mut Command) -> Result<Child> {
     command.stderr(Stdio::piped()).spawn().map_err(Exit::OsErr.context(format!("cannot run {}", program_name(command))))
@@ -22,26 +20,18 @@ fn finish(command: &Command, mut child: Child) -> Result<()> {
     }
 }
 
-/// Runs both programs, and fails if either does. Meanwhile it calls `pause` with the number of bytes so far.
-pub fn run(mut source: Command, mut client: Command, pause: &mut dyn FnMut(u64)) -> Result<()> {
+/// Runs both programs, and fails if either does. Meanwhile it calls `pause` repeatedly.
+pub fn run(mut source: Command, mut client: Command, pause: &mut dyn FnMut()) -> Result<()> {
     client.args(["--binary-mode", "--max-allowed-packet=1G"]);
     let mut consumer = spawn(client.stdin(Stdio::piped()).stdout(Stdio::null()))?;
     let mut producer = spawn(source.stdin(Stdio::null()).stdout(Stdio::piped()))?;
     let (mut from, mut to) = (producer.stdout.take().expect("piped"), consumer.stdin.take().expect("piped"));
-    let bytes = &AtomicU64::new(0);
     std::thread::scope(|scope| {
-        let copied = scope.spawn(move || -> std::io::Result<()> {
-            let mut buffer = vec![0; 1 << 16];
-            while let count @ 1.. = from.read(&mut buffer)? {
-                to.write_all(&buffer[..count])?;
-                bytes.fetch_add(count as u64, Ordering::Relaxed);
-            }
-            Ok(())
-        });
+        let copied = scope.spawn(move || std::io::copy(&mut from, &mut to).map(drop));
         let produced = scope.spawn(|| finish(&source, producer));
         let consumed = scope.spawn(|| finish(&client, consumer));
         while !consumed.is_finished() {
-            pause(bytes.load(Ordering::Relaxed));
+            pause();
         }
         let [produced, consumed] = [produced, consumed].map(|thread| thread.join().expect("it does not panic"));
         let copied = copied.join().expect("it does not panic");

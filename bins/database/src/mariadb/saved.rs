@@ -66,7 +66,7 @@ pub fn replay(instance: &Instance, applied: Position) -> Result<()> {
         eprintln!("replaying {} transactions from saved logs", extractor.position.count() - applied.count());
         let mut decoder = instance.program("mariadb-binlog");
         decoder.args(["--no-defaults", "--verify-binlog-checksum"]).arg(&path);
-        pipe::run(decoder, instance.local_client(), &mut |_| {
+        pipe::run(decoder, instance.local_client(), &mut || {
             hotspare_daemon::notify::ping_watchdog();
             std::thread::sleep(std::time::Duration::from_millis(10));
         })?;
