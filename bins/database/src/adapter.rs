@@ -79,6 +79,8 @@ pub enum Wait {
 pub trait Adapter {
     /// Makes the next start read-only, and fails if the data is half repaired (U1, U8).
     fn prepare_start(&mut self) -> Result<()>;
+    /// Returns whether there is anything for [`Adapter::release`] to undo. Fails if the data is half repaired.
+    fn is_managed(&self) -> Result<bool>;
     /// Undoes the adapter's settings while the server is stopped.
     fn release(&mut self) -> Result<()>;
     fn inspect(&mut self) -> Result<Inspection>;

@@ -84,6 +84,11 @@ fn release(unit: &Unit) -> Result<()> {
             unit.0
         )));
     }
+    if !adapter.is_managed()? {
+        unit.start()?;
+        say!("{} is running and is not managed by hotspare", unit.0);
+        return Ok(());
+    }
     unit.stop()?;
     adapter.release()?;
     unit.start()?;

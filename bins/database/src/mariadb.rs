@@ -184,8 +184,19 @@ impl Adapter for Mariadb {
         instance.configure(origin == Origin::Primary && saved::save_binary_log(instance)?)
     }
 
-    fn release(&mut self) -> Result<()> {
+    fn is_managed(&self) -> Result<bool> {
         self.instance.directory().ensure_whole()?;
+        let has_options = Instance::option_file().is_ok_and(|path| path.exists());
+        Ok(has_options
+            || self.instance.data.join(ORIGIN).exists()
+            || !self.instance.logs(instance::BINARY_LOG)?.is_empty())
+    }
+
+    fn release(&mut self) -> Result<()> {
+        // A server that was killed needs its logs for recovery, so they are saved and applied before they are removed.
+        if self.origin()? != Origin::Standalone {
+            self.prepare_start()?;
+        }
         if !saved::list(&self.instance)?.is_empty() {
             self.instance.unit.start()?;
             self.apply_received()?;

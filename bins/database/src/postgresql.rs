@@ -102,8 +102,12 @@ impl Adapter for Postgresql {
         self.instance.configure(&START_SETTINGS.map(|(name, value)| (name, Some(value)))).map(drop)
     }
 
-    fn release(&mut self) -> Result<()> {
+    fn is_managed(&self) -> Result<bool> {
         self.instance.directory().ensure_whole()?;
+        self.instance.owner.access(&self.instance.data.join(ORIGIN), std::path::Path::try_exists)
+    }
+
+    fn release(&mut self) -> Result<()> {
         self.instance.configure(&START_SETTINGS.map(|(name, _)| (name, None)))?;
         ["standby.signal", ORIGIN]
             .iter()

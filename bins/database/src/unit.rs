@@ -41,7 +41,13 @@ impl Unit {
         Ok(is_failure(&properties))
     }
 
+    fn reset_start_limit(&self) {
+        let _ = self.systemctl(&["reset-failed"]); // fails if the unit is not loaded
+    }
+
+    /// Starts the unit, regardless of the start limit.
     pub fn start(&self) -> Result<()> {
+        self.reset_start_limit();
         self.systemctl(&["start"]).map(drop)
     }
 
@@ -51,7 +57,7 @@ impl Unit {
 
     /// Queues a restart, regardless of the start limit.
     pub fn restart(&self) -> Result<()> {
-        let _ = self.systemctl(&["reset-failed"]); // fails if the unit is not loaded
+        self.reset_start_limit();
         self.systemctl(&["restart", "--no-block"]).map(drop)
     }
 }

@@ -28,6 +28,7 @@ repl-ping-replica-period 1
 repl-diskless-sync no
 repl-diskless-load disabled
 ";
+const RELEASE_SETTINGS: &str = "replicaof no one\nmin-replicas-to-write 0\n";
 const LAG_MAX: &str = "2";
 /// After this many seconds without the primary's ping, the replica tries another link. The server itself waits 60.
 const SILENCE_MAX: u64 = 3;
@@ -142,8 +143,12 @@ impl Adapter for Valkey {
         self.instance.override_settings(START_SETTINGS)
     }
 
+    fn is_managed(&self) -> Result<bool> {
+        Ok(!matches!(self.instance.overrides()?.as_str(), "" | RELEASE_SETTINGS))
+    }
+
     fn release(&mut self) -> Result<()> {
-        self.instance.override_settings("replicaof no one\nmin-replicas-to-write 0\n")
+        self.instance.override_settings(RELEASE_SETTINGS)
     }
 
     fn inspect(&mut self) -> Result<Inspection> {

@@ -10,18 +10,24 @@ gamma = witness
 db = Postgresql([alpha, beta, gamma], client, candidates=3)
 db.create(beta)
 
-with subtest("setup refuses two databases with data, and differing settings"):
+with subtest("setup refuses two databases with data, differing settings, and a recovery target"):
+    sql(beta, "ALTER SYSTEM SET recovery_target_time = '2020-01-01'")
     sql(gamma, "CREATE TABLE precious ()", "postgres")
     alpha.succeed("echo 'max_connections = 50' >> /etc/postgresql/17/main/postgresql.conf")
     refusal = alpha.fail(db.setup)
     t.assertIn("witness has data and is not a replica of beta", refusal)
     t.assertIn("max_connections differs", refusal)
+    t.assertIn("ALTER SYSTEM RESET recovery_target_time", refusal)
+    sql(beta, "ALTER SYSTEM RESET recovery_target_time")
     alpha.fail(f"test -e {CONFIG}")
     alpha.succeed("sed -i '$d' /etc/postgresql/17/main/postgresql.conf")
     gamma.succeed(f"systemctl stop {db.UNIT}; mv {db.DATA} /root/precious")
 
-with subtest("setup adopts an existing replica without cloning it"):
+with subtest("release does not promote a replica that hotspare has never managed"):
     db.make_replica(alpha, beta)
+    alpha.succeed(f"hotspare-database release {db.UNIT}", db.IS_READ_ONLY)
+
+with subtest("setup adopts an existing replica without cloning it"):
     output = db.set_up("--strict")
     t.assertIn("alpha is already a replica", output)
     db.expect_protected(beta)

@@ -26,6 +26,9 @@ const UNSUITABLE: [(&str, &[&str], &str); 7] = [
     ("fsync", &["off"], "on"),
     ("full_page_writes", &["off"], "on"),
 ];
+/// A primary ignores these, but every start under hotspare is a recovery, which would stop at the target.
+const RECOVERY_TARGETS: [&str; 5] =
+    ["recovery_target", "recovery_target_lsn", "recovery_target_name", "recovery_target_time", "recovery_target_xid"];
 
 pub fn inspect(server: &mut Postgresql) -> Result<Inspection> {
     let mut found = Inspection::default();
@@ -75,6 +78,18 @@ fn inspect_files(Postgresql { instance, .. }: &Postgresql, found: &mut Inspectio
         if unsuitable.contains(&value.as_str()) {
             let file = instance.config.join("postgresql.conf");
             found.problems.push(format!("{name} is '{value}'; set it to '{good}' in {}", file.display()));
+        }
+    }
+    for (name, default) in
+        RECOVERY_TARGETS.map(|name| (name, "")).into_iter().chain([("recovery_target_timeline", "latest")])
+    {
+        let value = instance.setting(name)?;
+        if value != default {
+            found.problems.push(format!(
+                "{name} is '{value}', which would stop the replication; run `ALTER SYSTEM RESET {name}`, or remove it \
+                 from {}",
+                instance.config.join("postgresql.conf").display()
+            ));
         }
     }
     found.problems.extend(instance.directory().clone_problem());

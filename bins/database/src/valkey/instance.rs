@@ -79,9 +79,19 @@ impl Instance {
         Connection::open(SocketAddr::from((Ipv4Addr::LOCALHOST, settings.port())), login, LOCAL_TIMEOUT)
     }
 
+    fn override_file(&self) -> PathBuf {
+        self.config.with_added_extension("hotspare")
+    }
+
+    /// Returns the text of the last [`Instance::override_settings`], which is empty if there was none.
+    pub fn overrides(&self) -> Result<String> {
+        Owner::of_parent(&self.config)?.read(&self.override_file())
+    }
+
     /// Puts `text` into a file that the configuration includes last, so that it overrides everything else.
     pub fn override_settings(&self, text: &str) -> Result<()> {
-        let (owner, path) = (Owner::of_parent(&self.config)?, self.config.with_added_extension("hotspare"));
+        let owner = Owner::of_parent(&self.config)?;
+        let path = self.override_file();
         owner.access(&path, |path| hotspare_daemon::atomic_file::write(path, text.as_bytes(), 0o644))?;
         let include = format!("include {}", path.display());
         if owner.read(&self.config)?.lines().next_back() == Some(&include) {
