@@ -44,7 +44,7 @@ pub fn withdraw(database: Option<&str>, units: &[String]) -> Result<(), Failure>
     if let Some((config, me)) = node::config_and_name() {
         let groups: Vec<_> = config.groups_of(&me).collect();
         stop_daemons()?;
-        systemctl(&["stop", "hotspare-replicate@*.service"])?;
+        systemctl(&["stop", "hotspare-replicate@*.service", "cluster-follow*.service"])?;
         for replica in groups.iter().flat_map(|group| &group.replica) {
             systemctl(&["stop", "--", &replica.unit])?;
         }

@@ -47,12 +47,11 @@ impl Rollout {
     }
 
     /// Returns the request that restores a host as `setup` found it. A standby's database may hold a clone by then, so
-    /// it is not started beside the original.
+    /// it stays read-only.
     fn withdraw(&self, node: &String) -> NodeRequest {
         let is_source = node == self.source();
         let mut units = self.facts[node].active.clone();
         units.extend(self.migration.iter().filter(|_| is_source).flat_map(|it| it.running.clone()));
-        units.retain(|unit| is_source || Some(unit) != self.database.as_ref());
         let database = self.database.clone().filter(|_| is_source);
         let text = self.facts[node].text.clone().filter(|text| *text != self.text || !self.facts[node].runs);
         HostAction::Withdraw { database, units, text }.into()
@@ -125,7 +124,7 @@ impl Rollout {
             reclaim(cluster, &mut volume, &mut plan, source)?;
         }
         if let Some(unit) = &self.database {
-            plan.result += &format!(" {unit} is writable on {source}, and stopped on the other nodes.");
+            plan.result += &format!(" {unit} is writable on {source}, and may be read-only on the other nodes.");
         }
         // The source leaves once no other node can become primary, and while it still has quorum for a recovery.
         let (standbys, witnesses): (Vec<_>, Vec<_>) = self.others().partition(|node| self.candidates.contains(node));
