@@ -53,7 +53,7 @@ def lifecycle(site: DataSite, log: Log, kind: str, size: str, cut: bool) -> None
     with log.nested("a restore is undone with the command that it prints"):
         output = run(alpha, f"{RESTORE} /root/backup")
         alpha.succeed(f"{mounted}; test ! -e {DATA}/newer")
-        run(alpha, output.split("To undo this, run on alpha: ")[1].strip() + " --yes")
+        run(alpha, output.split("To undo this, run on alpha: ")[1].splitlines()[0] + " --yes")
         site.forget_writes()
         site.assert_intact().succeed(f"test -e {DATA}/newer")
 

@@ -39,7 +39,6 @@ fn run(local: &LocalVolume, action: VolumeAction) -> Result<Value, Failure> {
         VolumeAction::StopUnits => return Ok(json!(service::stop_units(&local.group)?)),
         VolumeAction::Resize => return Ok(json!(disk::resize(local)?)),
         VolumeAction::Create { size, overwrite, migration } => disk::create(local, size, overwrite, migration)?,
-        VolumeAction::CancelImport => directory::cancel_import(local)?,
         VolumeAction::CheckExport => export::check(local)?,
         VolumeAction::Reclaim => export::reclaim(local)?,
         VolumeAction::CheckExportUnchanged => export::ensure_unchanged(local)?,

@@ -26,7 +26,7 @@ with subtest("a repeated command does not mistake another disk for its own"):
 with subtest("the service starts again after the command is killed, and the command resumes"):
     interrupt(alpha, COMMAND, "last pass")
     site.assert_intact()
-    run(alpha, COMMAND)
+    run(alpha, f"cd {DATA}; {COMMAND}")
     site.assert_intact().succeed(f"mountpoint {DATA}; test -s {DATA}.before-hotspare/log")
 
 with subtest("incomplete images are refused"):

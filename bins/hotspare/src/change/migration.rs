@@ -100,6 +100,9 @@ impl Migration {
         if data.bytes + data.bytes / 16 + OVERHEAD > self.size {
             problems.push(format!("{} of data does not fit on a volume of {}", bytes(data.bytes), bytes(self.size)));
         }
+        if self.volume.volume.backings[source].metadata.is_some() {
+            problems.push(format!("{source}: a new file system needs no external metadata; remove `metadata`"));
+        }
         let dir = options.data.as_deref().unwrap_or_default();
         let name = &self.volume.volume.name;
         let mut summary = format!("{dir} on {source} ({}) will be copied to volume {name}.\n", bytes(data.bytes));
@@ -191,7 +194,7 @@ impl Migration {
     }
 
     pub fn last_pass(&self, plan: &mut Plan) {
-        self.volume.run_with_undo(plan, &self.source, VolumeAction::Import(LAST_PASS), VolumeAction::CancelImport);
+        self.volume.run(plan, &self.source, VolumeAction::Import(LAST_PASS));
     }
 
     /// Discards the free space of the new volume, so that the initial sync skips it, and waits for that sync.

@@ -143,9 +143,11 @@ impl Plan {
     }
 
     fn run_steps(&self, cluster: &dyn Cluster, is_reversal: bool) -> Result<(), Failure> {
+        let last_change = self.steps.iter().rposition(|step| !matches!(step, Step::Wait(_)));
         for (position, step) in self.steps.iter().enumerate() {
-            let is_complete = self.steps[position..].iter().all(|step| matches!(step, Step::Wait(_)));
-            if is_complete {
+            let is_complete = Some(position) > last_change;
+            if position.checked_sub(1) == last_change {
+                eprintln!("hotspare: the change is complete; the replicas sync even if you interrupt this command");
                 cluster.close(); // A long resync must not block other commands.
             }
             let result = match step {
@@ -162,7 +164,9 @@ impl Plan {
             };
             let Err(mut failure) = result else { continue };
             if is_complete {
-                failure.message += "\nThe change has been made. The replicas continue to sync in the background.";
+                let text =
+                    format!("\nThe change has been made, but the replicas are not in sync yet.\n{}", self.way_back);
+                failure.message += text.trim_end();
                 return Err(failure);
             }
             let is_committed = self.recover(cluster, position, &mut failure);

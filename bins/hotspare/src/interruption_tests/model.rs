@@ -281,7 +281,7 @@ impl World {
         let host = self.host(node);
         let mut disk = host.disks[path].clone();
         let writes = matches!(action, Create { .. } | Import(_) | WriteImage { .. } | RevertImage { .. });
-        let reads = matches!(action, Export(_) | Reclaim | SaveImage { .. } | Extend { .. } | CancelImport);
+        let reads = matches!(action, Export(_) | Reclaim | SaveImage { .. } | Extend { .. });
         if ((writes || reads) && planned.is_some_and(|it| it.device != disk.device)) || (fails && !writes) {
             return Err(refusal("injected"));
         }
@@ -310,12 +310,11 @@ impl World {
                 disk.replica = (!disk.is_staged).then(ReplicaFacts::default);
                 disk.data.clear();
             }
-            Import(pass) => {
-                disk.data.clone_from(&host.directory);
-                disk.replica = INITIAL.filter(|_| pass.last);
+            Import(_) => disk.data.clone_from(&host.directory),
+            SetAside if host.migration.take().is_some() && !is_mounted => {
+                disk.replica = disk.replica.or(INITIAL.filter(|_| disk.is_staged));
+                host.directory.clear();
             }
-            CancelImport => disk.replica = None,
-            SetAside if host.migration.take().is_some() && !is_mounted => host.directory.clear(),
             Export(_) | Reclaim => host.directory.clone_from(&disk.data),
             CancelExport if backing(&host.config.active, node).is_some() => host.directory.clear(),
             SaveImage { image } => drop(host.disks.insert(image.clone(), disk.clone())),

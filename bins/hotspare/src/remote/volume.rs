@@ -43,9 +43,7 @@ pub enum VolumeAction {
     },
     /// Copies the directory to the replica, and returns the time at which the pass started.
     Import(CopyPass),
-    /// Undoes the last pass of `Import`, so that the copy cannot be promoted once it is outdated.
-    CancelImport,
-    /// Renames the original directory, ends the migration, and returns the new name.
+    /// Follows the commit: activates the copy, renames the original directory, and returns its new name.
     SetAside,
     /// Copies the volume to a local directory, and returns the time at which the pass started.
     Export(CopyPass),

@@ -81,8 +81,6 @@ pub fn import(local: &LocalVolume, pass: CopyPass) -> Result<u64, Failure> {
         ensure_unchanged(dir, digest)?;
         disk::reserve(local.backing()?)?;
         local.mark_migration(MigrationRole::Source, disk.identity.uuids, Some(digest))?;
-        // Declare the finished copy to be the volume's data as of the current epoch (R12).
-        local.create_replica(&["--first", "--again", "--destroy", "last-copy"])?;
     }
     Ok(started)
 }
@@ -96,8 +94,18 @@ fn ensure_unchanged(dir: &str, digest: u64) -> Result<(), Failure> {
     Ok(())
 }
 
-pub fn cancel_import(local: &LocalVolume) -> Result<(), Failure> {
-    if probe::survey(local)?.is_staged { disk::invalidate_copy(local) } else { Ok(()) }
+/// Declares the finished copy to be the volume's data as of the current epoch (R12). Until the commit it has no metadata,
+/// so that it cannot be promoted after the service has resumed on its directory.
+fn activate_copy(local: &LocalVolume) -> Result<(), Failure> {
+    let disk = probe::survey(local)?;
+    if disk.replica.is_some() {
+        return Ok(());
+    }
+    if !disk.is_staged {
+        return Err(probe::changed(local.backing()?));
+    }
+    service::control_replicas("stop", std::slice::from_ref(&local.volume.name))?;
+    local.create_replica(&["--first", "--again", "--destroy", "last-copy"])
 }
 
 /// Empties the mount point and removes the migration marker. Returns where the original data is kept.
@@ -105,6 +113,9 @@ pub fn end_migration(local: &LocalVolume) -> Result<Option<String>, Failure> {
     let Some(marker) = local.marker() else { return Ok(None) };
     let dir = &local.mount()?.mount_point;
     service::settle_mount_points();
+    if marker.digest.is_some() {
+        activate_copy(local)?;
+    }
     // After a reboot in the middle of the command, the volume may be mounted already.
     if !mounts_under(dir)?.is_empty() {
         say!("the original directory is kept in {dir}, under the mount");

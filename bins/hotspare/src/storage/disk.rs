@@ -142,9 +142,9 @@ pub fn reserve(path: &str) -> Result<(), Failure> {
 }
 
 /// Removes the replica's metadata from a migration's copy, so that no configuration can activate it.
-pub fn invalidate_copy(local: &LocalVolume) -> Result<(), Failure> {
+fn invalidate_copy(local: &LocalVolume) -> Result<(), Failure> {
     let path = local.backing()?;
-    let result = File::options().write(true).open(path).and_then(|file| offline::erase_superblocks(&file));
+    let result = offline::erase_metadata(Path::new(path), &local.volume.name);
     result.map_err(Exit::IoErr.context(format!("cannot write to {path}")))
 }
 

@@ -49,7 +49,7 @@ pub fn check(local: &LocalVolume, image: &str) -> Result<ImageFacts, Failure> {
     if let Some(kind) = expected.filter(|kind| *kind != "auto" && !signatures.iter().any(|it| it.is(kind))) {
         return reject(format!("it contains no {kind} signature"));
     }
-    let superblock = offline::internal_superblock(Path::new(image)).map_err(probe::unreadable(image))?;
+    let superblock = offline::image_superblock(image).map_err(probe::unreadable(image))?;
     if let Some(superblock) = &superblock {
         if !superblock.consistent && !superblock.history.restored {
             return reject("it was copied from a replica that was resyncing; use another backup".into());
@@ -61,7 +61,7 @@ pub fn check(local: &LocalVolume, image: &str) -> Result<ImageFacts, Failure> {
         return reject("the replica's metadata at its end is missing, so the copy is incomplete".into());
     }
     let head = probe::head(image, offline::PROBE_LEN)?;
-    let recorded = signatures.iter().filter_map(|it| it.end(&head)).chain(superblock.map(|it| it.size)).max();
+    let recorded = signatures.iter().filter_map(|it| it.end(&head)).chain(superblock.as_ref().map(|it| it.size)).max();
     // Without a recorded size, only an image that fills the volume is known to be complete.
     let length = recorded.unwrap_or(size.max(usable));
     if size < length {
@@ -76,7 +76,10 @@ pub fn check(local: &LocalVolume, image: &str) -> Result<ImageFacts, Failure> {
     }
     probe::ensure_unused(image)?;
     let modified = fs::metadata(image).ok().filter(fs::Metadata::is_file).and_then(|file| file.modified().ok());
-    let content = if signatures.is_empty() { "unknown data".into() } else { offline::describe(&signatures) };
+    let mut content = if signatures.is_empty() { "unknown data".into() } else { offline::describe(&signatures) };
+    if superblock.is_none() {
+        content += "; it has no replica metadata, so its origin cannot be checked";
+    }
     Ok(ImageFacts { id: format!("{device} {size} {modified:?}"), content })
 }
 
@@ -122,8 +125,7 @@ pub fn write(local: &LocalVolume, image: &str, id: Option<&str>) -> Result<(), F
     }
     let backing = local.backing()?;
     probe::verify(local)?;
-    let superblocks =
-        [offline::internal_superblock(Path::new(image)), offline::superblock(local.place()?, &local.volume.name)];
+    let superblocks = [offline::image_superblock(image), offline::superblock(local.place()?, &local.volume.name)];
     let sectors = superblocks.into_iter().flatten().flatten().next().and_then(|superblock| superblock.sectors);
     // The replica is invalid until the end, so that a partly written image can never be promoted.
     disk::erase(local, &["--destroy", "last-copy"])?;

@@ -10,8 +10,8 @@ use std::path::{Component, Path, PathBuf};
 
 /// Links into these directories lead to configuration and temporary files, which every node has itself.
 const NOT_DATA: [&str; 7] = ["/dev", "/etc", "/proc", "/run", "/sys", "/tmp", "/var/cache"];
-/// These hold programs and logs, unless the target belongs to a service.
-const SYSTEM: [&str; 5] = ["/bin", "/lib", "/nix", "/usr", "/var/log"];
+/// These hold installed software, unless the target belongs to a service.
+const SYSTEM: [&str; 6] = ["/nix/store", "/usr/bin", "/usr/lib", "/usr/libexec", "/usr/sbin", "/usr/share"];
 
 /// Calls `visit` with the relative path of `root` and of everything below it. Files that vanish meanwhile are skipped.
 pub fn walk(root: &str, mut visit: impl FnMut(&Path, &Metadata)) -> Result<(), Failure> {
@@ -95,7 +95,7 @@ mod tests {
             ("/srv/tablespace", 1),
             ("../../../../../../../../mnt/wal", 1),
             ("/proc/self/root/srv/tablespace", 1),
-            ("/var/log/unmounted-wal", 1),
+            ("/var/log", 1),
             ("/usr/bin/env", 0),
             ("sub/../file", 0),
             ("/etc/ssl/server.pem", 0),

@@ -27,11 +27,18 @@ fn superblock_at(file: &File, offset: u64) -> io::Result<Option<Superblock>> {
     }
 }
 
-/// Reads the metadata at the end of a disk or an image, if it has any.
+/// Reads the metadata of an image: at its end, or else in the file `IMAGE.metadata`.
 ///
 /// # Errors
 /// Returns I/O errors from the disk.
-pub fn internal_superblock(path: &Path) -> io::Result<Option<Superblock>> {
+pub fn image_superblock(image: &str) -> io::Result<Option<Superblock>> {
+    match (internal_superblock(Path::new(image))?, File::open(format!("{image}.metadata"))) {
+        (None, Ok(file)) => superblock_at(&file, ExternalMetadata::BASE),
+        (found, _) => Ok(found),
+    }
+}
+
+fn internal_superblock(path: &Path) -> io::Result<Option<Superblock>> {
     let mut file = File::open(path)?;
     let total = file.seek(SeekFrom::End(0))?;
     superblock_at(&file, data_bytes(total))
@@ -52,14 +59,16 @@ pub fn superblock(place: &BackingConfig, volume: &str) -> io::Result<Option<Supe
     }
 }
 
-/// Erases the internal superblocks, so that the data cannot be promoted until a replica is created on it again.
+/// Erases the internal superblocks and the size record, so that the daemon waits until a replica is created again.
 ///
 /// # Errors
 /// Returns I/O errors from the disk.
-pub fn erase_superblocks(mut file: &File) -> io::Result<()> {
+pub fn erase_metadata(path: &Path, volume: &str) -> io::Result<()> {
+    let mut file = File::options().write(true).open(path)?;
     let total = file.seek(SeekFrom::End(0))?;
     file.write_all_at(&[0; 2 * METADATA_BLOCK], data_bytes(total))?;
-    file.sync_all()
+    file.sync_all()?;
+    length::forget(&length::directory(), volume)
 }
 
 /// Records that what was copied onto an empty replica is a volume's data, with these sector sizes. `create --first`

@@ -124,7 +124,7 @@ pub fn bytes_left(primary: &VolumeState, node: &str, asynchronous: bool) -> Opti
 
 fn wait_for_database(cluster: &dyn Cluster, candidates: &[String]) -> Result<(), Failure> {
     let mut shown = String::new();
-    poll(cluster, "the replicas, which keep trying to sync", || {
+    poll(cluster, "the replicas; in strict mode, writes wait for them", || {
         let mut peers = Vec::new();
         for node in candidates {
             if peers.is_empty() {

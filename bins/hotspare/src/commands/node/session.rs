@@ -32,6 +32,8 @@ struct State {
     /// The only session whose steps are accepted.
     id: Option<u64>,
     pending: Option<Recovery>,
+    /// An earlier session has stored the pending recovery.
+    is_adopted: bool,
     /// The group's epoch when a standby was stopped.
     epoch: u64,
 }
@@ -50,6 +52,19 @@ impl State {
         let Some(wait) = self.pending.as_ref().and_then(|recovery| recovery.standby.as_ref()) else { return false };
         let group = control::group_status(&wait.group).filter(|group| group.holder.is_some());
         wait.must_wait(group.map(|group| group.epoch > self.epoch), waited)
+    }
+
+    /// Runs an adopted recovery before that of `request` replaces it, unless `request` stops the same group again.
+    fn make_room_for(&mut self, request: &NodeRequest, handler: Handler) -> Result<(), Failure> {
+        let is_adopted = std::mem::take(&mut self.is_adopted);
+        let group = self.pending.as_ref().and_then(|it| Some(it.standby.as_ref()?.group.clone()));
+        match group.filter(|group| is_adopted && *request != HostAction::StopGroup { group: group.clone() }.into()) {
+            Some(group) if self.must_wait(Duration::MAX) => Err(refusal(format!(
+                "an interrupted command has left group {group} stopped; finish that command first"
+            ))),
+            Some(_) => self.recover(handler),
+            None => Ok(()),
+        }
     }
 
     fn recover(&mut self, handler: Handler) -> Result<(), Failure> {
@@ -90,7 +105,8 @@ pub fn handle(id: u64, action: SessionAction, handler: Handler) -> Result<NodeRe
         SessionAction::Step { request, recovery } => {
             let _working = lock(WORKING, RECOVERY_TIMEOUT)?;
             let mut state = State::of(id)?;
-            if !recovery.is_empty() && state.pending.as_ref() != Some(&recovery) {
+            if !recovery.is_empty() && (state.is_adopted || state.pending.as_ref() != Some(&recovery)) {
+                state.make_room_for(&request, handler)?;
                 start_watcher(id)?;
                 let group = recovery.standby.as_ref().and_then(|wait| control::group_status(&wait.group));
                 state.epoch = group.map_or(u64::MAX, |group| group.epoch);
@@ -107,7 +123,7 @@ pub fn handle(id: u64, action: SessionAction, handler: Handler) -> Result<NodeRe
         SessionAction::Resume { force } => {
             let _working = lock(WORKING, RECOVERY_TIMEOUT)?;
             let mut state = State::of(id)?;
-            if force || !state.must_wait(Duration::ZERO) {
+            if (force && !state.is_adopted) || !state.must_wait(if force { Duration::MAX } else { Duration::ZERO }) {
                 state.recover(handler)?;
             }
         }
@@ -129,7 +145,7 @@ pub fn wait_for_recovery() {
 fn hold(id: u64, handler: Handler) -> Result<(), Failure> {
     let _connected = lock(CONNECTED, 10 * POLL_INTERVAL)?;
     let working = lock(WORKING, RECOVERY_TIMEOUT)?;
-    let mut state = State { id: Some(id), ..State::read() };
+    let mut state = State { id: Some(id), is_adopted: true, ..State::read() };
     if state.must_wait(Duration::ZERO) {
         start_watcher(id)?;
         write(STATE, &state)?;

@@ -57,6 +57,18 @@ impl Rollout {
         HostAction::Withdraw { database, units, text }.into()
     }
 
+    /// Checks whether the options name all units and all data. An adopted file can have more, for example a volume that
+    /// is about to be restored from a backup.
+    fn is_described_by_options(&self) -> bool {
+        let Ok(config) = parse(&self.text) else { return false };
+        let groups = || config.groups.iter();
+        let mut units = groups().flat_map(|group| group.units.iter().chain(group.replica.iter().map(|it| &it.unit)));
+        units.all(|unit| self.facts[self.source()].installed.contains(unit))
+            && config.volumes().count() == self.migration.iter().count()
+            && groups().flat_map(|group| &group.replica).count() == self.database.iter().count()
+            && groups().all(|group| group.shared.is_empty())
+    }
+
     pub fn plan(self) -> Plan {
         let source = self.source();
         let mut plan = Plan::default();
@@ -97,7 +109,10 @@ impl Rollout {
         plan.result = format!("The configuration is in {PATH} on every node. For details, run: hotspare status\n");
         // Only a cluster that has never had a primary is taken apart again.
         let is_new = !self.facts[source].runs && self.facts.values().all(|facts| facts.knows_no_primary);
-        if is_new && self.migration.as_ref().is_none_or(|migration| !migration.is_committed) {
+        if is_new
+            && self.is_described_by_options()
+            && self.migration.as_ref().is_none_or(|migration| !migration.is_committed)
+        {
             plan.cleanup = self.others().map(|node| (node.clone(), self.withdraw(node))).collect();
             plan.reversal = Some(Box::new(move |cluster| self.reverse(cluster)));
         }

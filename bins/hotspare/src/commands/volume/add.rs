@@ -1,7 +1,7 @@
 //! `hotspare volume add`: move a directory of a running group to a new volume.
 
 use crate::args::DataOptions;
-use crate::change::edit::parse;
+use crate::change::edit::{parse, refusal};
 use crate::change::migration::{Migration, interrupted_source, reclaim};
 use crate::change::procedure::cluster::Cluster;
 use crate::change::procedure::{Plan, start_primary};
@@ -41,6 +41,11 @@ pub fn plan(
     }
     let migration = Migration::check(cluster, volume, source, options)?;
     let volume = &migration.volume;
+    let active = parse(configs.of(source))?;
+    let is_new = |unit: &&String| active.group(group).is_none_or(|group| !group.units.contains(unit));
+    if let Some(unit) = volume.group.units.iter().filter(is_new).find(|unit| migration.running.contains(unit)) {
+        return Err(refusal(format!("{unit} runs on {source}, but is not part of group {group} yet\nStop it first.")));
+    }
     cluster.preview(&volume.text)?;
     let mut plan = Plan::default();
     migration.prepare(&mut plan);

@@ -100,8 +100,10 @@ impl Restore {
             }
             volume.run(plan, node, VolumeAction::SaveImage { image: path.clone() });
             plan.summary += &format!("{node}: the current data will be kept in {path} until you delete that file.\n");
+            let undo = format!("run on {node}: hotspare volume restore {name} --from {}", shell_quote(path));
+            let directory = shell_quote(self.keep_in.as_deref().unwrap_or_default());
             plan.way_back =
-                format!("To undo this, run on {node}: hotspare volume restore {name} --from {}", shell_quote(path));
+                format!("To undo this, {undo} --keep-in {directory}\nWithout room for another image, {undo} --discard");
             let back = Restore { node: node.clone(), image: path.clone(), ..self.clone() };
             let text = volume.text.clone();
             if primary.is_some() {
