@@ -95,7 +95,7 @@ fn run(cluster: &Simulation, me: &str, command: &Command) -> Result<(), Failure>
                 facts.runs = host.has_daemons;
                 facts.knows_no_primary = cluster.world.borrow().epoch == 0;
                 facts.text = Some(host.config.active.clone()).filter(|text| !text.is_empty());
-                facts.active.extend(host.is_standalone.then(|| "app.service".into()));
+                facts.running.extend(host.is_standalone.then(|| "app.service".into()));
                 (name.clone(), facts)
             });
             let facts = facts.collect();

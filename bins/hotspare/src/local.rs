@@ -10,3 +10,4 @@ pub mod manual;
 pub mod node;
 pub mod process;
 pub mod revisions;
+pub mod units;

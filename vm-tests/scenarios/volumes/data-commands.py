@@ -13,15 +13,19 @@ with subtest("a link to other data and a backing outside the daemon's sandbox ar
 
 with subtest("a writer that sees the directory under another path rolls the setup back"):
     alpha.succeed(f"systemd-run -q --service-type=exec --unit=container -p BindPaths={DATA}:/mnt sleep infinity")
+    alpha.copy_text("/etc/systemd/system/web.service", "[Unit]\nRequires=app.service\n[Service]\nExecStart=sleep infinity\n")
+    alpha.succeed("systemctl start web")
     refuse(alpha, COMMAND, "through a mount on /mnt", "rolled back")
-    alpha.succeed("systemctl stop container")
+    alpha.succeed("systemctl is-active web; systemctl stop container web; rm /etc/systemd/system/web.service")
     beta.fail("test -e /etc/hotspare/cluster.kdl", "systemctl is-active hotspare-arbiter")
     site.assert_intact()
 
 with subtest("a repeated command does not mistake another disk for its own"):
     alpha.succeed(f"mv {BACKING} /root/own; mkfs.ext4 -q -L archive -d /etc/ssh {BACKING} 40M; cp {BACKING} /root/bystander")
     refuse(alpha, COMMAND, 'is not empty (ext4 file system "archive")')
-    alpha.succeed(f"cmp {BACKING} /root/bystander; mv /root/own {BACKING}")
+    alpha.succeed(f"cmp {BACKING} /root/bystander; cp /root/own {BACKING}; mount {BACKING} /mnt; touch /mnt/new; umount /mnt")
+    refuse(alpha, COMMAND, "is not empty")
+    alpha.succeed(f"mv /root/own {BACKING}")
 
 with subtest("the service starts again after the command is killed, and the command resumes"):
     interrupt(alpha, COMMAND, "last pass")

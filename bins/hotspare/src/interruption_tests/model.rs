@@ -227,6 +227,7 @@ impl World {
                 self.host(node).has_daemons = true;
                 self.set_standby(node, true);
             }
+            NodeRequest::Switchover { to: to @ Some(_), .. } => self.holder.clone_from(to),
             NodeRequest::Switchover { .. } => self.holder = self.in_sync.iter().find(|it| *it != node).cloned(),
             NodeRequest::Check { .. } => {}
             NodeRequest::Host { act } => match act {

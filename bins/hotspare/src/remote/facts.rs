@@ -35,6 +35,9 @@ pub struct Facts {
     pub knows_no_primary: bool,
     pub installed: Vec<String>,
     pub active: Vec<String>,
+    /// The active units with their triggers and dependents.
+    #[serde(default)]
+    pub running: Vec<String>,
     /// Required UDP ports that another program has bound.
     pub busy: Vec<u16>,
     /// The active firewall. Release aebd3ae reads it.
@@ -74,6 +77,7 @@ impl Facts {
             knows_no_primary: knows_no_primary(),
             installed: units.iter().filter(loaded).cloned().collect(),
             active: units.iter().filter(|unit| is("is-active", unit)).cloned().collect(),
+            running: crate::local::units::running_with_dependents(units),
             busy: if runs { Vec::new() } else { (port..port + 3).filter(|port| is_busy(*port)).collect() },
             firewall: Firewall::active().map(|firewall| firewall.name()),
             taken: addresses.iter().filter(|ip| ip.parse().is_ok_and(is_in_use)).cloned().collect(),

@@ -207,7 +207,7 @@ pub struct DataFacts {
     /// Describes the links to data that the volume would not contain.
     #[serde(default)]
     pub outside_links: Vec<String>,
-    /// The running units of the group, and the sockets and timers that trigger them.
+    /// The running units of the group, with their triggers and dependents.
     #[serde(default)]
     pub running: Vec<String>,
 }

@@ -36,6 +36,8 @@ pub struct MigrationMarker {
     /// The UUID of the file system that was created for the copy. Only this, and not the path, permits its reuse.
     #[serde(default)]
     pub uuids: Vec<String>,
+    /// The digest of that file system's superblock, which changes if anything else mounts it and writes to it.
+    pub head: Option<u64>,
     /// The digest of the directory at the last pass.
     pub digest: Option<u64>,
 }
@@ -147,9 +149,16 @@ impl LocalVolume {
         (marker.directory == self.mount().ok()?.mount_point).then_some(marker)
     }
 
-    pub fn mark_migration(&self, role: MigrationRole, uuids: Vec<String>, digest: Option<u64>) -> Result<(), Failure> {
+    pub fn mark_migration(
+        &self,
+        role: MigrationRole,
+        uuids: Vec<String>,
+        head: u64,
+        digest: Option<u64>,
+    ) -> Result<(), Failure> {
         let directory = self.mount()?.mount_point.clone();
-        let marker = MigrationMarker { role, directory, backing: self.backing()?.into(), uuids, digest };
+        let marker =
+            MigrationMarker { role, directory, backing: self.backing()?.into(), uuids, head: Some(head), digest };
         self.store("migration", Some(&serde_json::to_string(&marker).expect("serialization cannot fail")))
     }
 

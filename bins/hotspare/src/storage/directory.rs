@@ -76,13 +76,14 @@ pub fn import(local: &LocalVolume, pass: CopyPass) -> Result<u64, Failure> {
     let digest = pass.last.then(|| writers::ensure_none(dir).and_then(|()| tree::digest(dir))).transpose()?;
     let scratch = &local.runtime_path("import");
     let copy = |to: &str| DirectoryCopy { from: dir, to, scratch, backup: None }.run(pass);
-    let started = disk::with_mounted(local, "rw", copy)?;
-    if let Some(digest) = digest {
-        ensure_unchanged(dir, digest)?;
-        disk::reserve(local.backing()?)?;
-        local.mark_migration(MigrationRole::Source, disk.identity.uuids, Some(digest))?;
-    }
-    Ok(started)
+    local.remember(probe::COPYING, &true)?;
+    let result = disk::with_mounted(local, "rw", copy).and_then(|started| {
+        digest.iter().try_for_each(|digest| ensure_unchanged(dir, *digest))?;
+        disk::reserve(local.backing()?).map(|()| started)
+    });
+    let head = probe::head_digest(local.backing()?)?;
+    local.mark_migration(MigrationRole::Source, disk.identity.uuids, head, digest.filter(|_| result.is_ok()))?;
+    local.remember(probe::COPYING, &false).and(result)
 }
 
 fn ensure_unchanged(dir: &str, digest: u64) -> Result<(), Failure> {

@@ -128,7 +128,7 @@ pub fn create(
     }
     erase(local, &flags)?;
     if let Some(role) = migration {
-        local.mark_migration(role, probe::survey(local)?.identity.uuids, None)?;
+        local.mark_migration(role, probe::survey(local)?.identity.uuids, probe::head_digest(path)?, None)?;
     }
     if is_source {
         invalidate_copy(local)?;
@@ -168,10 +168,9 @@ pub fn with_mounted<T>(
         }
         failure
     })?;
-    let result = work(&staging)?;
-    process::run("umount", &[&staging])?;
-    process::run("sync", &[local.backing()?])?;
-    Ok(result)
+    let result = work(&staging);
+    let closed = process::run("umount", &[&staging]).and_then(|_| process::run("sync", &[local.backing()?]));
+    result.and_then(|value| closed.map(|_| value))
 }
 
 /// Enlarges a file or logical volume to `size`, and makes the replica daemon pick up the backing's size.

@@ -49,8 +49,7 @@ fn ensure_room(from: &str, to: &str) -> Result<(), Failure> {
 pub fn copy(local: &LocalVolume, pass: CopyPass) -> Result<u64, Failure> {
     let to = &staging_path(local)?;
     if pass.last {
-        // Without a read-only loop device, even a read-only mount can write to the replica.
-        return copy_backing(local, "ro,loop", pass, to, None);
+        return copy_backing(local, pass, to, None);
     }
     let from = &local.mount()?.mount_point;
     process::run("mountpoint", &["--quiet", from]).map_err(|_| refusal(format!("{from} is no longer mounted")))?;
@@ -63,26 +62,20 @@ pub fn reclaim(local: &LocalVolume) -> Result<(), Failure> {
     let to = local.recall::<String>("original").map_or_else(|| staging_path(local), Ok)?;
     ensure_plain(&to)?;
     let backup = disk::unused_path(&format!("{to}.replaced"));
-    let result = copy_backing(local, "rw", CopyPass { since: None, last: true }, &to, Some(&backup));
+    let result = copy_backing(local, CopyPass { since: None, last: true }, &to, Some(&backup));
     if Path::new(&backup).exists() {
         say!("the original versions of the files that changed on the volume are kept in {backup}");
     }
     result.map(drop)
 }
 
-fn copy_backing(
-    local: &LocalVolume,
-    mode: &str,
-    pass: CopyPass,
-    to: &str,
-    backup: Option<&str>,
-) -> Result<u64, Failure> {
+fn copy_backing(local: &LocalVolume, pass: CopyPass, to: &str, backup: Option<&str>) -> Result<u64, Failure> {
     if !probe::verify(local)?.replica.is_some_and(|replica| replica.consistent) {
         return Err(refusal(format!("{} holds no consistent replica of {}", local.backing()?, local.volume.name)));
     }
     let mount = local.mount()?;
-    // The configured options may select a subvolume.
-    let options = format!("{},{mode}", mount.options.as_deref().unwrap_or("defaults"));
+    // The configured options may select a subvolume. Without a loop device, even a read-only mount can write.
+    let options = format!("{},ro,loop", mount.options.as_deref().unwrap_or("defaults"));
     let started = disk::with_mounted(local, &options, |from| {
         ensure_room(from, to)?;
         DirectoryCopy { from, to, scratch: &local.runtime_path("export"), backup }.run(pass)

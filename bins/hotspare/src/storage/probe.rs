@@ -15,6 +15,9 @@ use std::path::Path;
 /// How much of a disk without a known signature must be zero for it to count as blank.
 const BLANK_PREFIX: u64 = 1 << 20;
 
+/// The fact that a pass has mounted the copy, and has not recorded its new digest yet.
+pub const COPYING: &str = "copying";
+
 pub fn unreadable(path: &str) -> impl FnOnce(io::Error) -> Failure {
     Exit::IoErr.context(format!("cannot read {path}"))
 }
@@ -32,6 +35,10 @@ pub fn head(path: &str, length: u64) -> Result<Vec<u8>, Failure> {
     let mut head = Vec::new();
     File::open(path).and_then(|file| file.take(length).read_to_end(&mut head)).map_err(unreadable(path))?;
     Ok(head)
+}
+
+pub fn head_digest(path: &str) -> Result<u64, Failure> {
+    head(path, offline::PROBE_LEN).map(|bytes| hotspare_core::id::fnv1a(&bytes))
 }
 
 /// Identifies the file or device at `path` until the next boot. The kernel reuses inode and device numbers, but not a
@@ -59,7 +66,9 @@ pub fn survey(local: &LocalVolume) -> Result<DiskFacts, Failure> {
     let own = superblock.as_ref().filter(|it| it.volume == local.volume.id && it.node == local.node_id());
     let replica = own.map(|it| ReplicaFacts { generation: it.generation, consistent: it.consistent });
     let was_used = superblock.as_ref().is_some_and(|it| it.generation != 0);
-    let is_staged = !was_used && !uuids.is_empty() && local.marker().is_some_and(|marker| marker.uuids == uuids);
+    let marker = local.marker().filter(|marker| !was_used && !uuids.is_empty() && marker.uuids == uuids);
+    let digest = Some(head_digest(path)?);
+    let is_staged = marker.is_some_and(|marker| marker.head == digest || local.recall(COPYING) == Some(true));
     let data = if !signatures.is_empty() {
         Some(offline::describe(&signatures))
     } else if was_used || head(path, BLANK_PREFIX)?.iter().any(|byte| *byte != 0) {

@@ -1,6 +1,7 @@
 //! Inspects, stops and starts the units of a group on this host.
 
 use crate::change::edit::refusal;
+use crate::local::units::{is_running, property, running_with_dependents};
 use crate::local::{control, node, process};
 use crate::remote::volume::{Account, DataFacts};
 use hotspare_config::Group;
@@ -16,16 +17,12 @@ const PROMOTE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How deep configuration directories are searched. This also ends symbolic link loops.
 const DEPTH_MAX: usize = 6;
 
-fn property(unit: &str, name: &str) -> String {
-    process::output("systemctl", &["show", "--value", "-p", name, "--", unit]).unwrap_or_default().trim().to_owned()
-}
-
 /// Collects the accounts and configuration files of the group's units.
 ///
 /// The files are the unit files, the files under /etc that the units refer to, and those named after a unit or the
 /// data directory.
 pub fn inspect(group: &Group, dir: &str) -> DataFacts {
-    let mut facts = DataFacts { running: running_units(group), ..DataFacts::default() };
+    let mut facts = DataFacts { running: running_with_dependents(&group.units), ..DataFacts::default() };
     for unit in &group.units {
         let account = |name| Some(property(unit, name)).filter(|value| !value.is_empty());
         facts
@@ -76,23 +73,9 @@ pub fn systemctl(verb: &str, units: &[String]) -> Result<(), Failure> {
     process::run("systemctl", &arguments).map(drop)
 }
 
-fn is_running(unit: &str) -> bool {
-    !matches!(property(unit, "ActiveState").as_str(), "inactive" | "failed")
-}
-
-/// Lists the running units, and the sockets or timers that would start them again.
-fn running_units(group: &Group) -> Vec<String> {
-    let mut units = group.units.clone();
-    for unit in &group.units {
-        units.extend(property(unit, "TriggeredBy").split_whitespace().map(str::to_owned));
-    }
-    units.retain(|unit| is_running(unit));
-    units
-}
-
 /// Stops the group's units, and returns those that were running.
 pub fn stop_units(group: &Group) -> Result<Vec<String>, Failure> {
-    let units = running_units(group);
+    let units = running_with_dependents(&group.units);
     systemctl("stop", &units).map(|()| units)
 }
 

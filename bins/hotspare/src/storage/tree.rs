@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::fs::{self, Metadata};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Component, Path, PathBuf};
 
 /// Links into these directories lead to configuration and temporary files, which every node has itself.
@@ -57,7 +57,10 @@ pub fn outside_links(root: &str, replicated: &[&str]) -> Result<Vec<String>, Fai
             let mut allowed = NOT_DATA.iter().copied().chain([root]).chain(replicated.iter().copied());
             let is_system = SYSTEM.iter().any(|directory| target.starts_with(directory))
                 && fs::metadata(&target).is_ok_and(|it| it.uid() == 0 && it.mode() & 0o022 == 0);
-            if !is_system && !allowed.any(|directory| target.starts_with(directory)) {
+            let is_device =
+                fs::metadata(&target).map_or(target.starts_with("/dev"), |it| it.file_type().is_block_device());
+            let is_disk = is_device || target.starts_with("/run/media");
+            if is_disk || (!is_system && !allowed.any(|directory| target.starts_with(directory))) {
                 found.push(format!("{} is a link to {}", path.display(), target.display()));
             }
         } else if file.is_file() && file.nlink() > 1 {
@@ -97,6 +100,8 @@ mod tests {
             ("/proc/self/root/srv/tablespace", 1),
             ("/var/log", 1),
             ("/usr/bin/env", 0),
+            ("/dev/vg0/raw", 1),
+            ("/dev/null", 0),
             ("sub/../file", 0),
             ("/etc/ssl/server.pem", 0),
             ("/srv/replicated/x", 0),

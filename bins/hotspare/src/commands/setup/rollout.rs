@@ -50,8 +50,7 @@ impl Rollout {
     /// it stays read-only.
     fn withdraw(&self, node: &String) -> NodeRequest {
         let is_source = node == self.source();
-        let mut units = self.facts[node].active.clone();
-        units.extend(self.migration.iter().filter(|_| is_source).flat_map(|it| it.running.clone()));
+        let units = self.facts[node].running.clone();
         let database = self.database.clone().filter(|_| is_source);
         let text = self.facts[node].text.clone().filter(|text| *text != self.text || !self.facts[node].runs);
         HostAction::Withdraw { database, units, text }.into()

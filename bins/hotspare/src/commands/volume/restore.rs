@@ -8,6 +8,7 @@ use crate::change::procedure::wait::Condition;
 use crate::change::procedure::{Plan, start_primary};
 use crate::change::volume::{ClusterVolume, Configurations};
 use crate::change::volume_config;
+use crate::remote::NodeRequest;
 use crate::remote::volume::{ImageFacts, VolumeAction};
 use hotspare_daemon::{Failure, shell_quote};
 
@@ -85,7 +86,14 @@ impl Restore {
         let kept = self.choose_copy(cluster, volume)?;
         let primary = volume.primary().ok();
         plan.running_on = primary.as_ref().map(|_| (volume.nodes.clone(), group.clone()));
-        let last = primary.as_ref().unwrap_or(me);
+        let mut last = primary.as_ref().unwrap_or(me);
+        if last != me && volume.is_current(me) {
+            // A reversal runs on this node too, so it must be able to run the service.
+            plan.summary += &format!("The group is switched over to {me} first.\n");
+            plan.resume(me);
+            plan.run(me, NodeRequest::Switchover { group: group.clone(), to: Some(me.clone()) });
+            last = me;
+        }
         volume.others(last).chain([last]).for_each(|node| match node {
             _ if node == me => plan.stop_primary(node, group),
             _ => plan.stop_standby(node, group, true),
@@ -109,6 +117,8 @@ impl Restore {
             if primary.is_some() {
                 plan.reversal = Some(Box::new(move |cluster| {
                     let mut plan = back.plan(cluster, &Configurations::read(cluster, &text, false)?)?;
+                    plan.way_back.clear();
+                    plan.reversal = None;
                     plan.result =
                         format!("The service runs on its previous data, which is also kept in {}.", back.image);
                     Ok(plan)
@@ -131,7 +141,7 @@ impl Restore {
     ) -> Result<Option<(String, String)>, Failure> {
         let Some(directory) = self.keep_in.clone() else { return Ok(None) };
         let mut nodes = volume.nodes.clone();
-        nodes.sort_by_key(|node| (!volume.is_current(node), *node != self.node));
+        nodes.sort_by_key(|node| (!volume.is_current(node), *node != self.node, !volume.states[node].is_primary()));
         for node in nodes {
             if volume.survey(cluster, &node)?.replica.is_some_and(|it| it.consistent && it.generation != 0) {
                 let path = volume.query(cluster, &node, VolumeAction::ChooseImagePath { directory });
