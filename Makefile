@@ -1,23 +1,37 @@
 # `make demo` and `make test` need only a Debian machine with root and Rust; each installs what it lacks.
-.PHONY: labtools vmtools nixtools help demo test unit nix sim simvolume faults mutants fuzz model torture torturedisk torturedb lab matrix matrix-slice vm bench benchvolume benchpatroni benchpgbench check fix build install uninstall deb lintian tools
+.PHONY: compile machines alltools checktools unittools labtools vmtools nixtools help demo test unit nix sim simvolume faults mutants fuzz model torture torturedisk torturedb lab matrix matrix-slice vm bench benchvolume benchpatroni benchpgbench check fix build install uninstall deb lintian tools
 SHELL := /bin/bash
 PREFIX ?= /usr
 SIM_BUILD = sim
+SLICE = --faults switchover,power-cut,dead-port,extra nginx haproxy controls
 
 help:    ## List the targets
 	@grep -hE '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/:.*##/\t/' | expand -t 14
-demo: labtools  ## Show a failover on three nodes; SHELL_IN=alpha opens a shell instead
-	@vm-tests/run --demo $(if $(SHELL_IN),--shell $(SHELL_IN))
+demo:    ## Show a failover on three nodes; SHELL_IN=alpha opens a shell instead
+	@vm-tests/tools.sh demo
+	@BUILD_PROFILE=$(or $(BUILD_PROFILE),demo) vm-tests/run --demo $(if $(SHELL_IN),--shell $(SHELL_IN))
 test: TIME = 60
 test: QUICK = 1
 # All suites share the build of the unit tests.
 test: SIM_BUILD = dev
 test: export BUILD_PROFILE ?= dev
-test: check unit nix sim lab matrix-slice  ## Run everything that CI runs
-unit: tools  ## Run unit, golden-file and command-line tests
+# Steps that depend on timing run alone.
+test:    ## Run everything that CI runs, and print the time of each step
+	@vm-tests/tools.sh build
+	@.ci/steps 'compile & alltools, machines QUICK=$(QUICK)' 'check & nix COMPILED=1' unit \
+		'sim SIM_BUILD=$(SIM_BUILD) TIME=$(TIME)' 'lab QUICK=$(QUICK)' matrix-slice
+compile:
+	cargo test --workspace --no-run
+	cargo build --profile $(or $(BUILD_PROFILE),dev) --workspace --bins --example 'lab-*'
+machines: labtools
+	vm-tests/run --prepare $(if $(QUICK),--quick) $(NAME)
+	vm-tests/run --matrix --prepare $(SLICE)
+unit: unittools  ## Run unit, golden-file and command-line tests
 	cargo nextest run --workspace
+	python3 -B vm-tests/driver/test_preparation.py
+nix: export BUILD_PROFILE ?= dev
 nix: nixtools ## Check the NixOS module and build the Nix package (NIXPKGS_LIB=DIR uses the lib of a nixpkgs checkout)
-	@tests/nixos/check
+	@tests/nixos/check $(if $(COMPILED),--no-compile)
 sim:     ## Run the simulators for TIME=180 seconds, or trace one run with SEED=7 PROFILE=heavy-loss
 	cargo run -q --profile $(SIM_BUILD) --example hotspare-sim -- $(if $(SEED),--seed $(SEED),--seconds $(or $(TIME),180)) $(if $(PROFILE),--profile $(PROFILE))
 	$(if $(SEED)$(PROFILE),,@$(MAKE) --no-print-directory simvolume SIM_BUILD=$(SIM_BUILD) TIME=$$(( $(or $(TIME),180) / 4 )))
@@ -26,7 +40,7 @@ simvolume: ## Run only the volume simulator: TIME=45, or SEED=7 PROFILE=storm
 faults:  ## Disable each protocol rule and check that the simulators detect it; FAULT=NoQuarantine selects one
 	cargo run -q --profile sim -p hotspare-tests --features faults --target-dir target/faults --example hotspare-sim -- --faults $(or $(FAULT),--table tests/faults.md)
 	cargo run -q --profile sim -p hotspare-volume-sim --features faults --target-dir target/faults --example hotspare-volume-sim -- --faults --table tests/faults-volume.md
-mutants: tools  ## Run mutation tests on the core (takes hours); SHARD=0/8 runs one eighth
+mutants: unittools  ## Run mutation tests on the core (takes hours); SHARD=0/8 runs one eighth
 	command -v cargo-mutants >/dev/null || cargo install -q --locked cargo-mutants
 	cargo mutants -p hotspare-core --test-package hotspare-core,hotspare-tests --timeout 300 --output target $(if $(SHARD),--shard $(SHARD))
 fuzz:    ## Fuzz the parsers: TIME=600 TARGET=wire; needs cargo-fuzz and a nightly compiler
@@ -34,12 +48,13 @@ fuzz:    ## Fuzz the parsers: TIME=600 TARGET=wire; needs cargo-fuzz and a night
 	for target in $(or $(TARGET),wire volume session register kdl control); do mkdir -p target/fuzz/$$target && \
 	cargo +nightly fuzz run --fuzz-dir tests/fuzz -s none $$target target/fuzz/$$target tests/fuzz/corpus/$$target -- \
 	-max_total_time=$(or $(TIME),600) -rss_limit_mb=2048 -malloc_limit_mb=64 || exit 1; done
+lab: export BUILD_PROFILE ?= $(if $(filter-out bench-% vm-%,$(NAME)),dev,release)
 lab: labtools  ## Run scenarios in containers: NAME=power-cut selects one, RUNS=20 repeats, QUICK=1 skips slow ones
-	vm-tests/run $(if $(QUICK),--quick) $(if $(RUNS),--runs $(RUNS)) $(NAME)
+	vm-tests/run $(if $(LABS),--labs $(LABS)) $(if $(QUICK),--quick) $(if $(RUNS),--runs $(RUNS)) $(NAME)
 matrix: vmtools ## Run every workload through every fault and update docs/matrix.md: NAME="nginx dns" FAULTS=freeze,reboot LABS=4
 	vm-tests/run --matrix $(if $(FAULTS),--faults $(FAULTS),--table) $(if $(LABS),--labs $(LABS)) $(NAME)
 matrix-slice: labtools ## Run a short selection of the matrix
-	vm-tests/run --matrix --faults switchover,power-cut,dead-port,extra nginx haproxy controls
+	vm-tests/run --matrix $(SLICE)
 torture: labtools  ## Inject random faults into a container cluster: MINUTES=30 SEED=7
 	vm-tests/run --torture $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED))
 torturedisk: vmtools ## Inject power failures and disk restores under random writes: MINUTES=60 SEED=7
@@ -58,7 +73,7 @@ model:   ## Model-check the lease and in-sync protocols
 	cargo run -q --profile sim -p hotspare-model --example hotspare-model
 vm: vmtools ## Run scenarios in virtual machines: NAME=vm-database RUNS=20; KERNEL=release emulates Debian's kernel
 	vm-tests/run --vm $(if $(RUNS),--runs $(RUNS)) $(NAME)
-check: tools  ## Check formatting, lints, types, conventions and licences
+check: checktools  ## Check formatting, lints, types, conventions and licences
 	cargo fmt --all --check
 	cargo clippy -q --workspace --all-targets -- -D warnings
 	vm-tests/lint.sh
@@ -72,12 +87,10 @@ build:   ## Build the release binaries
 	cargo build --release --workspace --bins --example 'lab-*'
 tools:   ## Install the tools that the other targets need on Debian
 	@vm-tests/tools.sh
-labtools:
-	@vm-tests/tools.sh lab
-nixtools:
-	@vm-tests/tools.sh nix
-vmtools:
-	@vm-tests/tools.sh vm
+alltools:
+	@vm-tests/tools.sh check unit nix lab
+checktools unittools labtools nixtools vmtools:
+	@vm-tests/tools.sh $(@:tools=)
 install: ## Install: DESTDIR=... PREFIX=/usr COMPONENTS="core monitor fence volumes databases scripts cockpit"
 	@PREFIX=$(PREFIX) DESTDIR=$(DESTDIR) FROM=$(or $(CARGO_TARGET_DIR),target)/release $(if $(COMPONENTS),COMPONENTS="$(COMPONENTS)") packaging/install.sh
 uninstall: ## Remove installed files, but keep configuration and state

@@ -1,43 +1,100 @@
 #!/bin/bash
-# Installs missing tools on Debian. The argument `lab`, `vm`, `nix` or `lintian` selects the tools for that kind of test.
+# Installs missing tools on Debian. Each argument selects a set of tools; the default is `check unit`.
+# With `--list` as the first argument, it only prints the packages of those sets.
 set -euo pipefail
-need=()
-want() { command -v "$1" >/dev/null || need+=("$2"); }
-want systemd-nspawn systemd-container
-want mmdebstrap mmdebstrap
-want ip iproute2
-want python3 python3
-python3 -c "import ensurepip" 2>/dev/null || need+=(python3-venv)
-want git git
-want openssl openssl
-want cc gcc
-want nsenter util-linux
-want systemd-analyze systemd
-want dbus-daemon dbus
-want mkfs.ext4 e2fsprogs
-want mkfs.xfs xfsprogs
-want mkfs.btrfs btrfs-progs
-[ "${1:-}" != vm ] || { want qemu-system-x86_64 qemu-system-x86; want fio fio; want flex flex; want bison bison; want bc bc; want depmod kmod; }
-[ "${1:-}" != lintian ] || want lintian lintian
-want nix-instantiate nix-bin
-if [ ${#need[@]} -gt 0 ]; then
-    [ "$(id -u)" = 0 ] || { echo "missing: ${need[*]}; run this as root once, or install them" >&2; exit 77; }
-    echo "installing ${need[*]} ..."
+list=
+[ "${1:-}" != --list ] || { list=1; shift; }
+[ $# -gt 0 ] || set -- check unit
+packages=() crates=() containers=
+
+lacks() { [ -n "$list" ] || ! "$@" >/dev/null 2>&1; }
+package() { if lacks command -v "$1"; then packages+=("$2"); fi; }
+crate() { if lacks command -v "$1"; then crates+=("${2:-$1}"); fi; }
+
+select_set() {
+    case $1 in
+    build)
+        package cc gcc
+        if lacks test -e /usr/include/stdio.h; then packages+=(libc6-dev); fi
+        package python3 python3
+        ;;
+    demo)
+        containers=1
+        package systemd-nspawn systemd-container
+        package mmdebstrap mmdebstrap
+        package ip iproute2
+        package nsenter util-linux
+        package sysctl procps
+        ;;
+    lab)
+        select_set demo
+        package git git
+        package openssl openssl
+        package mke2fs e2fsprogs
+        ;;
+    vm)
+        select_set lab
+        package qemu-system-x86_64 qemu-system-x86
+        package depmod kmod
+        for name in fio flex bison bc; do package $name $name; done
+        ;;
+    check)
+        package git git
+        if lacks python3 -c 'import ensurepip'; then packages+=(python3-venv); fi
+        crate cargo-deny
+        ;;
+    unit)
+        package git git
+        package ip iproute2
+        package nsenter util-linux
+        package systemd-analyze systemd
+        package dbus-daemon dbus
+        package mkfs.ext4 e2fsprogs
+        package mkfs.xfs xfsprogs
+        package mkfs.btrfs btrfs-progs
+        crate cargo-nextest
+        ;;
+    nixos) package nix-instantiate nix-bin ;;
+    nix)
+        select_set nixos
+        # The model of nixpkgs takes their units from the host.
+        package systemd-tmpfiles systemd
+        package dbus-daemon dbus
+        crate nixfmt nixfmt_rs
+        crate deadnix
+        ;;
+    lintian) package lintian lintian ;;
+    *) echo "unknown set of tools: $1 (choose from: build demo lab vm check unit nixos nix lintian)" >&2 && exit 64 ;;
+    esac
+}
+
+# Compiling cargo-deny takes minutes, so use the build from conda-forge if micromamba is installed.
+install_prebuilt() {
+    local prefix=${XDG_CACHE_HOME:-$HOME/.cache}/hotspare/$1 bin=${CARGO_HOME:-$HOME/.cargo}/bin
+    [ "$1" = cargo-deny ] && command -v micromamba >/dev/null &&
+        micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "$1" &&
+        mkdir -p "$bin" && ln -sf "$prefix/bin/$1" "$bin/$1"
+}
+
+for set in build "$@"; do select_set "$set"; done
+[ -z "$list" ] || { printf '%s\n' "${packages[@]}" "${crates[@]}" | sort -u; exit; }
+
+if [ ${#packages[@]} -gt 0 ]; then
+    [ "$(id -u)" = 0 ] || { echo "missing: ${packages[*]}; run this as root once, or install them" >&2; exit 77; }
+    echo "installing ${packages[*]} ..."
     export DEBIAN_FRONTEND=noninteractive
     apt-get update -qq
-    apt-get install -y -qq --no-install-recommends "${need[@]}" >/dev/null
+    apt-get install -y -qq --no-install-recommends "${packages[@]}" >/dev/null
 fi
 # All nodes of a lab are root to the kernel, and share its inotify instances: the default of 128 is too few.
-if instances=/proc/sys/fs/inotify/max_user_instances; [ "$(id -u)" = 0 ] && [ "$(cat $instances)" -lt 4096 ] && [ -w $instances ]; then
+instances=/proc/sys/fs/inotify/max_user_instances
+if [ -n "$containers" ] && [ -w $instances ] && [ "$(cat $instances)" -lt 4096 ]; then
     echo 'fs.inotify.max_user_instances is 4096 from now on, until the next boot'
     echo 4096 > $instances || true
 fi
 # These run for seconds: optimizing them would take minutes.
-unoptimized() { CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16 cargo install -q --locked "$1"; }
-if [ "${1:-}" = nix ]; then
-    command -v nixfmt >/dev/null || { echo 'installing nixfmt (once) ...'; unoptimized nixfmt_rs; }
-    command -v deadnix >/dev/null || { echo 'installing deadnix (once) ...'; unoptimized deadnix; }
-fi
-[ -n "${1:-}" ] && exit 0
-command -v cargo-nextest >/dev/null || { echo 'installing cargo-nextest (once) ...'; cargo install -q --locked cargo-nextest; }
-command -v cargo-deny >/dev/null || { echo 'installing cargo-deny (once) ...'; unoptimized cargo-deny; }
+export CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16
+for name in "${crates[@]}"; do
+    echo "installing $name (once) ..."
+    install_prebuilt "$name" || cargo install -q --locked "$name"
+done

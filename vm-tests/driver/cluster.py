@@ -105,7 +105,7 @@ def debian(log: Log, packages: str, what: str, newer: str = "", suite: str = SUI
             tar, fresh = LAB / f"tree-{key}.tar", LAB / f"tree-{key}.new"
             sources = [f"deb {mirror()} {suite} main" for suite in (suite, newer)] if newer else [mirror()]
             done = subprocess.run(
-                ["mmdebstrap", "--variant=minbase", f"--include={packages}", suite, str(tar), *sources],
+                ["mmdebstrap", "--variant=minbase", "--dpkgopt=force-unsafe-io", f"--include={packages}", suite, str(tar), *sources],
                 capture_output=True, text=True, check=False,
             )
             if done.returncode != 0:
@@ -114,25 +114,24 @@ def debian(log: Log, packages: str, what: str, newer: str = "", suite: str = SUI
             fresh.mkdir()
             sh("tar", "-xf", str(tar), "-C", str(fresh))
             tar.unlink()
+            (fresh / "etc/dpkg/dpkg.cfg.d/99mmdebstrap").unlink(missing_ok=True)  # from now on, dpkg syncs as usual
             fresh.rename(tree)
     return tree
 
 
-def build(log: Log) -> None:
+def build(log: Log, lab_programs: tuple[str, ...] = LAB_PROGRAMS) -> None:
     """Builds hotspare and the test tools."""
     with log.nested(f"building hotspare ({PROFILE})"):
-        done = subprocess.run(["cargo", "build", "--profile", PROFILE, "--workspace", "--bins", *(f"--example={name}" for name in LAB_PROGRAMS), "--quiet"], cwd=REPO, check=False)
+        done = subprocess.run(["cargo", "build", "--profile", PROFILE, "--workspace", "--bins", *(f"--example={name}" for name in lab_programs)], cwd=REPO, check=False)
         if done.returncode != 0:
             raise MachineError("the build failed")
 
 
-def prepare(log: Log) -> tuple[Path, Path]:
-    """The Debian tree of the containers and the installed toolkit, made once and kept under .lab/."""
-    tree = debian(log, PACKAGES, "containers")
-    build(log)
+def install(lab_programs: tuple[str, ...]) -> Path:
+    """Returns an overlay layer with the built programs and their support files."""
     target = BUILT
     # Keyed by content, so that a lab that is running keeps the programs it was started with.
-    parts = [target / name for name in PROGRAMS.split()] + [target / "examples" / name for name in LAB_PROGRAMS] + sorted(p for top in ("units", "packaging", "integrations") for p in (REPO / top).rglob("*") if p.is_file()) + sorted((REPO / "docs").glob("*.md")) + [REPO / "tests/sim/jobs.txt"]
+    parts = [target / name for name in PROGRAMS.split()] + [target / "examples" / name for name in lab_programs] + sorted(p for top in ("units", "packaging", "integrations") for p in (REPO / top).rglob("*") if p.is_file()) + sorted((REPO / "docs").glob("*.md")) + [REPO / "tests/sim/jobs.txt"]
     golden = REPO / "tests/golden/03-socket-and-standby/expected"
     parts += sorted(p for p in golden.rglob("*") if p.is_file() and not p.is_symlink())
     digest = hashlib.sha256(b"".join(part.read_bytes() for part in parts)).hexdigest()[:12]
@@ -142,7 +141,7 @@ def prepare(log: Log) -> tuple[Path, Path]:
         fresh.chmod(0o755)
         environment = {**os.environ, "DESTDIR": str(fresh), "PREFIX": "/usr", "FROM": str(target)}
         sh_env(["packaging/install.sh"], environment)
-        for tool in LAB_PROGRAMS:
+        for tool in lab_programs:
             shutil.copy2(target / "examples" / tool, fresh / "usr/bin" / tool)
         shutil.copytree(golden, fresh / "usr/share/hotspare-lab/units", symlinks=True)
         shutil.copy2(REPO / "tests/sim/jobs.txt", fresh / "usr/share/hotspare-lab/jobs.txt")
@@ -150,7 +149,7 @@ def prepare(log: Log) -> tuple[Path, Path]:
             fresh.rename(installed)
         except OSError:  # another lab was faster
             shutil.rmtree(fresh)
-    return tree, installed
+    return installed
 
 
 def sh_env(command: list[str], environment: dict[str, str]) -> None:

@@ -124,6 +124,7 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("--faults", type=lambda text: text.split(","), default=COLUMNS, help=f"default: {','.join(COLUMNS)}")
     parser.add_argument("--labs", type=int, default=min(2 * (os.cpu_count() or 1), 6), help="how many workloads run at once")
     parser.add_argument("--table", action="store_true", help="write the results into docs/matrix.md")
+    parser.add_argument("--prepare", action="store_true", help="only make the Debian trees that the run needs")
     parser.add_argument("--verbose", action="store_true", help="print every command")
     parser.add_argument("--worker", type=Path, help=argparse.SUPPRESS)  # the directory with hotspare's packages
     args = parser.parse_args(arguments)
@@ -151,9 +152,11 @@ def main(arguments: list[str], unshare: list[str]) -> int:
         print(f"skipped: {job}: its package comes from conda-forge; install micromamba to run it")
         jobs.remove(job)
     try:
-        debs = build_packages(log)
         for job in jobs:
             images(workload_of(job), log)
+        if args.prepare:
+            return 0
+        debs = build_packages(log)
     except MachineError as error:
         sys.exit(f"vm-tests/run: {error}")
     command = ["setpriv", "--pdeathsig", "KILL", *unshare, sys.executable, sys.argv[0], "--matrix", f"--worker={debs}"]

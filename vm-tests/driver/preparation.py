@@ -1,0 +1,53 @@
+"""Prepares the programs and Debian trees of a run, before the run enters namespaces that cannot reach the mirror."""
+
+from __future__ import annotations
+
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import cluster
+import first
+import layers
+from machine import Log, MachineError
+
+
+@dataclass
+class Requirements:
+    packages: str = cluster.PACKAGES  # of the base tree
+    lab_programs: tuple[str, ...] = cluster.LAB_PROGRAMS
+    layers: set[str] = field(default_factory=set)
+    stock_suites: set[str] = field(default_factory=set)
+    kernels: set[str] = field(default_factory=set)
+    releases: set[str] = field(default_factory=set)
+    nix: bool = False
+
+
+DEMO = Requirements("systemd,systemd-sysv,dbus,iproute2,nginx-light,curl", ("lab-client",))
+
+
+def prepare_machines(log: Log, required: Requirements) -> Path:
+    """Prepares everything except this checkout's programs, and returns the base tree."""
+    if required.nix and subprocess.call([cluster.REPO / "vm-tests/tools.sh", "nixos"]) != 0:
+        raise MachineError("cannot install Nix")
+    tree = cluster.debian(log, required.packages, "containers")
+    for kernel in sorted(required.kernels):
+        cluster.machines_of(log, kernel)
+    for suite in sorted(required.stock_suites):
+        cluster.stock(log, suite)
+    for names in sorted(required.layers):
+        layers.with_packages(log, tree, names.split())
+    for commit in sorted(required.releases):
+        first.build(log, commit)
+    return tree
+
+
+def prepare(log: Log, required: Requirements) -> tuple[Path, Path]:
+    """Builds the programs while the machines are prepared. Returns the base tree and the layer with the programs."""
+    with ThreadPoolExecutor() as pool:
+        machines = pool.submit(prepare_machines, Log(log.verbose), required)
+        cluster.build(log, required.lab_programs)
+        if not machines.done():
+            log.info("waiting for the Debian packages to be installed")
+        return machines.result(), cluster.install(required.lab_programs)

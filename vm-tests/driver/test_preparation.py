@@ -1,0 +1,86 @@
+"""Each target prepares only what it uses, and `make test` reports its steps."""
+
+import contextlib
+import io
+import os
+import runpy
+import subprocess
+import tempfile
+import tomllib
+import unittest
+from pathlib import Path
+from unittest.mock import Mock, patch
+
+import cluster
+import preparation
+
+ENVIRONMENT = {name: os.environ[name] for name in os.environ.keys() & {"PATH", "HOME", "CARGO_HOME", "RUSTUP_HOME", "RUSTUP_TOOLCHAIN"}}
+
+
+def output(*command):
+    return subprocess.check_output(command, cwd=cluster.REPO, env=ENVIRONMENT, text=True)
+
+
+def prepared_by(*arguments):
+    """Runs vm-tests/run up to the creation of its namespaces, and returns the arguments of each preparation step."""
+    steps = Mock(REPO=cluster.REPO, **{"call.return_value": 0})
+    with (
+        patch.multiple(preparation, cluster=steps, layers=steps, first=steps, subprocess=steps),
+        patch.multiple(os, geteuid=lambda: 0, execvpe=Mock(side_effect=InterruptedError)),
+        patch.dict(os.environ, ENVIRONMENT, clear=True),
+        patch("sys.argv", ["run", *arguments]),
+        contextlib.redirect_stdout(io.StringIO()),
+        contextlib.suppress(InterruptedError),
+    ):
+        runpy.run_path(str(cluster.REPO / "vm-tests/run"), run_name="__main__")
+    return sorted((name, *args[1:]) for name, args, _ in steps.method_calls)
+
+
+class Demo(unittest.TestCase):
+    def test_make_runs_nothing_else(self):
+        self.assertEqual(output("make", "-n", "demo").split(), "vm-tests/tools.sh demo BUILD_PROFILE=demo vm-tests/run --demo".split())
+
+    def test_host_packages(self):
+        allowed = "gcc iproute2 libc6-dev mmdebstrap procps python3 systemd-container util-linux"
+        self.assertCountEqual(output("vm-tests/tools.sh", "--list", "demo").split(), allowed.split())
+
+    def test_one_small_tree(self):
+        tree = ("debian", "systemd,systemd-sysv,dbus,iproute2,nginx-light,curl", "containers")
+        self.assertEqual(prepared_by("--demo"), [("build", ("lab-client",)), tree, ("install",)])
+
+    def test_only_the_key_exchange_is_optimised(self):
+        profiles = tomllib.loads((cluster.REPO / "Cargo.toml").read_text())["profile"]
+        overrides = profiles["dev"]["package"] | profiles["demo"]["package"]
+        self.assertEqual(profiles["demo"]["opt-level"], 0)
+        self.assertEqual([name for name, settings in overrides.items() if settings.get("opt-level")], ["curve25519-dalek"])
+
+    def test_number_of_crates(self):
+        lines = output("cargo", "tree", "-q", "-p", "hotspare", "-p", "hotspare-lab", "--edges=no-dev", "--prefix=none").splitlines()
+        self.assertLessEqual(len({tuple(line.split()[:2]) for line in lines if line}), 205)
+
+
+class OtherTargets(unittest.TestCase):
+    def test_only_the_base_tree(self):
+        for arguments in (["--bench"], ["--torture", "1"], ["power-cut"]):
+            self.assertEqual([step[0] for step in prepared_by(*arguments)], ["build", "debian", "install"], arguments)
+
+    def test_a_scenario_gets_what_it_declares(self):
+        steps = prepared_by("older-systemd", "nixos-services")
+        self.assertEqual([step[0] for step in steps], ["build", "call", "debian", "install", "stock", "with_packages"])
+
+    def test_a_failed_step_fails_the_run(self):
+        with tempfile.TemporaryDirectory() as directory:
+            Path(directory, "Makefile").write_text("good skipped:\n\t@test $(VALUE) = 1\nbad:\n\t@false\n")
+            command = [cluster.REPO / ".ci/steps", "bad, skipped & good VALUE=1", "skipped"]
+            result = subprocess.run(command, cwd=directory, env=ENVIRONMENT, capture_output=True, text=True)
+        self.assertEqual(result.returncode, 1)
+        self.assertRegex(result.stdout, r"\ngood +\d+:\d\d +\d+:\d\d\n")
+        self.assertRegex(result.stdout, r"\nbad .* FAILED\n")
+        self.assertNotIn("skipped", result.stdout)
+
+
+if __name__ == "__main__":
+    result = unittest.main(exit=False).result
+    failed = len(result.failures) + len(result.errors)
+    print(f"{result.testsRun - failed} passed, {failed} failed")
+    raise SystemExit(bool(failed))
