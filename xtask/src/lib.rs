@@ -1,15 +1,12 @@
 //! Development tasks: `tidy` checks conventions, `docs` writes man pages and completions, `growth` measures what large configurations cost.
 
 mod citations;
-mod docs;
-mod growth;
-mod manual;
-mod names;
 mod tidy;
 
 use anyhow::{Result, bail};
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 
 /// Runs the task named on the command line.
 pub fn main() -> ExitCode {
@@ -26,8 +23,11 @@ fn run_task() -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize()?;
     match std::env::args().nth(1).as_deref() {
         Some("tidy") => tidy::run(&root),
-        Some("docs") => docs::write(&root),
-        Some("growth") => growth::run(),
+        Some(task @ ("docs" | "growth")) => {
+            let error =
+                Command::new("cargo").args(["run", "-q", "--example", "xtask-programs", task]).current_dir(root).exec();
+            bail!("cannot run cargo: {error}")
+        }
         other => bail!("usage: xtask tidy|docs|growth, not {other:?}"),
     }
 }

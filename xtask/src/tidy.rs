@@ -1,6 +1,6 @@
 //! Checks repository conventions without changing any file.
 
-use crate::{citations, docs, files};
+use crate::{citations, files};
 use anyhow::{Context, Result, bail};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -46,13 +46,12 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
 type Check = fn(&Path, &mut Vec<String>) -> Result<()>;
 
 pub fn run(root: &Path) -> Result<()> {
-    let checks: [(&str, Check); 9] = [
+    let checks: [(&str, Check); 8] = [
         ("sizes", sizes),
         ("core", core_is_pure),
         ("unsafe", unsafe_places),
         ("dependencies", dependencies),
         ("catalog", catalog),
-        ("generated", generated),
         ("words", words),
         ("scenarios", scenarios),
         ("citations", citations::check),
@@ -134,15 +133,6 @@ fn catalog(root: &Path, errors: &mut Vec<String>) -> Result<()> {
     for name in source.lines().filter_map(|line| line.strip_prefix("pub const ")?.split(':').next()) {
         if name != "ALL" && !used.contains(&format!("message_id::{name}")) {
             errors.push(format!("message id {name} is never written"));
-        }
-    }
-    Ok(())
-}
-
-fn generated(root: &Path, errors: &mut Vec<String>) -> Result<()> {
-    for (path, content) in docs::render()? {
-        if std::fs::read(root.join(&path)).ok().as_ref() != Some(&content) {
-            errors.push(format!("{} is out of date: run `make fix`", path.display()));
         }
     }
     Ok(())

@@ -11,18 +11,18 @@ macro_rules! programs {
     ($($module:ident $path:literal),*) => { $(#[path = $path] #[allow(dead_code)] mod $module;)* };
 }
 programs!(
-    arbiter "../../bins/arbiter/src/args.rs",
-    database "../../bins/database/src/args.rs",
-    fence "../../bins/fence/src/args.rs",
-    gate "../../bins/gate/src/args.rs",
-    generator "../../bins/generator/src/args.rs",
-    heartbeat "../../bins/heartbeat/src/args.rs",
-    hotspare "../../bins/hotspare/src/args.rs",
-    lease "../../bins/lease/src/args.rs",
-    leased "../../bins/leased/src/args.rs",
-    probe "../../bins/probe/src/args.rs",
-    replicate "../../bins/replicate/src/args.rs",
-    vip_claim "../../bins/vip-claim/src/args.rs"
+    arbiter "../../../bins/arbiter/src/args.rs",
+    database "../../../bins/database/src/args.rs",
+    fence "../../../bins/fence/src/args.rs",
+    gate "../../../bins/gate/src/args.rs",
+    generator "../../../bins/generator/src/args.rs",
+    heartbeat "../../../bins/heartbeat/src/args.rs",
+    hotspare "../../../bins/hotspare/src/args.rs",
+    lease "../../../bins/lease/src/args.rs",
+    leased "../../../bins/leased/src/args.rs",
+    probe "../../../bins/probe/src/args.rs",
+    replicate "../../../bins/replicate/src/args.rs",
+    vip_claim "../../../bins/vip-claim/src/args.rs"
 );
 
 /// Each program: its command, its section, what its page says besides.
@@ -44,7 +44,7 @@ fn programs() -> Vec<(Command, &'static str, &'static str)> {
 }
 
 /// hotspare.kdl(5) is the manual's own page of the configuration.
-const CONFIGURATION: &str = include_str!("../../docs/configuration.md");
+const CONFIGURATION: &str = include_str!("../../../docs/configuration.md");
 const KDL_HEAD: &str = concat!(
     ".TH hotspare.kdl 5 \"\" \"hotspare ",
     env!("CARGO_PKG_VERSION"),

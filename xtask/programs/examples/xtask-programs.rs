@@ -1,0 +1,3 @@
+fn main() -> anyhow::Result<()> {
+    hotspare_xtask_programs::run()
+}
