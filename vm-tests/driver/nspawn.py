@@ -26,8 +26,8 @@ CGROUPS = Path("/sys/fs/cgroup")
 NETWORKS = {1: ("192.0.2", "2001:db8:1::"), 2: ("198.51.100", "2001:db8:2::")}
 
 
-def sh(*command: str, check: bool = True) -> str:
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
+def sh(*command: str, check: bool = True, stdin: str | None = None) -> str:
+    done = subprocess.run(command, input=stdin, capture_output=True, text=True, check=False)
     if check and done.returncode != 0:
         raise MachineError(f"{' '.join(command)}: {done.stderr.strip()}")
     return done.stdout
@@ -77,18 +77,18 @@ class Nspawn(Machine):
         return f"v{vlan}-{self.name}"
 
     def _wire(self) -> None:
-        sh("ip", "netns", "add", self.name)
-        # So many messages may wait for process 1: outside a container it sees to that itself.
-        sh("ip", "netns", "exec", self.name, "sysctl", "-qw", "net.unix.max_dgram_qlen=512")
-        inside = ("ip", "-n", self.name)
-        sh(*inside, "link", "set", "lo", "up")
+        outside = [f"netns add {self.name}"]
+        inside = ["link set lo up"]
         for vlan, (net4, net6) in NETWORKS.items():
-            outside, device = self._veth(vlan), f"eth{vlan}"
-            sh("ip", "link", "add", outside, "type", "veth", "peer", "name", device, "netns", self.name)
-            sh("ip", "link", "set", outside, "master", f"br{vlan}", "up")
-            sh(*inside, "link", "set", device, "up")
-            sh(*inside, "addr", "add", f"{net4}.{self.number}/24", "dev", device)
-            sh(*inside, "addr", "add", f"{net6}{self.number:x}/64", "dev", device, "nodad")
+            outside.append(f"link add {self._veth(vlan)} type veth peer name eth{vlan} netns {self.name}")
+            outside.append(f"link set {self._veth(vlan)} master br{vlan} up")
+            inside.append(f"link set eth{vlan} up")
+            inside.append(f"addr add {net4}.{self.number}/24 dev eth{vlan}")
+            inside.append(f"addr add {net6}{self.number:x}/64 dev eth{vlan} nodad")
+        sh("ip", "-batch", "-", stdin="\n".join(outside))
+        # Outside a container, systemd raises this limit for its notification socket itself.
+        script = "sysctl -qw net.unix.max_dgram_qlen=512 && exec ip -batch -"
+        sh("nsenter", f"--net=/run/netns/{self.name}", "sh", "-c", script, stdin="\n".join(inside))
 
     def start(self, allow_reboot: bool = False) -> None:
         if self.process:
@@ -127,10 +127,9 @@ class Nspawn(Machine):
             return 0
         for child in Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text().split():
             try:
-                if os.readlink(f"/proc/{child}/exe").endswith("/systemd/systemd"):
-                    sh("nsenter", "-t", child, "-a", "test", "-S", "/run/systemd/private")
+                if os.readlink(f"/proc/{child}/exe").endswith("/systemd/systemd") and Path(f"/proc/{child}/root/run/systemd/private").is_socket():
                     return int(child)
-            except (OSError, MachineError):
+            except OSError:
                 continue
         return None
 
