@@ -52,6 +52,8 @@ select_set() {
         package mkfs.ext4 e2fsprogs
         package mkfs.xfs xfsprogs
         package mkfs.btrfs btrfs-progs
+        package rsync rsync
+        package losetup mount
         crate cargo-nextest
         ;;
     nixos) package nix-instantiate nix-bin ;;

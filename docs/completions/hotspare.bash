@@ -310,6 +310,9 @@ _hotspare() {
             hotspare__subcmd__help__subcmd__volume,remove)
                 cmd="hotspare__subcmd__help__subcmd__volume__subcmd__remove"
                 ;;
+            hotspare__subcmd__help__subcmd__volume,repair)
+                cmd="hotspare__subcmd__help__subcmd__volume__subcmd__repair"
+                ;;
             hotspare__subcmd__help__subcmd__volume,replace-disk)
                 cmd="hotspare__subcmd__help__subcmd__volume__subcmd__replace__subcmd__disk"
                 ;;
@@ -339,6 +342,9 @@ _hotspare() {
                 ;;
             hotspare__subcmd__volume,remove)
                 cmd="hotspare__subcmd__volume__subcmd__remove"
+                ;;
+            hotspare__subcmd__volume,repair)
+                cmd="hotspare__subcmd__volume__subcmd__repair"
                 ;;
             hotspare__subcmd__volume,replace-disk)
                 cmd="hotspare__subcmd__volume__subcmd__replace__subcmd__disk"
@@ -1399,7 +1405,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help__subcmd__volume)
-            opts="add grow restore remove replace-disk"
+            opts="add grow restore remove repair replace-disk"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1441,6 +1447,20 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__help__subcmd__volume__subcmd__remove)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        hotspare__subcmd__help__subcmd__volume__subcmd__repair)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -1831,7 +1851,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__setup)
-            opts="-h --address --interface --attach --unit --database --strict --witness --name --data --disk --size --format --overwrite --ignore-differences --dry-run --by-hand --yes --help"
+            opts="-h --address --interface --attach --unit --database --strict --witness --name --data --disk --size --format --overwrite --ignore-differences --ignore-links --dry-run --by-hand --yes --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1943,7 +1963,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__volume)
-            opts="-h --help add grow restore remove replace-disk"
+            opts="-h --help add grow restore remove repair replace-disk"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1957,7 +1977,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__volume__subcmd__add)
-            opts="-h --group --disk --size --format --overwrite --ignore-differences --dry-run --yes --data --help"
+            opts="-h --group --disk --size --format --overwrite --ignore-differences --ignore-links --dry-run --yes --data --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2022,6 +2042,20 @@ _hotspare() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        hotspare__subcmd__volume__subcmd__repair)
+            opts="-h --done --dry-run --yes --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         hotspare__subcmd__volume__subcmd__replace__subcmd__disk)
             opts="-h --disk --overwrite --dry-run --yes --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
@@ -2041,13 +2075,17 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__volume__subcmd__restore)
-            opts="-h --from --dry-run --yes --help"
+            opts="-h --from --keep-in --discard --dry-run --yes --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
                 --from)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --keep-in)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
