@@ -51,7 +51,7 @@ pub struct Plan {
     pub summary: String,
     /// Shown after the last step.
     pub result: String,
-    /// A sentence that says how to undo the committed change.
+    /// Says how to undo the committed change. In a reversal, it says how to finish that.
     pub way_back: String,
     pub reversal: Option<Reversal>,
     /// The nodes, one of which must run this group again after a rollback.
@@ -136,13 +136,14 @@ impl Plan {
 
     /// Carries out a plan that has been confirmed.
     pub fn carry_out(&self, cluster: &dyn Cluster) -> Result<(), Failure> {
-        self.run_steps(cluster, false)?;
+        self.run_steps(cluster, None)?;
         print(&self.result);
         self.way_back.lines().for_each(|line| say!("{line}"));
         Ok(())
     }
 
-    fn run_steps(&self, cluster: &dyn Cluster, is_reversal: bool) -> Result<(), Failure> {
+    /// `original` is the plan that this one reverses, if any.
+    fn run_steps(&self, cluster: &dyn Cluster, original: Option<&Plan>) -> Result<(), Failure> {
         let last_change = self.steps.iter().rposition(|step| !matches!(step, Step::Wait(_)));
         for (position, step) in self.steps.iter().enumerate() {
             let is_complete = Some(position) > last_change;
@@ -158,21 +159,21 @@ impl Plan {
                 Step::Wait(condition) => condition.wait(cluster),
                 Step::Distribute { base, text } => cluster.distribute(base, text),
                 Step::CheckService { nodes, group } => match wait::service_failure(cluster, nodes, group.as_deref()) {
+                    Ok(Some(failure)) if original.is_some() => return Err(self.with_way_back(failure)),
                     Ok(Some(failure)) => return Err(self.reverse(cluster, failure)),
                     result => result.map(drop),
                 },
             };
             let Err(mut failure) = result else { continue };
             if is_complete {
-                let text =
-                    format!("\nThe change has been made, but the replicas are not in sync yet.\n{}", self.way_back);
-                failure.message += text.trim_end();
-                return Err(failure);
+                failure.message += "\nThe change has been made, but the replicas are not in sync yet.";
+                return Err(self.with_way_back(failure));
             }
             let is_committed = self.recover(cluster, position, &mut failure);
-            if !is_reversal {
-                failure.message += &format!("\n{}", self.advice(cluster, is_committed).trim_end());
+            if let Some(original) = original {
+                return Err(if is_committed == Some(true) { self } else { original }.with_way_back(failure));
             }
+            failure.message += &format!("\n{}", self.advice(cluster, is_committed).trim_end());
             return Err(failure);
         }
         Ok(())
@@ -232,15 +233,20 @@ impl Plan {
         is_committed.filter(|_| is_confirmed)
     }
 
+    fn with_way_back(&self, failure: Failure) -> Failure {
+        Failure::new(failure.exit, format!("{}\n{}", failure.message, self.way_back).trim_end())
+    }
+
     /// Handles a service that does not start after the commit.
     fn reverse(&self, cluster: &dyn Cluster, failure: Failure) -> Failure {
         let outcome = self.reversal.as_ref().map(|reversal| {
             eprintln!("hotspare: the service did not start; rolling back");
-            reversal(cluster).and_then(|plan| plan.run_steps(cluster, true).map(|()| plan.result))
+            let plan = reversal(cluster).map_err(|failure| self.with_way_back(failure))?;
+            plan.run_steps(cluster, Some(self)).map(|()| plan.result)
         });
         let text = match outcome {
             Some(Ok(result)) => format!("The change was rolled back. {result}"),
-            Some(Err(second)) => format!("The rollback failed: {}\n{}", second.message, self.way_back),
+            Some(Err(second)) => format!("The rollback did not finish: {}", second.message),
             None => format!("Correct the cause, and run the command again.\n{}", self.way_back),
         };
         Failure::new(failure.exit, format!("{}\n{}", failure.message, text.trim_end()))

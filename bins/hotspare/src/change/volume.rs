@@ -228,6 +228,16 @@ impl ClusterVolume {
         self.others(node).for_each(|standby| plan.resume(standby));
     }
 
+    /// Ends a reversal in which `node` has committed `text`.
+    pub fn finish_reversal(&self, plan: &mut Plan, node: &str, text: &str) {
+        self.publish(plan, node, text, text);
+        plan.way_back = format!(
+            "The data and the configuration of {node} are as before. Correct the cause, and run there:\n  \
+             systemctl start {} && hotspare config sync",
+            self.group.unit_name("cluster-primary", "target")
+        );
+    }
+
     pub fn wait_for_resync(&self, plan: &mut Plan, node: &String) {
         plan.wait(Condition::Resynced {
             node: node.clone(),

@@ -109,7 +109,7 @@ pub fn plan(
     if step == Step::Add {
         plan.result += &format!("When `hotspare status` shows that {new} is in sync, run this command again.\n");
     }
-    plan.way_back = format!("To undo this, run: hotspare volume replace-peer {volume} {new} {old}");
+    plan.way_back = format!("To undo this, revert the change shown above in {PATH}, and run: hotspare apply");
     Ok(plan)
 }
 

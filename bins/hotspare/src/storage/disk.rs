@@ -12,7 +12,7 @@ use hotspare_replicate::offline;
 use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -127,6 +127,15 @@ pub fn create(
         allocate(path, size)?;
     }
     erase(local, &flags)?;
+    if !is_source {
+        // The empty replica counts as blank if the command is repeated.
+        let zeros = vec![0; probe::BLANK_PREFIX.min(offline::data_bytes(size)) as usize];
+        let result = File::options()
+            .write(true)
+            .open(path)
+            .and_then(|file| file.write_all_at(&zeros, 0).and_then(|()| file.sync_all()));
+        result.map_err(Exit::IoErr.context(format!("cannot write to {path}")))?;
+    }
     if let Some(role) = migration {
         local.mark_migration(role, probe::survey(local)?.identity.uuids, probe::head_digest(path)?, None)?;
     }

@@ -74,7 +74,7 @@ fn copy_backing(local: &LocalVolume, pass: CopyPass, to: &str, backup: Option<&s
         return Err(refusal(format!("{} holds no consistent replica of {}", local.backing()?, local.volume.name)));
     }
     let mount = local.mount()?;
-    // The configured options may select a subvolume. Without a loop device, even a read-only mount can write.
+    // Without a loop device, even a read-only mount can write.
     let options = format!("{},ro,loop", mount.options.as_deref().unwrap_or("defaults"));
     let started = disk::with_mounted(local, &options, |from| {
         ensure_room(from, to)?;

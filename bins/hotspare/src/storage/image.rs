@@ -77,9 +77,11 @@ pub fn check(local: &LocalVolume, image: &str) -> Result<ImageFacts, Failure> {
     probe::ensure_unused(image)?;
     let modified = fs::metadata(image).ok().filter(fs::Metadata::is_file).and_then(|file| file.modified().ok());
     let mut content = if signatures.is_empty() { "unknown data".into() } else { offline::describe(&signatures) };
-    if superblock.is_none() {
-        content += "; it has no replica metadata, so its origin cannot be checked";
-    }
+    content += match superblock {
+        None => "; it has no replica metadata, so its origin cannot be checked",
+        Some(it) if it.volume != local.volume.id => "; WARNING: it comes from a volume with another name",
+        Some(_) => "",
+    };
     Ok(ImageFacts { id: format!("{device} {size} {modified:?}"), content })
 }
 

@@ -13,7 +13,7 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
 /// How much of a disk without a known signature must be zero for it to count as blank.
-const BLANK_PREFIX: u64 = 1 << 20;
+pub const BLANK_PREFIX: u64 = 1 << 20;
 
 /// The fact that a pass has mounted the copy, and has not recorded its new digest yet.
 pub const COPYING: &str = "copying";
@@ -82,10 +82,8 @@ pub fn survey(local: &LocalVolume) -> Result<DiskFacts, Failure> {
         (None, Some(_)) => format!("a replica of another volume or node, with {data}"),
         (None, None) => data,
     });
-    // An initial sync that has not begun leaves whatever was on the disk when it was erased.
-    let is_erased = signatures.is_empty() && replica == Some(ReplicaFacts::default());
     let identity = DiskIdentity { device: device_id(path)?, uuids };
-    Ok(DiskFacts { identity, capacity, content: content.filter(|_| !is_erased), replica, is_staged })
+    Ok(DiskFacts { identity, capacity, content, replica, is_staged })
 }
 
 /// Describes the backing, and fails unless it is still the disk that the plan described.

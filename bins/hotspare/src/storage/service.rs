@@ -1,12 +1,13 @@
 //! Inspects, stops and starts the units of a group on this host.
 
 use crate::change::edit::refusal;
+use crate::change::procedure::wait::STABLE_TIME;
 use crate::local::units::{is_running, property, running_with_dependents};
 use crate::local::{control, node, process};
 use crate::remote::volume::{Account, DataFacts};
 use hotspare_config::Group;
 use hotspare_core::eligibility::Cause;
-use hotspare_daemon::Failure;
+use hotspare_daemon::{Failure, shell_quote};
 use hotspare_local::ControlRequest;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -65,7 +66,7 @@ pub fn resolve_id(account: &Account) -> Option<u32> {
     name.parse().ok().or_else(|| process::output("getent", &[database, "--", name])?.split(':').nth(2)?.parse().ok())
 }
 
-pub fn systemctl(verb: &str, units: &[String]) -> Result<(), Failure> {
+fn systemctl(verb: &str, units: &[String]) -> Result<(), Failure> {
     if units.is_empty() {
         return Ok(());
     }
@@ -77,6 +78,25 @@ pub fn systemctl(verb: &str, units: &[String]) -> Result<(), Failure> {
 pub fn stop_units(group: &Group) -> Result<Vec<String>, Failure> {
     let units = running_with_dependents(&group.units);
     systemctl("stop", &units).map(|()| units)
+}
+
+/// Starts units outside a cluster, and checks that they do not fail right away.
+pub fn start_units(units: &[String]) -> Result<(), Failure> {
+    let _ = systemctl("reset-failed", units);
+    systemctl("start", units)?;
+    if !units.is_empty() {
+        std::thread::sleep(STABLE_TIME);
+    }
+    let has_failed = |unit: &&String| {
+        matches!(property(unit, "SubState").as_str(), "failed" | "auto-restart")
+            || !matches!(property(unit, "NRestarts").as_str(), "" | "0")
+    };
+    match units.iter().find(has_failed) {
+        Some(unit) => {
+            Err(refusal(format!("{unit} also fails without hotspare\nSee: journalctl -u {}", shell_quote(unit))))
+        }
+        None => Ok(()),
+    }
 }
 
 /// Returns the group as the active configuration defines it, if this node is a candidate.
@@ -122,7 +142,7 @@ pub fn start_group(name: &str) -> Result<(), Failure> {
     replicas
 }
 
-/// Starts the group, and waits a while for it to have a lease holder. This is a planned start, so a backoff or the
+/// Starts the group, and waits a while for it to have a lease holder. This is a planned start, so a backoff, a pause or the
 /// limit on failovers must not delay it. The command checks the outcome, which includes a replica that fails to start.
 pub fn start_primary(name: &str) -> Result<(), Failure> {
     start_group(name).unwrap_or_else(|failure| say!("{}", failure.message));
@@ -132,7 +152,7 @@ pub fn start_primary(name: &str) -> Result<(), Failure> {
         && started.elapsed() < PROMOTE_TIMEOUT
     {
         let mut reasons = group.candidates.iter().filter(|it| it.name == me).flat_map(|it| it.reasons.iter().flatten());
-        if reasons.any(|reason| matches!(reason.cause, Cause::Backoff | Cause::TooManyFailovers)) {
+        if reasons.any(|reason| matches!(reason.cause, Cause::Backoff | Cause::Paused | Cause::TooManyFailovers)) {
             let _ = control::call(&ControlRequest::Switchover { group: name.into(), to: Some(me.clone()) });
         }
         std::thread::sleep(Duration::from_millis(100));

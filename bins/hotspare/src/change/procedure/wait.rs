@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// How long another candidate has to take over from one on which the service has failed.
 const TAKEOVER_TIME: Duration = Duration::from_secs(10);
 /// How long a service must keep running to count as started.
-const STABLE_TIME: Duration = Duration::from_secs(3);
+pub const STABLE_TIME: Duration = Duration::from_secs(3);
 /// The states of a normal start, such as a lack of quorum, are not shown for this long.
 const QUIET_PERIOD: Duration = Duration::from_secs(15);
 

@@ -51,9 +51,8 @@ pub fn withdraw(database: Option<&str>, units: &[String]) -> Result<(), Failure>
         retire::release_mount_points(&groups)?;
         forget(Some(&config))?;
     }
-    let _ = service::systemctl("reset-failed", units);
     let released = database.map(|unit| process::run("hotspare-database", &["release", "--", unit])).transpose();
-    released.and(service::systemctl("start", units))
+    released.and(service::start_units(units))
 }
 
 /// A witness may also vote in other clusters.

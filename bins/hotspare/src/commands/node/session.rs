@@ -114,11 +114,11 @@ pub fn handle(id: u64, action: SessionAction, handler: Handler) -> Result<NodeRe
                 write(STATE, &state)?;
             }
             let leaves = matches!(*request, NodeRequest::Host { act: HostAction::Withdraw { .. } });
-            let reply = handler(*request)?;
-            if leaves {
+            let result = handler(*request);
+            if leaves && (result.is_ok() || active::file_text().is_none()) {
                 write(STATE, &State { pending: None, ..state })?; // No group is left to start.
             }
-            return Ok(reply);
+            return result;
         }
         SessionAction::Resume { force } => {
             let _working = lock(WORKING, RECOVERY_TIMEOUT)?;

@@ -122,6 +122,8 @@ impl Rollout {
         let source = self.source();
         let mut plan = Plan::default();
         plan.result = "The services run as before, without a cluster.".into();
+        plan.way_back =
+            format!("Check on each node whether it still has {PATH}. Correct the cause, and run `setup` again.");
         for group in parse(&self.text)?.groups.iter().filter(|group| !group.is_lock()) {
             for node in group.candidates.iter().filter(|node| *node != source) {
                 plan.stop_standby(node, &group.name, true);

@@ -80,6 +80,6 @@ fn reverse(cluster: &dyn Cluster, before: &str, text: &str, name: &str, source: 
     volume.stop_group(&mut plan, source, false);
     reclaim(cluster, &mut volume, &mut plan, source)?;
     plan.commit(source, text, before, vec![start_primary(&volume.group.name)]);
-    volume.publish(&mut plan, source, before, before);
+    volume.finish_reversal(&mut plan, source, before);
     Ok(plan)
 }

@@ -72,7 +72,8 @@ fn describe(plan: &mut Plan, volume: &ClusterVolume, node: &str, discard: bool) 
     let name = &volume.volume.name;
     let group = &volume.group.name;
     let is_last = volume.group.volumes.len() == 1;
-    let is_plain = !volume.volume.stack.has_devices() && volume.volume.stack.binds.is_empty();
+    let is_subvolume = volume.volume.mounts().flat_map(|mount| &mount.options).any(|it| it.contains("subvol"));
+    let is_plain = !is_subvolume && !volume.volume.stack.has_devices() && volume.volume.stack.binds.is_empty();
     let backing = shell_quote(volume.backing(node));
     match &volume.volume.mount {
         _ if discard => {
@@ -91,7 +92,8 @@ fn describe(plan: &mut Plan, volume: &ClusterVolume, node: &str, discard: bool) 
             let disk = |node: &String| format!(" --disk {}", shell_quote(format!("{node}={}", volume.backing(node))));
             plan.way_back = format!(
                 "To undo this, list the candidates {} in {PATH} on {node}, and run there:\n  \
-                 hotspare volume add {name} --group {group} --data {} --format {}{} --overwrite",
+                 hotspare volume add {name} --group {group} --data {} --format {}{} --overwrite\n\
+                 Then add any other settings of the volume again, such as mount options; see `hotspare config diff`.",
                 volume.nodes.join(" and "),
                 shell_quote(&mount.mount_point),
                 shell_quote(&mount.kind),
@@ -119,7 +121,7 @@ fn reverse(volume: &ClusterVolume, node: &str, committed: &str, discard: bool) -
         finish.insert(0, volume.request(node, VolumeAction::CancelExport));
     }
     plan.commit(node, committed, &volume.text, finish);
-    volume.publish(&mut plan, node, &volume.text, &volume.text);
+    volume.finish_reversal(&mut plan, node, &volume.text);
     plan.result = "The service runs on the volume again.".into();
     plan
 }

@@ -51,6 +51,12 @@ impl Restore {
             plan.commit(me, configs.of(me), &text, vec![start_primary(group)]);
             plan.check_service(std::slice::from_ref(me), Some(group));
         }
+        if volume.states[me].restoring.is_some() {
+            plan.way_back += &format!(
+                "\nAn earlier restore was interrupted. The data from before that one is in the file that it saved, \
+                 named {name}.before-restore with or without a number."
+            );
+        }
         self.rebuild_standbys(cluster, &volume, &mut plan)?;
         plan.distribute(&text, &text);
         volume.run(&mut plan, me, VolumeAction::EndRestore);
@@ -114,10 +120,11 @@ impl Restore {
                 format!("To undo this, {undo} --keep-in {directory}\nWithout room for another image, {undo} --discard");
             let back = Restore { node: node.clone(), image: path.clone(), ..self.clone() };
             let text = volume.text.clone();
+            let way_back = plan.way_back.clone();
             if primary.is_some() {
                 plan.reversal = Some(Box::new(move |cluster| {
                     let mut plan = back.plan(cluster, &Configurations::read(cluster, &text, false)?)?;
-                    plan.way_back.clear();
+                    plan.way_back.clone_from(&way_back);
                     plan.reversal = None;
                     plan.result =
                         format!("The service runs on its previous data, which is also kept in {}.", back.image);
