@@ -45,7 +45,9 @@ fn run(local: &LocalVolume, action: VolumeAction) -> Result<Value, Failure> {
         VolumeAction::CancelExport => export::cancel(local)?,
         VolumeAction::StopGroup => service::stop_group(&local.group.name)?,
         VolumeAction::StartGroup => service::start_group(&local.group.name)?,
-        VolumeAction::StartUnits { units } => service::start_units(&units)?,
+        VolumeAction::StartUnits { units } => {
+            service::start_units(&units).and_then(|()| service::check_units(&units))?
+        }
         VolumeAction::StopReplicas { volumes } => service::control_replicas("stop", &volumes)?,
         VolumeAction::StartReplicas => service::start_replicas(&local.group)?,
         VolumeAction::Extend { size, dry_run } => disk::extend(local, size, dry_run)?,

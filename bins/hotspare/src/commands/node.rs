@@ -153,6 +153,7 @@ fn handle_host(action: HostAction) -> Result<(), Failure> {
         HostAction::StartGroup { group, promote: true } => service::start_primary(&group),
         HostAction::Configure { before, text } => configure(&before, &text),
         HostAction::Enable => systemctl(&["enable", "--no-reload", "hotspare.target"]),
+        HostAction::CheckUnits { units } => service::check_units(&units),
         HostAction::Withdraw { database, units, text } => {
             leave::withdraw(database.as_deref(), &units)?;
             text.map_or(Ok(()), |text| install(&text, false).map(drop))

@@ -237,7 +237,7 @@ impl World {
                     assert!([before, text].contains(&&self.hosts[node].config.active));
                     self.install(node, text);
                 }
-                HostAction::Enable => {}
+                HostAction::Enable | HostAction::CheckUnits { .. } => {}
                 HostAction::Withdraw { units, .. } => {
                     self.set_standby(node, false);
                     let host = self.host(node);

@@ -34,6 +34,8 @@ pub enum HostAction {
     Configure { before: String, text: String },
     /// Enables hotspare.target without starting it.
     Enable,
+    /// Fails unless these units keep running. Read-only.
+    CheckUnits { units: Vec<String> },
     /// Undoes `setup`: leaves the cluster, makes `database` standalone, starts `units`, and restores the file `text`.
     Withdraw { database: Option<String>, units: Vec<String>, text: Option<String> },
 }

@@ -80,21 +80,25 @@ pub fn stop_units(group: &Group) -> Result<Vec<String>, Failure> {
     systemctl("stop", &units).map(|()| units)
 }
 
-/// Starts units outside a cluster, and checks that they do not fail right away.
+/// Starts units outside a cluster.
 pub fn start_units(units: &[String]) -> Result<(), Failure> {
     let _ = systemctl("reset-failed", units);
-    systemctl("start", units)?;
-    if !units.is_empty() {
-        std::thread::sleep(STABLE_TIME);
-    }
+    systemctl("start", units)
+}
+
+/// Checks that units which were just started do not fail right away.
+pub fn check_units(units: &[String]) -> Result<(), Failure> {
+    std::thread::sleep(STABLE_TIME);
     let has_failed = |unit: &&String| {
-        matches!(property(unit, "SubState").as_str(), "failed" | "auto-restart")
+        // A oneshot or a service that starts on demand may have exited normally.
+        let may_exit = property(unit, "Type") == "oneshot" || !property(unit, "TriggeredBy").is_empty();
+        let state = property(unit, "SubState");
+        matches!(state.as_str(), "failed" | "auto-restart")
+            || (state == "dead" && !may_exit)
             || !matches!(property(unit, "NRestarts").as_str(), "" | "0")
     };
     match units.iter().find(has_failed) {
-        Some(unit) => {
-            Err(refusal(format!("{unit} also fails without hotspare\nSee: journalctl -u {}", shell_quote(unit))))
-        }
+        Some(unit) => Err(refusal(format!("{unit} has not started again\nSee: journalctl -u {}", shell_quote(unit)))),
         None => Ok(()),
     }
 }

@@ -52,7 +52,9 @@ pub fn withdraw(database: Option<&str>, units: &[String]) -> Result<(), Failure>
         forget(Some(&config))?;
     }
     let released = database.map(|unit| process::run("hotspare-database", &["release", "--", unit])).transpose();
-    released.and(service::start_units(units))
+    // The command checks the units when all nodes have left.
+    service::start_units(units).unwrap_or_else(|failure| say!("{}", failure.message));
+    released.map(drop)
 }
 
 /// A witness may also vote in other clusters.

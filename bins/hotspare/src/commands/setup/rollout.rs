@@ -147,6 +147,7 @@ impl Rollout {
         for node in standbys.into_iter().chain([source]).chain(witnesses) {
             plan.run(node, self.withdraw(node));
         }
+        plan.run(source, HostAction::CheckUnits { units: self.facts[source].running.clone() });
         Ok(plan)
     }
 }
