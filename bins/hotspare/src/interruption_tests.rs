@@ -167,9 +167,13 @@ fn every_command_survives_every_interruption() {
             cluster.end_command(Duration::ZERO);
             if let Err(failure) = result {
                 assert!(!(failure.message.contains("was rolled back") && has_taken_effect), "{}", failure.message);
-                // A volume that is gone cannot be removed, and replace-peer goes on to wait for the new replica.
+                // These say that nothing was left to do, which is checked below.
                 if let Err(failure) = run(&cluster, case.node, command) {
-                    let expected = [(Exit::Usage, "there is no volume"), (Exit::TempFail, "is not in sync yet")];
+                    let expected = [
+                        (Exit::No, "already have restored"),
+                        (Exit::Usage, "there is no volume"),
+                        (Exit::TempFail, "is not in sync yet"),
+                    ];
                     assert!(
                         expected.iter().any(|it| it.0 == failure.exit && failure.message.contains(it.1)),
                         "{failure:?}"

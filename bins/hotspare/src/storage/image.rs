@@ -15,6 +15,8 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
 const CHUNK: usize = 1 << 20;
+/// The fact that [`write`] has passed its checks.
+const OVERWRITING: &str = "overwriting";
 
 /// Returns how many bytes of the backing can hold data.
 fn usable(local: &LocalVolume) -> Result<u64, Failure> {
@@ -82,7 +84,7 @@ pub fn check(local: &LocalVolume, image: &str) -> Result<ImageFacts, Failure> {
         Some(it) if it.volume != local.volume.id => "; WARNING: it comes from a volume with another name",
         Some(_) => "",
     };
-    Ok(ImageFacts { id: format!("{device} {size} {modified:?}"), content })
+    Ok(ImageFacts { id: format!("{size} {modified:?} {:x}", hotspare_core::id::fnv1a(&head)), content })
 }
 
 /// Returns an unused path in `directory` for an image of the replica, after checking that it fits there.
@@ -90,6 +92,13 @@ pub fn choose_path(local: &LocalVolume, directory: &str) -> Result<String, Failu
     let path = disk::unused_path(&format!("{directory}/{}.before-restore", local.volume.name));
     if let Some(mount) = local.mount_containing(&path) {
         return Err(refusal(format!("{mount} is unmounted during the restore")));
+    }
+    let backing = local.backing()?;
+    if local.place()?.metadata.is_none()
+        && offline::image_superblock(backing).map_err(probe::unreadable(backing))?.is_none()
+    {
+        let unit = format!("hotspare-replicate@{}", local.volume.name);
+        return Err(refusal(format!("{backing} has been enlarged; first run: systemctl restart {unit}")));
     }
     disk::ensure_persistent(&path)?;
     disk::ensure_free_space(&path, disk::allocated(local.backing()?)?)?;
@@ -121,6 +130,7 @@ pub fn save(local: &LocalVolume, image: &str) -> Result<(), Failure> {
 
 /// Overwrites the replica with `image`, which must still have the identity `id`, and declares it to be the volume's data.
 pub fn write(local: &LocalVolume, image: &str, id: Option<&str>) -> Result<(), Failure> {
+    local.remember(OVERWRITING, &false)?;
     let facts = check(local, image)?;
     if id.is_some_and(|id| id != facts.id) {
         return Err(probe::changed(image));
@@ -129,6 +139,8 @@ pub fn write(local: &LocalVolume, image: &str, id: Option<&str>) -> Result<(), F
     probe::verify(local)?;
     let superblocks = [offline::image_superblock(image), offline::superblock(local.place()?, &local.volume.name)];
     let sectors = superblocks.into_iter().flatten().flatten().next().and_then(|superblock| superblock.sectors);
+    probe::ensure_unused(backing)?;
+    local.remember(OVERWRITING, &true)?;
     // The replica is invalid until the end, so that a partly written image can never be promoted.
     disk::erase(local, &["--destroy", "last-copy"])?;
     copy(image, backing, probe::capacity(image)?.min(usable(local)?), report_progress)
@@ -141,6 +153,9 @@ pub fn write(local: &LocalVolume, image: &str, id: Option<&str>) -> Result<(), F
 /// Undoes [`write`]: puts back the `saved` replica, or else leaves an empty one that another node can resync.
 pub fn revert(local: &LocalVolume, saved: Option<&str>) -> Result<(), Failure> {
     let backing = local.backing()?;
+    if local.recall(OVERWRITING) != Some(true) {
+        return Ok(());
+    }
     local.set_restoring(None)?;
     let disk = probe::survey(local)?;
     let Some(planned) = local.planned.as_ref().filter(|planned| planned.device == disk.identity.device) else {

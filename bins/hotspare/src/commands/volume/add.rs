@@ -9,6 +9,7 @@ use crate::change::volume::{ClusterVolume, Configurations};
 use crate::change::volume_config;
 use crate::remote::session::HostAction;
 use crate::remote::volume::VolumeAction;
+use hotspare_config::PATH;
 use hotspare_daemon::Failure;
 
 /// Plans the addition of volume `name` to the configuration `base`.
@@ -39,9 +40,15 @@ pub fn plan(
         volume.text =
             volume_config::abandon(&volume.text, group, &generation, source, "the previous volume was removed")?;
     }
+    let active = parse(configs.of(source))?;
+    let state = &volume.states[source];
+    if state.configured && state.migration.is_none() && active.volume(name).is_none() {
+        return Err(refusal(format!(
+            "{source}: an unapplied edit of {PATH} already has volume {name}\nRemove it there; this command adds it."
+        )));
+    }
     let migration = Migration::check(cluster, volume, source, options)?;
     let volume = &migration.volume;
-    let active = parse(configs.of(source))?;
     let is_new = |unit: &&String| active.group(group).is_none_or(|group| !group.units.contains(unit));
     if let Some(unit) = volume.group.units.iter().filter(is_new).find(|unit| migration.running.contains(unit)) {
         return Err(refusal(format!("{unit} runs on {source}, but is not part of group {group} yet\nStop it first.")));

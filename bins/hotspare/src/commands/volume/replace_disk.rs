@@ -36,7 +36,7 @@ pub fn plan(
             ClusterVolume::read(cluster, &volume_config::set_backing(&current.text, group, name, node, disk)?, name)?;
         cluster.preview(&volume.text)?;
         plan.way_back = format!(
-            "The old disk was not erased. To undo this, run: hotspare volume replace-disk {name} {node} --disk {} --overwrite",
+            "To undo this, run: hotspare volume replace-disk {name} {node} --disk {} --overwrite",
             shell_quote(&old)
         );
     }

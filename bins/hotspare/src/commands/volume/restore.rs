@@ -39,7 +39,14 @@ impl Restore {
         let state = &volume.states[me];
         let mut plan = Plan::default();
         let mut text = volume.text.clone();
-        if state.is_primary() && is_unfinished && state.restoring.as_ref() == Some(&facts.id) {
+        if state.restoring.as_ref() == Some(&facts.id) && volume.primary().is_ok() {
+            if !is_unfinished || !state.is_primary() {
+                return Err(refusal(format!(
+                    "an interrupted run may already have restored {image}, and the service has run since\n\
+                     To restore it again, first run on {me}: rm /var/lib/hotspare-volumes/{name}.restore"
+                )));
+            }
+            plan.result = "The interrupted restore is finished. The image was not written again.\n".into();
             plan.summary =
                 format!("An interrupted run has restored {image} on {me}. Only the other nodes will change.\n");
         } else {
@@ -47,6 +54,7 @@ impl Restore {
                 text = volume_config::abandon(&text, group, &generation, me, "restored from a backup")?;
             }
             self.replace_data(cluster, &mut volume, &mut plan, facts)?;
+            plan.result = format!("volume {name} is restored\n");
             cluster.preview(&text)?;
             plan.commit(me, configs.of(me), &text, vec![start_primary(group)]);
             plan.check_service(std::slice::from_ref(me), Some(group));
@@ -61,7 +69,6 @@ impl Restore {
         plan.distribute(&text, &text);
         volume.run(&mut plan, me, VolumeAction::EndRestore);
         volume.wait_for_standbys(&mut plan, me);
-        plan.result = format!("volume {name} is restored\n");
         Ok(plan)
     }
 
@@ -140,25 +147,32 @@ impl Restore {
         Ok(())
     }
 
-    /// Chooses the node and the file in which the newest consistent replica is saved.
+    /// Chooses the node and the file in which the best replica is saved.
     fn choose_copy(
         &self,
         cluster: &dyn Cluster,
         volume: &mut ClusterVolume,
     ) -> Result<Option<(String, String)>, Failure> {
         let Some(directory) = self.keep_in.clone() else { return Ok(None) };
-        let mut nodes = volume.nodes.clone();
-        nodes.sort_by_key(|node| (!volume.is_current(node), *node != self.node, !volume.states[node].is_primary()));
-        for node in nodes {
-            if volume.survey(cluster, &node)?.replica.is_some_and(|it| it.consistent && it.generation != 0) {
-                let path = volume.query(cluster, &node, VolumeAction::ChooseImagePath { directory });
-                let help = "Choose another directory with --keep-in, or give the current data up with --discard.";
-                let path =
-                    path.map_err(|it| refusal(format!("cannot keep the current data: {}\n{help}", it.message)))?;
-                return Ok(Some((node, path)));
+        let mut copies = Vec::new();
+        for node in volume.nodes.clone() {
+            let disk = volume.survey(cluster, &node)?;
+            if let Some(replica) = disk.replica.filter(|it| it.consistent || it.generation != 0) {
+                let is_backup = replica.generation == 0 && volume.states[&node].restoring.is_some();
+                copies.push(((replica.consistent && !is_backup, volume.is_current(&node), node == self.node), node));
             }
         }
-        Ok(None)
+        let Some((_, node)) = copies.into_iter().max() else { return Ok(None) };
+        let reject = |why: String, help: &str| {
+            refusal(format!("cannot keep the current data: {why}\n{help}, or give that data up with --discard."))
+        };
+        if volume.states[&node].capacity > volume.states[&self.node].capacity && volume.primary().is_ok() {
+            let why = format!("it could not be restored on {node}, whose disk is larger");
+            return Err(reject(why, "Wait until this node is in sync"));
+        }
+        let path = volume.query(cluster, &node, VolumeAction::ChooseImagePath { directory });
+        let path = path.map_err(|failure| reject(failure.message, "Choose another directory with --keep-in"))?;
+        Ok(Some((node, path)))
     }
 
     /// Replicas of different generations reject each other (R6), so those of the standbys are created again.
