@@ -8,7 +8,7 @@ site = DataSite(alpha, beta, witness)
 
 with subtest("a link to other data and a backing outside the daemon's sandbox are refused"):
     alpha.succeed(f"ln -s /srv/tablespace {DATA}/link")
-    refuse(alpha, f"{COMMAND} --disk beta=/home/data.img", "is a link to /srv/tablespace", "from its sandbox")
+    refuse(alpha, f"cd {DATA}; {COMMAND} --disk beta=/home/data.img", "your shell", "is a link to /srv/tablespace", "from its sandbox")
     alpha.succeed(f"rm {DATA}/link; test ! -e {BACKING}")
 
 with subtest("a writer that sees the directory under another path rolls the setup back"):
@@ -30,7 +30,7 @@ with subtest("a repeated command does not mistake another disk for its own"):
 with subtest("the service starts again after the command is killed, and the command resumes"):
     interrupt(alpha, COMMAND, "last pass")
     site.assert_intact()
-    run(alpha, f"cd {DATA}; {COMMAND}")
+    run(alpha, COMMAND)
     site.assert_intact().succeed(f"mountpoint {DATA}; test -s {DATA}.before-hotspare/log")
 
 with subtest("incomplete images are refused"):

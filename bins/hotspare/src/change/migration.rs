@@ -104,6 +104,9 @@ impl Migration {
             problems.push(format!("{source}: a new file system needs no external metadata; remove `metadata`"));
         }
         let dir = options.data.as_deref().unwrap_or_default();
+        if std::env::current_dir().is_ok_and(|current| current.starts_with(dir)) {
+            problems.push(format!("your shell would stay in the old copy of {dir}; change to another directory"));
+        }
         let name = &self.volume.volume.name;
         let mut summary = format!("{dir} on {source} ({}) will be copied to volume {name}.\n", bytes(data.bytes));
         for link in &data.outside_links {

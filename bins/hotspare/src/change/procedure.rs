@@ -98,9 +98,10 @@ impl Plan {
     }
 
     pub fn commit_with(&mut self, node: &str, commit: Commit) {
-        // A standby that has lost its session may have started again, and refuses this.
+        // The standbys' data is outdated from now on. One that has lost its session may have started, and refuses this.
         for (standby, recovery) in self.recoveries.clone() {
             if let Some(StandbyWait { group, .. }) = recovery.standby {
+                self.recovery(&standby).standby = Some(StandbyWait { group: group.clone(), has_data: false });
                 self.run(&standby, HostAction::StopGroup { group });
             }
         }

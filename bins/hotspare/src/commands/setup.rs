@@ -6,7 +6,7 @@ pub mod rollout;
 
 use crate::args::{Confirmation, DataOptions};
 use crate::change::distribute::preflight_error;
-use crate::change::edit::set_keys;
+use crate::change::edit::{parse, set_keys};
 use crate::change::migration::{Migration, interrupted_source};
 use crate::change::network::{PortTest, source_address, ssh_address};
 use crate::change::procedure::cluster::{Cluster, SshCluster};
@@ -94,7 +94,7 @@ pub fn setup(options: &mut SetupOptions, dry_run: bool, yes: bool) -> Result<Exi
         let why = "the nodes have different configurations; run `hotspare push` on the node that has the right one";
         return Err(preflight_error(&[why.into()]));
     }
-    let existing = existing.pop();
+    let existing = existing.pop().map(|text| resume(&cluster, options, &all, text)).transpose()?;
     if existing.is_none() && options.nodes.len() == 2 {
         return Err(Failure::new(Exit::Config, TWO_NODES));
     }
@@ -144,6 +144,24 @@ pub fn setup(options: &mut SetupOptions, dry_run: bool, yes: bool) -> Result<Exi
     let rollout = rollout::Rollout { text, facts: all, candidates: plan.candidates, closed, database, migration };
     rollout.plan().carry_out(&cluster)?;
     Ok(Exit::Done)
+}
+
+/// Reconciles the options with a configuration that an interrupted `--data` run may have left on the other nodes.
+fn resume(cluster: &dyn Cluster, options: &SetupOptions, all: &FactsByNode, text: String) -> Result<String, Failure> {
+    if all.values().any(|facts| !facts.knows_no_primary) || parse(&text)?.volume(VOLUME).is_none() {
+        return Ok(text);
+    }
+    let volume = ClusterVolume::read(cluster, &text, VOLUME)?;
+    match interrupted_source(&volume) {
+        Some(source) if options.data.data.is_none() => Err(preflight_error(&[format!(
+            "an interrupted run was copying the data of {source}; repeat it with --data"
+        )])),
+        // Nothing is committed, so the new options replace the old ones.
+        Some(source) if !volume.states[&source].configured && options.with_volume(text.clone()).is_err() => {
+            volume_config::remove(&text, &volume.group.name, VOLUME, None)
+        }
+        _ => Ok(text),
+    }
 }
 
 /// Plans the migration of `--data` from the `preferred` candidate, or from the source of an interrupted run.

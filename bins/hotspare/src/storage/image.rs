@@ -78,13 +78,14 @@ pub fn check(local: &LocalVolume, image: &str) -> Result<ImageFacts, Failure> {
     }
     probe::ensure_unused(image)?;
     let modified = fs::metadata(image).ok().filter(fs::Metadata::is_file).and_then(|file| file.modified().ok());
+    let version = modified.map_or(device, |time| format!("{time:?}"));
     let mut content = if signatures.is_empty() { "unknown data".into() } else { offline::describe(&signatures) };
     content += match superblock {
         None => "; it has no replica metadata, so its origin cannot be checked",
         Some(it) if it.volume != local.volume.id => "; WARNING: it comes from a volume with another name",
         Some(_) => "",
     };
-    Ok(ImageFacts { id: format!("{size} {modified:?} {:x}", hotspare_core::id::fnv1a(&head)), content })
+    Ok(ImageFacts { id: format!("{size} {version} {:x}", hotspare_core::id::fnv1a(&head)), content })
 }
 
 /// Returns an unused path in `directory` for an image of the replica, after checking that it fits there.
@@ -170,7 +171,10 @@ pub fn revert(local: &LocalVolume, saved: Option<&str>) -> Result<(), Failure> {
         return if *planned == disk.identity { Ok(()) } else { Err(probe::changed(backing)) };
     }
     disk::erase(local, &["--destroy", "last-copy"])?;
-    let Some(saved) = saved else { return Ok(()) };
+    let Some(saved) = saved else {
+        say!("the replica on {backing} was partly overwritten and is now empty");
+        return Ok(());
+    };
     let failed = || Exit::IoErr.context(format!("cannot copy {saved} to {backing}"));
     offline::discard_fingerprint(&local.volume.name).map_err(failed())?;
     // The data is durable before the metadata that vouches for it.

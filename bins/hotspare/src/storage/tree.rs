@@ -53,7 +53,7 @@ pub fn outside_links(root: &str, replicated: &[&str]) -> Result<Vec<String>, Fai
     walk(root, |relative, file| {
         let path = Path::new(root).join(relative);
         if file.is_symlink() {
-            let target = link_target(&path);
+            let target = link_target(&path, |path| replicated.iter().chain([&root]).any(|dir| path.starts_with(dir)));
             let mut allowed = NOT_DATA.iter().copied().chain([root]).chain(replicated.iter().copied());
             let is_system = SYSTEM.iter().any(|directory| target.starts_with(directory))
                 && fs::metadata(&target).is_ok_and(|it| it.uid() == 0 && it.mode() & 0o022 == 0);
@@ -74,18 +74,23 @@ pub fn outside_links(root: &str, replicated: &[&str]) -> Result<Vec<String>, Fai
     Ok(found)
 }
 
-/// Resolves a link as far as its target exists. The rest may be on a disk that is not mounted.
-fn link_target(link: &Path) -> PathBuf {
+/// Resolves a link as far as its target exists. The rest may be on a disk that is not mounted. A way back
+/// through a link outside the replicated directories ends at that link, which other nodes need not have.
+fn link_target(link: &Path, is_replicated: impl Fn(&Path) -> bool) -> PathBuf {
     let mut target = link.with_file_name("");
+    let mut detour = None;
     for component in fs::read_link(link).unwrap_or_default().components() {
         if component == Component::ParentDir {
             target.pop();
         } else {
             target.push(component);
         }
+        if target.is_symlink() && !is_replicated(&target) {
+            detour.get_or_insert_with(|| target.clone());
+        }
         target = target.canonicalize().unwrap_or(target);
     }
-    target
+    detour.filter(|_| is_replicated(&target)).unwrap_or(target)
 }
 
 #[cfg(test)]
@@ -111,6 +116,16 @@ mod tests {
             let found = outside_links(root.path().to_str().unwrap(), &["/srv/replicated"]).unwrap();
             assert_eq!(found.len(), reported, "{target}");
         }
+    }
+
+    #[test]
+    fn a_link_that_returns_through_another_depends_on_that_one() {
+        let root = tempfile::tempdir().unwrap();
+        let [data, outer, inner] = ["data", "outer", "data/inner"].map(|name| root.path().join(name));
+        fs::create_dir(&data).unwrap();
+        std::os::unix::fs::symlink(&data, &outer).unwrap();
+        std::os::unix::fs::symlink(&outer, &inner).unwrap();
+        assert_eq!(link_target(&inner, |path| path.starts_with(&data)), outer);
     }
 
     #[test]

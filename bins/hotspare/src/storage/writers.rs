@@ -8,7 +8,6 @@ use crate::local::process;
 use hotspare_daemon::{Exit, Failure};
 use rustix::fs::{AtFlags, CWD, FileType, StatxFlags, makedev, statx};
 use std::collections::HashMap;
-use std::ffi::OsString;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -53,15 +52,10 @@ fn read(path: impl AsRef<Path>) -> String {
     String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).trim().to_owned()
 }
 
-/// Lists the other processes, each with a description. The shell that runs this command is left out.
+/// Lists the processes, each with a description.
 fn processes() -> Vec<(PathBuf, String)> {
-    let parent = |pid: &String| {
-        read(format!("/proc/{pid}/status")).lines().find_map(|line| Some(line.strip_prefix("PPid:")?.trim().to_owned()))
-    };
-    let own = std::iter::successors(Some(std::process::id().to_string()), parent);
-    let own: Vec<OsString> = own.filter(|pid| pid != "1").map(Into::into).collect();
     let describe = |process: PathBuf| {
-        let pid: u32 = process.file_name().filter(|pid| !own.iter().any(|own| own == pid))?.to_str()?.parse().ok()?;
+        let pid: u32 = process.file_name()?.to_str()?.parse().ok()?;
         let name = read(process.join("comm"));
         Some((process, format!("process {pid} ({name})")))
     };

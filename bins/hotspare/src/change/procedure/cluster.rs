@@ -37,8 +37,6 @@ pub struct SshCluster {
 
 impl SshCluster {
     pub fn new() -> SshCluster {
-        // ssh must not keep the data directory in use.
-        let _ = std::env::set_current_dir("/");
         SshCluster { id: clock::seed(), sessions: RefCell::default() }
     }
 }

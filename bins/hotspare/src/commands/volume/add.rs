@@ -31,7 +31,7 @@ pub fn plan(
     let only_candidate = only_candidate.filter(|node| volume.nodes.contains(node));
     let source = &match interrupted_source(&volume) {
         Some(source) if volume.states[&source].configured => source,
-        interrupted => primary.or_else(|failure| interrupted.or(only_candidate).ok_or(failure))?,
+        _ => primary.or_else(|failure| only_candidate.ok_or(failure))?,
     };
     // The voters still record the data of a volume that the group had earlier.
     if parse(base)?.group(group).is_some_and(|group| group.volumes.is_empty())

@@ -98,7 +98,6 @@ impl Restore {
         );
         let kept = self.choose_copy(cluster, volume)?;
         let primary = volume.primary().ok();
-        plan.running_on = primary.as_ref().map(|_| (volume.nodes.clone(), group.clone()));
         let mut last = primary.as_ref().unwrap_or(me);
         if last != me && volume.is_current(me) {
             // A reversal runs on this node too, so it must be able to run the service.
@@ -107,10 +106,16 @@ impl Restore {
             plan.run(me, NodeRequest::Switchover { group: group.clone(), to: Some(me.clone()) });
             last = me;
         }
-        volume.others(last).chain([last]).for_each(|node| match node {
-            _ if node == me => plan.stop_primary(node, group),
-            _ => plan.stop_standby(node, group, true),
-        });
+        if primary.is_some() && last == me && kept.as_ref().is_some_and(|(node, _)| node == me) {
+            volume.stop_group(plan, me, true);
+        } else {
+            // A rollback needs the other replicas, so they stay in the in-sync set.
+            volume.others(last).chain([last]).for_each(|node| match node {
+                _ if node == me => plan.stop_primary(node, group),
+                _ => plan.stop_standby(node, group, true),
+            });
+        }
+        plan.running_on = (primary.is_some() || kept.is_none()).then(|| (volume.nodes.clone(), group.clone()));
         volume.nodes.iter().for_each(|node| volume.run(plan, node, volume.stop_all_replicas()));
         if has_siblings {
             volume.ensure_current(plan, me);
