@@ -40,6 +40,8 @@ fn run(local: &LocalVolume, action: VolumeAction) -> Result<Value, Failure> {
         VolumeAction::Resize => return Ok(json!(disk::resize(local)?)),
         VolumeAction::Create { size, overwrite, migration } => disk::create(local, size, overwrite, migration)?,
         VolumeAction::CheckExport => export::check(local)?,
+        VolumeAction::Readopt => probe::verify(local).and_then(|_| local.create_replica(&["--first", "--again"]))?,
+        VolumeAction::ClearMountPoints => export::clear_mount_points(local)?,
         VolumeAction::Reclaim => export::reclaim(local)?,
         VolumeAction::CheckExportUnchanged => export::ensure_unchanged(local)?,
         VolumeAction::CancelExport => export::cancel(local)?,

@@ -165,10 +165,12 @@ fn handle_host(action: HostAction) -> Result<(), Failure> {
 fn configure(before: &str, text: &str) -> Result<(), Failure> {
     let _lock = lock_configuration()?;
     let state = ConfigState::read()?;
-    if state.active == text && state.edit.is_none() {
+    if state.active == text && state.edit.is_none() && service::ensure_units_match().is_ok() {
         return Ok(());
     }
-    if state.active != before && state.edit.as_ref().is_none_or(|edit| edit != before && edit != text) {
+    if ![before, text].contains(&state.active.as_str())
+        && state.edit.as_ref().is_none_or(|edit| edit != before && edit != text)
+    {
         return Err(refusal("another command has changed the configuration meanwhile"));
     }
     if state.edit.is_some_and(|edit| edit != before) {
@@ -178,7 +180,7 @@ fn configure(before: &str, text: &str) -> Result<(), Failure> {
         if Path::new(PATH).exists() { edit::write(text) } else { install(text, false).map(drop) }?;
         apply::apply(call).map(drop)
     };
-    activate(text).inspect_err(|_| drop(activate(before)))
+    activate(text).and_then(|()| service::ensure_units_match()).inspect_err(|_| drop(activate(before)))
 }
 
 /// Tells the caller that the request is active, and waits until the caller closes standard input.

@@ -227,9 +227,8 @@ impl World {
                 self.host(node).has_daemons = true;
                 self.set_standby(node, true);
             }
-            NodeRequest::Switchover { to: to @ Some(_), .. } => self.holder.clone_from(to),
-            NodeRequest::Switchover { .. } => self.holder = self.in_sync.iter().find(|it| *it != node).cloned(),
-            NodeRequest::Check { .. } => {}
+            NodeRequest::Switchover { to, .. } => self.holder.clone_from(to),
+            NodeRequest::Check { .. } | NodeRequest::Record { .. } => {}
             NodeRequest::Host { act } => match act {
                 HostAction::StopGroup { .. } => self.set_standby(node, false),
                 HostAction::StartGroup { .. } => self.set_standby(node, true),
@@ -332,7 +331,16 @@ impl World {
             StopUnits | StartUnits { .. } => host.is_standalone = *action != StopUnits,
             StopReplicas { .. } | StartReplicas => host.replicates = *action == StartReplicas,
             StopGroup | StartGroup => self.set_standby(node, *action == StartGroup),
-            State | SetAside | CancelExport | CheckExportUnchanged | CheckExport | Extend { .. } | Resize | Trim => {}
+            State
+            | SetAside
+            | CancelExport
+            | CheckExportUnchanged
+            | CheckExport
+            | Extend { .. }
+            | Readopt
+            | ClearMountPoints
+            | Resize
+            | Trim => {}
         }
         self.host(node).disks.insert(path.into(), disk);
         if fails { Err(refusal("injected")) } else { Ok(Value::Null) }

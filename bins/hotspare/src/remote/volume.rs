@@ -51,6 +51,10 @@ pub enum VolumeAction {
     CheckExport,
     /// Like the last pass of `Export`, but updates the original directory that `SetAside` has kept.
     Reclaim,
+    /// Declares the data of a removed replica to be current again.
+    Readopt,
+    /// Sets aside and reports the local files that the volume's mounts would hide.
+    ClearMountPoints,
     /// Fails if the exported directory has been written to, so that the volume is outdated. Read-only.
     CheckExportUnchanged,
     /// Moves an exported directory off the mount point, back to its previous name.

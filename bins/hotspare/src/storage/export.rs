@@ -80,14 +80,21 @@ fn copy_backing(local: &LocalVolume, pass: CopyPass, to: &str, backup: Option<&s
         ensure_room(from, to)?;
         DirectoryCopy { from, to, scratch: &local.runtime_path("export"), backup }.run(pass)
     })?;
-    service::settle_mount_points();
-    if let Some(path) = set_aside(&mount.mount_point)? {
-        say!("the files that the volume was hiding are kept in {path}");
-    }
+    clear_mount_points(local)?;
     let exported = ExportedDirectory { id: probe::device_id(to)?, previous_name: to.into(), digest: tree::digest(to)? };
     local.remember(EXPORTED, &exported)?;
     rename(to, &mount.mount_point)?;
     Ok(started)
+}
+
+pub fn clear_mount_points(local: &LocalVolume) -> Result<(), Failure> {
+    service::settle_mount_points();
+    for dir in local.volume.mounts().map(|mount| &mount.mount_point) {
+        if let Some(path) = set_aside(dir)? {
+            say!("{dir} had local files that are not on the volume; they are kept in {path}");
+        }
+    }
+    Ok(())
 }
 
 pub fn ensure_unchanged(local: &LocalVolume) -> Result<(), Failure> {

@@ -102,7 +102,8 @@ pub fn choose_path(local: &LocalVolume, directory: &str) -> Result<String, Failu
         return Err(refusal(format!("{backing} has been enlarged; first run: systemctl restart {unit}")));
     }
     disk::ensure_persistent(&path)?;
-    disk::ensure_free_space(&path, disk::allocated(local.backing()?)?)?;
+    let leftover = disk::allocated(&format!("{path}.part")).unwrap_or_default();
+    disk::ensure_free_space(&path, disk::allocated(backing)?.saturating_sub(leftover))?;
     Ok(path)
 }
 
@@ -142,6 +143,7 @@ pub fn write(local: &LocalVolume, image: &str, id: Option<&str>) -> Result<(), F
     let sectors = superblocks.into_iter().flatten().flatten().next().and_then(|superblock| superblock.sectors);
     probe::ensure_unused(backing)?;
     local.remember(OVERWRITING, &true)?;
+    local.set_restoring(Some("incomplete"))?;
     // The replica is invalid until the end, so that a partly written image can never be promoted.
     disk::erase(local, &["--destroy", "last-copy"])?;
     copy(image, backing, probe::capacity(image)?.min(usable(local)?), report_progress)

@@ -44,7 +44,7 @@ impl DirectoryCopy<'_> {
         let mut verified: HashSet<u64> = known.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default();
         self.rsync(&["--delete"], pass)?;
         let different = self.compare(&mut verified, started)?;
-        if !different.is_empty() {
+        if pass.last && !different.is_empty() {
             let list = format!("{}.list", self.scratch);
             let names: Vec<&[u8]> = different.iter().map(|path| path.as_os_str().as_bytes()).collect();
             // The prefix keeps rsync from reading a name as a comment.
@@ -52,7 +52,7 @@ impl DirectoryCopy<'_> {
             fs::write(&list, names).map_err(Exit::CantCreate.context(format!("cannot write {list}")))?;
             self.rsync(&["--ignore-times", "--from0", "--files-from", &list], pass)?;
             self.rsync(&["--delete"], pass)?; // Restores the times of directories.
-            if let Some(path) = self.compare(&mut verified, started)?.first().filter(|_| pass.last) {
+            if let Some(path) = self.compare(&mut verified, started)?.first() {
                 return Err(refusal(format!(
                     "the copy of {}/{} differs from it\nCheck both disks, and that no program writes to that file.",
                     self.from,
@@ -63,6 +63,20 @@ impl DirectoryCopy<'_> {
         let bytes = serde_json::to_vec(&verified).expect("serialization cannot fail");
         fs::write(&record, bytes).map_err(Exit::CantCreate.context(format!("cannot write {record}")))?;
         Ok(started)
+    }
+
+    /// Deletes the copies that rsync will replace, so that a large file does not need its space twice.
+    fn remove_outdated(&self) -> Result<(), Failure> {
+        if self.backup.is_some() || !Path::new(self.to).exists() {
+            return Ok(());
+        }
+        let version = |file: &Metadata| (file.len(), file.mtime(), file.mtime_nsec());
+        tree::walk(self.to, |path, copy| {
+            let original = fs::symlink_metadata(Path::new(self.from).join(path));
+            if copy.is_file() && original.is_ok_and(|original| version(&original) != version(copy)) {
+                let _ = fs::remove_file(Path::new(self.to).join(path));
+            }
+        })
     }
 
     /// Returns the files whose copy differs, and adds the others to `verified` unless they changed after `started`.
@@ -90,6 +104,7 @@ impl DirectoryCopy<'_> {
     }
 
     fn rsync(&self, flags: &[&str], pass: CopyPass) -> Result<(), Failure> {
+        self.remove_outdated()?;
         let DirectoryCopy { from, to, .. } = self;
         let mut rsync = Command::new("rsync");
         rsync.args(OPTIONS).args(["--no-inc-recursive", "--info=progress2"]).args(flags);

@@ -5,11 +5,11 @@ use crate::change::procedure::wait::STABLE_TIME;
 use crate::local::units::{is_running, property, running_with_dependents};
 use crate::local::{control, node, process};
 use crate::remote::volume::{Account, DataFacts};
-use hotspare_config::Group;
+use hotspare_config::{Group, Volume};
 use hotspare_core::eligibility::Cause;
 use hotspare_daemon::{Failure, shell_quote};
 use hotspare_local::ControlRequest;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -119,6 +119,21 @@ pub fn stop_group(name: &str) -> Result<(), Failure> {
             return Err(refusal(format!("group {} did not stop\nSee: systemctl list-jobs", group.name)));
         }
         std::thread::sleep(Duration::from_millis(100));
+    }
+    Ok(())
+}
+
+/// Fails if a stopped group would start with other volumes than the configuration has. The generator keeps the previous
+/// units if it cannot load the file in time.
+pub fn ensure_units_match() -> Result<(), Failure> {
+    let Some((config, me)) = node::config_and_name() else { return Ok(()) };
+    for group in config.groups_of(&me).filter(|group| !is_running(&group.unit_name("cluster-lease", "service"))) {
+        let loaded = property(&group.unit_name("cluster-primary", "target"), "Wants,Requires");
+        let loaded = loaded.split_whitespace().filter(|unit| unit.starts_with("hotspare-volume@"));
+        if loaded.map(str::to_owned).collect::<BTreeSet<_>>() != group.volumes.iter().map(Volume::unit).collect() {
+            let help = "For the cause, run: hotspare events";
+            return Err(refusal(format!("systemd has not loaded the new units of group {}\n{help}", group.name)));
+        }
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 pub trait Cluster {
-    /// Runs a request that changes nothing.
+    /// Runs a request that needs no recovery.
     fn call(&self, node: &str, request: &NodeRequest) -> Result<NodeReply, Failure>;
     /// Opens the session on a node, which first recovers from any earlier command.
     fn open(&self, node: &str) -> Result<(), Failure>;

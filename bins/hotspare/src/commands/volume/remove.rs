@@ -53,7 +53,7 @@ pub fn plan(cluster: &dyn Cluster, configs: &Configurations, name: &str, discard
     volume.publish(&mut plan, node, &text, &confirmed);
     if is_running {
         let node = node.clone();
-        plan.reversal = Some(Box::new(move |_| Ok(reverse(&volume, &node, &text, discard))));
+        plan.reversal = Some(Box::new(move |cluster| reverse(cluster, volume.clone(), &node, &text, discard)));
     }
     Ok(plan)
 }
@@ -112,16 +112,38 @@ fn describe(plan: &mut Plan, volume: &ClusterVolume, node: &str, discard: bool) 
     Ok(())
 }
 
-fn reverse(volume: &ClusterVolume, node: &str, committed: &str, discard: bool) -> Plan {
+fn reverse(
+    cluster: &dyn Cluster,
+    mut volume: ClusterVolume,
+    node: &str,
+    committed: &str,
+    discard: bool,
+) -> Result<Plan, Failure> {
     let mut plan = Plan::default();
     volume.stop_group(&mut plan, node, false);
     let mut finish = vec![start_primary(&volume.group.name)];
-    if !discard {
+    if discard {
+        finish.insert(0, volume.request(node, VolumeAction::ClearMountPoints));
+    } else {
         volume.run(&mut plan, node, VolumeAction::CheckExportUnchanged);
         finish.insert(0, volume.request(node, VolumeAction::CancelExport));
     }
+    // The group's other volumes have moved its checkpoint on, so this one returns as a new volume would (R12).
+    let has_siblings = volume.group.volumes.len() > 1;
+    if has_siblings {
+        for name in &volume.nodes.clone() {
+            if volume.survey(cluster, name)?.replica.is_none() {
+                return Err(refusal(format!("{name}: {} no longer holds its replica", volume.backing(name))));
+            }
+        }
+        volume.run(&mut plan, node, VolumeAction::Readopt);
+    }
     plan.commit(node, committed, &volume.text, finish);
+    for standby in volume.others(node).filter(|_| has_siblings) {
+        plan.check_service(&[node.into()], Some(&volume.group.name));
+        volume.run(&mut plan, standby, VolumeAction::Create { size: 0, overwrite: true, migration: None });
+    }
     volume.finish_reversal(&mut plan, node, &volume.text);
     plan.result = "The service runs on the volume again.".into();
-    plan
+    Ok(plan)
 }

@@ -25,9 +25,9 @@ pub fn plan(
     }
     let primary = &current.primary()?;
     let in_sync = current.states[primary].in_sync();
-    if in_sync.iter().all(|member| member == node) {
+    let Some(peer) = [primary].into_iter().chain(in_sync).find(|member| *member != node && !in_sync.is_empty()) else {
         return Err(refusal(format!("cannot replace the disk: {node} has the only in-sync replica of {name}")));
-    }
+    };
     let old = current.backing(node);
     let mut plan = Plan::default();
     let mut volume = current.clone();
@@ -53,11 +53,11 @@ pub fn plan(
         plan.summary = volume.check_disk(cluster, node, size, overwrite)?;
         if primary == node {
             plan.summary += "The group is switched over first.\n";
-            plan.run(node, NodeRequest::Switchover { group: group.clone(), to: None });
+            plan.run(node, NodeRequest::Switchover { group: group.clone(), to: Some(peer.clone()) });
         } else {
             plan.summary += "The service keeps running.\n";
-            volume.ensure_current(&mut plan, primary);
         }
+        volume.ensure_current(&mut plan, peer);
         volume.run_with_undo(&mut plan, node, volume.stop_replica(), VolumeAction::StartReplicas);
         let create = VolumeAction::Create { size, overwrite, migration: None };
         if is_moved {

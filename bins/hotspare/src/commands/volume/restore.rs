@@ -125,11 +125,13 @@ impl Restore {
                 volume.ensure_current(plan, node);
             }
             volume.run(plan, node, VolumeAction::SaveImage { image: path.clone() });
-            plan.summary += &format!("{node}: the current data will be kept in {path} until you delete that file.\n");
+            let what = if volume.is_current(node) { "the current data" } else { "its outdated replica" };
+            plan.summary += &format!("{node}: {what} will be kept in {path} until you delete that file.\n");
             let undo = format!("run on {node}: hotspare volume restore {name} --from {}", shell_quote(path));
+            let purpose = if volume.is_current(node) { "To undo this" } else { "To use the outdated replica instead" };
             let directory = shell_quote(self.keep_in.as_deref().unwrap_or_default());
             plan.way_back =
-                format!("To undo this, {undo} --keep-in {directory}\nWithout room for another image, {undo} --discard");
+                format!("{purpose}, {undo} --keep-in {directory}\nWithout room for another image, {undo} --discard");
             let back = Restore { node: node.clone(), image: path.clone(), ..self.clone() };
             let text = volume.text.clone();
             let way_back = plan.way_back.clone();
@@ -138,8 +140,11 @@ impl Restore {
                     let mut plan = back.plan(cluster, &Configurations::read(cluster, &text, false)?)?;
                     plan.way_back.clone_from(&way_back);
                     plan.reversal = None;
-                    plan.result =
-                        format!("The service runs on its previous data, which is also kept in {}.", back.image);
+                    plan.result = format!(
+                        "The service runs on its previous data, which is also kept in {}. Anything that it wrote \
+                         to the restored backup is only in the newest image beside that file.",
+                        back.image
+                    );
                     Ok(plan)
                 }));
             }

@@ -1,0 +1,41 @@
+# A second volume is added, restored and removed, and a failed change is rolled back, while the first keeps every write.
+# lab-packages: openssh-server rsync e2fsprogs xfsprogs btrfs-progs libnbd-bin fuse3 jq
+# lab-slow: yes
+from data_site import DATA, SETUP, DataSite, refuse, run
+
+ADD = "hotspare volume add files --data /srv/files --size 32M --overwrite"
+REMOVE = "hotspare volume remove files --discard"
+
+site = DataSite(alpha, beta, witness)
+run(alpha, f"{SETUP} --data {DATA} --size 40M")
+alpha.succeed("mkdir /srv/files; echo one > /srv/files/file")
+
+
+def switch_over():
+    alpha.wait_until_succeeds("hotspare status", timeout=60)
+    run(alpha, "hotspare switchover")
+    return site.assert_intact()
+
+
+with subtest("it is added after a rollback"):
+    site.require("! mountpoint /srv/files")
+    refuse(witness, ADD, "was rolled back")
+    site.assert_intact().succeed("grep one /srv/files/file")
+    site.require("grep one /srv/files/file")
+    run(witness, ADD)
+
+with subtest("it is restored on the standby"):
+    beta.succeed("systemctl stop hotspare-replicate@files; cp /var/lib/hotspare-volumes/files.img /root; systemctl start hotspare-replicate@files")
+    alpha.wait_until_succeeds("touch /srv/files/newer; hotspare status", timeout=60)
+    refuse(beta, "hotspare volume restore data --yes --from /root/files.img", "an image of volume files")
+    run(beta, "hotspare volume restore files --yes --from /root/files.img")
+    switch_over().fail("test -e /srv/files/newer")
+
+with subtest("it returns if the service needs it"):
+    refuse(witness, REMOVE, "was rolled back")
+    switch_over()
+
+with subtest("it is removed"):
+    site.require("")
+    run(witness, REMOVE)
+    switch_over().fail("mountpoint /srv/files")
