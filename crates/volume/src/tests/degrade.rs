@@ -196,3 +196,16 @@ fn a_replica_that_works_off_a_backlog_is_not_overdue() {
     peer.record_ack(2, at(29));
     assert!(peer.is_overdue(at(30), grace), "the total wait is bounded");
 }
+
+#[test]
+fn a_checkpoint_request_is_withdrawn_after_another_volume_has_removed_the_replica() {
+    let mut harness = Harness::both();
+    harness.run(17_000);
+    assert!(harness.noted > Checkpoint::default() && harness.requested_sets.is_empty());
+    harness.disconnect();
+    harness.run(1900);
+    // The lease client keeps B in the acknowledgement set for as long as the last request names it.
+    harness.sets(1, &[A, B], &[A]);
+    harness.run(300);
+    assert_eq!(harness.requested_sets, [set(&[A])]);
+}
