@@ -174,7 +174,7 @@ impl Migration {
         plan.way_back = match volume.group.volumes.len() {
             1 => format!("To undo this, run: hotspare volume remove {}", volume.volume.name),
             _ => format!(
-                "To undo this, copy the data back and run: hotspare volume remove {} --discard",
+                "To undo this, move the data to another volume, point the service at it, and run: hotspare volume remove {} --discard",
                 volume.volume.name
             ),
         };

@@ -124,19 +124,30 @@ pub fn end_migration(local: &LocalVolume) -> Result<Option<String>, Failure> {
     }
     service::stop_units(&local.group)?; // A standby may still run its own instance.
     let kept = set_aside(dir)?;
-    local.remember("original", &kept)?;
-    local.clear_migration()?;
     // Have the new, empty mount point write-protected. The nightly run repeats this if it fails.
     let _ = process::run("systemctl", &["start", "--no-block", "hotspare-reconcile.service"]);
-    let Some(path) = &kept else { return Ok(None) };
-    say!("the original directory is kept in {path}");
-    match marker.digest {
-        Some(digest) => ensure_unchanged(path, digest).map_err(|failure| {
-            refusal(format!("{}\nThose writes are not on the volume. Do not delete {path} yet.", failure.message))
-        })?,
+    let result = kept.iter().try_for_each(|path| check_original(dir, path, marker.digest));
+    local.remember("original", &kept.as_ref().filter(|_| result.is_ok()))?;
+    local.clear_migration().and(result).map(|()| kept)
+}
+
+/// Checks that nothing has written to the original since the last pass. Otherwise its name says so, because the
+/// command may no longer be there to report it.
+fn check_original(dir: &str, path: &str, digest: Option<u64>) -> Result<(), Failure> {
+    match digest.map(|digest| ensure_unchanged(path, digest)) {
+        Some(Err(failure)) => {
+            let name = disk::unused_path(&format!("{dir}.unmerged"));
+            rename(path, &name)?;
+            return Err(refusal(format!(
+                "{}\nThose writes are not on the volume. They are in {name}.",
+                failure.message
+            )));
+        }
+        Some(Ok(())) => {}
         None => writers::ensure_none(path).unwrap_or_else(|failure| say!("warning: {}", failure.message)),
     }
-    Ok(kept)
+    say!("the original directory is kept in {path}");
+    Ok(())
 }
 
 pub fn rename(from: &str, to: &str) -> Result<(), Failure> {

@@ -17,6 +17,8 @@ use std::path::Path;
 const CHUNK: usize = 1 << 20;
 /// The fact that [`write`] has passed its checks.
 const OVERWRITING: &str = "overwriting";
+/// Takes the place of the image's id in the marker while the replica is being written.
+const INCOMPLETE: &str = "incomplete";
 
 /// Returns how many bytes of the backing can hold data.
 fn usable(local: &LocalVolume) -> Result<u64, Failure> {
@@ -143,7 +145,7 @@ pub fn write(local: &LocalVolume, image: &str, id: Option<&str>) -> Result<(), F
     let sectors = superblocks.into_iter().flatten().flatten().next().and_then(|superblock| superblock.sectors);
     probe::ensure_unused(backing)?;
     local.remember(OVERWRITING, &true)?;
-    local.set_restoring(Some("incomplete"))?;
+    local.set_restoring(Some(INCOMPLETE))?;
     // The replica is invalid until the end, so that a partly written image can never be promoted.
     disk::erase(local, &["--destroy", "last-copy"])?;
     copy(image, backing, probe::capacity(image)?.min(usable(local)?), report_progress)
@@ -155,11 +157,16 @@ pub fn write(local: &LocalVolume, image: &str, id: Option<&str>) -> Result<(), F
 
 /// Undoes [`write`]: puts back the `saved` replica, or else leaves an empty one that another node can resync.
 pub fn revert(local: &LocalVolume, saved: Option<&str>) -> Result<(), Failure> {
-    let backing = local.backing()?;
     if local.recall(OVERWRITING) != Some(true) {
         return Ok(());
     }
-    local.set_restoring(None)?;
+    local.set_restoring(Some(INCOMPLETE))?;
+    write_back(local, saved)?;
+    local.set_restoring(None)
+}
+
+fn write_back(local: &LocalVolume, saved: Option<&str>) -> Result<(), Failure> {
+    let backing = local.backing()?;
     let disk = probe::survey(local)?;
     let Some(planned) = local.planned.as_ref().filter(|planned| planned.device == disk.identity.device) else {
         return Err(probe::changed(backing));

@@ -53,6 +53,8 @@ impl Rollout {
         let units = self.facts[node].running.clone();
         let database = self.database.clone().filter(|_| is_source);
         let text = self.facts[node].text.clone().filter(|text| *text != self.text || !self.facts[node].runs);
+        // A file with the volume would make its outdated replicas look current.
+        let text = text.filter(|text| parse(text).is_ok_and(|config| config.volumes().next().is_none()));
         HostAction::Withdraw { database, units, text }.into()
     }
 

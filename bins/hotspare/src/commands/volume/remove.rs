@@ -21,6 +21,15 @@ pub fn plan(cluster: &dyn Cluster, configs: &Configurations, name: &str, discard
     plan.result = format!("volume {name} is removed; these disks are no longer used and were not erased:\n");
     plan.result.extend(volume.nodes.iter().map(|node| format!("  {node}: {}\n", volume.backing(node))));
     if volume.text != *newest {
+        let was_discarded = parse(newest)?.group(group).is_none_or(|it| it.candidates.len() > 1 || it.has_data());
+        if was_discarded {
+            describe(&mut plan, &volume, &volume.primary()?, true)?;
+            if !discard {
+                let why =
+                    format!("an interrupted run has removed volume {name} without its data; finish it with --discard");
+                return Err(refusal(format!("{why}\n{}", plan.way_back)));
+            }
+        }
         plan.summary = format!("The removal of volume {name} will be completed on the remaining nodes.\n");
         volume.publish(&mut plan, &volume.primary()?, newest, &volume.confirm_removal(cluster, newest)?);
         return Ok(plan);

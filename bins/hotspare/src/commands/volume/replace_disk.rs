@@ -70,7 +70,7 @@ pub fn plan(
         }
     }
     plan.resume(node);
-    if disk.is_some() {
+    if disk.is_some() || (configs.of(node) == configs.newest && configs.of(peer) != configs.newest) {
         plan.distribute(&volume.text, &volume.text);
     }
     volume.wait_for_resync(&mut plan, node);

@@ -39,10 +39,12 @@ impl Restore {
         let state = &volume.states[me];
         let mut plan = Plan::default();
         let mut text = volume.text.clone();
-        if state.restoring.as_ref() == Some(&facts.id) && volume.primary().is_ok() {
+        let has_run = volume.primary().is_ok() || generation.is_some_and(|generation| generation != 0);
+        if state.restoring.as_ref() == Some(&facts.id) && has_run {
             if !is_unfinished || !state.is_primary() {
                 return Err(refusal(format!(
                     "an interrupted run may already have restored {image}, and the service has run since\n\
+                     If {me} is not primary, make it primary and repeat this command to finish that run.\n\
                      To restore it again, first run on {me}: rm /var/lib/hotspare-volumes/{name}.restore"
                 )));
             }
@@ -206,6 +208,7 @@ impl Restore {
             }
         }
         for node in volume.others(me) {
+            volume.run(plan, node, VolumeAction::EndRestore); // It may have had a restore of its own.
             volume.run(plan, node, VolumeAction::StartGroup);
             plan.resume(node);
         }
