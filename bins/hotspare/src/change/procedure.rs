@@ -58,6 +58,8 @@ pub struct Plan {
     pub running_on: Option<(Vec<String>, String)>,
     /// Undoes steps on other nodes. It is safe only once the committing node has confirmed that it did not commit.
     pub cleanup: Vec<(String, NodeRequest)>,
+    /// The steps before the commit change other nodes, and nothing undoes them.
+    pub keeps_early_steps: bool,
     steps: Vec<Step>,
     recoveries: BTreeMap<String, Recovery>,
     /// The position of the commit among the steps, its node and its configuration.
@@ -170,7 +172,7 @@ impl Plan {
                 failure.message += "\nThe change has been made, but the replicas are not in sync yet.";
                 return Err(self.with_way_back(failure));
             }
-            let is_committed = self.recover(cluster, position, &mut failure);
+            let is_committed = self.recover(cluster, position, original.is_some(), &mut failure);
             if let Some(original) = original {
                 return Err(if is_committed == Some(true) { self } else { original }.with_way_back(failure));
             }
@@ -187,6 +189,9 @@ impl Plan {
                 "The change was not made, but {group} does not run on {}. For the cause, run: hotspare status",
                 nodes.join(" or ")
             ),
+            (Some(false), _) if self.keeps_early_steps => {
+                "Some nodes may have the new configuration already. To finish the change, run the command again.".into()
+            }
             (Some(false), _) => "The change was rolled back. Correct the cause, and run the command again.".into(),
             (Some(true), _) => {
                 format!("The change is incomplete. To finish it, run the command again.\n{}", self.way_back)
@@ -199,7 +204,13 @@ impl Plan {
 
     /// Returns the nodes to service after the step at `position` has failed, and adds their errors to `failure`.
     /// Returns whether the change is committed, or `None` if a node has not confirmed its state.
-    fn recover(&self, cluster: &dyn Cluster, position: usize, failure: &mut Failure) -> Option<bool> {
+    fn recover(
+        &self,
+        cluster: &dyn Cluster,
+        position: usize,
+        is_reversal: bool,
+        failure: &mut Failure,
+    ) -> Option<bool> {
         let mut succeeds = |result: Result<(), Failure>| {
             let new = result.as_ref().err().filter(|it| !failure.message.contains(&it.message));
             failure.message.extend(new.map(|it| format!("\n{}", it.message)));
@@ -222,7 +233,8 @@ impl Plan {
                 Some(_) => None,
             };
         }
-        let is_rolled_back = is_committed == Some(false);
+        // A reversal that fails leaves the first change in place, and the standbys may lack its data.
+        let is_rolled_back = is_committed == Some(false) && !is_reversal;
         let mut is_confirmed = true;
         for node in &touched {
             is_confirmed &= succeeds(cluster.send(node, SessionAction::Resume { force: is_rolled_back }));

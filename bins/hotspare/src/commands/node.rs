@@ -163,11 +163,12 @@ fn handle_host(action: HostAction) -> Result<(), Failure> {
 
 /// Replaces the configuration `before` with `text`, and restores it if that fails.
 fn configure(before: &str, text: &str) -> Result<(), Failure> {
-    let _lock = lock_configuration()?;
-    let state = ConfigState::read()?;
-    if state.active == text && state.edit.is_none() && service::ensure_units_match().is_ok() {
+    // A recovery repeats this, and must not depend on a lock that another command may hold.
+    if active::text() == text && active::file_text().as_deref() == Some(text) && service::ensure_units_match().is_ok() {
         return Ok(());
     }
+    let _lock = lock_configuration()?;
+    let state = ConfigState::read()?;
     if ![before, text].contains(&state.active.as_str())
         && state.edit.as_ref().is_none_or(|edit| edit != before && edit != text)
     {

@@ -174,8 +174,8 @@ pub fn plan_migration(
 ) -> Result<Migration, Failure> {
     let volume = ClusterVolume::read(cluster, draft, VOLUME)?;
     let states = &volume.states;
-    let configured = states.iter().find(|(_, state)| state.configured && state.migration.is_none());
-    let configured = || configured.map(|(node, _)| node.clone());
+    let is_new = all.values().all(|facts| facts.knows_no_primary);
+    let configured = || states.iter().find(|(_, state)| state.configured && !is_new).map(|(node, _)| node.clone());
     let source = interrupted_source(&volume).or_else(|| volume.primary().ok()).or_else(configured);
     let source = source.unwrap_or_else(|| preferred.into());
     if !states.contains_key(&source) {
@@ -184,7 +184,7 @@ pub fn plan_migration(
         )]));
     }
     // An interrupted run may have started the other nodes.
-    let is_interrupted = all.values().all(|facts| facts.knows_no_primary) && !all[&source].runs;
+    let is_interrupted = is_new && !all[&source].runs;
     if !states[&source].configured && !is_interrupted && all.values().any(|facts| facts.runs) {
         let dir = hotspare_daemon::shell_quote(options.data.as_deref().unwrap_or_default());
         return Err(preflight_error(&[format!(

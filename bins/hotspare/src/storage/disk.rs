@@ -4,6 +4,7 @@ use super::context::LocalVolume;
 use super::probe::{self, capacity};
 use super::{sandbox, service};
 use crate::change::edit::refusal;
+use crate::checks::locations::resolve;
 use crate::local::process;
 use crate::remote::volume::{DiskFacts, MigrationRole};
 use crate::ui::format::bytes;
@@ -29,11 +30,12 @@ pub fn ensure_free_space(path: &str, needed: u64) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Fails if a file at `path` would be kept in memory.
+/// Fails if a file at `path` would be kept in memory, or where the system deletes old files.
 pub fn ensure_persistent(path: &str) -> Result<(), Failure> {
     let stats = Path::new(path).ancestors().find_map(|dir| statfs(dir).ok());
-    if stats.is_some_and(|stats| stats.filesystem_type() == TMPFS_MAGIC) {
-        return Err(refusal(format!("{path} is on tmpfs and would not survive a reboot; choose a path on a disk")));
+    let is_volatile = resolve(Path::new(path)).is_some_and(|real| hotspare_config::is_volatile(&real));
+    if is_volatile || stats.is_some_and(|stats| stats.filesystem_type() == TMPFS_MAGIC) {
+        return Err(refusal(format!("{path} is in a temporary directory or on tmpfs; choose a permanent path")));
     }
     Ok(())
 }

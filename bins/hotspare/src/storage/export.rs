@@ -29,6 +29,7 @@ fn staging_path(local: &LocalVolume) -> Result<String, Failure> {
 
 pub fn check(local: &LocalVolume) -> Result<(), Failure> {
     ensure_rsync()?;
+    disk::ensure_persistent(&staging_path(local)?)?;
     let dir = &local.mount()?.mount_point;
     match &mounts_under(dir)?[..] {
         [] => Ok(()), // The group is down. The last pass checks the space.

@@ -1,7 +1,7 @@
 //! Checks a backup image, and copies images to and from a stopped replica.
 
 use super::context::LocalVolume;
-use super::{disk, probe};
+use super::{disk, probe, service};
 use crate::change::edit::refusal;
 use crate::local::process;
 use crate::remote::volume::{ImageFacts, report_progress};
@@ -11,7 +11,7 @@ use hotspare_replicate::offline;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
 const CHUNK: usize = 1 << 20;
@@ -105,7 +105,10 @@ pub fn choose_path(local: &LocalVolume, directory: &str) -> Result<String, Failu
     }
     disk::ensure_persistent(&path)?;
     let leftover = disk::allocated(&format!("{path}.part")).unwrap_or_default();
-    disk::ensure_free_space(&path, disk::allocated(backing)?.saturating_sub(leftover))?;
+    // A sparse backing on the same file system can also grow to its full size.
+    let device = |path: &str| Path::new(path).ancestors().find_map(|it| fs::metadata(it).ok()).map(|it| it.dev());
+    let needed = if device(&path) == device(backing) { probe::capacity(backing)? } else { disk::allocated(backing)? };
+    disk::ensure_free_space(&path, needed.saturating_sub(leftover))?;
     Ok(path)
 }
 
@@ -160,7 +163,9 @@ pub fn revert(local: &LocalVolume, saved: Option<&str>) -> Result<(), Failure> {
     if local.recall(OVERWRITING) != Some(true) {
         return Ok(());
     }
-    local.set_restoring(Some(INCOMPLETE))?;
+    let _ = local.set_restoring(Some(INCOMPLETE)); // The disk may be full.
+    // Applying a configuration, as a failed commit does, starts the daemon.
+    service::control_replicas("stop", std::slice::from_ref(&local.volume.name))?;
     write_back(local, saved)?;
     local.set_restoring(None)
 }

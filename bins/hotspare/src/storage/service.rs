@@ -3,11 +3,11 @@
 use crate::change::edit::refusal;
 use crate::change::procedure::wait::STABLE_TIME;
 use crate::local::units::{is_running, property, running_with_dependents};
-use crate::local::{control, node, process};
+use crate::local::{active, control, node, process};
 use crate::remote::volume::{Account, DataFacts};
 use hotspare_config::{Group, Volume};
 use hotspare_core::eligibility::Cause;
-use hotspare_daemon::{Failure, shell_quote};
+use hotspare_daemon::{Failure, identity, shell_quote};
 use hotspare_local::ControlRequest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -105,8 +105,9 @@ pub fn check_units(units: &[String]) -> Result<(), Failure> {
 
 /// Returns the group as the active configuration defines it, if this node is a candidate.
 fn own_group(name: &str) -> Option<Group> {
-    let (config, me) = node::config_and_name()?;
-    config.groups_of(&me).find(|group| group.name == name).cloned()
+    let config = active::running_config().or_else(node::config)?;
+    let me = &identity::this_node(&config, None).ok()?.name;
+    config.groups_of(me).find(|group| group.name == name).cloned()
 }
 
 pub fn stop_group(name: &str) -> Result<(), Failure> {

@@ -117,6 +117,7 @@ impl Rollout {
             plan.cleanup = self.others().map(|node| (node.clone(), self.withdraw(node))).collect();
             plan.reversal = Some(Box::new(move |cluster| self.reverse(cluster)));
         }
+        plan.keeps_early_steps = plan.cleanup.is_empty();
         plan
     }
 

@@ -21,6 +21,15 @@ pub fn plan(
     name: &str,
     options: &DataOptions,
 ) -> Result<Plan, Failure> {
+    let storage = |text| {
+        let groups = parse(text)?.groups.into_iter().filter(|group| group.has_data());
+        Ok::<Vec<_>, Failure>(groups.map(|group| (group.name, group.volumes, group.replica)).collect())
+    };
+    if base != configs.newest && storage(base)? != storage(&configs.newest)? {
+        return Err(refusal(format!(
+            "an unapplied edit of {PATH} changes volumes or replicas\nPush or undo it first."
+        )));
+    }
     let mut volume = ClusterVolume::read(cluster, &volume_config::add(base, group, name, options)?, name)?;
     volume.ensure_not_paused()?;
     let group = &volume.group.name.clone();
@@ -41,8 +50,7 @@ pub fn plan(
             volume_config::abandon(&volume.text, group, &generation, source, "the previous volume was removed")?;
     }
     let active = parse(configs.of(source))?;
-    let state = &volume.states[source];
-    if state.configured && state.migration.is_none() && active.volume(name).is_none() {
+    if volume.states[source].configured && active.volume(name).is_none() {
         return Err(refusal(format!(
             "{source}: an unapplied edit of {PATH} already has volume {name}\nRemove it there; this command adds it."
         )));

@@ -69,8 +69,16 @@ pub fn plan(cluster: &dyn Cluster, configs: &Configurations, name: &str, discard
 
 /// Finds a node with all data of a group that is down.
 fn node_with_data(cluster: &dyn Cluster, volume: &mut ClusterVolume) -> Result<Option<String>, Failure> {
+    let generation = volume.generation(cluster);
     for node in volume.nodes.clone() {
-        if volume.is_current(&node) && volume.survey(cluster, &node)?.replica.is_some_and(|it| it.consistent) {
+        if !volume.is_current(&node) {
+            continue;
+        }
+        let Some(replica) = volume.survey(cluster, &node)?.replica.filter(|it| it.consistent) else { continue };
+        // A replica that was never promoted has the data only if no other node is in sync.
+        let state = &volume.states[&node];
+        let is_first = replica.generation == 0 && state.in_sync().len() <= 1 && state.restoring.is_none();
+        if is_first || generation == Some(format!("{:x}", replica.generation)) {
             return Ok(Some(node));
         }
     }
