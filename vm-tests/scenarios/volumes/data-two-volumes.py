@@ -17,9 +17,14 @@ def switch_over():
     return site.assert_intact()
 
 
-with subtest("it is added after a rollback"):
-    site.require("! mountpoint /srv/files")
-    refuse(witness, ADD, "was rolled back")
+with subtest("it is added after a rollback, in which the service keeps crashing"):
+    alpha.succeed("sed -i '1i if mountpoint /srv/files; then sleep 2; exit 1; fi' /usr/local/lib/app")
+    for node in (alpha, beta):
+        node.succeed("echo Restart=always >> /etc/systemd/system/app.service; systemctl daemon-reload")
+    refuse(witness, ADD, "keeps restarting", "was rolled back")
+    alpha.succeed("sed -i 1d /usr/local/lib/app")
+    for node in (alpha, beta):
+        node.succeed("sed -i /Restart=/d /etc/systemd/system/app.service; systemctl daemon-reload")
     site.assert_intact().succeed("grep one /srv/files/file")
     site.require("grep one /srv/files/file")
     run(witness, ADD)

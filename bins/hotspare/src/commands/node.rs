@@ -141,6 +141,9 @@ fn handle(request: NodeRequest) -> Result<NodeReply, Failure> {
             process::run(&program.to_string_lossy(), &["inspect", "--", &unit]).map(|text| NodeReply::Text { text })
         }
         NodeRequest::Leave { keep } => leave::leave(&keep).map(|()| NodeReply::Done),
+        NodeRequest::Restarts { units } => {
+            Ok(NodeReply::Text { text: crate::local::units::restarts(&units).to_string() })
+        }
         NodeRequest::Session { id, act } => session::handle(id, act, handle),
         NodeRequest::Host { act } => handle_host(act).map(|()| NodeReply::Done),
     }

@@ -194,8 +194,17 @@ pub fn plan_migration(
     if source != preferred && !states[&source].configured {
         return Err(preflight_error(&[format!(
             "an interrupted run was copying the data of {source}. To resume it, start the service there and list that node first.\n  \
-             To start over, add --overwrite after running on {source}: rm /var/lib/hotspare-volumes/{VOLUME}.migration"
+             To start over, add --overwrite after running on {source}: rm /var/lib/hotspare-volumes/{VOLUME}.migration\n  \
+             Also stop hotspare on the other nodes, and remove {PATH} and its `last-good` copies there."
         )]));
+    }
+    for (name, facts) in all.iter().filter(|_| !states[&source].configured) {
+        if let Some(unit) = facts.active.iter().find(|unit| !all[&source].active.contains(unit)) {
+            return Err(preflight_error(&[format!(
+                "the data would come from {source}, but {unit} runs only elsewhere, on {name}; list the node with the \
+                 data first, and stop the unit on the others"
+            )]));
+        }
     }
     Migration::check(cluster, volume, &source, options)
 }

@@ -228,6 +228,7 @@ impl World {
                 self.set_standby(node, true);
             }
             NodeRequest::Switchover { to, .. } => self.holder.clone_from(to),
+            NodeRequest::Restarts { .. } => reply = json!(0),
             NodeRequest::Check { .. } | NodeRequest::Record { .. } => {}
             NodeRequest::Host { act } => match act {
                 HostAction::StopGroup { .. } => self.set_standby(node, false),

@@ -10,6 +10,11 @@ pub fn is_running(unit: &str) -> bool {
     !matches!(property(unit, "ActiveState").as_str(), "inactive" | "failed")
 }
 
+/// Counts the automatic restarts of `units` since they were started.
+pub fn restarts(units: &[String]) -> u64 {
+    units.iter().filter_map(|unit| property(unit, "NRestarts").parse::<u64>().ok()).sum()
+}
+
 /// Lists the running units that must stop for `units` to stay stopped: those themselves, the sockets and timers that
 /// trigger them, and the units that systemd stops with them.
 pub fn running_with_dependents(units: &[String]) -> Vec<String> {

@@ -93,6 +93,11 @@ impl LocalVolume {
         node::config().is_some_and(|config| config.volume(&self.volume.name).is_some())
     }
 
+    /// Returns the backing in this node's own configuration.
+    pub fn active_backing(&self) -> Option<String> {
+        Some(node::config()?.volume(&self.volume.name)?.1.backings.get(&self.node)?.path.display().to_string())
+    }
+
     pub fn runtime_path(&self, extension: &str) -> String {
         format!("{RUNTIME_DIR}/{}.{extension}", self.volume.name)
     }

@@ -65,6 +65,16 @@ pub fn ensure_plain(dir: &str) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Records the identity of `dir` if `is_first`, and otherwise fails if it has changed. Stopping a service can unmount a
+/// parent directory.
+pub fn pin(local: &LocalVolume, dir: &str, is_first: bool) -> Result<(), Failure> {
+    let id = probe::device_id(dir)?;
+    if is_first {
+        return local.remember("directory", &id);
+    }
+    if local.recall("directory") == Some(id) { Ok(()) } else { Err(probe::changed(dir)) }
+}
+
 /// Copies the directory to a replica that has not been activated yet.
 pub fn import(local: &LocalVolume, pass: CopyPass) -> Result<u64, Failure> {
     let disk = probe::survey(local)?;
@@ -73,6 +83,7 @@ pub fn import(local: &LocalVolume, pass: CopyPass) -> Result<u64, Failure> {
     }
     let dir = &local.mount()?.mount_point;
     ensure_plain(dir)?;
+    pin(local, dir, pass.since.is_none())?;
     let digest = pass.last.then(|| writers::ensure_none(dir).and_then(|()| tree::digest(dir))).transpose()?;
     let scratch = &local.runtime_path("import");
     let copy = |to: &str| DirectoryCopy { from: dir, to, scratch, backup: None }.run(pass);

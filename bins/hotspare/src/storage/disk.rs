@@ -78,7 +78,8 @@ pub fn check(local: &LocalVolume, size: u64, overwrite: bool) -> Result<u64, Fai
         ensure_free_space(path, total.saturating_sub(allocated(path).unwrap_or_default()))?;
     }
     // The daemon of this replica is stopped before the disk is erased.
-    if disk.capacity.is_some() && !(disk.replica.is_some() && local.is_configured()) {
+    let active = local.active_backing().and_then(|path| probe::device_id(&path).ok());
+    if disk.capacity.is_some() && !(disk.replica.is_some() && active == Some(disk.identity.device)) {
         probe::ensure_unused(path)?;
     }
     sandbox::ensure_writable(&local.volume.name, Path::new(path))?;

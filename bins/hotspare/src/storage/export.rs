@@ -1,7 +1,7 @@
 //! Moves the data of a volume back to a local directory.
 
 use super::context::LocalVolume;
-use super::directory::{ensure_plain, ensure_rsync, mounts_under, rename, replace_with_empty, set_aside};
+use super::directory::{ensure_plain, ensure_rsync, mounts_under, pin, rename, replace_with_empty, set_aside};
 use super::rsync::DirectoryCopy;
 use super::{disk, probe, service, tree};
 use crate::change::edit::refusal;
@@ -31,6 +31,7 @@ pub fn check(local: &LocalVolume) -> Result<(), Failure> {
     ensure_rsync()?;
     disk::ensure_persistent(&staging_path(local)?)?;
     let dir = &local.mount()?.mount_point;
+    pin(local, &format!("{dir}/.."), true)?;
     match &mounts_under(dir)?[..] {
         [] => Ok(()), // The group is down. The last pass checks the space.
         [only] if only == dir => ensure_room(dir, &staging_path(local)?),
@@ -50,6 +51,7 @@ fn ensure_room(from: &str, to: &str) -> Result<(), Failure> {
 pub fn copy(local: &LocalVolume, pass: CopyPass) -> Result<u64, Failure> {
     let to = &staging_path(local)?;
     if pass.last {
+        pin(local, &format!("{}/..", local.mount()?.mount_point), false)?;
         return copy_backing(local, pass, to, None);
     }
     let from = &local.mount()?.mount_point;

@@ -63,6 +63,11 @@ pub fn survey(local: &LocalVolume) -> Result<DiskFacts, Failure> {
     let signatures = offline::scan(Path::new(path))?;
     let uuids: Vec<String> = signatures.iter().map(|it| it.uuid.as_ref().unwrap_or(&it.kind).clone()).collect();
     let superblock = offline::superblock(local.place()?, &local.volume.name).map_err(unreadable(path))?;
+    // Internal metadata can survive an mkfs over the whole disk.
+    let start = head(path, offline::PROBE_LEN)?;
+    let is_overwritten = local.place()?.metadata.is_none()
+        && signatures.iter().any(|signature| signature.end(&start) > capacity.map(offline::data_bytes));
+    let superblock = superblock.filter(|_| !is_overwritten);
     let own = superblock.as_ref().filter(|it| it.volume == local.volume.id && it.node == local.node_id());
     let replica = own.map(|it| ReplicaFacts { generation: it.generation, consistent: it.consistent });
     let was_used = superblock.as_ref().is_some_and(|it| it.generation != 0);

@@ -6,7 +6,7 @@ use crate::local::process;
 use crate::remote::volume::{CopyPass, report_progress};
 use hotspare_daemon::{Exit, Failure};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::fs::{self, File, Metadata};
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::ffi::OsStrExt;
@@ -65,15 +65,19 @@ impl DirectoryCopy<'_> {
         Ok(started)
     }
 
-    /// Deletes the copies that rsync will replace, so that a large file does not need its space twice.
+    /// Deletes the copies that rsync will replace, so that a large file does not need its space twice. Also deletes
+    /// hard links that the source no longer has, which rsync would keep.
     fn remove_outdated(&self) -> Result<(), Failure> {
         if self.backup.is_some() || !Path::new(self.to).exists() {
             return Ok(());
         }
         let version = |file: &Metadata| (file.len(), file.mtime(), file.mtime_nsec());
+        let mut linked = HashMap::new();
         tree::walk(self.to, |path, copy| {
             let original = fs::symlink_metadata(Path::new(self.from).join(path));
-            if copy.is_file() && original.is_ok_and(|original| version(&original) != version(copy)) {
+            let Some(original) = original.ok().filter(|_| copy.is_file()) else { return };
+            let is_split = copy.nlink() > 1 && *linked.entry(copy.ino()).or_insert(original.ino()) != original.ino();
+            if is_split || version(&original) != version(copy) {
                 let _ = fs::remove_file(Path::new(self.to).join(path));
             }
         })
@@ -151,6 +155,18 @@ fn has_same_content(original: &Path, copy: &Path) -> io::Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn separated_hard_links_are_separated_in_the_copy() {
+        let root = tempfile::tempdir_in("/dev/shm").unwrap();
+        let root = root.path().display();
+        let script = "mkdir from; echo 1 > from/a; ln from/a from/b; cp -a from to; cp -p from/b c; mv c from/b";
+        process::run("sh", &["-ec", &format!("cd {root}; {script}")]).unwrap();
+        let [from, to, scratch] = ["from", "to", "scratch"].map(|name| format!("{root}/{name}"));
+        let copy = DirectoryCopy { from: &from, to: &to, scratch: &scratch, backup: None };
+        copy.run(CopyPass { since: None, last: true }).unwrap();
+        assert_eq!(fs::metadata(format!("{to}/a")).unwrap().nlink(), 1);
+    }
 
     #[test]
     fn changes_that_keep_size_and_time_are_copied() {

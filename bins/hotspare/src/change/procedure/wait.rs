@@ -18,6 +18,8 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const TAKEOVER_TIME: Duration = Duration::from_secs(10);
 /// How long a service must keep running to count as started.
 pub const STABLE_TIME: Duration = Duration::from_secs(3);
+/// How many automatic restarts make a failed start.
+const RESTARTS_MAX: u64 = 3;
 /// The states of a normal start, such as a lack of quorum, are not shown for this long.
 const QUIET_PERIOD: Duration = Duration::from_secs(15);
 
@@ -154,12 +156,27 @@ pub fn service_failure(
     let began = cluster.now();
     let mut last_active = began;
     let mut up_since = None;
+    let mut last_count = None;
+    let mut restarts = 0;
     let mut shown = String::new();
     loop {
         // A lease client does not answer while it starts.
         let replies: Vec<_> = nodes.iter().map(|node| Ok((node, group_status(cluster, node, name)?))).collect();
         let known = || replies.iter().flatten();
         let now = cluster.now();
+        // The role does not change while systemd restarts a unit. Earlier releases cannot count restarts.
+        if let Some((node, group)) = known().find(|(node, group)| group.holder.as_ref() == Some(node))
+            && let Ok(count) = query::<u64>(cluster, node, &NodeRequest::Restarts { units: group.units.clone() })
+            && last_count.replace(count).is_some_and(|last| count > last)
+        {
+            up_since = None;
+            restarts += 1;
+            if restarts == RESTARTS_MAX {
+                let message =
+                    format!("the service keeps restarting on {node}\nFor the cause, run there: journalctl -e");
+                return Ok(Some(Failure::new(Exit::TempFail, message)));
+            }
+        }
         if let Some((node, _)) = known().find(|(_, group)| group.role == "primary" && group.stopped.is_empty()) {
             if now - *up_since.get_or_insert(now) >= STABLE_TIME {
                 say!("{node} is primary.");

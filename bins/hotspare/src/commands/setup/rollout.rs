@@ -99,7 +99,7 @@ impl Rollout {
             commit.finish.extend(self.start(source));
             plan.commit_with(source, commit);
         }
-        plan.check_service(&self.candidates, None);
+        plan.check_service(&self.candidates, self.migration.as_ref().map(|it| it.volume.group.name.as_str()));
         if let Some(migration @ Migration { volume, .. }) = &self.migration {
             volume.others(source).for_each(|node| volume.run(&mut plan, node, VolumeAction::SetAside));
             migration.initial_sync(&mut plan);

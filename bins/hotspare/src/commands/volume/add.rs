@@ -36,6 +36,11 @@ pub fn plan(
     let primary = volume.primary();
     let is_running = primary.is_ok();
     let candidates = parse(&configs.newest)?.group(group).map(|group| group.candidates.clone());
+    if let Some(node) = candidates.iter().flatten().find(|node| !volume.group.candidates.contains(node)) {
+        return Err(refusal(format!(
+            "an unapplied edit of {PATH} removes the candidate {node}\nPush or undo it first."
+        )));
+    }
     let only_candidate = candidates.filter(|all| all.len() == 1).and_then(|mut all| all.pop());
     let only_candidate = only_candidate.filter(|node| volume.nodes.contains(node));
     let source = &match interrupted_source(&volume) {
@@ -69,6 +74,7 @@ pub fn plan(
         // The standbys do not have the new volume's data yet (D0).
         volume.stop_group(&mut plan, source, volume.group.volumes.len() > 1);
         migration.last_pass(&mut plan);
+        volume.ensure_current(&mut plan, source);
     }
     if !migration.is_committed && is_running {
         let [before, text, name, source] = [configs.of(source), &volume.text, name, source].map(str::to_owned);

@@ -110,7 +110,7 @@ fn describe(plan: &mut Plan, volume: &ClusterVolume, node: &str, discard: bool) 
             plan.way_back = format!(
                 "To undo this, list the candidates {} in {PATH} on {node}, and run there:\n  \
                  hotspare volume add {name} --group {group} --data {} --format {}{} --overwrite\n\
-                 Then add any other settings of the volume again, such as mount options; see `hotspare config diff`.",
+                 Mount options and lines with `node=` must also be added again; see `hotspare config diff`.",
                 volume.nodes.join(" and "),
                 shell_quote(&mount.mount_point),
                 shell_quote(&mount.kind),
