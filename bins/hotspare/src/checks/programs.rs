@@ -1,4 +1,4 @@
-//! Derives the programs that hotspare runs as root from the configuration. Whoever can change one of them is root.
+//! Derives the programs that hotspare runs as root from the configuration. Write access to one gives root access.
 
 use super::components::find_program;
 use hotspare_config::{Config, FenceKind, ProbeKind};
