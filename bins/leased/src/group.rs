@@ -1,6 +1,7 @@
 //! Connects one group's lease state machine to its lease page, gate and control clients.
 
 mod addresses;
+mod data_change;
 mod eligibility;
 mod gate_files;
 mod reachability;

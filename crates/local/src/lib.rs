@@ -5,6 +5,7 @@
 
 pub mod calls;
 mod client;
+pub mod data_change;
 pub mod health;
 pub mod listener;
 pub mod moves;

@@ -2,11 +2,9 @@
 
 use super::protocol::NodeRequest;
 use hotspare_daemon::Failure;
+use hotspare_local::data_change::STANDBY_DELAY;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-
-/// How long a standby waits for a new lease term. A primary that was told to stop has normally done so by then.
-const STANDBY_DELAY: Duration = Duration::from_secs(180);
 
 /// A request within the session of one command on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

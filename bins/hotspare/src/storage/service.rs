@@ -152,6 +152,7 @@ pub fn settle_mount_points() {
 
 /// Starts the group as the active configuration defines it, if this node is still a candidate.
 pub fn start_group(name: &str) -> Result<(), Failure> {
+    let _ = std::fs::remove_file(hotspare_local::data_change::marker(name));
     settle_mount_points();
     let Some(group) = &own_group(name) else { return Ok(()) };
     let replicas = start_replicas(group);

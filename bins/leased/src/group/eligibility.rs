@@ -1,6 +1,7 @@
 //! The definition of eligibility: every reason why this node is not a healthy primary or standby of a group.
 
 use super::GroupDriver;
+use super::data_change::DataChange;
 use crate::accounts::Accounts;
 use crate::control::Caller;
 use crate::messages;
@@ -34,6 +35,7 @@ pub struct Eligibility {
     checks: BTreeMap<usize, (Caller, Option<String>)>,
     peers: BTreeMap<NodeId, (Timestamp, CandidateReport)>,
     config_differs_since: Option<Timestamp>,
+    data_change: Option<DataChange>,
     standby_failed_since: Option<Timestamp>,
     /// The primary kept serving after a standby unit failed.
     standby_fell_behind: bool,
@@ -131,6 +133,7 @@ impl GroupDriver {
         let mut observed = self.failed_checks();
         observed.extend(self.eligibility.reported.values().flatten().cloned());
         observed.extend(self.outages.reason());
+        observed.extend(self.unfinished_data_change(now));
         observed.extend(self.failed_standby_units(now));
         observed.extend(self.differences_from_primary(config, now));
         if observed == self.eligibility.observed {
@@ -159,6 +162,14 @@ impl GroupDriver {
             }
         };
         (0..self.config.checks.len()).filter_map(evaluate).collect()
+    }
+
+    fn unfinished_data_change(&mut self, now: Timestamp) -> Option<Reason> {
+        let serving = self.eligibility.primary().filter(|(.., report)| report.serving).map(|(node, ..)| node);
+        let read = || DataChange::read(hotspare_local::data_change::marker(&self.config.name));
+        self.eligibility.data_change.get_or_insert_with(read).reason(now, || {
+            self.lease.status().live.filter(|live| Some(live.holder) == serving).map(|live| live.epoch.0)
+        })
     }
 
     /// A standby unit often replicates data, so a node whose unit has failed may be outdated. But the unit may also

@@ -1,13 +1,14 @@
 //! The node's end of a session: it stores the recovery of each step, and runs it even if the command has died.
 //!
-//! Nothing here survives a reboot. A node that boots starts its groups anyway, and every step leaves a state in which
-//! that is safe.
+//! A session does not survive a reboot. A node that boots starts its groups anyway. That is safe after every step,
+//! because a standby without the data also has a [`data_change`] marker.
 
 use crate::change::edit::refusal;
 use crate::local::{active, control, process};
 use crate::remote::session::{HostAction, Recovery, SessionAction};
 use crate::remote::{NodeReply, NodeRequest, READY, exchange};
 use hotspare_daemon::{Exit, Failure, atomic_file};
+use hotspare_local::data_change;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::os::unix::fs::DirBuilderExt;
@@ -52,6 +53,17 @@ impl State {
         let Some(wait) = self.pending.as_ref().and_then(|recovery| recovery.standby.as_ref()) else { return false };
         let group = control::group_status(&wait.group).filter(|group| group.holder.is_some());
         wait.must_wait(group.map(|group| group.epoch > self.epoch), waited)
+    }
+
+    /// Makes the wait of a standby without the data durable. Starting the group removes the marker.
+    fn mark_standby(&self) -> Result<(), Failure> {
+        let wait = self.pending.as_ref().and_then(|recovery| recovery.standby.as_ref());
+        let Some(marker) = wait.filter(|it| !it.has_data).map(|it| data_change::marker(&it.group)) else {
+            return Ok(());
+        };
+        let directory = marker.parent().map_or(Ok(()), atomic_file::create_directory);
+        let written = directory.and_then(|()| atomic_file::write(&marker, self.epoch.to_string().as_bytes(), 0o644));
+        written.map_err(Exit::CantCreate.context(format!("cannot write {}", marker.display())))
     }
 
     /// Runs an adopted recovery before that of `request` replaces it, unless `request` stops the same group again.
@@ -112,6 +124,7 @@ pub fn handle(id: u64, action: SessionAction, handler: Handler) -> Result<NodeRe
                 state.epoch = group.map_or(u64::MAX, |group| group.epoch);
                 state.pending = Some(*recovery);
                 write(STATE, &state)?;
+                state.mark_standby()?;
             }
             let leaves = matches!(*request, NodeRequest::Host { act: HostAction::Withdraw { .. } });
             let result = handler(*request);
