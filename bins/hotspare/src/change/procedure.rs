@@ -31,6 +31,7 @@ enum Step {
         recovery: Box<Recovery>,
     },
     Resume(String),
+    OpenPorts(String),
     Wait(Condition),
     /// Waits for the service on one of these nodes, and reverses the change if it fails.
     CheckService {
@@ -119,6 +120,11 @@ impl Plan {
         self.steps.push(Step::Resume(node.into()));
     }
 
+    /// Opens and tests the ports that the configuration `text` needs.
+    pub fn open_ports(&mut self, text: &str) {
+        self.steps.push(Step::OpenPorts(text.into()));
+    }
+
     pub fn wait(&mut self, condition: Condition) {
         self.steps.push(Step::Wait(condition));
     }
@@ -159,6 +165,7 @@ impl Plan {
                     cluster.send(node, SessionAction::Step { request: request.clone(), recovery: recovery.clone() })
                 }
                 Step::Resume(node) => cluster.send(node, SessionAction::Resume { force: true }),
+                Step::OpenPorts(text) => cluster.open_ports(text),
                 Step::Wait(condition) => condition.wait(cluster),
                 Step::Distribute { base, text } => cluster.distribute(base, text),
                 Step::CheckService { nodes, group } => match wait::service_failure(cluster, nodes, group.as_deref()) {

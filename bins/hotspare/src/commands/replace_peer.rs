@@ -34,6 +34,10 @@ fn next_step(group: &Group, old: &str, new: &str, in_sync: &[String], primary: O
             let known = group.candidates.join(", ");
             Err(Failure::new(Exit::Usage, format!("\"{old}\" has no replica of this volume (replicas: {known})")))
         }
+        (true, true) if old == new || (group.candidates.len() == 2 && among(in_sync, old)) => Err(refusal(format!(
+            "{new} already has a replica, so this would only remove that of {old}\n\
+             To rebuild a replica on the same node, run: hotspare volume replace-disk"
+        ))),
         (true, false) if in_sync.is_empty() || among(in_sync, old) => Ok(Step::Add),
         (true, false) => Ok(Step::Swap),
         (true, true) if primary == Some(old) => {
@@ -54,10 +58,16 @@ fn next_step(group: &Group, old: &str, new: &str, in_sync: &[String], primary: O
 pub fn replace(volume: &str, old: &str, new: &str, yes: bool) -> Result<Exit, Failure> {
     let me = identity::this_node(&load()?, None)?.name.clone();
     let cluster = SshCluster::new();
-    let plan = plan(&cluster, &active::file_text().unwrap_or_default(), &me, volume, old, new).map_err(|failure| {
+    let file = active::file_text().unwrap_or_default();
+    let mut plan = plan(&cluster, &file, &me, volume, old, new).map_err(|failure| {
         let is_down = failure.exit == Exit::No && control::status(control::call).is_none();
         if is_down { Failure::new(Exit::Unavailable, "hotspare-leased is not running here") } else { failure }
     })?;
+    if !plan.summary.is_empty() && file != active::text() {
+        crate::change::reversal::check_local(&parse(&file)?)?;
+        cluster.call(&me, &NodeRequest::Predict { text: file.clone() })?;
+        plan.summary += &format!("These earlier edits will also be applied:\n{}", difference(&active::text(), &file));
+    }
     plan.execute(&cluster, Confirmation { dry_run: false, yes: yes || plan.summary.is_empty() })?;
     Ok(Exit::Done)
 }
@@ -80,6 +90,10 @@ pub fn plan(
             format!("Run `hotspare keygen` on {new}, then add `node \"{new}\" key=\"...\" {{ link \"...\"; }}`.");
         return Err(Failure::new(Exit::Usage, format!("{PATH} has no node \"{new}\"\n{help}")));
     }
+    if config.node(old).is_none() {
+        let known = group.candidates.join(", ");
+        return Err(Failure::new(Exit::Usage, format!("{PATH} has no node \"{old}\" (replicas: {known})")));
+    }
     let seen = group_status(cluster, me, Some(&group.name))?;
     let step = next_step(group, old, new, &seen.copies, seen.holder.as_deref())?;
     let names: Vec<&str> = group.volumes.iter().map(|volume| volume.name.as_str()).collect();
@@ -91,13 +105,18 @@ pub fn plan(
         }
         Step::Swap => format!("{new} gets a replica of {all} in place of {old}, which is out of sync.\n"),
         Step::Remove => format!("{old} no longer replicates {all}. Its disk was not erased.\n"),
-        Step::Done => format!("{new} has already replaced {old}.\n"),
+        Step::Done => format!("{new} already has a replica, and {old} has none. Nothing was changed.\n"),
     };
     if step == Step::Done {
         return Ok(plan);
     }
-    let text = edited(before, |document| edit(document, &group.name, old, new, step))?;
+    let text = edited(before, |document| {
+        edit(document, &group.name, old, new, step, seen.holder.as_ref().is_some_and(|holder| holder != old));
+    })?;
     plan.summary = format!("{PATH} will change on this node:\n{}", difference(before, &text));
+    if step == Step::Swap {
+        plan.summary += &format!("The replica on {old} is not in the in-sync set, and stops receiving writes now.\n");
+    }
     // Reading the state records the new revision.
     plan.commit(me, before, &text, vec![NodeRequest::ConfigState]);
     plan.result += &format!("Copy {PATH} to every other node, and run `hotspare apply` there.\n");
@@ -113,8 +132,8 @@ pub fn plan(
     Ok(plan)
 }
 
-/// Applies `step` to the group's configuration.
-fn edit(document: &mut KdlDocument, group: &str, old: &str, new: &str, step: Step) {
+/// Applies `step` to the group's configuration. If the group `runs_elsewhere`, an `abandon` line for `old` is obsolete.
+fn edit(document: &mut KdlDocument, group: &str, old: &str, new: &str, step: Step, runs_elsewhere: bool) {
     let text = |node: &KdlNode| node.get(0).and_then(|value| value.as_string()).map(str::to_owned);
     let groups = document.nodes_mut().iter_mut();
     let groups = groups.filter(|node| node.name().value() == "group" && text(node).as_deref() == Some(group));
@@ -124,11 +143,16 @@ fn edit(document: &mut KdlDocument, group: &str, old: &str, new: &str, step: Ste
                 "candidates" => update_node_list(node, old, new, step),
                 "volume" => {
                     let Some(children) = node.children_mut() else { continue };
-                    let theirs = |node: &KdlNode| node.get("node").and_then(|value| value.as_string()) == Some(old);
+                    let theirs =
+                        |node: &KdlNode, key: &str| node.get(key).and_then(|value| value.as_string()) == Some(old);
                     let lists = children.nodes_mut().iter_mut().filter(|node| node.name().value() == "asynchronous");
                     lists.for_each(|node| update_node_list(node, old, new, step));
                     if step != Step::Add {
-                        children.nodes_mut().retain(|node| node.name().value() != "backing" || !theirs(node));
+                        children.nodes_mut().retain(|node| match node.name().value() {
+                            "backing" => !theirs(node, "node"),
+                            "abandon" => !(runs_elsewhere && theirs(node, "for")),
+                            _ => true,
+                        });
                     }
                 }
                 _ => {}
@@ -168,9 +192,9 @@ mod tests {
 
     fn after(text: &str, step: Step) -> String {
         let mut document = KdlDocument::parse_v2(text).unwrap();
-        edit(&mut document, "other", "beta", "witness", step);
+        edit(&mut document, "other", "beta", "witness", step, true);
         assert_eq!(document.to_string(), text, "another group is left alone");
-        edit(&mut document, "default", "beta", "witness", step);
+        edit(&mut document, "default", "beta", "witness", step, true);
         document.to_string()
     }
 
@@ -194,6 +218,21 @@ mod tests {
         assert_eq!(next_step(&group(&third), old, new, &all, Some("alpha")).unwrap(), Step::Done);
         assert_eq!(third, after(TEXT, Step::Swap), "both paths give the same result");
         assert!(third.contains("// the default for all") && !third.contains("/srv/data.img"), "{third}");
+    }
+
+    #[test]
+    fn the_only_standby_is_not_removed_without_a_replacement() {
+        for new in ["alpha", "beta"] {
+            let refused = next_step(&group(TEXT), "beta", new, &["alpha".into(), "beta".into()], Some("alpha"));
+            assert!(refused.unwrap_err().message.contains("replace-disk"));
+        }
+    }
+
+    #[test]
+    fn a_node_on_which_a_restore_ran_can_be_replaced() {
+        let text = TEXT.replace("mount \"/srv", "abandon \"1f\" for=\"beta\" reason=\"restored\"\nmount \"/srv");
+        assert!(group(&after(&text, Step::Add)).abandoned().is_some());
+        assert!(group(&after(&text, Step::Swap)).abandoned().is_none());
     }
 
     #[test]

@@ -119,6 +119,10 @@ impl Cluster for Simulation {
 
     fn close(&self) {}
 
+    fn open_ports(&self, _: &str) -> Result<(), Failure> {
+        Ok(())
+    }
+
     fn preview(&self, _: &str) -> Result<(), Failure> {
         Ok(())
     }

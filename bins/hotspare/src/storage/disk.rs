@@ -218,13 +218,23 @@ pub fn resize(local: &LocalVolume) -> Result<u64, Failure> {
         let value = serde_json::from_str::<serde_json::Value>(&text).ok().and_then(|status| status[key].as_u64());
         value.ok_or_else(|| Failure::new(Exit::Protocol, "cannot parse the output of hotspare-replicate"))
     };
+    // An interrupted run may have grown the volume to the size of another node's disk, but not its file system.
     if status("room")? > status("bytes")? {
-        process::run("hotspare-replicate", &["resize", name])?;
+        if let Err(mut failure) = process::run("hotspare-replicate", &["resize", name]) {
+            let size = bytes(grow_file_system(local, status("bytes")?)?);
+            failure.message += &format!("\nVolume {name} has {size}, and a plain file system on it fills that size.");
+            return Err(failure);
+        }
         say!("volume {name} now has {}", bytes(status("bytes")?));
     } else {
         say!("volume {name} already fills its disks ({}); use --size or enlarge them", bytes(status("bytes")?));
     }
-    let (size, device, started) = (status("bytes")?, format!("/dev/hotspare/{name}"), Instant::now());
+    grow_file_system(local, status("bytes")?)
+}
+
+fn grow_file_system(local: &LocalVolume, size: u64) -> Result<u64, Failure> {
+    let device = format!("/dev/hotspare/{}", local.volume.name);
+    let started = Instant::now();
     let Ok(mount) = local.mount() else { return Ok(size) };
     while capacity(&device)? < size {
         if started.elapsed() > RESIZE_TIMEOUT {

@@ -2,6 +2,7 @@
 
 use crate::change::distribute::{Rollout, RolloutOptions, newest};
 use crate::change::edit::{parse, refusal};
+use crate::change::network::PortTest;
 use crate::remote::session::{HostAction, SessionAction};
 use crate::remote::volume::{CopyPass, PROGRESS, PROGRESS_END, VolumeAction};
 use crate::remote::{self, NodeReply, NodeRequest, PendingCall};
@@ -22,6 +23,8 @@ pub trait Cluster {
     fn close(&self);
     /// Checks `text` on all nodes and shows the changes.
     fn preview(&self, text: &str) -> Result<(), Failure>;
+    /// Opens the host firewalls for `text`, and fails if a port stays blocked.
+    fn open_ports(&self, text: &str) -> Result<(), Failure>;
     /// Applies `text` on all reachable nodes, unless another change has followed `base`.
     fn distribute(&self, base: &str, text: &str) -> Result<(), Failure>;
     fn now(&self) -> Duration;
@@ -132,6 +135,12 @@ impl Cluster for SshCluster {
         rollout
             .apply(text, RolloutOptions { dry_run: false, yes: true, force: true, existing, is_step: true })
             .map(drop)
+    }
+
+    fn open_ports(&self, text: &str) -> Result<(), Failure> {
+        let config = parse(text)?;
+        let nodes: Vec<String> = self.sessions.borrow().keys().cloned().collect();
+        PortTest::run(&config, &nodes).open(&config, text)
     }
 
     fn now(&self) -> Duration {

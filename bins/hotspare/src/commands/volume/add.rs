@@ -68,6 +68,9 @@ pub fn plan(
     }
     cluster.preview(&volume.text)?;
     let mut plan = Plan::default();
+    if !migration.is_committed {
+        plan.open_ports(&volume.text);
+    }
     migration.prepare(&mut plan);
     if !migration.is_committed {
         plan.summary += &format!("Group {group} will restart once on {source}.\n");
