@@ -1,19 +1,20 @@
 //! The voter of one cluster: routes messages between the encrypted sessions and the voters of its groups.
 
 use crate::digests::{ANNOUNCE_INTERVAL, ConfigDifferences};
+use crate::disk_test::DiskTest;
 use crate::group::{GroupVoter, VoterState};
 use hotspare_config::{Config, Node};
 use hotspare_core::joining::{JoinCommand, JoinStage};
-use hotspare_core::membership::{MembershipCommand, Phase};
+use hotspare_core::membership::MembershipCommand;
 use hotspare_core::message::{FromVoter, Refusal, VoterMessage};
 use hotspare_core::voter::VoterCommand;
 use hotspare_core::{Ballot, GroupId, LeaseRecord, NodeId, Timestamp};
 use hotspare_daemon::datagrams::Port;
 use hotspare_daemon::routes::Routes;
 use hotspare_daemon::{Exit, Failure, Priority, clock, identity, message_id, record};
+use hotspare_local::status::voter::{ClusterStatus, VoterGroup, VoterRecord, VotingState};
 use hotspare_reachability::{HostNetwork, Monitor};
 use hotspare_wire::{Endpoint, Frame, FrameBody, Service, decode, encode};
-use serde_json::{Value as Json, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -27,6 +28,7 @@ const OTHER_VOTERS: FromVoter =
 /// One cluster that this process votes in.
 pub struct ClusterVoter {
     pub config: Config,
+    pub disk_test: DiskTest,
     me: Node,
     /// Sessions with lease clients. Peer voters use the same node keys, but a separate endpoint.
     clients: Endpoint,
@@ -80,6 +82,7 @@ impl ClusterVoter {
             observed.map(|group| (group.id, Monitor::new(&config, group, me.id, HostNetwork::default()))).collect();
         Ok(ClusterVoter {
             config,
+            disk_test: DiskTest::new(&directory),
             me,
             clients,
             peers,
@@ -274,7 +277,7 @@ impl ClusterVoter {
             }
         };
         for (to, frames) in outbox.clients {
-            send(&mut self.clients, &self.to_clients, to, &[], &frames);
+            send(&mut self.clients, &self.to_clients, to, &[Frame::disk_test(self.disk_test.evidence())], &frames);
         }
         for ((to, list), frames) in outbox.peers {
             send(&mut self.peers, &self.to_peers, to, &[Frame::voters(list)], &frames);
@@ -298,71 +301,48 @@ impl ClusterVoter {
         })
     }
 
-    /// Returns the voter's status as JSON.
+    /// Returns the voter's status.
     #[must_use]
-    pub fn status(&self, now: Timestamp) -> Json {
-        let groups = self.groups.values().map(|group_voter| {
-            let mut status = self.group_status(group_voter, now);
-            let reports = group_voter.reports.status(&self.config, now);
-            status.as_object_mut().expect("the status is a JSON object").extend(reports);
-            if let Some(monitor) = self.monitors.get(&group_voter.group.id) {
-                status["reachability"] = json!(monitor.summary(&self.config, Duration::from_nanos(now.boot)));
-            }
-            status
+    pub fn status(&self, now: Timestamp) -> ClusterStatus {
+        let groups = self.groups.values().map(|group_voter| VoterGroup {
+            name: group_voter.group.name.clone(),
+            state: self.voting_state(group_voter, now),
+            reports: group_voter.reports.status(&self.config, now),
+            served_ms: group_voter.reports.served_ms(now),
+            reachability: (self.monitors.get(&group_voter.group.id))
+                .and_then(|monitor| monitor.summary(&self.config, Duration::from_nanos(now.boot))),
         });
-        json!({
-            "cluster": self.config.cluster,
-            "node": self.me.name,
-            "groups": groups.collect::<Vec<_>>(),
-            "config": format!("{:016x}", self.config.digest),
-            "config_differs": self.differences.nodes(now).map(|node| self.config.node_name(node)).collect::<Vec<_>>(),
-        })
+        ClusterStatus {
+            cluster: self.config.cluster.clone(),
+            node: self.me.name.clone(),
+            groups: groups.collect(),
+            config: Some(format!("{:016x}", self.config.digest)),
+            config_differs: self.differences.nodes(now).map(|node| self.config.node_name(node).into()).collect(),
+        }
     }
 
-    fn group_status(&self, group_voter: &GroupVoter, now: Timestamp) -> Json {
-        let name = |id| self.config.node_name(id);
+    fn voting_state(&self, group_voter: &GroupVoter, now: Timestamp) -> VotingState {
+        let name = |id| self.config.node_name(id).to_owned();
         match &group_voter.state {
             VoterState::Voting(voter) => {
                 let accepted = voter.register().accepted.map(|(_, value)| value);
                 let live = voter.live(now);
-                json!({
-                    "name": group_voter.group.name,
-                    "epoch": accepted.map_or(0, |value| value.epoch.0),
-                    "recorded": accepted.map(|value| name(value.holder)),
-                    "copies": accepted.iter().flat_map(|value| value.copies.insync.iter()).map(name).collect::<Vec<_>>(),
-                    "generation": format!("{:x}", accepted.map_or(0, |value| value.copies.generation)),
-                    "holder": live.map(|live| name(live.holder)),
-                    "left_ms": live.map(|live| u64::try_from(live.left.as_millis()).unwrap_or(u64::MAX)),
-                    "quarantine": voter.in_quarantine(now),
-                    "voter_change": self.config.voter_change.as_ref().map(|_| phase_name(group_voter.membership.phase())),
+                VotingState::Voting(VoterRecord {
+                    epoch: accepted.map_or(0, |value| value.epoch.0),
+                    recorded: accepted.map(|value| name(value.holder)),
+                    copies: accepted.iter().flat_map(|value| value.copies.insync.iter()).map(name).collect(),
+                    generation: Some(format!("{:x}", accepted.map_or(0, |value| value.copies.generation))),
+                    holder: live.map(|live| name(live.holder)),
+                    left_ms: live.map(|live| u64::try_from(live.left.as_millis()).unwrap_or(u64::MAX)),
+                    quarantine: voter.in_quarantine(now),
+                    voter_change: self.config.voter_change.as_ref().map(|_| group_voter.membership.phase()),
                 })
             }
-            VoterState::Refused => json!({"name": group_voter.group.name, "refused": hotspare_local::OTHER_VOTERS}),
-            VoterState::Joining(joining) => json!({
-                "name": group_voter.group.name,
-                "joining": stage_name(joining.stage()),
-                "waits_for": joining.silent().map(name).collect::<Vec<_>>(),
-            }),
+            VoterState::Refused => VotingState::Refused { refused: hotspare_local::OTHER_VOTERS.into() },
+            VoterState::Joining(joining) => {
+                VotingState::Joining { joining: joining.stage(), waits_for: joining.silent().map(name).collect() }
+            }
         }
-    }
-}
-
-/// Returns the name of `stage` in the status JSON.
-fn stage_name(stage: JoinStage) -> &'static str {
-    match stage {
-        JoinStage::Fresh => "fresh",
-        JoinStage::Ready => "ready",
-        JoinStage::Joined => "joined",
-        JoinStage::Returning => "returning",
-    }
-}
-
-/// Returns the name of `phase` in the status JSON.
-fn phase_name(phase: Phase) -> &'static str {
-    match phase {
-        Phase::Old => "old",
-        Phase::Sealed => "sealed",
-        Phase::New => "new",
     }
 }
 

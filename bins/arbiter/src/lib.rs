@@ -5,6 +5,7 @@
 mod args;
 mod cluster;
 mod digests;
+mod disk_test;
 mod group;
 mod reports;
 mod store;
@@ -30,7 +31,7 @@ pub fn main() -> ExitCode {
     run(|args: Args| {
         let clusters = open(&args)?;
         if args.check {
-            clusters.iter().for_each(|cluster| say!("{}", cluster.status(clock::now())));
+            clusters.iter().for_each(|cluster| say!("{}", serde_json::json!(cluster.status(clock::now()))));
             return Ok(Exit::Done);
         }
         journal::init();
@@ -83,6 +84,7 @@ fn open(args: &Args) -> Result<Vec<ClusterVoter>, Failure> {
 async fn serve(mut clusters: Vec<ClusterVoter>) -> Result<Exit, Failure> {
     let mut sockets = Vec::new();
     for cluster in &clusters {
+        cluster.disk_test.start(&cluster.config);
         let port = Port::Arbiter.number(&cluster.config);
         if sockets.iter().all(|(bound, _)| *bound != port) {
             let socket = UdpSockets::bind(port, &cluster.config);
@@ -174,7 +176,7 @@ async fn answer_status(control_listener: Option<&mut ControlListener>, clusters:
     let client = control_listener.accept().await;
     let now = clock::now();
     let status: Vec<_> = clusters.iter().map(|cluster| cluster.status(now)).collect();
-    let status = format!("{}\n", serde_json::Value::from(status));
+    let status = format!("{}\n", serde_json::json!(status));
     // A client that does not read must not block voting.
     tokio::spawn(async move { client.answer(status.as_bytes()).await });
 }

@@ -47,7 +47,7 @@ impl RegisterFile {
     /// # Errors
     /// Fails if the register is unreadable, corrupt or belongs to another owner.
     pub fn open(directory: &Path, group: &str, owner: &str) -> Result<RegisterFile, RegisterError> {
-        let path = directory.join(format!("{group}.register"));
+        let path = path(directory, group);
         let owner = fnv1a(format!("{owner}\0{group}").as_bytes());
         let io = |source| RegisterError::Io { path: path.clone(), source };
         let mut store = RegisterFile { path: path.clone(), owner, sequence: 0, stored: StoredRegister::default() };
@@ -92,6 +92,11 @@ impl RegisterFile {
         self.stored = stored;
         Ok(())
     }
+}
+
+/// Returns the path of the register of `group`.
+pub fn path(directory: &Path, group: &str) -> PathBuf {
+    directory.join(format!("{group}.register"))
 }
 
 /// Detects a register that the first release left half-created on a full disk. It never held a promise.

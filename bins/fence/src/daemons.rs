@@ -5,6 +5,7 @@
 //! still sending.
 
 use hotspare_config::{Config, FenceProofKind};
+use hotspare_local::status::links::LinkStatus;
 use hotspare_local::{Client, ControlError, ControlReply, ControlRequest, HEARTBEAT, Trigger};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -97,10 +98,10 @@ fn heartbeat_age(node: &str) -> Option<Option<(String, Duration)>> {
 
 fn latest(links: impl Iterator<Item = String>, node: &str) -> Option<(String, Duration)> {
     let of_node = links.filter_map(|line| {
-        let link: serde_json::Value = serde_json::from_str(&line).ok()?;
+        let link: LinkStatus = serde_json::from_str(&line).ok()?;
         // Use the wall age. The silence timer excludes stalls of the heartbeat daemon and would be too short.
-        let age = Duration::from_millis(link["heard_ms"].as_u64()?);
-        (link["peer"] == node).then(|| (link["link"].as_str().unwrap_or("?").to_owned(), age))
+        let age = Duration::from_millis(link.heard_ms?);
+        (link.peer == node).then_some((link.link, age))
     });
     of_node.min_by_key(|(_, age)| *age)
 }

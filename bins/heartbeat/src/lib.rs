@@ -17,11 +17,12 @@ use hotspare_daemon::datagrams::{Port, UdpSockets};
 use hotspare_daemon::routes::Routes;
 use hotspare_daemon::{Exit, Failure, clock, identity, journal, notify, resolver, run, say, try_print};
 use hotspare_local::listener::{ControlConnection, ControlListener};
+use hotspare_local::status::links::LinkStatus;
 use hotspare_local::{Client, ControlError, ControlReply, ControlRequest, HEARTBEAT};
 use hotspare_wire::disk::{DiskHeartbeat, PoisonPill};
 use hotspare_wire::{Endpoint, Service, decode_beat, encode_beat};
 use peers::Peers;
-use serde_json::Value as Json;
+use serde_json::json;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::ExitCode;
@@ -128,7 +129,7 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
         }
         if !changed.is_empty() {
             for event in changed {
-                let _ = events.send(event.to_string()); // Fails only if there are no listeners.
+                let _ = events.send(json!(event).to_string()); // Fails only if there are no listeners.
             }
             notify::status(&peers.summary());
             let _ = bus.try_send(peers.bus_objects());
@@ -239,11 +240,11 @@ fn accept() -> Receiver<(bool, ControlConnection)> {
 fn stream_events(
     mut connection: ControlConnection,
     once: bool,
-    state: Vec<Json>,
+    state: Vec<LinkStatus>,
     mut events: broadcast::Receiver<String>,
 ) {
     tokio::spawn(async move {
-        let mut text: String = state.iter().map(|line| format!("{line}\n")).collect();
+        let mut text: String = state.iter().map(|line| format!("{}\n", json!(line))).collect();
         loop {
             // Writes have no timeout. A slow listener receives a count of the events it missed.
             if connection.send(text.as_bytes()).await.is_err() || once {
@@ -332,15 +333,14 @@ fn listen(json: bool, once: bool) -> Result<Exit, Failure> {
 }
 
 fn format_event(line: &str) -> String {
-    let event: Json = serde_json::from_str(line).unwrap_or_default();
-    if let Some(missed) = event["missed"].as_u64() {
-        return format!("({missed} events were missed)\n");
-    }
-    let text = |key: &str| event[key].as_str().unwrap_or("-").to_owned();
-    let rtt = event["round_trip_usec"].as_u64().map_or("-".into(), |usec| format!("{usec} us"));
-    let last_seen =
-        if event["hears_us"].as_bool() == Some(true) { "receives our heartbeats" } else { "misses our heartbeats" };
-    let was = event["was"].as_str().map(|was| format!(" (was {was})")).unwrap_or_default();
-    let loss = event["loss_percent"].as_u64().unwrap_or(0);
-    format!("{} {} {}{was}, {last_seen}, round trip {rtt}, loss {loss} %\n", text("peer"), text("link"), text("state"))
+    let Ok(event) = serde_json::from_str::<LinkStatus>(line) else {
+        let missed = line.trim_end().strip_prefix("{\"missed\":").and_then(|rest| rest.strip_suffix('}'));
+        return missed.map_or_else(|| line.to_owned(), |missed| format!("({missed} events were missed)\n"));
+    };
+    let LinkStatus { peer, link, loss_percent, .. } = &event;
+    let rtt = event.round_trip_usec.map_or("-".into(), |usec| format!("{usec} us"));
+    let last_seen = if event.hears_us { "receives our heartbeats" } else { "misses our heartbeats" };
+    let state = peers::state_name(event.state);
+    let was = event.was.map(|was| format!(" (was {})", peers::state_name(was))).unwrap_or_default();
+    format!("{peer} {link} {state}{was}, {last_seen}, round trip {rtt}, loss {loss_percent} %\n")
 }

@@ -4,9 +4,9 @@ use hotspare_config::{Config, Node};
 use hotspare_core::heartbeat::{Beat as Sample, Detector, Health};
 use hotspare_core::{NodeId, Timestamp};
 use hotspare_daemon::{Priority, message_id, record};
+use hotspare_local::status::links::LinkStatus;
 use hotspare_wire::Heartbeat;
 use hotspare_wire::disk::DiskHeartbeat;
-use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -90,7 +90,7 @@ impl Peers {
     }
 
     /// Processes a received heartbeat and returns state changes as JSON events.
-    pub fn on_beat(&mut self, now: Timestamp, from: NodeId, beat: &Heartbeat) -> Vec<Json> {
+    pub fn on_beat(&mut self, now: Timestamp, from: NodeId, beat: &Heartbeat) -> Vec<LinkStatus> {
         let Some(peer) = self.peers.get_mut(&from) else { return Vec::new() };
         peer.config = Some(beat.config);
         let link = peer.links.get_mut(usize::from(beat.link)).filter(|link| link.address.is_some());
@@ -112,7 +112,13 @@ impl Peers {
     }
 
     /// Processes the heartbeats read in one disk round and returns state changes.
-    pub fn on_disk(&mut self, now: Timestamp, me: NodeId, beats: &[DiskHeartbeat], elapsed: Duration) -> Vec<Json> {
+    pub fn on_disk(
+        &mut self,
+        now: Timestamp,
+        me: NodeId,
+        beats: &[DiskHeartbeat],
+        elapsed: Duration,
+    ) -> Vec<LinkStatus> {
         let mut events = Vec::new();
         for beat in beats {
             let Some(peer) = self.peers.get_mut(&beat.node) else { continue };
@@ -131,7 +137,7 @@ impl Peers {
     }
 
     /// Applies timeouts and returns state changes.
-    pub fn tick(&mut self, now: Timestamp) -> Vec<Json> {
+    pub fn tick(&mut self, now: Timestamp) -> Vec<LinkStatus> {
         let mut events = Vec::new();
         for peer in self.peers.values_mut() {
             for link in &mut peer.links {
@@ -149,11 +155,11 @@ impl Peers {
     }
 
     /// Returns the state of every link.
-    pub fn snapshot(&self, now: Timestamp) -> Vec<Json> {
+    pub fn snapshot(&self, now: Timestamp) -> Vec<LinkStatus> {
         let one = |peer: &Peer, link: &Link| {
             let mut line = describe(&peer.name, link, None, now);
             // `hotspare doctor` compares the digests to detect configuration drift.
-            line["config"] = peer.config.map_or(Json::Null, |digest| format!("{digest:016x}").into());
+            line.config = peer.config.map(|digest| format!("{digest:016x}"));
             line
         };
         self.peers.values().flat_map(|peer| peer.links.iter().map(move |link| one(peer, link))).collect()
@@ -197,23 +203,24 @@ fn milliseconds(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-fn describe(peer: &str, link: &Link, was: Option<Health>, now: Timestamp) -> Json {
+fn describe(peer: &str, link: &Link, was: Option<Health>, now: Timestamp) -> LinkStatus {
     let detector = &link.detector;
-    json!({
-        "peer": peer,
-        "link": link.name(),
-        "state": state_name(detector.health()),
-        "was": was.map(state_name),
-        "round_trip_usec": detector.round_trip.map(|span| u64::try_from(span.as_micros()).unwrap_or(u64::MAX)),
-        "loss_percent": detector.loss_percent(),
-        "hears_us": detector.hears_us,
-        "silent_ms": detector.silence(now).map(milliseconds),
-        "heard_ms": detector.last_seen_ago(now).map(milliseconds),
-    })
+    LinkStatus {
+        peer: peer.into(),
+        link: link.name(),
+        state: detector.health(),
+        was,
+        round_trip_usec: detector.round_trip.map(|span| u64::try_from(span.as_micros()).unwrap_or(u64::MAX)),
+        loss_percent: detector.loss_percent(),
+        hears_us: detector.hears_us,
+        silent_ms: detector.silence(now).map(milliseconds),
+        heard_ms: detector.last_seen_ago(now).map(milliseconds),
+        config: None,
+    }
 }
 
 /// Writes the change to the journal and returns it as an event.
-fn log_change(peer: &str, link: &Link, was: Health, now: Timestamp) -> Json {
+fn log_change(peer: &str, link: &Link, was: Health, now: Timestamp) -> LinkStatus {
     let health = link.detector.health();
     let (id, priority) = match health {
         Health::Alive => (message_id::PEER_ALIVE, Priority::Info),

@@ -12,7 +12,7 @@ pub mod service;
 mod tree;
 mod writers;
 
-use crate::local::{control, node, process};
+use crate::local::{active, control};
 use crate::remote::volume::{DiskIdentity, VolumeAction, VolumeState};
 use context::LocalVolume;
 use hotspare_daemon::Failure;
@@ -67,7 +67,6 @@ fn run(local: &LocalVolume, action: VolumeAction) -> Result<Value, Failure> {
 
 fn state(local: &LocalVolume) -> VolumeState {
     let status = control::status(control::call);
-    let replica = process::output("hotspare-replicate", &["status", &local.volume.name, "--json"]);
     VolumeState {
         configured: local.is_configured(),
         migration: local.marker().map(|marker| marker.role),
@@ -76,14 +75,11 @@ fn state(local: &LocalVolume) -> VolumeState {
         group: status.and_then(|status| status.groups.into_iter().find(|group| group.name == local.group.name)),
         generation: recorded_generation(&local.group.name),
         capacity: local.backing().and_then(probe::capacity).ok(),
-        replica: replica.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default(),
+        replica: control::volume_status(&local.volume.name).ok(),
     }
 }
 
 fn recorded_generation(group: &str) -> Option<(u64, String)> {
-    let clusters: Vec<Value> = serde_json::from_str(&control::arbiter_status().ok()?).ok()?;
-    let name = node::config()?.cluster;
-    let cluster = clusters.iter().find(|cluster| cluster["cluster"] == name)?;
-    let record = cluster["groups"].as_array()?.iter().find(|record| record["name"] == group)?;
-    Some((record["epoch"].as_u64()?, record["generation"].as_str()?.to_owned()))
+    let record = active::voter_status()?.group(group)?.record()?.clone();
+    Some((record.epoch, record.generation?))
 }

@@ -14,9 +14,8 @@ use hotspare_core::lease::{FenceConfig, Input};
 use hotspare_core::message::FenceProof;
 use hotspare_core::{GroupId, NodeId, NodeSet, Timestamp};
 use hotspare_daemon::clock;
-use hotspare_local::{FENCE_TESTS, FenceStatus, FenceTest, Trigger};
+use hotspare_local::{FenceStatus, Trigger};
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::time::Duration;
 
 /// A requested fence action fails if it has not started within this time.
@@ -146,8 +145,7 @@ impl Daemon {
         let line = |node: &Node| {
             let in_progress =
                 self.groups.values().filter_map(GroupDriver::fence_target).any(|target| target.node == node.id);
-            let test = std::fs::read(Path::new(FENCE_TESTS).join(&node.name)).ok();
-            let test: Option<FenceTest> = test.and_then(|text| serde_json::from_slice(&text).ok());
+            let test = crate::evidence::read_fence_test(&node.name);
             let tried_s = test.as_ref().map(|test| now.saturating_sub(test.at_s));
             FenceStatus {
                 node: node.name.clone(),

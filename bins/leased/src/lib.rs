@@ -11,6 +11,7 @@ mod args;
 mod bus;
 mod connections;
 mod control;
+mod evidence;
 mod failures;
 mod fencing;
 mod flush;
@@ -328,12 +329,21 @@ impl Daemon {
         if frames.iter().all(Frame::uses_cluster_link) {
             routes.learn(now, from, source);
         }
+        let mut disk_test = None;
         for Frame { group, body } in frames {
+            if let FrameBody::DiskTest(result) = body {
+                disk_test = Some(result);
+                continue;
+            }
             // Most datagrams of an idle primary are renewals, or duplicates from a second link that were dropped above.
             let is_renewal = matches!(body, FrameBody::FromVoter(FromVoter::Renewed { granted: true, .. }));
             self.sweep_pending |= !(is_renewal && self.groups.get(&group).is_some_and(GroupDriver::is_stable_primary));
             let input = match body {
-                FrameBody::FromVoter(message) if from_voter => Input::Voter { from, message },
+                FrameBody::FromVoter(message) if from_voter => {
+                    let Some(run) = self.groups.get_mut(&group) else { continue };
+                    run.eligibility.evidence.record_reply(from, disk_test);
+                    Input::Voter { from, message }
+                }
                 FrameBody::Peer(message) if !from_voter => Input::Peer { from, message },
                 FrameBody::Start(word) if !from_voter => {
                     self.on_start_message(group, from, &word, out);

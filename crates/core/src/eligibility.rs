@@ -5,6 +5,53 @@
 
 use serde::{Deserialize, Serialize};
 
+/// The state of a candidate in a group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum CandidateCondition {
+    Ready,
+    Starting,
+    #[serde(rename = "leads")]
+    Primary,
+    Stopping,
+    /// The node is primary, but part of the group is not running.
+    #[serde(rename = "lacks")]
+    Incomplete,
+    /// The node is not eligible.
+    #[default]
+    #[serde(other)]
+    Unready,
+}
+
+impl CandidateCondition {
+    const ALL: [CandidateCondition; 6] = [
+        CandidateCondition::Unready,
+        CandidateCondition::Ready,
+        CandidateCondition::Starting,
+        CandidateCondition::Primary,
+        CandidateCondition::Stopping,
+        CandidateCondition::Incomplete,
+    ];
+
+    /// Returns the name used in JSON.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            CandidateCondition::Unready => "unready",
+            CandidateCondition::Ready => "ready",
+            CandidateCondition::Starting => "starting",
+            CandidateCondition::Primary => "leads",
+            CandidateCondition::Stopping => "stopping",
+            CandidateCondition::Incomplete => "lacks",
+        }
+    }
+
+    #[must_use]
+    pub fn from_name(word: &str) -> Option<CandidateCondition> {
+        CandidateCondition::ALL.into_iter().find(|condition| condition.as_str() == word)
+    }
+}
+
 /// What a [`Reason`] does to a node, in increasing severity. The numbers are part of the wire format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -53,7 +100,7 @@ causes! {
     Paused = 3 => Ineligible,
     NoQuorum = 4 => Ineligible,
     Backoff = 5 => Ineligible,
-    TooManyFailovers = 6 => Ineligible,
+    TooManyFailovers = 6 => Warning,
     /// The generated units are older than the configuration.
     StaleUnits = 7 => Ineligible,
     /// A unit, interface or disk that a standby needs is missing.
@@ -78,6 +125,20 @@ causes! {
     Unreachable = 20 => LastResort,
     /// Mounts or mappings from an earlier lease term remain on a volume.
     Leftovers = 21 => Ineligible,
+    /// A link loses or delays packets.
+    LinkQuality = 24 => Warning,
+    /// A replica's disk delays writes.
+    SlowDisk = 25 => Warning,
+    /// The primary has come close to losing its lease.
+    NearMiss = 26 => Warning,
+    /// The database runs, but needs attention.
+    Database = 27 => Warning,
+    /// The service runs, but its clients fail.
+    NotServing = 28 => Warning,
+    /// Something that an operator should know, but that affects neither the service nor a failover.
+    Notice = 29 => Warning,
+    /// Two machines use the identity of one node.
+    ClonedMachine = 30 => Warning,
     /// A cause that this release does not know.
     #[serde(other)]
     Other = 0 => Warning,
@@ -96,6 +157,12 @@ impl Reason {
     /// Creates a reason with the usual effect of `cause`.
     pub fn new(cause: Cause, text: impl Into<String>) -> Reason {
         Reason { cause, effect: cause.default_effect(), text: text.into() }
+    }
+
+    /// Returns whether this is only advice, which leaves the node healthy.
+    #[must_use]
+    pub fn is_advisory(&self) -> bool {
+        !self.restricts() && matches!(self.cause, Cause::NearMiss | Cause::Notice | Cause::TooManyFailovers)
     }
 
     /// Returns whether this is more than a warning.

@@ -24,7 +24,8 @@ pub struct HeartbeatTimes {
 }
 
 /// The state of a link, or of a peer across all its links.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Health {
     Alive,
     /// Longer than `late` without a beat.

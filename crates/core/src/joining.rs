@@ -24,7 +24,8 @@ use std::time::Duration;
 pub const QUERY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A voter's progress in joining. Only a joined voter votes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum JoinStage {
     /// The register is new; an earlier one may have been lost.
     #[default]

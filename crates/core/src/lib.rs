@@ -39,6 +39,7 @@ pub mod message;
 pub mod placement;
 pub mod probe;
 pub mod rng;
+pub mod takeover;
 pub mod time;
 pub mod timetable;
 pub mod virtual_cluster;

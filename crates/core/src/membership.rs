@@ -24,7 +24,8 @@ use crate::voters::VoterList;
 use std::collections::BTreeMap;
 
 /// A register's progress through a change. It never goes back.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Phase {
     Old,
     Sealed,

@@ -1,5 +1,8 @@
 //! Pins the control protocol and the files in /run, which scripts and programs of other releases depend on.
 
+use hotspare_local::status::links::LinkStatus;
+use hotspare_local::status::volume::VolumeStatus;
+use hotspare_local::status::voter::ClusterStatus;
 use hotspare_local::{
     ARBITER, ControlReply, ControlRequest, FENCE_TESTS, FenceTest, GateExit, HEARTBEAT, IncarnationJson, LEASED, STALE,
     StopProof,
@@ -117,6 +120,48 @@ fn status_format() {
     let ControlReply::Status(status) = &read else { panic!("{read:?}") };
     assert_eq!((status.groups[0].epoch, status.groups[0].voters[0].silent_ms), (3, Some(4)));
     within(&serde_json::from_str(text).unwrap(), &serde_json::to_value(&read).unwrap());
+}
+
+/// Asserts that `text` parses, and that no key or value is lost when it is written again.
+fn preserved<T: Serialize + DeserializeOwned>(text: &str) {
+    let read: T = serde_json::from_str(text).unwrap();
+    within(&serde_json::from_str(text).unwrap(), &serde_json::to_value(read).unwrap());
+}
+
+#[test]
+fn voter_status_format() {
+    // 8fb6170
+    preserved::<ClusterStatus>(
+        r#"{"cluster":"demo","node":"witness","groups":[{"name":"a","joining":"fresh","waits_for":["alpha"]},
+        {"name":"b","epoch":3,"recorded":"alpha","holder":null,"left_ms":null,"quarantine":true}]}"#,
+    );
+    preserved::<ClusterStatus>(
+        r#"{"cluster":"demo","node":"witness","config":"e","config_differs":["beta"],"groups":[
+        {"name":"a","refused":"other voters","reports":[],"served_ms":null},
+        {"name":"b","joining":"returning","waits_for":[],"reports":[],"served_ms":null},
+        {"name":"c","epoch":3,"recorded":"alpha","copies":["alpha"],"generation":"f","holder":"alpha","left_ms":9,
+        "quarantine":false,"voter_change":"sealed","served_ms":1,"reachability":null,"reports":[
+        {"node":"alpha","heard_ms":1,"condition":"leads","paused":false,"voters":["alpha"],"state":"leads","failed":null,
+        "moved":{"from":"beta","ms":5,"out_ms":6},"catching_up":{"node":"beta","percent":7,"seconds_left":null}},
+        {"node":"beta","heard_ms":1,"condition":"lacks","paused":true,"voters":[],"state":"a","moved":null,
+        "failed":{"what":"a","ms":1,"retry_ms":2},"reasons":[{"cause":"out","effect":"ineligible","text":"a"}],
+        "evidence":{"fence":"passed","votes":{"a":{"state":"written","ms":2},"b":{"state":"write-failed","errno":30}}}}]}]}"#,
+    );
+    let stateless = r#"{"cluster":"demo","node":"witness","groups":[{"name":"a"}]}"#;
+    assert!(serde_json::from_str::<ClusterStatus>(stateless).is_err(), "a missing state is not an empty record");
+}
+
+#[test]
+fn link_and_volume_status_format() {
+    preserved::<LinkStatus>(
+        r#"{"peer":"beta","link":"disk","state":"suspect","was":"late","round_trip_usec":null,"loss_percent":3,
+        "hears_us":true,"silent_ms":900}"#,
+    );
+    preserved::<VolumeStatus>(
+        r#"{"volume":"data","group":"default","backing":"/a","bytes":1,"role":"primary","state":"a","epoch":2,"whole":true,
+        "generation":"f","requests":0,"after_a_crash":0,"verifying":null,
+        "copies":[{"node":"beta","connected":true,"joined":true,"counts":true,"differs":0,"resync":null}]}"#,
+    );
 }
 
 /// Asserts that `new` contains everything in `old`.

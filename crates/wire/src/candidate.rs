@@ -2,10 +2,11 @@
 //!
 //! Older releases ignore it ([`crate::fragments`]). Trailing bytes are ignored, so that fields can be appended.
 
-use crate::fragments;
+use crate::{evidence, fragments};
 use hotspare_core::GroupId;
 use hotspare_core::bytes::{Malformed, Reader, Writer};
 use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason};
+use hotspare_core::takeover::Evidence;
 use std::collections::BTreeMap;
 
 /// A reserved group id that identifies this message.
@@ -34,6 +35,8 @@ pub struct CandidateReport {
     pub reasons: Vec<Reason>,
     /// The last runs of `Persistent=` timers: microseconds since the Unix epoch, by the hash of the unit name.
     pub timers: BTreeMap<u64, u64>,
+    /// `None` from older releases.
+    pub evidence: Option<Evidence>,
 }
 
 impl CandidateReport {
@@ -60,14 +63,17 @@ pub(crate) fn write(w: &mut Writer, group: GroupId, report: &CandidateReport) {
         body.u64(*timer);
         body.u64(*last_run);
     }
+    let mut tail = Writer(Vec::new());
+    report.evidence.iter().for_each(|evidence| evidence::write(&mut tail, evidence));
     body.u8(u8::try_from(report.reasons.len().min(REASONS_MAX)).expect("bounded"));
     for reason in report.reasons.iter().take(REASONS_MAX) {
         // Keep room for the cause, effect and text length of every reason.
-        let room = (BODY_MAX - 3 * REASONS_MAX).saturating_sub(body.0.len());
+        let room = (BODY_MAX - 3 * REASONS_MAX).saturating_sub(body.0.len() + tail.0.len());
         body.u8(reason.cause as u8);
         body.u8(reason.effect as u8);
         body.text(&reason.text, room);
     }
+    body.0.extend(tail.0);
     fragments::write(w, MESSAGE_ID, &body.0);
 }
 
@@ -96,6 +102,9 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(GroupId, CandidateReport), Malformed
         };
         report.reasons.push(Reason { cause, effect, text: r.text()? });
     }
+    if !r.0.is_empty() {
+        report.evidence = Some(evidence::read(&mut r)?);
+    }
     Ok((group, report))
 }
 
@@ -103,9 +112,15 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(GroupId, CandidateReport), Malformed
 mod tests {
     use super::*;
     use crate::{DATAGRAM_MAX, Frame, FrameBody, decode, encode};
+    use hotspare_core::NodeId;
+    use hotspare_core::takeover::{FenceEvidence, VoteEvidence};
 
     fn frames(count: u8, text: &str) -> [Frame; 1] {
         let report = CandidateReport {
+            evidence: (count > 0).then(|| Evidence {
+                votes: (0..count).map(|n| (NodeId(n.into()), VoteEvidence::Written { ms: n.into() })).collect(),
+                fence: Some(FenceEvidence::Failed),
+            }),
             config: 7,
             primary: true,
             serving: false,
@@ -119,8 +134,11 @@ mod tests {
 
     #[test]
     fn report_round_trips() {
-        let sent = frames(3, "db.service");
-        assert_eq!(decode(&encode(&sent)).unwrap(), sent);
+        for sent in
+            [frames(3, "db.service"), frames(0, ""), [Frame::disk_test(VoteEvidence::WriteFailed { errno: 30 })]]
+        {
+            assert_eq!(decode(&encode(&sent)).unwrap(), sent);
+        }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use crate::candidate::{self, CandidateReport};
 use crate::connections::{self, ConnectionRange};
+use crate::evidence;
 use crate::fragments;
 use crate::reachability;
 use crate::report::{self, GroupReport};
@@ -11,6 +12,7 @@ use hotspare_core::joining::JoinStage;
 use hotspare_core::message::{
     FromVoter, Pause, PeerMessage, Refusal, SendTime, SwitchoverReply, ToVoter, VoterMessage,
 };
+use hotspare_core::takeover::VoteEvidence;
 use hotspare_core::voter::Register;
 use hotspare_core::{GroupId, Timestamp};
 use std::time::Duration;
@@ -40,6 +42,8 @@ pub enum FrameBody {
     Connections(ConnectionRange),
     /// The digest of the sender's voter list (V5, `hotspare_core::voters`). It applies to the rest of the datagram.
     Voters(u64),
+    /// A voter's latest disk test. It precedes the replies in every datagram.
+    DiskTest(VoteEvidence),
 }
 
 /// A reserved group ID. Releases without [`FrameBody::Voters`] see a request for an unknown group and ignore it.
@@ -58,6 +62,12 @@ impl Frame {
     pub fn config_digest(config: u64) -> Frame {
         let report = CandidateReport { config, ..CandidateReport::default() };
         Frame { group: NO_GROUP, body: FrameBody::Candidate(Box::new(report)) }
+    }
+
+    /// Returns the frame with a voter's latest disk test.
+    #[must_use]
+    pub fn disk_test(result: VoteEvidence) -> Frame {
+        Frame { group: evidence::MESSAGE_ID, body: FrameBody::DiskTest(result) }
     }
 
     /// Returns the frame that announces the sender's voter list.
@@ -135,6 +145,7 @@ pub fn encode(frames: &[Frame]) -> Vec<u8> {
                 w.u64(*digest);
                 w.u64(0);
             }
+            FrameBody::DiskTest(result) => evidence::write_disk_test(&mut w, *result),
             FrameBody::Start(word) => start::write(&mut w, word),
             FrameBody::Report(status) => report::write(&mut w, frame.group, status),
             FrameBody::Candidate(report) => candidate::write(&mut w, frame.group, report),
@@ -178,6 +189,9 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
             fragments::KIND if group == candidate::MESSAGE_ID => {
                 eligibility.extend(r.take::<16>()?);
                 continue;
+            }
+            fragments::KIND if group == evidence::MESSAGE_ID => {
+                FrameBody::DiskTest(evidence::read_vote(&mut Reader(&r.take::<16>()?))?)
             }
             tag @ 32..=35 => FrameBody::Peer(read_peer(&mut r, tag)?),
             48 => FrameBody::PeerVoter(VoterMessage::Recall { round: r.u64()?, boot: r.u64()? }),

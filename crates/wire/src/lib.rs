@@ -16,6 +16,7 @@ mod candidate;
 pub mod codec;
 pub mod connections;
 pub mod disk;
+mod evidence;
 mod fragments;
 pub mod reachability;
 mod records;

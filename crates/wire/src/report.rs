@@ -4,6 +4,7 @@
 
 use crate::fragments;
 use hotspare_core::bytes::{Malformed, Reader, Writer};
+pub use hotspare_core::eligibility::CandidateCondition;
 use hotspare_core::{GroupId, NodeId};
 use std::time::Duration;
 
@@ -11,49 +12,6 @@ use std::time::Duration;
 pub(crate) const MESSAGE_ID: GroupId = GroupId(u64::MAX - 1);
 /// The maximum length of a text field in bytes.
 const TEXT_MAX: usize = 200;
-
-/// The state of a candidate in a group.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum CandidateCondition {
-    /// The node is not eligible.
-    #[default]
-    Unready,
-    Ready,
-    Starting,
-    Primary,
-    Stopping,
-    /// The node is primary, but part of the group is not running.
-    Incomplete,
-}
-
-impl CandidateCondition {
-    const ALL: [CandidateCondition; 6] = [
-        CandidateCondition::Unready,
-        CandidateCondition::Ready,
-        CandidateCondition::Starting,
-        CandidateCondition::Primary,
-        CandidateCondition::Stopping,
-        CandidateCondition::Incomplete,
-    ];
-
-    /// Returns the name used in JSON.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            CandidateCondition::Unready => "unready",
-            CandidateCondition::Ready => "ready",
-            CandidateCondition::Starting => "starting",
-            CandidateCondition::Primary => "leads",
-            CandidateCondition::Stopping => "stopping",
-            CandidateCondition::Incomplete => "lacks",
-        }
-    }
-
-    #[must_use]
-    pub fn from_name(word: &str) -> Option<CandidateCondition> {
-        CandidateCondition::ALL.into_iter().find(|condition| condition.as_str() == word)
-    }
-}
 
 /// A service failure that systemd did not recover from.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,6 +4,7 @@ use crate::local::active::{deferred_changes, has_voter_mismatch, voters_of};
 use crate::local::process::systemctl;
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::{Exit, Failure, identity, permissions, say};
+use hotspare_local::status::voter::VotingState;
 use hotspare_local::{ControlReply, ControlRequest, OTHER_VOTERS, REPLICAS_DIR};
 use std::path::Path;
 use std::process::Command;
@@ -156,12 +157,12 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
     let is_needed = config.runs_voter(&me) || !permissions::other_cluster_files().is_empty();
     systemctl(&[if is_needed { "try-restart" } else { "stop" }, "hotspare-arbiter.service"])?;
     let votes = crate::local::control::arbiter_status().unwrap_or_default();
-    if votes.contains("\"refused\"") {
+    if votes.iter().flat_map(|status| &status.groups).any(|group| matches!(group.state, VotingState::Refused { .. })) {
         return Err(Failure::new(Exit::No, OTHER_VOTERS));
     }
     // The daemons fall back to the last valid configuration if their sandbox hides the file.
     let voter = crate::local::active::voter_status();
-    let loaded = voter.as_ref().and_then(|status| status["config"].as_str());
+    let loaded = voter.as_ref().and_then(|status| status.config.as_deref());
     if loaded.is_some_and(|digest| digest != format!("{:016x}", config.digest)) && !config.is_lost(&me) {
         let help =
             "If it is a symbolic link, move its target out of /home and /root. For details, run: hotspare events";

@@ -6,7 +6,7 @@ use crate::local::active::{has_voter_mismatch, running_config, voter_status, vot
 use hotspare_config::{Config, Group, Node};
 use hotspare_core::voter_change::ChangeStage;
 use hotspare_daemon::{Exit, Failure, identity, permissions, say};
-use hotspare_local::{ControlReply, ControlRequest, NodeStatus};
+use hotspare_local::{ControlReply, ControlRequest, NodeStatus, Role};
 use std::path::Path;
 
 /// Prints what applying `file` would do.
@@ -83,13 +83,13 @@ pub fn check_volume_ports(file: &Path) -> Result<(), Failure> {
 fn premature_stage(before: &Config, after: &Config, me: &str) -> Option<String> {
     let (generation, stage) = progress(before);
     let finishes = stage == ChangeStage::Joint && progress(after) == (generation, ChangeStage::Done);
-    let why = voters::obstacle(stage, &voter_status().filter(|_| finishes && after.runs_voter(me))?)?;
+    let why = voters::obstacle(stage, Some(&voter_status().filter(|_| finishes && after.runs_voter(me))?))?;
     Some(format!("{me} is not ready for the new voters: {why}\nWait until `hotspare voters` succeeds on all nodes."))
 }
 
 fn primary_groups(status: Option<&NodeStatus>) -> Vec<&str> {
     let groups = status.into_iter().flat_map(|status| &status.groups);
-    groups.filter(|group| group.role == "primary").map(|group| group.name.as_str()).collect()
+    groups.filter(|group| group.role == Role::Primary).map(|group| group.name.as_str()).collect()
 }
 
 /// Lists the reasons why node `me` must not change from `before` to `after`.
@@ -205,11 +205,12 @@ mod tests {
 
     fn primary_status(groups: &[&str]) -> NodeStatus {
         let group = |name: &&str| GroupStatus {
+            lease_margin_ms: None,
             reachability: Default::default(),
             summary: String::new(),
             stopping: None,
             name: (*name).to_owned(),
-            role: "primary".into(),
+            role: Role::Primary,
             state: String::new(),
             holder: None,
             epoch: 1,

@@ -184,7 +184,7 @@ impl Migration {
         for node in &volume.nodes {
             let migration = Some(if *node == self.source { MigrationRole::Source } else { MigrationRole::Target });
             let create = VolumeAction::Create { size: self.size, overwrite: self.overwrite, migration };
-            if volume.states[node].replica.is_null() {
+            if volume.states[node].replica.is_none() {
                 volume.run(plan, node, create);
             } else {
                 // An interrupted `setup` has started this replica already.

@@ -5,10 +5,11 @@
 use super::edit::{parse, set_string};
 use hotspare_config::{Config, PATH, quoted};
 use hotspare_core::NodeId;
+use hotspare_core::membership::Phase;
 use hotspare_core::voter_change::{ChangeStage, VoterChange};
 use hotspare_daemon::{Exit, Failure};
+use hotspare_local::status::voter::{ClusterStatus, VotingState};
 use kdl::{KdlDocument, KdlNode};
-use serde_json::Value;
 
 /// The fix for a configuration whose voters cannot be applied.
 pub const HELP: &str = "Run `hotspare voters` with the new list, or see \"Change the voters\" in operations.md.";
@@ -34,21 +35,21 @@ pub fn follows(before: &[&str], config: &Config) -> bool {
 }
 
 /// Returns why a new voter with the arbiter status `status` is not ready for the stage after `stage`.
-pub fn obstacle(stage: ChangeStage, status: &Value) -> Option<String> {
-    let Some(groups) = status["groups"].as_array() else { return Some("hotspare-arbiter is not running".into()) };
-    groups.iter().find_map(|group| {
-        let name = group["name"].as_str().unwrap_or_default();
-        if let Some(why) = group["refused"].as_str() {
-            return Some(why.into());
+pub fn obstacle(stage: ChangeStage, status: Option<&ClusterStatus>) -> Option<String> {
+    let Some(status) = status else { return Some("hotspare-arbiter is not running".into()) };
+    status.groups.iter().find_map(|group| {
+        let name = &group.name;
+        if let VotingState::Refused { refused } = &group.state {
+            return Some(refused.clone());
         }
-        match (group["joining"].is_null(), stage, group["voter_change"].as_str()) {
-            (false, ..) => Some("it is joining, which takes 66 s and needs a majority of the other voters".into()),
-            (true, ChangeStage::Prepare, _) | (true, _, Some("new")) => None,
-            (true, _, Some("sealed")) => Some(format!(
+        match (group.record().map(|record| record.voter_change), stage) {
+            (None, _) => Some("it is joining, which takes 66 s and needs a majority of the other voters".into()),
+            (_, ChangeStage::Prepare) | (Some(Some(Phase::New)), _) => None,
+            (Some(Some(Phase::Sealed)), _) => Some(format!(
                 "it is copying the state of {name} from a majority of the previous voters; if {name} has no primary \
                  and this persists, start or lock it once"
             )),
-            (true, ..) => Some("it waits until no candidate has used the previous voters for one lease".into()),
+            _ => Some("it waits until no candidate has used the previous voters for one lease".into()),
         }
     })
 }
@@ -133,8 +134,9 @@ pub fn cancel(mut document: KdlDocument, config: &Config, change: &VoterChange) 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use hotspare_core::joining::JoinStage;
     use hotspare_daemon::identity::voter_list;
-    use serde_json::json;
+    use hotspare_local::status::voter::{VoterGroup, VoterRecord};
 
     const PREPARE: &str = include_str!("../../../../kdl-examples/voter-change.kdl");
 
@@ -184,15 +186,19 @@ mod tests {
 
     #[test]
     fn every_group_must_be_ready() {
-        let status = |second: Value| json!({"groups": [{"name": "a", "voter_change": "new"}, second]});
-        let ready = |second: Value| {
-            [ChangeStage::Prepare, ChangeStage::Joint].map(|it| obstacle(it, &status(second.clone())).is_none())
+        let voting = |phase| VotingState::Voting(VoterRecord { voter_change: Some(phase), ..VoterRecord::default() });
+        let group =
+            |state| VoterGroup { name: "a".into(), state, reports: vec![], served_ms: None, reachability: None };
+        let ready = |second| {
+            let status =
+                ClusterStatus { groups: vec![group(voting(Phase::New)), group(second)], ..ClusterStatus::default() };
+            [ChangeStage::Prepare, ChangeStage::Joint].map(|stage| obstacle(stage, Some(&status)).is_none())
         };
-        assert_eq!(ready(json!({"joining": "fresh"})), [false, false]);
-        assert_eq!(ready(json!({"refused": "other voters"})), [false, false]);
-        assert_eq!(ready(json!({"voter_change": "old"})), [true, false]);
-        assert_eq!(ready(json!({"voter_change": "sealed"})), [true, false]);
-        assert_eq!(ready(json!({"voter_change": "new"})), [true, true]);
-        assert!(obstacle(ChangeStage::Prepare, &Value::Null).is_some());
+        assert_eq!(ready(VotingState::Joining { joining: JoinStage::Fresh, waits_for: vec![] }), [false, false]);
+        assert_eq!(ready(VotingState::Refused { refused: "other voters".into() }), [false, false]);
+        assert_eq!(ready(voting(Phase::Old)), [true, false]);
+        assert_eq!(ready(voting(Phase::Sealed)), [true, false]);
+        assert_eq!(ready(voting(Phase::New)), [true, true]);
+        assert!(obstacle(ChangeStage::Prepare, None).is_some());
     }
 }

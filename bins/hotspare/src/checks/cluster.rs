@@ -5,6 +5,8 @@ use crate::local::active::drift;
 use crate::local::control;
 use crate::local::process::output;
 use hotspare_config::{Config, Node};
+use hotspare_core::joining::JoinStage;
+use hotspare_local::status::voter::VotingState;
 use hotspare_local::{ControlReply, ControlRequest};
 
 pub fn daemons(config: &Config, me: &Node, report: &mut Report) {
@@ -44,19 +46,12 @@ pub fn daemons(config: &Config, me: &Node, report: &mut Report) {
 
 /// Reports a voter that is not voting yet, for example because a new cluster is still waiting for its other voters.
 pub fn joining(report: &mut Report) {
-    let clusters: serde_json::Value =
-        control::arbiter_status().ok().and_then(|line| serde_json::from_str(&line).ok()).unwrap_or_default();
-    let clusters = clusters.as_array().into_iter().flatten();
-    for group in clusters.flat_map(|cluster| cluster["groups"].as_array().into_iter().flatten()) {
-        if let Some(why) = group["refused"].as_str() {
-            report.bad("voter", format!("{}: {why}", group["name"].as_str().unwrap_or_default()));
+    for group in control::arbiter_status().into_iter().flatten().flat_map(|cluster| cluster.groups) {
+        let name = &group.name;
+        if let VotingState::Refused { refused } = &group.state {
+            report.bad("voter", format!("{name}: {refused}"));
         }
-        if group["joining"].is_null() {
-            continue;
-        }
-        let waits: Vec<&str> =
-            group["waits_for"].as_array().into_iter().flatten().filter_map(|name| name.as_str()).collect();
-        let name = group["name"].as_str().unwrap_or_default();
+        let VotingState::Joining { joining, waits_for: waits } = &group.state else { continue };
         if waits.is_empty() {
             report.warn(
                 "voter",
@@ -65,8 +60,8 @@ pub fn joining(report: &mut Report) {
         } else {
             let (waits, why) = (
                 waits.join(", "),
-                match group["joining"].as_str() {
-                    Some("returning") => {
+                match joining {
+                    JoinStage::Returning => {
                         "the peer may have continued alone while this node was off. If the peer is permanently lost, see `hotspare force --help`"
                     }
                     _ => "all voters must be online to form a new cluster",

@@ -4,7 +4,7 @@ use super::Report;
 use crate::local::process::output;
 use hotspare_config::{Config, Frontend, Group, Node, Volume};
 use hotspare_daemon::{Exit, block};
-use serde_json::Value;
+use hotspare_local::status::volume::VolumeStatus;
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 
@@ -55,16 +55,15 @@ fn check_volume(config: &Config, me: &Node, volume: &Volume, report: &mut Report
             format!("{name}: the kernel has no {modules} module; install it or use frontend \"socket\""),
         );
     }
-    let reply = std::process::Command::new("hotspare-replicate").args(["status", name, "--json"]).output().ok();
-    if reply.as_ref().and_then(|reply| reply.status.code()) == Some(Exit::NoPerm as i32) {
-        return report.warn("volume", format!("{name}: checking replicas requires root: sudo hotspare doctor"));
-    }
-    match reply.and_then(|reply| serde_json::from_slice::<Value>(&reply.stdout).ok()) {
-        None => report.bad(
+    match crate::local::control::volume_status(name) {
+        Err(failure) if failure.exit == Exit::NoPerm => {
+            report.warn("volume", format!("{name}: checking replicas requires root: sudo hotspare doctor"));
+        }
+        Err(_) => report.bad(
             "volume",
             format!("{name}: the replication daemon is not responding: systemctl status hotspare-replicate@{name}"),
         ),
-        Some(status) => check_replicas(config, volume, &status, report),
+        Ok(status) => check_replicas(config, volume, &status, report),
     }
 }
 
@@ -73,9 +72,9 @@ fn has_module(module: &str) -> bool {
     Path::new("/sys/module").join(module).exists() || output("modinfo", &[module]).is_some()
 }
 
-fn check_replicas(config: &Config, volume: &Volume, status: &Value, report: &mut Report) {
+fn check_replicas(config: &Config, volume: &Volume, status: &VolumeStatus, report: &mut Report) {
     let (name, port) = (&volume.name, volume.port);
-    if status["whole"] == false && status["generation"] == "0" {
+    if !status.whole && status.generation == "0" {
         let help = format!(
             "stop hotspare-replicate@{name} on the node that should provide it and run `hotspare-replicate create {name} --first --again` there"
         );
@@ -83,29 +82,28 @@ fn check_replicas(config: &Config, volume: &Volume, status: &Value, report: &mut
             "volume",
             format!("{name}: the local replica is empty and has never been synced. If no replica has data, {help}"),
         );
-    } else if status["restored"] == true {
+    } else if status.restored {
         report.bad(
             "volume",
             format!("{name}: the local replica was rolled back and cannot become primary until it resyncs. If no replica is up to date, see `hotspare-replicate status {name}`"),
         );
-    } else if status["whole"] == false {
+    } else if !status.whole {
         report.warn(
             "volume",
             format!("{name}: the local replica is inconsistent and cannot become primary until the resync completes"),
         );
     }
-    let copies = status["copies"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let others = copies.iter().filter_map(|copy| Some((copy["node"].as_str()?, copy)));
-    for (node, copy) in others.filter(|(node, _)| !config.is_lost(node)) {
-        if copy["connected"] != true {
+    for copy in status.copies.iter().filter(|copy| !config.is_lost(&copy.node)) {
+        let node = &copy.node;
+        if !copy.connected {
             let help = format!(
                 "check that the node is up, that its replica is running, and that no firewall drops TCP {port}"
             );
             report.bad("volume", format!("{name}: the replica on {node} is disconnected; {help}"));
-        } else if copy["joined"] != true {
+        } else if !copy.joined {
             report.warn(
                 "volume",
-                format!("{name}: the replica on {node} is resyncing ({} bytes remaining)", copy["differs"]),
+                format!("{name}: the replica on {node} is resyncing ({} bytes remaining)", copy.differs),
             );
         } else {
             report.passed("volume", format!("{name}: the replica on {node} is up to date"));
@@ -117,15 +115,22 @@ fn check_replicas(config: &Config, volume: &Volume, status: &Value, report: &mut
 mod tests {
     use super::*;
     use crate::checks::Grade;
+    use hotspare_local::status::volume::ReplicaStatus;
 
     #[test]
     fn reports_replica_problems() {
         let config = Config::parse("volume.kdl", include_str!("../../../../kdl-examples/volume.kdl")).unwrap();
         let volume = config.volume("data").unwrap().1;
         let check = |connected: bool, joined: bool, whole: bool| {
-            let copy = serde_json::json!({"node": "beta", "connected": connected, "joined": joined, "differs": 4096});
+            let copy =
+                ReplicaStatus { node: "beta".into(), connected, joined, differs: 4096, ..ReplicaStatus::default() };
             let mut report = Report::default();
-            check_replicas(&config, volume, &serde_json::json!({"whole": whole, "copies": [copy]}), &mut report);
+            check_replicas(
+                &config,
+                volume,
+                &VolumeStatus { whole, copies: vec![copy], ..VolumeStatus::default() },
+                &mut report,
+            );
             report.0.into_iter().map(|finding| (finding.grade, finding.text)).collect::<Vec<_>>()
         };
         let away = check(false, false, true);

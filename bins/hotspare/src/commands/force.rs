@@ -3,12 +3,13 @@
 
 use crate::change::apply;
 use crate::change::edit::{self, change, load, refusal};
-use crate::local::control::status;
+use crate::local::control::{status, volume_status};
 use hotspare_config::limits::TEXT;
 use hotspare_config::{Config, PATH, QuorumOverride, Replica};
 use hotspare_core::eligibility::Cause;
 use hotspare_daemon::{Exit, Failure, Priority, identity, journal, message_id, say};
 use hotspare_local::replica::{ReplicaAction, ReplicaRecord};
+use hotspare_local::status::voter::ClusterStatus;
 use hotspare_local::{ControlReply, ControlRequest, NodeStatus, VoterSummary};
 use kdl::{KdlDocument, KdlEntry, KdlNode, KdlNodeFormat};
 
@@ -127,7 +128,7 @@ pub fn rejoin(name: &str, call: impl Fn(&ControlRequest) -> Result<ControlReply,
 
 /// `--vote`: restores this node's vote once its arbiter, whose status is `votes`, has caught up.
 pub fn restore_vote(
-    votes: &str,
+    votes: &[ClusterStatus],
     call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>,
 ) -> Result<Exit, Failure> {
     let config = load()?;
@@ -138,7 +139,8 @@ pub fn restore_vote(
     if forced.votes.contains(&me) {
         return Err(Failure::new(Exit::Usage, format!("\"{me}\" is already a voter")));
     }
-    if votes.contains("\"joining\"") || !votes.contains("\"epoch\"") {
+    let is_voting = |status: &ClusterStatus| status.groups.iter().all(|group| group.record().is_some());
+    if !votes.iter().any(|status| status.cluster == config.cluster && is_voting(status)) {
         let message = "this node's arbiter has not caught up with the other voters yet\nTry again in a minute.";
         return Err(Failure::new(Exit::TempFail, message));
     }
@@ -167,7 +169,7 @@ pub fn promote_replica(
     let seen = status(&call).ok_or_else(|| Failure::new(Exit::Unavailable, "hotspare-leased is not running here"))?;
     let seen = seen.groups.iter().find(|seen| seen.name == group.name);
     let seen = seen.ok_or_else(|| refusal(format!("{me} is not a candidate of {} and has no replica", group.name)))?;
-    check_replicas(seen, name, &me, replica_status(name).is_ok_and(|status| status["restored"] == true))?;
+    check_replicas(seen, name, &me, volume_status(name).is_ok_and(|status| status.restored))?;
     // A primary needs all of the group's volumes (D0), so they are forced together.
     let names: Vec<&str> = group.volumes.iter().map(|volume| volume.name.as_str()).collect();
     let generations = names.iter().map(|name| generation(name)).collect::<Result<Vec<_>, _>>()?;
@@ -269,29 +271,17 @@ fn check_replicas(seen: &hotspare_local::GroupStatus, name: &str, me: &str, rest
     }
 }
 
-/// Returns the status of this node's replica.
-fn replica_status(name: &str) -> Result<serde_json::Value, Failure> {
-    let asked = std::process::Command::new("hotspare-replicate").args(["status", name, "--json"]).output();
-    let output = asked.map_err(Exit::Unavailable.context("cannot run hotspare-replicate"))?;
-    if !output.status.success() {
-        return Err(Failure::new(Exit::Unavailable, String::from_utf8_lossy(&output.stderr).trim().to_owned()));
-    }
-    serde_json::from_slice(&output.stdout)
-        .map_err(Exit::Protocol.context("cannot parse the output of hotspare-replicate"))
-}
-
 /// Returns the data generation of this node's replica, which must be consistent.
 fn generation(name: &str) -> Result<String, Failure> {
-    let status = replica_status(name)?;
-    if status["whole"] != true && status["restored"] != true {
+    let status = volume_status(name)?;
+    if !status.whole && !status.restored {
         return Err(refusal(format!(
             "cannot promote the replica of {name}: it is inconsistent because its resync did not finish\nIf no \
              other replica exists, recover what you can from its backing device."
         )));
     }
-    let generation = status["generation"].as_str().filter(|generation| *generation != "0");
-    generation
-        .map(str::to_owned)
+    Some(status.generation)
+        .filter(|generation| generation != "0")
         .ok_or_else(|| refusal(format!("cannot promote the replica of {name}: it has never held data")))
 }
 

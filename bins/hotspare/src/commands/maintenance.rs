@@ -4,7 +4,7 @@ use crate::change::switchover::wait_for_start;
 use crate::local::control::{call, into_result};
 use crate::state::snapshot::Snapshot;
 use hotspare_daemon::{Exit, Failure, atomic_file};
-use hotspare_local::{ControlReply, ControlRequest, NodeStatus, OUT_FILE};
+use hotspare_local::{ControlReply, ControlRequest, NodeStatus, OUT_FILE, Role};
 use std::io::ErrorKind;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -64,7 +64,7 @@ fn evacuate(status: &NodeStatus) -> Result<(), Failure> {
     let config = Snapshot::collect()?.config;
     let follows = |name: &str| config.groups.iter().find(|group| group.name == name)?.follows.as_deref();
     let mut groups: Vec<_> =
-        status.groups.iter().filter(|group| matches!(group.role.as_str(), "primary" | "starting")).collect();
+        status.groups.iter().filter(|group| matches!(group.role, Role::Primary | Role::Starting)).collect();
     groups.sort_by_key(|group| follows(&group.name).is_some());
     groups.into_iter().try_for_each(|group| move_away(&group.name, follows(&group.name)))
 }

@@ -125,9 +125,7 @@ fn handle(request: NodeRequest) -> Result<NodeReply, Failure> {
             let status = call(&hotspare_local::ControlRequest::Status)?;
             Ok(NodeReply::Text { text: serde_json::to_string(&status).expect("serialization cannot fail") })
         }
-        NodeRequest::VoterStatus => {
-            Ok(NodeReply::Text { text: active::voter_status().unwrap_or_default().to_string() })
-        }
+        NodeRequest::VoterStatus => Ok(NodeReply::Text { text: serde_json::json!(active::voter_status()).to_string() }),
         NodeRequest::Journal { units } => timeline::journal(&units).map(|text| NodeReply::Text { text }),
         NodeRequest::Moves { group } => timeline::local_history(&group).map(|moves| NodeReply::Moves { moves }),
         NodeRequest::Drill { act } => crate::faults::agent::execute(act),

@@ -6,7 +6,7 @@ use crate::remote::{NodeReply, NodeRequest, call};
 use crate::ui::prompt::{confirm, explain_undo};
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::{Exit, Failure, say};
-use hotspare_local::ControlReply;
+use hotspare_local::{ControlReply, Role};
 use kdl::KdlDocument;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -77,7 +77,7 @@ fn wait_for_redundancy(config: &Config) -> Result<(), Failure> {
         let Ok(ControlReply::Status(status)) = serde_json::from_str(&text) else { return None };
         status.groups.iter().find_map(|group| {
             let voter = group.voters.iter().find(|voter| !voter.answering);
-            let lacks_standby = group.role == "primary"
+            let lacks_standby = group.role == Role::Primary
                 && group.candidates.len() > 1
                 && !group.candidates.iter().any(|other| other.name != name && other.ready);
             let text = voter.map(|voter| format!("{name} does not reach the voter {}", voter.name));

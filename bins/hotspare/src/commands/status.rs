@@ -46,7 +46,7 @@ fn with_assessments(output: String) -> String {
 
 /// Shows the arbiter's status, for a node without a lease client.
 fn show_arbiter_status(json: bool, verbose: bool) -> Result<Exit, Failure> {
-    let output = arbiter_status()?;
+    let output = format!("{}\n", serde_json::json!(arbiter_status()?));
     let terminal = std::io::stdout().is_terminal();
     print(if !json && (verbose || terminal) { witness::render(&output, terminal) } else { with_assessments(output) });
     Ok(Exit::Done)

@@ -15,7 +15,7 @@ use hotspare_config::{Config, PATH};
 use hotspare_core::NodeId;
 use hotspare_core::voter_change::{ChangeStage, VoterChange};
 use hotspare_daemon::{Exit, Failure, identity, say, shell_quote};
-use serde_json::Value;
+use hotspare_local::status::voter::ClusterStatus;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -33,7 +33,7 @@ pub fn show() -> Result<Exit, Failure> {
     let (old, new) = (names(&config, change.old_voters()), names(&config, change.new_voters()));
     say!("voters: changing from {} to {} (stage {})", old.join(", "), new.join(", "), change.stage.as_str());
     let me = &identity::this_node(&config, None)?.name;
-    let waiting = obstacle(change.stage, &active::voter_status().unwrap_or_default()).filter(|_| new.contains(me));
+    let waiting = obstacle(change.stage, active::voter_status().as_ref()).filter(|_| new.contains(me));
     match &waiting {
         Some(why) => say!("{me} is not ready for the next stage: {why}"),
         None => say!("{me} is ready for the next stage"),
@@ -108,8 +108,9 @@ fn call_for_text(name: &str, request: &NodeRequest) -> Result<String, Failure> {
 }
 
 /// Returns the status of a node's arbiter, or null if it does not run.
-fn voter_status(name: &str) -> Result<Value, Failure> {
-    Ok(serde_json::from_str(&call_for_text(name, &NodeRequest::VoterStatus)?).unwrap_or_default())
+fn voter_status(name: &str) -> Result<Option<ClusterStatus>, Failure> {
+    serde_json::from_str(&call_for_text(name, &NodeRequest::VoterStatus)?)
+        .map_err(Exit::Protocol.context(format!("{name}: invalid reply")))
 }
 
 impl Target {
@@ -321,16 +322,16 @@ impl Cluster {
         let voters = names(&self.config, change.new_voters());
         for name in &voters {
             let status = voter_status(name)?;
-            if status.is_null() {
+            if status.is_none() {
                 call_node(name, &NodeRequest::Start)?;
-            } else if status["config"] != format!("{:016x}", self.config.digest) {
+            } else if status.and_then(|status| status.config) != Some(format!("{:016x}", self.config.digest)) {
                 call_node(name, &NodeRequest::Apply)?; // It was interrupted before it restarted the arbiter.
             }
         }
         let deadline = Instant::now() + STAGE_TIMEOUT;
         for name in &voters {
             let mut shown = String::new();
-            while let Some(why) = obstacle(change.stage, &voter_status(name)?) {
+            while let Some(why) = obstacle(change.stage, voter_status(name)?.as_ref()) {
                 if Instant::now() > deadline {
                     return Err(Failure::new(Exit::TempFail, format!("timed out waiting for {name}: {why}")));
                 }

@@ -13,7 +13,8 @@ use crate::remote::{NodeReply, NodeRequest};
 use hotspare_config::Group;
 use hotspare_daemon::Failure;
 use hotspare_local::replica::{PeerProgress, SyncState};
-use hotspare_local::{ControlReply, GroupStatus, NodeStatus};
+use hotspare_local::status::volume::{ReplicaStatus, VolumeStatus};
+use hotspare_local::{ControlReply, GroupStatus, NodeStatus, Role};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -182,7 +183,7 @@ impl World {
         let peer = PeerProgress { node: "beta".into(), state: SyncState::InSync, lag_bytes: None, clone_percent: None };
         GroupStatus {
             name: "default".into(),
-            role: if is_primary { "primary" } else { "standby" }.into(),
+            role: if is_primary { Role::Primary } else { Role::Standby },
             holder: self.holder.clone(),
             quorum: true,
             copies: self.in_sync.clone(),
@@ -252,8 +253,12 @@ impl World {
     }
 
     fn state(&mut self, node: &str) -> VolumeState {
-        let peer = |node| json!({"node": node, "joined": true, "counts": true});
-        let status = json!({"bytes": 1, "copies": self.in_sync.iter().map(peer).collect::<Vec<_>>()});
+        let peer = |node| ReplicaStatus { node, joined: true, counts: Some(true), ..ReplicaStatus::default() };
+        let status = VolumeStatus {
+            bytes: 1,
+            copies: self.in_sync.iter().cloned().map(peer).collect(),
+            ..VolumeStatus::default()
+        };
         VolumeState {
             configured: backing(&self.hosts[node].config.active, node).is_some(),
             migration: self.hosts[node].migration,
@@ -262,7 +267,7 @@ impl World {
             paused: false,
             generation: Some((self.epoch, format!("{:x}", self.generation))),
             capacity: Some(1 << 30),
-            replica: self.running_replica(node).map_or(Value::Null, |_| status),
+            replica: self.running_replica(node).map(|_| status),
         }
     }
 

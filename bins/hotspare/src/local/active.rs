@@ -2,7 +2,9 @@
 
 use hotspare_config::{Config, PATH};
 use hotspare_daemon::{active_config, permissions};
-use hotspare_local::{Client, ControlRequest, GATES, NodeStatus};
+use hotspare_local::status::links::{self, LinkStatus};
+use hotspare_local::status::voter::ClusterStatus;
+use hotspare_local::{GATES, NodeStatus};
 use std::path::Path;
 use std::time::Duration;
 
@@ -20,7 +22,7 @@ pub fn last_applied() -> Option<Config> {
 
 /// Returns the text of the active configuration, also on a witness. It is empty on a new node.
 pub fn text() -> String {
-    let digest = digest().or_else(|| Some(voter_status()?["config"].as_str()?.to_owned()));
+    let digest = digest().or_else(|| voter_status()?.config);
     // Without a running daemon, an invalid file is not active either.
     let loadable = || super::node::config().filter(|_| Path::new(PATH).exists());
     let digest = digest.or_else(|| loadable().map(|config| format!("{:016x}", config.digest)));
@@ -39,16 +41,15 @@ pub fn decode(bytes: &[u8]) -> String {
 }
 
 /// Returns the local arbiter's status for this node's own cluster.
-pub fn voter_status() -> Option<serde_json::Value> {
-    let clusters: Vec<serde_json::Value> = serde_json::from_str(&super::control::arbiter_status().ok()?).ok()?;
+pub fn voter_status() -> Option<ClusterStatus> {
+    let clusters = super::control::arbiter_status().ok()?;
     let name = super::node::config()?.cluster;
-    clusters.into_iter().find(|status| status["cluster"] == name)
+    clusters.into_iter().find(|status| status.cluster == name)
 }
 
 /// Names the nodes that run with another configuration, from `known` and the status of the local voter.
-pub fn describe_differences(mut known: Vec<String>, voter: Option<&serde_json::Value>) -> Option<String> {
-    let reported = voter.and_then(|status| status["config_differs"].as_array()).into_iter().flatten();
-    known.extend(reported.filter_map(|name| Some(name.as_str()?.to_owned())));
+pub fn describe_differences(mut known: Vec<String>, voter: Option<&ClusterStatus>) -> Option<String> {
+    known.extend(voter.into_iter().flat_map(|status| status.config_differs.clone()));
     known.sort();
     known.dedup();
     let names = known.join(", ");
@@ -72,7 +73,7 @@ pub fn load_file() -> Result<Config, String> {
 
 /// Describes the changes in the file that are not active on this node. `voter` is the local arbiter's status.
 #[must_use]
-pub fn pending(status: &NodeStatus, voter: Option<&serde_json::Value>) -> Vec<String> {
+pub fn pending(status: &NodeStatus, voter: Option<&ClusterStatus>) -> Vec<String> {
     let config = match load_file() {
         Ok(config) => config,
         Err(why) => return vec![why],
@@ -127,21 +128,15 @@ pub fn has_voter_mismatch(status: &NodeStatus) -> bool {
 /// Returns the number of links with heartbeats, and the nodes whose configuration digest differs from `own`. Returns
 /// `None` if hotspare-heartbeat does not respond.
 pub fn drift(own: &str) -> Option<(usize, Vec<String>)> {
-    let mut client = Client::connect(Path::new(hotspare_local::HEARTBEAT), "hotspare-heartbeat").ok()?;
-    let _ = client.set_timeout(Some(Duration::from_secs(1)));
-    client.send(&ControlRequest::Status).ok()?;
-    let mut other: Vec<String> = Vec::new();
-    let mut last_seen = 0;
-    while let Ok(line) = client.line() {
-        let Ok(link) = serde_json::from_str::<serde_json::Value>(&line) else { break };
-        let Some(digest) = link["config"].as_str() else { continue };
-        last_seen += 1;
-        let name = link["peer"].as_str().unwrap_or_default().to_owned();
-        if digest != own && !other.contains(&name) {
-            other.push(name);
-        }
-    }
-    Some((last_seen, other))
+    let links = links::query(Duration::from_secs(1)).ok()?;
+    Some((links.iter().filter(|link| link.config.is_some()).count(), differing_peers(&links, own)))
+}
+
+fn differing_peers(links: &[LinkStatus], own: &str) -> Vec<String> {
+    let differing = links.iter().filter(|link| link.config.as_ref().is_some_and(|digest| digest != own));
+    let mut names: Vec<String> = differing.map(|link| link.peer.clone()).collect();
+    names.dedup();
+    names
 }
 
 #[cfg(test)]

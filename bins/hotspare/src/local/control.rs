@@ -1,6 +1,8 @@
 //! Requests to this node's daemons, with timeouts and progress messages.
 
 use hotspare_daemon::{Exit, Failure};
+use hotspare_local::status::volume::{self, VolumeStatus};
+use hotspare_local::status::voter::ClusterStatus;
 use hotspare_local::{ARBITER, Client, ControlError, ControlReply, ControlRequest, NodeStatus};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -57,11 +59,23 @@ pub fn into_result(reply: ControlReply) -> Result<String, Failure> {
     }
 }
 
-/// Returns the status of this node's arbiter as JSON.
-pub fn arbiter_status() -> Result<String, Failure> {
+/// Returns the status of this node's arbiter in each of its clusters.
+pub fn arbiter_status() -> Result<Vec<ClusterStatus>, Failure> {
     let mut client = Client::connect(Path::new(ARBITER), "hotspare-arbiter").map_err(to_failure)?;
     wait(&mut client, "hotspare-arbiter", REPLY_TIMEOUT)?;
-    client.line().map_err(to_failure)
+    serde_json::from_str(&client.line().map_err(to_failure)?).map_err(|error| to_failure(error.into()))
+}
+
+/// Returns the status of this node's replica of a volume.
+pub fn volume_status(name: &str) -> Result<VolumeStatus, Failure> {
+    volume::query(name, REPLY_TIMEOUT).map_err(|error| match error {
+        ControlError::Absent { .. } => {
+            let message =
+                format!("the replica of {name} is not running here\nRun: systemctl start hotspare-replicate@{name}");
+            Failure::new(Exit::Unavailable, message)
+        }
+        error => to_failure(error),
+    })
 }
 
 fn wait(client: &mut Client, what: &str, timeout: Duration) -> Result<(), Failure> {

@@ -6,6 +6,7 @@ use hotspare_address::announce::Announcer;
 use hotspare_address::interface_index;
 use hotspare_config::PATH;
 use hotspare_daemon::{Failure, identity};
+use hotspare_local::status::voter::VotingState;
 use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv6Addr, UdpSocket};
@@ -89,8 +90,11 @@ fn knows_no_primary() -> bool {
     let Some(status) = crate::local::active::voter_status() else {
         return !std::fs::read_dir(crate::local::node::REGISTERS).is_ok_and(|mut entries| entries.next().is_some());
     };
-    let is_unused = |group: &serde_json::Value| group["epoch"] == 0 || group["joining"].is_string();
-    status["groups"].as_array().is_some_and(|groups| groups.iter().all(is_unused))
+    status.groups.iter().all(|group| match &group.state {
+        VotingState::Voting(record) => record.epoch == 0,
+        VotingState::Joining { .. } => true,
+        VotingState::Refused { .. } => false,
+    })
 }
 
 /// Checks whether this host or a neighbour has `ip`. ARP and neighbour discovery also find hosts that ignore pings.

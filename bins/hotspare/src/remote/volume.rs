@@ -1,6 +1,7 @@
 //! The steps of cluster-wide volume commands, and their results.
 
-use hotspare_local::GroupStatus;
+use hotspare_local::status::volume::VolumeStatus;
+use hotspare_local::{GroupStatus, Role};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -176,13 +177,13 @@ pub struct VolumeState {
     pub generation: Option<(u64, String)>,
     /// The size of the backing in bytes, if it exists.
     pub capacity: Option<u64>,
-    /// The output of `hotspare-replicate status --json`, or null.
-    pub replica: serde_json::Value,
+    /// `None` if the replica is not running.
+    pub replica: Option<VolumeStatus>,
 }
 
 impl VolumeState {
     pub fn is_primary(&self) -> bool {
-        self.group.as_ref().is_some_and(|group| group.role == "primary")
+        self.group.as_ref().is_some_and(|group| group.role == Role::Primary)
     }
 
     /// Returns the in-sync set as this node knows it.

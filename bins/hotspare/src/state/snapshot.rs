@@ -8,7 +8,7 @@ use crate::state::assessment::{
 use hotspare_config::{Config, Group, PATH};
 use hotspare_daemon::{Exit, Failure, permissions, print};
 use hotspare_local::replica::PeerProgress;
-use hotspare_local::{ControlReply, ControlRequest, GroupStatus, NodeStatus};
+use hotspare_local::{ControlReply, ControlRequest, GroupStatus, NodeStatus, Role};
 use hotspare_wire::CandidateCondition;
 use serde_json::Value;
 use std::io::IsTerminal;
@@ -62,7 +62,7 @@ impl Snapshot {
             Ok(other) => Err(Failure::new(Exit::Protocol, format!("unexpected reply from hotspare-leased: {other:?}"))),
             Err(failure) => Err(failure),
         };
-        let arbiter = control::arbiter_status().ok().and_then(|reply| serde_json::from_str::<Value>(&reply).ok());
+        let arbiter = control::arbiter_status().ok().map(|reply| serde_json::json!(reply));
         let leased = match leased {
             Ok(status) => Some(status),
             Err(failure) if failure.exit != Exit::Unavailable => return Err(failure),
@@ -120,15 +120,17 @@ impl Snapshot {
         let arbiter_note = arbiter_note
             .then(|| format!("hotspare-arbiter is not running, so {me} has no vote: systemctl start hotspare-arbiter"));
         let worse = fences.chain(missing.or(arbiter_note)).map(|note| (Grade::Unprotected, note));
+        let voter = crate::local::active::voter_status();
         let wrong = || {
             crate::local::active::load_file()
                 .err()
                 .or_else(|| permissions::unreadable(Path::new(PATH)))
                 .into_iter()
-                .chain(crate::local::active::describe_differences(Vec::new(), self.voter()))
+                .chain(crate::local::active::describe_differences(Vec::new(), voter.as_ref()))
                 .collect()
         };
-        let pending = leased.as_ref().map_or_else(wrong, |status| crate::local::active::pending(status, self.voter()));
+        let pending =
+            leased.as_ref().map_or_else(wrong, |status| crate::local::active::pending(status, voter.as_ref()));
         let waits = leased.iter().flat_map(blocked_writes).map(|(_, line)| line);
         let unreachable: Vec<String> = self.groups().iter().flat_map(GroupState::reachability_warnings).collect();
         let more = pending.into_iter().map(|line| format!("pending  {line}")).chain(waits).chain(unreachable);
@@ -269,8 +271,8 @@ fn from_lease_client(name: &str, me: &str, here: &GroupStatus) -> CandidateState
     let line = here.candidates.iter().find(|line| line.name == name);
     let silent = |ms: Option<u64>| ms.is_none_or(|ms| ms >= REPORT_EXPIRY_MS);
     let condition = match line {
-        Some(_) if name == me && here.role == "starting" => Some(CandidateCondition::Starting),
-        Some(_) if name == me && here.role == "stopping" => Some(CandidateCondition::Stopping),
+        Some(_) if name == me && here.role == Role::Starting => Some(CandidateCondition::Starting),
+        Some(_) if name == me && here.role == Role::Stopping => Some(CandidateCondition::Stopping),
         Some(line) if line.holder => Some(CandidateCondition::Primary),
         Some(line) if line.ready => Some(CandidateCondition::Ready),
         Some(line) if name != me && silent(line.silent_ms) => None,
@@ -322,7 +324,7 @@ fn query_links() -> (Vec<LinkSummary>, Option<String>) {
 pub fn blocked_writes(status: &NodeStatus) -> Vec<(String, String)> {
     let Some(config) = crate::local::node::config() else { return Vec::new() };
     let led =
-        status.groups.iter().filter(|group| group.role == "primary").filter_map(|group| config.group(&group.name));
+        status.groups.iter().filter(|group| group.role == Role::Primary).filter_map(|group| config.group(&group.name));
     let volumes = led.flat_map(|group| group.volumes.iter().map(|volume| (group.name.clone(), volume.name.as_str())));
     let line = |(group, volume): (String, &str)| {
         let asked =

@@ -4,6 +4,7 @@ use super::GroupDriver;
 use super::data_change::DataChange;
 use crate::accounts::Accounts;
 use crate::control::Caller;
+use crate::evidence::EvidenceCollector;
 use crate::messages;
 use crate::timers::TimerRuns;
 use hotspare_config::{Config, Node};
@@ -29,6 +30,7 @@ const REPORT_LIFETIME: Duration = Duration::from_secs(3);
 pub struct Eligibility {
     pub accounts: Accounts,
     pub timers: TimerRuns,
+    pub evidence: EvidenceCollector,
     /// Reasons that other local programs report.
     pub reported: BTreeMap<Caller, Vec<Reason>>,
     /// The reporting client and current failure of each `check`, by its number.
@@ -56,6 +58,10 @@ impl Eligibility {
     pub fn record_peer(&mut self, node: NodeId, report: CandidateReport) {
         self.timers.merge(&report.timers);
         self.peers.insert(node, (clock::now(), report));
+    }
+
+    pub fn peer_report(&self, node: NodeId) -> Option<&CandidateReport> {
+        self.peers.get(&node).map(|(_, report)| report)
     }
 
     /// Returns whether a peer has reported the configuration with this digest.
@@ -226,6 +232,7 @@ impl GroupDriver {
         let status = self.lease.status();
         let report = CandidateReport {
             config: config.digest,
+            evidence: Some(self.eligibility.evidence.poll(config, me, &status)),
             primary: matches!(status.phase, PhaseName::Held | PhaseName::Yielding),
             serving: status.phase == PhaseName::Held && status.role_up && !self.is_handing_over(),
             stopping: self.is_handing_over().then(|| self.stopping()),

@@ -9,7 +9,7 @@ use hotspare_core::lease::{PeerStatus, PhaseName, Status};
 use hotspare_core::placement::ObservedGroup;
 use hotspare_core::{Epoch, NodeId};
 use hotspare_local::health::NOT_WELL;
-use hotspare_local::{CandidateSummary, GroupStatus, VoterSummary};
+use hotspare_local::{CandidateSummary, GroupStatus, Role, VoterSummary};
 use std::time::Duration;
 
 const SERVING: &str = "serving";
@@ -32,7 +32,7 @@ impl GroupDriver {
     pub fn bus_state(&self, config: &Config, me: &Node) -> Lease1 {
         let status = self.lease.status();
         Lease1 {
-            role: role(&self.config, &status).into(),
+            role: role(&self.config, &status).as_str().into(),
             holder: self.holder(&status, me).map_or(String::new(), |id| config.node_name(id).to_owned()),
             epoch: status.epoch.0,
             quorum: status.quorum,
@@ -42,7 +42,7 @@ impl GroupDriver {
 
     /// Describes the current state and all problems.
     fn summary(&self, config: &Config, status: &Status, reasons: &[Reason]) -> String {
-        let problems = reasons.iter().map(|reason| match reason.cause {
+        let problems = reasons.iter().filter(|reason| !reason.is_advisory()).map(|reason| match reason.cause {
             Cause::Unhealthy => format!("unhealthy: {}", reason.text),
             Cause::Replica => format!("not eligible: {}", reason.text),
             _ => reason.text.clone(),
@@ -134,7 +134,12 @@ impl GroupDriver {
         let candidates = self.config.candidates.iter().map(|name| {
             let id = NodeId::from_name(name);
             let peer = status.peers.iter().find(|peer| peer.node == id);
+            let evidence = match id == me.id {
+                true => Some(self.eligibility.evidence.current(config, me, &status)),
+                false => self.eligibility.peer_report(id).and_then(|report| report.evidence.clone()),
+            };
             CandidateSummary {
+                evidence: evidence.map(|evidence| evidence.map_nodes(|node| config.node_name(*node).to_owned())),
                 name: name.clone(),
                 ready: if id == me.id {
                     self.is_eligible(&status, me)
@@ -148,7 +153,7 @@ impl GroupDriver {
         });
         GroupStatus {
             name: self.config.name.clone(),
-            role: role(&self.config, &status).into(),
+            role: role(&self.config, &status),
             state: self.legacy_state(config, &status, me),
             holder: holder.map(|id| config.node_name(id).into()),
             epoch: status.epoch.max(Epoch(0)).0,
@@ -172,6 +177,7 @@ impl GroupDriver {
                 .collect(),
             replicas: self.replica_unit.peers(),
             if_this_node_died: self.what_if(config, me, &status, holder),
+            lease_margin_ms: None,
             why: self.why.clone(),
             reachability: self
                 .outages
@@ -292,15 +298,15 @@ pub(super) fn is_peer_ready(status: &Status, peer: &PeerStatus) -> bool {
     peer.ready && copies.is_none_or(|copies| copies.is_in_sync(peer.node))
 }
 
-fn role(group: &Group, status: &Status) -> &'static str {
+fn role(group: &Group, status: &Status) -> Role {
     match status.phase {
-        PhaseName::Held if group.is_lock() => "holder",
-        PhaseName::Held if status.role_up => "primary",
-        PhaseName::Held | PhaseName::Confirming => "starting",
-        PhaseName::Yielding | PhaseName::HandingOver | PhaseName::Lost => "stopping",
-        PhaseName::Watching | PhaseName::Bidding if group.is_lock() => "lock",
-        PhaseName::Watching | PhaseName::Bidding if status.expects => "starting",
-        PhaseName::Watching | PhaseName::Bidding if status.standby => "standby",
-        PhaseName::Watching | PhaseName::Bidding => "off",
+        PhaseName::Held if group.is_lock() => Role::Holder,
+        PhaseName::Held if status.role_up => Role::Primary,
+        PhaseName::Held | PhaseName::Confirming => Role::Starting,
+        PhaseName::Yielding | PhaseName::HandingOver | PhaseName::Lost => Role::Stopping,
+        PhaseName::Watching | PhaseName::Bidding if group.is_lock() => Role::Lock,
+        PhaseName::Watching | PhaseName::Bidding if status.expects => Role::Starting,
+        PhaseName::Watching | PhaseName::Bidding if status.standby => Role::Standby,
+        PhaseName::Watching | PhaseName::Bidding => Role::Off,
     }
 }

@@ -82,7 +82,7 @@ pub fn create(
     let noted = backing.length(length::recorded(dir, &volume.name));
     let unread = || Exit::IoErr.context(format!("cannot read {shown}"));
     let existing = ExistingReplica::find(&mut backing, noted).map_err(unread())?;
-    let record = VoterRecord::query(cluster, group);
+    let record = existing::query_record(cluster, group);
     if let (ExistingReplica::None, true, Some(_)) = (&existing, options.first, length::recorded(dir, &volume.name)) {
         check_first_after_disk_loss(&shown, volume, me, options, &record.copies)?;
     }

@@ -8,7 +8,7 @@ use crate::ui::progress::ProgressBar;
 use hotspare_core::eligibility::Cause;
 use hotspare_daemon::{Exit, Failure};
 use hotspare_local::replica::SyncState;
-use hotspare_local::{ControlReply, GroupStatus};
+use hotspare_local::{ControlReply, GroupStatus, Role};
 use serde::de::DeserializeOwned;
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ fn groups(cluster: &dyn Cluster, node: &str) -> Result<Vec<GroupStatus>, Failure
 
 /// Returns the group `name`, by default the first that is not a lock.
 pub fn group_status(cluster: &dyn Cluster, node: &str, name: Option<&str>) -> Result<GroupStatus, Failure> {
-    let is_wanted = |group: &GroupStatus| name.map_or(group.role != "lock", |name| group.name == name);
+    let is_wanted = |group: &GroupStatus| name.map_or(group.role != Role::Lock, |name| group.name == name);
     groups(cluster, node)?
         .into_iter()
         .find(is_wanted)
@@ -103,7 +103,7 @@ impl Condition {
                         let state: VolumeState = query(cluster, name, state)?;
                         if state.is_primary() {
                             let left = bytes_left(&state, node, *asynchronous).filter(|_| name != node);
-                            let total = state.replica["bytes"].as_u64().unwrap_or(1).max(1);
+                            let total = state.replica.as_ref().map_or(1, |replica| replica.bytes.max(1));
                             bar.set(left.map_or(100, |left| (total.saturating_sub(left) * 100 / total).min(99)));
                             return Ok(left);
                         }
@@ -118,10 +118,10 @@ impl Condition {
 
 /// Returns how much the primary still has to send to `node`, or `None` if that replica is up to date.
 pub fn bytes_left(primary: &VolumeState, node: &str, asynchronous: bool) -> Option<u64> {
-    let mut peers = primary.replica["copies"].as_array().into_iter().flatten();
-    let Some(peer) = peers.find(|peer| peer["node"] == node) else { return Some(u64::MAX) };
-    let is_done = peer["joined"] == true && (asynchronous || peer["counts"] == true);
-    (!is_done).then(|| peer["resync"]["bytes_left"].as_u64().unwrap_or(u64::MAX))
+    let mut peers = primary.replica.iter().flat_map(|replica| &replica.copies);
+    let Some(peer) = peers.find(|peer| peer.node == node) else { return Some(u64::MAX) };
+    let is_done = peer.joined && (asynchronous || peer.counts == Some(true));
+    (!is_done).then(|| peer.resync.map_or(u64::MAX, |resync| resync.bytes_left))
 }
 
 fn wait_for_database(cluster: &dyn Cluster, candidates: &[String]) -> Result<(), Failure> {
@@ -177,7 +177,7 @@ pub fn service_failure(
                 return Ok(Some(Failure::new(Exit::TempFail, message)));
             }
         }
-        if let Some((node, _)) = known().find(|(_, group)| group.role == "primary" && group.stopped.is_empty()) {
+        if let Some((node, _)) = known().find(|(_, group)| group.role == Role::Primary && group.stopped.is_empty()) {
             if now - *up_since.get_or_insert(now) >= STABLE_TIME {
                 say!("{node} is primary.");
                 return Ok(None);
@@ -185,7 +185,7 @@ pub fn service_failure(
         } else {
             up_since = None;
             // systemd limits how long a unit may take to start.
-            if known().any(|(node, group)| group.role == "starting" && group.holder.as_ref() == Some(node)) {
+            if known().any(|(node, group)| group.role == Role::Starting && group.holder.as_ref() == Some(node)) {
                 last_active = now;
             }
             let failed = known().find(|(node, group)| is_backing_off(group, node));

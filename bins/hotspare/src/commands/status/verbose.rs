@@ -2,7 +2,7 @@
 
 use crate::ui::color::Paint;
 use hotspare_daemon::watchdog::{self, Watchdog};
-use hotspare_local::{GroupStatus, NodeStatus};
+use hotspare_local::{GroupStatus, NodeStatus, Role};
 use std::fmt::Write;
 
 /// Renders `status` with unapplied configuration changes, blocked writes per group and the local watchdogs.
@@ -54,10 +54,10 @@ pub fn render(
 }
 
 fn render_group(group: &GroupStatus, paint: &Paint, text: &mut String) {
-    let role = match group.role.as_str() {
-        "primary" => paint.good("primary"),
-        "standby" | "lock" | "holder" => group.role.clone(),
-        other => paint.warn(other),
+    let role = match group.role {
+        Role::Primary => paint.good("primary"),
+        Role::Standby | Role::Lock | Role::Holder => group.role.as_str().into(),
+        other => paint.warn(other.as_str()),
     };
     let summary = if group.summary.is_empty() { &group.state } else { &group.summary };
     let _ = writeln!(text, "{}  {role}: {summary}", paint.bold(&group.name));
@@ -144,12 +144,14 @@ mod tests {
             holder,
             silent_ms: None,
             reasons: None,
+            evidence: None,
         };
         let group = GroupStatus {
             summary: String::new(),
             stopping: None,
+            lease_margin_ms: None,
             name: "default".into(),
-            role: "standby".into(),
+            role: Role::Standby,
             state: "stands by for beta".into(),
             holder: Some("beta".into()),
             epoch: 7,

@@ -12,7 +12,7 @@ use hotspare_daemon::Failure;
 pub fn plan(cluster: &dyn Cluster, mut volume: ClusterVolume, size: Option<u64>) -> Result<Plan, Failure> {
     let name = volume.volume.name.clone();
     let primary = &volume.primary()?;
-    let before = volume.states[primary].replica["bytes"].as_u64().unwrap_or_default();
+    let before = volume.states[primary].replica.as_ref().map_or(0, |replica| replica.bytes);
     if size.is_some_and(|size| size < before) {
         return Err(refusal(format!("volume {name} has {} and cannot shrink", bytes(before))));
     }

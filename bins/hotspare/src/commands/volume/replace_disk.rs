@@ -42,13 +42,13 @@ pub fn plan(
     }
     let backing = volume.backing(node);
     let is_moved = backing != old;
-    let replica = volume.survey(cluster, node)?.replica.filter(|_| !current.states[node].replica.is_null());
+    let replica = volume.survey(cluster, node)?.replica.filter(|_| current.states[node].replica.is_some());
     // An earlier run may have created the replica, which is then running.
     if !is_moved && !overwrite && replica.is_some_and(|it| disk.is_some() || !it.consistent) {
         plan.summary = format!("{node}: {backing} already holds the replica of {name}.\n");
     } else {
         // The smallest backing of a running replica is known to hold both the data and the metadata.
-        let running = current.states.values().filter(|state| !state.replica.is_null());
+        let running = current.states.values().filter(|state| state.replica.is_some());
         let size = running.filter_map(|state| state.capacity).min().unwrap_or_default();
         plan.summary = volume.check_disk(cluster, node, size, overwrite)?;
         if primary == node {

@@ -1,6 +1,6 @@
 //! `create --if-blank`: idempotent creation for declarative deployments.
 
-use super::existing::VoterRecord;
+use super::existing::query_record;
 use super::{CreateOptions, create, signatures};
 use crate::local_backing;
 use crate::storage::backing::data_bytes;
@@ -76,7 +76,7 @@ fn has_data_elsewhere(cluster: &str, group: &Group, volume: &Volume, me: &Node) 
         return false;
     }
     let deadline = Instant::now() + VOTER_TIMEOUT;
-    while VoterRecord::query(cluster, group).copies.is_empty() {
+    while query_record(cluster, group).copies.is_empty() {
         if Instant::now() >= deadline || Client::leased().is_err() {
             return false;
         }

@@ -3,13 +3,13 @@
 use crate::storage::backing::Backing;
 use crate::storage::external::ExternalMetadata;
 use hotspare_config::{Group, Node, Volume};
+use hotspare_local::status::voter;
+pub use hotspare_local::status::voter::VoterRecord;
 use hotspare_local::{Client, ControlReply, ControlRequest};
 use hotspare_volume::layout::{self, METADATA_BLOCK, MetadataError, PEERS_MAX};
 use hotspare_volume::{Range, Superblock};
-use serde::Deserialize;
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
 use std::time::Duration;
 
 /// Timeout for querying the in-sync set.
@@ -71,22 +71,12 @@ fn read_pages(backing: &Backing, at: u64) -> io::Result<Vec<u8>> {
     }
 }
 
-/// The voters' record of a group.
-#[derive(Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
-pub struct VoterRecord {
-    /// The nodes whose replicas are in sync.
-    pub copies: Vec<String>,
-    pub epoch: u64,
-    holder: Option<String>,
-}
-
-impl VoterRecord {
-    /// Queries the local lease client, then the local voter. Returns an empty record if neither knows.
-    pub fn query(cluster: &str, group: &Group) -> VoterRecord {
-        let last_seen = query_lease_client(group).filter(|last_seen| !last_seen.copies.is_empty());
-        last_seen.or_else(|| query_voter(cluster, group)).unwrap_or_default()
-    }
+/// Queries the local lease client, then the local voter. Returns an empty record if neither knows.
+pub fn query_record(cluster: &str, group: &Group) -> VoterRecord {
+    let last_seen = query_lease_client(group).filter(|last_seen| !last_seen.copies.is_empty());
+    last_seen
+        .or_else(|| voter::query(cluster, TIMEOUT).ok()??.group(&group.name)?.record().cloned())
+        .unwrap_or_default()
 }
 
 fn query_lease_client(group: &Group) -> Option<VoterRecord> {
@@ -94,20 +84,7 @@ fn query_lease_client(group: &Group) -> Option<VoterRecord> {
     client.set_timeout(Some(TIMEOUT)).ok()?;
     let Ok(ControlReply::Status(status)) = client.call(&ControlRequest::Status) else { return None };
     let seen = status.groups.into_iter().find(|seen| seen.name == group.name)?;
-    Some(VoterRecord { copies: seen.copies, epoch: seen.epoch, holder: seen.holder })
-}
-
-fn query_voter(cluster: &str, group: &Group) -> Option<VoterRecord> {
-    let mut client = Client::connect(Path::new(hotspare_local::ARBITER), "hotspare-arbiter").ok()?;
-    client.set_timeout(Some(TIMEOUT)).ok()?;
-    parse_record(&client.line().ok()?, cluster, &group.name)
-}
-
-/// Extracts a group's record from the arbiter's status JSON.
-fn parse_record(output: &str, cluster: &str, group: &str) -> Option<VoterRecord> {
-    let output: serde_json::Value = serde_json::from_str(output).ok()?;
-    let output = output.as_array()?.iter().find(|seen| seen["cluster"] == cluster)?;
-    VoterRecord::deserialize(output["groups"].as_array()?.iter().find(|seen| seen["name"] == group)?).ok()
+    Some(VoterRecord { copies: seen.copies, epoch: seen.epoch, holder: seen.holder, ..VoterRecord::default() })
 }
 
 /// Explains why the replica may hold unique data. Returns `None` if another replica has it all, or if it is unusable.
@@ -137,18 +114,4 @@ pub fn unique_data_reason(
     });
     let help = "neither hotspare-leased nor a local voter has a record";
     (!equal).then(|| format!("its metadata shows no other up-to-date replica ({help})"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn in_sync_set_is_read_from_the_arbiter_status() {
-        let output = r#"[{"cluster": "far", "groups": [{"name": "default", "copies": ["gamma"]}]},
-            {"cluster": "lab", "groups": [{"name": "other"}, {"name": "default", "copies": ["alpha", "beta"]}]}]"#;
-        assert_eq!(parse_record(output, "lab", "default").unwrap().copies, ["alpha", "beta"]);
-        assert_eq!(parse_record(output, "lab", "other"), Some(VoterRecord::default()), "an earlier release");
-        assert_eq!(parse_record("", "lab", "default"), None);
-    }
 }

@@ -1,0 +1,138 @@
+//! Decides from evidence whether a standby would take over if the primary died now.
+//!
+//! A running primary proves little: its renewals use other network paths than the standby's bid, and need no disk. So
+//! each voter tests its disk and attaches the result to its replies, and each candidate reports what it receives.
+
+use crate::id::{NodeId, majority};
+use crate::lease::VoterStatus;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The interval at which a voter tests its disk.
+pub const DISK_TEST_INTERVAL: Duration = Duration::from_secs(10);
+
+/// What a candidate knows about a voter's ability to record a new primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "state", rename_all = "kebab-case")]
+pub enum VoteEvidence {
+    /// The voter has recently completed a synced write in this time.
+    Written {
+        ms: u32,
+    },
+    WriteFailed {
+        errno: u32,
+    },
+    /// A synced write has not returned for [`DISK_TEST_INTERVAL`].
+    Stalled,
+    /// The voter has not answered for one lease, or uses another voter list.
+    Unreachable,
+    /// The voter answers, but it or the candidate runs a release without disk tests. It counts, because a rolling
+    /// upgrade waits for OK between nodes.
+    OlderRelease,
+    /// The voter has not completed a synced write yet.
+    #[serde(other)]
+    Untested,
+}
+
+impl VoteEvidence {
+    /// Combines a lease client's view of a voter with the disk test in that voter's latest reply.
+    #[must_use]
+    pub fn of(voter: &VoterStatus, disk: Option<VoteEvidence>) -> VoteEvidence {
+        if voter.answering && !voter.refuses { disk.unwrap_or(Self::Untested) } else { Self::Unreachable }
+    }
+
+    /// Returns whether the voter would record a new primary, given the longest acceptable write.
+    #[must_use]
+    pub fn counts(self, write_limit: Duration) -> bool {
+        match self {
+            Self::Written { ms } => Duration::from_millis(ms.into()) <= write_limit,
+            Self::OlderRelease => true,
+            Self::WriteFailed { .. } | Self::Stalled | Self::Unreachable | Self::Untested => false,
+        }
+    }
+}
+
+/// The result of a candidate's last test of the other voter's fence devices.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum FenceEvidence {
+    Passed,
+    Failed,
+    #[serde(other)]
+    Untested,
+}
+
+/// What a candidate has observed of the prerequisites for its takeover. `Node` is an ID or a name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Evidence<Node: Ord = NodeId> {
+    pub votes: BTreeMap<Node, VoteEvidence>,
+    /// Present only in a fence pair.
+    pub fence: Option<FenceEvidence>,
+}
+
+impl<Node: Ord> Evidence<Node> {
+    /// Converts between node IDs and names.
+    pub fn map_nodes<Other: Ord>(&self, convert: impl Fn(&Node) -> Other) -> Evidence<Other> {
+        Evidence { votes: self.votes.iter().map(|(node, vote)| (convert(node), *vote)).collect(), fence: self.fence }
+    }
+
+    /// Returns the evidence for `voter`. A voter without any is unreachable.
+    pub fn vote(&self, voter: &Node) -> VoteEvidence {
+        self.votes.get(voter).copied().unwrap_or(VoteEvidence::Unreachable)
+    }
+}
+
+/// Returns the longest synced write that fits an outage budget.
+///
+/// A takeover waits for at least two thirds of a lease, which is 0.6 budgets, and then for two writes in sequence.
+#[must_use]
+pub fn write_limit(outage_budget: Duration) -> Duration {
+    outage_budget / 5
+}
+
+/// Why an eligible standby would not take over in time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Obstacle<Node> {
+    /// The remaining voters are not a majority, whatever their state.
+    TooFewVoters,
+    /// The standby of a fence pair is not known to be able to fence the other voter.
+    Fencing,
+    /// There is no majority without some of these voters.
+    Voters(Vec<Node>),
+    /// The takeover would succeed, but these voters would delay it beyond the outage budget.
+    SlowVoters(Vec<Node>),
+}
+
+/// The rules under which a standby acquires the lease.
+#[derive(Clone, Copy, Debug)]
+pub struct Quorum<'a, Node> {
+    pub voters: &'a [Node],
+    /// A fenced voter counts as granting (F3).
+    pub fence_pair: bool,
+    pub outage_budget: Duration,
+}
+
+impl<Node: Ord + Clone> Quorum<'_, Node> {
+    /// Checks that an eligible standby with this `evidence` would acquire the lease without the `lost` nodes.
+    ///
+    /// # Errors
+    /// Returns the most fundamental obstacle.
+    pub fn assess_takeover(&self, lost: &[Node], evidence: &Evidence<Node>) -> Result<(), Obstacle<Node>> {
+        let remaining: Vec<&Node> = self.voters.iter().filter(|voter| !lost.contains(voter)).collect();
+        let fences = self.fence_pair && remaining.len() == 1;
+        let needed = if fences { 1 } else { majority(self.voters.len()) };
+        let spare = remaining.len().checked_sub(needed).ok_or(Obstacle::TooFewVoters)?;
+        let require = |limit: Duration| {
+            let failing = remaining.iter().copied().filter(|voter| !evidence.vote(voter).counts(limit));
+            let failing: Vec<Node> = failing.cloned().collect();
+            if failing.len() > spare { Err(failing) } else { Ok(()) }
+        };
+        // A bid is abandoned if its accept takes three quarters of a lease.
+        require(self.outage_budget * 2 / 3).map_err(Obstacle::Voters)?;
+        if fences && evidence.fence != Some(FenceEvidence::Passed) {
+            return Err(Obstacle::Fencing);
+        }
+        require(write_limit(self.outage_budget)).map_err(Obstacle::SlowVoters)
+    }
+}

@@ -1,0 +1,133 @@
+//! The status of hotspare-arbiter.
+
+use crate::reachability::Reachability;
+use crate::{ARBITER, Client, ControlError, ResyncSummary};
+use hotspare_core::eligibility::{CandidateCondition, Reason};
+use hotspare_core::joining::JoinStage;
+use hotspare_core::membership::Phase;
+use hotspare_core::takeover::Evidence;
+use serde::{Deserialize, Serialize};
+use std::path::Path;
+use std::time::Duration;
+
+/// A voter's view of one cluster.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct ClusterStatus {
+    pub cluster: String,
+    pub node: String,
+    pub groups: Vec<VoterGroup>,
+    /// The digest of the active configuration.
+    pub config: Option<String>,
+    /// The nodes that run with another configuration.
+    #[serde(default)]
+    pub config_differs: Vec<String>,
+}
+
+impl ClusterStatus {
+    #[must_use]
+    pub fn group(&self, name: &str) -> Option<&VoterGroup> {
+        self.groups.iter().find(|group| group.name == name)
+    }
+}
+
+/// A voter's view of one group.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct VoterGroup {
+    pub name: String,
+    #[serde(flatten)]
+    pub state: VotingState,
+    #[serde(default)]
+    pub reports: Vec<ReportedCandidate>,
+    /// The time since a candidate last reported that the group was fully running.
+    pub served_ms: Option<u64>,
+    /// Known only on a voter that is not a candidate.
+    pub reachability: Option<Reachability>,
+}
+
+impl VoterGroup {
+    /// Returns the voter's record, if it is voting.
+    #[must_use]
+    pub fn record(&self) -> Option<&VoterRecord> {
+        if let VotingState::Voting(record) = &self.state { Some(record) } else { None }
+    }
+}
+
+/// Whether a voter takes part in the votes on a group.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum VotingState {
+    /// The configured voters differ from those in the register.
+    Refused {
+        refused: String,
+    },
+    /// The voter is recovering its state from its peers.
+    Joining {
+        joining: JoinStage,
+        waits_for: Vec<String>,
+    },
+    Voting(VoterRecord),
+}
+
+/// What a voter has recorded and granted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VoterRecord {
+    pub epoch: u64,
+    /// The holder of that epoch, whose lease may have expired.
+    pub recorded: Option<String>,
+    /// The nodes whose replicas are in sync.
+    #[serde(default)]
+    pub copies: Vec<String>,
+    /// The generation of the data, in hexadecimal.
+    pub generation: Option<String>,
+    /// The holder of a live lease.
+    pub holder: Option<String>,
+    pub left_ms: Option<u64>,
+    pub quarantine: bool,
+    pub voter_change: Option<Phase>,
+}
+
+/// The latest report of a candidate.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct ReportedCandidate {
+    pub node: String,
+    /// The age of the report.
+    pub heard_ms: u64,
+    pub condition: CandidateCondition,
+    pub paused: bool,
+    /// The voters that the candidate reaches.
+    pub voters: Vec<String>,
+    pub state: String,
+    /// `None` from older releases, like `evidence`.
+    pub reasons: Option<Vec<Reason>>,
+    pub evidence: Option<Evidence<String>>,
+    pub failed: Option<UnitFailure>,
+    pub moved: Option<Takeover>,
+    pub catching_up: Option<ResyncSummary>,
+}
+
+/// A service failure `ms` milliseconds ago, after which the node backs off for another `retry_ms`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct UnitFailure {
+    pub what: String,
+    pub ms: u64,
+    pub retry_ms: u64,
+}
+
+/// A takeover `ms` milliseconds ago, with an outage of up to `out_ms`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Takeover {
+    pub from: String,
+    pub ms: u64,
+    pub out_ms: u64,
+}
+
+/// Returns the arbiter's status for `cluster`, or `None` if it does not vote in that cluster.
+///
+/// # Errors
+/// Fails if the arbiter does not reply in time, or if the reply is invalid.
+pub fn query(cluster: &str, timeout: Duration) -> Result<Option<ClusterStatus>, ControlError> {
+    let mut client = Client::connect(Path::new(ARBITER), "hotspare-arbiter")?;
+    client.wait(timeout, || {})?;
+    let clusters: Vec<ClusterStatus> = serde_json::from_str(&client.line()?)?;
+    Ok(clusters.into_iter().find(|status| status.cluster == cluster))
+}

@@ -1,0 +1,67 @@
+//! The encoding of the evidence for a takeover. Values of later releases decode as untested.
+
+use hotspare_core::GroupId;
+use hotspare_core::bytes::{Malformed, Reader, Writer};
+use hotspare_core::takeover::{Evidence, FenceEvidence, VoteEvidence};
+
+/// The reserved group ID of a voter's disk test.
+pub(crate) const MESSAGE_ID: GroupId = GroupId(u64::MAX - 24);
+/// More than any voter list has, and few enough for a candidate report.
+const VOTERS_MAX: usize = 14;
+
+pub(crate) fn write_vote(w: &mut Writer, vote: VoteEvidence) {
+    let (kind, value) = match vote {
+        VoteEvidence::Untested => (0, 0),
+        VoteEvidence::Written { ms } => (1, ms),
+        VoteEvidence::WriteFailed { errno } => (2, errno),
+        VoteEvidence::Unreachable => (3, 0),
+        VoteEvidence::OlderRelease => (4, 0),
+        VoteEvidence::Stalled => (5, 0),
+    };
+    w.u8(kind);
+    w.0.extend(value.to_be_bytes());
+}
+
+pub(crate) fn read_vote(r: &mut Reader) -> Result<VoteEvidence, Malformed> {
+    Ok(match (r.u8()?, u32::from_be_bytes(r.take()?)) {
+        (1, ms) => VoteEvidence::Written { ms },
+        (2, errno) => VoteEvidence::WriteFailed { errno },
+        (3, _) => VoteEvidence::Unreachable,
+        (4, _) => VoteEvidence::OlderRelease,
+        (5, _) => VoteEvidence::Stalled,
+        _ => VoteEvidence::Untested,
+    })
+}
+
+/// Writes a disk test as one fragment, which older releases ignore ([`crate::fragments`]).
+pub(crate) fn write_disk_test(w: &mut Writer, result: VoteEvidence) {
+    w.u8(crate::fragments::KIND);
+    write_vote(w, result);
+    w.0.extend([0; 11]);
+}
+
+pub(crate) fn write(w: &mut Writer, evidence: &Evidence) {
+    w.u8(match evidence.fence {
+        None => 0,
+        Some(FenceEvidence::Passed) => 1,
+        Some(FenceEvidence::Failed) => 2,
+        Some(FenceEvidence::Untested) => 3,
+    });
+    let votes = evidence.votes.iter().take(VOTERS_MAX);
+    w.u8(u8::try_from(votes.len()).expect("bounded"));
+    for (voter, vote) in votes {
+        w.u64(voter.0);
+        write_vote(w, *vote);
+    }
+}
+
+pub(crate) fn read(r: &mut Reader) -> Result<Evidence, Malformed> {
+    let fence = match r.u8()? {
+        0 => None,
+        1 => Some(FenceEvidence::Passed),
+        2 => Some(FenceEvidence::Failed),
+        _ => Some(FenceEvidence::Untested),
+    };
+    let votes = (0..r.u8()?).map(|_| Ok((r.node()?, read_vote(r)?)));
+    Ok(Evidence { votes: votes.collect::<Result<_, Malformed>>()?, fence })
+}
