@@ -143,6 +143,7 @@ pub struct World {
     pub stats: Stats,
     /// The trace of the run, if tracing is enabled.
     pub trace: Option<Vec<String>>,
+    pub recorder: Option<crate::recorder::Recorder>,
     /// Every lease term that was acquired, for each group.
     pub acquired: Vec<Vec<crate::invariants::no_churn::Acquired>>,
     pub ledger: Vec<crate::invariants::chosen_once::Ledger>,
@@ -187,6 +188,7 @@ impl World {
             faults_on: true,
             stats: Stats::default(),
             trace: trace.then(Vec::new),
+            recorder: None,
             acquired: vec![Vec::new(); groups],
             ledger,
             proposals,
@@ -361,6 +363,7 @@ impl World {
     }
 
     pub fn send(&mut self, from: usize, to: NodeId, group: usize, body: FrameBody) {
+        self.record_message(from, to, group, &body);
         let to = index(to);
         if self.is_lost(from, to) {
             return;

@@ -25,6 +25,7 @@ pub mod leased;
 pub mod lists;
 pub mod node;
 pub mod profile;
+pub mod recorder;
 pub mod replica_unit;
 pub mod role;
 pub mod run;

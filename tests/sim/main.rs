@@ -5,9 +5,10 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-const USAGE: &str = "hotspare-sim [--seed N] [--profile NAME] [--seconds N] [--from SEED] [--threads N] [--faults [NAME] [--table FILE]]
+const USAGE: &str = "hotspare-sim [--seed N] [--record N] [--profile NAME] [--seconds N] [--from SEED] [--threads N] [--faults [NAME] [--table FILE]]
 
   --seed N       tells the trace of one seed, in every profile or in the one named
+  --record N     prints the protocol steps of seed N in the named profile, for `make proof`
   --seconds N    explores seeds for so long, all profiles in turn (default 10)
   --from SEED    where to begin (default 1)
   --threads N    how many cores to use (default 2)
@@ -15,7 +16,9 @@ const USAGE: &str = "hotspare-sim [--seed N] [--profile NAME] [--seconds N] [--f
                  tells the trace of that seed without the rule
   --table FILE   writes what was found as a Markdown table";
 
+#[derive(Default)]
 struct Args {
+    record: Option<u64>,
     seed: Option<u64>,
     from: u64,
     seconds: u64,
@@ -26,7 +29,7 @@ struct Args {
 }
 
 fn parse() -> Result<Args, String> {
-    let mut all = Args { seed: None, from: 1, seconds: 10, threads: 2, profile: None, faults: None, table: None };
+    let mut all = Args { from: 1, seconds: 10, threads: 2, ..Args::default() };
     let mut args = std::env::args().skip(1).peekable();
     while let Some(arg) = args.next() {
         if arg == "--faults" {
@@ -37,6 +40,7 @@ fn parse() -> Result<Args, String> {
         let number = || value.parse::<u64>().map_err(|_| format!("{arg}: {value:?} is no number"));
         match arg.as_str() {
             "--seed" => all.seed = Some(number()?),
+            "--record" => all.record = Some(number()?),
             "--from" => all.from = number()?,
             "--seconds" => all.seconds = number()?,
             "--threads" => all.threads = number()?.clamp(1, 64),
@@ -62,6 +66,10 @@ fn main() -> ExitCode {
         let names: Vec<_> = profile::all().iter().map(|profile| profile.name).collect();
         eprintln!("hotspare-sim: no such profile; there are: {}", names.join(", "));
         return ExitCode::from(64);
+    }
+    if let Some(seed) = args.record {
+        println!("{}", run::record(&profiles[0], seed).join("\n"));
+        return ExitCode::SUCCESS;
     }
     std::panic::set_hook(Box::new(|_| {}));
     match (&args.faults, args.seed) {

@@ -96,6 +96,15 @@ pub fn run(profile: &Profile, seed: u64, trace: bool) -> Outcome {
     Outcome { stats: world.stats, broken, trace: world.trace.unwrap_or_default() }
 }
 
+/// Runs `seed` and returns its protocol steps for `make proof`. Panics if an invariant is violated.
+#[must_use]
+pub fn record(profile: &Profile, seed: u64) -> Vec<String> {
+    let mut world = World::new(profile.clone(), seed, false);
+    world.recorder = Some(crate::recorder::Recorder::default());
+    play(&mut world);
+    world.recorder.expect("set above").lines
+}
+
 fn play(world: &mut World) {
     // Safety: everything goes wrong.
     let calm = span(world.profile.faults_for);
@@ -185,6 +194,7 @@ fn await_voter_change(world: &mut World) {
 fn play_until(world: &mut World, end: u64) {
     while let Some(what) = world.advance(end) {
         world.apply(what);
+        world.record_state();
         world.stats.events += 1;
         invariants::check(world);
     }
