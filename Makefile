@@ -1,5 +1,5 @@
 # `make demo` and `make test` need only a Debian machine with root and Rust; each installs what it lacks.
-.PHONY: compile machines alltools checktools unittools labtools vmtools nixtools help demo test unit nix sim simvolume faults mutants fuzz model torture torturedisk torturedb lab matrix matrix-slice vm bench benchvolume benchpatroni benchpgbench check fix build install uninstall deb lintian tools
+.PHONY: compile machines alltools checktools unittools labtools vmtools nixtools prooftools help demo test unit nix sim simvolume faults mutants fuzz proof model torture torturedisk torturedb lab matrix matrix-slice vm bench benchvolume benchpatroni benchpgbench check fix build install uninstall deb lintian tools
 SHELL := /bin/bash
 PREFIX ?= /usr
 SIM_BUILD = sim
@@ -69,7 +69,11 @@ benchpatroni: labtools ## Compare PostgreSQL failover with Patroni on an idle ma
 	SAMPLES=$(RUNS) vm-tests/run bench-patroni
 benchpgbench: labtools ## Compare pgbench with plain synchronous replication on an idle machine: RUNS=40 TIME=2
 	SAMPLES=$(RUNS) TIME=$(TIME) vm-tests/run bench-pgbench
-model:   ## Model-check the lease and in-sync protocols
+proof: prooftools ## Prove the protocol and replay SEEDS=3 simulator runs against it: PART=replay, WITHOUT=V1b
+	cargo build -q --workspace --example hotspare-sim
+	tests/proof/run --simulator $(or $(CARGO_TARGET_DIR),target)/debug/examples/hotspare-sim \
+		$(addprefix --part=,$(PART)) $(addprefix --seeds=,$(SEEDS)) $(addprefix --without=,$(WITHOUT))
+model:   ## Model-check the recovery of a lost register
 	cargo run -q --profile sim -p hotspare-model --example hotspare-model
 vm: vmtools ## Run scenarios in virtual machines: NAME=vm-database RUNS=20; KERNEL=release emulates Debian's kernel
 	vm-tests/run --vm $(if $(RUNS),--runs $(RUNS)) $(NAME)
@@ -89,7 +93,7 @@ tools:   ## Install the tools that the other targets need on Debian
 	@vm-tests/tools.sh
 alltools:
 	@vm-tests/tools.sh check unit nix lab
-checktools unittools labtools nixtools vmtools:
+checktools unittools labtools nixtools prooftools vmtools:
 	@vm-tests/tools.sh $(@:tools=)
 install: ## Install: DESTDIR=... PREFIX=/usr COMPONENTS="core monitor fence volumes databases scripts cockpit"
 	@PREFIX=$(PREFIX) DESTDIR=$(DESTDIR) FROM=$(or $(CARGO_TARGET_DIR),target)/release $(if $(COMPONENTS),COMPONENTS="$(COMPONENTS)") packaging/install.sh

@@ -65,8 +65,9 @@ select_set() {
         crate nixfmt nixfmt_rs
         crate deadnix
         ;;
+    proof) if lacks python3 -c 'import ensurepip'; then packages+=(python3-venv); fi ;;
     lintian) package lintian lintian ;;
-    *) echo "unknown set of tools: $1 (choose from: build demo lab vm check unit nixos nix lintian)" >&2 && exit 64 ;;
+    *) echo "unknown set of tools: $1 (choose from: build demo lab vm check unit nixos nix proof lintian)" >&2 && exit 64 ;;
     esac
 }
 

@@ -1,0 +1,1 @@
+"""Proves the specification with Z3, and executes it."""

@@ -1,0 +1,1 @@
+"""The specification of one group's lease protocol, and its invariants."""
