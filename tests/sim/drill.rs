@@ -12,8 +12,8 @@ pub const BUDGET: Duration = Duration::from_secs(60);
 /// Faults that only the exhaustive model detects, because the interleaving is too rare for random seeds.
 const IN_THE_MODEL: [(&str, &str); 3] = [
     ("PromisesCountForEver", "I1, in `make model`"),
-    ("TransferFromMinority", "I1, in `make model`"),
-    ("TransferForgetsValue", "I1, in `make model`"),
+    ("TransferFromMinority", "I1, in `make proof`"),
+    ("TransferForgetsValue", "I1, in `make proof`"),
 ];
 
 fn in_the_model(fault: &Seeded) -> Option<&'static str> {

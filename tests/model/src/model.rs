@@ -154,16 +154,7 @@ pub struct Register {
     pub ballots: u8,
     pub rounds: u8,
     pub incarnations: u8,
-    /// V1b: no value from another node replaces a valid lease.
-    pub v1b: bool,
-    /// V4: no renewal after a higher promise to another node.
-    pub v4: bool,
-    /// A successor renews the lease before it acts.
-    pub confirm: bool,
-    /// The value under the highest ballot is built on.
-    pub newest: bool,
-    /// Enables voter replacement.
-    pub replace: Option<Replace>,
+    pub replace: Replace,
 }
 
 /// The rules for rejoining (V8), with a switch for each.
@@ -206,7 +197,7 @@ impl Register {
             }
             Request::Accept(ballot, value) => {
                 let is_leased = own.lease.is_some_and(|(value, _)| value.1 != ballot.1);
-                if ballot < own.promised || (ballot > own.promised && is_leased && self.v1b) {
+                if ballot < own.promised || (ballot > own.promised && is_leased) {
                     return None;
                 }
                 own.promised = ballot;
@@ -227,7 +218,7 @@ impl Register {
             }
             Request::Renew(value, round) => {
                 let (ballot, recorded) = own.accepted?;
-                let ours = own.promised == ballot || own.promised.1 == value.1 || !self.v4;
+                let ours = own.promised == ballot || own.promised.1 == value.1;
                 let granted = recorded == value && own.released != Some(value) && ours;
                 if granted {
                     let known = own.lease.filter(|(old, _)| *old == value).map_or(0, |(_, known)| known);
@@ -264,9 +255,7 @@ impl Register {
     fn build_on(&self, promises: &Promises, one: u8, other: u8) -> Option<Option<Value>> {
         let both = [*promises.get(&one)?, *promises.get(&other)?];
         let all = both.into_iter().flatten();
-        let found =
-            if self.newest { all.max_by_key(|(ballot, _)| *ballot) } else { all.min_by_key(|(ballot, _)| *ballot) };
-        Some(found.map(|(_, value)| value))
+        Some(all.max_by_key(|(ballot, _)| *ballot).map(|(_, value)| value))
     }
 
     fn act(&self, state: &mut State, me: u8, one: u8, other: u8) -> Option<()> {
@@ -321,7 +310,7 @@ impl Register {
 
     /// The steps of a voter that lost its disk, as in `hotspare_core::joining`.
     fn replace(&self, state: &mut State, step: &Action) -> Option<()> {
-        let rules = self.replace?;
+        let rules = self.replace;
         if *step == Action::Wipe {
             if std::mem::replace(&mut state.wiped, true) {
                 return None;
@@ -450,9 +439,7 @@ impl Model for Register {
                 actions.push(Action::Expire(voter));
             }
         }
-        if self.replace.is_some() {
-            actions.extend([Action::Wipe, Action::Wait, Action::PeerState(1), Action::PeerState(2), Action::Join]);
-        }
+        actions.extend([Action::Wipe, Action::Wait, Action::PeerState(1), Action::PeerState(2), Action::Join]);
         for (me, own) in (0_u8..).zip(&state.proposers) {
             for (one, other) in [(0, 1), (0, 2), (1, 2)] {
                 actions.push(Action::Act(me, one, other));
@@ -488,11 +475,8 @@ impl Model for Register {
             Action::Confirm(me) => {
                 let own = &mut state.proposers[usize::from(me)];
                 let value = own.named.take().filter(|value| value.2 == own.incarnation_id)?;
-                own.phase =
-                    if self.confirm { Phase::Confirming { value, acks: BTreeSet::new() } } else { held(value, 1) };
-                if self.confirm {
-                    state.asked.insert(Request::Renew(value, 1));
-                }
+                own.phase = Phase::Confirming { value, acks: BTreeSet::new() };
+                state.asked.insert(Request::Renew(value, 1));
             }
             Action::Renew(me) => {
                 let Phase::Held { value, round, acks, .. } = &mut state.proposers[usize::from(me)].phase else {
@@ -592,6 +576,3 @@ impl Model for Register {
         ]
     }
 }
-
-#[cfg(test)]
-mod tests;
