@@ -31,7 +31,7 @@ pub enum Fault {
     AnyVoters,
     /// V7: a voter counts with whichever clock ran slower.
     VoterCountsFast,
-    /// V7: a promise to an incarnation is never shortened, even if the configured lease is.
+    /// V7: a promise to a node is never shortened, even if the configured lease is.
     PromiseShrinks,
     /// Only the proposer may use its ballot.
     AnybodysBallot,

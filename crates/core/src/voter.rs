@@ -324,7 +324,7 @@ impl Voter {
     /// the old deadline (V7).
     fn start_lease(&mut self, now: Timestamp, value: LeaseRecord) -> VoterCommand {
         let LeaseRecord { holder, incarnation, epoch, .. } = value;
-        let same = |grant: &Grant| grant.holder == holder && grant.incarnation == incarnation;
+        let same = |grant: &Grant| grant.holder == holder;
         let before = self.memory.grant.filter(same).filter(|_| !is_disabled(Fault::PromiseShrinks));
         let fresh = now.plus(self.timetable.lease);
         let until = before.map_or(fresh, |grant| fresh.later(grant.until));

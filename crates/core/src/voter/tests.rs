@@ -303,6 +303,20 @@ fn v7_a_shorter_lease_of_a_new_configuration_does_not_shorten_a_promise() {
     assert!(matches!(bid(&mut voter, 1100), FromVoter::Promise { .. }));
 }
 
+/// A node can abandon a bid and then confirm an earlier handover, while the bid's accept is still in flight.
+#[test]
+fn v7_a_delayed_bid_of_the_holder_does_not_shorten_its_lease() {
+    let before = held_by_a();
+    let table = Timetable::new(Duration::from_millis(500));
+    let mut voter = Voter::new(vec![A, B], table, *before.register(), *before.memory(), None);
+    let abandoned = LeaseRecord::lease_term(Epoch(3), A, Incarnation { nonce: 8, ..INCARNATION });
+    let reply = voter.handle(at(100), A, ToVoter::Accept { ballot: ballot(3, A), value: abandoned });
+    assert!(matches!(answer(&reply), FromVoter::Accepted { .. }));
+    let bid = ToVoter::Prepare { ballot: ballot(4, B), park: false, fenced: None };
+    assert_eq!(refusal(&voter.handle(at(999), B, bid)), Refusal::LeaseLive);
+    assert!(matches!(answer(&voter.handle(at(1000), B, bid)), FromVoter::Promise { .. }));
+}
+
 fn fenced_bid(incarnation: Incarnation, park: bool) -> ToVoter {
     let fenced = Some(crate::message::FenceProof { node: A, incarnation });
     ToVoter::Prepare { ballot: ballot(2, B), park, fenced }
