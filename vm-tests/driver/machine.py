@@ -48,7 +48,7 @@ class Log:
 
     def line(self, text: str, always: bool = False) -> None:
         if self.verbose or always:
-            print(f"{self.prefix}{time.monotonic() - self.started:7.2f} s  {'  ' * self.depth}{text}", flush=True)
+            print(f"{self.prefix}{time.monotonic() - self.started:7.2f} s  {'  ' * self.depth}{text}\n", end="", flush=True)  # one write
 
     def info(self, text: str) -> None:
         self.line(text, always=True)

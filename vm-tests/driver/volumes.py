@@ -59,7 +59,7 @@ def acknowledged(node, which: str = "") -> int:
 def wait_writes(node, timeout: int = 60, which: str = "") -> int:
     """Some more is acknowledged here; how far."""
     before = acknowledged(node, which)
-    node.wait_until_succeeds(f"test $(cat /var/lib/acknowledged{which}) -gt $((10#{before:020d} + 500))", timeout=timeout)
+    node.wait_until_succeeds(f"touch /run/lab-volume-pace; test $(cat /var/lib/acknowledged{which}) -gt $((10#{before:020d} + 500))", timeout=timeout)
     return acknowledged(node, which)
 
 

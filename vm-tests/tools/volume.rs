@@ -7,11 +7,17 @@ use hotspare_lab::{BLOCK, Kind, Volume, end};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::process::ExitCode;
+use std::time::Duration;
 
 /// 8 MiB: two extents.
 const PLACES: u64 = 2048;
 /// Records that are in flight at a time.
 const DEPTH: u64 = 16;
+/// If this file exists, the writer runs at full speed only for [`FULL_SPEED`] after each change of it. A scenario touches
+/// it before a fault. At other times the writer pauses after each flush, which leaves the processors to other labs.
+const PACE_FILE: &str = "/run/lab-volume-pace";
+const FULL_SPEED: Duration = Duration::from_millis(1500);
+const PAUSE: Duration = Duration::from_millis(200);
 const USAGE: &str = "lab-volume find SOCKET FILE   notes in FILE.found what is there, and renames FILE to FILE.before
 lab-volume write SOCKET FILE  writes until it is killed or fails; FILE holds the number that was acknowledged last
 lab-volume check FILE NUMBER  whether all records up to NUMBER were there, by FILE.found; prints the newest one
@@ -71,6 +77,12 @@ fn write(socket: &str, file: &str) -> io::Result<()> {
                 under_way.remove(&volume.answer()?);
             }
             volume.flush()?;
+            done = next - 1;
+            noted.write_all_at(format!("{done:020}\n").as_bytes(), 0)?;
+            let touched = std::fs::metadata(PACE_FILE).and_then(|file| file.modified());
+            if touched.is_ok_and(|time| time.elapsed().is_ok_and(|age| age > FULL_SPEED)) {
+                std::thread::sleep(PAUSE);
+            }
         }
     }
 }
