@@ -48,5 +48,13 @@ with subtest("a backup on which the service does not start is rolled back"):
     site.assert_intact().succeed("test -s /var/lib/hotspare-volumes/data.before-restore")
 
 with subtest("the data returns to a local directory"):
+    for node in site.candidates:
+        node.succeed("systemctl add-wants multi-user.target app.service")
     run(witness, "hotspare volume remove data")
-    site.assert_intact().fail(f"mountpoint {DATA}")
+    primary = site.assert_intact()
+    primary.fail(f"mountpoint {DATA}")
+
+with subtest("the former standby does not start the service at boot"):
+    former = beta if primary is alpha else alpha
+    former.reboot()
+    former.require_unit_state("app.service", "inactive")

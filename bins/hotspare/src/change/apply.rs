@@ -111,6 +111,12 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
     if let Some(why) = removed_volume_in_use(&config) {
         return Err(Failure::new(Exit::No, why));
     }
+    // On NixOS, the system configuration decides which units start.
+    if let Some(before) = crate::local::active::last_applied().filter(|_| !Path::new("/etc/NIXOS").exists())
+        && let Ok(me) = identity::this_node(&config, None)
+    {
+        super::retire::disable_former_units(&before, &config, &me.name)?.iter().for_each(|line| say!("{line}"));
+    }
     // A former mount point must be writable before the services start in it.
     let mounts = config.groups.iter().flat_map(hotspare_generator::mounts::outer);
     let mount_points: Vec<&Path> = mounts.map(|mount| Path::new(&mount.mount_point)).collect();

@@ -1,8 +1,8 @@
-//! Keeps a group's units from starting at boot on a node that hotspare no longer manages.
+//! Keeps a group's units from starting at boot on a node on which hotspare no longer gates them.
 
 use crate::checks::properties::LoadedUnits;
 use crate::local::process::output;
-use hotspare_config::{Group, Mount};
+use hotspare_config::{Config, Group, Mount};
 use hotspare_daemon::{Exit, Failure, shell_quote};
 use hotspare_gate::{mount_point, paths};
 use hotspare_generator::{membership, mounts};
@@ -39,6 +39,18 @@ pub fn disable_units(groups: &[&Group]) -> Result<Vec<String>, Failure> {
         }
     }
     Ok(changes)
+}
+
+/// Disables the units that `me` stops gating with this change of configuration, while other nodes still run them.
+pub fn disable_former_units(before: &Config, after: &Config, me: &str) -> Result<Vec<String>, Failure> {
+    let runs_elsewhere = |unit: &String| {
+        after.groups.iter().any(|group| group.units.contains(unit))
+            && !after.groups_of(me).any(|group| group.units.contains(unit))
+    };
+    let mut groups: Vec<Group> = before.groups_of(me).cloned().collect();
+    groups.iter_mut().for_each(|group| group.units.retain(runs_elsewhere));
+    let groups: Vec<&Group> = groups.iter().filter(|group| !group.units.is_empty()).collect();
+    if groups.is_empty() { Ok(Vec::new()) } else { disable_units(&groups) }
 }
 
 /// Makes the mount points of `groups` writable again. The groups must already be stopping.

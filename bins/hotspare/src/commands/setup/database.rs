@@ -22,6 +22,11 @@ pub fn plan(
     let Some(unit) = &options.database else { return Ok(None) };
     if let Some(config) = existing.and_then(|text| Config::parse(PATH, text).ok()) {
         if let Some(replica) = config.groups.iter().flat_map(|group| &group.replica).find(|it| it.unit == *unit) {
+            if options.strict && !replica.strict {
+                let why =
+                    format!("{PATH} already has {unit} without --strict; add mode=\"strict\" to its `replica` line");
+                return Err(preflight_error(&[why]));
+            }
             candidates.sort_by_key(|name| Some(name) != replica.first.as_ref());
             return Ok(None);
         }
