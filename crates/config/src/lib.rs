@@ -8,6 +8,7 @@
 
 mod addresses;
 mod characters;
+mod digest;
 mod disks;
 mod encoding;
 mod excerpt;
@@ -35,6 +36,7 @@ mod syntax;
 mod volumes;
 mod voters;
 
+pub use digest::digest;
 pub use disks::{Mount, unit_of_path};
 pub use encoding::{DecodedText, decode, read};
 pub use keys::parse_key;
@@ -87,7 +89,7 @@ pub struct Config {
     pub heartbeat: HeartbeatTimes,
     /// A shared disk that serves as an additional heartbeat path.
     pub disk: Option<PathBuf>,
-    /// A hash of the source text, used to detect differences between nodes.
+    /// The [`digest()`] of the source text, used to detect differences between nodes.
     pub digest: u64,
 }
 

@@ -7,7 +7,7 @@ use crate::schema::{RawConfig, RawForced, RawGroup, RawHeartbeat, RawNode};
 use crate::{Config, FenceKind, Group, Node, PORT_DEFAULT, QuorumOverride};
 use hotspare_core::heartbeat::HeartbeatTimes;
 use hotspare_core::timetable::BUDGET_DEFAULT;
-use hotspare_core::{GroupId, NodeId, Timetable, id::fnv1a};
+use hotspare_core::{GroupId, NodeId, Timetable};
 use miette::SourceSpan;
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -86,7 +86,7 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
         groups,
         heartbeat: heartbeat(&raw.heartbeat, problems)?,
         disk: crate::disks::heartbeat_disk(&raw, problems),
-        digest: fnv1a(text.as_bytes()),
+        digest: crate::digest(text.as_bytes()),
     })
 }
 

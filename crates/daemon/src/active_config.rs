@@ -87,7 +87,7 @@ pub fn text(file: &Path, digest: Option<&str>) -> std::io::Result<Vec<u8>> {
 /// Returns the digest of `text` in the lease client's format.
 #[must_use]
 pub fn digest_of(text: &[u8]) -> String {
-    format!("{:016x}", hotspare_core::id::fnv1a(text))
+    format!("{:016x}", hotspare_config::digest(text))
 }
 
 /// Returns the log message for a fallback.
