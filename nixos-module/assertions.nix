@@ -1,5 +1,10 @@
 # Constraints that option types cannot express. `hotspare check` validates the rest at build time.
-{ config, lib, ... }:
+{
+  config,
+  hotspareAnalysis,
+  lib,
+  ...
+}:
 let
   cfg = config.services.hotspare;
   topology = import ./topology.nix { inherit config lib; };
@@ -11,10 +16,9 @@ let
     inherit assertion;
     message = "${problem}\n${fix}";
   };
-  commas = lib.concatStringsSep ", ";
+  inherit (import ./util.nix lib) commas concatAttrs;
   duplicates =
     values: lib.filter (value: lib.count (other: other == value) values > 1) (lib.unique values);
-  concatAttrs = f: set: lib.concatLists (lib.mapAttrsToList f set);
 
   outsideStore =
     option: path:
@@ -84,13 +88,18 @@ let
 
   serviceWarnings =
     name:
-    lib.optional (!lib.hasInfix "@" name && !config.systemd.services.${name}.serviceConfig ? ExecStart)
-      ''
-        ${prefix}.groups lists ${name}.service, but no module defines its ExecStart.
-        Enable the service, unless a package in systemd.packages provides the unit.''
-    ++ lib.optional (config.systemd.sockets ? ${name} && !lib.elem "${name}.socket" allUnits) ''
-      ${prefix}.groups lists ${name}.service but not ${name}.socket, which would also listen on a standby.
-      Add "${name}.socket" to the group.'';
+    lib.optional (!lib.hasInfix "@" name && !hotspareAnalysis.inventory.exists "${name}.service") ''
+      ${prefix}.groups lists ${name}.service, but no module defines it.
+      Enable the service, unless a package in systemd.packages provides the unit.''
+    ++
+      lib.optional
+        (
+          config.systemd.sockets ? ${name}
+          && !lib.elem "${name}.socket" (allUnits ++ concatAttrs (_: it: it.units) cfg.derived)
+        )
+        ''
+          ${prefix}.groups lists ${name}.service but not ${name}.socket, which would also listen on a standby.
+          Add "${name}.socket" to the group.'';
 in
 {
   assertions =

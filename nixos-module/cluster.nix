@@ -1,5 +1,9 @@
 # Translates the options into KDL nodes for kdl.nix. docs/configuration.md describes the keywords.
-{ cfg, lib }:
+{
+  cfg,
+  groups,
+  lib,
+}:
 let
   inherit (lib) concatMap mapAttrsToList optional;
 
@@ -18,6 +22,9 @@ let
   ifSet = value: render: optional (value != null) (render value);
   setting = name: value: ifSet value (_: leaf name value { });
   repeated = name: concatMap (setting name);
+  # Only candidates have these lines. The comment exempts them from the comparison between nodes.
+  derived = map (line: line // { comment = "derived by the NixOS module"; });
+  binds = mapAttrsToList (mountPoint: source: leaf "bind" [ source mountPoint ] { });
 
   fence =
     method:
@@ -87,7 +94,7 @@ let
     );
 
   volume =
-    name: options:
+    group: name: options:
     let
       backing =
         node: path:
@@ -110,7 +117,8 @@ let
       ++ ifSet options.luks.keyFile (key-file: leaf "luks" [ ] { inherit key-file; })
       ++ ifSet options.lvm (lvm: node "lvm" [ lvm.volumeGroup ] { } (map mount lvm.mounts))
       ++ ifSet options.mount mount
-      ++ mapAttrsToList (mountPoint: source: leaf "bind" [ source mountPoint ] { }) options.binds
+      ++ binds options.binds
+      ++ lib.optionals (name == cfg.groups.${group}.stateVolume) (derived (binds groups.${group}.binds))
     );
 
   address =
@@ -141,11 +149,18 @@ let
       ++ setting "follows" options.follows
       ++ setting "apart" options.apart
       ++ setting "priority" options.priority
-      ++ mapAttrsToList volume options.volumes
+      ++ mapAttrsToList (volume name) options.volumes
       ++ ifSet options.replica replica
       ++ setting "removed-data" options.removedData
       ++ map sharedDisk options.shared
+      ++ derived (repeated "unit" (lib.subtractLists options.services groups.${name}.setupUnits))
       ++ repeated "unit" options.services
+      ++ optional (options.modules != [ ]) (
+        leaf "unit" "nixos-modules-${name}.target" { }
+        // {
+          comment = toString (builtins.sort builtins.lessThan options.modules);
+        }
+      )
       ++ map (check "probe") options.probes
       ++ map (check "uplink") options.uplinks
       ++ map (check "check") options.checks

@@ -1,6 +1,7 @@
 # Installs the package and the configuration, and starts the daemons.
 {
   config,
+  hotspareAnalysis,
   lib,
   pkgs,
   options,
@@ -85,7 +86,14 @@ let
 in
 {
   config = lib.mkMerge [
-    { services.hotspare.configText = import ./kdl.nix (import ./cluster.nix { inherit cfg lib; }); }
+    {
+      services.hotspare.configText = import ./kdl.nix (
+        import ./cluster.nix {
+          inherit cfg lib;
+          inherit (hotspareAnalysis) groups;
+        }
+      );
+    }
 
     (mkIf (cfg.enable || cfg.arbiter.enable) {
       users.users.hotspare = {
@@ -143,6 +151,21 @@ in
     (mkIf (cfg.enable && topology.usesOptions) {
       systemd.services."hotspare-replicate@".unitConfig.ConditionPathIsDirectory =
         "/etc/systemd/system/%n.d";
+    })
+
+    # With configFile, only the generator knows the volumes. Starting the lease client again starts their daemons.
+    (mkIf (cfg.enable && !topology.usesOptions) {
+      systemd.services.hotspare-start-replication = {
+        description = "Start the replication of new hotspare volumes";
+        wantedBy = [ "multi-user.target" ];
+        after = [ "hotspare-leased.service" ];
+        restartTriggers = [ configFile ];
+        serviceConfig = {
+          Type = "oneshot";
+          RemainAfterExit = true;
+          ExecStart = "systemctl start --no-block hotspare-leased.service";
+        };
+      };
     })
 
     # Refuse a switch that would cause a failover or lose quorum. The option exists since NixOS 24.11.

@@ -5,13 +5,20 @@
     ./options/cluster.nix
     ./options/host.nix
     ./options/monitoring.nix
+    ./analysis
     ./assertions.nix
+    ./containers.nix
+    ./coverage.nix
     ./daemons.nix
     ./firewall.nix
+    ./members.nix
     ./monitoring.nix
     ./ownership.nix
+    ./removal.nix
     ./replicas.nix
+    ./resolver.nix
     ./search-path.nix
+    ./state.nix
     ./storage.nix
     ./workloads.nix
   ];

@@ -1,4 +1,4 @@
-# Renders a KDL 2 document from a list of nodes { name, arguments, properties, children }.
+# Renders a KDL 2 document from a list of nodes { name, arguments, properties, children, comment }.
 # Properties whose value is null are omitted.
 let
   inherit (builtins)
@@ -62,6 +62,7 @@ let
       arguments ? [ ],
       properties ? { },
       children ? [ ],
+      comment ? null,
     }:
     let
       property =
@@ -69,7 +70,7 @@ let
       head = [ (identifier name) ] ++ map value arguments ++ concatMap property (attrNames properties);
       body = if children == [ ] then "" else " {\n${nodes "${indent}    " children}${indent}}";
     in
-    "${indent}${concatStringsSep " " head}${body}\n";
+    "${indent}${concatStringsSep " " head}${body}${if comment == null then "" else " // ${comment}"}\n";
 
   nodes = indent: list: concatStringsSep "" (map (node indent) list);
 in

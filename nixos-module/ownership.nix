@@ -1,6 +1,11 @@
 # Asserts that files on a volume or shared disk have the same owner on every node. NixOS allocates
 # unspecified user and group IDs separately on each machine.
-{ config, lib, ... }:
+{
+  config,
+  hotspareAnalysis,
+  lib,
+  ...
+}:
 let
   cfg = config.services.hotspare;
   inherit (import ./topology.nix { inherit config lib; })
@@ -8,37 +13,9 @@ let
     gatedServicesOf
     mountPointsOf
     ;
+  inherit (import ./util.nix lib) isTrue isWithin words;
 
-  words =
-    value:
-    lib.filter (word: lib.isString word && word != "") (
-      builtins.split "[[:space:]'\"]+" (toString value)
-    );
-  isWithin =
-    directory: path: lib.hasPrefix "${lib.removeSuffix "/" (toString directory)}/" "${path}/";
   accountsNamed = names: lib.filterAttrs (_: account: lib.elem account.name names);
-
-  tmpfilesEntries =
-    lib.concatMap (
-      rule:
-      let
-        fields = words rule ++ [
-          "-"
-          "-"
-        ];
-      in
-      lib.optional (lib.length fields >= 5) {
-        path = lib.elemAt fields 1;
-        user = lib.elemAt fields 3;
-        group = lib.elemAt fields 4;
-      }
-    ) config.systemd.tmpfiles.rules
-    ++ lib.concatMap (
-      paths:
-      lib.concatLists (
-        lib.mapAttrsToList (path: lib.mapAttrsToList (_: entry: entry // { inherit path; })) paths
-      )
-    ) (lib.attrValues config.systemd.tmpfiles.settings);
 
   managedDirectories = {
     StateDirectory = "/var/lib";
@@ -57,7 +34,7 @@ let
       tmpfilesOwners =
         key:
         map (entry: lib.removePrefix ":" entry.${key}) (
-          lib.filter (entry: isOnMount entry.path) tmpfilesEntries
+          lib.filter (entry: isOnMount entry.path) hotspareAnalysis.inventory.tmpfiles
         );
 
       users = accountsNamed (setting "User" ++ tmpfilesOwners "user") config.users.users;
@@ -92,29 +69,20 @@ let
 
       dynamicUserErrors =
         unit: service:
-        lib.optionals
-          (lib.elem (service.DynamicUser or false) [
-            true
-            1
-            "1"
-            "true"
-            "yes"
-            "on"
-          ])
-          (
-            lib.concatLists (lib.mapAttrsToList (privateDirectoryErrors unit service) managedDirectories)
-            ++
-              lib.optional
-                (
-                  accountsNamed [ (service.User or (lib.removeSuffix ".service" unit)) ] config.users.users == { }
-                  && lib.any (path: isOnMount (lib.removePrefix "-" path) && !lib.hasInfix "/private/" path) (
-                    words (service.ReadWritePaths or "")
-                  )
+        lib.optionals (isTrue (service.DynamicUser or false)) (
+          lib.concatLists (lib.mapAttrsToList (privateDirectoryErrors unit service) managedDirectories)
+          ++
+            lib.optional
+              (
+                accountsNamed [ (service.User or (lib.removeSuffix ".service" unit)) ] config.users.users == { }
+                && lib.any (path: isOnMount (lib.removePrefix "-" path) && !lib.hasInfix "/private/" path) (
+                  words (service.ReadWritePaths or "")
                 )
-                ''
-                  ${option}: ${unit} writes to the group's storage with DynamicUser=, whose uid can differ between nodes.
-                  Set its serviceConfig.User to a user with a fixed uid.''
-          );
+              )
+              ''
+                ${option}: ${unit} writes to the group's storage with DynamicUser=, whose uid can differ between nodes.
+                Set its serviceConfig.User to a user with a fixed uid.''
+        );
     in
     lib.optionals (mountPoints != [ ]) (
       dynamicIdErrors "user" "uid" users

@@ -1,6 +1,7 @@
 # Prepares the databases that hotspare's adapters manage. Their configuration is in the store, so the adapters cannot edit it.
 {
   config,
+  hotspareAnalysis,
   lib,
   options,
   pkgs,
@@ -8,8 +9,9 @@
 }:
 let
   cfg = config.services.hotspare;
-  inherit (config.services) mysql redis;
-  inherit (import ./topology.nix { inherit config lib; }) concatLocalGroups;
+  inherit (config.services) mysql postgresql redis;
+  inherit (import ./util.nix lib) extendEach select;
+  inherit (import ./topology.nix { inherit config lib; }) concatLocalGroups host;
 
   groupsWith =
     adapter:
@@ -17,6 +19,17 @@ let
       concatLocalGroups (_: group: lib.optional (group.replica.adapter or null == adapter) group)
     );
   hasMariadb = groupsWith "mariadb" != [ ];
+
+  # NixOS creates databases and accounts after each start of the server, which is then read-only. cluster.nix lists
+  # the setup service in the group instead, so that it runs after the promotion.
+  manages = adapter: unit: lib.any (group: group.replica.service == unit) (groupsWith adapter);
+  # A clone can contain the marker of a new database, and must not run the initial scripts again.
+  forgetFirstStart =
+    adapter: marker:
+    lib.optionalString (lib.all (
+      group:
+      host != (if group.replica.first == null then lib.head group.candidates else group.replica.first)
+    ) (groupsWith adapter)) "rm -f ${lib.escapeShellArg marker}";
 
   isAddress = link: builtins.match "[0-9.]+|.*:.*" link != null;
   links = lib.concatMap (
@@ -40,28 +53,60 @@ let
   };
 in
 {
-  services.postgresql = lib.mkIf (links != [ ]) {
-    enableTCPIP = true;
-    authentication = lib.mkBefore (lib.concatStrings (map rule links));
-  };
-
-  services.mysql.configFile = lib.mkIf hasMariadb (
-    lib.mkDefault (
-      pkgs.writeText "my.cnf" ''
-        !include ${options.services.mysql.configFile.default}
-        !includedir /etc/my.cnf.d
-      ''
-    )
-  );
-  systemd.tmpfiles.rules = lib.mkIf hasMariadb [ "d /etc/my.cnf.d 0755 root root -" ];
-
-  assertions =
-    lib.optional hasMariadb {
-      assertion = mysql.ensureUsers ++ mysql.ensureDatabases ++ mysql.initialDatabases == [ ];
-      message = ''
-        services.mysql.ensureUsers, ensureDatabases and initialDatabases would write to hotspare's MariaDB standby.
-        Remove them, and create databases and accounts with SQL on the primary.
-      '';
+  # The server is part of this target, so it would stop with a setup service that the target requires.
+  options.systemd.targets = extendEach (
+    { name, ... }: {
+      config = lib.mkIf (name == "postgresql" && manages "postgresql" "postgresql.service") {
+        requires = lib.mkForce [ "postgresql.service" ];
+        wants = [ "postgresql-setup.service" ];
+      };
     }
-    ++ lib.optionals (valkeyUnits != [ ]) (lib.mapAttrsToList requireAppendOnly redis.servers);
+  );
+  options.systemd.services = extendEach (
+    { name, ... }: {
+      preStart = lib.mkIf (name == "postgresql-setup" && manages "postgresql" "postgresql.service") (
+        forgetFirstStart "postgresql" "${postgresql.dataDir}/.first_startup"
+      );
+    }
+  );
+
+  config = {
+    systemd.services = lib.mkIf (manages "mariadb" "mysql.service" && mysql.enable) {
+      mysql.postStart = lib.mkOverride 40 "";
+      mysql-setup = {
+        description = "MySQL Setup Scripts";
+        after = [ "mysql.service" ];
+        preStart = forgetFirstStart "mariadb" "${mysql.dataDir}/mysql_init";
+        script = lib.concatStringsSep "\n" (
+          select "postStart" (hotspareAnalysis.inventory.definitionsOf "mysql.service")
+        );
+        inherit (config.systemd.services.mysql) path;
+        serviceConfig = {
+          Type = "oneshot";
+          RemainAfterExit = true;
+          User = mysql.user;
+          Group = mysql.group;
+        };
+      };
+    };
+
+    services.postgresql = lib.mkIf (links != [ ]) {
+      enableTCPIP = true;
+      authentication = lib.mkBefore (lib.concatStrings (map rule links));
+    };
+
+    services.mysql.configFile = lib.mkIf hasMariadb (
+      lib.mkDefault (
+        pkgs.writeText "my.cnf" ''
+          !include ${options.services.mysql.configFile.default}
+          !includedir /etc/my.cnf.d
+        ''
+      )
+    );
+    systemd.tmpfiles.rules = lib.mkIf hasMariadb [ "d /etc/my.cnf.d 0755 root root -" ];
+
+    assertions = lib.optionals (valkeyUnits != [ ]) (
+      lib.mapAttrsToList requireAppendOnly redis.servers
+    );
+  };
 }

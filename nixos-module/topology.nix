@@ -19,6 +19,15 @@ rec {
   localGroups = lib.filterAttrs (_: group: lib.elem host group.candidates) cfg.groups;
   concatLocalGroups = f: lib.concatLists (lib.mapAttrsToList f localGroups);
   listedUnits = concatLocalGroups (_: group: group.services ++ group.standbyServices);
+  moduleGroups = lib.optionalAttrs cfg.enable (
+    lib.filterAttrs (_: group: group.modules != [ ]) localGroups
+  );
+
+  # Names that hotspare-generator and the gate use.
+  roleUnit =
+    group: stem: kind:
+    "${stem}${lib.optionalString (group != "default") "@${group}"}.${kind}";
+  gateFile = group: "/run/hotspare-gate/${group}.open";
 
   disksOf = group: lib.attrValues group.volumes ++ group.shared;
   fileSystemsOn = disk: lib.optional (disk.mount != null) disk.mount ++ disk.lvm.mounts or [ ];
@@ -88,13 +97,7 @@ rec {
           map (stem: "${stem}.service") (
             lib.filter lib.isString (lib.toList (builtins.match "(.*)[.][a-z]+" name))
           );
-      toKeys = map (key: {
-        inherit key;
-      });
-      closure = builtins.genericClosure {
-        startSet = toKeys group.services;
-        operator = { key }: toKeys (related key);
-      };
+      gated = (import ./util.nix lib).closure related group.services;
     in
-    lib.filterAttrs (key: _: lib.elem { inherit key; } closure) services;
+    lib.filterAttrs (name: _: lib.elem name gated) services;
 }

@@ -6,37 +6,67 @@ let
   inherit (pkgs) lib;
   entries = directory: lib.attrNames (builtins.readDir directory);
 
-  helpers = builtins.path {
-    name = "scenario-helpers";
-    path = ./driver;
-    filter = path: _: baseNameOf path == "volumes.py";
-  };
-  prelude = ''
-    import sys
-
-    sys.path.insert(0, "${helpers}")
-    ${builtins.readFile ./nixos/driver.py}
-  '';
+  helpers =
+    python:
+    python.toPythonModule (
+      pkgs.runCommand "scenario-helpers" { } ''
+        install -D -m 444 ${./driver/volumes.py} $out/${python.python.sitePackages}/volumes.py
+      ''
+    );
+  prelude =
+    nodes:
+    builtins.readFile ./nixos/driver.py
+    + builtins.readFile ./nixos/hints.py
+    + lib.concatMapStrings (name: "${name}: LabMachine = _by_name[\"${name}\"]\n") (
+      lib.attrNames nodes
+    );
 
   testsFor =
     directory: name:
     let
       script = builtins.readFile (directory + "/${name}.py");
       adjustments = lib.filter builtins.pathExists [ (directory + "/${name}.nix") ];
+      evaluate =
+        _:
+        pkgs.testers.runNixOSTest (
+          { config, ... }: {
+            imports = [ ./nixos/cluster.nix ] ++ adjustments;
+            name = "hotspare-${name}";
+            globalTimeout = 900;
+            defaults.imports = [ module ];
+            extraPythonPackages = python: [ (helpers python) ];
+            testScript = prelude config.nodes + script;
+          }
+        );
     in
     lib.optional (adjustments != [ ] || lib.elem "# lab-nixos: yes" (builtins.split "\n" script)) {
       name = lib.removePrefix "nixos-" name;
-      value = pkgs.testers.runNixOSTest {
-        imports = [ ./nixos/cluster.nix ] ++ adjustments;
-        name = "hotspare-${name}";
-        globalTimeout = 900;
-        defaults.imports = [ module ];
-        # The prelude adds methods to the machines, and scenarios repeat its imports.
-        skipTypeCheck = true;
-        skipLint = true;
-        testScript = prelude + script;
-      };
+      value = detach evaluate;
     };
+
+  # `nix flake check` keeps every check in memory, and the machines of one test need more than 1 GB. The result of
+  # this function holds only strings, so that Nix can free them. The other attributes evaluate the test again.
+  detach =
+    evaluate:
+    let
+      paths =
+        (test: {
+          inherit (test)
+            drvPath
+            name
+            outPath
+            system
+            ;
+        })
+          (evaluate null);
+    in
+    {
+      type = "derivation";
+      outputName = "out";
+      outputs = [ "out" ];
+    }
+    // lib.mapAttrs (_: builtins.deepSeq paths) paths
+    // lib.genAttrs [ "config" "driver" "driverInteractive" "nodes" ] (name: (evaluate null).${name});
 
   testsIn =
     directory:

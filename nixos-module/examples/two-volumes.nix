@@ -25,10 +25,12 @@
       ];
       volumes.data = {
         backing = "/dev/vg0/data";
+        port = 7403;
         mount.path = "/srv/database"; # create it with hotspare-replicate create data --first --format ext4
       };
       volumes.log = {
         backing = "/dev/nvme0n1p3";
+        port = 7404;
         # Nested mounts are ordered automatically.
         mount = {
           path = "/srv/database/log";

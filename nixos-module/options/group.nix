@@ -53,17 +53,54 @@ let
     ping = optional types.str "Address to send an ICMP echo request to.";
   };
 in
+{ config, ... }:
+let
+  group = config;
+  stateMount = { name, config, ... }: {
+    mount = lib.mkIf (group.modules != [ ] && name == group.stateVolume && config.lvm == null) {
+      path = lib.mkDefault "/srv/hotspare/${name}";
+    };
+  };
+in
 {
   options = {
     candidates = required (types.listOf hostName) "Nodes that can become primary, in order of preference.";
+    modules = example [ "immich" "redis.servers.shop" "worker.service" ] (
+      listOf (types.strMatching "[^[:space:]]+") ''
+        NixOS services that run only on the primary, named as in `services.NAME`, by the option of an instance, or by a unit.
+        Their units, local databases, backup jobs, state directories and IDs are derived; see {option}`services.hotspare.derived`.''
+    );
+    state = example { jellyfin = [ "/srv/media" ]; } (
+      attrsOf (types.listOf (types.strMatching "/.+")) "Further directories to keep on the volume, by entry of {option}`modules`. An empty list declares that a module has no state."
+    );
+    exclude = example [ "nginx" "/var/lib/redis-immich" ] (
+      listOf types.str "Modules, units and directories that each node keeps for itself. They are neither derived from {option}`modules` nor reported in warnings."
+    );
+    stateVolume =
+      optional types.str "Volume that holds the state of {option}`modules`. It is mounted on {file}`/srv/hotspare/NAME` by default."
+      // {
+        default =
+          if lib.length (lib.attrNames config.volumes) == 1 then
+            lib.head (lib.attrNames config.volumes)
+          else
+            null;
+        defaultText = lib.literalExpression "the group's only volume";
+      };
+    importFrom = optional hostName "Candidate whose existing state directories are copied to the volume. Without it, a switch that would hide existing data is refused. Remove it after the import.";
     services = example [ "postgresql.service" ] (
       listOf unitName ''
-        Units that run only on the primary. They start in this order and stop in reverse order, and they no longer
-        start at boot. Also list the sockets, timers and paths that activate them.''
+        Units that run only on the primary. They start in this order and stop in reverse order.
+        Also list the sockets, timers and paths that activate them.''
     );
     standbyServices = listOf unitName "Units that run only on standby nodes.";
     addresses = listOf (types.submodule address) "Floating IP addresses. They are added after the services have started and removed before they stop.";
-    volumes = attrsOf (types.submodule storage.volume) "Block devices that are replicated to all candidates. A node is eligible only if all of its replicas are in sync.";
+    volumes =
+      attrsOf
+        (types.submodule [
+          storage.volume
+          stateMount
+        ])
+        "Block devices that are replicated to all candidates. A node is eligible only if all of its replicas are in sync.";
     removedData = optional types.str "Generation of the data that the group had before its last volume or its replica was removed. `hotspare status` shows it on a node that is not eligible without it.";
     replica = optional (types.submodule storage.replica) "Service that replicates its own data. A node is eligible only if its replica is in sync.";
     shared = listOf (types.submodule storage.sharedDisk) "Shared disks. A new primary revokes the other nodes' write access with a SCSI-3 or NVMe persistent reservation.";

@@ -28,6 +28,11 @@ in
     firewallVolumePorts = example [ 7403 ] (
       optional (types.listOf types.port) "TCP ports to open for volume replication. They are derived from {option}`services.hotspare.groups`, so this is only needed with {option}`services.hotspare.configFile`."
     );
+    derived = mkOption {
+      type = types.attrsOf types.anything;
+      readOnly = true;
+      description = "The `units`, `directories`, `uids` and `gids` that were derived from each group's {option}`modules`. They are also written to {file}`/etc/hotspare/derived.json`.";
+    };
     arbiter = {
       enable = lib.mkEnableOption "a standalone hotspare witness, which votes in one or more clusters and runs none of their services";
       clusters = attrsOf types.path "Configuration files of the clusters to vote in. They are installed in {file}`/etc/hotspare/clusters.d`.";

@@ -37,10 +37,12 @@ in
     ) (evaluate "alpha" [ file ]).config.services.hotspare.nodes;
 
   system = module: (withVolumeExample module).system.build.toplevel.drvPath;
-  unitTests = import ./module.nix {
-    inherit lib;
-    configWith = withVolumeExample;
-  };
+  unitTests =
+    import ./module.nix {
+      inherit lib;
+      configWith = withVolumeExample;
+    }
+    // import ./analysis.nix { inherit evaluate lib; };
   options = lib.filter (option: !(option.internal or false)) (
     lib.optionAttrSetToDocList (evaluate "alpha" [ ]).options.services.hotspare
   );

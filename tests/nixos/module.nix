@@ -92,20 +92,9 @@ in
   );
   "Docker containers run in the group's slice" =
     expect (gatedWith "--cgroup-parent=cluster-default.slice") (containerOptions "docker");
-  "PostgreSQL starts at boot only outside a group" =
-    expect
-      [
-        [ ]
-        [ ]
-        [ "multi-user.target" ]
-      ]
-      (
-        map postgresqlWantedBy [
-          "postgresql.service"
-          "postgresql.target"
-          "other.service"
-        ]
-      );
+  "a listed service stays enabled, so that a switch starts it again" = expect [
+    "multi-user.target"
+  ] (postgresqlWantedBy "postgresql.service");
   "explicit ports are rendered" = contains "volume \"cache\" port=7410" (kdl (addedVolume 7410));
   "the firewall opens each volume's port" =
     expect

@@ -22,8 +22,8 @@ NIXOS_PATH = b"/run/current-system/systemd/bin\0"
 # The units through which the driver reaches a virtual machine.
 DRIVER_UNITS = ("lab-agent.service", "basic.target.wants/lab-agent.service", "multi-user.target.wants/systemd-networkd.service", "systemd-udev-trigger.service.d")
 # Debian's integration of hotspare and of the services, which would hide omissions in the module.
-DEBIAN_FILES = """etc/systemd/system usr/lib/systemd/system etc/init.d etc/nginx var/log/nginx var/lib/postgresql usr/share/doc
-usr/lib/systemd/system-generators/[!s]* usr/lib/tmpfiles.d/postgresql* usr/lib/*.d/*hotspare* usr/lib/udev/rules.d/*hotspare*
+DEBIAN_FILES = """etc/systemd/system usr/lib/systemd/system etc/init.d etc/nginx var/log/nginx var/lib/postgresql etc/mysql var/lib/mysql usr/share/doc
+usr/lib/systemd/system-generators/[!s]* usr/lib/tmpfiles.d/postgresql* usr/lib/tmpfiles.d/mariadb* usr/lib/*.d/*hotspare* usr/lib/udev/rules.d/*hotspare*
 usr/lib/systemd/catalog/hotspare* usr/share/dbus-1/system.d/*hotspare*
 usr/lib/udev/rules.d/*sg3* usr/lib/udev/rules.d/*path* usr/lib/udev/rules.d/*-nm-* usr/lib/udev/rules.d/*iscsi*""".split()
 
@@ -35,7 +35,7 @@ def remove_debian_files(root: Path) -> None:
             target.parent.mkdir(parents=True, exist_ok=True)
             shutil.move(source, target)
     sh("rm", "-rf", *(str(path) for pattern in DEBIAN_FILES for path in root.glob(pattern)))
-    sh("sed", "-i", "/^postgres:/d", *(str(root / "etc" / name) for name in ("passwd", "shadow", "group", "gshadow")))
+    sh("sed", "-i", "/^postgres:/d; /^mysql:/d", *(str(root / "etc" / name) for name in ("passwd", "shadow", "group", "gshadow")))
 
 
 def restrict_default_path(root: Path) -> None:

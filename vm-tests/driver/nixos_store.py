@@ -34,8 +34,7 @@ class Store:
         shutil.copytree(REPO, self.source, symlinks=True, ignore=UNUSED_FILES)
         shutil.copytree(REPO / "tests/nixos/nixpkgs", self.nixpkgs)
         if real := os.environ.get("NIXPKGS_LIB"):
-            shutil.rmtree(self.nixpkgs / "lib")
-            shutil.copytree(Path(real, "lib"), self.nixpkgs / "lib", ignore=shutil.ignore_patterns("tests"))
+            self.use_real_lib(Path(real))
         mounts = ["/usr", "/bin=/usr/bin", "/lib=/usr/lib", "/lib64=/usr/lib64?"]
         mounts += [f"/debian/{path}={debian / path}" for path in ("var/lib/dpkg", "usr/lib/systemd")]
         mounts += [f"/programs/{program.name}={program.resolve()}" for program in programs]
@@ -51,6 +50,22 @@ class Store:
             "max-jobs": "auto",
         }
         self.environment = {"PATH": os.environ["PATH"], "HOME": str(work), "NIX_CONFIG": "".join(f"{key} = {value}\n" for key, value in settings.items())}
+
+    def use_real_lib(self, nixpkgs: Path) -> None:
+        shutil.rmtree(self.nixpkgs / "lib")
+        shutil.copytree(nixpkgs / "lib", self.nixpkgs / "lib", ignore=shutil.ignore_patterns("tests"))
+
+    def use_real_databases(self) -> None:
+        """Provides the database modules of $NIXPKGS as `databases.nix` in the model's `modulesPath`."""
+        if "NIXPKGS" not in os.environ:
+            raise MachineError("this scenario needs the modules of nixpkgs\nSet NIXPKGS to a checkout of it.")
+        nixpkgs = Path(os.environ["NIXPKGS"])
+        self.use_real_lib(nixpkgs)
+        # A recent Nix that is unpacked instead of installed cannot run its hook for remote builds.
+        self.environment["NIX_CONFIG"] += "build-hook =\n"
+        shutil.copy(REPO / "tests/nixos/real/databases.nix", self.nixpkgs / "nixos")
+        for name in ("mysql", "postgresql", "redis"):
+            shutil.copy(nixpkgs / f"nixos/modules/services/databases/{name}.nix", self.nixpkgs / f"nixos/services/databases/real-{name}.nix")
 
     def nix(self, *arguments: str) -> str:
         done = subprocess.run(["nix", "--offline", *arguments], env=self.environment, capture_output=True, text=True, check=False)

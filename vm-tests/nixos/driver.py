@@ -3,8 +3,8 @@ import base64
 import shlex
 import time
 
-machines = driver.machines
-_Machine = type(machines[0])
+machines = list(driver.machines)
+_Machine: "Any" = type(machines[0])
 _driver_execute = _Machine.execute
 _TIMEOUT = 120
 # Scenarios run shell commands as transient units, which have no usable default PATH on NixOS.

@@ -21,6 +21,4 @@ in
   networking.firewall.allowedTCPPorts = [ 53 ];
   networking.firewall.allowedUDPPorts = [ 53 ];
   services.bind.enable = isCandidate;
-  # BIND does not run on the standby, so the nodes must not use it as their own resolver.
-  networking.resolvconf.useLocalResolver = false;
 }

@@ -22,6 +22,7 @@ in
     ];
   };
 
+  nixpkgs.config.allowUnfreePredicate = package: lib.getName package == "mongodb";
   # Enable access control before you open port 27017 in the firewall.
   services.mongodb = {
     enable = isCandidate;

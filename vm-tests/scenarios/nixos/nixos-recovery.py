@@ -42,6 +42,11 @@ with subtest("a new volume may not take the port of an existing one"):
     t.assertIn("7403", beta.fail(switch_command(moved_port["beta"])))
     beta.succeed(f"bash {own_port['beta']}/pre-switch-checks")
 
+with subtest("a switch that adds a volume to the file starts its replication"):
+    beta.succeed(switch_command(own_port["beta"]))
+    beta.wait_for_unit("hotspare-replicate@cache.service")
+    beta.succeed("systemctl stop hotspare-replicate@cache.service", switch_command(systems["beta"]))
+
 with subtest("events are explained without a journal catalog"):
     t.assertEqual(alpha.execute("journalctl --list-catalog | grep -ci hotspare")[1], "0\n")
     t.assertGreater(len(alpha.succeed("hotspare events -x")), len(alpha.succeed("hotspare events")) + 200)

@@ -39,6 +39,7 @@ let
       unique = foldl' (seen: value: if elem value seen then seen else seen ++ [ value ]) [ ];
       count = test: list: length (filter test list);
       imap0 = f: list: genList (index: f index (elemAt list index)) (length list);
+      take = limit: list: genList (elemAt list) (if length list < limit then length list else limit);
       reverseList = list: imap0 (index: _: elemAt list (length list - index - 1)) list;
       subtractLists = unwanted: filter (value: !elem value unwanted);
 
@@ -61,6 +62,12 @@ let
       removeSuffix =
         suffix: text:
         if hasSuffix suffix text then substring 0 (stringLength text - stringLength suffix) text else text;
+      toLower =
+        let
+          letters = text: genList (index: substring index 1 text) 26;
+        in
+        replaceStrings (letters "ABCDEFGHIJKLMNOPQRSTUVWXYZ") (letters "abcdefghijklmnopqrstuvwxyz");
+      strings.escapeNixString = toJSON;
       escapeShellArg = value: "'${replaceStrings [ "'" ] [ "'\\''" ] (toString value)}'";
       escapeShellArgs = values: toString (map escapeShellArg values);
 

@@ -54,13 +54,13 @@ let
     if option.readOnly or false && length definitions > 1 then
       throw "The option `${lib.showOption loc}' is read-only."
     else
-      (lib.mergeDefinitions loc option.type (
+      lib.mergeDefinitions loc option.type (
         lib.optional (option ? default) {
           file = "default";
           value = lib.mkOverride 1500 option.default;
         }
         ++ definitions
-      )).mergedValue;
+      );
 
   evalTree =
     prefix: declarations: definitions:
@@ -68,22 +68,26 @@ let
       defined = lib.definitionsByName (
         concatMap (definition: withValues definition (pushDown definition.value)) definitions
       );
-      children = zipAttrsWith (
+      children = mapAttrs (
         name: declared:
         let
           loc = prefix ++ [ name ];
         in
-        if lib.isOption (head declared) then
+        if lib.isOption (head declared).value then
           rec {
-            options = mergeDeclarations declared // {
+            options = mergeDeclarations (catAttrs "value" declared) // {
               inherit loc;
+              inherit (merged) definitionsWithLocations highestPrio;
+              declarations = catAttrs "file" declared;
+              value = config;
             };
-            config = evalOption loc options (defined.${name} or [ ]);
+            merged = evalOption loc options (defined.${name} or [ ]);
+            config = merged.mergedValue;
             undeclared = [ ];
           }
         else
           evalTree loc declared (defined.${name} or [ ])
-      ) declarations;
+      ) (lib.definitionsByName declarations);
     in
     {
       options = mapAttrs (_: child: child.options) children;
@@ -155,6 +159,8 @@ rec {
     in
     {
       isDefined = active != [ ];
+      definitionsWithLocations = final;
+      highestPrio = if active == [ ] then 9999 else strongest;
       mergedValue =
         if active == [ ] then
           throw "The option `${showOption loc}' was accessed but has no value defined."
@@ -210,12 +216,13 @@ rec {
         startSet = lib.imap0 (load "module") (modules ++ [ builtinModule ]);
         operator = module: lib.imap0 (load module.key) module.imports;
       });
-      tree = evalTree prefix (catAttrs "options" loaded) (
+      sections =
+        name:
         map (module: {
           file = module.key;
-          value = module.config;
-        }) loaded
-      );
+          value = module.${name};
+        }) loaded;
+      tree = evalTree prefix (sections "options") (sections "config");
     in
     {
       options = removeAttrs tree.options [ "_module" ];

@@ -10,6 +10,9 @@ let
     extraModules:
     lib.evalModules {
       specialArgs = specialArgs // {
+        modulesPath = toString ./.;
+        utils.escapeSystemdPath =
+          path: lib.replaceStrings [ "/" "-" ] [ "-" "\\x2d" ] (lib.removePrefix "/" path);
         option = type: default: lib.mkOption { inherit type default; };
         evaluateSpecialisation =
           module:
@@ -26,10 +29,12 @@ let
           ./system.nix
           ./systemd.nix
           ./users.nix
-          ./services/nginx.nix
+          ./services/databases/mysql.nix
+          ./services/databases/postgresql.nix
+          ./services/databases/redis.nix
           ./services/oci-containers.nix
           ./services/others.nix
-          ./services/postgresql.nix
+          ./services/web-servers/nginx.nix
           ({ config, ... }: { _module.args.pkgs = pkgsFor config; })
         ];
     };

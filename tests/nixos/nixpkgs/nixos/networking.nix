@@ -50,6 +50,8 @@ in
         options.ipv6 = { inherit addresses; };
       }
     )) { };
+    nameservers = option (types.listOf types.str) [ ];
+    resolvconf.useLocalResolver = option types.bool false;
     enableIPv6 = option types.bool true;
     nftables.enable = option types.bool false;
     firewall = ports // {

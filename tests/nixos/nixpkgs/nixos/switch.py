@@ -52,7 +52,7 @@ def jobs_for(name: str) -> list[str]:
     if old is None:  # generated or transient
         return []
     if new is None:
-        return ["stop"]
+        return ["stop"] if flag(old, "X-StopOnRemoval", True) else []
     if name.endswith(".target"):
         start = [] if flag(new, "RefuseManualStart") or flag(new, "X-OnlyManualStart") else ["start"]
         return ["stop", *start] if flag(new, "X-StopOnReconfiguration") else start
@@ -82,6 +82,7 @@ def main(action: str) -> int:
     subprocess.check_call([NEW / "activate"])
     systemctl("reset-failed")
     systemctl("daemon-reload")
+    systemctl("restart", "sysinit-reactivation.target")
     results.append(subprocess.call(["systemd-tmpfiles", "--create", "--remove", "--exclude-prefix=/dev"]) in (0, os.EX_DATAERR, os.EX_CANTCREAT))
     results += [run("reload"), run("restart"), run("start")]
     time.sleep(0.25)  # the minimum time for which NixOS lets events settle

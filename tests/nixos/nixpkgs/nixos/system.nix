@@ -106,6 +106,7 @@ in
     system.build = option (types.lazyAttrsOf types.raw) { };
     system.fsPackages = packages;
     system.preSwitchChecks = option (types.attrsOf types.str) { };
+    system.stateVersion = option types.str "26.05";
     system.switch.enable = option types.bool true;
   };
 

@@ -42,6 +42,7 @@ let
   scripts = {
     preStart = "ExecStartPre";
     script = "ExecStart";
+    postStart = "ExecStartPost";
     preStop = "ExecStop";
     postStop = "ExecStopPost";
   };
@@ -123,6 +124,7 @@ let
     path = unit: "[Path]\n" + render unit.pathConfig;
     socket =
       unit: "[Socket]\n" + render unit.socketConfig + render { ListenStream = unit.listenStreams; };
+    slice = _: "";
     target = _: "";
     timer = unit: "[Timer]\n" + render unit.timerConfig;
     service =
@@ -140,13 +142,16 @@ let
   };
 
   concatAttrs = set: f: lib.concatLists (lib.mapAttrsToList f set);
-  tmpfilesEntry.options = lib.genAttrs [ "mode" "user" "group" ] (_: option types.str "-");
+  tmpfilesEntry.options = lib.genAttrs [ "mode" "user" "group" "argument" ] (_: option types.str "-");
   tmpfilesRules =
     cfg.tmpfiles.rules
     ++ concatAttrs cfg.tmpfiles.settings (
       _: paths:
       concatAttrs paths (
-        path: lib.mapAttrsToList (type: entry: "${type} ${path} ${entry.mode} ${entry.user} ${entry.group}")
+        path:
+        lib.mapAttrsToList (
+          type: entry: "${type} ${path} ${entry.mode} ${entry.user} ${entry.group} - ${entry.argument}"
+        )
       )
     );
 in
@@ -156,6 +161,7 @@ in
     packages = option (types.listOf types.package) [ ];
     generators = option (types.attrsOf types.path) { };
     services = units service;
+    slices = units { };
     targets = units { };
     paths = units { options.pathConfig = section; };
     timers = units { options.timerConfig = section; };
@@ -188,9 +194,13 @@ in
         {
           text = "[Manager]\nManagerEnvironment=SYSTEMD_UNIT_PATH=${lib.concatStringsSep ":" config.boot.extraSystemdUnitPaths}:\n";
         };
-    systemd.targets = lib.genAttrs [ "local-fs" "remote-fs" ] (_: {
-      unitConfig.X-StopOnReconfiguration = true;
-    });
+    systemd.targets =
+      lib.genAttrs [ "local-fs" "remote-fs" ] (_: {
+        unitConfig.X-StopOnReconfiguration = true;
+      })
+      // {
+        sysinit-reactivation.description = "Reactivate sysinit units";
+      };
     systemd.services.dbus = {
       reloadIfChanged = true;
       restartTriggers = config.services.dbus.packages;

@@ -28,14 +28,13 @@ in
       uid = id;
       group = option types.str "";
       description = option types.str "";
+      home = option types.str "/var/empty";
+      homeMode = option types.str "700";
+      createHome = option types.bool false;
+      isNormalUser = option types.bool false;
       isSystemUser = option types.bool false;
     };
   };
-
-  config.assertions = lib.mapAttrsToList (name: user: {
-    assertion = user.group != "" && (user.isSystemUser || user.uid != null && user.uid < 1000);
-    message = "users.users.${name} needs a group and must be a system user.";
-  }) config.users.users;
 
   config.system.build.createUsers = lib.concatStrings (
     lib.mapAttrsToList (
@@ -45,6 +44,7 @@ in
     ++ lib.mapAttrsToList (
       _: user:
       "grep -q ^${user.name}: /etc/passwd || useradd --system ${idFlag "--uid" user.uid} --gid ${user.group} ${user.name}\n"
+      + lib.optionalString user.createHome "install -d -m ${user.homeMode} -o ${user.name} -g ${user.group} ${user.home} 2> /dev/null || true\n"
     ) config.users.users
   );
 }

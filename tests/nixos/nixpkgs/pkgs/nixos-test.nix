@@ -16,8 +16,8 @@ let
             nodes = option (types.lazyAttrsOf types.deferredModule) { };
             defaults = option types.deferredModule { };
             globalTimeout = option types.int 3600;
-            skipLint = option types.bool false;
             skipTypeCheck = option types.bool false;
+            extraPythonPackages = option types.raw null;
           };
         }
       ];

@@ -9,7 +9,7 @@
 let
   inherit (lib) types;
   cfg = config.services.postgresql;
-  dataDir = "/var/lib/postgresql/17";
+  inherit (cfg) dataDir;
   account = {
     User = "postgres";
     Group = "postgres";
@@ -21,6 +21,7 @@ in
 {
   options.services.postgresql = {
     enable = option types.bool false;
+    dataDir = option types.str "/var/lib/postgresql/17";
     enableTCPIP = option types.bool false;
     authentication = option types.lines "";
     settings = option (types.attrsOf (types.either types.int types.str)) { };

@@ -1,0 +1,136 @@
+# Analyses each group's services, and passes the result to the other files as `hotspareAnalysis`.
+{
+  config,
+  lib,
+  modulesPath,
+  options,
+  ...
+}:
+let
+  cfg = config.services.hotspare;
+  inherit (import ../util.nix lib)
+    closure
+    concatAttrs
+    intersect
+    isWithinAny
+    sortedSet
+    ;
+  topology = import ../topology.nix { inherit config lib; };
+  inventory = import ./inventory.nix {
+    inherit
+      config
+      lib
+      modulesPath
+      options
+      ;
+  };
+  exceptions = import ./exceptions.nix {
+    inherit
+      config
+      inventory
+      lib
+      options
+      ;
+  };
+  membership = import ./members.nix {
+    inherit
+      config
+      exceptions
+      inventory
+      lib
+      options
+      ;
+  };
+  state = import ./state.nix {
+    inherit
+      config
+      exceptions
+      inventory
+      lib
+      ;
+  };
+  inherit (lib) concatMap filter;
+
+  unitsNamed = concatMap (name: (membership.resolve name).units);
+  withSiblings = concatMap (
+    unit: [ unit ] ++ concatMap inventory.unitsOf (inventory.moduleFilesOf unit)
+  );
+  replicaUnitsOf = group: withSiblings (lib.optional (group.replica != null) group.replica.service);
+
+  analyse =
+    name: group: names:
+    let
+      excludedPaths = filter (lib.hasPrefix "/") group.exclude;
+      excluded = unitsNamed (lib.subtractLists excludedPaths group.exclude);
+      claimed = concatAttrs (_: other: withSiblings other.services ++ unitsNamed other.modules) (
+        removeAttrs cfg.groups [ name ]
+      );
+      outside =
+        excluded
+        ++ concatMap inventory.triggeredBy excluded
+        ++ lib.subtractLists (unitsNamed names) claimed
+        ++ concatAttrs (_: other: other.standbyServices ++ replicaUnitsOf other) cfg.groups;
+      members = membership.find { inherit names outside; };
+      found = state.find {
+        inherit members;
+        added = lib.concatLists (lib.attrValues group.state);
+        excluded = excludedPaths;
+      };
+
+      others = filter (unit: inventory.isService unit && !exceptions.isInfrastructure unit) (
+        lib.subtractLists (members.units ++ outside) inventory.concrete
+      );
+      readers = lib.optionals (members.units != [ ]) (filter found.usesState others);
+      jobs = filter (
+        unit: exceptions.isBackup unit || lib.any (lib.hasSuffix ".timer") (inventory.triggeredBy unit)
+      ) readers;
+      units = sortedSet (members.units ++ jobs ++ concatMap inventory.triggeredBy jobs);
+      offStorage = filter (path: !isWithinAny (topology.mountPointsOf group) path);
+    in
+    {
+      inherit
+        excluded
+        members
+        readers
+        units
+        ;
+      inherit (found) directories layout;
+      others = lib.subtractLists jobs others;
+      started = intersect (inventory.startedAtBoot ++ closure inventory.pullsIn members.requested) units;
+      unmounted = offStorage found.directories;
+      uncertain = offStorage found.uncertain;
+    };
+
+  groups = lib.mapAttrs (name: group: rec {
+    # What `modules` adds to the group, and what the group should contain if `services` is considered too.
+    derived = analyse name group group.modules;
+    expected =
+      if group.services == [ ] then derived else analyse name group (group.modules ++ group.services);
+    root = group.volumes.${toString group.stateVolume}.mount.path or null;
+    binds = lib.optionalAttrs (group.modules != [ ] && topology.localGroups ? ${name} && root != null) (
+      lib.genAttrs derived.unmounted (path: lib.removeSuffix "/" (toString root) + path)
+    );
+    # The units that create a replicated database's declared databases and accounts.
+    setupUnits =
+      lib.optionals (topology.localGroups ? ${name} && group.replica.adapter or null != null)
+        (
+          filter (unit: config.systemd.services ? ${inventory.stemOf unit}) (
+            intersect
+              [ "postgresql-setup.service" "mysql-setup.service" ]
+              [ "${lib.removeSuffix ".service" group.replica.service}-setup.service" ]
+          )
+        );
+  }) cfg.groups;
+in
+{
+  _module.args.hotspareAnalysis = {
+    inherit
+      exceptions
+      groups
+      inventory
+      membership
+      replicaUnitsOf
+      state
+      ;
+  };
+}

@@ -1,0 +1,122 @@
+# What the analysis has to know about particular modules of nixpkgs.
+{
+  config,
+  inventory,
+  lib,
+  options,
+}:
+let
+  inherit (import ../util.nix lib)
+    concatAttrs
+    invert
+    matches
+    splitOn
+    words
+    ;
+  inherit (config) services;
+  inherit (inventory) isDefinedIn;
+
+  serviceKeys =
+    prefix: f: lib.mapAttrs' (name: value: lib.nameValuePair "${prefix}${name}.service" (f value));
+  undefined.definitionsWithLocations = [ ];
+  users =
+    option:
+    map (it: toString it.file) (
+      lib.filter (it: it.value != [ ] && it.value != { }) option.definitionsWithLocations
+    );
+  instances =
+    prefix: option: serviceKeys prefix (map (it: it.file)) (inventory.definitionsByName option);
+
+  inherit (config.virtualisation.oci-containers) backend containers;
+  writableVolumes = lib.mapAttrs' (
+    name: container:
+    lib.nameValuePair "${container.serviceName or "${backend}-${name}"}.service" (
+      map (volume: lib.head (splitOn ":" volume)) (
+        lib.filter (volume: matches ".+:.*" volume && !matches ".*[:,]ro(,.*)?" volume) container.volumes
+      )
+    )
+  ) containers;
+in
+rec {
+  # Units that a machine needs in any role. They join a group only if it names them.
+  isInfrastructure =
+    name:
+    lib.elem name inventory.bootTargets
+    || matches "(systemd-|dbus|sshd|dhcpcd|firewall|nftables|sops-|agenix).*|(network-.*|nss-.*|time-.*)[.]target" name
+    || inventory.isService name && isDefinedIn "system/.*" name
+    || isDefinedIn "(config|tasks|hardware|programs|security|services/(system|hardware|ttys|x11|desktops|display-managers))/.*|services/logging/logrotate.*|virtualisation/(docker|podman|libvirtd|containerd|incus).*" name;
+  # A dependency from these directories may be a VPN, a resolver or an agent that the standby needs too.
+  mayServeHost = isDefinedIn "services/(networking|network-filesystems|security|monitoring|logging|cluster|admin)/.*";
+  isDatabase = isDefinedIn "services/(databases|search|amqp)/.*";
+  isBackup = isDefinedIn "services/backup/.*";
+
+  # The shared servers that a file configures, often without a dependency between the units.
+  serversOf = invert (
+    instances "redis-" (options.services.redis.servers or undefined)
+    // instances "phpfpm-" (options.services.phpfpm.pools or undefined)
+    // lib.mapAttrs (_: users) {
+      "postgresql.service" = options.services.postgresql.ensureDatabases or undefined;
+      "mysql.service" = options.services.mysql.ensureDatabases or undefined;
+      "nginx.service" = options.services.nginx.virtualHosts or undefined;
+      "caddy.service" = options.services.caddy.virtualHosts or undefined;
+      "httpd.service" = options.services.httpd.virtualHosts or undefined;
+    }
+  );
+
+  # Only the primary can answer an HTTP challenge. With DNS challenges, each node obtains its own certificates.
+  isAcme = isDefinedIn "security/acme.*";
+  sharedAcmeUnits = lib.optionals (lib.any (cert: cert.dnsProvider == null) (
+    lib.attrValues (config.security.acme.certs or { })
+  )) (lib.filter isAcme inventory.concrete);
+
+  backupSources =
+    serviceKeys "restic-backups-" (job: job.paths) (services.restic.backups or { })
+    // serviceKeys "borgbackup-job-" (job: job.paths) (services.borgbackup.jobs or { })
+    // {
+      "mysql-backup.service" = [ services.mysql.dataDir ];
+    };
+
+  # State that a unit's settings do not show.
+  state = lib.mapAttrs (_: lib.filter (matches "/(.*/)?[^/.]+/?")) writableVolumes // {
+    "postfix.service" = [
+      "/var/lib/postfix"
+      (services.postfix.settings.main.mail_spool_directory or "/var/spool/mail")
+    ];
+    "dovecot.service" = [ "/var/lib/dovecot" ];
+  };
+  possibleState =
+    lib.mapAttrs (
+      _:
+      map (
+        volume:
+        if lib.hasPrefix "/" volume then
+          volume
+        else
+          "/var/lib/${if backend == "podman" then "containers/storage" else backend}/volumes/${volume}/_data"
+      )
+    ) writableVolumes
+    // serviceKeys "container@" (
+      container:
+      concatAttrs (
+        _: mount:
+        lib.optional (!mount.isReadOnly) (
+          if mount.hostPath == null then mount.mountPoint else mount.hostPath
+        )
+      ) container.bindMounts
+    ) (config.containers or { });
+  # State that each node can maintain for itself: a trust anchor, the NFS client's files, and a former location.
+  localState = [
+    "/var/lib/unbound"
+    "/var/lib/nfs"
+    "/var/postfix"
+  ]
+  ++ lib.optional (sharedAcmeUnits == [ ]) "/var/lib/acme";
+  stateless = words "nginx haproxy unbound";
+  # Services that name their data after the host, with the variable that overrides the name.
+  hostBound."rabbitmq.service" = {
+    variable = "RABBITMQ_NODENAME";
+    value = "rabbit@localhost";
+  };
+  # This does nothing while nginx is stopped.
+  harmless = [ "nginx-config-reload.service" ];
+}

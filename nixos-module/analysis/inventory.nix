@@ -1,0 +1,223 @@
+# The host's units, their dependencies, and the NixOS modules that define them.
+#
+# User IDs and container options are derived from this, so it must not evaluate any unit's commands.
+{
+  config,
+  lib,
+  modulesPath,
+  options,
+}:
+let
+  inherit (import ../util.nix lib)
+    closure
+    concatAttrs
+    invert
+    matches
+    namesWhere
+    select
+    sortedSet
+    unwrap
+    words
+    ;
+  inherit (lib) concatMap filter;
+
+  forAllKinds =
+    f:
+    lib.listToAttrs (
+      concatMap (kind: lib.mapAttrsToList (name: lib.nameValuePair "${name}.${kind}") (f "${kind}s")) [
+        "service"
+        "socket"
+        "timer"
+        "path"
+        "target"
+      ]
+    );
+  isOwnFile = lib.hasPrefix "${toString ../.}/";
+  isOwnUnit = matches "hotspare.*|nixos-(modules|members|resume)-.*";
+
+  rawUnits = forAllKinds (kind: definitionsByName options.systemd.${kind});
+  definitionsByName =
+    option:
+    builtins.zipAttrsWith (_: filter (it: it.values != [ ])) (
+      map (
+        it:
+        lib.mapAttrs (_: value: {
+          file = toString it.file;
+          values = unwrap value;
+        }) it.value
+      ) (filter (it: !isOwnFile (toString it.file)) option.definitionsWithLocations)
+    );
+  units = lib.filterAttrs (
+    name: unit: !isOwnUnit name && rawUnits.${name} or [ ] != [ ] && unit.enable
+  ) (forAllKinds (kind: config.systemd.${kind}));
+
+  # A file owns a unit if it provides the command or the description. Other files only amend it.
+  owners = lib.mapAttrs (
+    name: _:
+    let
+      filesWhere = test: map (it: it.file) (filter (it: test it.values) rawUnits.${name});
+      sets = key: lib.any (value: value ? ${key});
+      full = filesWhere (
+        values:
+        lib.any builtins.isFunction values
+        || sets "script" values
+        || sets "description" values
+        || sets "ExecStart" (select "serviceConfig" values)
+      );
+      enabling = filesWhere (sets "wantedBy");
+    in
+    if full != [ ] then
+      full
+    else if enabling != [ ] then
+      enabling
+    else
+      filesWhere (_: true)
+  ) units;
+
+  isVisible = option: lib.isOption option && option.visible or true != false;
+  enableOptions =
+    depth: prefix:
+    concatAttrs (
+      name: tree:
+      if lib.isOption tree then
+        [ ]
+      else if isVisible (tree.enable or null) then
+        [
+          {
+            name = prefix + name;
+            inherit tree;
+          }
+        ]
+      else
+        lib.optionals (depth > 1) (enableOptions (depth - 1) "${prefix}${name}." tree)
+    );
+  modulesByFile = builtins.groupBy (it: toString (lib.head it.tree.enable.declarations)) (
+    enableOptions 2 "" options.services
+  );
+
+  tmpfilesRule =
+    file: rule:
+    let
+      fields = words rule ++ [
+        "-"
+        "-"
+        "-"
+      ];
+    in
+    lib.optional (lib.length fields >= 5 && !lib.hasPrefix "#" (lib.head fields)) {
+      inherit file;
+      type = lib.head fields;
+      path = lib.elemAt fields 1;
+      user = lib.elemAt fields 3;
+      group = lib.elemAt fields 4;
+    };
+in
+rec {
+  inherit definitionsByName isVisible;
+  isTemplate = lib.hasInfix "@.";
+  isService = lib.hasSuffix ".service";
+  isTarget = lib.hasSuffix ".target";
+  stemOf = name: lib.head (builtins.match "(.*)[.][a-z]+" name);
+  instanceOf = name: toString (builtins.match "[^@]*@(.*)[.][a-z]+" name);
+  templateOf = name: lib.replaceStrings [ "@${instanceOf name}." ] [ "@." ] name;
+  expand =
+    name:
+    lib.replaceStrings
+      [ "%i" "%I" "%N" "%S" ]
+      [ (instanceOf name) (instanceOf name) (stemOf name) "/var/lib" ];
+
+  # An instance has the settings of its template and its own.
+  sourcesOf =
+    name:
+    filter (it: units ? ${it}) (
+      lib.unique [
+        (templateOf name)
+        name
+      ]
+    );
+  exists = name: sourcesOf name != [ ];
+  valuesOf = name: get: concatMap (it: map (expand name) (words (get units.${it}))) (sourcesOf name);
+  setting = key: name: valuesOf name (unit: unit.serviceConfig.${key} or "");
+  definitionsOf = name: concatMap (it: it.values) (concatMap (it: rawUnits.${it}) (sourcesOf name));
+  # Unlike `setting`, this leaves the service's other settings unevaluated.
+  rawSetting =
+    key: name: map (expand name) (words (select key (select "serviceConfig" (definitionsOf name))));
+
+  related = keys: name: valuesOf name (unit: map (key: unit.${key} or [ ]) keys);
+  inverse = step: invert (lib.genAttrs concrete step);
+  concrete = filter (name: !isTemplate name) (lib.attrNames units);
+  requiredThroughLink = inverse (related [ "requiredBy" ]);
+  wantedThroughLink = inverse (related [
+    "wantedBy"
+    "upheldBy"
+  ]);
+  requires = name: related [ "requires" "bindsTo" ] name ++ requiredThroughLink name;
+  pullsIn = name: requires name ++ related [ "wants" "upholds" ] name ++ wantedThroughLink name;
+  pulledInBy = inverse pullsIn;
+  requiredBy = inverse (name: requires name ++ related [ "requisite" ] name);
+  triggers =
+    name:
+    lib.optionals (matches ".*[.](timer|socket|path)" name) (
+      valuesOf name (
+        unit:
+        unit.timerConfig.Unit or unit.pathConfig.Unit or unit.socketConfig.Service
+          or "${stemOf name}.service"
+      )
+    );
+  triggeredBy = inverse triggers;
+
+  bootTargets = map (name: "${name}.target") (
+    words "default graphical multi-user basic sysinit sockets timers paths machines network network-online remote-fs local-fs"
+  );
+  startedAtBoot = closure pullsIn bootTargets;
+
+  filesOf = name: sortedSet (concatMap (it: owners.${it}) (sourcesOf name));
+  unitsOf = invert owners;
+  isInNixpkgs = lib.hasPrefix "${toString modulesPath}/";
+  # Tests the location of a unit's module below nixos/modules.
+  isDefinedIn =
+    pattern: name:
+    lib.any (
+      file: isInNixpkgs file && matches pattern (lib.removePrefix "${toString modulesPath}/" file)
+    ) (filesOf name);
+  # Several unrelated modules can share one of these locations.
+  isMixedFile = matches ".*(<unknown-file>|/flake[.]nix|/configuration[.]nix)";
+  # The enabled modules in a file. A module with instances, such as Redis, has no `enable` option and is not included.
+  modulesIn =
+    file:
+    lib.optionals (!isMixedFile file) (
+      filter (it: it.tree.enable.value == true) (modulesByFile.${file} or [ ])
+    );
+  moduleFilesOf = name: filter (file: modulesIn file != [ ]) (filesOf name);
+  # The name by which `modules` and `exclude` select a unit.
+  nameFor = name: lib.head (map (it: it.name) (concatMap modulesIn (filesOf name)) ++ [ name ]);
+  # The module files that a file enables.
+  enabledBy = invert (
+    lib.genAttrs (concatMap moduleFilesOf concrete) (
+      file:
+      concatMap (it: map (definition: toString definition.file) it.tree.enable.definitionsWithLocations) (
+        modulesIn file
+      )
+    )
+  );
+
+  accountKeys = kind: names: namesWhere (account: lib.elem account.name names) config.users.${kind};
+  tmpfiles =
+    concatMap (
+      it: concatMap (tmpfilesRule (toString it.file)) (concatMap unwrap it.value)
+    ) options.systemd.tmpfiles.rules.definitionsWithLocations
+    ++ concatAttrs (
+      name:
+      concatMap (
+        definition:
+        concatMap (
+          path:
+          lib.mapAttrsToList (type: entry: {
+            inherit (definition) file;
+            inherit (entry) user group;
+            inherit path type;
+          }) (config.systemd.tmpfiles.settings.${name}.${path} or { })
+        ) (concatMap lib.attrNames definition.values)
+      )
+    ) (definitionsByName options.systemd.tmpfiles.settings);
+}

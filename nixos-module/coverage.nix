@@ -1,0 +1,257 @@
+# Reports the parts of a service that would not fail over with its group, with the lines that fix each.
+{
+  config,
+  hotspareAnalysis,
+  lib,
+  ...
+}:
+let
+  cfg = config.services.hotspare;
+  inherit (import ./util.nix lib)
+    closure
+    commas
+    concatAttrs
+    intersect
+    isTrue
+    isWithin
+    isWithinAny
+    nixList
+    overlap
+    sortedSet
+    words
+    ;
+  inherit (hotspareAnalysis)
+    exceptions
+    groups
+    inventory
+    membership
+    state
+    ;
+  inherit (lib)
+    concatMap
+    elem
+    filter
+    optional
+    subtractLists
+    ;
+  topology = import ./topology.nix { inherit config lib; };
+
+  namesFor = units: sortedSet (map inventory.nameFor units);
+  ifAny = values: message: optional (values != [ ]) (message values);
+  grouped = topology.concatLocalGroups (name: _: groups.${name}.expected.units);
+  canRun = closure (unit: inventory.pullsIn unit ++ inventory.triggers unit) (
+    inventory.bootTargets ++ topology.listedUnits
+  );
+
+  errors =
+    name: group:
+    let
+      option = "services.hotspare.groups.${name}";
+      inherit (groups.${name}) binds derived root;
+      bootMounts = lib.mapAttrsToList (_: it: it.mountPoint) config.fileSystems;
+      addStorage =
+        if group.replica != null then
+          "A group with a replica cannot have a volume. Move these modules to a group with a volume and `follows = \"${name}\"`."
+        else if group.volumes == { } then
+          "Add: ${option}.volumes.data = { backing = \"/dev/disk/by-id/...\"; create = true; };"
+        else
+          "Set ${option}.stateVolume to the name of a volume without `lvm`.";
+    in
+    ifAny (filter (module: (membership.resolve module).units == [ ]) group.modules) (names: ''
+      ${option}.modules: found no units for ${commas names} on ${topology.host}.
+      Enable the service on every candidate. Name it as in `services.NAME`, or name one of its units.'')
+    ++ ifAny (lib.optionals (root == null) derived.unmounted) (paths: ''
+      ${option} has no volume for the state in ${commas paths}.
+      ${addStorage}
+      To give each node its own copy instead, add: ${option}.exclude = ${nixList paths};'')
+    ++ ifAny (filter (isWithinAny (lib.attrNames binds)) bootMounts) (paths: ''
+      ${option} would hide the file systems at ${commas paths}.
+      Move their data and remove them from fileSystems, or add: ${option}.exclude = ${
+        nixList (filter (path: lib.any (isWithin path) paths) (lib.attrNames binds))
+      };'')
+    ++ optional (group.importFrom != null && !elem group.importFrom group.candidates) ''
+      ${option}.importFrom is not a candidate of the group.
+      Set it to one of ${commas group.candidates}.''
+    ++ topology.concatLocalGroups (
+      other: _:
+      ifAny (lib.optionals (name < other) (intersect derived.units groups.${other}.derived.units))
+        (units: ''
+          ${option} and the group ${other} both need ${commas (namesFor units)}.
+          Put their modules into one group.'')
+    );
+
+  warnings =
+    name: group:
+    let
+      option = "services.hotspare.groups.${name}";
+      inherit (groups.${name}) binds derived expected;
+      inherit (expected) members;
+      hasStorage = topology.mountPointsOf group != [ ];
+      stateOption = "${option}.state.${
+        lib.strings.escapeNixString (lib.head (group.modules ++ namesFor group.services))
+      }";
+      addModules = units: "${option}.modules = ${nixList (namesFor units)};";
+      exclude = values: "${option}.exclude = ${nixList values};";
+
+      gated = closure inventory.requiredBy (
+        closure inventory.triggers group.services
+        ++ lib.attrNames (topology.gatedServicesOf group)
+        ++ derived.units
+      );
+      isGated =
+        unit:
+        elem unit gated
+        ||
+          overlap gated (inventory.related [ "partOf" ] unit)
+          && overlap (concatMap inventory.pullsIn gated) [ unit ]
+        || lib.any (isWithinAny (topology.mountPointsOf group)) (
+          inventory.valuesOf unit (it: it.unitConfig.RequiresMountsFor or "")
+        );
+      ungated = filter (unit: inventory.isService unit && !isGated unit) (
+        intersect canRun (subtractLists exceptions.harmless expected.units)
+      );
+      unreplicated = filter (path: !isWithinAny derived.unmounted path) expected.unmounted;
+
+      # Services whose relation to the group cannot be read from the configuration.
+      bystanders = intersect canRun (subtractLists grouped expected.others);
+      undecided =
+        test: problem:
+        ifAny (filter test bystanders) (units: ''
+          ${option}: ${problem}: ${commas units}.
+          To run them only on the primary, add: ${addModules units}
+          To keep them on every node, add: ${exclude (namesFor units)}'');
+      isDaemon = unit: !elem "oneshot" (inventory.setting "Type" unit);
+
+      # The state of its database says nothing about a module's own.
+      servers = filter exceptions.isDatabase members.units ++ exceptions.sharedAcmeUnits;
+      hasUnknownState =
+        module:
+        let
+          own = membership.find {
+            names = [ module ];
+            outside = lib.optionals (
+              !lib.all (unit: elem unit servers) (membership.resolve module).units
+            ) servers;
+          };
+        in
+        own.units != [ ]
+        && !group.state ? ${module}
+        && !elem module exceptions.stateless
+        && (state.find {
+          members = own;
+          added = [ ];
+          excluded = [ ];
+        }).isEmpty
+        && !lib.all
+          (
+            unit:
+            lib.any isTrue (inventory.setting "DynamicUser" unit)
+            || elem "strict" (inventory.setting "ProtectSystem" unit)
+          )
+          (
+            let
+              daemons = filter isDaemon own.services;
+            in
+            if daemons == [ ] then own.services else daemons
+          );
+
+      floating =
+        kind: id:
+        map (account: "users.${kind}.${lib.strings.escapeNixString account}.${id}") (
+          filter (account: config.users.${kind}.${account}.${id} == null) members.${kind}
+        );
+    in
+    optional (ungated ++ unreplicated != [ ]) (
+      lib.concatStringsSep "\n" (
+        [ "${option}.services covers only a part of its services." ]
+        ++ ifAny ungated (units: "These units are not restricted to the primary: ${commas units}.")
+        ++ ifAny unreplicated (
+          paths: "This state is not on a volume, so a failover loses it: ${commas paths}."
+        )
+        ++ [ "To include them, add: ${addModules (filter inventory.exists group.services)}" ]
+        ++ [ "If that is intended, add: ${exclude (ungated ++ unreplicated)}" ]
+      )
+    )
+    ++ ifAny (lib.optionals (hasStorage || group.modules != [ ]) expected.uncertain) (paths: ''
+      ${option}: its services refer to ${commas paths}, which each node has for itself.
+      To replicate these directories, add: ${
+        lib.optionalString (group.modules == [ ]) "${addModules group.services} "
+      }${stateOption} = ${nixList paths};
+      If the services do not write to them, add: ${exclude paths}'')
+    ++
+      map
+        (module: ''
+          ${option}: cannot determine where ${module} keeps its state.
+          Add its directories, or an empty list if it has none: ${option}.state.${lib.strings.escapeNixString module} = [ ];'')
+        (filter hasUnknownState group.modules)
+    ++ concatAttrs (
+      unit:
+      { variable, value }:
+      optional
+        (elem unit members.units && inventory.valuesOf unit (it: it.environment.${variable} or "") == [ ])
+        ''
+          ${option}: ${unit} names its data after the host, so it would start empty on another node.
+          Export any existing data, and add: systemd.services.${inventory.stemOf unit}.environment.${variable} = "${value}";''
+    ) exceptions.hostBound
+    ++ optional (derived.units != [ ] && derived.started == [ ] && group.services == [ ]) ''
+      ${option}: none of the units of its modules is enabled.
+      Add those that should start: ${option}.modules = ${nixList derived.members.services};''
+    ++ undecided (
+      unit:
+      elem unit expected.readers
+      || overlap (filter exceptions.isDatabase members.units) (inventory.related [ "after" "wants" ] unit)
+    ) "these services use its data, which a standby does not have"
+    ++ undecided (
+      unit:
+      isDaemon unit
+      && (
+        if exceptions.isDatabase unit then
+          hasStorage || group.modules != [ ]
+        else
+          group.modules != [ ] && elem unit members.needs
+      )
+    ) "its services may depend on these, whose data would not fail over"
+    ++ undecided (
+      unit:
+      hasStorage && exceptions.isBackup unit && words (exceptions.backupSources.${unit} or [ ]) == [ ]
+    ) "cannot determine whether these backup jobs read its data"
+    ++ concatAttrs (
+      otherName: other:
+      optional
+        (
+          otherName != name
+          && group.follows != otherName
+          && other.follows != name
+          && overlap (subtractLists expected.excluded derived.members.needs) (
+            hotspareAnalysis.replicaUnitsOf other ++ groups.${otherName}.expected.members.units
+          )
+        )
+        ''
+          ${option} needs a service of the group ${otherName} on the same node.
+          Add: ${option}.follows = "${otherName}";''
+    ) topology.localGroups
+    ++
+      ifAny
+        (lib.optionals (hasStorage && (binds != { } || expected.directories != expected.unmounted)) (
+          floating "users" "uid" ++ floating "groups" "gid"
+        ))
+        (ids: ''
+          ${option}: some accounts of its services have no fixed ID, so they may lose access to their files after a failover.
+          Set ${commas ids} to the same number on all candidates.'');
+in
+{
+  config = lib.mkIf cfg.enable {
+    assertions =
+      map
+        (message: {
+          assertion = false;
+          inherit message;
+        })
+        (
+          topology.concatLocalGroups (name: group: lib.optionals (group.modules != [ ]) (errors name group))
+        );
+    warnings = topology.concatLocalGroups (
+      name: group: lib.optionals (group.modules ++ group.services != [ ]) (warnings name group)
+    );
+  };
+}

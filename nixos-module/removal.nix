@@ -1,0 +1,131 @@
+# Undoes hotspare's changes to a host that switches to, or boots, a generation without hotspare.
+#
+# Such a generation has none of our units. These two are therefore linked into a unit directory that NixOS does not
+# manage. They are skipped while the generator is installed, and remove themselves after they have run.
+{
+  config,
+  lib,
+  pkgs,
+  ...
+}:
+let
+  cfg = config.services.hotspare;
+  inherit (import ./topology.nix { inherit config lib; })
+    concatLocalGroups
+    localGroups
+    localVolumes
+    usesOptions
+    ;
+
+  replicas = concatLocalGroups (
+    _: group: lib.optional (group.replica.adapter or null != null) group.replica.service
+  );
+  unitFile =
+    name: directives: script:
+    pkgs.writeText "${name}.service" ''
+      [Unit]
+      ConditionPathExists=!/etc/systemd/system-generators/hotspare-generator
+      ${directives}
+      [Service]
+      Type=oneshot
+      Environment=PATH=${
+        lib.makeBinPath [
+          cfg.package
+          config.systemd.package
+          pkgs.coreutils
+        ]
+      }
+      ExecStart=${pkgs.writeShellScript name "set -eu\n${script}"}
+    '';
+
+  unprotect =
+    unitFile "hotspare-unprotect"
+      ''
+        Description=Make the former mount points of hotspare writable
+        DefaultDependencies=no
+        After=local-fs.target
+        Before=sysinit.target sysinit-reactivation.target systemd-tmpfiles-setup.service systemd-tmpfiles-resetup.service
+      ''
+      ''
+        systemctl stop --no-block cluster-{check-,follow,uplink-}'*.service' cluster-{take,yield}'*.path'
+        hotspare-gate all --act unprotect
+        for link in /var/lib/hotspare-gate/protected/*; do
+          [ ! -L "$link" ] || echo "<4>$(readlink "$link") is a local directory again; the data that the cluster wrote stays on the volume"
+        done
+        rm -rf /var/lib/hotspare-gate/{protected,superseded} /run/hotspare-gate/all.unprotected
+      '';
+
+  release =
+    unitFile "hotspare-release"
+      ''
+        Description=Make the former replicas of hotspare standalone databases
+        Requires=hotspare-unprotect.service
+        After=hotspare-unprotect.service
+      ''
+      ''
+        for unit in ${lib.escapeShellArgs replicas}; do
+          [ "$(systemctl show -P LoadState "$unit")" = loaded ] || continue
+          if [ "$unit" = mysql.service ]; then
+            # The adapter needs its options once more, to apply the logs that the server has received.
+            trap 'ln -sf /etc/static/my.cnf /etc/my.cnf' EXIT
+            ln -sf ${pkgs.writeText "my.cnf" "!include /etc/static/my.cnf\n!includedir /etc/my.cnf.d\n"} /etc/my.cnf
+          fi
+          hotspare-database release "$unit"
+          # The restart has stopped the services that require the database.
+          systemctl start --no-block multi-user.target
+        done
+        rm -f ${toString (lib.attrNames links)}
+      '';
+
+  directory = "/etc/systemd/system.control";
+  links = {
+    "${directory}/hotspare-unprotect.service" = unprotect;
+    "${directory}/hotspare-release.service" = release;
+    "${directory}/sysinit.target.wants/hotspare-unprotect.service" = "../hotspare-unprotect.service";
+    "${directory}/sysinit-reactivation.target.wants/hotspare-unprotect.service" =
+      "../hotspare-unprotect.service";
+    "${directory}/multi-user.target.wants/hotspare-release.service" = "../hotspare-release.service";
+    "/nix/var/nix/gcroots/hotspare-unprotect" = unprotect;
+    "/nix/var/nix/gcroots/hotspare-release" = release;
+  };
+in
+{
+  config = lib.mkIf (cfg.enable && (localGroups != { } || !usesOptions)) {
+    systemd.tmpfiles.settings.hotspare-removal = lib.mapAttrs (_: target: {
+      "L+".argument = "${target}";
+    }) links;
+
+    # The groups must stop while their generated units still exist. Every release has hotspare.target, so a switch
+    # stops it only if it removes hotspare.
+    systemd.services.hotspare-leave = {
+      description = "Stop the hotspare groups before a switch removes hotspare";
+      wantedBy = [ "multi-user.target" ];
+      wants = [ "hotspare.target" ];
+      partOf = [ "hotspare.target" ];
+      after = [
+        "hotspare.target"
+        "hotspare-leased.service"
+      ]
+      ++ map (volume: "hotspare-replicate@${volume.name}.service") localVolumes;
+      restartIfChanged = false;
+      unitConfig.X-StopOnRemoval = false;
+      serviceConfig = {
+        Type = "oneshot";
+        RemainAfterExit = true;
+        # This enters the standby role again after a manual restart.
+        ExecStart = "systemctl start --no-block hotspare-leased.service";
+        TimeoutStopSec = "5min";
+      };
+      preStop = ''
+        [ "$(systemctl is-system-running)" != stopping ] || exit 0
+        while :; do
+          systemctl stop 'hotspare-enter*.service' cluster-{primary,standby}'*.target' || true
+          systemctl show -P ActiveState 'cluster-lease*.service' | grep -Eqx 'active|.*ing' || break
+          sleep 0.2
+        done
+      '';
+    };
+    # Stopping a group starts units in this slice.
+    systemd.slices.hotspare.unitConfig.X-StopOnRemoval = false;
+  };
+}

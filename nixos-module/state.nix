@@ -1,0 +1,155 @@
+# Creates the state directories of a group's services on its volume, and protects the data that a host already has.
+{
+  config,
+  hotspareAnalysis,
+  lib,
+  options,
+  pkgs,
+  utils,
+  ...
+}:
+let
+  cfg = config.services.hotspare;
+  inherit (import ./util.nix lib) concatAttrs isWithinAny normalize;
+  inherit (import ./topology.nix { inherit config lib; })
+    concatLocalGroups
+    gateFile
+    host
+    moduleGroups
+    mountPointsOf
+    roleUnit
+    ;
+  inherit (hotspareAnalysis) groups inventory;
+  inherit (lib) escapeShellArg escapeShellArgs;
+
+  statefulGroups = lib.filterAttrs (name: _: groups.${name}.root != null) moduleGroups;
+  accounts =
+    database: kind:
+    concatAttrs (
+      key: id: lib.optional (id != null) "${database}:${config.users.${kind}.${key}.name}:${toString id}"
+    );
+
+  program =
+    name: group:
+    pkgs.writeShellScript "hotspare-state-${name}" ''
+      PATH=${
+        lib.makeBinPath [
+          pkgs.coreutils
+          pkgs.findutils
+          pkgs.util-linux
+          config.systemd.package
+        ]
+      }
+      group=${escapeShellArg name}
+      host=${escapeShellArg host}
+      import_from=${escapeShellArg (toString group.importFrom)}
+      root=${escapeShellArg (toString groups.${name}.root)}
+      state_version=${escapeShellArg config.system.stateVersion}
+      directories=(${escapeShellArgs (lib.attrNames groups.${name}.binds)})
+      layout=(${escapeShellArgs groups.${name}.derived.layout})
+      services=(${escapeShellArgs groups.${name}.derived.members.services})
+      accounts=(${
+        escapeShellArgs (
+          accounts "passwd" "users" cfg.derived.${name}.uids
+          ++ accounts "group" "groups" cfg.derived.${name}.gids
+        )
+      })
+      ${builtins.readFile ./state.sh}
+    '';
+
+  services =
+    name: group:
+    let
+      inherit (groups.${name}) binds root;
+      gate = roleUnit name "cluster-lease" "service";
+      rootMount = "${utils.escapeSystemdPath (toString root)}.mount";
+      escaped = map utils.escapeSystemdPath (lib.attrNames binds);
+      mounts = map (path: "${path}.mount") escaped;
+      oneshot = action: {
+        Type = "oneshot";
+        RemainAfterExit = true;
+        ExecStart = "${program name group} ${action}";
+      };
+    in
+    [
+      (lib.nameValuePair "hotspare-state-${name}" {
+        description = "Create the state directories of group ${name} on its volume";
+        requiredBy = mounts;
+        before = mounts ++ map (path: "hotspare-fsck@${path}.service") escaped;
+        after = [
+          gate
+          rootMount
+        ];
+        partOf = [ (roleUnit name "cluster-primary" "target") ];
+        # Stopping it would unmount the directories.
+        restartIfChanged = false;
+        unitConfig = {
+          X-StopOnRemoval = false;
+          DefaultDependencies = false;
+          IgnoreOnIsolate = true;
+          StartLimitIntervalSec = 0;
+          ConditionPathExists = gateFile name;
+          ConditionPathIsMountPoint = toString root;
+          StopPropagatedFrom = [
+            gate
+            rootMount
+          ];
+          OnFailure = "hotspare-giveup@${name}:hotspare-state-${name}.service.service";
+        };
+        serviceConfig = oneshot "prepare" // {
+          Slice = "cluster-${name}.slice";
+        };
+      })
+      (lib.nameValuePair "hotspare-supersede-${name}" {
+        description = "Record which local directories the volume of group ${name} replaces";
+        wantedBy = [ "multi-user.target" ];
+        serviceConfig = oneshot "supersede";
+      })
+    ];
+
+  # NixOS creates home directories during activation, when the volume is not mounted.
+  mountPoints = concatLocalGroups (
+    name: group: mountPointsOf group ++ lib.attrNames groups.${name}.binds
+  );
+  homeRule =
+    user:
+    let
+      home = normalize user.home;
+    in
+    lib.nameValuePair home (
+      lib.mkIf
+        (
+          isWithinAny mountPoints home
+          && !lib.any (
+            rule: rule.type == "d" && normalize rule.path == home && rule.user != "-"
+          ) inventory.tmpfiles
+        )
+        {
+          d = {
+            user = user.name;
+            inherit (user) group;
+            mode = user.homeMode;
+          };
+        }
+    );
+in
+{
+  config = lib.mkIf cfg.enable (
+    lib.mkMerge [
+      {
+        systemd.services = lib.listToAttrs (concatAttrs services statefulGroups);
+        systemd.tmpfiles.rules = concatLocalGroups (
+          name: group: lib.optional (group.modules == [ ]) "R /var/lib/hotspare-gate/superseded/${name}"
+        );
+        systemd.tmpfiles.settings."00-hotspare-homes" = lib.listToAttrs (
+          map homeRule (lib.filter (user: user.createHome) (lib.attrValues config.users.users))
+        );
+      }
+      (lib.optionalAttrs (options.system ? preSwitchChecks) {
+        system.preSwitchChecks = lib.mapAttrs' (
+          name: group: lib.nameValuePair "hotspare-state-${name}" ''${program name group} check "''${2-}"''
+        ) statefulGroups;
+      })
+    ]
+  );
+}

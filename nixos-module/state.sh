@@ -1,0 +1,176 @@
+# Manages the state directories of one group. state.nix sets the variables.
+#
+#   check ACTION  refuses a switch that would hide data or give it another owner
+#   supersede     records that this node's local directories are not to be imported
+#   prepare       creates missing directories on the mounted volume from the local ones
+set -euo pipefail
+shopt -s nullglob
+
+option=services.hotspare.groups.$group
+target=nixos-modules-$group.target
+# Holds a link to each local directory whose content the volume has replaced.
+records=/var/lib/hotspare-gate/superseded/$group
+status=0
+
+refuse() {
+    printf '%s\n' "hotspare: $1" "${@:2}" >&2
+    status=1
+}
+
+contains() {
+    local item
+    for item in "${@:2}"; do
+        [ "$item" != "$1" ] || return 0
+    done
+    return 1
+}
+
+record() {
+    mkdir -p "$records"
+    ln -sfT "$1" "$records/${1//\//:}"
+    sync "$records"
+}
+
+has_local_data() {
+    [ ! -L "$records/${1//\//:}" ] && [ -d "$1" ] && ! mountpoint -q "$1" && [ -n "$(find "$1" -type f -size +0 -print -quit)" ]
+}
+
+# NixOS neither renumbers an existing account nor notices that it has given the number to another.
+check_accounts() {
+    local account database name wanted other id setting renumber
+    for account in "${accounts[@]}"; do
+        IFS=: read -r database name wanted <<< "$account"
+        while IFS=: read -r other _ id _; do
+            if [ "$database" = passwd ]; then
+                setting="users.users.$name.uid"
+                renumber="usermod -u $wanted $name; chown -hR --from=$id $wanted"
+            else
+                setting="users.groups.$name.gid"
+                renumber="groupmod -g $wanted $name; chown -hR --from=:$id :$wanted"
+            fi
+            if [ "$other" = "$name" ] && [ "$id" != "$wanted" ]; then
+                refuse "$name has the ID $id in /etc/$database on $host, but group $group needs $wanted on all candidates" \
+                    "To keep the ID, add on all candidates: $setting = $id;" \
+                    "To change it, stop the service and run: $renumber ${directories[*]@Q}"
+            elif [ "$other" != "$name" ] && [ "$id" = "$wanted" ]; then
+                refuse "the ID $wanted of $name belongs to $other in /etc/$database on $host" \
+                    "Set $setting to a number that is unused on all candidates."
+            fi
+        done < "/etc/$database"
+    done
+}
+
+check() {
+    local directory link changed=()
+    check_accounts
+    for directory in "${directories[@]}"; do
+        if [ "$(realpath -m "$directory")" != "$directory" ] || [[ -e $directory && ! -d $directory ]]; then
+            refuse "cannot mount the volume on $directory: it is a file, or its path contains a symbolic link" \
+                "Add it to $option.exclude, and add the real directory to $option.state."
+        elif mountpoint -q "$directory"; then
+            systemctl is-active -q "$target" || refuse "cannot mount the volume on $directory: another file system is mounted there" \
+                "Move its data into a plain directory, or add it to $option.exclude."
+            continue
+        elif has_local_data "$directory"; then
+            case $import_from in
+            "") refuse "$directory on $host contains data that the volume of group $group would hide" \
+                "Name the node whose data the group should use. For this one, add on all nodes: $option.importFrom = \"$host\";" ;;
+            "$host") echo "hotspare: $directory will be copied to the volume when the group next starts on $host" ;;
+            *) echo "hotspare: $directory on $host is kept, but the group will use the data of $import_from" ;;
+            esac
+        fi
+        changed+=("$directory")
+    done
+    for link in "$records"/*; do
+        directory=$(readlink "$link")
+        if ! contains "$directory" "${directories[@]}"; then
+            echo "hotspare: $directory leaves the group; its current data stays in $root$directory"
+            changed+=("$directory")
+        fi
+    done
+    # A primary keeps the mounts that it started with, so a new service would write to the local disk.
+    if [ "$1" != boot ] && [ ${#changed[@]} != 0 ] && systemctl is-active -q "$target"; then
+        refuse "cannot add or remove ${changed[*]} while group $group runs on $host" \
+            "Run \`hotspare out\` before the switch and \`hotspare back\` after it."
+    fi
+}
+
+supersede() {
+    local directory link
+    for link in "$records"/*; do
+        contains "$(readlink "$link")" "${directories[@]}" || rm "$link"
+    done
+    [ "$import_from" != "$host" ] || return 0
+    for directory in "${directories[@]}"; do
+        record "$directory"
+    done
+}
+
+# Modules choose their directories by system.stateVersion. A node with another value would start with empty ones.
+check_layout() {
+    local saved=() directory
+    [ ! -e "$root/.hotspare-layout" ] || mapfile -t saved < "$root/.hotspare-layout"
+    [ "${saved[0]-}" != "$state_version" ] || return 0
+    for directory in "${saved[@]:1}"; do
+        contains "$directory" "${layout[@]}" || refuse "the volume has data in $directory, which the services on $host would not use" \
+            "Set system.stateVersion = \"${saved[0]}\" as on the previous primary. If you have migrated the data, delete $root/.hotspare-layout."
+    done
+}
+
+save_layout() {
+    local file=$root/.hotspare-layout text
+    printf -v text '%s\n' "$state_version" "${layout[@]}"
+    if [ ! -e "$file" ] || [ "$(< "$file")"$'\n' != "$text" ]; then
+        # A full volume must not prevent a failover.
+        { printf %s "$text" > "$file.new" && sync "$file.new" && mv "$file.new" "$file"; } || true
+    fi
+}
+
+# Copies a local directory with its owners. It appears on the volume only when it is complete.
+import() {
+    local staging=$root/.hotspare-import
+    echo "copying $1 from $host to the volume; the original stays below the mount point"
+    rm -rf "$staging"
+    if [ -d "$1" ]; then
+        cp -aT "$1" "$staging" || { rm -rf "$staging"; exit 1; }
+    else
+        mkdir "$staging"
+    fi
+    mkdir -p "$(dirname "$root$1")"
+    sync -f "$root"
+    record "$1"
+    mv -T "$staging" "$root$1"
+    sync -f "$root"
+}
+
+prepare() {
+    local directory service missing=() running=()
+    check_accounts
+    check_layout
+    for directory in "${directories[@]}"; do
+        if [ ! -e "$root$directory" ]; then
+            missing+=("$directory")
+            [ "${import_from:-$host}" = "$host" ] || refuse "$directory has not been imported from $import_from yet" \
+                "Start the group on $import_from, or remove $option.importFrom."
+        elif [ "$import_from" = "$host" ] && has_local_data "$directory"; then
+            refuse "cannot import $directory: the volume already has this directory" \
+                "To use the volume's data, remove $option.importFrom. To use the local data, rename $root$directory on the primary."
+        fi
+    done
+    [ $status = 0 ] || return 0
+    if [ ${#missing[@]} != 0 ]; then
+        # After the first switch, the services still run on the local directories.
+        for service in "${services[@]}"; do
+            contains "$(systemctl show -P ActiveState "$service")" inactive failed || running+=("$service")
+        done
+        [ ${#running[@]} = 0 ] || systemctl stop "${running[@]}"
+        for directory in "${missing[@]}"; do
+            import "$directory"
+        done
+        [ ${#running[@]} = 0 ] || systemctl start --no-block "$target" "${running[@]}"
+    fi
+    save_layout
+}
+
+"$@"
+exit $status

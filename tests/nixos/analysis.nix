@@ -1,0 +1,214 @@
+# Unit tests of `modules`, and of the warnings about services that a group covers only in part.
+{ evaluate, lib }:
+let
+  expect = expected: actual: { inherit expected actual; };
+  contains = part: text: expect part (if lib.hasInfix part text then part else text);
+  on =
+    host: group: module:
+    (evaluate host [
+      ../../nixos-module/examples/workloads/common.nix
+      ./notes.nix
+      {
+        services.notes.enable = lib.mkDefault true;
+        services.hotspare = {
+          cluster = "demo";
+          groups.default = group;
+        };
+      }
+      module
+    ]).config;
+  group = {
+    modules = [ "notes" ];
+    volumes.data.backing = "/dev/vdb";
+  };
+  withGroup = changes: on "alpha" (group // changes);
+  withModule = withGroup { };
+  plain = withModule { };
+  derived = config: config.services.hotspare.derived.default;
+  messages =
+    config:
+    toString (
+      config.warnings ++ map (it: it.message) (lib.filter (it: !it.assertion) config.assertions)
+    );
+  daemon =
+    settings:
+    {
+      wantedBy = [ "multi-user.target" ];
+      script = "run";
+    }
+    // settings;
+
+  listed =
+    changes:
+    on "alpha"
+      (
+        {
+          services = [ "notes.service" ];
+          volumes.data = {
+            backing = "/dev/vdb";
+            mount.path = "/var/lib/notes";
+          };
+        }
+        // changes
+      )
+      {
+        users.users.notes.uid = 400;
+        users.groups.notes.gid = 400;
+      };
+  mariadb = on "beta" {
+    replica = {
+      service = "mysql.service";
+      adapter = "mariadb";
+    };
+  } { services.mysql.enable = true; };
+in
+{
+  "a module brings its units, database, state and IDs" = expect {
+    units = [
+      "notes-index.service"
+      "notes-index.timer"
+      "notes-setup.service"
+      "notes.service"
+      "postgresql-setup.service"
+      "postgresql.service"
+      "postgresql.target"
+    ];
+    directories = [
+      "/var/lib/notes"
+      "/var/lib/postgresql"
+      "/var/lib/private/notes-index"
+    ];
+    uids = {
+      notes = 48552;
+      postgres = 71;
+    };
+    gids = {
+      notes = 48552;
+      postgres = 71;
+    };
+  } (derived plain);
+  "a complete group causes no message" = expect "" (messages plain);
+  "an explicit uid is kept" =
+    expect 400
+      (withModule { users.users.notes.uid = lib.mkDefault 400; }).users.users.notes.uid;
+  "state can be added and excluded" =
+    expect [ "/srv/files" "/var/lib/notes" ]
+      (derived (
+        withGroup {
+          state.notes = [ "/srv/files/" ];
+          exclude = [
+            "postgresql"
+            "/var/lib/notes-index"
+          ];
+        } { }
+      )).directories;
+  "one instance of a module can be named" =
+    expect [ "redis-a.service" ]
+      (derived (
+        withGroup { modules = [ "redis.servers.a" ]; } {
+          services.redis.servers = lib.genAttrs [ "a" "b-a" ] (_: {
+            enable = true;
+          });
+        }
+      )).units;
+  "a job that reads the state joins the group" = contains "copy.service copy.timer" (
+    toString
+      (derived (withModule {
+        systemd.services.copy.script = "rsync -a /var/lib/notes/ backup:";
+        systemd.timers.copy.wantedBy = [ "timers.target" ];
+      })).units
+  );
+  "another client of the database brings its state" = contains "/var/lib/wiki" (
+    toString
+      (derived (withModule {
+        systemd.services.wiki = daemon {
+          requires = [ "postgresql.target" ];
+          serviceConfig.StateDirectory = "wiki";
+        };
+      })).directories
+  );
+  "a witness need not enable the module" = expect "" (
+    messages (on "witness" group { services.notes.enable = false; })
+  );
+  "a module that is not enabled is refused" = contains "found no units for notes" (
+    messages (withModule {
+      services.notes.enable = false;
+    })
+  );
+  "state needs a volume" = contains "default.volumes.data = {" (
+    messages (withGroup { volumes = { }; } { })
+  );
+  "a second volume does not move the state" =
+    contains "Set services.hotspare.groups.default.stateVolume"
+      (
+        messages (withModule {
+          services.hotspare.groups.default.volumes.cache.backing = "/dev/vdc";
+        })
+      );
+  "a file system below the state is not hidden" =
+    contains "would hide the file systems at /var/lib/notes/big"
+      (
+        messages (withModule {
+          fileSystems."/var/lib/notes/big" = { };
+        })
+      );
+  "a path in a module's settings is reported" = contains ''state."notes" = [ "/srv/uploads" ];'' (
+    messages (withModule {
+      services.notes.settings.uploads = "/srv/uploads";
+    })
+  );
+  "a database without a dependency is reported" = contains ''modules = [ "mysql" ];'' (
+    messages (withModule {
+      services.mysql.enable = true;
+    })
+  );
+  "a dependency that may serve the host is reported" = contains ''exclude = [ "vpn.service" ];'' (
+    messages (withModule {
+      systemd.services.vpn = daemon { };
+      systemd.services.notes.requires = [ "vpn.service" ];
+    })
+  );
+  "unknown state is reported" = contains ''state."app" = [ ];'' (
+    messages (withGroup { modules = [ "app" ]; } { systemd.services.app = daemon { }; })
+  );
+  "a listed unit gets the line that completes it" = contains ''modules = [ "notes" ];'' (
+    messages (listed { })
+  );
+  "that line ends the warning" = expect "" (
+    messages (listed {
+      modules = [ "notes" ];
+    })
+  );
+  "a home on a volume gets its owner after mounting" =
+    contains "d /var/lib/notes 700 notes notes"
+      (listed { }).environment.etc."tmpfiles.d/00-nixos.conf".text;
+  "the user of a template instance needs a fixed uid" = contains ''users.users."vm".uid'' (
+    messages (
+      on "alpha"
+        {
+          services = [ "vm@web.service" ];
+          volumes.data = {
+            backing = "/dev/vdb";
+            mount.path = "/var/lib/vms/web";
+          };
+        }
+        {
+          users.users.vm.group = "root";
+          systemd.services."vm@".serviceConfig = {
+            User = "vm";
+            WorkingDirectory = "/var/lib/vms/%i";
+          };
+        }
+    )
+  );
+  "a standby without a resolver is reported" = contains "cannot resolve names" (
+    messages (on "alpha" { services = [ "bind.service" ]; } { networking.nameservers = [ "::1" ]; })
+  );
+  "MariaDB's setup moves out of the server's unit" = expect [ "" "create databases" ] (
+    with mariadb.systemd.services;
+    [
+      mysql.postStart
+      mysql-setup.script
+    ]
+  );
+}
