@@ -14,12 +14,7 @@
       ];
       forAllSystems = make: lib.genAttrs systems (system: make nixpkgs.legacyPackages.${system});
       packagesFor = pkgs: self.packages.${pkgs.stdenv.hostPlatform.system};
-      tests =
-        pkgs:
-        import ./vm-tests {
-          inherit pkgs;
-          module = self.nixosModules.hotspare;
-        };
+      tests = pkgs: self.legacyPackages.${pkgs.stdenv.hostPlatform.system}.tests;
     in
     {
       packages = forAllSystems (pkgs: rec {
@@ -41,8 +36,19 @@
         default = hotspare;
       };
 
-      # The package and the VM tests. Run one with `nix build .#checks.x86_64-linux.power-cut`.
-      checks = forAllSystems (pkgs: { package = (packagesFor pkgs).hotspare; } // tests pkgs);
+      # All VM tests. Run one with `nix build .#tests.switchover`.
+      legacyPackages = forAllSystems (pkgs: {
+        tests = import ./vm-tests {
+          inherit pkgs;
+          module = self.nixosModules.hotspare;
+        };
+      });
+
+      # `nix flake check` keeps every check in memory, and each VM test needs more than 1 GB.
+      checks = forAllSystems (pkgs: {
+        package = (packagesFor pkgs).hotspare;
+        inherit (tests pkgs) cold-start power-cut volume;
+      });
 
       # `nix run .#demo` opens the test driver. `start_all()` boots alpha, beta, witness and client.
       apps = forAllSystems (pkgs: rec {

@@ -26,47 +26,21 @@ let
     let
       script = builtins.readFile (directory + "/${name}.py");
       adjustments = lib.filter builtins.pathExists [ (directory + "/${name}.nix") ];
-      evaluate =
-        _:
-        pkgs.testers.runNixOSTest (
-          { config, ... }: {
-            imports = [ ./nixos/cluster.nix ] ++ adjustments;
-            name = "hotspare-${name}";
-            globalTimeout = 900;
-            defaults.imports = [ module ];
-            extraPythonPackages = python: [ (helpers python) ];
-            testScript = prelude config.nodes + script;
-          }
-        );
+      test = pkgs.testers.runNixOSTest (
+        { config, ... }: {
+          imports = [ ./nixos/cluster.nix ] ++ adjustments;
+          name = "hotspare-${name}";
+          globalTimeout = 900;
+          defaults.imports = [ module ];
+          extraPythonPackages = python: [ (helpers python) ];
+          testScript = prelude config.nodes + script;
+        }
+      );
     in
     lib.optional (adjustments != [ ] || lib.elem "# lab-nixos: yes" (builtins.split "\n" script)) {
       name = lib.removePrefix "nixos-" name;
-      value = detach evaluate;
+      value = test;
     };
-
-  # `nix flake check` keeps every check in memory, and the machines of one test need more than 1 GB. The result of
-  # this function holds only strings, so that Nix can free them. The other attributes evaluate the test again.
-  detach =
-    evaluate:
-    let
-      paths =
-        (test: {
-          inherit (test)
-            drvPath
-            name
-            outPath
-            system
-            ;
-        })
-          (evaluate null);
-    in
-    {
-      type = "derivation";
-      outputName = "out";
-      outputs = [ "out" ];
-    }
-    // lib.mapAttrs (_: builtins.deepSeq paths) paths
-    // lib.genAttrs [ "config" "driver" "driverInteractive" "nodes" ] (name: (evaluate null).${name});
 
   testsIn =
     directory:

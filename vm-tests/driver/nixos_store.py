@@ -97,7 +97,7 @@ class Store:
 
     def build_test(self, name: str) -> dict[str, str]:
         """Builds the nodes of one of the flake's VM tests, and returns their systems by host name."""
-        return {link.name: os.readlink(link) for link in self.host_path(self.build(f"checks.{SYSTEM}.{name}")).iterdir()}
+        return {link.name: os.readlink(link) for link in self.host_path(self.build(f"legacyPackages.{SYSTEM}.tests.{name}")).iterdir()}
 
     def build_documented_flake(self, keys: dict[str, str], modules: list[str]) -> dict[str, str]:
         """Builds the flake of docs/nixos.md with these public keys and additional modules, and returns its systems by host name."""

@@ -27,7 +27,7 @@ rec {
     nodes = lib.attrNames test.config.nodes;
     text = test.config.testScript;
     inherit (test.config) skipTypeCheck;
-  }) (removeAttrs flake.checks.${builtins.currentSystem} [ "package" ]);
+  }) flake.legacyPackages.${builtins.currentSystem}.tests;
   checkerVersions = [
     "ty==${pkgs.ty.version}"
     "ruff==${pkgs.ruff.version}"
