@@ -25,6 +25,7 @@ let
     pkgs.writeText "${name}.service" ''
       [Unit]
       ConditionPathExists=!/etc/systemd/system-generators/hotspare-generator
+      StartLimitIntervalSec=0
       ${directives}
       [Service]
       Type=oneshot
@@ -60,7 +61,7 @@ let
       ''
         Description=Make the former replicas of hotspare standalone databases
         Requires=hotspare-unprotect.service
-        After=hotspare-unprotect.service
+        After=hotspare-unprotect.service postgresql.target ${toString replicas}
       ''
       ''
         for unit in ${lib.escapeShellArgs replicas}; do
