@@ -32,7 +32,7 @@ let
         "target"
       ]
     );
-  isOwnFile = lib.hasPrefix "${toString ../.}/";
+  isOwnFile = file: dirOf file == toString ../.;
   isOwnUnit = matches "hotspare.*|nixos-(modules|members|resume)-.*";
 
   rawUnits = forAllKinds (kind: definitionsByName options.systemd.${kind});
