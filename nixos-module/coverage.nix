@@ -120,6 +120,17 @@ let
           ${option}: ${problem}: ${commas units}.
           To run them only on the primary, add: ${addModules units}
           To keep them on every node, add: ${exclude (namesFor units)}'');
+      isOpaqueJob =
+        unit:
+        if exceptions.isBackup unit then
+          words (exceptions.backupSources.${unit} or [ ]) == [ ]
+          || words (exceptions.backupCommands.${unit} or [ ]) != [ ]
+        else
+          # A timer of the user's own runs a script file, which cannot be read before it is built.
+          !inventory.isDefinedIn ".*" unit
+          && lib.any (lib.hasSuffix ".timer") (inventory.triggeredBy unit)
+          && inventory.valuesOf unit (it: it.script) == [ ]
+          && lib.length (inventory.setting "ExecStart" unit) == 1;
       isDaemon = unit: !elem "oneshot" (inventory.setting "Type" unit);
 
       # The state of its database says nothing about a module's own.
@@ -178,6 +189,20 @@ let
         lib.optionalString (group.modules == [ ]) "${addModules group.services} "
       }${stateOption} = ${nixList paths};
       If the services do not write to them, add: ${exclude paths}'')
+    ++ ifAny expected.unmountable (paths: ''
+      ${option}: its services can write to ${commas paths}, where a volume cannot be mounted, so a failover loses that data.
+      Configure a directory below /var/lib or /srv instead. If each node may have its own, add: ${exclude paths}'')
+    ++
+      optional
+        (
+          hasStorage
+          && expected.isMentionedIn exceptions.cronJobs
+          && !elem "cron.service" (expected.excluded ++ expected.units)
+        )
+        ''
+          ${option}: a cron job reads its data, which a standby does not have.
+          Use a systemd timer instead, or run all cron jobs only on the primary: ${option}.modules = [ "cron" ];
+          If the job checks the role itself, add: ${exclude [ "cron" ]}''
     ++
       map
         (module: ''
@@ -212,9 +237,8 @@ let
       )
     ) "its services may depend on these, whose data would not fail over"
     ++ undecided (
-      unit:
-      hasStorage && exceptions.isBackup unit && words (exceptions.backupSources.${unit} or [ ]) == [ ]
-    ) "cannot determine whether these backup jobs read its data"
+      unit: hasStorage && isOpaqueJob unit
+    ) "cannot determine whether these jobs read its data"
     ++ concatAttrs (
       otherName: other:
       optional

@@ -44,6 +44,7 @@ let
       host=${escapeShellArg host}
       import_from=${escapeShellArg (toString group.importFrom)}
       root=${escapeShellArg (toString groups.${name}.root)}
+      records=/var/lib/hotspare-gate/superseded/$group
       state_version=${escapeShellArg config.system.stateVersion}
       directories=(${escapeShellArgs (lib.attrNames groups.${name}.binds)})
       layout=(${escapeShellArgs groups.${name}.derived.layout})

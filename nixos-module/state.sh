@@ -8,8 +8,6 @@ shopt -s nullglob
 
 option=services.hotspare.groups.$group
 target=nixos-modules-$group.target
-# Holds a link to each local directory whose content the volume has replaced.
-records=/var/lib/hotspare-gate/superseded/$group
 status=0
 
 refuse() {
@@ -25,6 +23,7 @@ contains() {
     return 1
 }
 
+# $records holds a link to each local directory whose content the volume has replaced.
 record() {
     mkdir -p "$records"
     ln -sfT "$1" "$records/${1//\//:}"
@@ -85,6 +84,7 @@ check() {
         directory=$(readlink "$link")
         if ! contains "$directory" "${directories[@]}"; then
             echo "hotspare: $directory leaves the group; its current data stays in $root$directory"
+            echo "If the service now uses another directory, the group will not start here until you have moved the data."
             changed+=("$directory")
         fi
     done
@@ -106,14 +106,20 @@ supersede() {
     done
 }
 
-# Modules choose their directories by system.stateVersion. A node with another value would start with empty ones.
+# Refuses to start a service on an empty directory while its data is in another. The arguments are the new directories.
 check_layout() {
     local saved=() directory
     [ ! -e "$root/.hotspare-layout" ] || mapfile -t saved < "$root/.hotspare-layout"
-    [ "${saved[0]-}" != "$state_version" ] || return 0
     for directory in "${saved[@]:1}"; do
-        contains "$directory" "${layout[@]}" || refuse "the volume has data in $directory, which the services on $host would not use" \
-            "Set system.stateVersion = \"${saved[0]}\" as on the previous primary. If you have migrated the data, delete $root/.hotspare-layout."
+        if contains "$directory" "${layout[@]}"; then
+            continue
+        elif [ "${saved[0]}" != "$state_version" ]; then
+            refuse "the volume has data in $directory, which the services on $host would not use" \
+                "Set system.stateVersion = \"${saved[0]}\" as on the previous primary. If you have migrated the data, delete $root/.hotspare-layout."
+        elif [ $# != 0 ] && [ -d "$root$directory" ]; then
+            refuse "the volume has data in $directory, which is no longer used, and none in $*" \
+                "On a primary with the previous configuration, move $root$directory to its new path below $root. If they are unrelated, delete $root/.hotspare-layout."
+        fi
     done
 }
 
@@ -146,7 +152,6 @@ import() {
 prepare() {
     local directory service missing=() running=()
     check_accounts
-    check_layout
     for directory in "${directories[@]}"; do
         if [ ! -e "$root$directory" ]; then
             missing+=("$directory")
@@ -157,6 +162,7 @@ prepare() {
                 "To use the volume's data, remove $option.importFrom. To use the local data, rename $root$directory on the primary."
         fi
     done
+    check_layout "${missing[@]}"
     [ $status = 0 ] || return 0
     if [ ${#missing[@]} != 0 ]; then
         # After the first switch, the services still run on the local directories.

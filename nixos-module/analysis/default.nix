@@ -94,7 +94,12 @@ let
         readers
         units
         ;
-      inherit (found) directories layout;
+      inherit (found)
+        directories
+        isMentionedIn
+        layout
+        unmountable
+        ;
       others = lib.subtractLists jobs others;
       started = intersect (inventory.startedAtBoot ++ closure inventory.pullsIn members.requested) units;
       unmounted = offStorage found.directories;

@@ -76,6 +76,17 @@ rec {
       "mysql-backup.service" = [ services.mysql.dataDir ];
     };
 
+  # A backup job with such a command may read more than its paths.
+  backupCommands =
+    serviceKeys "restic-backups-" (job: [
+      job.backupPrepareCommand
+      job.dynamicFilesFrom
+    ]) (services.restic.backups or { })
+    // serviceKeys "borgbackup-job-" (job: job.preHook) (services.borgbackup.jobs or { });
+  cronJobs =
+    toString (services.cron.systemCronJobs or [ ])
+    + lib.optionalString (services.rsnapshot.enable or false) services.rsnapshot.extraConfig;
+
   # State that a unit's settings do not show.
   state = lib.mapAttrs (_: lib.filter (matches "/(.*/)?[^/.]+/?")) writableVolumes // {
     "postfix.service" = [
@@ -103,7 +114,12 @@ rec {
           if mount.hostPath == null then mount.mountPoint else mount.hostPath
         )
       ) container.bindMounts
-    ) (config.containers or { });
+    ) (config.containers or { })
+    // {
+      "samba-smbd.service" = lib.optionals (services.samba.settings or { } ? homes) (
+        concatAttrs (_: user: lib.optional user.isNormalUser user.home) config.users.users
+      );
+    };
   # State that each node can maintain for itself: a trust anchor, the NFS client's files, and a former location.
   localState = [
     "/var/lib/unbound"

@@ -48,11 +48,11 @@ let
     );
 
   dataRoots =
-    words "/data /home /mnt /opt /srv /var"
+    words "/data /export /home /media /mnt /opt /persist /srv /storage /tank /var"
     ++ lib.subtractLists [ "/" ] (map (it: it.mountPoint) fileSystems);
   isSecret =
     text:
-    matches ".*(secret|passw|token|credential|cert|/keys?(/|$)|[.](env|key|pem|crt|sock)$).*" (
+    matches ".*(secret|passw|token|credential|(^|[^a-z])cert|/keys?(/|$)|[.](env|key|pem|crt|sock)$).*" (
       lib.toLower text
     );
   pathsIn =
@@ -140,12 +140,20 @@ let
         concatMap (
           value:
           if lib.isString value then
-            (if matches ".*(dir|directory|folder)" (lib.toLower key) then clean [ value ] else pathsIn value)
+            (
+              if matches ".*(dir|directory|folder)|path|root" (lib.toLower key) then
+                clean [ value ]
+              else
+                pathsIn value
+            )
           else if lib.isList value then
             concatMap (pathsInValue (depth - 1) key) value
           else
             lib.optionals (builtins.isAttrs value && !value ? outPath) (
-              concatAttrs (pathsInValue (depth - 1)) value
+              lib.optionals (matches ".*(dirs|directories|folders|paths)" (lib.toLower key)) (
+                clean (lib.attrNames value)
+              )
+              ++ concatAttrs (pathsInValue (depth - 1)) value
             )
         ) (unwrap definition)
       );
@@ -213,14 +221,42 @@ in
         unit:
         lib.any (isWithinAny used) (accessedBy unit ++ mentionedBy unit ++ stateDirectories unit)
         || lib.any (source: isWithinAny used source || lib.any (isWithin source) used) (
-          words (exceptions.backupSources.${unit} or [ ])
+          map (source: toString (builtins.match "([^*?[]*)/.*" "${source}/")) (
+            words (exceptions.backupSources.${unit} or [ ])
+          )
         )
         || directories != [ ] && overlap userNames (setting "User" unit);
     in
     {
       inherit directories usesState;
       # Includes nested directories, such as PostgreSQL's for its major version.
-      layout = sortedSet (wanted declared);
+      layout = sortedSet (wanted declared ++ directories);
+      isMentionedIn = text: lib.any (path: lib.hasInfix path text) used;
+      # hotspare refuses to mount anything on these trees.
+      unmountable = outermost (
+        filter
+          (
+            path:
+            matches "/(etc|nix|usr)/.+" path
+            && !isWithinAny (
+              excluded
+              ++ [
+                "/nix/store"
+                "/nix/var"
+              ]
+            ) path
+          )
+          (
+            map (lib.removePrefix "-") (
+              words (
+                concatMap directoryOptions members.trees
+                ++ concatMap (
+                  unit: setting "ReadWritePaths" unit ++ exceptions.possibleState.${unit} or [ ]
+                ) services
+              )
+            )
+          )
+      );
       isEmpty = found == [ ];
       uncertain = outermost (
         filter (path: !isWithinAny directories path) (

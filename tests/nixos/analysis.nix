@@ -168,6 +168,22 @@ in
       systemd.services.notes.requires = [ "vpn.service" ];
     })
   );
+  "state that cannot be mounted is reported" = contains "write to /nix/persist/db, where" (
+    messages (withModule {
+      services.postgresql.dataDir = "/nix/persist/db";
+    })
+  );
+  "a share outside the usual trees is reported" = contains "/pool/concerts" (
+    messages (withModule {
+      services.notes.settings.path = "/pool/concerts";
+    })
+  );
+  "a timer with a script file is reported" = contains "jobs read its data: copy.service" (
+    messages (withModule {
+      systemd.services.copy.serviceConfig.ExecStart = "/root/copy";
+      systemd.timers.copy.wantedBy = [ "timers.target" ];
+    })
+  );
   "unknown state is reported" = contains ''state."app" = [ ];'' (
     messages (withGroup { modules = [ "app" ]; } { systemd.services.app = daemon { }; })
   );

@@ -9,6 +9,7 @@ in
   services.hotspare.cluster = "samba";
   services.hotspare.groups.default = {
     services = [ "samba.target" ];
+    exclude = [ "/var/lib/samba" ]; # the settings below keep the state on the volume
     volumes.data = {
       backing = "/dev/vdb";
       create = true;

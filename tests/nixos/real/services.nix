@@ -364,6 +364,55 @@ pkgs: {
       settings.serial.port = "tcp://192.0.2.50:6638";
     };
   };
+  undecided = {
+    modules = [
+      "samba"
+      "syncthing"
+    ];
+    state = [
+      "samba"
+      "syncthing"
+    ];
+    local = [
+      "cron.service"
+      "restic-backups-dump.service"
+      "restic-backups-dump.timer"
+    ];
+    messages = [
+      "/home/alice, /pool/docs"
+      "a cron job"
+      "read its data: restic-backups-dump.service"
+    ];
+    config.users.users.alice.isNormalUser = true;
+    config.services = {
+      samba = {
+        enable = true;
+        settings.homes.writable = true;
+      };
+      syncthing = {
+        enable = true;
+        settings.folders."/pool/docs".id = "docs";
+      };
+      cron.systemCronJobs = [ "0 3 * * * root rsync -a /var/lib/samba backup:" ];
+      restic.backups =
+        builtins.mapAttrs
+          (
+            _: job:
+            job
+            // {
+              repository = "sftp:backup:";
+              passwordFile = "/run/secrets/restic";
+            }
+          )
+          {
+            glob.paths = [ "/var/lib/sync*" ];
+            dump = {
+              paths = [ "/tmp/dump" ];
+              backupPrepareCommand = "dump";
+            };
+          };
+    };
+  };
   miniflux = {
     modules = [ "miniflux" ];
     state = [ "postgresql" ];
