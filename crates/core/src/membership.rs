@@ -181,6 +181,10 @@ impl Membership {
             self.phase = Phase::Sealed;
             return vec![MembershipCommand::Persist(*voter.register())];
         }
+        if peers.is_empty() {
+            self.phase = Phase::New; // The only old voter already has the whole state.
+            return vec![MembershipCommand::Persist(*voter.register())];
+        }
         if now.any_past(self.round_ends) {
             // C5: a peer may have lost its register, and with it its seal, since it replied.
             (self.round, self.round_ends) = (self.round.wrapping_add(1), now.plus(self.longest.lease));

@@ -2,6 +2,8 @@
 //!
 //! Both lists have an odd size and differ by one member from the joint list between them, whose size is even. A
 //! majority of the joint list is therefore a majority of both, which is joint consensus without a second count.
+//!
+//! A fence pair that gains a third voter is its own joint list. It has the double vote (F3) only at the first stage.
 
 use crate::fault::{Fault, is_disabled};
 use crate::id::{NodeId, fnv1a};
@@ -50,14 +52,16 @@ pub struct VoterChange {
 }
 
 impl VoterChange {
-    /// Returns `None` unless the change replaces one voter, adds two or removes two, and both lists have at least three.
+    /// Returns `None` unless the change replaces one voter, adds two, removes two or adds one to a pair, and the
+    /// new list has at least three.
     #[must_use]
     pub fn new(old: &[NodeId], new: &[NodeId], generation: u32, stage: ChangeStage) -> Option<VoterChange> {
         let sorted = |list: &[NodeId]| Vec::from_iter(std::collections::BTreeSet::from_iter(list.iter().copied()));
         let (old, new) = (sorted(old), sorted(new));
-        let is_odd = |list: &[NodeId]| list.len() >= 3 && !list.len().is_multiple_of(2);
+        let is_odd = |list: &[NodeId]| !list.len().is_multiple_of(2);
         let differences = old.iter().chain(&new).filter(|node| old.contains(node) != new.contains(node)).count();
-        let is_valid = generation > 0 && is_odd(&old) && is_odd(&new) && differences == 2;
+        let is_one_step = if old.len() == 2 { differences == 1 } else { is_odd(&old) && differences == 2 };
+        let is_valid = generation > 0 && new.len() >= 3 && is_odd(&new) && is_one_step;
         is_valid.then_some(VoterChange { old, new, generation, stage })
     }
 
@@ -82,6 +86,7 @@ impl VoterChange {
     pub fn voters_at(&self, stage: ChangeStage) -> Vec<NodeId> {
         match stage {
             ChangeStage::Prepare => self.old.clone(),
+            ChangeStage::Joint if self.old.len() == 2 => self.old.clone(),
             ChangeStage::Joint if !is_disabled(Fault::NoJointList) => {
                 let (smaller, other) =
                     if self.old.len() <= self.new.len() { (&self.old, &self.new) } else { (&self.new, &self.old) };
@@ -126,7 +131,7 @@ mod tests {
         let sizes = changes.iter().map(|change| (change.old.len(), change.new.len()));
         assert_eq!(
             Vec::from_iter(std::collections::BTreeSet::from_iter(sizes)),
-            [(3, 3), (3, 5), (5, 3), (5, 5), (5, 7), (7, 5)]
+            [(1, 3), (2, 3), (3, 3), (3, 5), (5, 3), (5, 5), (5, 7), (7, 5)]
         );
         let subsets: Vec<_> = (0..128).map(list).collect();
         for change in changes {
