@@ -24,6 +24,7 @@ mod hold;
 mod io;
 mod prestart;
 mod proposal;
+mod readoption;
 mod reclaim;
 mod request;
 mod status;
@@ -33,6 +34,7 @@ mod view;
 pub use event::{Event, GateOutcome, StopReason};
 pub use fencing::FenceConfig;
 pub use io::{Command, Input};
+pub use readoption::{GuardAbsence, GuardEvidence};
 pub use request::{Request, Verdict};
 pub use status::{DataStatus, PeerStatus, PhaseName, Status, VoterStatus};
 

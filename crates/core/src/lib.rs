@@ -38,6 +38,7 @@ pub mod membership;
 pub mod message;
 pub mod placement;
 pub mod probe;
+pub mod resources;
 pub mod rng;
 pub mod takeover;
 pub mod time;

@@ -8,6 +8,7 @@ mod fixture;
 mod flushing;
 mod holding;
 mod prestart;
+mod readoption;
 mod requests;
 mod starting;
 mod uplink;
