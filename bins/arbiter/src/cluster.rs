@@ -3,6 +3,7 @@
 use crate::digests::{ANNOUNCE_INTERVAL, ConfigDifferences};
 use crate::disk_test::DiskTest;
 use crate::group::{GroupVoter, VoterState};
+use crate::resources::ResourceGuard;
 use hotspare_config::{Config, Node};
 use hotspare_core::joining::{JoinCommand, JoinStage};
 use hotspare_core::membership::MembershipCommand;
@@ -14,7 +15,7 @@ use hotspare_daemon::routes::Routes;
 use hotspare_daemon::{Exit, Failure, Priority, clock, identity, message_id, record};
 use hotspare_local::status::voter::{ClusterStatus, VoterGroup, VoterRecord, VotingState};
 use hotspare_reachability::{HostNetwork, Monitor};
-use hotspare_wire::{Endpoint, Frame, FrameBody, Service, decode, encode};
+use hotspare_wire::{Endpoint, Frame, FrameBody, ResourceMessage, Service, decode, encode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -36,6 +37,7 @@ pub struct ClusterVoter {
     to_clients: Routes,
     to_peers: Routes,
     groups: BTreeMap<GroupId, GroupVoter>,
+    resources: ResourceGuard,
     /// Nodes whose mismatching voter list has already been logged.
     mismatched: BTreeSet<NodeId>,
     /// Reachability monitors of the groups that this node is not a candidate of.
@@ -81,6 +83,7 @@ impl ClusterVoter {
         let monitors =
             observed.map(|group| (group.id, Monitor::new(&config, group, me.id, HostNetwork::default()))).collect();
         Ok(ClusterVoter {
+            resources: ResourceGuard::open(&config, &directory, clock::now())?,
             config,
             disk_test: DiskTest::new(&directory),
             me,
@@ -127,9 +130,19 @@ impl ClusterVoter {
         }
         let mut outbox = Outbox::default();
         let mut announced_voters = None;
+        let mut announced_resources = None;
         for Frame { group, body } in frames {
+            let covers = announced_resources.take();
             if let FrameBody::Voters(digest) = body {
                 announced_voters = Some(digest);
+                continue;
+            }
+            if let FrameBody::Resources(message) = body {
+                match message {
+                    ResourceMessage::Covers(digest) => announced_resources = Some(digest),
+                    ResourceMessage::Member(member) => self.resources.add_member(from, group, covers, member),
+                    ResourceMessage::Query(_) | ResourceMessage::Reserved(_) => {}
+                }
                 continue;
             }
             if let FrameBody::Reachability(message) = body {
@@ -174,6 +187,15 @@ impl ClusterVoter {
             }
             match (body, &mut group_voter.state) {
                 (FrameBody::ToVoter(message), VoterState::Voting(voter)) if from_client => {
+                    let is_candidate = group_voter.group.candidates.iter().any(|name| NodeId::from_name(name) == from);
+                    let replies = outbox.clients.entry(from).or_default();
+                    let is_holder = voter.register().accepted.is_some_and(|(_, value)| value.holder == from);
+                    // The voter grants nothing to any other node.
+                    if (is_candidate || is_holder) && !self.resources.admit(now, from, group, covers, &message, replies)
+                    {
+                        continue;
+                    }
+                    self.resources.persist(now)?;
                     let commands = voter.handle(now, from, message);
                     execute_voter_commands(&self.config, group_voter, now, commands, &mut outbox)?;
                 }

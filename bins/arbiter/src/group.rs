@@ -77,7 +77,8 @@ impl GroupVoter {
         let wait = Timetable::new(LEASE_MAX).quarantine(); // An earlier configuration may have had a longer lease.
         let unjoined = if stage == JoinStage::Joined { JoinStage::Fresh } else { stage };
         let mut joining = VoterJoin::new(me.id, &voters, unjoined, clock::now(), wait, boot, clock::seed());
-        let peer_voter = voters.iter().copied().find(|voter| config.fence_votes() && *voter != me.id);
+        let is_in_pair = config.fence_votes() && voters.contains(&me.id);
+        let peer_voter = voters.iter().copied().find(|voter| is_in_pair && *voter != me.id);
         let returns = peer_voter.is_some() && stage == JoinStage::Joined && volatile.load().is_none();
         if peer_voter.is_some() {
             joining = joining.waits_for_all(returns.then_some(store.stored.register));

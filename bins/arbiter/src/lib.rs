@@ -8,6 +8,7 @@ mod digests;
 mod disk_test;
 mod group;
 mod reports;
+mod resources;
 mod store;
 mod volatile;
 

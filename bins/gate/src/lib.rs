@@ -9,6 +9,7 @@ extern crate hotspare_daemon;
 
 mod addresses;
 mod args;
+mod cleanup;
 mod guard;
 pub mod mount_point;
 pub mod paths;
@@ -53,7 +54,7 @@ pub fn main() -> ExitCode {
         Action::Unprotect => mount_point::suspend(),
         Action::Protect => Ok(mount_point::resume()),
         Action::Timers => timers::advance_stamps(&args.timer),
-        Action::AwaitProof => strays::await_proof(&args.group),
+        Action::AwaitProof => cleanup::await_proof(&args),
         Action::Demote => replica::stop(&args),
         Action::Refresh => prove::refresh(),
         Action::Strays => strays::handle_reported(),

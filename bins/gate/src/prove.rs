@@ -25,7 +25,12 @@ fn incarnation_of(term: &LeaseTerm) -> IncarnationJson {
 
 /// Records that a gate is about to guard a lease term that it does not know yet. From now on, a restarted lease client
 /// waits for proof that the group has stopped.
+///
+/// The lease client also learns the resources of the loaded units, which can differ from those in its configuration.
 pub fn announce_claim(group: &str) -> Result<(), Failure> {
+    let path = file(group, "resources");
+    atomic_file::write(&path, std::env::var("HOTSPARE_RESOURCES").unwrap_or_default().as_bytes(), 0o644)
+        .map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))?;
     write(&file(group, "claim"), &serde_json::Value::Null)
 }
 
@@ -200,6 +205,7 @@ fn prove_stopped(args: &Args, how: GateExit, refused: bool) -> Result<Exit, Fail
 /// Removes the claim. This must follow the proof, because the lease client takes a missing claim to mean that nothing runs.
 fn unclaim(group: &str) -> Result<Exit, Failure> {
     let _ = std::fs::remove_file(file(group, "claim"));
+    let _ = std::fs::remove_file(file(group, "resources"));
     Ok(Exit::Done)
 }
 

@@ -49,8 +49,33 @@ pub fn reserve_service_cgroups(slice: &str) {
     }
 }
 
+/// Serialises the processes that lift the seal. Only root can open this file, so no user can hold the lock.
+fn lock(slice: &str) -> io::Result<std::fs::File> {
+    let file = std::fs::File::options().write(true).open(cgroup::slice_directory(slice).join("cgroup.kill"))?;
+    file.lock().map(|()| file)
+}
+
+/// Replaces the cgroups of the named services in a sealed slice. systemd may have removed a reserved one, and some
+/// kernels kill the next process in a cgroup that has been killed.
+pub fn renew_service_cgroups(slice: &str) -> Result<(), Failure> {
+    let Ok(services) = std::env::var(SERVICES) else { return Ok(()) };
+    let directory = cgroup::slice_directory(slice);
+    let failed = || Exit::OsErr.context(format!("cannot access {}", directory.display()));
+    let _lock = lock(slice).map_err(failed())?;
+    if std::fs::read_to_string(directory.join("cgroup.max.descendants")).map_err(failed())?.trim() != "0" {
+        return Ok(()); // The next gate has opened.
+    }
+    for service in services.split_whitespace() {
+        let _ = std::fs::remove_dir(directory.join(service));
+    }
+    set_limit(slice, "max")?;
+    reserve_service_cgroups(slice);
+    set_limit(slice, "0")
+}
+
 /// Lifts the seal and removes unused cgroups. Some kernels would kill the next process in one that has been killed.
 pub fn unseal(slice: &str) -> Result<(), Failure> {
+    let _lock = lock(slice);
     for entry in std::fs::read_dir(cgroup::slice_directory(slice)).into_iter().flatten().flatten() {
         if entry.path().extension().is_some_and(|kind| kind == "service") {
             let _ = std::fs::remove_dir(entry.path());

@@ -95,7 +95,7 @@ fn systemctl(arguments: &[&str]) -> Result<String, Failure> {
     Err(Failure::new(Exit::OsErr, format!("systemctl {}: {}", arguments.join(" "), stderr.trim())))
 }
 
-fn systemctl_on(verb: &[&str], units: &[&str]) -> Result<String, Failure> {
+pub fn systemctl_on(verb: &[&str], units: &[&str]) -> Result<String, Failure> {
     systemctl(&[verb, &["--"], units].concat())
 }
 
@@ -109,7 +109,7 @@ fn members(group: &str) -> Result<Vec<String>, Failure> {
     Ok(members)
 }
 
-fn unit_name(group: &str, stem: &str, kind: &str) -> String {
+pub fn unit_name(group: &str, stem: &str, kind: &str) -> String {
     match group {
         "default" => format!("{stem}.{kind}"),
         name => format!("{stem}@{name}.{kind}"),
@@ -144,19 +144,6 @@ pub fn is_stopped(group: &str) -> bool {
     let listed = |unit: &Unit| unit.name.ends_with(".service") && !unit.name.starts_with("cluster-");
     let units = target_dependencies(group, "Wants").and_then(|members| query_units(&members)).unwrap_or_default();
     open_file(group).exists() && units.iter().any(|unit| listed(unit) && (unit.in_transition || unit.stopped))
-}
-
-/// Waits while the gate's `ExecStopPost=` or cluster-prove.service is running or queued. systemd limits the wait.
-pub fn await_proof(group: &str) -> Result<Exit, Failure> {
-    let [gate, prove] = ["cluster-lease", "cluster-prove"].map(|stem| unit_name(group, stem, "service"));
-    loop {
-        let properties = systemctl_on(&["show", "-p", "ActiveState,Job"], &[&gate, &prove])?;
-        let (gate, prove) = properties.split_once("\n\n").unwrap_or_default();
-        if value(gate, "ActiveState") != "deactivating" && matches!(value(prove, "Job"), "" | "0") {
-            return Ok(Exit::Done);
-        }
-        std::thread::sleep(POLL_INTERVAL / 5);
-    }
 }
 
 /// Queues a start job for `unit`.

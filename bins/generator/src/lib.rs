@@ -6,6 +6,7 @@
 extern crate hotspare_daemon;
 
 mod args;
+mod cleanup;
 #[cfg(test)]
 mod escaping_tests;
 mod fragments;
@@ -69,18 +70,10 @@ fn generate(args: &Args) -> Result<Exit, Failure> {
         membership::gated(&held.iter().map(|(group, _)| group).chain(others.iter().copied()).collect::<Vec<_>>());
 
     let mut files = Files::new();
-    for (group, config) in &held {
-        let me = identity::this_node(config, args.node.as_deref());
-        let group = me.map_or_else(|_| group.clone(), |me| group.on(&me.name));
-        files.extend(units::render_group(
-            &group,
-            &members[&group.name],
-            ConfigSource { file: &args.config, fallback: false },
-        ));
-    }
     let unit_files = unit_files::UnitFiles::system();
     for group in held.iter().map(|(group, _)| group).chain(others.iter().copied().filter(|_| me.is_some())) {
-        files.extend(units::render_cleanup_delay(group, &members[&group.name], &unit_files));
+        files.extend(cleanup::render(group, &members[&group.name], &unit_files));
+        files.extend([units::render_resources(group)]);
     }
     let votes_elsewhere = !hotspare_daemon::permissions::other_cluster_files().is_empty();
     if let (Some(found), Some(me)) = (&found, me) {
@@ -94,6 +87,16 @@ fn generate(args: &Args) -> Result<Exit, Failure> {
     } else {
         others.iter().for_each(|group| files.extend(units::render_blocked(group, &members[&group.name])));
         files.extend(node::daemon_drop_ins(None, votes_elsewhere));
+    }
+    // These come last, so that a unit that moves to another group stays behind the gate that started it.
+    for (group, config) in &held {
+        let me = identity::this_node(config, args.node.as_deref());
+        let group = me.map_or_else(|_| group.clone(), |me| group.on(&me.name));
+        files.extend(units::render_group(
+            &group,
+            &members[&group.name],
+            ConfigSource { file: &args.config, fallback: false },
+        ));
     }
     write(&args.normal, &files).map(|()| Exit::Done)
 }

@@ -39,6 +39,12 @@ impl UnitNames<'_> {
         let hash = hotspare_daemon::active_config::digest_of(mount.mount_point.as_bytes());
         if named.len() <= UNIT_NAME_MAX { named } else { format!("hotspare-fsck@{hash}.service") }
     }
+    /// Returns the service that prepares the stop of `service`.
+    pub fn cleanup(&self, service: &str) -> String {
+        let named = format!("hotspare-cleanup@{service}");
+        let hash = hotspare_daemon::active_config::digest_of(service.as_bytes());
+        if named.len() <= UNIT_NAME_MAX { named } else { format!("hotspare-cleanup@{hash}.service") }
+    }
     pub fn up(&self) -> String {
         self.unit("cluster-up", "service")
     }

@@ -4,13 +4,12 @@
 //! needs, so they are confined by capabilities instead.
 
 use crate::fragments::{BINDIR, Files, SANDBOX, assert_gate_open, header, skip_in_maintenance, skip_unless_gate_open};
-use crate::membership::{MemberKind, Members, UnitGraph};
+use crate::membership::{MemberKind, Members};
 use crate::mounts::{self, MountSource};
 use crate::names::UnitNames;
 use crate::probes::{check_unit, probe_unit, uplink_unit};
 use crate::storage::{assert_disk_reserved, assert_storage_ready, disk_free_unit, disk_unit, volume_unit};
 use crate::text::{value, word};
-use crate::unit_files::{UnitFiles, boolean};
 use hotspare_config::Group;
 use std::path::Path;
 
@@ -243,23 +242,13 @@ fn up(names: &UnitNames, addresses: &[String], members: &Members) -> String {
     )
 }
 
-/// Delays the stop of a group that has cleanup commands until the stop proof, which would kill them, is complete.
-///
-/// Killing does not undo a service such as nfs-server, which has no process and relies on `ExecStop=`. cluster-up.service
-/// stops before all other units, so it does the waiting. Other groups are spared the extra process.
-pub fn render_cleanup_delay(group: &Group, members: &Members, unit_files: &UnitFiles) -> Option<(String, String)> {
-    let has_cleanup = |unit: &String| {
-        boolean(&unit_files.values(unit, "RemainAfterExit")) == Some(true)
-            && ["ExecStop", "ExecStopPost"].iter().any(|key| !unit_files.values(unit, key).is_empty())
-    };
-    group.units.iter().chain(members.keys()).any(has_cleanup).then(|| {
-        let header = header("Lets the services' stop commands finish after a lost lease");
-        let text = format!(
-            "{header}[Service]\nExecStop=-{BINDIR}/hotspare-gate {} --act await-proof\nTimeoutStopSec=5\n",
-            group.name
-        );
-        (format!("{}.d/50-cleanup.conf", UnitNames(group).up()), text)
-    })
+/// Renders the drop-in with which the gate names the resources of these units to the lease client. `group` must not
+/// have a node's interface overrides applied.
+pub fn render_resources(group: &Group) -> (String, String) {
+    let ids: Vec<String> = group.resources().iter().map(|resource| format!("{:x}", resource.0)).collect();
+    let header = header("The addresses, units and disks that the lease must cover before the gate opens");
+    let text = format!("{header}[Service]\nEnvironment=HOTSPARE_RESOURCES={}\n", ids.join(","));
+    (format!("{}.d/50-resources.conf", UnitNames(group).gate()), text)
 }
 
 fn slice(names: &UnitNames) -> String {

@@ -1,5 +1,6 @@
 //! Implements `hold`, which enforces the gate's stop deadlines on a process tree.
 
+use crate::connection;
 use hotspare_core::{Incarnation, Timestamp};
 use hotspare_daemon::{Exit, Failure, clock, say};
 use hotspare_local::page::{LeaseState, LeaseWatch, PageReader};
@@ -31,18 +32,21 @@ enum HoldOutcome {
 pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exit, Failure> {
     nix::sys::prctl::set_child_subreaper(true).map_err(Exit::OsErr.context("cannot become a subreaper"))?;
     let signals = signals()?;
-    let (mut client, epoch, incarnation_id) = acquire(&signals, group, timeout)?;
+    let (client, epoch, incarnation_id) = acquire(&signals, group, timeout)?;
     let mine = Incarnation { boot: number(&incarnation_id.boot)?, nonce: number(&incarnation_id.nonce)? };
     let page =
         PageReader::open(&hotspare_local::page::path(group)).map_err(|error| Failure::new(Exit::OsErr, error))?;
+    let name = group.to_owned();
+    let term = incarnation_id.clone();
+    let follower = std::thread::Builder::new().spawn(move || connection::follow(client, name, term));
+    follower.map_err(Exit::OsErr.context("cannot start a thread"))?;
     let outcome = match LeaseWatch::on(page).filter(|lease| lease.incarnation() == mine) {
-        Some(mut lease) => run_command(&mut lease, &client, &signals, group, epoch, command)?,
+        Some(mut lease) => run_command(&mut lease, &signals, group, epoch, command)?,
         None => HoldOutcome::Lost, // lost since the reply; the proof is still sent below
     };
     let how = if matches!(outcome, HoldOutcome::Lost) { GateExit::Expired } else { GateExit::Stopped };
     kill_all();
-    let _ = client.send(&ControlRequest::Emptied { group: group.into(), proof: StopProof { incarnation_id, how } });
-    let _ = client.set_timeout(Some(Duration::from_secs(1))).and_then(|()| client.receive().map(drop));
+    connection::send_proof(group, StopProof { incarnation_id, how });
     match outcome {
         HoldOutcome::Ended(0) | HoldOutcome::ReleaseRequested => Ok(Exit::Done),
         HoldOutcome::Ended(code) => std::process::exit(code),
@@ -55,7 +59,6 @@ pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exi
 /// Runs the command for as long as the lease is held.
 fn run_command(
     lease: &mut LeaseWatch,
-    client: &Client,
     signals: &SignalFd,
     group: &str,
     epoch: u64,
@@ -68,7 +71,7 @@ fn run_command(
             None
         }
     };
-    let outcome = watch(lease, client, signals, child);
+    let outcome = watch(lease, signals, child);
     if matches!(outcome, HoldOutcome::ReleaseRequested) {
         signal_all(&descendants(), Signal::SIGTERM);
         let end = clock::now().plus(GRACE);
@@ -186,24 +189,13 @@ fn is_valid(lease: &mut LeaseWatch) -> bool {
     lease.check(clock::now()) != LeaseState::Expired
 }
 
-fn watch(lease: &mut LeaseWatch, client: &Client, signals: &SignalFd, child: Option<Pid>) -> HoldOutcome {
-    let mut connected = true;
+fn watch(lease: &mut LeaseWatch, signals: &SignalFd, child: Option<Pid>) -> HoldOutcome {
     loop {
         if !is_valid(lease) {
             return HoldOutcome::Lost;
         }
-        let socket =
-            PollFd::new(client.socket().as_fd(), if connected { PollFlags::POLLIN } else { PollFlags::empty() });
-        let mut ready = [PollFd::new(signals.as_fd(), PollFlags::POLLIN), socket];
+        let mut ready = [PollFd::new(signals.as_fd(), PollFlags::POLLIN)];
         let _ = poll(&mut ready, PollTimeout::try_from(POLL_INTERVAL).expect("short"));
-        if connected && ready[1].any().unwrap_or(false) {
-            let mut one = [0; 1];
-            // Any message requests a release. End of file only means that the daemon is restarting.
-            match std::io::Read::read(&mut client.socket(), &mut one) {
-                Ok(1) => return HoldOutcome::ReleaseRequested,
-                _ => connected = false,
-            }
-        }
         while let Ok(Some(signal)) = signals.read_signal() {
             if signal.ssi_signo != Signal::SIGCHLD as u32 {
                 return HoldOutcome::ReleaseRequested;

@@ -4,6 +4,7 @@
 extern crate hotspare_daemon;
 
 mod args;
+mod connection;
 mod hold;
 mod in_sync;
 

@@ -3,7 +3,7 @@
 
 use crate::standby::MissingPrerequisites;
 use crate::strays::Strays;
-use crate::{failures, restarts, standby, strays};
+use crate::{failures, restarts, standby, stop_commands, strays};
 use hotspare_bus::lease1::{self, Lease1};
 use hotspare_bus::systemd::ManagerProxy;
 use hotspare_core::GroupId;
@@ -30,6 +30,8 @@ pub enum GroupEvent {
     },
     /// These units run outside the gate's control.
     Strays(Strays),
+    /// The stop commands of these oneshot services have not finished.
+    IncompleteStops(Vec<hotspare_core::eligibility::Reason>),
     /// These interfaces of the group's addresses have no carrier.
     NoCarrier(BTreeSet<String>),
     /// Client connections to announce to the other candidates.
@@ -145,6 +147,7 @@ async fn connected(
             followers.spawn(async move { standby::follow(manager, item, changes).await });
         }
         if !item.units.is_empty() {
+            followers.spawn(stop_commands::follow(pool.reserve(1).await?, item.clone(), changes.clone()));
             let (manager, item, changes) = (pool.reserve(item.units.len()).await?, item.clone(), changes.clone());
             followers.spawn(async move { strays::follow(manager, item, groups, changes).await });
         }

@@ -4,12 +4,16 @@ mod addresses;
 mod data_change;
 mod eligibility;
 mod gate_files;
+mod guard;
 mod reachability;
 mod replica_unit;
 mod report;
+mod resources;
 mod start;
 mod status;
 mod strays;
+
+pub use resources::RunningGroup;
 
 use crate::connections::PeerConnections;
 use crate::control::Caller;
@@ -17,23 +21,20 @@ use crate::flush::Flushers;
 use crate::messages::{MessageContext, may_retry};
 use crate::replicas::VolumeClients;
 use crate::standby::MissingPrerequisites;
-use gate_files::{decode_incarnation, encode_incarnation, ended, file, is_stale, read_proof};
+use gate_files::{file, is_stale, read_proof};
 use hotspare_config::{Config, Group, Node};
 use hotspare_core::lease::{
-    Command, GateOutcome, Input, Lease, LeaseConfig, LeaseTerm, PhaseName, ReplicaState, Request,
+    Command, GuardAbsence, GuardEvidence, Input, Lease, LeaseConfig, LeaseTerm, PhaseName, ReplicaState, Request,
 };
 use hotspare_core::message::{FenceProof, PeerMessage, ToVoter};
 use hotspare_core::{Incarnation, NodeId, Timestamp};
-use hotspare_daemon::{Exit, Failure, cgroup, clock};
+use hotspare_daemon::{Exit, Failure, clock};
 use hotspare_local::page::PageWriter;
-use hotspare_local::{ControlReply, StopProof, Trigger};
+use hotspare_local::{ControlReply, Trigger};
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::Duration;
 use tokio::sync::mpsc::Sender;
 
-/// Number of lease periods to wait for the stop proof of a gate that has exited.
-const PROOF_TIMEOUT_LEASES: u32 = 2;
 /// A trigger file that no unit watches. It tells a restarted daemon that a starting gate is not an operator's request.
 const PRESTART: &str = "prestart";
 
@@ -62,7 +63,10 @@ pub struct GroupDriver {
     gate: Option<(Caller, Sender<ControlReply>)>,
     /// The incarnation whose gate disconnected, and when. Later unit failures are a consequence, and a stop proof is
     /// due.
-    gate_gone: Option<(Incarnation, Timestamp)>,
+    gate_gone: Option<(Incarnation, GuardAbsence)>,
+    /// The gate has not been told yet that it may open.
+    gate_awaits_grant: bool,
+    coverage: resources::Coverage,
     /// The [`PRESTART`] file exists.
     prestarted: bool,
     waiting: BTreeMap<u64, PendingReply>,
@@ -103,7 +107,13 @@ impl GroupDriver {
     ///
     /// # Errors
     /// Fails if the page cannot be opened.
-    pub fn open(config: &Config, me: &Node, group: &Group, boot: u64) -> Result<GroupDriver, Failure> {
+    pub fn open(
+        config: &Config,
+        me: &Node,
+        group: &Group,
+        boot: u64,
+        running: &[RunningGroup],
+    ) -> Result<GroupDriver, Failure> {
         let path = hotspare_local::page::path(&group.name);
         let (page, former) = PageWriter::open(&path).map_err(|error| Failure::new(Exit::OsErr, error))?;
         let lease = Lease::new(
@@ -132,21 +142,9 @@ impl GroupDriver {
         )
         .with_pause(crate::pause::load(&group.name));
         let former = former.filter(|lease_term| lease_term.value.incarnation.boot == boot);
-        let mut lease = match former {
-            // Without a claim file there is no gate, so nothing runs. A gate creates the file before it requests the
-            // lease, which rules out a race.
-            Some(lease_term) => {
-                let incarnation_id = lease_term.value.incarnation;
-                let claimed = file(&group.name, "claim").exists();
-                let proof = read_proof(&group.name).filter(|(proven, _)| *proven == incarnation_id);
-                let mut lease = lease.readopt(lease_term, proof.is_some() || !claimed);
-                if lease.phase() != PhaseName::Held && proof.map_or(claimed, |(_, how)| how != GateOutcome::Stopped) {
-                    lease.note_interrupted(lease_term.value.epoch);
-                }
-                lease
-            }
-            None => lease,
-        };
+        let evidence = GuardEvidence { claimed: file(&group.name, "claim").exists(), proof: read_proof(group) };
+        let mut lease = lease.resume(former, evidence);
+        let lock = former.filter(|_| group.is_lock());
         let prestarted = Trigger::new(&group.name, PRESTART).is_set();
         if prestarted {
             lease.cancel_previous_prestart();
@@ -157,7 +155,9 @@ impl GroupDriver {
             page,
             lease_term: former,
             gate: None,
-            gate_gone: None,
+            gate_gone: lock.map(|term| (term.value.incarnation, GuardAbsence::Reconnecting(clock::now()))),
+            gate_awaits_grant: false,
+            coverage: resources::Coverage::new(group, running),
             prestarted,
             waiting: BTreeMap::new(),
             next_request: 1,
@@ -186,6 +186,8 @@ impl GroupDriver {
             ["take", "yield"].iter().for_each(|what| drop(Trigger::new(&group.name, what).prepare()));
         }
         run.set_trigger("take", false);
+        run.stale |= run.coverage.has_predecessor();
+        run.restart_if_regrouped(running);
         Ok(run)
     }
 
@@ -194,58 +196,14 @@ impl GroupDriver {
         self.lease.wake_at()
     }
 
-    /// Handles a gate that exited without a stop proof: renewal stops and the proof remains outstanding. A script's
-    /// cgroup cannot be inspected, so its processes count as stopped once its lease has expired.
-    pub fn overdue(&self, now: Timestamp) -> Option<Input> {
-        self.orphaned_stop_proof().or_else(|| self.unproven(now))
-    }
-
-    /// Detects that no gate is connected and no claim file remains. The gate either never opened or delivered its proof
-    /// while this daemon was down, so nothing runs.
-    fn orphaned_stop_proof(&self) -> Option<Input> {
-        let lease_term = self.lease_term.filter(|_| self.gate.is_none() && !self.config.is_lock())?;
-        let waits = (lease_term.held && self.lease.is_claimed()) || self.lease.phase() == PhaseName::Lost;
-        let gone = waits && !file(&self.config.name, "claim").exists();
-        let incarnation = lease_term.value.incarnation;
-        let how = read_proof(&self.config.name)
-            .filter(|(incarnation_id, _)| *incarnation_id == incarnation)
-            .map_or(GateOutcome::Died, |(_, how)| how);
-        gone.then_some(Input::StopProof { incarnation, how })
-    }
-
-    /// Detects a dead gate by its cgroup, because a restarted daemon has no connection to it.
-    pub fn notice_gate(&mut self, now: Timestamp) {
-        let unknown = self.gate.is_none() && self.gate_gone().is_none() && !self.config.is_lock();
-        if unknown
-            && self.lease.is_claimed()
-            && !cgroup::is_gate_running(&self.config.unit_name("cluster-lease", "service"))
-        {
-            self.gate_gone = self.lease_term.map(|lease_term| (lease_term.value.incarnation, now));
-        }
-    }
-
-    /// Returns when the gate of the current lease term disconnected.
-    fn gate_gone(&self) -> Option<Timestamp> {
-        let incarnation_id = self.lease_term?.value.incarnation;
-        self.gate_gone.filter(|(gone, _)| *gone == incarnation_id).map(|(_, since)| since)
-    }
-
-    fn unproven(&self, now: Timestamp) -> Option<Input> {
-        let (since, lease_term) = (self.gate_gone()?, self.lease_term?);
-        let waited = now.longest_since(since);
-        let holds = matches!(self.lease.phase(), PhaseName::Held | PhaseName::Yielding);
-        if self.config.is_lock() && waited > lease_term.lease {
-            return Some(Input::StopProof { incarnation: lease_term.value.incarnation, how: GateOutcome::Died });
-        }
-        let wait_limit = if self.config.is_lock() { Duration::ZERO } else { lease_term.lease * PROOF_TIMEOUT_LEASES };
-        (holds && waited >= wait_limit).then_some(Input::Abandoned)
-    }
-
     /// Feeds `input` to the state machine, executes local commands and returns the remaining actions.
     pub fn handle(&mut self, config: &Config, me: &Node, now: Timestamp, input: Input) -> Vec<GroupAction> {
+        if let Input::Voter { from, .. } = input {
+            self.coverage.note_reply(from, now);
+        }
         let mut inputs = vec![input];
         if self.lease.phase() == PhaseName::Lost
-            && let Some((incarnation, how)) = read_proof(&self.config.name)
+            && let Some((incarnation, how)) = read_proof(&self.config)
         {
             // The proof message may have been lost while this daemon was down, but the file remains.
             inputs.push(Input::StopProof { incarnation, how });
@@ -257,7 +215,7 @@ impl GroupDriver {
             _ => matches!(input, Input::Tick | Input::Voter { .. } | Input::Peer { .. }),
         };
         if self.stale || !inputs.iter().all(quiet) {
-            let stale = is_stale(&self.config.name);
+            let stale = is_stale(&self.config.name) || self.coverage.has_predecessor();
             if std::mem::replace(&mut self.stale, stale) != stale {
                 inputs.retain(|input| !matches!(input, Input::Standby(_))); // computed from outdated state
                 inputs.insert(0, self.standby_input());
@@ -275,6 +233,7 @@ impl GroupDriver {
                 self.execute(config, me, command, &mut actions);
             }
         }
+        self.update_coverage(&actions);
         self.replicas.send_updates(config, &self.lease);
         if self.prestarted && !self.lease.has_prestart() {
             self.prestarted = false;
@@ -289,6 +248,7 @@ impl GroupDriver {
                 self.page.publish(&lease_term);
                 self.starts.record_term(&lease_term, clock::now());
                 self.lease_term = Some(lease_term);
+                self.grant_to_guard();
                 if !lease_term.held {
                     self.set_trigger("take", false);
                     if !self.config.is_lock() {
@@ -362,13 +322,9 @@ impl GroupDriver {
             restrictions: &[],
         };
         let text = self.explain_refusal(config, me, verdict).unwrap_or_else(|| words.verdict(verdict));
-        let tell = match (verdict, self.lease_term) {
-            (Verdict::Held(epoch), Some(lease_term)) if waiting.gate => {
-                self.gate = Some((waiting.caller, waiting.answer.clone()));
-                self.gate_gone = None;
-                ControlReply::Held { epoch: epoch.0, incarnation_id: encode_incarnation(lease_term.value.incarnation) }
-            }
-            (Verdict::Held(_) | Verdict::HandedTo(_), _) => ControlReply::Done { text },
+        let tell = match verdict {
+            Verdict::Held(_) if waiting.gate => return self.set_guard(waiting.caller, waiting.answer),
+            Verdict::Held(_) | Verdict::HandedTo(_) => ControlReply::Done { text },
             _ => ControlReply::Refused { reason: text, retry: may_retry(verdict) },
         };
         let _ = waiting.answer.try_send(tell);
@@ -390,17 +346,14 @@ impl GroupDriver {
         if self.gate.is_some() || self.lease.is_claimed() {
             return refuse("the lease of this group is already in use on this node");
         }
+        if !hold {
+            self.coverage.add_gate(&self.config.name);
+        }
         let held = self.lease_term.filter(|lease_term| lease_term.held && self.lease.phase() == PhaseName::Held);
         if let Some(lease_term) = held {
-            let incarnation_id = lease_term.value.incarnation;
-            let reported = answer.try_send(ControlReply::Held {
-                epoch: lease_term.value.epoch.0,
-                incarnation_id: encode_incarnation(incarnation_id),
-            });
-            self.gate = Some((caller, answer));
-            self.gate_gone = None;
+            self.set_guard(caller, answer);
             self.set_trigger("take", false);
-            return if reported.is_ok() { vec![Input::Claimed(incarnation_id)] } else { Vec::new() };
+            return vec![Input::Claimed(lease_term.value.incarnation)];
         }
         self.set_trigger("take", false);
         if self.stale {
@@ -439,13 +392,6 @@ impl GroupDriver {
         self.next_request += 1;
         self.waiting.insert(id, waiting);
         id
-    }
-
-    pub fn emptied(&mut self, proof: &StopProof) -> Option<Input> {
-        let incarnation = decode_incarnation(&proof.incarnation_id)?;
-        self.gate = None;
-        self.gate_gone = None;
-        Some(Input::StopProof { incarnation, how: ended(proof.how) })
     }
 
     /// Records that `what` failed permanently. Failures caused by a dead gate do not count.
@@ -487,7 +433,8 @@ impl GroupDriver {
         }
         if self.gate.as_ref().is_some_and(|(gate, _)| *gate == caller) {
             self.gate = None;
-            self.gate_gone = self.lease_term.map(|lease_term| (lease_term.value.incarnation, clock::now()));
+            self.gate_gone =
+                self.lease_term.map(|lease_term| (lease_term.value.incarnation, GuardAbsence::Exited(clock::now())));
         }
         inputs
     }

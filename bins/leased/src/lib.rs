@@ -26,6 +26,7 @@ mod replicas;
 mod requests;
 mod restarts;
 mod standby;
+mod stop_commands;
 mod strays;
 mod timers;
 
@@ -76,8 +77,10 @@ pub fn main() -> ExitCode {
         let endpoint = |service| identity::endpoint(&config, &key, service, config.shortest_step());
         let (voters, peers) = (endpoint(Service::Vote), endpoint(Service::Lease));
         let boot = clock::boot_digest().map_err(Exit::OsErr.context("cannot read the boot id"))?;
-        let groups =
-            config.groups_of(&me.name).map(|group| Ok((group.id, GroupDriver::open(&config, &me, group, boot)?)));
+        let running = group::RunningGroup::find_all(&config);
+        let groups = config
+            .groups_of(&me.name)
+            .map(|group| Ok((group.id, GroupDriver::open(&config, &me, group, boot, &running)?)));
         let groups = groups.collect::<Result<BTreeMap<_, _>, Failure>>()?;
         // The gate reads this to identify the active configuration.
         let digest = std::path::Path::new(hotspare_local::page::DIRECTORY).join("digest");
@@ -239,6 +242,10 @@ async fn serve(
                         run.eligibility.accounts = accounts;
                         Input::Tick
                     }),
+                    GroupEvent::IncompleteStops(reasons) => node.groups.get_mut(&group).map(|run| {
+                        run.eligibility.incomplete_stops = reasons;
+                        Input::Tick
+                    }),
                     GroupEvent::UnitState { unit, active } => {
                         node.groups.get_mut(&group).into_iter().for_each(|run| run.outages.note_unit(&unit, active));
                         None
@@ -353,6 +360,11 @@ impl Daemon {
                     let Some(run) = self.groups.get_mut(&group) else { continue };
                     run.eligibility.record_peer(from, *report);
                     Input::Tick
+                }
+                FrameBody::Resources(message) if from_voter => {
+                    let Some(run) = self.groups.get_mut(&group) else { continue };
+                    out.voters.entry(from).or_default().extend(run.on_resource_message(from, message));
+                    continue;
                 }
                 FrameBody::Reachability(message) => {
                     if let Some(run) = self.groups.get_mut(&group) {
@@ -482,17 +494,21 @@ impl Daemon {
         }
     }
 
-    fn send(&mut self, out: Outgoing, socket: &mut UdpSockets) {
+    fn send(&mut self, mut out: Outgoing, socket: &mut UdpSockets) {
         let now = Duration::from_nanos(clock::now().boot);
         self.to_voters.refresh();
         self.to_peers.refresh();
+        for frames in out.voters.values_mut() {
+            // Datagrams hold an even number of frames, so each pair stays together.
+            *frames = frames.drain(..).flat_map(|frame| [self.groups[&frame.group].covers(), frame]).collect();
+        }
         let list = Frame::voters(identity::voter_list(&self.config).digest());
         for (frames, endpoint, routes, head) in [
             (out.voters, &mut self.voters, &self.to_voters, std::slice::from_ref(&list)),
             (out.peers, &mut self.peers, &self.to_peers, &[]),
         ] {
             for (node, frames) in frames {
-                for chunk in frames.chunks(6) {
+                for chunk in frames.chunks(if head.is_empty() { 6 } else { 12 }) {
                     for datagram in endpoint.send(now, node, encode(&[head, chunk].concat())) {
                         socket.send(&datagram, routes.get(&node).map_or(&[], Vec::as_slice));
                     }

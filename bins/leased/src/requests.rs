@@ -18,6 +18,7 @@ const LOCKS_MAX: usize = 384;
 enum GroupRequest {
     AwaitFlush { flushed: Option<bool> },
     Attach { ask: bool, wait: bool },
+    Reattach(hotspare_local::IncarnationJson),
     Up,
     Emptied { proof: hotspare_local::StopProof },
     GiveUp { what: String },
@@ -88,6 +89,7 @@ impl Daemon {
             }
             ControlRequest::Attach { group, ask, wait } => (group, GroupRequest::Attach { ask, wait }),
             ControlRequest::AwaitFlush { group, flushed } => (group, GroupRequest::AwaitFlush { flushed }),
+            ControlRequest::Reattach { group, incarnation } => (group, GroupRequest::Reattach(incarnation)),
             ControlRequest::Up { group } => (group, GroupRequest::Up),
             ControlRequest::Emptied { group, proof } => (group, GroupRequest::Emptied { proof }),
             ControlRequest::GiveUp { group, what } => (group, GroupRequest::GiveUp { what }),
@@ -142,6 +144,8 @@ impl GroupDriver {
         Ok(match asked {
             GroupRequest::Attach { ask, wait } => self.attach(caller, answer.clone(), ask, wait),
             GroupRequest::AwaitFlush { flushed } => vec![self.flushers.on_idle(caller, answer.clone(), flushed)],
+            GroupRequest::Reattach(term) if self.reattach(caller, answer.clone(), &term) => Vec::new(),
+            GroupRequest::Reattach(_) => return Err(error("that lease term has ended".into())),
             GroupRequest::Up => {
                 done(answer, "noted");
                 self.role_up().into_iter().collect()

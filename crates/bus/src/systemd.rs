@@ -7,6 +7,9 @@ use zbus::proxy;
 /// Name, description, load state, active state, sub-state, followed unit, path, job, its type, its path.
 type UnitLine = (String, String, String, String, String, String, OwnedObjectPath, u32, String, OwnedObjectPath);
 
+/// Path, arguments, whether failure is ignored, four timestamps, PID, exit code and exit status.
+type CommandLine = (String, Vec<String>, bool, u64, u64, u64, u64, u32, i32, i32);
+
 /// Returns the units among `names` that have failed and have no pending job.
 ///
 /// # Errors
@@ -140,6 +143,14 @@ pub trait Service {
     fn notify_access(&self) -> zbus::Result<String>;
     #[zbus(property(emits_changed_signal = "false"), name = "RuntimeMaxUSec")]
     fn runtime_max_usec(&self) -> zbus::Result<u64>;
+    #[zbus(property(emits_changed_signal = "false"), name = "Type")]
+    fn service_type(&self) -> zbus::Result<String>;
+    #[zbus(property(emits_changed_signal = "false"))]
+    fn remain_after_exit(&self) -> zbus::Result<bool>;
+    #[zbus(property(emits_changed_signal = "false"))]
+    fn exec_stop(&self) -> zbus::Result<Vec<CommandLine>>;
+    #[zbus(property(emits_changed_signal = "false"))]
+    fn exec_stop_post(&self) -> zbus::Result<Vec<CommandLine>>;
     /// The current cgroup; empty if the service has no processes.
     #[zbus(property(emits_changed_signal = "false"))]
     fn control_group(&self) -> zbus::Result<String>;

@@ -28,6 +28,7 @@ mod probes;
 mod problem;
 mod quantities;
 mod replica;
+mod resources;
 mod routing;
 mod rules;
 mod schema;
@@ -47,13 +48,14 @@ pub use ports::keep_volume_ports;
 pub use problem::{Problem, Problems};
 pub use quantities::{parse_bytes, parse_duration};
 pub use replica::{ADAPTERS, PAIR_ADAPTERS, Replica};
+pub use resources::MovedResource;
 pub use routing::{Attach, Route};
 pub use stack::{BindMount, LogicalVolume, Stack};
 pub use syntax::quoted;
 pub use syntax::standardize;
 
 use hotspare_core::heartbeat::HeartbeatTimes;
-use hotspare_core::voter_change::VoterChange;
+use hotspare_core::voter_change::{ChangeStage, VoterChange};
 use hotspare_core::{Epoch, GroupId, NodeId, Timetable};
 use ipnetwork::IpNetwork;
 use std::collections::BTreeMap;
@@ -540,12 +542,13 @@ impl Config {
     }
 
     /// F3: whether the cluster has two voters that can fence each other, so that a fenced voter counts as granting.
-    /// This does not apply while `force` has reduced a larger cluster to two voters.
+    /// This does not apply while `force` has reduced a larger cluster to two voters, or to a joint list.
     #[must_use]
     pub fn fence_votes(&self) -> bool {
         let can = |name: &String| self.node(name).is_some_and(|node| !node.fences.is_empty());
         let all = |forced: &QuorumOverride| forced.lost.iter().all(|lost| forced.votes.contains(lost));
-        self.voters.len() == 2 && self.forced.as_ref().is_none_or(all) && self.voters.iter().all(can)
+        let is_joint = self.voter_change.as_ref().is_some_and(|change| change.stage == ChangeStage::Joint);
+        self.voters.len() == 2 && !is_joint && self.forced.as_ref().is_none_or(all) && self.voters.iter().all(can)
     }
 
     /// The volume called `name`, and its group.

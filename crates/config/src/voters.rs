@@ -62,10 +62,17 @@ pub fn apply_change(
     let old: Vec<NodeId> = previous.names.iter().map(|name| NodeId::from_name(&name.value)).collect();
     let new: Vec<NodeId> = voters.iter().map(|name| NodeId::from_name(name)).collect();
     let Some(change) = VoterChange::new(&old, &new, generation, stage) else {
-        let help = "replace one voter, add two or remove two, with at least three before and after";
+        let help = "replace one voter, add two, remove two or add one to a pair; at least three must remain";
         report(problems, previous.span, "the voters cannot change like this in one step", help);
         return (generation, None);
     };
+    if old.len() == 2 && stage != ChangeStage::Done {
+        let candidates = raw.groups.iter().flat_map(|group| &group.candidates);
+        for name in candidates.filter(|name| !old.contains(&NodeId::from_name(&name.value))) {
+            let help = "in a two-voter cluster only voters can be candidates; add it when the stage is \"done\"";
+            report(problems, name.span, format!("candidate \"{}\" is not a voter yet", name.value), help);
+        }
+    }
     if stage != ChangeStage::Done {
         let used = change.voters_at(stage);
         *voters = nodes.iter().filter(|node| used.contains(&node.id)).map(|node| node.name.clone()).collect();
@@ -129,7 +136,8 @@ mod tests {
             (" stage=\"prepare\"", "", "requires `stage`"),
             ("stage=\"prepare\"", "stage=\"join\"", "invalid value \"join\""),
             ("\"witness\" stage", "\"cloud\" stage", "in one step"),
-            ("\"beta\" \"witness\" stage", "stage", "in one step"),
+            ("\"beta\" \"witness\" stage", "\"witness\" stage", "in one step"),
+            ("\"beta\" \"witness\" stage", "\"cloud\" stage", "\"beta\" is not a voter yet"),
             ("\"witness\" stage", "\"gone\" stage", "unknown node \"gone\""),
         ] {
             assert!(parse(from, to).unwrap_err().contains(message), "{message}");

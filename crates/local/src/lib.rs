@@ -118,6 +118,12 @@ pub enum ControlRequest {
         ask: bool,
         wait: bool,
     },
+    /// Sent by `hotspare-lease hold` after the daemon has restarted, to keep its lease term. The reply is
+    /// [`ControlReply::Held`] or [`ControlReply::Error`].
+    Reattach {
+        group: String,
+        incarnation: IncarnationJson,
+    },
     /// Sent by a volume's device server, with the result of its previous flush. The reply is [`ControlReply::Flush`],
     /// when the next planned handover begins.
     AwaitFlush {

@@ -6,6 +6,7 @@ use crate::evidence;
 use crate::fragments;
 use crate::reachability;
 use crate::report::{self, GroupReport};
+use crate::resources::{self, ResourceMessage};
 use crate::start::{self, StartMessage};
 use hotspare_core::bytes::{Malformed, Reader, Writer};
 use hotspare_core::joining::JoinStage;
@@ -32,6 +33,7 @@ pub enum FrameBody {
     Peer(PeerMessage),
     PeerVoter(VoterMessage),
     Start(StartMessage),
+    Resources(ResourceMessage),
     /// Must be the only frame in its datagram.
     Report(Box<GroupReport>),
     /// Sent in a datagram of its own.
@@ -131,7 +133,11 @@ pub fn encode(frames: &[Frame]) -> Vec<u8> {
     for frame in frames {
         if !matches!(
             frame.body,
-            FrameBody::Report(_) | FrameBody::Reachability(_) | FrameBody::Candidate(_) | FrameBody::Connections(_)
+            FrameBody::Report(_)
+                | FrameBody::Reachability(_)
+                | FrameBody::Candidate(_)
+                | FrameBody::Connections(_)
+                | FrameBody::Resources(_)
         ) {
             w.u64(frame.group.0);
         }
@@ -149,6 +155,7 @@ pub fn encode(frames: &[Frame]) -> Vec<u8> {
             FrameBody::Start(word) => start::write(&mut w, word),
             FrameBody::Report(status) => report::write(&mut w, frame.group, status),
             FrameBody::Candidate(report) => candidate::write(&mut w, frame.group, report),
+            FrameBody::Resources(message) => resources::write(&mut w, frame.group, *message),
             FrameBody::Connections(stretch) => connections::write(&mut w, frame.group, stretch),
             FrameBody::Reachability(message) => reachability::write(&mut w, frame.group, message),
         }
@@ -176,6 +183,10 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
             },
             fragments::KIND if group == report::MESSAGE_ID => {
                 reported.extend(r.take::<16>()?);
+                continue;
+            }
+            fragments::KIND if resources::MESSAGE_IDS.contains(&group) => {
+                frames.push(resources::read(&mut r, group)?);
                 continue;
             }
             fragments::KIND if group == reachability::MESSAGE_ID => {

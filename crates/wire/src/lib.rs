@@ -23,6 +23,7 @@ mod records;
 pub mod register;
 pub mod replay;
 pub mod report;
+mod resources;
 pub mod session;
 pub mod start;
 pub mod stream;
@@ -34,6 +35,7 @@ pub use hotspare_core::bytes::Malformed;
 /// The path under which the first release exported the volume codec.
 pub use hotspare_volume::codec as volume;
 pub use report::{CandidateCondition, FailureReport, GroupReport, ResyncReport, TakeoverReport};
+pub use resources::ResourceMessage;
 pub use session::{Endpoint, HandshakeParameters, Key, PublicKey, Service};
 pub use start::{StartMessage, StartProgress, StartState};
 

@@ -33,6 +33,8 @@ pub struct Eligibility {
     pub evidence: EvidenceCollector,
     /// Reasons that other local programs report.
     pub reported: BTreeMap<Caller, Vec<Reason>>,
+    /// The oneshot services whose stop commands have not finished.
+    pub incomplete_stops: Vec<Reason>,
     /// The reporting client and current failure of each `check`, by its number.
     checks: BTreeMap<usize, (Caller, Option<String>)>,
     peers: BTreeMap<NodeId, (Timestamp, CandidateReport)>,
@@ -141,6 +143,10 @@ impl GroupDriver {
         observed.extend(self.outages.reason());
         observed.extend(self.unfinished_data_change(now));
         observed.extend(self.failed_standby_units(now));
+        observed.extend(self.resource_in_use(config, now));
+        if is_standby(self.lease.phase()) {
+            observed.extend(self.eligibility.incomplete_stops.iter().cloned());
+        }
         observed.extend(self.differences_from_primary(config, now));
         if observed == self.eligibility.observed {
             return None;

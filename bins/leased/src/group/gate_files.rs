@@ -1,5 +1,6 @@
 //! The files through which the gate reports to the lease client, and their formats.
 
+use hotspare_config::Group;
 use hotspare_core::Incarnation;
 use hotspare_core::lease::GateOutcome;
 use hotspare_local::{GATES, GateExit, IncarnationJson, StopProof};
@@ -31,7 +32,21 @@ pub fn file(group: &str, what: &str) -> PathBuf {
     Path::new(GATES).join(format!("{group}.{what}"))
 }
 
-pub fn read_proof(group: &str) -> Option<(Incarnation, GateOutcome)> {
-    let proof: StopProof = serde_json::from_slice(&std::fs::read(file(group, "proof")).ok()?).ok()?;
+/// The gate writes its own proof. That of a lock is saved by this daemon, beside the lease page.
+fn proof_file(group: &Group) -> PathBuf {
+    if group.is_lock() {
+        hotspare_local::page::path(&group.name).with_extension("proof")
+    } else {
+        file(&group.name, "proof")
+    }
+}
+
+/// Saves the stop proof of a lock. Without the file, a restarted daemon waits for the lease to expire.
+pub fn save_lock_proof(group: &Group, proof: &StopProof) {
+    let _ = std::fs::write(proof_file(group), serde_json::json!(proof).to_string());
+}
+
+pub fn read_proof(group: &Group) -> Option<(Incarnation, GateOutcome)> {
+    let proof: StopProof = serde_json::from_slice(&std::fs::read(proof_file(group)).ok()?).ok()?;
     Some((decode_incarnation(&proof.incarnation_id)?, ended(proof.how)))
 }

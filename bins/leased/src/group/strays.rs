@@ -88,7 +88,7 @@ impl GroupDriver {
     pub fn has_strays(&mut self, now: Timestamp) -> bool {
         let (had_primary, open) = (self.ever_had_primary(), self.is_open());
         self.strays.note_gate(open, now);
-        if self.strays.found.is_empty() {
+        if self.strays.found.is_empty() || self.coverage.has_predecessor() {
             return false;
         }
         let found = &self.strays.found;

@@ -1,0 +1,201 @@
+//! Tells the voters which resources this node's requests cover, and restarts a group whose resources have moved (G3).
+
+use super::gate_files::{file, is_stale};
+use super::{GroupAction, GroupDriver};
+use hotspare_config::{Config, Group, MovedResource};
+use hotspare_core::eligibility::{Cause, Reason};
+use hotspare_core::lease::{LeaseTerm, PhaseName};
+use hotspare_core::message::ToVoter;
+use hotspare_core::resources::{ResourceId, ResourceSet, digest};
+use hotspare_core::{NodeId, Timestamp, majority};
+use hotspare_daemon::clock;
+use hotspare_wire::{Frame, FrameBody, ResourceMessage};
+use std::collections::BTreeMap;
+use std::time::SystemTime;
+
+/// A group whose gate was open when this daemon started. It may have left the configuration.
+#[derive(Clone)]
+pub struct RunningGroup {
+    name: String,
+    /// When its gate saved the configuration, which identifies the lease term.
+    started: SystemTime,
+    resources: ResourceSet,
+    /// The resources that the active configuration moves into or out of it.
+    moved: Vec<MovedResource>,
+}
+
+impl RunningGroup {
+    /// Compares the configurations that the gates have saved with the `active` one.
+    pub fn find_all(active: &Config) -> Vec<RunningGroup> {
+        let mut parsed = BTreeMap::new();
+        let files = std::fs::read_dir(hotspare_local::GATES).into_iter().flatten().flatten();
+        let running = files.filter_map(|entry| {
+            let name = entry.file_name().to_str()?.strip_suffix(".kdl")?.to_owned();
+            let saved = parsed.entry(hotspare_config::read(&entry.path()).ok()?).or_insert_with_key(|text| {
+                hotspare_config::load_from(&entry.path(), text).map(|saved| (saved.moved_resources(active), saved))
+            });
+            let (moved, saved) = saved.as_ref().ok()?;
+            Some(RunningGroup {
+                started: start_time(&name)?,
+                resources: saved.group(&name)?.resources(),
+                moved: moved.iter().filter(|it| it.from == name || it.to == name).cloned().collect(),
+                name,
+            })
+        });
+        running.collect()
+    }
+
+    /// Returns whether systemd still has the units of that term loaded.
+    fn is_loaded(&self) -> bool {
+        start_time(&self.name) == Some(self.started) || is_stale(&self.name)
+    }
+}
+
+fn start_time(group: &str) -> Option<SystemTime> {
+    std::fs::metadata(file(group, "kdl")).and_then(|metadata| metadata.modified()).ok()
+}
+
+/// Returns the resources of the units that started the gate, which systemd may have generated from another file than
+/// this daemon has loaded. The gate of an earlier release names none.
+fn gate_resources(group: &str) -> ResourceSet {
+    let text = std::fs::read_to_string(file(group, "resources")).unwrap_or_default();
+    text.split(',').filter_map(|id| u64::from_str_radix(id, 16).ok()).map(ResourceId).collect()
+}
+
+/// The resources that one group's requests cover.
+pub struct Coverage {
+    configured: ResourceSet,
+    /// The resources of the current gate, if they differ.
+    in_use: Option<ResourceSet>,
+    /// Requests that were sent earlier did not cover all of them.
+    since: Timestamp,
+    /// Other groups on this node whose loaded units include resources of this group.
+    predecessors: Vec<RunningGroup>,
+    /// The latest request that can grant the lease. A voter drops it if it must query the set first.
+    last_request: Option<ToVoter>,
+    /// The conflict that applies to a voter's next reply.
+    announced: BTreeMap<NodeId, ResourceId>,
+    /// The conflict that came with each voter's last reply.
+    reserved: BTreeMap<NodeId, (Timestamp, ResourceId)>,
+}
+
+impl Coverage {
+    pub fn new(group: &Group, running: &[RunningGroup]) -> Coverage {
+        let configured = group.resources();
+        let in_use = file(&group.name, "claim").exists().then(|| {
+            let own = running.iter().find(|it| it.name == group.name);
+            own.map_or(&configured, |own| &own.resources) | &gate_resources(&group.name)
+        });
+        let overlaps = |it: &&RunningGroup| it.name != group.name && !it.resources.is_disjoint(&configured);
+        Coverage {
+            predecessors: running.iter().filter(overlaps).cloned().collect(),
+            in_use: in_use.filter(|in_use| *in_use != configured),
+            configured,
+            since: Timestamp::default(),
+            last_request: None,
+            announced: BTreeMap::new(),
+            reserved: BTreeMap::new(),
+        }
+    }
+
+    fn current(&self) -> &ResourceSet {
+        self.in_use.as_ref().unwrap_or(&self.configured)
+    }
+
+    fn set_in_use(&mut self, resources: ResourceSet) {
+        if !resources.is_subset(self.current()) {
+            self.since = clock::now();
+        }
+        self.in_use = Some(resources).filter(|resources| *resources != self.configured);
+    }
+
+    /// Covers the resources of a gate that has just attached.
+    pub fn add_gate(&mut self, group: &str) {
+        self.set_in_use(&self.configured | &gate_resources(group));
+    }
+
+    /// Returns whether the voters knew all covered resources when they granted `term`.
+    pub fn is_granted(&self, term: &LeaseTerm) -> bool {
+        term.sent.both_past(self.since)
+    }
+
+    /// Returns whether another group's units must be regenerated before this group can start here.
+    pub fn has_predecessor(&mut self) -> bool {
+        self.predecessors.retain(RunningGroup::is_loaded);
+        !self.predecessors.is_empty()
+    }
+
+    /// Notes a reply from a voter, which ends its conflict unless it has announced one again.
+    pub fn note_reply(&mut self, voter: NodeId, now: Timestamp) {
+        match self.announced.remove(&voter) {
+            Some(resource) => self.reserved.insert(voter, (now, resource)),
+            None => self.reserved.remove(&voter),
+        };
+    }
+}
+
+impl GroupDriver {
+    /// Ends a resumed term that would otherwise block another group or lack a resource that it was given.
+    pub(super) fn restart_if_regrouped(&mut self, running: &[RunningGroup]) {
+        let own = running.iter().find(|it| it.name == self.config.name);
+        if let Some(moved) = own.and_then(|own| own.moved.first()) {
+            tracing::warn!("{}: restarting the group, because {moved}", self.config.name);
+            self.lease.end_regrouped_term();
+        }
+    }
+
+    /// Notes the requests among `actions`, and returns to the configured resources once no gate runs or waits.
+    pub(super) fn update_coverage(&mut self, actions: &[GroupAction]) {
+        for action in actions {
+            if let GroupAction::ToVoter { message: it @ (ToVoter::Renew { .. } | ToVoter::Accept { .. }), .. } = action
+            {
+                self.coverage.last_request = Some(*it);
+            }
+        }
+        if self.lease.phase() == PhaseName::Watching {
+            self.coverage.last_request = None;
+        }
+        let has_gate = self.lease.is_claimed() || self.gate.is_some() || self.waiting.values().any(|it| it.gate);
+        // A handover keeps the old set, because the voters may refuse the new one.
+        if self.coverage.in_use.is_some() && !has_gate && self.lease.phase() != PhaseName::HandingOver {
+            self.coverage.set_in_use(self.coverage.configured.clone());
+        }
+    }
+
+    /// Returns the frame that must precede each of this group's frames to a voter.
+    pub fn covers(&self) -> Frame {
+        ResourceMessage::Covers(digest(self.coverage.current())).frame(self.config.id)
+    }
+
+    /// Handles a message from a voter, and returns the frames to send back.
+    pub fn on_resource_message(&mut self, voter: NodeId, message: ResourceMessage) -> Vec<Frame> {
+        let group = self.config.id;
+        match message {
+            ResourceMessage::Query(unknown) if unknown == digest(self.coverage.current()) => {
+                let members = self.coverage.current().iter().map(|it| ResourceMessage::Member(*it).frame(group));
+                let request = self.coverage.last_request.map(|it| Frame { group, body: FrameBody::ToVoter(it) });
+                return members.chain(request).collect();
+            }
+            ResourceMessage::Reserved(resource) => drop(self.coverage.announced.insert(voter, resource)),
+            _ => {}
+        }
+        Vec::new()
+    }
+
+    /// Reports a resource that so many voters have reserved for another group that this node cannot get the lease.
+    pub(super) fn resource_in_use(&mut self, config: &Config, now: Timestamp) -> Option<Reason> {
+        let reserved = &mut self.coverage.reserved;
+        reserved.retain(|_, (at, _)| now.longest_since(*at) < self.config.timetable.lease);
+        let (_, resource) = reserved.values().next()?;
+        let voters = self.lease.status().voters;
+        if voters.iter().filter(|it| it.answering && !reserved.contains_key(&it.node)).count()
+            >= majority(config.voters.len())
+        {
+            return None;
+        }
+        let name = self.config.resource_names().find(|name| ResourceId::from_name(name) == *resource);
+        let name = name.unwrap_or_else(|| "one of its loaded units or addresses".into());
+        let text = format!("{name} is still in use by another group (apply the same configuration on all nodes)");
+        Some(Reason::new(Cause::ResourceInUse, text))
+    }
+}

@@ -1,0 +1,39 @@
+# The stop commands of a oneshot run after a lost lease, and a node is not eligible while one has not finished.
+# lab-config: unit "tunnel@wg0.service"; unit "slow.service"; outage-budget "8s"; hold-down "1s"
+# lab-slow: yes
+ONESHOT = "[Service]\nType=oneshot\nRemainAfterExit=yes\n"
+UNITS = {
+    "tunnel@.service": ONESHOT + "ExecStart=mkdir /run/%i\nExecStop=sleep 0.3\n"
+    "ExecStop=sh -c 'test ! -e /run/hang || exec sleep 1003'\nExecStop=rmdir /run/%i\n",
+    "slow.service": ONESHOT + "ExecStart=sh -c 'test ! -e /run/slow || sleep 1004'\n",
+}
+for node in (alpha, beta):
+    for name, text in UNITS.items():
+        (node.root / "etc/systemd/system" / name).write_text(text)
+start_all()
+alpha.wait_until_succeeds("hotspare status", 120)
+
+with subtest("after a partition"):
+    alpha.succeed("test -d /run/wg0; systemctl daemon-reload")
+    beta.succeed("touch /run/slow")
+    alpha.block()
+    alpha.wait_until_fails("test -d /run/wg0", timeout=30)
+    beta.wait_until_succeeds("pgrep -fx 'sleep 1004'", 40)
+    alpha.unblock()
+    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'alpha (ready)'", 40)
+
+with subtest("after the gate is killed while the group is still starting"):
+    beta.succeed("test -d /run/wg0; rm /run/slow; systemctl kill --signal=KILL cluster-lease.service")
+    beta.wait_until_fails("test -d /run/wg0", timeout=30)
+    alpha.wait_for_unit("cluster-up.service", timeout=40)
+    alpha.wait_until_succeeds("hotspare status", 40)
+
+with subtest("a stop command that is killed makes the node ineligible until an operator has cleaned up"):
+    alpha.succeed("touch /run/hang; systemctl kill --signal=KILL cluster-lease.service")
+    alpha.wait_until_succeeds("pgrep -fx 'sleep 1003'", 30)
+    beta.wait_until_succeeds("(! hotspare status) | grep 'tunnel@wg0.service is still stopping'", 30)
+    alpha.succeed("kill -KILL $(systemctl show -P ControlPID tunnel@wg0.service)")
+    beta.wait_until_succeeds("(! hotspare status) | grep 'systemctl reset-failed tunnel@wg0.service'", 30)
+    beta.fail("hotspare switchover")
+    alpha.succeed("rm -r /run/hang /run/wg0; systemctl reset-failed tunnel@wg0.service")
+    beta.wait_until_succeeds("hotspare status", 30)
