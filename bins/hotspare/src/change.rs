@@ -7,6 +7,8 @@ pub mod impact;
 pub mod migration;
 pub mod network;
 pub mod procedure;
+pub mod readmission;
+pub mod regrouping;
 pub mod retire;
 pub mod reversal;
 pub mod switchover;

@@ -2,6 +2,7 @@
 
 use super::edit::parse;
 use super::network::PortTest;
+use super::readmission::lacks_vote;
 use crate::local::revisions::ConfigState;
 use crate::remote::{NodeReply, NodeRequest, PendingCall, RemoteError, call, hold, login};
 use crate::ui::diff::difference;
@@ -237,14 +238,16 @@ fn render_changes(nodes: &[&(String, ConfigState)], text: &str) -> String {
 }
 
 /// Orders the nodes so that a new key never costs quorum. Its node goes first, and the primaries next, so that they
-/// reach it again before another voter restarts.
+/// reach it again before another voter restarts. The same holds for a restored vote, which the primaries need at once.
 fn in_safe_order<'a>(config: &Config, mut nodes: Vec<&'a (String, ConfigState)>) -> Vec<&'a (String, ConfigState)> {
     let key = |config: &Config, name: &str| config.node(name).map(|node| node.key);
-    let has_new_key = |(name, state): &(String, ConfigState)| {
-        parse(&state.active).is_ok_and(|before| key(&before, name) != key(config, name))
+    let goes_first = |(name, state): &(String, ConfigState)| {
+        parse(&state.active).is_ok_and(|before| {
+            key(&before, name) != key(config, name) || (lacks_vote(&before, name) && config.voters.contains(name))
+        })
     };
-    if nodes.iter().any(|node| has_new_key(node)) {
-        nodes.sort_by_cached_key(|node| (!has_new_key(node), primary_groups(&node.0).unwrap_or_default().is_empty()));
+    if nodes.iter().any(|node| goes_first(node)) {
+        nodes.sort_by_cached_key(|node| (!goes_first(node), primary_groups(&node.0).unwrap_or_default().is_empty()));
     }
     nodes
 }

@@ -87,7 +87,7 @@ fn premature_stage(before: &Config, after: &Config, me: &str) -> Option<String> 
     Some(format!("{me} is not ready for the new voters: {why}\nWait until `hotspare voters` succeeds on all nodes."))
 }
 
-fn primary_groups(status: Option<&NodeStatus>) -> Vec<&str> {
+pub(super) fn primary_groups(status: Option<&NodeStatus>) -> Vec<&str> {
     let groups = status.into_iter().flat_map(|status| &status.groups);
     groups.filter(|group| group.role == Role::Primary).map(|group| group.name.as_str()).collect()
 }
@@ -109,7 +109,11 @@ fn refusals(before: &Config, after: &Config, me: &str, status: Option<&NodeStatu
             primary_for.join(", ")
         ));
     }
+    lines.extend(super::regrouping::refusals(before, after, &primary_for));
     for name in primary_for {
+        if super::regrouping::is_renamed(before, after, name) {
+            continue;
+        }
         let stays =
             after.group(name).is_some_and(|group| group.candidates.iter().any(|candidate| candidate.as_str() == me));
         if !stays {
@@ -129,7 +133,15 @@ fn refusals(before: &Config, after: &Config, me: &str, status: Option<&NodeStatu
     let catches_up = status.is_none() && after.voter_change.is_some() && progress(after) > progress(before);
     let is_checked = before.cluster == after.cluster && !refused && !catches_up;
     let digest = |config| identity::voter_list(config).digest();
-    if is_checked && status.is_some() && before.voters == after.voters && digest(before) != digest(after) {
+    // A pair is its own joint list.
+    let becomes_joint =
+        progress(before).1 == ChangeStage::Prepare && progress(after) == (progress(before).0, ChangeStage::Joint);
+    if is_checked
+        && status.is_some()
+        && !becomes_joint
+        && before.voters == after.voters
+        && digest(before) != digest(after)
+    {
         lines.push(format!("it changes the `generation` of the voters, which would cost quorum\n{}", voters::HELP));
     }
     if is_checked && !is_safe_voter_change(voters, &wanted, after) {
@@ -159,8 +171,11 @@ fn placement_changes(before: &Config, after: &Config, me: &str, primary_for: &[&
     let room = after.node(me).and_then(|node| node.room).unwrap_or(usize::MAX);
     let has_rules = after.groups.iter().any(|it| it.follows.is_some() || it.apart.is_some()) || room != usize::MAX;
     let fails_back = |it: &Group| it.failback && it.candidates.first().is_some_and(|first| first != me);
+    let moved = before.moved_resources(after);
     let line = |(rank, group): (usize, &&Group)| {
-        let why = if rank >= room {
+        let why = if let Some(moved) = moved.iter().find(|it| it.from == group.name || it.to == group.name) {
+            format!("will restart, because {moved}")
+        } else if rank >= room {
             format!("will be switched over, because {me} has room={room}")
         } else if fails_back(group) && !before.group(&group.name).is_some_and(fails_back) {
             "will be switched over to a preferred node (failback)".into()
@@ -177,7 +192,9 @@ fn placement_changes(before: &Config, after: &Config, me: &str, primary_for: &[&
 /// Lists the changes that would take effect only at the next switchover.
 fn deferred_changes(before: &Config, after: &Config, status: Option<&NodeStatus>) -> Vec<String> {
     let changed = primary_groups(status).into_iter().filter(|name| before.group(name) != after.group(name));
+    let moved = before.moved_resources(after);
     changed
+        .filter(|name| moved.iter().all(|it| it.from != *name && it.to != *name))
         .map(|name| format!("{name}: the change takes effect at the next switchover (hotspare switchover {name})"))
         .collect()
 }
@@ -261,7 +278,6 @@ mod tests {
             ("cluster \"shop\"", "cluster \"shop\" port=7500", "cluster port"),
             ("192.0.2.1\"", "192.0.2.9\"", "the links"),
             ("candidates \"alpha\" \"beta\"", "candidates \"beta\"", "not be a candidate"),
-            ("group \"default\"", "group \"web\"", "not be a candidate of default"),
             ("cluster \"shop\"", "cluster \"other\"", "cluster name"),
         ] {
             let changed = TEXT.replace(from, to);
@@ -271,6 +287,16 @@ mod tests {
             assert!(line.contains("hotspare switchover"), "{line:?}");
             assert_eq!(refused(&changed, &[]), "", "{to} is allowed on a standby");
         }
+    }
+
+    #[test]
+    fn a_group_is_renamed_only_while_it_is_stopped_and_has_no_data() {
+        let rename = |text: &str| text.replace("group \"default\"", "group \"web\"");
+        assert!(refused(&rename(TEXT), &["default"]).contains("systemctl start cluster-standby.target"));
+        assert_eq!(refused(&rename(TEXT), &[]), "");
+        let volume = include_str!("../../../../kdl-examples/volume.kdl");
+        let lines = refusals(&read(volume), &read(&rename(volume)), "alpha", None);
+        assert!(lines[0].starts_with("volume data moves from group default to group web"), "{lines:?}");
     }
 
     #[test]

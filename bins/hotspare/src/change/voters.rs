@@ -61,6 +61,7 @@ pub fn next_list(current: &[String], target: &[String], unreachable: &[String]) 
     removed.sort_by_key(|name| !unreachable.contains(name));
     let two_are_down = current.len() > 3 && removed.get(1).is_some_and(|name| unreachable.contains(name));
     let (add, remove) = match (added.len(), removed.len()) {
+        _ if current.len() < 3 => (3 - current.len(), 0),
         (_, 0) => (2, 0),
         (0, _) => (0, 2),
         _ if two_are_down => (0, 2),
@@ -178,6 +179,8 @@ mod tests {
     fn a_larger_change_takes_several_steps() {
         let next = |current, target, down| next_list(&words(current), &words(target), &words(down)).join(" ");
         assert_eq!(next("a b w", "a b x y z", ""), "a b x");
+        assert_eq!(next("a b", "a x y", ""), "a b x");
+        assert_eq!(next("a", "a b w", ""), "a b w");
         assert_eq!(next("a b x", "a b x y z", ""), "a b x y z");
         assert_eq!(next("a b x y z", "a b z", ""), "a b z");
         assert_eq!(next("a b w", "a x y", "w"), "a b x");

@@ -3,6 +3,7 @@
 use crate::change::distribute::{distribute, primary_groups};
 use crate::change::edit::{insert_node_line, load, require_root, set_keys, set_links, set_node_property};
 use crate::change::network::{find_links, ssh_address};
+use crate::change::readmission;
 use crate::local::file::BACKUP;
 use crate::remote::recipient::wrong_machine;
 use crate::remote::{Facts, NodeReply, NodeRequest, call, identify, interface_for};
@@ -237,6 +238,9 @@ pub fn replace(destination: &str, yes: bool) -> Result<Exit, Failure> {
     }
     set_links(&mut document, name, &links);
     set_keys(&mut document, &BTreeMap::from([(name.to_owned(), fetch_public_key(name)?)]));
+    if config.is_lost(name) {
+        readmission::add_to_list(&mut document, "back", name);
+    }
     distribute(&document.to_string(), false, yes)?;
     explain_undo(yes, "To undo this, reinstall the old machine and run `hotspare replace-node` with its address.");
     for (_, volume) in config.volumes().filter(|(_, volume)| volume.backings.contains_key(name)) {
@@ -246,7 +250,11 @@ pub fn replace(destination: &str, yes: bool) -> Result<Exit, Failure> {
             volume.name
         );
     }
-    start_node(name)
+    start_node(name)?;
+    if readmission::lacks_vote(&config, name) {
+        return readmission::restore_vote(&document.to_string(), name);
+    }
+    Ok(Exit::Done)
 }
 
 /// Dissolves the cluster. Each group's services keep running on its primary.

@@ -63,8 +63,12 @@ struct Cluster {
 
 /// Makes the machines at `destinations` the voters.
 pub fn change(destinations: &[String], confirmation: Confirmation) -> Result<Exit, Failure> {
-    load()?;
-    if destinations.len() < 3 || destinations.len().is_multiple_of(2) {
+    let config = load()?;
+    // Naming the voters in use cancels a change that has only been prepared.
+    let cancels = config.unfinished_voter_change().is_some_and(|change| change.stage == ChangeStage::Prepare)
+        && destinations.len() == config.voters.len()
+        && destinations.iter().all(|name| config.voters.contains(name));
+    if !cancels && (destinations.len() < 3 || destinations.len().is_multiple_of(2)) {
         let message = "the voters must be an odd number of nodes, at least three\nName all of them, including those \
                        that already vote.";
         return Err(Failure::new(Exit::Usage, message));
@@ -84,7 +88,11 @@ pub fn change(destinations: &[String], confirmation: Confirmation) -> Result<Exi
     let destination =
         |name: &String| shell_quote(cluster.config.node(name).and_then(|node| node.ssh.as_ref()).unwrap_or(name));
     let old: Vec<String> = old.iter().map(destination).collect();
-    explain_undo(confirmation.yes, &format!("To undo this, run: hotspare voters {}", old.join(" ")));
+    let undo = match old.len() {
+        ..3 => "To undo this, see \"With fewer than three voters\" in operations.md.".into(),
+        _ => format!("To undo this, run: hotspare voters {}", old.join(" ")),
+    };
+    explain_undo(confirmation.yes, &undo);
     let resume = |failure: Failure| {
         let help = "The cluster keeps running. To continue, fix the cause and repeat this command.";
         Failure::new(failure.exit, format!("{}\n{help}", failure.message))
@@ -208,9 +216,7 @@ impl Cluster {
         if let Some(lost) =
             config.forced.iter().flat_map(|it| it.lost.iter().find(|name| !it.votes.contains(name))).next()
         {
-            problems.push(format!("{lost} was declared lost; restore its vote first (see `hotspare force --help`)"));
-        } else if config.voters.len() < 3 {
-            problems.push("with fewer than three voters, the cluster must be stopped (see operations.md)".into());
+            problems.push(format!("{lost} was declared lost; restore its vote first (hotspare replace-node {lost})"));
         }
         for (name, state) in &self.rollout.nodes {
             let is_own_edit = |edit: &String| parse(edit).is_ok_and(|it| it.voter_change != config.voter_change);

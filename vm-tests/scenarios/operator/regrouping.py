@@ -1,0 +1,60 @@
+# An address and its unit stay on one node while the nodes disagree about their group, and a lock survives a reload.
+# lab-config: outage-budget "8s"
+# lab-slow: yes
+FILE = "/etc/hotspare/cluster.kdl"
+MOVED = '    unit "nginx.service"\n    address "192.0.2.100/24" interface="eth1"\n'
+HAS_ADDRESS = "ip -o address show eth1 | grep ' 192.0.2.100/'"
+SERVES = "curl -sf --max-time 1 http://192.0.2.100/who"
+
+path = FILE.lstrip("/")
+first = (alpha.root / path).read_text().replace('group "jobs" {', 'group "jobs" {\n    outage-budget "8s"')
+assert MOVED in first
+WEB = 'group "web" {\n    candidates "beta"\n    outage-budget "8s"\n'
+second = first.replace(MOVED, '    unit "other.service"\n') + WEB + MOVED + "}\n"
+for node in (alpha, beta, witness):
+    (node.root / path).write_text(first)
+    (node.root / "etc/systemd/system/other.service").write_text("[Service]\nExecStart=sleep infinity\n")
+start_all()
+alpha.wait_until_succeeds("hotspare status", 120)
+alpha.succeed("systemd-run -q --unit=job hotspare-lease hold jobs -- sh -c 'touch /run/held; sleep infinity'")
+alpha.wait_for_file("/run/held")
+beta.succeed("systemd-run -q --unit=job hotspare-lease hold jobs -- touch /run/held")
+
+with subtest("the new group waits while the old one runs, although every voter has the new file"):
+    for node in (alpha, beta, witness):
+        node.copy_text(FILE, second)
+    alpha.succeed("systemctl restart hotspare-arbiter")
+    witness.succeed("hotspare apply")
+    beta.succeed("hotspare apply")
+    beta.wait_until_succeeds("(hotspare status -v || true) | grep 'is still in use by another group'", 60)
+    beta.fail("hotspare switchover web")
+    beta.fail(HAS_ADDRESS)
+    beta.fail("systemctl is-active nginx")
+    t.assertEqual(client.succeed(SERVES).strip(), "alpha")
+
+with subtest("the old group restarts without them as soon as its primary has the new file"):
+    assert "default will restart" in alpha.succeed("hotspare apply --dry-run")
+    alpha.succeed("hotspare apply")
+    beta.wait_until_succeeds(HAS_ADDRESS, 60)
+    alpha.fail(HAS_ADDRESS)
+    alpha.fail("systemctl is-active nginx")
+    client.wait_until_succeeds(f"{SERVES} | grep beta")
+    alpha.wait_until_succeeds("journalctl -o cat -u hotspare-arbiter | grep 'default: recorded .* in epoch 2'")
+
+with subtest("a running group is not renamed, but the printed procedure works"):
+    for node in (alpha, beta, witness):
+        node.copy_text(FILE, second.replace('group "web"', 'group "www"'))
+    assert "cannot rename group web" in beta.fail("hotspare apply 2>&1")
+    beta.succeed("hotspare pause && systemctl start cluster-standby@web.target")
+    beta.wait_until_fails("test -e /run/hotspare-gate/web.claim")
+    for node in (beta, witness, alpha):
+        node.succeed("hotspare apply")
+    beta.succeed("hotspare resume")
+    beta.wait_for_unit("cluster-up@www.service", timeout=60)
+    client.wait_until_succeeds(f"{SERVES} | grep beta")
+
+with subtest("the lock was held throughout, and can still be released"):
+    alpha.succeed("systemctl is-active job")
+    beta.fail("test -e /run/held")
+    alpha.succeed("systemctl stop job")
+    beta.wait_for_file("/run/held")
