@@ -23,6 +23,7 @@ beta.succeed("systemd-run -q --unit=job hotspare-lease hold jobs -- touch /run/h
 with subtest("the new group waits while the old one runs, although every voter has the new file"):
     for node in (alpha, beta, witness):
         node.copy_text(FILE, second)
+    t.assertIn("default will restart", alpha.succeed("hotspare apply --dry-run"))
     alpha.succeed("systemctl restart hotspare-arbiter")
     witness.succeed("hotspare apply")
     beta.succeed("hotspare apply")
@@ -33,7 +34,6 @@ with subtest("the new group waits while the old one runs, although every voter h
     t.assertEqual(client.succeed(SERVES).strip(), "alpha")
 
 with subtest("the old group restarts without them as soon as its primary has the new file"):
-    assert "default will restart" in alpha.succeed("hotspare apply --dry-run")
     alpha.succeed("hotspare apply")
     beta.wait_until_succeeds(HAS_ADDRESS, 60)
     alpha.fail(HAS_ADDRESS)
