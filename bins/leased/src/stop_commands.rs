@@ -7,7 +7,7 @@ use futures_util::StreamExt;
 use futures_util::stream::select_all;
 use hotspare_bus::systemd::{ManagerProxy, ServiceProxy, UnitProxy};
 use hotspare_core::GroupId;
-use hotspare_core::eligibility::{Cause, Reason};
+use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason};
 use std::time::Duration;
 use tokio::sync::mpsc::Sender;
 use zbus::proxy::CacheProperties;
@@ -25,10 +25,10 @@ struct Oneshot {
 
 impl Oneshot {
     /// Describes an unfinished stop. A command that ran and reported an error counts as finished.
-    async fn problem(&self) -> zbus::Result<Option<String>> {
+    async fn problem(&self) -> zbus::Result<Option<Reason>> {
         let Oneshot { name, unit, service } = self;
         match unit.active_state().await?.as_str() {
-            "deactivating" => return Ok(Some(format!("{name} is still stopping"))),
+            "deactivating" => return Ok(Some(Reason::new(Cause::StopIncomplete, format!("{name} is still stopping")))),
             "failed" => {}
             _ => return Ok(None),
         }
@@ -38,9 +38,15 @@ impl Oneshot {
         let commands = [service.exec_stop().await?, service.exec_stop_post().await?].concat();
         let was_interrupted = matches!(result.as_str(), "signal" | "resources" | "timeout" | "oom-kill")
             || commands.iter().any(|(.., status)| *status == EXIT_CGROUP);
-        Ok((had_started && was_interrupted && !commands.is_empty()).then(|| {
-            format!("the stop command of {name} did not finish ({result}); run it manually, then: systemctl reset-failed {name}")
-        }))
+        let (effect, what) = match had_started {
+            _ if commands.is_empty() => return Ok(None),
+            true if was_interrupted => (EligibilityImpact::Ineligible, format!("did not finish ({result})")),
+            // systemd skips `ExecStop=` after a failed start, which may or may not have set something up.
+            false if result == "signal" => (EligibilityImpact::LastResort, "was skipped after a killed start".into()),
+            _ => return Ok(None),
+        };
+        let text = format!("the stop command of {name} {what}; run it manually, then: systemctl reset-failed {name}");
+        Ok(Some(Reason { effect, ..Reason::new(Cause::StopIncomplete, text) }))
     }
 }
 
@@ -84,7 +90,7 @@ pub async fn follow(
         loop {
             let mut reasons = Vec::new();
             for service in &services {
-                reasons.extend(service.problem().await?.map(|text| Reason::new(Cause::StopIncomplete, text)));
+                reasons.extend(service.problem().await?);
             }
             let has_problem = !reasons.is_empty();
             if changes.send((item.group, GroupEvent::IncompleteStops(reasons))).await.is_err() {

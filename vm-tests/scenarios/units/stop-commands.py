@@ -5,7 +5,7 @@ ONESHOT = "[Service]\nType=oneshot\nRemainAfterExit=yes\n"
 UNITS = {
     "tunnel@.service": ONESHOT + "ExecStart=mkdir /run/%i\nExecStop=sleep 0.3\n"
     "ExecStop=sh -c 'test ! -e /run/hang || exec sleep 1003'\nExecStop=rmdir /run/%i\n",
-    "slow.service": ONESHOT + "ExecStart=sh -c 'test ! -e /run/slow || sleep 1004'\n",
+    "slow.service": ONESHOT + "ExecStart=sh -c 'test ! -e /run/slow || sleep 1004'\nExecStop=true\n",
 }
 for node in (alpha, beta):
     for name, text in UNITS.items():
@@ -26,6 +26,8 @@ with subtest("after the gate is killed while the group is still starting"):
     beta.succeed("test -d /run/wg0; rm /run/slow; systemctl kill --signal=KILL cluster-lease.service")
     beta.wait_until_fails("test -d /run/wg0", timeout=30)
     alpha.wait_for_unit("cluster-up.service", timeout=40)
+    alpha.wait_until_succeeds("(! hotspare status) | grep 'slow.service was skipped'", 30)
+    beta.succeed("systemctl reset-failed slow.service")
     alpha.wait_until_succeeds("hotspare status", 40)
 
 with subtest("a stop command that is killed makes the node ineligible until an operator has cleaned up"):
