@@ -9,6 +9,7 @@ pub mod heals;
 pub mod later_epoch_stops;
 pub mod no_churn;
 pub mod no_idle_gate;
+pub mod ok_takes_over;
 pub mod one_active;
 pub mod one_holder;
 pub mod one_role;
