@@ -1,18 +1,17 @@
 //! Builds the group's status for D-Bus and the control socket.
 
+mod wording;
+
 use super::GroupDriver;
-use crate::messages;
 use hotspare_bus::lease1::Lease1;
 use hotspare_config::{Config, Group, Node};
-use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason, restriction};
+use hotspare_core::eligibility::Cause;
 use hotspare_core::lease::{PeerStatus, PhaseName, Status};
 use hotspare_core::placement::ObservedGroup;
 use hotspare_core::{Epoch, NodeId};
-use hotspare_local::health::NOT_WELL;
 use hotspare_local::{CandidateSummary, GroupStatus, Role, VoterSummary};
 use std::time::Duration;
-
-const SERVING: &str = "serving";
+use wording::StateWording;
 
 impl GroupDriver {
     /// Returns the primary and the eligible candidates, for placement.
@@ -36,32 +35,20 @@ impl GroupDriver {
             holder: self.holder(&status, me).map_or(String::new(), |id| config.node_name(id).to_owned()),
             epoch: status.epoch.0,
             quorum: status.quorum,
-            state: self.legacy_state(config, &status, me),
+            state: self.wording(config, &status, me).legacy_state(),
         }
     }
 
-    /// Describes the current state and all problems.
-    fn summary(&self, config: &Config, status: &Status, reasons: &[Reason]) -> String {
-        let problems = reasons.iter().filter(|reason| !reason.is_advisory()).map(|reason| match reason.cause {
-            Cause::Unhealthy => format!("unhealthy: {}", reason.text),
-            Cause::Replica => format!("not eligible: {}", reason.text),
-            _ => reason.text.clone(),
-        });
-        self.activity(config, status, reasons).into_iter().chain(problems).collect::<Vec<_>>().join("; ")
-    }
-
-    /// Returns the summary with the exact phrases that older commands match on.
-    fn legacy_state(&self, config: &Config, status: &Status, me: &Node) -> String {
-        let mut reasons = self.reasons(status, me);
-        reasons.retain(|reason| reason.cause != Cause::Unhealthy);
-        match reasons.first().map(|reason| reason.cause) {
-            Some(Cause::Out) if status.lease_term.is_none() => return hotspare_local::OUT.into(),
-            Some(Cause::Full) => return hotspare_local::FULL.into(),
-            _ => {}
+    fn wording<'a>(&'a self, config: &'a Config, status: &'a Status, me: &Node) -> StateWording<'a> {
+        StateWording {
+            config,
+            group: &self.config,
+            status,
+            reasons: self.reasons(status, me),
+            stopping: if status.phase == PhaseName::Yielding { self.stopping() } else { String::new() },
+            shares_config: status.elsewhere.is_some_and(|node| self.eligibility.has_config(node, config.digest)),
+            unhealthy: &self.unhealthy,
         }
-        let summary = self.summary(config, status, &reasons);
-        let state = summary.strip_prefix(SERVING).map(|rest| format!("leads{rest}")).unwrap_or(summary);
-        if self.unhealthy.is_empty() { state } else { format!("{state}{NOT_WELL}{}", self.unhealthy) }
     }
 
     /// Describes the units that are not running on the primary.
@@ -82,39 +69,6 @@ impl GroupDriver {
             PhaseName::Held | PhaseName::Yielding => Some(me.id),
             _ => status.live.map(|live| live.holder),
         }
-    }
-
-    /// Describes what this node is doing, unless it is only waiting for one of `reasons` to clear.
-    fn activity(&self, config: &Config, status: &Status, reasons: &[Reason]) -> Option<String> {
-        let blocks = |reason: &Reason| reason.effect == EligibilityImpact::Ineligible && reason.cause != Cause::Replica;
-        Some(match status.phase {
-            PhaseName::Held if !status.quorum => "holds the lease but cannot renew it".into(),
-            PhaseName::Held if self.config.is_lock() => "held by a script".into(),
-            PhaseName::Held if status.role_up => SERVING.into(),
-            PhaseName::Held => "holds the lease; the role is starting".into(),
-            PhaseName::Yielding if self.stopping().is_empty() => "stopping services for a handover".into(),
-            PhaseName::Yielding => format!("stopping {} for a handover", self.stopping()),
-            PhaseName::HandingOver => "handing over".into(),
-            PhaseName::Lost => {
-                let unit = self.config.unit_name("cluster-prove", "service");
-                format!("lost the lease; waiting for the proof that its services have stopped (systemctl start {unit})")
-            }
-            PhaseName::Confirming => "named as successor; confirming".into(),
-            _ if status.expects => "about to take over; waiting for the primary to stop or its lease to expire".into(),
-            _ if reasons.iter().any(blocks) => return None,
-            _ if self.config.is_lock() => "free, or held elsewhere".into(),
-            _ => match status.live {
-                Some(live) => format!("standby for {}", config.node_name(live.holder)),
-                None => match status.elsewhere {
-                    // A new primary's announcement can arrive before the voters' replies.
-                    Some(node) if self.eligibility.has_config(node, config.digest) => {
-                        format!("standby for {}", config.node_name(node))
-                    }
-                    Some(_) => hotspare_local::OTHER_VOTERS.into(),
-                    None => "standby; there is no primary".into(),
-                },
-            },
-        })
     }
 
     /// Returns this group's part of the status reply.
@@ -151,17 +105,20 @@ impl GroupDriver {
                 silent_ms: peer.and_then(|peer| peer.silent_for).map(silent),
             }
         });
+        let candidates: Vec<CandidateSummary> = candidates.collect();
+        let voters: Vec<VoterSummary> = voters.collect();
+        let forecast = wording::if_node_died(config, &self.config, &me.name, &candidates, &voters);
         GroupStatus {
             name: self.config.name.clone(),
             role: role(&self.config, &status),
-            state: self.legacy_state(config, &status, me),
+            state: self.wording(config, &status, me).legacy_state(),
             holder: holder.map(|id| config.node_name(id).into()),
             epoch: status.epoch.max(Epoch(0)).0,
             lease_ms: ms(self.config.timetable.lease),
             left_ms: status.left.or(status.live.map(|live| live.left)).map(ms),
             quorum: status.quorum,
-            voters: voters.collect(),
-            candidates: candidates.collect(),
+            voters,
+            candidates,
             addresses: self
                 .config
                 .addresses
@@ -176,14 +133,14 @@ impl GroupDriver {
                 })
                 .collect(),
             replicas: self.replica_unit.peers(),
-            if_this_node_died: self.what_if(config, me, &status, holder),
+            if_this_node_died: forecast,
             lease_margin_ms: None,
             why: self.why.clone(),
             reachability: self
                 .outages
                 .monitor
                 .summary(config, Duration::from_nanos(hotspare_daemon::clock::now().boot)),
-            summary: self.summary(config, &status, &self.reasons(&status, me)),
+            summary: self.wording(config, &status, me).summary(),
             stopping: self.handover_progress(),
         }
     }
@@ -252,39 +209,6 @@ impl GroupDriver {
                 self.replicas.promotion_blocker().unwrap_or_default()
             ),
         })
-    }
-
-    fn what_if(&self, config: &Config, me: &Node, status: &Status, holder: Option<NodeId>) -> String {
-        let left = status.voters.iter().filter(|voter| voter.answering && voter.node != me.id).count();
-        let quorate = left >= hotspare_core::majority(status.voters.len());
-        let within = messages::span(self.config.outage_budget);
-        let is_last_resort = |peer: &&PeerStatus| {
-            self.reasons_of(peer.node, status, me)
-                .is_some_and(|reasons| restriction(&reasons) == Some(EligibilityImpact::LastResort))
-        };
-        let eligible = status.peers.iter().find(|peer| is_peer_ready(status, peer));
-        let successor =
-            eligible.or_else(|| status.peers.iter().find(is_last_resort)).map(|peer| config.node_name(peer.node));
-        if config.fence_votes() {
-            return match (holder, successor) {
-                (Some(id), Some(name)) if id == me.id => {
-                    format!("{name} would take over once {} is fenced", me.name)
-                }
-                (Some(id), _) if id != me.id => {
-                    format!("{} would stay primary once {} is fenced", config.node_name(id), me.name)
-                }
-                (Some(_), _) => "no failover: no other candidate is eligible".into(),
-                (None, _) => "there is no primary".into(),
-            };
-        }
-        match (holder, successor, quorate) {
-            (Some(id), Some(name), true) if id == me.id => format!("{name} would take over within {within}"),
-            (Some(id), Some(_), false) if id == me.id => "no failover: quorum would be lost".into(),
-            (Some(id), None, _) if id == me.id => "no failover: no other candidate is eligible".into(),
-            (Some(id), _, true) => format!("{} would stay primary, without this standby", config.node_name(id)),
-            (Some(id), _, false) => format!("{} would lose quorum and stop", config.node_name(id)),
-            (None, ..) => "there is no primary".into(),
-        }
     }
 }
 
