@@ -2,6 +2,10 @@
 
 pub mod assessment;
 pub mod forecast;
+pub mod group;
 pub mod legacy;
 pub mod snapshot;
+#[cfg(test)]
+pub mod tests;
 pub mod timeline;
+pub mod verdict;

@@ -1,8 +1,8 @@
 //! Requests a switchover and waits for the group to start on the new primary.
 
-use crate::local::control::{call, follow, into_result};
+use crate::local::control::{call, follow, group_status, into_result};
 use hotspare_daemon::{Exit, Failure, say};
-use hotspare_local::{ControlReply, ControlRequest};
+use hotspare_local::{ControlReply, ControlRequest, Role};
 
 /// The progress of the group's start on the new primary.
 #[derive(Debug)]
@@ -14,7 +14,22 @@ enum Progress {
 
 /// Switches `group` over. Fails if the request is refused or the group does not start on the new primary.
 pub fn switchover(group: String, to: Option<String>) -> Result<Exit, Failure> {
-    let moved = into_result(call(&ControlRequest::Switchover { group: group.clone(), to: to.clone() })?)?;
+    // The request would join the pending takeover, which cannot finish.
+    if let Some(status) = group_status(&group).filter(|status| status.role == Role::Starting && !status.quorum) {
+        let answering = status.voters.iter().filter(|voter| voter.answering).count();
+        let message = format!(
+            "refused: no quorum: only {answering} of {} voters are reachable from this node\nFor ways to recover, run: hotspare status",
+            status.voters.len()
+        );
+        return Err(Failure::new(Exit::TempFail, message));
+    }
+    let reply = call(&ControlRequest::Switchover { group: group.clone(), to: to.clone() })?;
+    // The primary does not count itself among the eligible successors.
+    let settled = matches!(reply, ControlReply::Refused { retry: false, .. }).then(|| group_status(&group)).flatten();
+    let moved = match settled.filter(|status| status.stopping.is_none()).and_then(|status| status.holder) {
+        Some(holder) if to.as_ref() == Some(&holder) => format!("{holder} is already primary"),
+        _ => into_result(reply)?,
+    };
     wait_for_start(group, to, moved)
 }
 

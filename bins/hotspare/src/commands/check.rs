@@ -86,6 +86,13 @@ fn check_permissions(file: &Path) -> Exit {
 /// Describes the drawbacks of valid but risky configurations.
 fn caveats(config: &hotspare_config::Config) -> String {
     let mut text = String::new();
+    if let [voter] = config.voters.as_slice()
+        && config.active_nodes().count() > 1
+    {
+        text.push_str(&format!(
+            "note: {voter} is the only voter, so every group stops when it fails. Use three voters.\n"
+        ));
+    }
     for group in config.groups.iter().filter(|_| config.fence_votes()) {
         let [one, other] = config.voters.as_slice() else { continue };
         // At worst the peer fails just before a renewal (4/12 of the lease) and is detected 3/12 later. Fencing must

@@ -3,6 +3,9 @@
 use crate::change::network::PortTest;
 use crate::checks::{Finding, Grade, Report, check_all, start};
 use crate::remote::login;
+use crate::state::assessment::assess;
+use crate::state::snapshot::Snapshot;
+use crate::state::verdict::{self, Problem, Verdict};
 use hotspare_config::Config;
 use hotspare_daemon::{Exit, Failure, active_config, identity, permissions, print};
 use std::path::Path;
@@ -25,6 +28,10 @@ pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
     if permissions::is_installed(file) {
         if !only_start {
             check_ports(&config, &mut report);
+            match Snapshot::collect() {
+                Ok(snapshot) => report_verdict(&assess(&snapshot), &mut report),
+                Err(_) => report.warn("status", "the state of the cluster is unknown (see `hotspare status`)"),
+            }
         }
         start::check(&config, &me, &mut report);
     }
@@ -51,6 +58,20 @@ pub fn run(file: &Path, json: bool, only_start: bool) -> Result<Exit, Failure> {
         print(report.0.iter().map(line).collect::<String>());
     }
     Ok(if worst == Grade::Bad { Exit::No } else { Exit::Done })
+}
+
+/// Adds each group's verdict. Outages and faults that hide behind running nodes are bad; a missing node is a warning.
+pub fn report_verdict(verdict: &Verdict, report: &mut Report) {
+    use Problem::{AddressConflict, FenceDevice, NoMajority, Starting, TooFewVoters};
+    for group in &verdict.groups {
+        let text = group.text().replace('\n', "; ");
+        match group.faults().next().map(|worst| (worst.cause, worst.grade)) {
+            None => report.passed("status", text),
+            Some((AddressConflict | FenceDevice | NoMajority | TooFewVoters, _)) => report.bad("status", text),
+            Some((cause, verdict::Grade::Down)) if cause != Starting => report.bad("status", text),
+            Some(_) => report.warn("status", text),
+        }
+    }
 }
 
 /// Sends test packets between all nodes that ssh reaches.

@@ -13,8 +13,9 @@ use crate::local::hook;
 use crate::local::node;
 use crate::remote::{self, DrillAction, NodeReply, NodeRequest};
 use crate::state::assessment;
-use crate::state::snapshot::{Snapshot, clock_time};
+use crate::state::snapshot::Snapshot;
 use crate::state::timeline::{self, Timeline};
+use crate::state::verdict::Grade;
 use crate::ui::prompt::{confirm, is_interactive, reveal};
 use history::{DrillResult, seconds};
 use hotspare_daemon::{Exit, Failure, print};
@@ -203,15 +204,15 @@ impl Plan<'_> {
     /// Returns the current state of the group, or `None` while the local daemons do not respond.
     fn recovery_state(&self) -> Option<RecoveryState> {
         let snapshot = Snapshot::collect().ok()?;
-        let facts = snapshot.groups();
-        let state = facts.iter().find(|facts| facts.group.name == self.group.name)?;
-        let assessment = state.assess(&snapshot.config, &snapshot.me, &clock_time);
+        let verdict = assessment::assess(&snapshot);
+        let assessment = verdict.group(&self.group.name)?;
+        let state = &assessment.state;
         let eligible = state.candidates.iter().filter(|candidate| {
             matches!(candidate.condition, Some(CandidateCondition::Primary | CandidateCondition::Ready))
         });
         Some(RecoveryState {
             primary: state.primary().map(|primary| primary.name.clone()),
-            protected: assessment.grade == assessment::Grade::Protected,
+            protected: assessment.grade() == Grade::Protected,
             eligible: eligible.map(|candidate| candidate.name.clone()).collect(),
             summary: assessment.text().replace('\n', "; "),
         })

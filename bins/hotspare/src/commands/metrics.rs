@@ -1,15 +1,15 @@
 //! `hotspare metrics`: export the cluster status in OpenMetrics format.
 
-use crate::state::assessment::{GroupState, LinkSummary};
-use crate::state::snapshot::{Snapshot, links};
+use crate::state::assessment::assess;
+use crate::state::group::GroupState;
+use crate::state::snapshot::Snapshot;
+use crate::state::verdict::Verdict;
 use hotspare_config::Config;
 use hotspare_daemon::{Exit, Failure, escape_controls, print};
-use hotspare_local::health::{FINDINGS_FILE, Grade, read};
 use hotspare_local::replica::PeerProgress;
 use hotspare_wire::CandidateCondition;
 use std::fmt::Write as _;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 /// Maximum size of an HTTP request in bytes.
@@ -21,17 +21,9 @@ pub fn metrics(http: bool) -> Result<Exit, Failure> {
         let mut lines = BufReader::new(std::io::stdin().lock().take(REQUEST_MAX)).lines();
         while lines.next().and_then(Result::ok).is_some_and(|line| !line.is_empty()) {}
     }
-    let snapshot = Snapshot::collect();
-    // The metric is omitted if hotspare-health.service is not running.
-    let health = read(Path::new(FINDINGS_FILE)).ok();
-    let health = health.map(|found| found.iter().map(|finding| finding.grade).max().unwrap_or_default());
-    let text = snapshot.as_ref().map(|snapshot| {
-        let groups = snapshot.groups();
-        render_replicas(&snapshot.config, &groups, &snapshot.replicas().collect::<Vec<_>>())
-            + &render(&snapshot.config, &snapshot.me, &groups, &links(), health, SystemTime::now())
-    });
+    let text = Snapshot::collect_with_details().map(|snapshot| render(&snapshot, &assess(&snapshot)));
     match (http, text) {
-        (false, text) => print(text.map_err(|failure| Failure::new(failure.exit, &failure.message))?),
+        (false, text) => print(text?),
         (true, Ok(text)) => respond("200 OK", "application/openmetrics-text; version=1.0.0; charset=utf-8", &text),
         (true, Err(failure)) => respond("503 Service Unavailable", "text/plain; charset=utf-8", &failure.message),
     }
@@ -91,19 +83,21 @@ fn render_replicas(config: &Config, facts: &[GroupState], peers: &[(&str, &PeerP
     text
 }
 
-fn render(
-    config: &Config,
-    me: &str,
-    facts: &[GroupState],
-    links: &[LinkSummary],
-    health: Option<Grade>,
-    now: SystemTime,
-) -> String {
-    let (mut text, cluster) = (String::new(), ("cluster", config.cluster.as_str()));
+pub fn render(snapshot: &Snapshot, verdict: &Verdict) -> String {
+    let Snapshot { config, me, .. } = snapshot;
+    let facts = &snapshot.groups();
+    let cluster = ("cluster", config.cluster.as_str());
+    let mut text = render_replicas(config, facts, &snapshot.replicas().collect::<Vec<_>>());
     let mut gauge = Gauge::new(&mut text, "grade", "Group status: 0 OK, 1 degraded, 2 down");
-    for group in facts {
-        let grade = group.assess(config, me, &|_| String::new()).grade;
-        gauge.line(&[cluster, ("group", &group.group.name)], f64::from(grade as u8));
+    for group in &verdict.groups {
+        gauge.line(&[cluster, ("group", group.name())], f64::from(group.grade() as u8));
+    }
+    let help = "Least time that remained before the primary would have been stopped, over the last 24 hours";
+    let mut gauge = Gauge::new(&mut text, "lease_margin_seconds", help);
+    for group in snapshot.leased.iter().flat_map(|status| &status.groups) {
+        if let Some(ms) = group.lease_margin_ms {
+            gauge.line(&[cluster, ("group", &group.name)], Duration::from_millis(ms).as_secs_f64());
+        }
     }
     for (name, condition, help) in [
         ("leads", CandidateCondition::Primary, "1 if the node is the primary of the group"),
@@ -125,7 +119,7 @@ fn render(
         }
     }
     let mut gauge = Gauge::new(&mut text, "links_silent", "Number of links to the node that carry no heartbeats");
-    for links in links {
+    for links in snapshot.links() {
         gauge.line(&[cluster, ("node", &links.node)], f64::from(u32::try_from(links.silent.len()).unwrap_or(u32::MAX)));
     }
     let mut gauge = Gauge::new(&mut text, "address_reachable", "1 if another node reaches the address");
@@ -142,7 +136,7 @@ fn render(
         facts.iter().filter_map(|group| Some((group.group.name.clone(), primary(group)?.moved?))).collect();
     let mut gauge = Gauge::new(&mut text, "last_move_timestamp_seconds", "Time of the last failover or switchover");
     for (group, moved) in &moves {
-        let at = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        let at = SystemTime::from(snapshot.at.timestamp()).duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let at = at.saturating_sub(Duration::from_millis(moved.ms)).as_secs();
         gauge.line(&[cluster, ("group", group)], Duration::from_secs(at).as_secs_f64());
     }
@@ -154,7 +148,8 @@ fn render(
     for (group, moved) in &moves {
         gauge.line(&[cluster, ("group", group)], Duration::from_millis(moved.out_ms).as_secs_f64());
     }
-    if let Some(health) = health {
+    if let Some(findings) = &snapshot.details.health {
+        let health = findings.iter().map(|finding| finding.grade).max().unwrap_or_default();
         let help = "Result of hotspare health: 0 healthy, 1 warning, 2 critical";
         Gauge::new(&mut text, "health", help).line(&[cluster, ("node", me)], f64::from(health as u8));
     }
@@ -164,39 +159,20 @@ fn render(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::assessment::{CandidateState, Takeover};
+    use crate::state::tests::{healthy, link, report};
+    use hotspare_local::health::{Finding, Grade};
+    use hotspare_local::status::voter::Takeover;
 
     #[test]
     fn exports_one_sample_per_group_and_node() {
-        let config = Config::parse("three-node.kdl", include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
-        let voters = Some(vec!["alpha".to_owned(), "beta".to_owned()]);
-        let moved = Some(Takeover { from: "beta".into(), ms: 60_000, out_ms: 900 });
-        let alpha = CandidateState {
-            name: "alpha".into(),
-            condition: Some(CandidateCondition::Primary),
-            state: "leads".into(),
-            moved,
-            voters,
-            ..CandidateState::default()
-        };
-        let candidate = vec![alpha, CandidateState { name: "beta".into(), ..CandidateState::default() }];
-        let facts = GroupState {
-            group: &config.groups[0],
-            candidates: candidate,
-            served_ms: None,
-            copies: Vec::new(),
-            cut_off: None,
-            reachability: None,
-        };
-        let links = LinkSummary { node: "beta".into(), all: 2, silent: vec!["a \"link\"".into()] };
-        let text = render(
-            &config,
-            "alpha",
-            &[facts],
-            &[links],
-            Some(Grade::Bad),
-            SystemTime::UNIX_EPOCH + Duration::from_secs(100),
-        );
+        let mut snapshot = healthy();
+        report(&mut snapshot, 0).voters.pop();
+        report(&mut snapshot, 0).moved = Some(Takeover { from: "beta".into(), ms: 60_000, out_ms: 900 });
+        report(&mut snapshot, 1).heard_ms = 9000;
+        snapshot.details.links = vec![link("beta", 9000)];
+        snapshot.details.health = Some(vec![Finding { grade: Grade::Bad, ..Finding::default() }]);
+        let text = render(&snapshot, &assess(&snapshot));
+        let config = &snapshot.config;
         let of = format!("cluster=\"{}\"", config.cluster);
         for line in [
             format!("hotspare_grade{{{of},group=\"default\"}} 1"),
@@ -206,7 +182,7 @@ mod tests {
             format!("hotspare_links_silent{{{of},node=\"beta\"}} 1"),
             format!("hotspare_last_move_timestamp_seconds{{{of},group=\"default\"}} 40"),
             format!("hotspare_last_outage_seconds{{{of},group=\"default\"}} 0.9"),
-            format!("hotspare_health{{{of},node=\"alpha\"}} 2"),
+            format!("hotspare_health{{{of},node=\"beta\"}} 2"),
         ] {
             assert!(text.lines().any(|found| found == line), "{line}\n{text}");
         }

@@ -7,8 +7,10 @@ mod queue;
 
 use crate::args::Notify;
 use crate::local::hook::{Hook, Notification};
-use crate::state::assessment::{Grade, GroupState};
+use crate::state::assessment::assess;
+use crate::state::group::GroupState;
 use crate::state::snapshot::Snapshot;
+use crate::state::verdict::Grade;
 use hotspare_config::Config;
 use hotspare_core::Timestamp;
 use hotspare_daemon::{Exit, Failure, atomic_file, clock};
@@ -53,11 +55,7 @@ impl GroupWatch {
         self.observed = Some((grade, since));
         if grade != self.grade && now.longest_since(since) >= DEBOUNCE {
             self.grade = grade;
-            let event = match grade {
-                Grade::Protected => "back",
-                Grade::Unprotected => "degraded",
-                Grade::Down => "down",
-            };
+            let event = event_for(grade);
             transitions.push(Transition { event, from: String::new() });
         }
         transitions
@@ -93,6 +91,15 @@ impl GroupWatch {
     }
 }
 
+/// Returns the event that announces a new grade.
+pub fn event_for(grade: Grade) -> &'static str {
+    match grade {
+        Grade::Protected => "back",
+        Grade::Unprotected => "degraded",
+        Grade::Down => "down",
+    }
+}
+
 /// Watches all groups until stopped, or sends one test notification.
 pub fn notify(args: &Notify) -> Result<Exit, Failure> {
     let hook = args.unit.as_deref().map_or(Hook::Program, Hook::Unit);
@@ -124,14 +131,14 @@ fn poll(snapshot: &Snapshot, hook: Hook, on: &[String], groups: &mut BTreeMap<St
     let (directory, cluster) = (hook.state_directory(), &snapshot.config.cluster);
     let facts = snapshot.groups();
     let sends = elected_sender(&snapshot.config, &snapshot.me, &facts) == Some(snapshot.me.as_str());
-    for group in &facts {
+    for assessment in &assess(snapshot).groups {
+        let group = &assessment.state;
         let (name, path) = (&group.group.name, directory.join(&group.group.name));
-        let assessment = group.assess(&snapshot.config, &snapshot.me, &crate::state::snapshot::clock_time);
         let primary = group.primary().map(|candidate| candidate.name.as_str());
         let recall = || GroupWatch::parse(&std::fs::read_to_string(&path).unwrap_or_default());
         let watched = groups.entry(name.clone()).or_insert_with(recall);
         let before = watched.serialize();
-        for Transition { event, from } in watched.poll(clock::now(), assessment.grade, primary) {
+        for Transition { event, from } in watched.poll(clock::now(), assessment.grade(), primary) {
             // The new primary reports a takeover, because other nodes may not have noticed the failure yet.
             let sends = if event == "moved" { primary == Some(snapshot.me.as_str()) } else { sends };
             if watched.sends(event, sends) && (on.is_empty() || on.iter().any(|wanted| wanted == event)) {
@@ -167,7 +174,7 @@ fn elected_sender<'a>(config: &'a Config, me: &str, facts: &[GroupState]) -> Opt
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::assessment::CandidateState;
+    use crate::state::group::CandidateState;
     use hotspare_wire::CandidateCondition;
 
     fn at(seconds: u64) -> Timestamp {

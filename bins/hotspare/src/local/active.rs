@@ -73,7 +73,7 @@ pub fn load_file() -> Result<Config, String> {
 
 /// Describes the changes in the file that are not active on this node. `voter` is the local arbiter's status.
 #[must_use]
-pub fn pending(status: &NodeStatus, voter: Option<&ClusterStatus>) -> Vec<String> {
+pub fn pending(status: &NodeStatus, voter: Option<&ClusterStatus>, links: &[LinkStatus]) -> Vec<String> {
     let config = match load_file() {
         Ok(config) => config,
         Err(why) => return vec![why],
@@ -86,7 +86,7 @@ pub fn pending(status: &NodeStatus, voter: Option<&ClusterStatus>) -> Vec<String
     lines.extend(deferred_changes(&config));
     let unfinished = config.unfinished_voter_change().map(|change| change.stage.as_str());
     lines.extend(unfinished.map(|stage| format!("the voters are changing (stage {stage}); see `hotspare voters`")));
-    let by_heartbeat = drift(&status.config).map(|(_, names)| names).unwrap_or_default();
+    let by_heartbeat = differing_peers(links, &status.config);
     lines.extend(describe_differences(by_heartbeat, voter));
     lines
 }

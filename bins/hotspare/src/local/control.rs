@@ -129,6 +129,7 @@ fn to_failure(error: ControlError) -> Failure {
     }
     let exit = match &error {
         ControlError::Denied { .. } => Exit::NoPerm,
+        ControlError::InvalidReply(_) => Exit::Protocol,
         error if error.is_transient() => Exit::TempFail,
         _ => Exit::Unavailable,
     };

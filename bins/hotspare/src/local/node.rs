@@ -49,15 +49,6 @@ pub fn is_witness() -> bool {
     config().and_then(is_witness).unwrap_or_default()
 }
 
-/// Explains the effect of a stopped hotspare-leased, if this node needs it.
-pub fn missing_leased_message() -> Option<String> {
-    let config = config()?;
-    let me = identity::this_node(&config, None).ok()?;
-    config.groups_of(&me.name).next()?;
-    let why = startup_problem().unwrap_or_else(|| "systemctl enable --now hotspare.target".into());
-    Some(format!("hotspare-leased is not running, so {} cannot become primary: {why}", me.name))
-}
-
 /// Explains that no daemon responds on this voter, and where to get the status instead.
 pub fn no_daemons_message() -> Option<String> {
     let (config, me) = config_and_name().filter(|(config, me)| config.voters.contains(me))?;

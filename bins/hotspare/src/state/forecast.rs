@@ -3,11 +3,13 @@
 mod simulation;
 
 use crate::args::WhatIf;
-use crate::state::assessment::{CandidateState, GroupState, span};
+use crate::state::assessment::{span, takeover};
+use crate::state::group::{CandidateState, GroupState};
 use hotspare_config::{Config, Group};
-use hotspare_core::eligibility::{self, Cause, EligibilityImpact, restriction};
+use hotspare_core::eligibility::{self, Cause, EligibilityImpact, Reason, restriction};
 use hotspare_core::lease::{Input, Request};
 use hotspare_core::placement::{self, PlacementPlan};
+use hotspare_core::takeover::Obstacle;
 use hotspare_core::{GroupId, NodeId};
 use hotspare_replicate::DISK_TIMEOUT;
 use hotspare_wire::CandidateCondition;
@@ -37,11 +39,47 @@ impl WhatIf {
 
 /// Describes the effect of `event` on one group, taking the placement of all groups into account.
 pub fn predict(config: &Config, all: &[GroupState], of: &GroupState, event: &WhatIf) -> String {
+    let all: Vec<GroupState> = all.iter().map(|state| exclude_outvoted(config, state, event)).collect();
+    let of = &exclude_outvoted(config, of, event);
     let trigger = match of.primary() {
-        Some(primary) => describe(config, of, primary, event, settled(config, all, event).get(&of.group.id).copied()),
+        _ if of.cut_off.is_some() => {
+            "is in an unknown state, because this node has no quorum (see `hotspare status`)".into()
+        }
+        Some(primary) => {
+            let destination = settled(config, &all, event).get(&of.group.id).copied();
+            let successor = destination.and_then(|id| of.candidate(config.node_name(id)));
+            describe(config, of, primary, event, destination)
+                + &successor.map(|node| caveat(config, of, node, event)).unwrap_or_default()
+        }
         None => "is not running (see `hotspare status`)".into(),
     };
     format!("{}: {trigger}", of.group.name)
+}
+
+/// Marks the standbys that would not get a majority after `event` as ineligible.
+fn exclude_outvoted<'a>(config: &Config, state: &GroupState<'a>, event: &WhatIf) -> GroupState<'a> {
+    let mut result = state.clone();
+    let may_bid = |node: &CandidateState| {
+        node.condition == Some(CandidateCondition::Ready) || is_last_resort(node) || lacks_only_room(node)
+    };
+    for node in result.candidates.iter_mut().filter(|node| may_bid(node)) {
+        if let Some(obstacle @ Obstacle::Voters(_)) = state.obstacle(config, node, event.lost_nodes()) {
+            let text = takeover::explain(config, state, node, &obstacle).reasons.join("; ");
+            node.reasons = Some(vec![Reason::new(Cause::NoQuorum, text)]);
+            node.condition = Some(CandidateCondition::Unready);
+        }
+    }
+    result
+}
+
+/// Describes what would delay `successor`, or make it wait for an operator.
+fn caveat(config: &Config, state: &GroupState, successor: &CandidateState, event: &WhatIf) -> String {
+    match state.obstacle(config, successor, event.lost_nodes()) {
+        Some(obstacle @ (Obstacle::Fencing | Obstacle::SlowVoters(_))) => {
+            format!("; but {}", takeover::explain(config, state, successor, &obstacle).reasons.join("; "))
+        }
+        _ => String::new(),
+    }
 }
 
 /// Returns the final primary of each group. Groups compete for capacity and may follow each other.

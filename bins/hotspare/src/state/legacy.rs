@@ -2,6 +2,7 @@
 //! when there is no structured field.
 
 use hotspare_core::eligibility::{Cause, Reason};
+use hotspare_core::takeover::{Evidence, FenceEvidence, VoteEvidence};
 use hotspare_local::health::NOT_WELL;
 use hotspare_local::{FULL, OUT};
 use hotspare_wire::CandidateCondition;
@@ -33,4 +34,20 @@ pub fn failed_unit(what: &str) -> Option<&str> {
 pub fn silence_us(reason: &str) -> Option<u64> {
     let seconds = reason.strip_prefix("silent for ")?.strip_suffix('s')?.parse().ok()?;
     Duration::try_from_secs_f64(seconds).ok()?.as_micros().try_into().ok()
+}
+
+/// Returns the failed unit or resource of a failure report, for display.
+pub fn failed_subject(what: &str) -> &str {
+    failed_unit(what).unwrap_or(if what.is_empty() { "a service" } else { what })
+}
+
+/// Distinguishes a conflict from a missing address, which has the same cause.
+pub fn is_address_conflict(reason: &Reason) -> bool {
+    reason.cause == Cause::Address && reason.text.starts_with("address conflict")
+}
+
+/// Returns the evidence of a candidate that reports only the `voters` that it reaches.
+pub fn evidence(voters: &[String]) -> Evidence<String> {
+    let votes = voters.iter().map(|voter| (voter.clone(), VoteEvidence::OlderRelease)).collect();
+    Evidence { votes, fence: Some(FenceEvidence::Passed) }
 }

@@ -1,103 +1,137 @@
-//! Collects the state of the cluster from the daemons on this node.
+//! Collects the state of the cluster from this node's daemons and files. All I/O for a verdict happens here.
 
-use crate::local::control;
-use crate::local::node;
-use crate::state::assessment::{
-    CandidateState, Grade, GroupState, LinkSummary, QuorumLoss, Takeover, UnitFailure, render,
-};
-use hotspare_config::{Config, Group, PATH};
-use hotspare_daemon::{Exit, Failure, permissions, print};
+use super::group::GroupState;
+use crate::local::{active, control, node};
+use hotspare_config::{Config, PATH};
+use hotspare_core::heartbeat::Health;
+use hotspare_daemon::{Exit, Failure, permissions};
 use hotspare_local::replica::PeerProgress;
-use hotspare_local::{ControlReply, ControlRequest, GroupStatus, NodeStatus, Role};
-use hotspare_wire::CandidateCondition;
-use serde_json::Value;
-use std::io::IsTerminal;
+use hotspare_local::status::links::{self, LinkStatus};
+use hotspare_local::status::volume::{self, VolumeStatus};
+use hotspare_local::status::voter::ClusterStatus;
+use hotspare_local::{ControlError, ControlReply, ControlRequest, NodeStatus, health};
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
-/// Age at which a report is stale. Candidates report every second.
-const REPORT_EXPIRY_MS: u64 = 3500;
-
-/// Returns the values of the JSON keys `answers` and `notes`. Both are empty if no daemon responds.
-pub fn assessments_json() -> (Vec<Value>, Vec<String>) {
-    let Ok(snapshot) = Snapshot::collect() else { return Default::default() };
-    let (links, heartbeat_note) = query_links();
-    let answers =
-        snapshot.groups().iter().map(|group| group.json(&snapshot.config, &snapshot.me, &links, &clock_time)).collect();
-    (answers, snapshot.notes().into_iter().map(|(_, note)| note).chain(heartbeat_note).collect())
-}
-
-pub fn show() -> Result<Exit, Failure> {
-    let (grade, text) = render_status()?;
-    print(text);
-    Ok(exit(grade))
-}
-
-/// Returns the exit status for a grade.
-pub fn exit(grade: Grade) -> Exit {
-    match grade {
-        Grade::Protected => Exit::Done,
-        Grade::Unprotected => Exit::No,
-        Grade::Down => Exit::Down,
-    }
-}
+/// How long to wait for a daemon that only adds details.
+const DETAIL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The status replies of the local daemons at one point in time.
 pub struct Snapshot {
     pub config: Config,
     pub me: String,
-    leased: Option<NodeStatus>,
-    arbiter: Option<Value>,
+    pub at: jiff::Zoned,
+    pub leased: Result<NodeStatus, Failure>,
+    /// The arbiter's status in each of its clusters.
+    pub arbiter: Result<Vec<ClusterStatus>, Failure>,
+    /// What keeps a missing daemon from starting.
+    pub startup_problem: Option<String>,
+    pub details: Details,
+}
+
+/// Local information that is displayed but never affects a grade.
+#[derive(Default)]
+pub struct Details {
+    pub links: Vec<LinkStatus>,
+    /// Why `links` is empty, although hotspare-heartbeat is installed.
+    pub links_error: Option<ControlError>,
+    /// The local replicas that answered.
+    pub volumes: Vec<VolumeStatus>,
+    /// `None` if hotspare-health.service is not running.
+    pub health: Option<Vec<health::Finding>>,
+    /// Changes of the configuration that are not active.
+    pub pending: Vec<String>,
+}
+
+/// The state of the links to one node.
+#[derive(serde::Serialize)]
+pub struct LinkSummary {
+    #[serde(skip)]
+    pub node: String,
+    pub all: usize,
+    pub silent: Vec<String>,
+}
+
+impl std::fmt::Display for LinkSummary {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} of {}", self.all - self.silent.len(), self.all)?;
+        if self.silent.is_empty() { Ok(()) } else { write!(f, ": {} down", self.silent.join(", ")) }
+    }
 }
 
 impl Snapshot {
-    /// Queries the lease client and the arbiter.
+    /// Queries the lease client and the arbiter, which is enough for every grade.
     ///
     /// # Errors
     /// Fails if neither responds, or if access is denied.
     pub fn collect() -> Result<Snapshot, Failure> {
-        let leased = match control::call(&ControlRequest::Status) {
-            Ok(ControlReply::Status(status)) => Ok(*status),
-            Ok(other) => Err(Failure::new(Exit::Protocol, format!("unexpected reply from hotspare-leased: {other:?}"))),
-            Err(failure) => Err(failure),
-        };
-        let arbiter = control::arbiter_status().ok().map(|reply| serde_json::json!(reply));
-        let leased = match leased {
-            Ok(status) => Some(status),
+        let leased = match query_lease_client() {
             Err(failure) if failure.exit != Exit::Unavailable => return Err(failure),
-            Err(failure) if arbiter.is_none() => {
-                return Err(Failure::new(failure.exit, node::no_daemons_message().unwrap_or(failure.message)));
-            }
-            Err(_) => None,
+            reply => reply,
         };
+        let arbiter = control::arbiter_status();
+        if let (Err(failure), Err(_)) = (&leased, &arbiter) {
+            return Err(Failure::new(failure.exit, node::no_daemons_message().as_ref().unwrap_or(&failure.message)));
+        }
         let config =
             node::config().ok_or_else(|| Failure::new(Exit::Config, "this node has no active configuration"))?;
         // Take the node name from the daemons, because the key that may determine it is readable only by root.
-        let votes_as = || {
-            let clusters = arbiter.iter().filter_map(Value::as_array).flatten();
-            clusters.filter(|reply| reply["cluster"] == config.cluster).find_map(|reply| reply["node"].as_str())
+        let voter = arbiter.iter().flatten().find(|status| status.cluster == config.cluster);
+        let me = leased.as_ref().ok().map(|status| &status.node).or(voter.map(|status| &status.node)).cloned();
+        let me = me.or_else(|| Some(node::config_and_name()?.1)).unwrap_or_default();
+        let lacks_leased = leased.is_err() && config.groups_of(&me).next().is_some();
+        let startup_problem = lacks_leased.then(node::startup_problem).flatten();
+        Ok(Snapshot {
+            config,
+            me,
+            at: jiff::Zoned::now(),
+            leased,
+            arbiter,
+            startup_problem,
+            details: Details::default(),
+        })
+    }
+
+    /// Like [`Snapshot::collect`], but with the [`Details`].
+    pub fn collect_with_details() -> Result<Snapshot, Failure> {
+        let snapshot = Snapshot::collect()?;
+        let mut details = Details::default();
+        match links::query(DETAIL_TIMEOUT) {
+            Ok(links) => details.links = links,
+            Err(error) => details.links_error = is_installed("hotspare-heartbeat").then_some(error),
+        }
+        let volumes = snapshot.config.groups_of(&snapshot.me).flat_map(|group| &group.volumes);
+        details.volumes = volumes.filter_map(|volume| volume::query(&volume.name, DETAIL_TIMEOUT).ok()).collect();
+        details.health = health::read(Path::new(health::FINDINGS_FILE)).ok();
+        details.pending = match &snapshot.leased {
+            Ok(status) => active::pending(status, snapshot.voter(), &details.links),
+            Err(_) => {
+                let unusable = active::load_file().err().or_else(|| permissions::unreadable(Path::new(PATH)));
+                unusable.into_iter().chain(active::describe_differences(Vec::new(), snapshot.voter())).collect()
+            }
         };
-        let me = leased.as_ref().map(|status| status.node.as_str()).or_else(votes_as).unwrap_or_default().to_owned();
-        Ok(Snapshot { config, me, leased, arbiter })
+        Ok(Snapshot { details, ..snapshot })
     }
 
     /// Returns the arbiter's status for this cluster.
-    fn voter(&self) -> Option<&Value> {
-        self.arbiter.iter().filter_map(Value::as_array).flatten().find(|reply| reply["cluster"] == self.config.cluster)
+    pub fn voter(&self) -> Option<&ClusterStatus> {
+        self.arbiter.iter().flatten().find(|status| status.cluster == self.config.cluster)
     }
 
     /// Checks whether this witness is part of a change of the voters, but the candidates do not report to it yet.
-    fn is_between_lists(&self) -> bool {
+    pub fn is_between_lists(&self) -> bool {
         let is_changing = self.config.unfinished_voter_change().is_some();
-        is_changing && self.leased.is_none() && !self.config.voters.contains(&self.me)
+        is_changing && self.leased.is_err() && !self.config.voters.contains(&self.me)
     }
 
     /// Returns the state of each group that has a service.
     pub fn groups(&self) -> Vec<GroupState<'_>> {
-        let cluster = self.voter();
         let groups = self.config.groups.iter().filter(|group| !group.is_lock() && !self.is_between_lists());
-        groups.filter_map(|group| facts(&self.config, &self.me, group, cluster, self.leased.as_ref())).collect()
+        let states = groups.filter_map(|group| {
+            let here = self.leased.iter().flat_map(|status| &status.groups).find(|here| here.name == group.name);
+            GroupState::merge(group, &self.me, self.voter().and_then(|voter| voter.group(&group.name)), here)
+        });
+        states.collect()
     }
 
     /// Returns the other nodes' replica units of the groups that are primary here, each with its group.
@@ -106,261 +140,55 @@ impl Snapshot {
         groups.flat_map(|group| group.replicas.iter().map(|peer| (group.name.as_str(), peer)))
     }
 
-    /// Returns the graded notes shown below the table: fence devices, missing daemons and pending changes.
-    pub fn notes(&self) -> Vec<(Grade, String)> {
-        let Snapshot { config, me, leased, arbiter } = self;
-        // A two-node cluster relies on fencing for failover, so a failing device removes its redundancy.
-        let fences = leased.iter().filter(|_| config.fence_votes()).flat_map(|status| &status.fences);
-        let fences = fences.filter(|line| !line.wrong.is_empty()).map(|line| {
-            let wrong = line.wrong.join("; ");
-            format!("DEGRADED the fence devices of {} failed their test: {wrong} (hotspare-fence test)", line.node)
-        });
-        let missing = if leased.is_none() { node::missing_leased_message() } else { None };
-        let arbiter_note = arbiter.is_none() && config.voters.contains(me);
-        let arbiter_note = arbiter_note
-            .then(|| format!("hotspare-arbiter is not running, so {me} has no vote: systemctl start hotspare-arbiter"));
-        let worse = fences.chain(missing.or(arbiter_note)).map(|note| (Grade::Unprotected, note));
-        let voter = crate::local::active::voter_status();
-        let wrong = || {
-            crate::local::active::load_file()
-                .err()
-                .or_else(|| permissions::unreadable(Path::new(PATH)))
-                .into_iter()
-                .chain(crate::local::active::describe_differences(Vec::new(), voter.as_ref()))
-                .collect()
+    /// Returns the state of the links to each node.
+    pub fn links(&self) -> Vec<LinkSummary> {
+        let groups = self.groups();
+        let summarise = |links: &[LinkStatus]| {
+            let node = links[0].peer.clone();
+            let is_missing = groups.iter().any(|group| {
+                group.candidate(&node).is_some_and(|candidate| candidate.condition.is_none())
+                    || self.config.voters.contains(&node) && group.answering().is_some_and(|all| !all.contains(&node))
+            });
+            // A lease can expire long before the heartbeats are declared dead.
+            let is_overdue = |ms| Duration::from_millis(ms) > self.config.heartbeat.interval * 3 / 2;
+            let silent = links.iter().filter(|link| {
+                matches!(link.state, Health::Dead | Health::Unknown)
+                    || is_missing && link.heard_ms.is_some_and(is_overdue)
+            });
+            LinkSummary { node, all: links.len(), silent: silent.map(|link| link.link.clone()).collect() }
         };
-        let pending =
-            leased.as_ref().map_or_else(wrong, |status| crate::local::active::pending(status, voter.as_ref()));
-        let waits = leased.iter().flat_map(blocked_writes).map(|(_, line)| line);
-        let unreachable: Vec<String> = self.groups().iter().flat_map(GroupState::reachability_warnings).collect();
-        let more = pending.into_iter().map(|line| format!("pending  {line}")).chain(waits).chain(unreachable);
-        worse.chain(more.chain(health_warnings(leased.is_some())).map(|note| (Grade::Protected, note))).collect()
+        self.details.links.chunk_by(|one, next| one.peer == next.peer).map(summarise).collect()
     }
-}
 
-/// Formats the wall-clock time `ms` milliseconds ago.
-pub fn clock_time(ms: u64) -> String {
-    let now = jiff::Zoned::now();
-    let then = now.saturating_sub(Duration::from_millis(ms));
-    then.strftime(if then.date() == now.date() { "%H:%M:%S" } else { "%b %-d %H:%M" }).to_string()
-}
-
-/// Returns the overall grade and the status screen.
-pub fn render_status() -> Result<(Grade, String), Failure> {
-    let snapshot = Snapshot::collect()?;
-    let facts = snapshot.groups();
-    let colour = std::io::stdout().is_terminal();
-    let (links, heartbeat_note) = query_links();
-    let (mut grade, mut text) = render(&snapshot.config, &snapshot.me, &facts, &links, &clock_time, colour);
-    if snapshot.is_between_lists() {
-        text.insert_str(
-            0,
-            "The voters are changing, and no node reports to this one. Check the status on a candidate.\n",
-        );
-    } else if facts.is_empty() {
-        text.insert_str(0, "OK       no group has a service; `hotspare status -v` lists locks\n");
-    }
-    text.extend(snapshot.replicas().map(|(group, peer)| format!("replica  {group} on {peer}\n")));
-    for (worse, note) in snapshot.notes() {
-        grade = grade.max(worse);
-        text.push_str(&format!("{note}\n"));
-    }
-    text.extend(heartbeat_note.map(|note| note + "\n"));
-    Ok((grade, text))
-}
-
-/// Returns local health warnings. A candidate's critical findings appear in the group assessment instead.
-fn health_warnings(is_candidate: bool) -> Vec<String> {
-    let found = hotspare_local::health::read(Path::new(hotspare_local::health::FINDINGS_FILE)).unwrap_or_default();
-    let only_here =
-        found.into_iter().filter(|finding| !is_candidate || finding.grade < hotspare_local::health::Grade::Bad);
-    only_here.map(|finding| format!("warning  {} ({})", finding.describe(), finding.next)).collect()
-}
-
-/// Merges the arbiter's and the lease client's view of a group. Returns `None` if neither knows it.
-fn facts<'a>(
-    config: &Config,
-    me: &str,
-    group: &'a Group,
-    cluster: Option<&Value>,
-    leased: Option<&NodeStatus>,
-) -> Option<GroupState<'a>> {
-    let here = leased.and_then(|status| status.groups.iter().find(|line| line.name == group.name));
-    let arbiter_view =
-        cluster.and_then(|reply| reply["groups"].as_array()?.iter().find(|line| line["name"] == group.name));
-    if here.is_none() && arbiter_view.is_none() {
-        return None;
-    }
-    let reports = || arbiter_view.and_then(|arbiter_view| arbiter_view["reports"].as_array()).into_iter().flatten();
-    let candidate =
-        group.candidates.iter().map(|name| match (reports().find(|report| report["node"] == *name), here) {
-            (Some(report), _)
-                if report["heard_ms"].as_u64().is_some_and(|ms| ms < REPORT_EXPIRY_MS)
-                    && !is_superseded(report, reports()) =>
-            {
-                from_report(name, report)
-            }
-            (Some(_), _) => CandidateState { name: name.clone(), ..CandidateState::default() },
-            // The node runs an earlier release, or has not reported since the arbiter started.
-            (None, Some(here)) => from_lease_client(name, me, here),
-            (None, None) => {
-                let holds = arbiter_view.is_some_and(|arbiter_view| arbiter_view["holder"] == *name);
-                let condition = holds.then_some(CandidateCondition::Primary);
-                CandidateState { name: name.clone(), condition, ..CandidateState::default() }
-            }
-        });
-    let answering = |here: &GroupStatus| QuorumLoss {
-        reachable_voters: voters_of(here),
-        rejected: here.voters.iter().any(|voter| voter.refuses),
-    };
-    let copies = arbiter_view.map(|arbiter_view| strings(&arbiter_view["copies"])).filter(|copies| !copies.is_empty());
-    Some(GroupState {
-        group,
-        candidates: candidate.collect(),
-        reachability: here
-            .and_then(|here| here.reachability.clone())
-            .or_else(|| serde_json::from_value(arbiter_view?["reachability"].clone()).ok()),
-        served_ms: arbiter_view.and_then(|arbiter_view| arbiter_view["served_ms"].as_u64()),
-        copies: copies.or(here.map(|here| here.copies.clone())).unwrap_or_default(),
-        cut_off: here.filter(|here| !here.quorum && config.voters.len() > 1).map(answering),
-    })
-}
-
-/// Returns whether `report` comes from a former primary: it has not expired, but another primary has reported since.
-fn is_superseded<'a>(report: &Value, mut all: impl Iterator<Item = &'a Value>) -> bool {
-    let is_primary_now = |report: &Value| report["condition"] == "leads" || report["condition"] == "lacks";
-    is_primary_now(report)
-        && all.any(|other| is_primary_now(other) && other["heard_ms"].as_u64() < report["heard_ms"].as_u64())
-}
-
-fn voters_of(here: &GroupStatus) -> Vec<String> {
-    here.voters.iter().filter(|voter| voter.answering && !voter.refuses).map(|voter| voter.name.clone()).collect()
-}
-
-fn strings(value: &Value) -> Vec<String> {
-    value.as_array().into_iter().flatten().filter_map(|word| Some(word.as_str()?.to_owned())).collect()
-}
-
-fn from_report(name: &str, report: &Value) -> CandidateState {
-    let ms = |value: &Value| value.as_u64().unwrap_or_default();
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let (failed, moved) = (&report["failed"], &report["moved"]);
-    CandidateState {
-        name: name.into(),
-        condition: CandidateCondition::from_name(report["condition"].as_str().unwrap_or_default()),
-        state: text(&report["state"]),
-        reasons: serde_json::from_value(report["reasons"].clone()).ok(),
-        paused: report["paused"] == true,
-        failed: failed.is_object().then(|| UnitFailure {
-            what: text(&failed["what"]),
-            ms: ms(&failed["ms"]),
-            retry_ms: ms(&failed["retry_ms"]),
-        }),
-        moved: moved.is_object().then(|| Takeover {
-            from: text(&moved["from"]),
-            ms: ms(&moved["ms"]),
-            out_ms: ms(&moved["out_ms"]),
-        }),
-        catching_up: serde_json::from_value(report["catching_up"].clone()).ok(),
-        voters: Some(strings(&report["voters"])),
-    }
-}
-
-/// Derives a candidate's state from the local lease client, for when the arbiter has no report.
-fn from_lease_client(name: &str, me: &str, here: &GroupStatus) -> CandidateState {
-    let line = here.candidates.iter().find(|line| line.name == name);
-    let silent = |ms: Option<u64>| ms.is_none_or(|ms| ms >= REPORT_EXPIRY_MS);
-    let condition = match line {
-        Some(_) if name == me && here.role == Role::Starting => Some(CandidateCondition::Starting),
-        Some(_) if name == me && here.role == Role::Stopping => Some(CandidateCondition::Stopping),
-        Some(line) if line.holder => Some(CandidateCondition::Primary),
-        Some(line) if line.ready => Some(CandidateCondition::Ready),
-        Some(line) if name != me && silent(line.silent_ms) => None,
-        Some(_) => Some(CandidateCondition::Unready),
-        None => None,
-    };
-    let state = if name == me { here.state.clone() } else { String::new() };
-    CandidateState {
-        name: name.into(),
-        condition,
-        state,
-        reasons: line.and_then(|line| line.reasons.clone()),
-        voters: Some(voters_of(here)),
-        ..CandidateState::default()
-    }
-}
-
-/// Returns the state of the links to each node, or nothing if the heartbeat daemon is not running.
-pub fn links() -> Vec<LinkSummary> {
-    query_links().0
-}
-
-/// Returns the link states, or a note if the optional heartbeat daemon is installed but stopped.
-fn query_links() -> (Vec<LinkSummary>, Option<String>) {
-    let Ok(asked) = Command::new("hotspare-heartbeat").args(["listen", "--once", "--json"]).output() else {
-        return Default::default();
-    };
-    if asked.status.code() == Some(Exit::Unavailable as i32) {
-        let note = "hotspare-heartbeat is not running, so links are not shown: systemctl start hotspare-heartbeat";
-        return (Vec::new(), Some(note.into()));
-    }
-    let mut nodes: Vec<LinkSummary> = Vec::new();
-    for line in String::from_utf8_lossy(&asked.stdout).lines() {
-        let Ok(link) = serde_json::from_str::<Value>(line) else { continue };
-        let (Some(peer), Some(name)) = (link["peer"].as_str(), link["link"].as_str()) else { continue };
-        if nodes.last().is_none_or(|last| last.node != peer) {
-            nodes.push(LinkSummary { node: peer.into(), all: 0, silent: Vec::new() });
-        }
-        let last = nodes.last_mut().expect("it was pushed");
-        last.all += 1;
-        if matches!(link["state"].as_str(), Some("dead" | "unknown")) {
-            last.silent.push(name.into());
-        }
-    }
-    (nodes, None)
-}
-
-/// Returns a `(group, message)` pair for each local volume whose writes are waiting for a replica.
-pub fn blocked_writes(status: &NodeStatus) -> Vec<(String, String)> {
-    let Some(config) = crate::local::node::config() else { return Vec::new() };
-    let led =
-        status.groups.iter().filter(|group| group.role == Role::Primary).filter_map(|group| config.group(&group.name));
-    let volumes = led.flat_map(|group| group.volumes.iter().map(|volume| (group.name.clone(), volume.name.as_str())));
-    let line = |(group, volume): (String, &str)| {
-        let asked =
-            std::process::Command::new("hotspare-replicate").args(["status", volume, "--json"]).output().ok()?;
-        let reply: serde_json::Value = serde_json::from_slice(&asked.stdout).ok()?;
-        let (node, since) = (reply["waits"]["node"].as_str()?, reply["waits"]["milliseconds"].as_u64()?);
-        let since = std::time::Duration::from_millis(since).as_secs_f64();
-        Some((group, format!("writes to {volume} have been waiting for the replica on {node} for {since:.1} s")))
-    };
-    volumes.filter_map(line).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_primary_of_an_earlier_release_is_recognised_without_a_report() {
-        let config = Config::parse("three-node.kdl", include_str!("../../../../kdl-examples/three-node.kdl")).unwrap();
-        let reply = |heard_ms: u64| {
-            let beta = serde_json::json!({"node": "beta", "heard_ms": heard_ms, "condition": "ready", "voters": ["alpha", "beta"]});
-            serde_json::json!({"groups": [{"name": "default", "holder": "alpha", "reports": [beta]}]})
+    /// Returns a `(group, message)` pair for each local volume whose writes are waiting for a replica.
+    pub fn blocked_writes(&self) -> Vec<(String, String)> {
+        let describe = |status: &VolumeStatus| {
+            let stall = status.waits.as_ref()?;
+            let seconds = Duration::from_millis(stall.milliseconds).as_secs_f64();
+            let text = format!(
+                "writes to {} have been waiting for the replica on {} for {seconds:.1} s",
+                status.volume, stall.node
+            );
+            Some((status.group.clone(), text))
         };
-        let conditions = |reply: &Value| {
-            let facts = facts(&config, "witness", &config.groups[0], Some(reply), None).unwrap();
-            facts.candidates.iter().map(|candidate| candidate.condition).collect::<Vec<_>>()
-        };
-        assert_eq!(conditions(&reply(10)), [Some(CandidateCondition::Primary), Some(CandidateCondition::Ready)]);
-        assert_eq!(conditions(&reply(4000)), [Some(CandidateCondition::Primary), None], "the report is stale");
-        assert!(facts(&config, "gamma", &config.groups[0], None, None).is_none(), "no local daemon knows the group");
+        self.details.volumes.iter().filter_map(describe).collect()
     }
 
-    #[test]
-    fn a_former_primary_is_superseded_by_its_successor() {
-        let reply = |condition: &str, ms: u64| serde_json::json!({"condition": condition, "heard_ms": ms});
-        let all = [reply("leads", 1900), reply("leads", 3), reply("ready", 1)];
-        assert_eq!(all.each_ref().map(|report| is_superseded(report, all.iter())), [true, false, false]);
+    /// Formats the wall-clock time `ms` milliseconds before the snapshot.
+    pub fn clock_time(&self, ms: u64) -> String {
+        let then = self.at.saturating_sub(Duration::from_millis(ms));
+        then.strftime(if then.date() == self.at.date() { "%H:%M:%S" } else { "%b %-d %H:%M" }).to_string()
     }
+}
+
+pub fn query_lease_client() -> Result<NodeStatus, Failure> {
+    match control::call(&ControlRequest::Status)? {
+        ControlReply::Status(status) => Ok(*status),
+        other => Err(Failure::new(Exit::Protocol, format!("unexpected reply from hotspare-leased: {other:?}"))),
+    }
+}
+
+fn is_installed(program: &str) -> bool {
+    std::env::var_os("PATH")
+        .is_some_and(|path| std::env::split_paths(&path).any(|directory| directory.join(program).exists()))
 }

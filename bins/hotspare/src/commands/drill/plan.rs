@@ -4,9 +4,11 @@ use super::history::seconds;
 use crate::args::{Drill, Fault, WhatIf};
 use crate::faults::{agent, client};
 use crate::remote::{self, DrillAction, NodeReply, NodeRequest};
-use crate::state::assessment::{Grade, GroupState};
+use crate::state::assessment::assess;
 use crate::state::forecast;
-use crate::state::snapshot::{Snapshot, clock_time};
+use crate::state::group::GroupState;
+use crate::state::snapshot::Snapshot;
+use crate::state::verdict::Grade;
 use clap::ValueEnum;
 use hotspare_config::{Config, Group};
 use hotspare_daemon::{Exit, Failure};
@@ -228,10 +230,10 @@ impl<'a> Plan<'a> {
 
 /// Refuses to drill a group that is not OK.
 fn require_ok(snapshot: &Snapshot, facts: &GroupState) -> Result<(), Failure> {
-    let assessment = facts.assess(&snapshot.config, &snapshot.me, &clock_time);
-    if assessment.grade == Grade::Protected {
+    let verdict = assess(snapshot);
+    let Some(assessment) = verdict.group(&facts.group.name).filter(|group| group.grade() > Grade::Protected) else {
         return Ok(());
-    }
+    };
     Err(refusal(format!("the status of {} is not OK\n{}", facts.group.name, assessment.text())))
 }
 

@@ -1,27 +1,29 @@
 //! `hotspare status --check`: output in the format of a Nagios or Icinga plugin.
 
-use crate::state::assessment::{Assessment, Grade};
-use crate::state::snapshot::{Snapshot, clock_time, exit};
+use crate::state::assessment::assess;
+use crate::state::snapshot::Snapshot;
+use crate::state::verdict::{Assessment, Grade, Verdict};
 use hotspare_daemon::{Exit, print};
 use std::cmp::Reverse;
 
 pub fn check() -> Exit {
     let (exit, text) = match Snapshot::collect() {
-        Ok(snapshot) => {
-            let answers =
-                snapshot.groups().into_iter().map(|group| group.assess(&snapshot.config, &snapshot.me, &clock_time));
-            let line = |assessment: Assessment| {
-                (
-                    assessment.grade,
-                    if assessment.grade == Grade::Protected { assessment.what } else { assessment.text() },
-                )
-            };
-            format_plugin_output(answers.map(line).collect(), snapshot.notes())
-        }
+        Ok(snapshot) => render(&assess(&snapshot)),
         Err(failure) => (Exit::Unknown, format!("UNKNOWN: {}\n", escape_pipes(&failure.message))),
     };
     print(text);
     exit
+}
+
+pub fn render(verdict: &Verdict) -> (Exit, String) {
+    let line = |group: &Assessment| {
+        (group.grade(), if group.grade() == Grade::Protected { group.headline() } else { group.text() })
+    };
+    let general = verdict.general.iter().filter(|_| verdict.groups.is_empty());
+    format_plugin_output(
+        verdict.groups.iter().map(line).collect(),
+        general.map(|finding| (finding.grade, finding.note())).collect(),
+    )
 }
 
 /// Puts the worst problem and the performance data on the first line, and other problems below it.
@@ -44,7 +46,7 @@ fn format_plugin_output(mut output: Vec<(Grade, String)>, notes: Vec<(Grade, Str
         Grade::Unprotected => "WARNING",
         Grade::Down => "CRITICAL",
     };
-    (exit(grade), format!("{word}: {first} | protected={ok} degraded={degraded} down={down}\n{rest}"))
+    (grade.exit(), format!("{word}: {first} | protected={ok} degraded={degraded} down={down}\n{rest}"))
 }
 
 /// Replaces `|`, which would start the performance data.

@@ -1,6 +1,7 @@
 //! `hotspare status --watch`: redraw every second, truncated so that the verdict never scrolls away.
 
-use crate::state::snapshot::{clock_time, render_status};
+use crate::state::assessment::assess;
+use crate::state::snapshot::Snapshot;
 use hotspare_daemon::{Exit, Failure, escape_controls, try_print};
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
@@ -14,15 +15,19 @@ const INDENT: &str = "         ";
 pub fn watch() -> Result<Exit, Failure> {
     let mut out = std::io::stdout();
     loop {
-        let text = render_status().map_or_else(|failure| format!("UNKNOWN  {}\n", failure.message), |(_, text)| text);
+        let time = jiff::Zoned::now().strftime("%H:%M:%S").to_string();
+        let text = Snapshot::collect_with_details().map_or_else(
+            |failure| format!("UNKNOWN  {}\n", failure.message),
+            |snapshot| super::screen::render(&snapshot, &assess(&snapshot), out.is_terminal()),
+        );
         if out.is_terminal() {
             let (columns, rows) = terminal_size::terminal_size_of(&out)
                 .map_or(DEFAULT_SIZE, |(wide, high)| (wide.0.into(), high.0.into()));
             // Overwrite line by line, because clearing the screen would flicker.
-            let lines = fit(&escape_controls(&text, true), &clock_time(0), columns, rows).join("\n\x1b[K");
+            let lines = fit(&escape_controls(&text, true), &time, columns, rows).join("\n\x1b[K");
             let shown = out.write_all(format!("\x1b[H\x1b[K{lines}\x1b[J").as_bytes()).and_then(|()| out.flush());
             shown.map_err(Exit::IoErr.context("cannot write the output"))?;
-        } else if !try_print(format_args!("{text}{}\n\n", clock_time(0)))? {
+        } else if !try_print(format_args!("{text}{time}\n\n"))? {
             return Ok(Exit::Done);
         }
         std::thread::sleep(Duration::from_secs(1));

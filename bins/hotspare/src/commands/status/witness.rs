@@ -1,55 +1,49 @@
 //! `hotspare status --verbose` on a witness: the arbiter's view.
 
 use crate::ui::color::Paint;
-use serde_json::Value;
+use hotspare_core::membership::Phase;
+use hotspare_local::status::voter::{ClusterStatus, VoterGroup, VotingState};
 use std::fmt::Write;
 
-/// Renders the arbiter's JSON status. Unrecognised input is returned unchanged.
 #[must_use]
-pub fn render(output: &str, colour: bool) -> String {
-    let Ok(Value::Array(clusters)) = serde_json::from_str(output) else { return output.to_owned() };
-    let (paint, mut text) = (Paint(colour), String::new());
-    for cluster in &clusters {
-        let (name, node) = (word(&cluster["cluster"]), word(&cluster["node"]));
-        let _ = writeln!(text, "cluster {}, seen from {} (voter)", paint.bold(name), paint.bold(node));
-        for group in cluster["groups"].as_array().into_iter().flatten() {
-            render_group(group, &paint, &mut text);
-        }
+pub fn render(clusters: &[ClusterStatus], colour: bool) -> String {
+    let paint = Paint(colour);
+    let mut text = String::new();
+    for status in clusters {
+        let _ =
+            writeln!(text, "cluster {}, seen from {} (voter)", paint.bold(&status.cluster), paint.bold(&status.node));
+        status.groups.iter().for_each(|group| render_group(group, &paint, &mut text));
     }
     text
 }
 
-fn word(value: &Value) -> &str {
-    value.as_str().unwrap_or("?")
-}
-
-fn names(value: &Value) -> String {
-    value.as_array().into_iter().flatten().map(word).collect::<Vec<_>>().join(", ")
-}
-
-fn render_group(group: &Value, paint: &Paint, text: &mut String) {
-    let waits = names(&group["waits_for"]);
-    let state = match (&group["refused"], &group["joining"]) {
-        (Value::String(why), _) => paint.bad(&format!("not voting: {why}")),
-        (_, Value::String(_)) if waits.is_empty() => {
+fn render_group(group: &VoterGroup, paint: &Paint, text: &mut String) {
+    let state = match &group.state {
+        VotingState::Refused { refused } => paint.bad(&format!("not voting: {refused}")),
+        VotingState::Joining { waits_for, .. } if waits_for.is_empty() => {
             paint.warn("not voting yet: learning from the other voters for 66 s")
         }
-        (_, Value::String(_)) => paint.warn(&format!("not voting yet: waiting for {waits}")),
-        _ if group["quarantine"] == true => paint.warn("quarantined after a restart until earlier leases have expired"),
-        _ if group["voter_change"] == "old" => "voting with the previous voters".into(),
-        _ if group["voter_change"] == "sealed" => "voting with the joint list".into(),
-        _ => "voting".into(),
+        VotingState::Joining { waits_for, .. } => {
+            paint.warn(&format!("not voting yet: waiting for {}", waits_for.join(", ")))
+        }
+        VotingState::Voting(record) => match record.voter_change {
+            _ if record.quarantine => paint.warn("quarantined after a restart until earlier leases have expired"),
+            Some(Phase::Old) => "voting with the previous voters".into(),
+            Some(Phase::Sealed) => "voting with the joint list".into(),
+            Some(Phase::New) | None => "voting".into(),
+        },
     };
-    let _ = writeln!(text, "\n{}  {state}", paint.bold(word(&group["name"])));
-    let Some(epoch) = group["epoch"].as_u64() else { return };
-    let left = group["left_ms"].as_u64().map(|ms| format!(", lease {ms} ms left")).unwrap_or_default();
-    let leads = match (group["holder"].as_str(), group["recorded"].as_str()) {
+    let _ = writeln!(text, "\n{}  {state}", paint.bold(&group.name));
+    let Some(record) = group.record() else { return };
+    let epoch = record.epoch;
+    let left = record.left_ms.map(|ms| format!(", lease {ms} ms left")).unwrap_or_default();
+    let leads = match (&record.holder, &record.recorded) {
         (Some(holder), _) => paint.bold(holder),
         (None, Some(last)) => format!("{}; the last was {last}", paint.bold("none")),
         (None, None) => paint.bold("none"),
     };
     let _ = writeln!(text, "  primary     {leads} (epoch {epoch}{left})");
-    let copies = names(&group["copies"]);
+    let copies = record.copies.join(", ");
     if !copies.is_empty() {
         let _ = writeln!(text, "  in sync     {copies}");
     }
@@ -80,7 +74,6 @@ new  not voting yet: waiting for alpha
 
 odd  not voting: other voters
 ";
-        assert_eq!(render(output, false), expected);
-        assert_eq!(render("what?", false), "what?");
+        assert_eq!(render(&serde_json::from_str::<Vec<_>>(output).unwrap(), false), expected);
     }
 }

@@ -1,6 +1,6 @@
 //! Runs the voters and lease clients of one group in virtual time.
 
-use crate::state::assessment::{CandidateState, GroupState};
+use crate::state::group::{CandidateState, GroupState};
 use hotspare_config::{Config, Group};
 use hotspare_core::lease::{Input, LeaseConfig, PhaseName};
 use hotspare_core::virtual_cluster::VirtualCluster;

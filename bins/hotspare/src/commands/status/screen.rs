@@ -1,6 +1,11 @@
 //! Renders the status screen: assessments by severity, the node table and the last takeovers.
 
-use super::{Assessment, CandidateState, FormatTime, Grade, GroupState, LinkSummary, span, votes};
+use super::json::votes;
+use crate::state::assessment::span;
+use crate::state::group::{CandidateState, GroupState};
+use crate::state::legacy::failed_subject;
+use crate::state::snapshot::{LinkSummary, Snapshot};
+use crate::state::verdict::{Assessment, Grade, Verdict};
 use crate::ui::color::Paint;
 use hotspare_config::Config;
 use std::cmp::Reverse;
@@ -9,48 +14,48 @@ use std::collections::BTreeMap;
 /// Maximum number of groups that get their own column. With more, the table shows counts.
 const COLUMNS: usize = 4;
 
-/// Returns the worst grade and the screen. `links` is empty if the heartbeat daemon is not running.
-pub fn render(
-    config: &Config,
-    me: &str,
-    facts: &[GroupState],
-    links: &[LinkSummary],
-    at: FormatTime,
-    colour: bool,
-) -> (Grade, String) {
-    let mut answers: Vec<Assessment> = facts.iter().map(|group| group.assess(config, me, at)).collect();
-    answers.sort_by_key(|assessment| Reverse(assessment.grade));
+pub fn render(snapshot: &Snapshot, verdict: &Verdict, colour: bool) -> String {
+    let mut answers: Vec<&Assessment> = verdict.groups.iter().collect();
+    answers.sort_by_key(|assessment| Reverse(assessment.grade()));
     let mut text: String = answers.iter().map(|assessment| lines(assessment, &Paint(colour))).collect();
-    text.push_str(&table(config, me, facts, links));
-    text.extend(facts.iter().filter_map(|group| last_takeover(group, facts.len() > 1, at)));
-    (answers.first().map_or(Grade::Protected, |worst| worst.grade), text)
+    if snapshot.is_between_lists() {
+        text += "The voters are changing, and no node reports to this one. Check the status on a candidate.\n";
+    } else if answers.is_empty() {
+        let word = if verdict.grade() == Grade::Protected { "OK" } else { "DEGRADED" };
+        text += &format!("{word:<8} no group has a service; `hotspare status -v` lists locks\n");
+    }
+    let facts = snapshot.groups();
+    text.push_str(&table(&snapshot.config, &snapshot.me, &facts, &snapshot.links()));
+    text.extend(facts.iter().filter_map(|group| last_takeover(group, facts.len() > 1, snapshot)));
+    text.extend(snapshot.replicas().map(|(group, peer)| format!("replica  {group} on {peer}\n")));
+    let is_shown = |note: &String| {
+        answers.iter().flat_map(|group| group.reasons()).any(|reason| reason == note.trim_start_matches("DEGRADED "))
+    };
+    text.extend(verdict.notes().into_iter().filter(|note| !is_shown(note)).map(|note| note + "\n"));
+    text
 }
 
 fn lines(assessment: &Assessment, paint: &Paint) -> String {
-    let word = format!("{:<8}", assessment.word);
-    let word = match assessment.grade {
+    let word = format!("{:<8}", assessment.word());
+    let word = match assessment.grade() {
         Grade::Protected => paint.good(&word),
         Grade::Unprotected => paint.warn(&word),
         Grade::Down => paint.bad(&word),
     };
-    let mut text = format!("{word} {}\n", assessment.what);
-    text.extend(assessment.why.iter().map(|why| format!("  reason: {why}\n")));
-    text.extend(assessment.next.iter().map(|next| format!("  action: {next}\n")));
+    let mut text = format!("{word} {}\n", assessment.headline());
+    text.extend(assessment.reasons().iter().map(|why| format!("  reason: {why}\n")));
+    text.extend(assessment.actions().iter().map(|next| format!("  action: {next}\n")));
     text
 }
 
-fn last_takeover(group: &GroupState, named: bool, at: FormatTime) -> Option<String> {
+fn last_takeover(group: &GroupState, named: bool, snapshot: &Snapshot) -> Option<String> {
     let primary = group.primary()?;
     let moved = primary.moved.as_ref()?;
     let name = if named { format!("{}: ", group.group.name) } else { String::new() };
-    let failed = find_candidate(group, &moved.from).and_then(|candidate| candidate.failed.as_ref());
-    let failed = failed.map(|failed| format!(", {} failed", failed.subject())).unwrap_or_default();
-    let (at, out) = (at(moved.ms), span(moved.out_ms));
+    let failed = group.candidate(&moved.from).and_then(|candidate| candidate.failed.as_ref());
+    let failed = failed.map(|failed| format!(", {} failed", failed_subject(&failed.what))).unwrap_or_default();
+    let (at, out) = (snapshot.clock_time(moved.ms), span(moved.out_ms));
     Some(format!("last takeover  {at} {name}{} -> {}{failed}, outage up to {out}\n", moved.from, primary.name))
-}
-
-fn find_candidate<'a>(group: &'a GroupState, node: &str) -> Option<&'a CandidateState> {
-    group.candidates.iter().find(|candidate| candidate.name == node)
 }
 
 fn table(config: &Config, me: &str, facts: &[GroupState], links: &[LinkSummary]) -> String {
@@ -67,7 +72,7 @@ fn table(config: &Config, me: &str, facts: &[GroupState], links: &[LinkSummary])
         columns.extend(
             facts
                 .iter()
-                .map(|group| column(&group.group.name, &|node| find_candidate(group, node).map(CandidateState::cell))),
+                .map(|group| column(&group.group.name, &|node| group.candidate(node).map(CandidateState::cell))),
         );
     }
     let answering = facts.iter().find_map(GroupState::answering);
@@ -83,7 +88,7 @@ fn table(config: &Config, me: &str, facts: &[GroupState], links: &[LinkSummary])
 /// Counts the groups in which `node` has each role.
 fn role_counts(facts: &[GroupState], node: &str) -> Option<String> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    for candidate in facts.iter().filter_map(|group| find_candidate(group, node)) {
+    for candidate in facts.iter().filter_map(|group| group.candidate(node)) {
         *counts.entry(candidate.role()).or_default() += 1;
     }
     let counts: Vec<_> = counts.iter().map(|(word, count)| format!("{word} {count}")).collect();

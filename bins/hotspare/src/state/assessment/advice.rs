@@ -1,0 +1,74 @@
+//! The actions that several findings share. Commands are in backticks and can be run as printed.
+
+use crate::state::group::CandidateState;
+use crate::state::legacy;
+use hotspare_config::{Config, Group};
+use hotspare_core::eligibility::Cause;
+
+pub fn run_doctor(node: &str) -> String {
+    format!("on {node}, run `hotspare doctor`")
+}
+
+pub fn check_power(nodes: &[String]) -> String {
+    format!("check the power and network of {}", nodes.join(" and "))
+}
+
+/// Returns the nodes that were declared lost and do not vote again yet.
+pub fn excluded_voters(config: &Config) -> Vec<String> {
+    config.forced.iter().flat_map(|forced| &forced.lost).filter(|node| !config.voters.contains(node)).cloned().collect()
+}
+
+/// Returns the next step in undoing a quorum override. Nodes return one at a time.
+pub fn restore_lost_node(config: &Config) -> Option<String> {
+    let node = excluded_voters(config).into_iter().min_by_key(|node| config.is_lost(node))?;
+    Some(match config.is_lost(&node) {
+        true => format!(
+            "reinstall {node}, then run `hotspare replace-node {node} --yes` (without SSH: hotspare force --back {node})"
+        ),
+        false => format!(
+            "when {node} has caught up, on {node}, run `hotspare force --vote`, then `hotspare config sync --yes`"
+        ),
+    })
+}
+
+/// Returns the actions that are most likely to make a node healthy.
+pub fn repair(config: &Config, group: &Group, node: &CandidateState) -> Vec<String> {
+    let name = &node.name;
+    if node.condition.is_none() {
+        let mut actions = vec![check_power(std::slice::from_ref(name))];
+        if config.forced.is_some() {
+            actions.push(format!(
+                "if {name} is running, it may have missed an override: run `hotspare config sync --yes`"
+            ));
+            actions.push(format!(
+                "if {name} is gone for good, reinstall it, then run `hotspare replace-node {name} --yes`"
+            ));
+        }
+        return actions;
+    }
+    if node.reasons().iter().any(legacy::is_address_conflict) {
+        let lost: Vec<String> = excluded_voters(config).into_iter().filter(|node| config.is_lost(node)).collect();
+        return vec![match lost.is_empty() {
+            true => "remove the address from the other host; if that host has declared this node lost, power this node off now".into(),
+            false => format!("power off {} now: a lost node must not run with its old disks", lost.join(" and ")),
+        }];
+    }
+    let specific = node.faults().into_iter().find_map(|reason| {
+        Some(match reason.cause {
+            Cause::Out => format!("on {name}, run `hotspare back`"),
+            Cause::NoQuorum => format!("on {name}, run `hotspare status`"),
+            Cause::Unreachable => format!("reconnect {name} to the service network"),
+            Cause::ConfigDiffers => "on any node, run `hotspare config sync`".into(),
+            Cause::Unhealthy => format!("on {name}, run `hotspare health`"),
+            Cause::LinkQuality => "check the cable, switch port and interface errors (ip -s link)".into(),
+            Cause::SlowDisk => "check the disk, or replace it (see `hotspare volume replace-disk --help`)".into(),
+            Cause::ClonedMachine => "power off the cloned machine".into(),
+            _ => return None,
+        })
+    });
+    let volumes = group.volumes.iter().filter(|_| node.has(Cause::Replica) && config.forced.is_some());
+    let rebuild = volumes.map(|volume| {
+        format!("if the replica on {name} is missing or refused, erase and rebuild it: run `hotspare volume replace-disk {} {name} --overwrite --yes`", volume.name)
+    });
+    [specific.unwrap_or_else(|| run_doctor(name))].into_iter().chain(rebuild).collect()
+}

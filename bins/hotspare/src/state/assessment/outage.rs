@@ -1,0 +1,145 @@
+//! Explains why a group has no primary, and how to recover both with and without the missing machines.
+
+use super::{advice, are, span};
+use crate::state::group::{CandidateState, GroupState, QuorumLoss};
+use crate::state::legacy;
+use crate::state::snapshot::Snapshot;
+use crate::state::verdict::{Finding, Problem};
+use hotspare_core::eligibility::{CandidateCondition, Cause};
+
+const REBUILD: &str = "set the cluster up again (see `hotspare setup --help`)";
+
+pub fn cut_off(snapshot: &Snapshot, state: &GroupState, loss: &QuorumLoss) -> Finding {
+    let Snapshot { config, me, .. } = snapshot;
+    let reachable = &loss.reachable_voters;
+    let text = format!(
+        "{me} reaches {} of {} voters, so the state of {} is unknown",
+        reachable.len(),
+        config.voters.len(),
+        state.group.name
+    );
+    let finding = Finding::new(Problem::CutOff, text).on(me);
+    if loss.rejected {
+        let action = "copy the configuration from a working node, then run `hotspare apply`";
+        return finding.because([hotspare_local::OTHER_VOTERS.into()]).advise([action.into()]);
+    }
+    let mut silent: Vec<String> = config.voters.iter().filter(|voter| !reachable.contains(voter)).cloned().collect();
+    let finding = finding.because([format!("{} unreachable", are(&silent))]);
+    silent.retain(|voter| voter != me);
+    if silent.is_empty() {
+        return finding.advise([advice::run_doctor(me)]);
+    }
+    let names = silent.join(" and ");
+    let mut actions = vec![format!("check the power and network of {names}, and run `hotspare status` there")];
+    if config.forced.is_some() {
+        actions.push("if a running node has missed an override, run `hotspare config sync --yes`".into());
+    }
+    if config.fence_votes() && reachable.contains(me) {
+        actions.push(format!("if you have verified that {names} is powered off, run `hotspare-fence confirm {names} --reason 'verified to be off'`"));
+    }
+    let gone = format!("if {} gone for good", are(&silent));
+    actions.push(if silent.len() == config.voters.len() {
+        format!("{gone}, no voter is left: {REBUILD}; the epochs and the record of which replica is in sync are lost")
+    } else {
+        let lost: String = silent.iter().map(|voter| format!(" --lost {voter}")).collect();
+        format!("{gone} and powered off, run `hotspare force{lost} --reason 'permanently lost'`; data that exists only there is lost, and a lost node that still runs could be a second primary")
+    });
+    finding.advise(actions)
+}
+
+pub fn no_primary(snapshot: &Snapshot, state: &GroupState) -> Finding {
+    let name = &state.group.name;
+    let switchover =
+        if name == "default" { "hotspare switchover".into() } else { format!("hotspare switchover {name}") };
+    if let Some(node) = state.with(CandidateCondition::Starting).next() {
+        let away = state
+            .with(CandidateCondition::Ready)
+            .next()
+            .map(|other| format!(", or run `{switchover} --to {}`", other.name));
+        let action =
+            format!("if this takes too long, check `systemctl list-jobs` on {}{}", node.name, away.unwrap_or_default());
+        let finding = Finding::new(Problem::Starting, format!("{name} is starting on {}", node.name));
+        return finding.on(&node.name).because([node.state.clone()]).advise([action]);
+    }
+    let since =
+        state.served_ms.map(|ms| format!(" since {} ({})", snapshot.clock_time(ms), span(ms))).unwrap_or_default();
+    let problems = state.candidates.iter().map(CandidateState::problem);
+    // If no candidate reports at all, this node may be the one that is partitioned.
+    let Some(reachable) = state.candidates.iter().find(|node| node.condition.is_some()) else {
+        return Finding::new(Problem::NoPrimary, format!("{name} has no reachable candidate{since}"))
+            .because(problems)
+            .advise([
+                advice::check_power(&state.group.candidates),
+                format!("if every candidate is gone for good, {REBUILD} and restore a backup; later writes are lost"),
+            ]);
+    };
+    let text = format!("{name} is not running{since}");
+    let data_recovery = recover_data(snapshot, state);
+    let mut failed: Vec<_> =
+        state.candidates.iter().filter_map(|node| Some((&node.name, node.failed.as_ref()?))).collect();
+    failed.sort_by_key(|(_, failure)| std::cmp::Reverse(failure.ms));
+    if let Some((node, failure)) = failed.last() {
+        let log = legacy::failed_unit(&failure.what)
+            .map_or("hotspare events".into(), |unit| format!("journalctl -u {}", hotspare_daemon::shell_quote(unit)));
+        let reasons = failed.iter().map(|(node, failure)| {
+            format!("{} failed on {node} ({})", legacy::failed_subject(&failure.what), snapshot.clock_time(failure.ms))
+        });
+        let action = format!("on {node}, check `{log}` and fix the cause, then run `{switchover} --to {node}`");
+        return Finding::new(Problem::ServiceFailed, text)
+            .on(node)
+            .because(reasons)
+            .advise([action])
+            .advise(data_recovery);
+    }
+    if !data_recovery.is_empty() {
+        let reason = format!("the latest writes are only on {}", state.copies.join(" and "));
+        return Finding::new(Problem::NoCurrentData, text).because(problems.chain([reason])).advise(data_recovery);
+    }
+    let action = match state.candidates.iter().any(|node| node.paused) {
+        true => Some(format!("run `hotspare resume` or `{switchover}`")),
+        false => {
+            let in_sync =
+                state.candidates.iter().find(|node| node.condition.is_some() && state.copies.contains(&node.name));
+            advice::repair(&snapshot.config, state.group, in_sync.unwrap_or(reachable)).into_iter().next()
+        }
+    };
+    let missing: Vec<String> =
+        state.candidates.iter().filter(|node| node.condition.is_none()).map(|node| node.name.clone()).collect();
+    Finding::new(Problem::NoPrimary, text)
+        .because(problems)
+        .advise(action)
+        .advise((!missing.is_empty()).then(|| advice::check_power(&missing)))
+}
+
+/// Returns the ways to recover if no in-sync replica is usable, and nothing otherwise.
+fn recover_data(snapshot: &Snapshot, state: &GroupState) -> Vec<String> {
+    let group = state.group;
+    let reachable = state.candidates.iter().filter(|node| node.condition.is_some());
+    let (in_sync, outdated): (Vec<_>, Vec<_>) = reachable.partition(|node| state.copies.contains(&node.name));
+    if !group.has_data() || state.copies.is_empty() || in_sync.iter().any(|node| !node.has(Cause::Replica)) {
+        return Vec::new();
+    }
+    let volume = group.volumes.first().map(|volume| &volume.name);
+    let target = volume.map_or(format!("--replica {}", group.name), |volume| format!("--volume {volume}"));
+    let force = format!(
+        "run `hotspare force {target} --reason 'no usable in-sync replica'`, then `hotspare config sync --yes`"
+    );
+    let is_missing = |name: &&String| state.candidate(name).is_some_and(|node| node.condition.is_none());
+    let missing = state.copies.iter().filter(is_missing);
+    let mut actions: Vec<String> =
+        missing.map(|name| format!("bring {name} back with its disk, which loses nothing")).collect();
+    for CandidateState { name, .. } in in_sync {
+        actions.push(advice::run_doctor(name));
+        actions.push(format!("if the data on {name} was replaced by a copy and no better replica can return: on {name}, {force}; writes newer than that copy are lost"));
+    }
+    if let Some(CandidateState { name, .. }) = outdated.into_iter().min_by_key(|node| node.name != snapshot.me) {
+        let local =
+            snapshot.details.volumes.iter().find(|status| *name == snapshot.me && Some(&status.volume) == volume);
+        let age = match local.and_then(|status| status.heard_seconds) {
+            Some(seconds) => format!("last contact with a primary: {} ago", span(seconds * 1000)),
+            None => "the time is in `hotspare events` on a voter".into(),
+        };
+        actions.push(format!("if that data is gone for good: on {name}, {force}; all writes since {name} fell out of sync are lost ({age})"));
+    }
+    actions
+}

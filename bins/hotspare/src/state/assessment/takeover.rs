@@ -1,0 +1,146 @@
+//! Answers the question of what would happen if the primary died now.
+
+use super::{advice, are, span};
+use crate::state::group::{CandidateState, GroupState};
+use crate::state::verdict::{Finding, Problem};
+use hotspare_config::Config;
+use hotspare_core::eligibility::CandidateCondition;
+use hotspare_core::takeover::{FenceEvidence, Obstacle, VoteEvidence, write_limit};
+
+/// Returns the standbys that would take over in time, and the findings. If there is none, a fault explains why.
+pub fn assess(config: &Config, state: &GroupState, primary: &CandidateState) -> (Vec<String>, Vec<Finding>) {
+    if primary.paused {
+        let text = format!("{}, but automatic failover is paused", state.runs_on());
+        return (Vec::new(), vec![Finding::new(Problem::Paused, text).advise(["hotspare resume".into()])]);
+    }
+    let lost = std::slice::from_ref(&primary.name);
+    let mut successors = Vec::new();
+    let mut findings = Vec::new();
+    for standby in state.with(CandidateCondition::Ready) {
+        match state.obstacle(config, standby, lost) {
+            None => successors.push(standby.name.clone()),
+            Some(obstacle) => findings.push(explain(config, state, standby, &obstacle).on(&standby.name)),
+        }
+    }
+    if !successors.is_empty() {
+        findings = spare_votes(config, state);
+    } else if findings.is_empty() {
+        findings.push(no_standby(config, state, primary));
+    }
+    findings.extend(without_one_voter(config, state, primary));
+    (successors, findings)
+}
+
+fn no_standby(config: &Config, state: &GroupState, primary: &CandidateState) -> Finding {
+    let others = || state.candidates.iter().filter(|candidate| candidate.name != primary.name);
+    let actions = match others().min_by_key(|candidate| candidate.condition.is_none()) {
+        Some(candidate) => advice::repair(config, state.group, candidate),
+        None => vec![
+            advice::restore_lost_node(config)
+                .unwrap_or("add a second candidate (see `hotspare add-node --help`)".into()),
+        ],
+    };
+    let text = format!("no standby: {}, and no other node can take over", state.runs_on());
+    Finding::new(Problem::NoStandby, text).because(others().map(CandidateState::problem)).advise(actions)
+}
+
+/// Describes what keeps `standby` from taking over.
+pub fn explain(config: &Config, state: &GroupState, standby: &CandidateState, obstacle: &Obstacle<String>) -> Finding {
+    let runs = state.runs_on();
+    let name = &standby.name;
+    match obstacle {
+        Obstacle::TooFewVoters => {
+            let action =
+                advice::restore_lost_node(config).unwrap_or("use three voters (see `hotspare voters --help`)".into());
+            Finding::new(Problem::TooFewVoters, format!("no failover: {runs}, and there is no majority without it"))
+                .because([format!("too few voters: {}", config.voters.join(", "))])
+                .advise([action])
+        }
+        Obstacle::Fencing => fence_problem(state, standby),
+        Obstacle::Voters(voters) | Obstacle::SlowVoters(voters) => {
+            let (reasons, actions): (Vec<_>, Vec<_>) =
+                voters.iter().map(|voter| vote_problem(state, standby, voter)).unzip();
+            let finding = match obstacle {
+                Obstacle::Voters(_) => Finding::new(
+                    Problem::NoMajority,
+                    format!("no failover: {runs}, and {name} would not get a majority without it"),
+                ),
+                _ => Finding::new(
+                    Problem::SlowVoter,
+                    format!("slow failover: {runs}, and a takeover would exceed the outage budget"),
+                ),
+            };
+            finding.because(reasons).advise(actions)
+        }
+    }
+}
+
+fn fence_problem(state: &GroupState, node: &CandidateState) -> Finding {
+    let name = &node.name;
+    let result =
+        if node.evidence().fence == Some(FenceEvidence::Failed) { "has failed" } else { "has not run since boot" };
+    Finding::new(Problem::FenceDevice, format!("{}, but {name} may be unable to fence its peer", state.runs_on()))
+        .because([format!("the fence test on {name} {result}")])
+        .advise([format!("on {name}, run `hotspare-fence test` and fix what it reports")])
+}
+
+/// Returns why `standby` cannot rely on `voter`, and the action.
+fn vote_problem(state: &GroupState, standby: &CandidateState, voter: &String) -> (String, String) {
+    let name = &standby.name;
+    let check_disk = format!("check the disk that holds /var/lib/hotspare-arbiter on {voter}");
+    match standby.evidence().vote(voter) {
+        VoteEvidence::Unreachable if state.answering().is_some_and(|all| !all.contains(voter)) => {
+            (format!("{voter} is unreachable"), advice::check_power(std::slice::from_ref(voter)))
+        }
+        VoteEvidence::Unreachable => (
+            format!("{name} cannot reach the voter {voter}"),
+            format!("check the network and firewalls between {name} and {voter}"),
+        ),
+        VoteEvidence::WriteFailed { errno } => {
+            let error = std::io::Error::from_raw_os_error(errno.try_into().unwrap_or_default());
+            (format!("{voter} cannot write its votes: {error}"), check_disk)
+        }
+        VoteEvidence::Written { ms } => {
+            let limit = span(write_limit(state.group.outage_budget).as_millis() as u64);
+            let reason =
+                format!("a synced write takes {} on {voter}, and the outage budget allows {limit}", span(ms.into()));
+            (reason, format!("{check_disk}, or raise outage-budget"))
+        }
+        VoteEvidence::Stalled => (format!("the disk of {voter} does not respond"), check_disk),
+        VoteEvidence::Untested | VoteEvidence::OlderRelease => {
+            (format!("{voter} has not confirmed a synced write"), check_disk)
+        }
+    }
+}
+
+/// Warns of votes that are unusable although the next failover does not need them, or that are unverified.
+fn spare_votes(config: &Config, state: &GroupState) -> Vec<Finding> {
+    let pairs =
+        state.with(CandidateCondition::Ready).flat_map(|node| config.voters.iter().map(move |voter| (node, voter)));
+    let warnings = pairs.filter_map(|(standby, voter)| match standby.evidence().vote(voter) {
+        VoteEvidence::OlderRelease => {
+            Some("a node runs an older release, so not all voters' disks are verified".into())
+        }
+        vote if vote.counts(write_limit(state.group.outage_budget)) => None,
+        _ => Some(vote_problem(state, standby, voter).0),
+    });
+    crate::state::verdict::unique(warnings).into_iter().map(|text| Finding::new(Problem::Warning, text)).collect()
+}
+
+/// Reports that the primary would stop if another voter failed.
+fn without_one_voter(config: &Config, state: &GroupState, primary: &CandidateState) -> Option<Finding> {
+    if config.fence_votes() {
+        return (primary.evidence().fence != Some(FenceEvidence::Passed))
+            .then(|| fence_problem(state, primary).on(&primary.name));
+    }
+    let answering = primary.voters.as_ref()?;
+    let silent: Vec<String> = config.voters.iter().filter(|voter| !answering.contains(voter)).cloned().collect();
+    (!silent.is_empty() && answering.len() <= hotspare_core::majority(config.voters.len())).then(|| {
+        Finding::new(
+            Problem::QuorumAtRisk,
+            format!("quorum at risk: {}, and stops if one more voter fails", state.runs_on()),
+        )
+        .because([format!("{} unreachable", are(&silent))])
+        .advise([advice::check_power(&silent)])
+    })
+}

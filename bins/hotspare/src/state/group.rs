@@ -1,0 +1,235 @@
+//! The state of a group, merged from the replies of the local arbiter and lease client.
+
+use super::assessment::span;
+use super::legacy;
+use hotspare_config::{Config, Group};
+use hotspare_core::eligibility::{CandidateCondition, Cause, Reason, describe};
+use hotspare_core::takeover::{Evidence, Obstacle, Quorum};
+use hotspare_local::reachability::Reachability;
+use hotspare_local::status::voter::{ReportedCandidate, Takeover, UnitFailure, VoterGroup};
+use hotspare_local::{GroupStatus, ResyncSummary, Role};
+
+/// Age at which a report is stale. Candidates report every second.
+const REPORT_EXPIRY_MS: u64 = 3500;
+
+/// The reported state of a candidate.
+#[derive(Clone, Debug, Default)]
+pub struct CandidateState {
+    pub name: String,
+    /// `None` if the node has not reported recently.
+    pub condition: Option<CandidateCondition>,
+    /// The node's own description of its state.
+    pub state: String,
+    /// The node's problems; `None` if it runs an older release.
+    pub reasons: Option<Vec<Reason>>,
+    pub evidence: Option<Evidence<String>>,
+    pub paused: bool,
+    pub failed: Option<UnitFailure>,
+    pub moved: Option<Takeover>,
+    pub catching_up: Option<ResyncSummary>,
+    /// The voters that the node reaches, if it has reported them.
+    pub voters: Option<Vec<String>>,
+}
+
+/// The state of a group with services, as seen from this node.
+#[derive(Clone, Debug)]
+pub struct GroupState<'a> {
+    pub group: &'a Group,
+    pub candidates: Vec<CandidateState>,
+    /// Time since the group was last fully up on any node.
+    pub served_ms: Option<u64>,
+    pub copies: Vec<String>,
+    pub cut_off: Option<QuorumLoss>,
+    pub reachability: Option<Reachability>,
+}
+
+/// Why this node has no quorum.
+#[derive(Clone, Debug)]
+pub struct QuorumLoss {
+    pub reachable_voters: Vec<String>,
+    /// Whether a voter rejects this node because their voter lists differ.
+    pub rejected: bool,
+}
+
+impl<'a> GroupState<'a> {
+    /// Merges the arbiter's and the lease client's view. Returns `None` if neither knows the group.
+    pub fn merge(group: &'a Group, me: &str, voter: Option<&VoterGroup>, here: Option<&GroupStatus>) -> Option<Self> {
+        if here.is_none() && voter.is_none() {
+            return None;
+        }
+        let reports = voter.map_or(&[][..], |voter| &voter.reports);
+        let record = voter.and_then(VoterGroup::record);
+        let candidate = |name: &String| match (reports.iter().find(|report| report.node == *name), here) {
+            (Some(report), _) if is_current(report, reports) => from_report(report.clone(), me, here),
+            (Some(_), _) => CandidateState { name: name.clone(), ..CandidateState::default() },
+            // This node is not a voter, or the candidate has not reported since the arbiter started.
+            (None, Some(here)) => from_lease_client(name, me, here),
+            (None, None) => {
+                let holds = record.is_some_and(|record| record.holder.as_ref() == Some(name));
+                let condition = holds.then_some(CandidateCondition::Primary);
+                CandidateState { name: name.clone(), condition, ..CandidateState::default() }
+            }
+        };
+        let copies = record.map(|record| &record.copies).filter(|copies| !copies.is_empty());
+        Some(GroupState {
+            group,
+            candidates: group.candidates.iter().map(candidate).collect(),
+            reachability: here.and_then(|here| here.reachability.clone()).or_else(|| voter?.reachability.clone()),
+            served_ms: voter.and_then(|voter| voter.served_ms),
+            copies: copies.or(here.map(|here| &here.copies)).cloned().unwrap_or_default(),
+            cut_off: here.filter(|here| !here.quorum).map(|here| QuorumLoss {
+                reachable_voters: voters_of(here),
+                rejected: here.voters.iter().any(|voter| voter.refuses),
+            }),
+        })
+    }
+
+    pub fn with(&self, condition: CandidateCondition) -> impl Iterator<Item = &CandidateState> {
+        self.candidates.iter().filter(move |candidate| candidate.condition == Some(condition))
+    }
+
+    pub fn primary(&self) -> Option<&CandidateState> {
+        self.with(CandidateCondition::Primary).chain(self.with(CandidateCondition::Incomplete)).next()
+    }
+
+    /// Returns the reachable voters according to the primary, or else to any reporting candidate.
+    pub fn answering(&self) -> Option<&Vec<String>> {
+        let reporting =
+            self.primary().into_iter().chain(self.candidates.iter().filter(|candidate| candidate.condition.is_some()));
+        reporting.filter_map(|candidate| candidate.voters.as_ref()).next()
+    }
+
+    pub fn candidate(&self, name: &str) -> Option<&CandidateState> {
+        self.candidates.iter().find(|candidate| candidate.name == name)
+    }
+
+    /// Names the group and its primary, as part of a headline.
+    pub fn runs_on(&self) -> String {
+        format!("{} runs on {}", self.group.name, self.primary().map_or("no node", |primary| &primary.name))
+    }
+
+    /// Returns what other nodes observe of the addresses, if that refers to the current primary.
+    pub fn observations(&self) -> Option<&Reachability> {
+        let primary = self.primary()?;
+        self.reachability.as_ref().filter(|observed| observed.primary == primary.name)
+    }
+
+    /// Returns what would keep `standby` from acquiring the lease without the `lost` nodes.
+    pub fn obstacle(&self, config: &Config, standby: &CandidateState, lost: &[String]) -> Option<Obstacle<String>> {
+        let quorum = Quorum {
+            voters: &config.voters,
+            fence_pair: config.fence_votes(),
+            outage_budget: self.group.outage_budget,
+        };
+        quorum.assess_takeover(lost, &standby.evidence()).err()
+    }
+}
+
+impl CandidateState {
+    /// Describes why the node is not a healthy standby.
+    pub fn problem(&self) -> String {
+        match (&self.failed, self.condition) {
+            (Some(failed), _) => format!("{} failed on {}", legacy::failed_subject(&failed.what), self.name),
+            (None, None) => format!("{} is unreachable", self.name),
+            (None, Some(condition)) if condition != CandidateCondition::Stopping && !self.faults().is_empty() => {
+                format!("{}: {}", self.name, describe(&self.faults()))
+            }
+            (None, Some(_)) => format!("{}: {}", self.name, self.state),
+        }
+    }
+
+    /// Returns the node's problems, whichever release it runs.
+    pub fn reasons(&self) -> Vec<Reason> {
+        self.reasons.clone().unwrap_or_else(|| legacy::reasons(self.condition, &self.state))
+    }
+
+    /// Returns the reasons that are more than advice.
+    pub fn faults(&self) -> Vec<Reason> {
+        self.reasons().into_iter().filter(|reason| !reason.is_advisory()).collect()
+    }
+
+    /// Returns the node's evidence for a takeover, whichever release it runs.
+    pub fn evidence(&self) -> Evidence<String> {
+        self.evidence.clone().unwrap_or_else(|| legacy::evidence(self.voters.as_deref().unwrap_or_default()))
+    }
+
+    pub fn has(&self, cause: Cause) -> bool {
+        self.reasons().iter().any(|reason| reason.cause == cause)
+    }
+
+    /// Returns the node's entry in the node table.
+    pub fn cell(&self) -> String {
+        match (&self.failed, self.condition) {
+            (Some(failed), Some(CandidateCondition::Unready)) => format!("failed; retry in {}", span(failed.retry_ms)),
+            _ => self.role().into(),
+        }
+    }
+
+    pub fn role(&self) -> &'static str {
+        match self.condition {
+            Some(CandidateCondition::Unready) => "not ready",
+            Some(CandidateCondition::Ready) => "standby",
+            Some(CandidateCondition::Primary) => "primary",
+            Some(CandidateCondition::Incomplete) => "primary (partial)",
+            condition => condition.map_or("unreachable", CandidateCondition::as_str),
+        }
+    }
+}
+
+/// Returns whether `report` is recent, and not that of a primary whose successor has reported since.
+fn is_current(report: &ReportedCandidate, all: &[ReportedCandidate]) -> bool {
+    let is_primary = |report: &ReportedCandidate| {
+        matches!(report.condition, CandidateCondition::Primary | CandidateCondition::Incomplete)
+    };
+    let is_superseded =
+        is_primary(report) && all.iter().any(|other| is_primary(other) && other.heard_ms < report.heard_ms);
+    report.heard_ms < REPORT_EXPIRY_MS && !is_superseded
+}
+
+fn voters_of(here: &GroupStatus) -> Vec<String> {
+    here.voters.iter().filter(|voter| voter.answering && !voter.refuses).map(|voter| voter.name.clone()).collect()
+}
+
+fn from_report(report: ReportedCandidate, me: &str, here: Option<&GroupStatus>) -> CandidateState {
+    let direct = here.and_then(|here| here.candidates.iter().find(|line| line.name == report.node)?.evidence.clone());
+    CandidateState {
+        evidence: if report.node == me { direct.or(report.evidence) } else { report.evidence.or(direct) },
+        name: report.node,
+        condition: Some(report.condition),
+        state: report.state,
+        reasons: report.reasons,
+        paused: report.paused,
+        failed: report.failed,
+        moved: report.moved,
+        catching_up: report.catching_up,
+        voters: Some(report.voters),
+    }
+}
+
+/// Derives a candidate's state from the local lease client, for when the arbiter has no report.
+fn from_lease_client(name: &str, me: &str, here: &GroupStatus) -> CandidateState {
+    let line = here.candidates.iter().find(|line| line.name == name);
+    let silent = |ms: Option<u64>| ms.is_none_or(|ms| ms >= REPORT_EXPIRY_MS);
+    let condition = match line {
+        Some(_) if name == me && here.role == Role::Starting => Some(CandidateCondition::Starting),
+        Some(_) if name == me && here.role == Role::Stopping => Some(CandidateCondition::Stopping),
+        Some(line) if line.holder && line.reasons.iter().flatten().any(|reason| reason.cause == Cause::UnitStopped) => {
+            Some(CandidateCondition::Incomplete)
+        }
+        Some(line) if line.holder => Some(CandidateCondition::Primary),
+        Some(line) if line.ready => Some(CandidateCondition::Ready),
+        Some(line) if name != me && silent(line.silent_ms) => None,
+        Some(_) => Some(CandidateCondition::Unready),
+        None => None,
+    };
+    let state = if name == me { here.state.clone() } else { String::new() };
+    CandidateState {
+        name: name.into(),
+        condition,
+        state,
+        reasons: line.and_then(|line| line.reasons.clone()),
+        evidence: line.and_then(|line| line.evidence.clone()),
+        voters: Some(voters_of(here)),
+        ..CandidateState::default()
+    }
+}

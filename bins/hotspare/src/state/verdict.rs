@@ -1,0 +1,209 @@
+//! The result of an assessment. Every interface renders this, and none derives a grade of its own.
+
+use super::group::GroupState;
+use hotspare_core::eligibility::Cause;
+use hotspare_daemon::Exit;
+use serde::Serialize;
+
+/// The severity of a finding. The discriminant is the value of the metric.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Grade {
+    Protected = 0,
+    Unprotected = 1,
+    Down = 2,
+}
+
+impl Grade {
+    pub fn exit(self) -> Exit {
+        match self {
+            Grade::Protected => Exit::Done,
+            Grade::Unprotected => Exit::No,
+            Grade::Down => Exit::Down,
+        }
+    }
+}
+
+macro_rules! problems {
+    ($($grade:ident: $($name:ident),*;)*) => {
+        /// The machine-readable cause of a finding, as listed in docs/status.md.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+        #[serde(rename_all = "kebab-case")]
+        pub enum Problem {
+            $($($name,)*)*
+        }
+
+        impl Problem {
+            #[cfg(test)]
+            pub const ALL: &[Problem] = &[$($(Problem::$name,)*)*];
+
+            fn grade(self) -> Grade {
+                match self {
+                    $($(Problem::$name)|* => Grade::$grade,)*
+                }
+            }
+        }
+    };
+}
+
+// The first cause in this order provides the headline.
+problems! {
+    Down: CutOff, Starting, NoCurrentData, ServiceFailed, NoPrimary, Incomplete, Unreachable, WritesBlocked, NotServing;
+    Unprotected: PartlyUnreachable, Paused, AddressConflict, PrimaryUnhealthy, Resync, NoStandby, StandbyUnhealthy,
+        QuorumAtRisk, TooFewVoters, NoMajority, FenceDevice, SlowVoter, OneReplica, DaemonMissing;
+    Protected: Pending, WritesWaiting, LinksUnknown, Override, Warning;
+}
+
+/// One thing that is wrong or worth knowing.
+#[derive(Clone, Debug, Serialize)]
+pub struct Finding {
+    pub cause: Problem,
+    pub grade: Grade,
+    /// The node that has or observes the problem.
+    pub node: Option<String>,
+    /// The cause that this node has reported, if that is the source of the finding.
+    pub reported: Option<Cause>,
+    pub text: String,
+    pub reasons: Vec<String>,
+    /// Alternatives, the least destructive one first.
+    pub actions: Vec<String>,
+}
+
+impl Finding {
+    pub fn new(cause: Problem, text: impl Into<String>) -> Finding {
+        Finding {
+            cause,
+            grade: cause.grade(),
+            node: None,
+            reported: None,
+            text: text.into(),
+            reasons: Vec::new(),
+            actions: Vec::new(),
+        }
+    }
+
+    pub fn on(self, node: &str) -> Finding {
+        Finding { node: Some(node.into()), ..self }
+    }
+
+    pub fn because(mut self, reasons: impl IntoIterator<Item = String>) -> Finding {
+        self.reasons.extend(reasons);
+        self
+    }
+
+    pub fn advise(mut self, actions: impl IntoIterator<Item = String>) -> Finding {
+        self.actions.extend(actions);
+        self
+    }
+
+    /// Formats the finding as a line below the node table.
+    pub fn note(&self) -> String {
+        let label = match self.cause {
+            Problem::Pending => "pending  ",
+            Problem::Override => "override ",
+            Problem::Warning => "warning  ",
+            Problem::FenceDevice => "DEGRADED ",
+            _ => "",
+        };
+        format!("{label}{}", self.text)
+    }
+}
+
+/// The verdict on one group.
+#[derive(Debug)]
+pub struct Assessment<'a> {
+    pub state: GroupState<'a>,
+    /// The standbys for which there is evidence that they would take over now.
+    pub successors: Vec<String>,
+    /// The most severe finding comes first.
+    pub findings: Vec<Finding>,
+}
+
+impl Assessment<'_> {
+    pub fn name(&self) -> &str {
+        &self.state.group.name
+    }
+
+    /// Returns the findings that keep the group from being OK.
+    pub fn faults(&self) -> impl Iterator<Item = &Finding> {
+        self.findings.iter().filter(|finding| finding.grade > Grade::Protected)
+    }
+
+    pub fn grade(&self) -> Grade {
+        self.faults().next().map_or(Grade::Protected, |worst| worst.grade)
+    }
+
+    pub fn word(&self) -> &'static str {
+        match self.faults().next().map(|worst| (worst.cause, worst.grade)) {
+            None => "OK",
+            Some((Problem::CutOff, _)) => "CUT OFF",
+            Some((Problem::Paused, _)) => "PAUSED",
+            Some((_, Grade::Down)) => "DOWN",
+            Some(_) => "DEGRADED",
+        }
+    }
+
+    pub fn headline(&self) -> String {
+        match self.faults().next() {
+            Some(worst) => worst.text.clone(),
+            None => format!("{}, and {} can take over", self.state.runs_on(), self.successors.join(" or ")),
+        }
+    }
+
+    /// Returns the reasons of all faults, so that one does not hide another.
+    pub fn reasons(&self) -> Vec<&str> {
+        let lines = self.faults().enumerate().flat_map(|(n, finding)| {
+            finding.reasons.iter().chain((n > 0 && finding.reasons.is_empty()).then_some(&finding.text))
+        });
+        unique(lines.map(String::as_str))
+    }
+
+    /// Returns the actions for the worst fault.
+    pub fn actions(&self) -> &[String] {
+        self.faults().next().map_or(&[], |worst| &worst.actions)
+    }
+
+    /// Returns the assessment as plain text.
+    pub fn text(&self) -> String {
+        let reasons = self.reasons().into_iter().map(|reason| format!("\nreason: {reason}"));
+        let actions = self.actions().iter().map(|action| format!("\naction: {action}"));
+        format!("{} {}{}", self.word(), self.headline(), reasons.chain(actions).collect::<String>())
+    }
+}
+
+/// The verdict on the cluster, as seen from one node.
+#[derive(Debug)]
+pub struct Verdict<'a> {
+    pub groups: Vec<Assessment<'a>>,
+    /// The findings that belong to no single group. Each group also lists those that are faults.
+    pub general: Vec<Finding>,
+}
+
+impl Verdict<'_> {
+    pub fn grade(&self) -> Grade {
+        let general = self.general.iter().map(|finding| finding.grade);
+        self.groups.iter().map(Assessment::grade).chain(general).max().unwrap_or(Grade::Protected)
+    }
+
+    pub fn group(&self, name: &str) -> Option<&Assessment<'_>> {
+        self.groups.iter().find(|group| group.name() == name)
+    }
+
+    /// Returns the general findings and the warnings of all groups.
+    pub fn notes(&self) -> Vec<String> {
+        let of_groups = self.groups.iter().flat_map(|group| &group.findings);
+        let warnings = of_groups.filter(|finding| finding.grade == Grade::Protected);
+        unique(self.general.iter().chain(warnings).map(Finding::note))
+    }
+}
+
+/// Removes repetitions and keeps the order.
+pub fn unique<T: PartialEq>(items: impl IntoIterator<Item = T>) -> Vec<T> {
+    let mut kept = Vec::new();
+    for item in items {
+        if !kept.contains(&item) {
+            kept.push(item);
+        }
+    }
+    kept
+}

@@ -1,0 +1,18 @@
+"""Runs the commands that `hotspare status` recommends, exactly as printed."""
+
+from __future__ import annotations
+
+import re
+import shlex
+
+from nspawn import Nspawn
+
+
+def follow(node: Nspawn, words: str) -> None:
+    """Waits until status on `node` has an action that contains `words`, and runs its commands there."""
+    action = node.wait_until_succeeds(f"(hotspare status || true) | grep '^  action: ' | grep -F {shlex.quote(words)}", timeout=120)
+    assert set(re.findall(r"on (\S+), run", action)) <= {node.name}, action
+    commands = re.findall(r"(?:run|then) `([^`]+)`", action)
+    assert commands, action
+    for command in commands:
+        node.succeed(command, timeout=240)

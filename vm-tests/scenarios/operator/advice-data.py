@@ -1,0 +1,44 @@
+# The commands that status prints lead back to OK after the only in-sync replica was replaced by a copy, or lost.
+# lab-packages: openssh-server openssh-client sudo polkitd
+# lab-config: outage-budget "6s"; volume "data" { backing "/var/lib/data.img"; frontend "socket"; }; unit "writer.service"; hold-down "2s"
+# lab-slow: yes
+from advice import follow
+from nspawn import Nspawn
+from packages import logins
+from volumes import make_copies, wait_writes
+
+
+def outdate(standby: Nspawn, primary: Nspawn) -> None:
+    standby.succeed("systemctl stop hotspare-replicate@data")
+    primary.wait_until_succeeds(f"hotspare status --json | jq -e '.groups[0].copies == [\"{primary.name}\"]'")
+    wait_writes(primary)
+
+
+make_copies(alpha, beta)
+start_all()
+logins(alpha, beta, witness)
+alpha.wait_until_succeeds("hotspare status", timeout=90)
+
+with subtest("the only in-sync replica is on a dead node"):
+    outdate(beta, alpha)
+    alpha.crash()
+    beta.succeed("systemctl start hotspare-replicate@data")
+    beta.wait_until_succeeds("hotspare status --json | jq -e '.groups[0].holder == null'")
+    follow(beta, "if that data is gone for good")
+    wait_writes(beta)
+    alpha.start()
+    alpha.wait_for_unit("ssh.service")
+    follow(beta, "if alpha is running")
+    follow(beta, "is missing or refused")
+    beta.wait_until_succeeds("hotspare status", timeout=90)
+
+with subtest("the only in-sync backing is replaced by a copy"):
+    outdate(alpha, beta)
+    beta.succeed("systemctl stop cluster-primary.target", "systemctl stop hotspare-replicate@data")
+    beta.succeed("cp /var/lib/data.img /var/lib/copy.img; mv /var/lib/copy.img /var/lib/data.img")
+    for node in (alpha, beta):
+        node.succeed("systemctl start hotspare-replicate@data cluster-standby.target")
+    follow(beta, "was replaced by a copy")
+    wait_writes(beta)
+    follow(beta, "is missing or refused")
+    beta.wait_until_succeeds("hotspare status", timeout=90)
