@@ -148,6 +148,11 @@ const CASES: &[Case] = &[
         fail(s, "a.service (signal)")
     }),
     (Problem::ServiceFailed, 2, "`hotspare events`", |s| fail(s, "an address (192.0.2.10)")),
+    (Problem::NoCurrentData, 2, "which of beta and witness left", |s| {
+        only_alpha_in_sync(s, VOLUME);
+        s.config.groups[0].candidates.push("witness".into());
+        report(s, 0).heard_ms = 9000;
+    }),
     (Problem::NoPrimary, 2, "restore a backup", |s| (0..2).for_each(|n| report(s, n).heard_ms = 9000)),
     (Problem::Incomplete, 2, "only partly running", |s| report(s, 0).condition = Condition::Incomplete),
     (Problem::Unreachable, 2, "is unreachable on alpha", |s| observe(s, "alpha", [None, Some(false)])),

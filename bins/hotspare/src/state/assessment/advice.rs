@@ -26,7 +26,7 @@ pub fn restore_lost_node(config: &Config) -> Option<String> {
             "reinstall {node}, then run `hotspare replace-node {node} --yes` (without SSH: hotspare force --back {node})"
         ),
         false => format!(
-            "when {node} has caught up, on {node}, run `hotspare force --vote`, then `hotspare config sync --yes`"
+            "to restore the vote of {node}, run `hotspare replace-node {node} --yes` (without SSH: hotspare force --vote)"
         ),
     })
 }

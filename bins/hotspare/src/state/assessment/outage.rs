@@ -122,7 +122,7 @@ fn recover_data(snapshot: &Snapshot, state: &GroupState) -> Vec<String> {
     let volume = group.volumes.first().map(|volume| &volume.name);
     let target = volume.map_or(format!("--replica {}", group.name), |volume| format!("--volume {volume}"));
     let force = format!(
-        "run `hotspare force {target} --reason 'no usable in-sync replica'`, then `hotspare config sync --yes`"
+        "run `hotspare force {target} --reason 'no usable in-sync replica'`, then `hotspare push --force --yes`"
     );
     let is_missing = |name: &&String| state.candidate(name).is_some_and(|node| node.condition.is_none());
     let missing = state.copies.iter().filter(is_missing);
@@ -132,12 +132,17 @@ fn recover_data(snapshot: &Snapshot, state: &GroupState) -> Vec<String> {
         actions.push(advice::run_doctor(name));
         actions.push(format!("if the data on {name} was replaced by a copy and no better replica can return: on {name}, {force}; writes newer than that copy are lost"));
     }
-    if let Some(CandidateState { name, .. }) = outdated.into_iter().min_by_key(|node| node.name != snapshot.me) {
+    let all_outdated: Vec<String> =
+        group.candidates.iter().filter(|name| !state.copies.contains(name)).cloned().collect();
+    if all_outdated.len() > 1 {
+        let names = all_outdated.join(" and ");
+        actions.push(format!("if that data is gone for good, find which of {names} left the in-sync set last (see `hotspare events`), and only there {force}; all writes since then are lost"));
+    } else if let Some(CandidateState { name, .. }) = outdated.first() {
         let local =
             snapshot.details.volumes.iter().find(|status| *name == snapshot.me && Some(&status.volume) == volume);
         let age = match local.and_then(|status| status.heard_seconds) {
             Some(seconds) => format!("last contact with a primary: {} ago", span(seconds * 1000)),
-            None => "the time is in `hotspare events` on a voter".into(),
+            None => "for the time, see `hotspare events`".into(),
         };
         actions.push(format!("if that data is gone for good: on {name}, {force}; all writes since {name} fell out of sync are lost ({age})"));
     }

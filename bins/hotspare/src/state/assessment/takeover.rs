@@ -118,9 +118,9 @@ fn spare_votes(config: &Config, state: &GroupState) -> Vec<Finding> {
     let pairs =
         state.with(CandidateCondition::Ready).flat_map(|node| config.voters.iter().map(move |voter| (node, voter)));
     let warnings = pairs.filter_map(|(standby, voter)| match standby.evidence().vote(voter) {
-        VoteEvidence::OlderRelease => {
-            Some("a node runs an older release, so not all voters' disks are verified".into())
-        }
+        VoteEvidence::OlderRelease => Some(
+            "a node runs an older release, so disks, fence devices and paths to the voters are not all verified".into(),
+        ),
         vote if vote.counts(write_limit(state.group.outage_budget)) => None,
         _ => Some(vote_problem(state, standby, voter).0),
     });
