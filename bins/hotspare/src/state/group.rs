@@ -216,6 +216,9 @@ fn from_lease_client(name: &str, me: &str, here: &GroupStatus) -> CandidateState
         Some(line) if line.holder && line.reasons.iter().flatten().any(|reason| reason.cause == Cause::UnitStopped) => {
             Some(CandidateCondition::Incomplete)
         }
+        Some(line) if line.holder && line.serving == Some(false) => {
+            Some(if here.stopping.is_some() { CandidateCondition::Stopping } else { CandidateCondition::Starting })
+        }
         Some(line) if line.holder => Some(CandidateCondition::Primary),
         Some(line) if line.ready => Some(CandidateCondition::Ready),
         Some(line) if name != me && silent(line.silent_ms) => None,

@@ -17,7 +17,7 @@ use hotspare_local::status::volume::{VolumeStatus, WriteStall};
 use hotspare_local::status::voter::{
     ClusterStatus, ReportedCandidate, Takeover, UnitFailure, VoterGroup, VoterRecord, VotingState,
 };
-use hotspare_local::{ControlError, GroupStatus, NodeStatus, ResyncSummary, VoterSummary};
+use hotspare_local::{CandidateSummary, ControlError, GroupStatus, NodeStatus, ResyncSummary, VoterSummary};
 
 const THREE_NODES: &str = include_str!("../../../../kdl-examples/three-node.kdl");
 const VOLUME: &str = include_str!("../../../../kdl-examples/volume.kdl");
@@ -152,6 +152,21 @@ const CASES: &[Case] = &[
         only_alpha_in_sync(s, VOLUME);
         s.config.groups[0].candidates.push("witness".into());
         report(s, 0).heard_ms = 9000;
+    }),
+    (Problem::Starting, 2, "is starting on alpha", |s| {
+        group(s).reports.clear();
+        let alpha = CandidateSummary {
+            name: "alpha".into(),
+            holder: true,
+            serving: Some(false),
+            ..CandidateSummary::default()
+        };
+        s.leased.as_mut().unwrap().groups = vec![GroupStatus {
+            name: "default".into(),
+            quorum: true,
+            candidates: vec![alpha],
+            ..GroupStatus::default()
+        }];
     }),
     (Problem::NoPrimary, 2, "restore a backup", |s| (0..2).for_each(|n| report(s, n).heard_ms = 9000)),
     (Problem::Incomplete, 2, "only partly running", |s| report(s, 0).condition = Condition::Incomplete),

@@ -101,6 +101,7 @@ impl GroupDriver {
                     peer.is_some_and(|peer| is_peer_ready(&status, peer))
                 },
                 holder: holder == Some(id),
+                serving: self.eligibility.peer_report(id).map(|report| report.serving),
                 reasons: self.reasons_of(id, &status, me),
                 silent_ms: peer.and_then(|peer| peer.silent_for).map(silent),
             }

@@ -105,6 +105,8 @@ pub struct CandidateSummary {
     pub silent_ms: Option<u64>,
     /// `None` if the node is unreachable or runs an older release.
     pub evidence: Option<Evidence<String>>,
+    /// Whether the primary role is up on another node; `None` without its report.
+    pub serving: Option<bool>,
 }
 
 /// This node's role in a group.

@@ -145,6 +145,7 @@ mod tests {
             silent_ms: None,
             reasons: None,
             evidence: None,
+            serving: None,
         };
         let group = GroupStatus {
             summary: String::new(),
