@@ -9,7 +9,7 @@ in
   services.hotspare.cluster = "samba";
   services.hotspare.groups.default = {
     services = [ "samba.target" ];
-    exclude = [ "/var/lib/samba" ]; # the settings below keep the state on the volume
+    exclude = [ "/var/lib/samba" ]; # "private dir" keeps the accounts on the volume
     volumes.data = {
       backing = "/dev/vdb";
       create = true;
