@@ -30,7 +30,7 @@ unit: unittools  ## Run unit, golden-file and command-line tests
 	cargo nextest run --workspace
 	python3 -B vm-tests/driver/test_preparation.py
 nix: export BUILD_PROFILE ?= dev
-nix: nixtools ## Check the NixOS module and build the Nix package (NIXPKGS_LIB=DIR uses the lib of a nixpkgs checkout)
+nix: nixtools ## Check the NixOS module and build the Nix package (NIXPKGS=DIR also evaluates it with a nixpkgs checkout)
 	@tests/nixos/check $(if $(COMPILED),--no-compile)
 sim:     ## Run the simulators for TIME=180 seconds, or trace one run with SEED=7 PROFILE=heavy-loss
 	cargo run -q --profile $(SIM_BUILD) --example hotspare-sim -- $(if $(SEED),--seed $(SEED),--seconds $(or $(TIME),180)) $(if $(PROFILE),--profile $(PROFILE))

@@ -443,6 +443,7 @@ pkgs: {
   };
   mattermost = {
     modules = [ "mattermost" ];
+    messages = [ "write to /etc/mattermost" ];
     state = [
       "mattermost"
       "postgresql"
