@@ -1,11 +1,31 @@
 //! The interface between the replication rules and one kind of database.
 
 use crate::cluster::{Cluster, Peer};
-use crate::mariadb::Mariadb;
-use crate::postgresql::Postgresql;
-use crate::valkey::Valkey;
 use crate::{Result, error};
+use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_local::replica::{Inspection, ReplicaRecord};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// A server that takes longer than this to accept or refuse a local login hangs.
+pub const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The settings that must be the same on all candidates.
+pub type Settings = BTreeMap<String, String>;
+
+/// Builds a finding that degrades the group, but does not restrict this node.
+pub fn finding(text: impl Into<String>) -> Reason {
+    Reason::new(Cause::Database, text)
+}
+
+#[derive(Clone, Copy)]
+pub enum Role<'a> {
+    Primary,
+    /// A standby in the in-sync set of this primary.
+    InSync(&'a Peer),
+    Detached,
+}
 
 /// A counter that is stored with the data, and then recorded with the voters (U7).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,7 +35,7 @@ pub struct Stamp {
 }
 
 /// The state of the local database.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Observation {
     /// Changes with every start of the server.
     pub instance: String,
@@ -26,6 +46,10 @@ pub struct Observation {
     pub applied: u64,
     /// Log has been received that is not applied yet.
     pub backlog: bool,
+    /// It is executing a transaction of the backlog, so it makes progress even if `applied` does not change.
+    pub applying: bool,
+    /// It can apply more of the log only after a restart.
+    pub needs_restart: bool,
     /// Identifies the connection on which the database is receiving the primary's log.
     pub stream: Option<String>,
     /// Why the database cannot apply the log that it has received.
@@ -42,12 +66,14 @@ impl Observation {
 }
 
 /// A standby that is connected to the local primary.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Connection {
     pub node: String,
     /// The log position that it has stored durably.
     pub stored: u64,
     pub applied: u64,
+    /// See [`Observation::applying`].
+    pub applying: bool,
     pub lag_bytes: u64,
     /// The latest stamp that it has stored durably, from an adapter that cannot tell the log position of a stamp.
     pub stamp: Option<u64>,
@@ -78,13 +104,29 @@ pub enum Wait {
 /// with another instance unawares.
 pub trait Adapter {
     /// Makes the next start read-only, and fails if the data is half repaired (U1, U8).
-    fn prepare_start(&mut self) -> Result<()>;
+    fn prepare_start(&mut self, gate_is_open: bool) -> Result<()>;
     /// Returns whether there is anything for [`Adapter::release`] to undo. Fails if the data is half repaired.
     fn is_managed(&self) -> Result<bool>;
     /// Undoes the adapter's settings while the server is stopped.
     fn release(&mut self) -> Result<()>;
-    fn inspect(&mut self) -> Result<Inspection>;
     fn observe(&mut self) -> Result<Observation>;
+
+    /// Runs the checks of `hotspare setup`, which the monitor repeats.
+    fn inspect(&mut self) -> Result<Inspection>;
+    /// Returns the name and the value of the setting that lists the addresses to listen on.
+    fn bind_setting(&self) -> Result<(&'static str, String)>;
+    /// Replaces the local session with a new one, and returns the port that the server uses.
+    fn log_in(&mut self) -> Result<u16>;
+    /// Returns the directories in which a commit needs free space.
+    fn directories(&self) -> Result<Vec<PathBuf>>;
+    /// Checks what only a managed server needs, and looks after the other consumers of its log.
+    fn audit(&mut self, cluster: &Cluster, role: Role) -> Result<Vec<Reason>>;
+    /// Makes the settings available to [`Adapter::settings_of`] on other nodes, if the server does not.
+    fn publish(&mut self, _settings: &Settings) -> Result<()> {
+        Ok(())
+    }
+    /// Logs in to `primary`, and returns its settings. Those that it does not tell have their value from `own`.
+    fn settings_of(&mut self, cluster: &Cluster, primary: &Peer, own: &Settings) -> Result<Settings>;
 
     /// Removes whatever keeps the database from applying the log that it has received.
     fn resume_apply(&mut self) -> Result<()>;
@@ -103,6 +145,14 @@ pub trait Adapter {
     fn write_stamp(&mut self, stamp: &Stamp) -> Result<u64>;
     /// Returns the state of the standbys. Fails if writes no longer wait as [`Adapter::set_wait`] arranged.
     fn replication(&mut self, cluster: &Cluster) -> Result<Replication>;
+    /// Writes out what a clean stop would have to, before a switchover.
+    fn checkpoint(&mut self) -> Result<()> {
+        Ok(())
+    }
+    /// Starts to send a clone to a standby that has asked for one, if the server cannot do that itself.
+    fn serve_clone(&mut self, _cluster: &Cluster) -> Result<()> {
+        Ok(())
+    }
 
     /// Does periodic housekeeping, in both roles.
     fn maintain(&mut self, cluster: &Cluster) -> Result<()>;
@@ -121,25 +171,6 @@ pub trait Adapter {
     fn clone_from(&mut self, cluster: &Cluster, primary: &Peer, progress: &mut dyn FnMut(u8)) -> Result<()>;
 }
 
-/// Returns the adapter for a unit, judging by its name.
-pub fn detect(unit: &str) -> Result<&'static str> {
-    let names = hotspare_config::ADAPTERS.iter().map(|name| (*name, *name));
-    let mut prefixes = names.chain([("mysql", "mariadb"), ("redis", "valkey")]);
-    prefixes.find_map(|(prefix, name)| unit.starts_with(prefix).then_some(name)).ok_or_else(|| {
-        let known = hotspare_config::ADAPTERS.join(", ");
-        error(format!("there is no adapter for {unit} (adapters: {known})\nUse --unit with --data for other services."))
-    })
-}
-
-pub fn open(name: &str, unit: &str) -> Result<Box<dyn Adapter>> {
-    match name {
-        "postgresql" => Ok(Box::new(Postgresql::open(unit)?)),
-        "mariadb" => Ok(Box::new(Mariadb::open(unit)?)),
-        "valkey" => Ok(Box::new(Valkey::open(unit)?)),
-        _ => Err(error(format!("unknown adapter \"{name}\"\nUpgrade hotspare-database."))),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -148,13 +179,8 @@ mod tests {
     fn only_a_recent_stamp_of_the_same_generation_counts() {
         let record = ReplicaRecord { generation: Some("ab".into()), stamp: 7, ..ReplicaRecord::default() };
         let with = |stamp: Option<(&str, u64)>| Observation {
-            instance: String::new(),
-            writable: false,
             stamp: stamp.map(|(generation, number)| Stamp { generation: generation.into(), number }),
-            applied: 0,
-            backlog: false,
-            stream: None,
-            damage: None,
+            ..Observation::default()
         };
         assert!(with(Some(("ab", 7))).has_stamp(&record) && with(Some(("ab", 8))).has_stamp(&record));
         assert!(!with(Some(("ab", 6))).has_stamp(&record), "restored");

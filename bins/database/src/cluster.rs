@@ -1,23 +1,27 @@
 //! The group's configuration, its replication credentials and the connection to the lease client.
 
-use crate::adapter::{self, Adapter};
 use crate::unit::Unit;
 use crate::{Result, error};
 use hotspare_config::{Config, Group, Node, PATH};
+use hotspare_core::eligibility::Reason;
 use hotspare_daemon::{Exit, active_config, identity};
 use hotspare_local::replica::{ReplicaAction, ReplicaClient, ReplicaError, ReplicaRecord};
+use hotspare_local::{Client, ControlError, ControlReply, ControlRequest};
+use hotspare_wire::{Key, PublicKey};
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
 /// The directory for credentials and markers.
 pub const RUNTIME: &str = "/run/hotspare-database";
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Another candidate.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Peer {
     pub name: String,
     pub id: u64,
+    pub key: PublicKey,
     pub links: Vec<IpAddr>,
     /// The account for replication between this node and the peer, in either direction.
     pub account: String,
@@ -25,17 +29,21 @@ pub struct Peer {
     pub password: String,
 }
 
+#[derive(Clone)]
 pub struct Cluster {
     pub group: String,
     pub me: String,
     pub id: u64,
+    pub key: Key,
     pub peers: Vec<Peer>,
     /// The accounts of all pairs of candidates.
     pub accounts: Vec<String>,
     pub unit: Unit,
     pub strict: bool,
     pub lease: Duration,
-    adapter: String,
+    /// The addresses on which clients connect. Empty if the group has other units, which the addresses may be for.
+    pub addresses: Vec<IpAddr>,
+    pub adapter: String,
     digest: Option<String>,
 }
 
@@ -74,6 +82,7 @@ impl Cluster {
             Ok(Peer {
                 name: node.name.clone(),
                 id: node.id.0,
+                key: node.key,
                 links: node.link_addresses().collect(),
                 account: account(me, node),
                 password: secret.iter().map(|byte| format!("{byte:02x}")).collect(),
@@ -89,6 +98,8 @@ impl Cluster {
             unit: Unit(replica.unit.clone()),
             strict: replica.strict,
             lease: group.timetable.lease,
+            addresses: group.addresses.iter().filter(|_| group.units.is_empty()).map(|it| it.net.ip()).collect(),
+            key,
             adapter,
             digest,
         }))
@@ -104,17 +115,61 @@ impl Cluster {
         self.peers == other.peers && self.strict == other.strict
     }
 
-    pub fn open_adapter(&self) -> Result<Box<dyn Adapter>> {
-        adapter::open(&self.adapter, &self.unit.0)
-    }
-
     pub fn peer(&self, name: &str) -> Option<&Peer> {
         self.peers.iter().find(|peer| peer.name == name)
     }
 
     /// Returns whether this node's gate is open.
     pub fn gate_is_open(&self) -> bool {
-        Path::new(hotspare_local::GATES).join(format!("{}.open", self.group)).exists()
+        gate_is_open(&self.group)
+    }
+
+    /// Returns whether another node is known to be in sync and ready to take over.
+    pub fn has_successor(&self) -> bool {
+        let Ok(ControlReply::Status(status)) = connect().and_then(|mut it| it.call(&ControlRequest::Status)) else {
+            return false;
+        };
+        status.groups.iter().filter(|group| group.name == self.group).any(|group| {
+            group.candidates.iter().any(|it| it.ready && it.name != self.me && group.copies.contains(&it.name))
+        })
+    }
+
+    /// Reports the database as failed, which makes the group fail over.
+    pub fn give_up(&self) -> Result<()> {
+        let request = ControlRequest::GiveUp { group: self.group.clone(), what: self.unit.0.clone() };
+        let reply = connect().and_then(|mut client| client.call(&request));
+        reply.map(drop).map_err(Exit::Unavailable.context("cannot reach hotspare-leased"))
+    }
+}
+
+pub fn gate_is_open(group: &str) -> bool {
+    Path::new(hotspare_local::GATES).join(format!("{group}.open")).exists()
+}
+
+fn connect() -> std::result::Result<Client, ControlError> {
+    let mut client = Client::leased()?;
+    client.set_timeout(Some(REPLY_TIMEOUT)).map(|()| client)
+}
+
+/// Reports findings to the lease client. They last until the next report, or until this is dropped.
+pub struct Reporter {
+    group: String,
+    client: Option<Client>,
+}
+
+impl Reporter {
+    pub fn new(group: &str) -> Reporter {
+        Reporter { group: group.into(), client: None }
+    }
+
+    /// A report is lost if the lease client restarts, so callers repeat it.
+    pub fn send(&mut self, reasons: Vec<Reason>) {
+        let client = self.client.take();
+        if !reasons.is_empty() {
+            let request = ControlRequest::Reasons { group: self.group.clone(), reasons };
+            let send = |mut client: Client| client.call(&request).ok().map(|_| client);
+            self.client = client.and_then(send).or_else(|| send(connect().ok()?));
+        }
     }
 }
 

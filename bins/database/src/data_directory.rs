@@ -2,6 +2,7 @@
 
 use crate::process::{self, Owner};
 use crate::{Result, error};
+use hotspare_daemon::Exit;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -48,18 +49,16 @@ impl DataDirectory<'_> {
         self.parent_owner.remove(&fresh).map(|()| fresh)
     }
 
-    /// Moves the data aside, and a complete clone into its place.
-    pub fn replace_with_clone(&self) -> Result<()> {
+    /// Moves the data aside, and a complete clone into its place. Returns where the data is kept, if there was any.
+    pub fn swap_in_clone(&self) -> Result<Option<PathBuf>> {
         let owner = self.parent_owner;
-        self.change(|| {
-            if self.has_database() {
-                let old = place_for_old_data(owner, |name| self.sibling(name))?;
-                rename(owner, self.path, &old)?;
-            } else {
-                owner.remove(self.path)?;
-            }
-            owner.access(&self.sibling("clone"), |fresh| std::fs::rename(fresh, self.path))
-        })
+        let old = self.has_database().then(|| place_for_old_data(owner, |name| self.sibling(name))).transpose()?;
+        match &old {
+            Some(old) => rename(owner, self.path, old)?,
+            None => owner.remove(self.path)?,
+        }
+        owner.access(&self.sibling("clone"), |fresh| std::fs::rename(fresh, self.path))?;
+        owner.sync(self.path.parent().unwrap_or(self.path)).map(|()| old)
     }
 
     /// Returns why a clone could not replace the directory.
@@ -76,6 +75,30 @@ impl DataDirectory<'_> {
             format!("a clone cannot be created next to {shown}; make the database's user the owner of the parent")
         })
     }
+}
+
+pub fn free_bytes(directory: &Path) -> Result<u64> {
+    let found = nix::sys::statvfs::statvfs(directory);
+    let found = found.map_err(Exit::IoErr.context(format!("cannot read the free space of {}", directory.display())))?;
+    Ok((u128::from(found.blocks_available()) * u128::from(found.fragment_size())).try_into().unwrap_or(u64::MAX))
+}
+
+/// Fails unless these directories have room for these numbers of bytes. Several can share a file system.
+pub fn ensure_space(needs: &[(&Path, u64)]) -> Result<()> {
+    let device = |path: &Path| std::fs::metadata(path).ok().map(|found| found.dev());
+    for (directory, _) in needs {
+        let needed: u64 = needs.iter().filter(|(other, _)| device(other) == device(directory)).map(|it| it.1).sum();
+        let free = free_bytes(directory)?;
+        if free < needed {
+            return Err(error(format!(
+                "{} needs about {} MiB, but only {} MiB are free; make room on that file system",
+                directory.display(),
+                needed.div_ceil(1 << 20),
+                free >> 20
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Frees and returns the path for data that is being replaced. The data from before the first clone may exist nowhere

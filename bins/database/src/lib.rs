@@ -10,10 +10,13 @@ mod adapter;
 mod args;
 mod cluster;
 mod data_directory;
+mod listeners;
 mod mariadb;
+mod monitor;
 mod postgresql;
 mod primary;
 mod process;
+mod select;
 mod session;
 mod standby;
 mod unit;
@@ -50,23 +53,31 @@ fn execute(command: Command) -> Result<()> {
             if standby::repair_file(&group).exists() {
                 return Err(error(format!("cannot start {unit}: its data is being repaired (hotspare status)")));
             }
-            adapter::open(&adapter, &unit)?.prepare_start()
+            select::open(&adapter, &unit)?.prepare_start(cluster::gate_is_open(&group))
         }
         Command::Promote { group } => {
             primary::run(Cluster::load(&group)?.ok_or_else(|| error(format!("group {group} has no adapter")))?)
         }
         Command::Follow { group } => {
             while let Some(cluster) = Cluster::load(&group)? {
+                let monitored = cluster.clone();
+                std::thread::spawn(move || monitor::run(&monitored));
                 standby::run(cluster)?;
             }
             Ok(())
         }
         Command::Inspect { unit } => {
-            let (name, id) = (adapter::detect(&unit)?, Unit(unit.clone()).property("Id")?);
+            let (name, id) = (select::detect(&unit)?, Unit(unit.clone()).property("Id")?);
             if id != unit {
                 return Err(error(format!("{unit} is an alias; use --database {id}")));
             }
-            let inspection = adapter::open(name, &unit)?.inspect()?;
+            let mut adapter = select::open(name, &unit)?;
+            let mut inspection = adapter.inspect()?;
+            let (setting, addresses) = adapter.bind_setting()?;
+            if !listeners::allows_floating_address(&addresses) {
+                let problem = format!("{setting} is '{addresses}', which lacks the service address; set it to '*'");
+                inspection.problems.push(problem);
+            }
             let inspection = hotspare_local::replica::Inspection { adapter: name.into(), ..inspection };
             say!("{}", serde_json::to_string(&inspection).expect("serialization cannot fail"));
             Ok(())
@@ -76,7 +87,7 @@ fn execute(command: Command) -> Result<()> {
 }
 
 fn release(unit: &Unit) -> Result<()> {
-    let mut adapter = adapter::open(adapter::detect(&unit.0)?, &unit.0)?;
+    let mut adapter = select::open(select::detect(&unit.0)?, &unit.0)?;
     if unit.property("Slice")?.starts_with("replica-") {
         return Err(error(format!(
             "cannot release {}: it is the replica of a group\nRemove `replica` from the configuration, apply it, and \

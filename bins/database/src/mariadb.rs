@@ -4,30 +4,31 @@
 //! own statements out of that log, except for the stamps that a standby must confirm, which have their own session.
 
 mod binlog;
+mod channel;
 mod client;
 mod clone;
+mod donor;
 mod gtid;
 mod inspect;
 mod instance;
 mod pipe;
 mod saved;
 mod standby_state;
-mod table;
 
-use crate::adapter::{Adapter, Observation, Replication, Stamp, Wait};
+use crate::adapter::{Adapter, Observation, Replication, Role, Settings, Stamp, Wait, finding};
 use crate::cluster::{Cluster, Peer};
 use crate::watcher::Watcher;
 use crate::{Result, error};
-use client::{CREATE_STAMP_TABLE, Client, SELECT_STAMP, Values};
+use client::{CREATE_STAMP_TABLE, Client, LOCAL_TIMEOUT, REMOTE_TIMEOUT, SELECT_STAMP, Values};
 use gtid::Position;
+use hotspare_core::eligibility::Reason;
 use hotspare_daemon::Exit;
 use hotspare_local::replica::Inspection;
 use instance::{Instance, password};
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-const LOCAL_TIMEOUT: Duration = Duration::from_secs(20);
-const REMOTE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the replication threads get to connect before they are started again.
 const CONNECT_INTERVAL: Duration = Duration::from_secs(2);
 /// The primary's log does not contain the standby's position.
@@ -67,6 +68,10 @@ pub struct Mariadb {
     client: Option<Client>,
     /// Counts the local sessions. A session never outlives its server.
     sessions: u64,
+    /// The server's number for the current session.
+    connection_id: u64,
+    /// The local session in which a clone was last sent, and the standby's session that asked for it.
+    donated: (u64, u64),
     serving: Option<Serving>,
     /// The session in which the peer's account was last set up.
     admitted: Option<u64>,
@@ -87,7 +92,16 @@ fn has_relay_backlog(state: &Values) -> bool {
 impl Mariadb {
     pub fn open(unit: &str) -> Result<Mariadb> {
         let instance = Instance::locate(unit)?;
-        Ok(Mariadb { instance, client: None, sessions: 0, serving: None, admitted: None, connected_at: None })
+        Ok(Mariadb {
+            instance,
+            client: None,
+            sessions: 0,
+            connection_id: 0,
+            donated: (0, 0),
+            serving: None,
+            admitted: None,
+            connected_at: None,
+        })
     }
 
     /// Runs SQL in the local server without replicating it. An error ends the session.
@@ -96,10 +110,21 @@ impl Mariadb {
             Some(client) => client,
             None => {
                 self.sessions += 1;
-                self.client.insert(Client::open(self.instance.admin_client(), LOCAL_TIMEOUT)?)
+                let mut client = Client::open(self.instance.admin_client(), LOCAL_TIMEOUT)?;
+                self.connection_id = client.query("SELECT CONNECTION_ID() AS id;")?.number("id");
+                self.client.insert(client)
             }
         };
-        client.query(sql).inspect_err(|_| (self.client, self.serving) = (None, None))
+        // A backup can hold a lock for any time.
+        let mut waits_for_lock = || {
+            let sql = format!(
+                "SELECT state LIKE 'Waiting for%lock' AS waits FROM information_schema.processlist WHERE id = {};",
+                self.connection_id
+            );
+            let other = Client::open(self.instance.admin_client(), LOCAL_TIMEOUT);
+            other.and_then(|mut other| other.query(&sql)).is_ok_and(|found| found.is_on("waits"))
+        };
+        client.query_patiently(sql, &mut waits_for_lock).inspect_err(|_| (self.client, self.serving) = (None, None))
     }
 
     fn state(&mut self) -> Result<Values> {
@@ -127,11 +152,38 @@ impl Mariadb {
         self.query(&format!("SET GLOBAL rpl_semi_sync_master_enabled = {};", u8::from(*wait != Wait::None))).map(drop)
     }
 
+    /// Creates an account with the peer's name and password, unless it exists.
+    ///
+    /// Release 0ff8945 rounds FLOAT values when it clones. Only its clone needs EVENT, and fails without it.
+    fn grant(&mut self, peer: &Peer, host: &str, privileges: &str) -> Result<()> {
+        let found = self.query(&format!(
+            "SET @hash = CONCAT('*', UPPER(SHA1(UNHEX(SHA1('{}'))))); SELECT @hash AS hash; \
+             SELECT authentication_string AS current, event_priv AS events FROM mysql.user \
+             WHERE user = '{}' AND host = '{host}';",
+            password(peer),
+            peer.account
+        ))?;
+        let hash = found.text("hash");
+        if found.text("current") == hash && found.text("events") == "N" {
+            return Ok(());
+        }
+        let account = format!("'{}'@'{host}'", peer.account);
+        self.query(&format!(
+            "GRANT {privileges} ON *.* TO {account} IDENTIFIED BY PASSWORD '{hash}'; \
+             ALTER USER {account} PASSWORD EXPIRE NEVER; REVOKE EVENT ON *.* FROM {account};"
+        ))
+        .map(drop)
+    }
+
     /// Applies the received transactions that the SQL thread will not. Returns false if it still has work to do.
     fn apply_received(&mut self) -> Result<bool> {
         // Both of the adapter's services can get here.
-        let lock = std::fs::File::open(&self.instance.data).and_then(|data| data.lock().map(|()| data));
-        let _lock = lock.map_err(Exit::IoErr.context("cannot lock the data directory"))?;
+        let lock =
+            std::fs::File::open(&self.instance.data).map_err(Exit::IoErr.context("cannot open the data directory"))?;
+        match lock.try_lock() {
+            Err(std::fs::TryLockError::WouldBlock) => return Ok(false),
+            locked => locked.map_err(Exit::IoErr.context("cannot lock the data directory"))?,
+        }
         let state = self.state()?;
         if self.origin()? == Origin::Standby && has_relay_backlog(&state) {
             if state.is_on("Slave_SQL_Running") {
@@ -153,7 +205,7 @@ impl Mariadb {
     fn find_link(&self, cluster: &Cluster, primary: &Peer) -> Result<IpAddr> {
         let (credentials, mut failure) = (self.instance.credentials(cluster, primary)?, error("it has no link"));
         for link in &primary.links {
-            let mut client = Client::open(self.instance.remote("mariadb", &credentials, *link), REMOTE_TIMEOUT)?;
+            let mut client = Client::open(self.instance.remote(&credentials, *link), REMOTE_TIMEOUT)?;
             match client.query(&format!("SELECT @@read_only AS read_only; {SELECT_STAMP}")) {
                 Ok(state) if state.is_on("read_only") => return Err(error("it is not writable yet")),
                 Ok(state) if state.text("replicated") == "0" => return Ok(*link),
@@ -166,7 +218,7 @@ impl Mariadb {
 }
 
 impl Adapter for Mariadb {
-    fn prepare_start(&mut self) -> Result<()> {
+    fn prepare_start(&mut self, _: bool) -> Result<()> {
         let instance = &self.instance;
         instance.directory().ensure_whole()?;
         if !instance.data.join(ORIGIN).exists() {
@@ -195,7 +247,7 @@ impl Adapter for Mariadb {
     fn release(&mut self) -> Result<()> {
         // A server that was killed needs its logs for recovery, so they are saved and applied before they are removed.
         if self.origin()? != Origin::Standalone {
-            self.prepare_start()?;
+            self.prepare_start(false)?;
         }
         if !saved::list(&self.instance)?.is_empty() {
             self.instance.unit.start()?;
@@ -213,8 +265,55 @@ impl Adapter for Mariadb {
         inspect::inspect(self)
     }
 
+    fn bind_setting(&self) -> Result<(&'static str, String)> {
+        Ok((
+            "bind-address",
+            Some(self.instance.option("bind-address")).filter(|it| !it.is_empty()).unwrap_or("*").into(),
+        ))
+    }
+
+    fn log_in(&mut self) -> Result<u16> {
+        self.client = None;
+        let found = self.query("SELECT @@port AS port;")?;
+        found.text("port").parse().map_err(Exit::Protocol.context("MariaDB returned an invalid port"))
+    }
+
+    fn directories(&self) -> Result<Vec<PathBuf>> {
+        Ok(vec![self.instance.data.clone()])
+    }
+
+    fn audit(&mut self, _: &Cluster, _: Role) -> Result<Vec<Reason>> {
+        let state = self.query(
+            "SHOW GLOBAL STATUS LIKE 'Threads_connected'; SELECT @@max_connections AS connections, \
+             @@sync_binlog = 1 AND @@innodb_flush_log_at_trx_commit IN (1, 3) AS durable;",
+        )?;
+        let is_full = state.number("Threads_connected") >= state.number("connections");
+        let conditions = [
+            (is_full, "all connections are in use (close some, or raise max_connections)"),
+            (
+                !state.is_on("durable"),
+                "commits are not durable (set sync_binlog and innodb_flush_log_at_trx_commit to 1)",
+            ),
+        ];
+        Ok(conditions.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| finding(text)).collect())
+    }
+
+    fn settings_of(&mut self, cluster: &Cluster, primary: &Peer, _: &Settings) -> Result<Settings> {
+        let credentials = self.instance.credentials(cluster, primary)?;
+        let read =
+            |link| inspect::settings(&mut Client::open(self.instance.remote(&credentials, link), LOCAL_TIMEOUT)?);
+        let mut settings = Err(error("it has no link"));
+        for link in &primary.links {
+            settings = settings.or_else(|_| read(*link));
+        }
+        settings
+    }
+
     fn observe(&mut self) -> Result<Observation> {
-        if self.client.is_none() {
+        // Even `IF NOT EXISTS` would wait for a backup's lock.
+        let exists = "SELECT COUNT(*) AS found FROM information_schema.tables \
+            WHERE table_schema = 'mysql' AND table_name = 'hotspare_stamp';";
+        if self.client.is_none() && !self.query(exists)?.is_on("found") {
             self.query(CREATE_STAMP_TABLE)?;
         }
         let (stamp, state) = (self.query(SELECT_STAMP)?.stamp(), self.state()?);
@@ -228,6 +327,8 @@ impl Adapter for Mariadb {
             stamp,
             applied: applied(&state).count(),
             backlog: (follows && has_relay_backlog(&state)) || !saved::list(&self.instance)?.is_empty(),
+            applying: follows && has_relay_backlog(&state) && state.is_applying(),
+            needs_restart: false,
             stream: streams.then(|| state.text("Master_Host").to_owned()),
             damage,
         })
@@ -255,6 +356,12 @@ impl Adapter for Mariadb {
     fn promote(&mut self, wait: &Wait) -> Result<bool> {
         self.query("STOP SLAVE SQL_THREAD;")?;
         self.set_origin(Origin::Primary)?;
+        // The user's replicas and backups need the table before the first stamp. Nothing waits for a standby yet.
+        if self.query(SELECT_STAMP)?.stamp().is_none() && self.state()?.is_on("read_only") {
+            // `IF NOT EXISTS` is not logged for a table that exists.
+            let create = CREATE_STAMP_TABLE.replace("TABLE IF NOT EXISTS", "OR REPLACE TABLE");
+            self.query(&format!("SET sql_log_bin = 1; {create} SET sql_log_bin = 0;"))?;
+        }
         self.request_wait(wait)?;
         self.query("SET GLOBAL read_only = OFF;")?;
         let mut stamps = Client::open(self.instance.admin_client(), LOCAL_TIMEOUT)?;
@@ -321,29 +428,48 @@ impl Adapter for Mariadb {
             let clone = self.query(&format!(
                 "SELECT SUBSTRING_INDEX(SUBSTRING(info, 8), ' ', 1) AS percent FROM information_schema.processlist \
                  WHERE user LIKE 'hotspare%' AND info LIKE 'SELECT % AS {},%';",
-                clone::PROGRESS
+                clone::REQUEST
             ))?;
             replication.clones.extend(clone.text("percent").parse().ok().map(|percent| (node, percent)));
         }
         Ok(replication)
     }
 
+    fn serve_clone(&mut self, cluster: &Cluster) -> Result<()> {
+        let Some(standby) = cluster.peers.first().cloned() else { return Ok(()) };
+        let id = self.query(&format!("SELECT IS_USED_LOCK('{}') AS id;", clone::REQUEST))?.number("id");
+        if id == 0 || self.donated == (self.sessions, id) {
+            return Ok(());
+        }
+        self.donated = (self.sessions, id);
+        let holder =
+            self.query(&format!("SELECT user AS name FROM information_schema.processlist WHERE id = {id};"))?;
+        if holder.text("name") != standby.account {
+            return Ok(());
+        }
+        self.grant(&standby, "localhost", "RELOAD, PROCESS, LOCK TABLES, BINLOG MONITOR, SLAVE MONITOR")?;
+        let instance = Instance::locate(&self.instance.unit.0)?;
+        let cluster = cluster.clone();
+        eprintln!("sending a backup to {}", standby.name);
+        std::thread::spawn(move || {
+            if let Err(failure) = donor::send(&instance, &cluster, &standby) {
+                eprintln!("cannot send a backup to {}: {}", standby.name, failure.message);
+            }
+        });
+        Ok(())
+    }
+
     /// Creates the peer's account. It can replicate, read the replication state, and read the data.
-    ///
-    /// Release 0ff8945 rounds FLOAT values when it clones. Only its clone needs EVENT, and fails without it.
     fn maintain(&mut self, cluster: &Cluster) -> Result<()> {
         if self.serving.is_none() && self.admitted == Some(self.sessions) {
             return Ok(());
         }
         let mut accounts = Vec::new();
         for peer in &cluster.peers {
-            for account in peer.links.iter().map(|link| format!("'{}'@'{link}'", peer.account)) {
-                self.query(&format!(
-                    "GRANT REPLICATION SLAVE, SLAVE MONITOR, BINLOG MONITOR, SELECT, SHOW VIEW, TRIGGER \
-                     ON *.* TO {account} IDENTIFIED BY '{}'; REVOKE EVENT ON *.* FROM {account};",
-                    password(peer)
-                ))?;
-                accounts.push(format!("\"{account}\""));
+            accounts.push(format!("\"'{}'@'localhost'\"", peer.account));
+            for link in &peer.links {
+                self.grant(peer, &link.to_string(), "REPLICATION SLAVE, SLAVE MONITOR, BINLOG MONITOR, SELECT")?;
+                accounts.push(format!("\"'{}'@'{link}'\"", peer.account));
             }
         }
         let stale = self.query(&format!(
@@ -382,15 +508,16 @@ impl Adapter for Mariadb {
         self.set_origin(Origin::Standby)?;
         let state = self.state()?;
         let position = applied(&state);
-        // After a clone, this makes the server refuse replicas that need earlier transactions.
+        // Without a binary log, this makes the server refuse replicas that need earlier transactions.
         if state.text("logged").is_empty() && position.count() > 0 {
             self.query(&format!("SET GLOBAL gtid_binlog_state = '{position}';"))?;
         }
         self.connected_at = Some(Instant::now());
+        let tls = if self.instance.option("require-secure-transport") == "TRUE" { ", master_ssl = 1" } else { "" };
         self.query(&format!(
             "SET GLOBAL gtid_slave_pos = '{position}'; \
              CHANGE MASTER TO master_host = '{link}', master_port = {}, master_user = '{}', master_password = '{}', \
-             master_use_gtid = slave_pos, master_connect_retry = 1, master_heartbeat_period = 1, master_delay = 0; \
+             master_use_gtid = slave_pos, master_connect_retry = 1, master_heartbeat_period = 1, master_delay = 0{tls}; \
              START SLAVE;",
             self.instance.option("port"),
             primary.account,
@@ -402,6 +529,8 @@ impl Adapter for Mariadb {
     fn clone_from(&mut self, cluster: &Cluster, primary: &Peer, progress: &mut dyn FnMut(u8)) -> Result<()> {
         self.client = None;
         let link = self.find_link(cluster, primary)?;
-        clone::clone(&self.instance, &self.instance.credentials(cluster, primary)?, link, progress)
+        let cloned = clone::clone(&self.instance, cluster, primary, link, progress);
+        // A partial clone could fill the disk.
+        cloned.and(self.instance.directory().clone_path().map(drop))
     }
 }

@@ -1,28 +1,36 @@
 //! The adapter for PostgreSQL 15 and later, with physical streaming replication.
 //!
 //! Each standby connects through a replication slot. A slot admits one connection, so a node can never count twice in
-//! `synchronous_standby_names`. Unused slots are reset, so that only `wal_keep_size` retains WAL for an absent node.
+//! `synchronous_standby_names`.
 
+mod archive;
+mod audit;
 mod conf;
+mod consumers;
 mod inspect;
 mod instance;
+mod limits;
+mod overrides;
 mod repair;
 mod wait;
 
-use crate::adapter::{Adapter, Connection, Observation, Replication, Stamp, Wait};
+use crate::adapter::{Adapter, Connection, Observation, Replication, Role, Settings, Stamp, Wait};
 use crate::cluster::{Cluster, Peer};
+use crate::data_directory::free_bytes;
 use crate::session::Session;
-use crate::{Result, error};
+use crate::{Result, error, process};
+use hotspare_core::eligibility::Reason;
 use hotspare_local::replica::Inspection;
 use instance::Instance;
 use std::net::IpAddr;
+use std::path::{Path, PathBuf};
 
-/// The settings for every start. No commit is acknowledged until the adapter says otherwise, even after a manual
-/// promotion.
-const START_SETTINGS: [(&str, &str); 7] = [
+/// A slot retains WAL for an absent standby while the free space is this many times as large.
+const FREE_SPACE_FACTOR: u64 = 4;
+/// The settings for every start.
+const START_SETTINGS: [(&str, &str); 6] = [
     ("hot_standby", "on"),
     ("wal_log_hints", "on"),
-    ("synchronous_standby_names", wait::FOREVER),
     ("primary_conninfo", ""),
     ("primary_slot_name", ""),
     ("recovery_min_apply_delay", "0"),
@@ -42,6 +50,8 @@ pub struct Postgresql {
     confirmed: Option<String>,
     /// The link on which the primary last answered.
     link: Option<IpAddr>,
+    /// A digest of the configuration files, and the result of inspecting their parameters.
+    parameters: Option<(String, Inspection)>,
 }
 
 /// Returns the name of a node's replication slot.
@@ -52,6 +62,10 @@ fn slot(id: u64) -> String {
 /// Renders an SQL array of names that need no escaping.
 fn array(names: impl IntoIterator<Item = String>) -> String {
     format!("'{{{}}}'::text[]", names.into_iter().collect::<Vec<_>>().join(","))
+}
+
+fn literal(text: &str) -> String {
+    format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
 }
 
 fn number(text: &str) -> Result<u64> {
@@ -65,7 +79,13 @@ fn fields<const N: usize>(row: &str) -> Result<[&str; N]> {
 
 impl Postgresql {
     pub fn open(unit: &str) -> Result<Postgresql> {
-        Ok(Postgresql { instance: Instance::locate(unit)?, session: None, confirmed: None, link: None })
+        Ok(Postgresql {
+            instance: Instance::locate(unit)?,
+            session: None,
+            confirmed: None,
+            link: None,
+            parameters: None,
+        })
     }
 
     /// Runs SQL in the local server and returns the rows. An error ends the session.
@@ -86,29 +106,54 @@ impl Postgresql {
         self.query(&format!("EXECUTE {name};"))
     }
 
+    fn allow_replication(&mut self, cluster: &Cluster) -> Result<()> {
+        let path = self.query("SHOW hba_file;")?;
+        if self.instance.allow_replication(cluster, Path::new(&path))? {
+            self.query("SELECT pg_reload_conf();")?;
+        }
+        Ok(())
+    }
+
     fn holds(&mut self, condition: &str) -> Result<bool> {
         Ok(self.query(&format!("SELECT {condition};"))? == "t")
     }
 }
 
 impl Adapter for Postgresql {
-    fn prepare_start(&mut self) -> Result<()> {
+    fn prepare_start(&mut self, gate_is_open: bool) -> Result<()> {
         self.instance.directory().ensure_whole()?;
         let [origin, signal] = [ORIGIN, "standby.signal"].map(|name| self.instance.data.join(name));
         if !origin.exists() {
             self.instance.owner.write(&origin, if signal.exists() { REPLICATED } else { STANDALONE })?;
         }
+        self.instance.configure(&START_SETTINGS.map(|(name, value)| (name, Some(value))))?;
+        // No commit is acknowledged until the adapter says otherwise, even after a manual promotion.
+        let mut settings = vec![(overrides::NAMES, Some(wait::FOREVER))];
+        overrides::store(&self.instance, &settings)?;
+        let limits = limits::for_start(&self.instance, gate_is_open && !signal.exists());
         self.instance.owner.write(&signal, "")?;
-        self.instance.configure(&START_SETTINGS.map(|(name, value)| (name, Some(value)))).map(drop)
+        let limits = limits?;
+        settings.extend(limits.iter().map(|(name, value)| (*name, Some(value.as_str()))));
+        overrides::store(&self.instance, &settings)
     }
 
     fn is_managed(&self) -> Result<bool> {
         self.instance.directory().ensure_whole()?;
-        self.instance.owner.access(&self.instance.data.join(ORIGIN), std::path::Path::try_exists)
+        self.instance.owner.access(&self.instance.data.join(ORIGIN), Path::try_exists)
     }
 
     fn release(&mut self) -> Result<()> {
         self.instance.configure(&START_SETTINGS.map(|(name, _)| (name, None)))?;
+        overrides::remove(&self.instance)?;
+        // Nothing would limit the WAL that the standbys' slots retain.
+        let slots = self.instance.data.join("pg_replslot");
+        let is_own = |name: &&String| {
+            name.strip_prefix("hotspare_")
+                .is_some_and(|id| u64::from_str_radix(id, 16).is_ok_and(|id| slot(id) == **name))
+        };
+        for name in self.instance.owner.list(&slots)?.iter().filter(is_own) {
+            self.instance.owner.remove(&slots.join(name))?;
+        }
         ["standby.signal", ORIGIN]
             .iter()
             .try_for_each(|name| self.instance.owner.remove(&self.instance.data.join(name)))
@@ -118,15 +163,46 @@ impl Adapter for Postgresql {
         inspect::inspect(self)
     }
 
+    fn bind_setting(&self) -> Result<(&'static str, String)> {
+        Ok(("listen_addresses", self.instance.setting("listen_addresses")?))
+    }
+
+    fn log_in(&mut self) -> Result<u16> {
+        self.session = None;
+        self.query("SHOW port;")?.parse().map_err(|_| error("PostgreSQL returned an invalid port"))
+    }
+
+    fn directories(&self) -> Result<Vec<PathBuf>> {
+        Ok([self.instance.data.clone()].into_iter().chain(self.instance.wal_directory()).collect())
+    }
+
+    fn audit(&mut self, cluster: &Cluster, role: Role) -> Result<Vec<Reason>> {
+        audit::audit(self, cluster, role)
+    }
+
+    fn publish(&mut self, settings: &Settings) -> Result<()> {
+        inspect::publish(&self.instance, settings)
+    }
+
+    fn settings_of(&mut self, cluster: &Cluster, primary: &Peer, own: &Settings) -> Result<Settings> {
+        Ok(inspect::published(&self.instance, cluster, primary)?.unwrap_or_else(|| own.clone()))
+    }
+
     fn observe(&mut self) -> Result<Observation> {
         let row = self.query_prepared(
             "observe",
             "SELECT pg_postmaster_start_time(), pg_is_in_recovery(), coalesce(pg_last_wal_replay_lsn() - '0/0', 0), \
              pg_is_in_recovery() AND pg_last_wal_receive_lsn() > pg_last_wal_replay_lsn(), \
              (SELECT pid FROM pg_stat_wal_receiver WHERE status = 'streaming'), \
-             to_regclass('hotspare.stamp') IS NOT NULL",
+             to_regclass('hotspare.stamp') IS NOT NULL, \
+             EXISTS (SELECT FROM pg_stat_get_activity(NULL) WHERE pg_is_in_recovery() AND wait_event = 'RecoveryPause')",
         )?;
-        let [instance, recovering, applied, backlog, stream, stamped] = fields(&row)?;
+        let [instance, recovering, applied, backlog, stream, stamped, paused] = fields(&row)?;
+        // The replay pauses when the primary has raised a limit, and resuming it would shut the server down.
+        let needs_restart = paused == "t"
+            && !limits::ControlFile::read(&self.instance)?
+                .above(|name| self.query(&format!("SHOW {name};")))?
+                .is_empty();
         let stamp =
             if stamped == "t" { self.query("SELECT generation, number FROM hotspare.stamp;")? } else { String::new() };
         let stamp = match stamp.split_once('|') {
@@ -139,6 +215,8 @@ impl Adapter for Postgresql {
             stamp,
             applied: number(applied)?,
             backlog: backlog == "t",
+            applying: false,
+            needs_restart,
             damage: None,
             stream: Some(stream.to_owned()).filter(|pid| !pid.is_empty()),
         })
@@ -172,9 +250,9 @@ impl Adapter for Postgresql {
         for Peer { account, password, .. } in &cluster.peers {
             self.query(&format!("\\password {account}\n{password}\n{password}"))?;
         }
-        if self.instance.allow_replication(cluster)? {
-            self.query("SELECT pg_reload_conf();")?;
-        }
+        // A replica that the user makes from a backup must not take over this node's connection and slot.
+        self.instance.configure(&[("primary_conninfo", Some("")), ("primary_slot_name", Some(""))])?;
+        self.allow_replication(cluster)?;
         self.maintain(cluster)
     }
 
@@ -203,7 +281,9 @@ impl Adapter for Postgresql {
         )?;
         let mut rows = rows.lines();
         let [position, names] = fields(rows.next().unwrap_or_default())?;
-        if self.confirmed.take_if(|confirmed| confirmed != names).is_some() || self.confirmed.is_none() {
+        let is_stored = overrides::stored_names(&self.instance)?.as_deref() == Some(names);
+        self.confirmed.take_if(|confirmed| confirmed != names || !is_stored);
+        if self.confirmed.is_none() {
             return Err(error("another program has changed synchronous_standby_names"));
         }
         let mut replication = Replication { position: number(position)?, ..Replication::default() };
@@ -215,7 +295,7 @@ impl Adapter for Postgresql {
             if name == node {
                 let (stored, applied) = (number(stored)?, number(applied)?);
                 let lag_bytes = replication.position.saturating_sub(applied);
-                replication.connections.push(Connection { node, stored, applied, lag_bytes, stamp: None });
+                replication.connections.push(Connection { node, stored, applied, lag_bytes, ..Connection::default() });
             } else if name.is_empty() {
                 replication.clones.push((node, number(applied)?.try_into().unwrap_or(100)));
             }
@@ -223,13 +303,20 @@ impl Adapter for Postgresql {
         Ok(replication)
     }
 
+    fn checkpoint(&mut self) -> Result<()> {
+        let mut psql = self.instance.local_psql("hotspare")?;
+        process::output(psql.args(["-c", "SET statement_timeout = '60s'", "-c", "CHECKPOINT"])).map(drop)
+    }
+
     fn maintain(&mut self, cluster: &Cluster) -> Result<()> {
         let slots = array(cluster.peers.iter().map(|peer| slot(peer.id)));
-        self.query(&format!(include_str!("postgresql/slots.sql"), slots = slots))?;
+        let retained_max = free_bytes(&self.instance.data.join("pg_wal"))? / FREE_SPACE_FACTOR;
+        self.query(&format!(include_str!("postgresql/slots.sql"), slots = slots, retained_max = retained_max))?;
         if self.holds("current_setting('wal_keep_size') = '0'")? {
-            self.query("ALTER SYSTEM SET wal_keep_size = '1GB'; SELECT pg_reload_conf();")?;
+            self.instance.configure(&[("wal_keep_size", Some("1GB"))])?;
+            self.query("SELECT pg_reload_conf();")?;
         }
-        Ok(())
+        overrides::tidy(&self.instance)
     }
 
     fn probe(&mut self, cluster: &Cluster, primary: &Peer) -> Result<()> {

@@ -4,15 +4,15 @@
 //! recording afterwards, and dropped in the opposite order. After any error, everything starts again from a set that
 //! contains only this node, which is always correct.
 
+mod handover;
 mod members;
 
 use crate::adapter::{Adapter, Replication, Stamp, Wait};
-use crate::cluster::{Cluster, LeaseClient};
-use crate::{Result, error};
+use crate::cluster::{Cluster, LeaseClient, Reporter};
+use crate::{Result, error, select};
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_daemon::{Failure, notify};
 use hotspare_local::replica::{PeerProgress, ReplicaAction, ReplicaError, ReplicaRecord, SyncState};
-use hotspare_local::{Client, ControlRequest};
 use members::{Members, Step};
 use std::time::{Duration, Instant};
 
@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The poll interval while clients wait for the promotion.
 const PROMOTION_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a running database may be unusable before the group fails over.
+/// How long a running database may be unusable before the group fails over, provided that it has a successor.
 const FAILURE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a database without a backlog may lack the recorded stamp.
 const STAMP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -37,8 +37,9 @@ struct Primary {
     ready: bool,
     /// The last time the database was seen working, or stopped by an operator.
     alive: Instant,
-    /// The connection on which the lease client is told that the database is not writable.
-    outage: Option<Client>,
+    /// Keeps the status from being OK while a restarted database runs but is still read-only.
+    outage: Reporter,
+    standbys: handover::Standbys,
 }
 
 /// Why [`Primary::serve`] ended.
@@ -58,9 +59,16 @@ impl From<Failure> for Interruption {
 
 /// Runs until systemd stops the service. An error makes the group fail over.
 pub fn run(cluster: Cluster) -> Result<()> {
-    let (adapter, leased) = (cluster.open_adapter()?, LeaseClient::new(&cluster.group));
-    let record = ReplicaRecord::default();
-    let mut primary = Primary { cluster, adapter, leased, record, ready: false, alive: Instant::now(), outage: None };
+    let mut primary = Primary {
+        adapter: select::open_for(&cluster)?,
+        leased: LeaseClient::new(&cluster.group),
+        record: ReplicaRecord::default(),
+        ready: false,
+        alive: Instant::now(),
+        outage: Reporter::new(&cluster.group),
+        standbys: handover::Standbys::default(),
+        cluster,
+    };
     let mut logged = String::new();
     loop {
         let Err(interruption) = primary.serve();
@@ -74,8 +82,9 @@ pub fn run(cluster: Cluster) -> Result<()> {
             notify::status(&failure.message);
             logged.clone_from(&failure.message);
         }
-        primary.outage = report_outage(&primary.cluster, primary.outage.take());
+        primary.share(Replication::default());
         let unit = &primary.cluster.unit;
+        primary.outage.send(vec![Reason::new(Cause::UnitStopped, format!("{} is not writable", unit.0))]);
         if unit.has_failed()? {
             return Err(error(format!("{0} has failed\nFor the cause, run: journalctl -u {0}", unit.0)));
         }
@@ -84,20 +93,15 @@ pub fn run(cluster: Cluster) -> Result<()> {
             primary.alive = Instant::now();
         }
         if primary.alive.elapsed() > FAILURE_TIMEOUT {
-            return Err(failure);
+            // Stopping the only server helps nobody, but `hotspare setup` must learn that the first promotion has failed.
+            if primary.record.stamp == 0 || primary.cluster.has_successor() {
+                return Err(failure);
+            }
+            std::thread::sleep(REPORT_INTERVAL);
         }
         notify::ping_watchdog();
         std::thread::sleep(POLL_INTERVAL);
     }
-}
-
-/// Keeps the status from being OK while a restarted database runs but is still read-only. The report lasts as long as
-/// the returned connection.
-fn report_outage(cluster: &Cluster, connection: Option<Client>) -> Option<Client> {
-    let reasons = vec![Reason::new(Cause::UnitStopped, format!("{} is not writable", cluster.unit.0))];
-    let mut client = connection.or_else(|| Client::leased().ok())?;
-    client.set_timeout(Some(VOTE_TIMEOUT)).ok()?;
-    client.call(&ControlRequest::Reasons { group: cluster.group.clone(), reasons }).ok().map(|_| client)
 }
 
 impl Primary {
@@ -123,8 +127,14 @@ impl Primary {
                 self.report(&replication);
                 self.reload()?;
             }
+            self.share(replication);
             std::thread::sleep(POLL_INTERVAL);
         }
+    }
+
+    fn share(&self, mut replication: Replication) {
+        replication.connections.retain(|standby| self.record.in_sync.contains(&standby.node));
+        *self.standbys.lock().expect("no thread panics with the lock") = replication;
     }
 
     /// U3: verifies the data, records this node alone, and only then makes the database writable.
@@ -134,11 +144,16 @@ impl Primary {
         let mut recorded = false;
         loop {
             let seen = self.adapter.observe()?;
-            if seen.applied != progress.0 {
+            if seen.applied != progress.0 || seen.applying {
                 progress = (seen.applied, Instant::now());
             }
             if let Some(damage) = &seen.damage {
                 return Err(Interruption::Fatal(error(format!("cannot promote {}: {damage}", self.cluster.unit.0))));
+            }
+            if seen.needs_restart {
+                self.cluster.unit.stop()?;
+                self.cluster.unit.start()?;
+                continue;
             }
             if !recorded && self.adapter.drain()? && seen.has_stamp(&self.record) {
                 self.record(&[], self.record.stamp)?;
@@ -154,7 +169,7 @@ impl Primary {
                     self.cluster.unit.0
                 ))));
             }
-            if !recorded && stalled > FAILURE_TIMEOUT {
+            if !recorded && stalled > FAILURE_TIMEOUT && self.cluster.has_successor() {
                 let unit = &self.cluster.unit.0;
                 return Err(Interruption::Fatal(error(format!("cannot promote {unit}: it does not apply its log"))));
             }
@@ -165,9 +180,14 @@ impl Primary {
             notify::ping_watchdog();
             std::thread::sleep(PROMOTION_POLL_INTERVAL);
         }
-        (self.ready, self.outage) = (true, None);
+        self.outage.send(Vec::new());
         eprintln!("{} is writable in epoch {}", self.cluster.unit.0, self.record.epoch);
         notify::ready("no standby is in sync");
+        if !std::mem::replace(&mut self.ready, true) {
+            let cluster = self.cluster.clone();
+            let standbys = self.standbys.clone();
+            std::thread::spawn(move || handover::serve(&cluster, &standbys));
+        }
         Ok(())
     }
 

@@ -27,6 +27,12 @@ pub fn one_line(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
+/// Locks a directory until the result is dropped.
+pub fn lock(directory: &Path) -> Result<std::fs::File> {
+    let locked = std::fs::File::open(directory).and_then(|file| file.lock().map(|()| file));
+    locked.map_err(Exit::IoErr.context(format!("cannot lock {}", directory.display())))
+}
+
 /// The user that owns the database.
 #[derive(Clone)]
 pub struct Owner(User);
@@ -79,6 +85,8 @@ impl Owner {
 
     /// Writes a file in one of root's directories that only this user can read.
     pub fn write_secret(&self, path: &Path, text: &str) -> Result<()> {
+        // Both services, and several threads, write the same files.
+        let _lock = lock(path.parent().unwrap_or(path))?;
         atomic_file::write_as(path, text.as_bytes(), |file| Ok(fchown(file, Some(self.0.uid), Some(self.0.gid))?))
             .map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))
     }
@@ -86,6 +94,25 @@ impl Owner {
     /// Reads a file; a missing one is empty.
     pub fn read(&self, path: &Path) -> Result<String> {
         self.access(path, |path| unless_missing(std::fs::read_to_string(path)))
+    }
+
+    /// Returns the sorted names in a directory; a missing one is empty.
+    pub fn list(&self, directory: &Path) -> Result<Vec<String>> {
+        let read = |directory: &Path| -> std::io::Result<Vec<String>> {
+            std::fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+        };
+        let mut names = self.access(directory, |directory| unless_missing(read(directory)))?;
+        names.sort();
+        Ok(names)
+    }
+
+    /// Replaces the file or link `path` with a symbolic link.
+    pub fn link(&self, path: &Path, target: &Path) -> Result<()> {
+        self.access(path, |path| {
+            unless_missing(std::fs::remove_file(path))?;
+            std::os::unix::fs::symlink(target, path)
+        })?;
+        self.sync(path.parent().unwrap_or(path))
     }
 
     pub fn write(&self, path: &Path, text: &str) -> Result<()> {

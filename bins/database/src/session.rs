@@ -5,22 +5,20 @@ use crate::{Result, error};
 use hotspare_daemon::{Exit, Failure};
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// The end of the line that follows the output of each query.
 const END: &str = "end of result";
-/// Bounds the memory for a result that arrives faster than it is processed.
-const BUFFERED_LINES: usize = 16;
 
 pub struct Session {
     client: Child,
     /// The client's command that prints the text `{}`.
     echo: &'static str,
     timeout: Duration,
-    lines: Receiver<Vec<u8>>,
+    lines: Receiver<String>,
     /// Returns the last messages once the client has exited.
     errors: Option<JoinHandle<String>>,
     /// The names of its prepared statements.
@@ -32,8 +30,8 @@ impl Session {
         let client = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
         let mut client = client.map_err(Exit::OsErr.context(format!("cannot run {}", program_name(&command))))?;
         let (stdout, stderr) = (client.stdout.take().expect("piped"), client.stderr.take().expect("piped"));
-        let (sender, lines) = sync_channel(BUFFERED_LINES);
-        std::thread::spawn(move || byte_lines(stdout).try_for_each(|line| sender.send(line)));
+        let (sender, lines) = channel();
+        std::thread::spawn(move || text_lines(stdout).try_for_each(|line| sender.send(line)));
         let errors = std::thread::spawn(move || {
             let messages = text_lines(stderr).filter(|line| !line.starts_with("Enter "));
             one_line(&messages.take(20).collect::<Vec<_>>().join(" "))
@@ -48,21 +46,18 @@ impl Session {
 
     /// Runs `input` and returns its output. The client exits after an error, so the session cannot be used again.
     pub fn query(&mut self, input: &str) -> Result<String> {
-        let mut rows = Vec::new();
-        self.stream(input, &mut |line| {
-            rows.push(String::from_utf8_lossy(line).into_owned());
-            Ok(())
-        })?;
-        Ok(rows.join("\n"))
+        self.query_patiently(input, &mut || false)
     }
 
-    /// Runs `input` and passes each line of its output to `consume`. The timeout applies to each line.
-    pub fn stream(&mut self, input: &str, consume: &mut dyn FnMut(&[u8]) -> Result<()>) -> Result<()> {
+    /// Like [`Session::query`], but keeps waiting after a timeout if the server `is_busy` rather than hung.
+    pub fn query_patiently(&mut self, input: &str, is_busy: &mut dyn FnMut() -> bool) -> Result<String> {
+        let mut rows = Vec::new();
         self.send(input);
         loop {
             match self.lines.recv_timeout(self.timeout) {
-                Ok(line) if line.ends_with(END.as_bytes()) => return Ok(()),
-                Ok(line) => consume(&line)?,
+                Ok(line) if line.ends_with(END) => return Ok(rows.join("\n")),
+                Ok(line) => rows.push(line),
+                Err(RecvTimeoutError::Timeout) if is_busy() => hotspare_daemon::notify::ping_watchdog(),
                 Err(RecvTimeoutError::Timeout) => {
                     return Err(error(format!("the server did not answer within {} s", self.timeout.as_secs())));
                 }
@@ -82,7 +77,7 @@ impl Session {
         let mut count = 0;
         loop {
             match self.lines.try_recv() {
-                Ok(line) => count += usize::from(line.ends_with(END.as_bytes())),
+                Ok(line) => count += usize::from(line.ends_with(END)),
                 Err(TryRecvError::Empty) => return Ok(count),
                 Err(TryRecvError::Disconnected) => return Err(self.failure()),
             }
@@ -96,11 +91,8 @@ impl Session {
 
 /// Returns the lines of a stream, whose encoding is the server's.
 pub fn text_lines(stream: impl std::io::Read) -> impl Iterator<Item = String> {
-    byte_lines(stream).map(|line| String::from_utf8_lossy(&line).into_owned())
-}
-
-fn byte_lines(stream: impl std::io::Read) -> impl Iterator<Item = Vec<u8>> {
-    BufReader::new(stream).split(b'\n').map_while(std::io::Result::ok)
+    let lines = BufReader::new(stream).split(b'\n').map_while(std::io::Result::ok);
+    lines.map(|line| String::from_utf8_lossy(&line).into_owned())
 }
 
 impl Drop for Session {

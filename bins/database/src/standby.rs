@@ -1,9 +1,9 @@
 //! Keeps the local database replicating from the primary, repairs it when it cannot, and reports whether it can be
 //! promoted (U7, U8). It runs in both roles, and changes nothing while the gate is open.
 
-use crate::Result;
 use crate::adapter::{Adapter, Observation};
 use crate::cluster::{Cluster, LeaseClient, Peer, RUNTIME};
+use crate::{Result, select};
 use hotspare_daemon::{Exit, atomic_file};
 use hotspare_local::replica::{ReplicaAction, ReplicaRecord};
 use std::path::{Path, PathBuf};
@@ -26,6 +26,22 @@ pub fn repair_file(group: &str) -> PathBuf {
     Path::new(RUNTIME).join(format!("{group}.repair"))
 }
 
+/// Why a replica needs a clone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Symptom {
+    DoesNotStart,
+    /// Its data is not from the current generation.
+    Unrelated,
+    DoesNotReplicate,
+}
+
+impl Symptom {
+    /// Returns whether another clone is pointless after one for `earlier` that has never been in sync.
+    fn survives_clone_for(self, earlier: Symptom) -> bool {
+        self == earlier || self == Symptom::DoesNotStart
+    }
+}
+
 struct Standby<'a> {
     cluster: &'a Cluster,
     adapter: Box<dyn Adapter>,
@@ -39,6 +55,8 @@ struct Standby<'a> {
     stuck_since: Option<Instant>,
     /// A rewind has been tried since replication last worked.
     rewound: bool,
+    /// The reason for the last clone, until the replica is in sync.
+    cloned_for: Option<Symptom>,
     /// Why replication does not work.
     obstacle: Option<String>,
     restarted_at: Option<Instant>,
@@ -51,12 +69,13 @@ struct Standby<'a> {
 pub fn run(cluster: Cluster) -> Result<()> {
     let mut standby = Standby {
         cluster: &cluster,
-        adapter: cluster.open_adapter()?,
+        adapter: select::open_for(&cluster)?,
         leased: LeaseClient::new(&cluster.group),
         verified: None,
         last: None,
         stuck_since: None,
         rewound: false,
+        cloned_for: None,
         obstacle: None,
         restarted_at: None,
         next_repair: (Instant::now(), RETRY_INTERVAL),
@@ -88,17 +107,24 @@ impl Standby<'_> {
         let obstacle = self.obstacle.clone().filter(|_| outside || problem.is_some());
         self.leased.call(ReplicaAction::Fitness { problem: obstacle.or(problem) })?;
         let seen = seen.and_then(Result::ok);
-        if seen.is_some() && self.maintained_at.is_none_or(|at| at.elapsed() >= MAINTENANCE_INTERVAL) {
+        if seen.is_none() {
+            self.maintained_at = None;
+        } else if self.maintained_at.is_none_or(|at| at.elapsed() >= MAINTENANCE_INTERVAL) {
             self.maintained_at = Some(Instant::now());
             self.adapter.maintain(self.cluster)?;
         }
         if self.cluster.gate_is_open() || record.holder.as_ref() == Some(&self.cluster.me) {
             (self.stuck_since, self.obstacle) = (None, None);
-            return Ok(());
+            let has_outsider = record.in_sync.len() <= self.cluster.peers.len();
+            let is_writable = seen.is_some_and(|seen| seen.writable);
+            return if has_outsider && is_writable { self.adapter.serve_clone(self.cluster) } else { Ok(()) };
         }
         let primary = record.holder.as_deref().and_then(|holder| self.cluster.peer(holder));
         if seen.as_ref().is_some_and(|seen| seen.writable) {
             return self.restart("is writable on a standby");
+        }
+        if seen.as_ref().is_some_and(|seen| seen.needs_restart) {
+            return self.restart("needs the primary's higher limits");
         }
         // An existing database keeps running as it is until the cluster can promote one.
         if seen.is_none() && record.quorum && (record.initial || record.generation.is_some()) {
@@ -177,8 +203,9 @@ impl Standby<'_> {
             let streams = seen.stream.is_some() && seen.stream == last.stream;
             if streams && record.in_sync.contains(&self.cluster.me) {
                 (self.rewound, self.next_repair.1) = (false, RETRY_INTERVAL);
+                self.cloned_for = None;
             }
-            if streams || seen.applied != last.applied {
+            if streams || seen.applying || seen.applied != last.applied {
                 (self.stuck_since, self.obstacle) = (None, None);
                 return Ok(());
             }
@@ -197,17 +224,31 @@ impl Standby<'_> {
         let rewind = related && !self.rewound && self.adapter.can_rewind();
         let limit = match &seen {
             None if record.running => STARTUP_TIMEOUT,
+            // The data is whole, so the next start may succeed.
+            None if self.adapter.is_managed().is_ok() => CLONE_AFTER,
             Some(_) if self.rewound || (related && !rewind) => CLONE_AFTER,
             _ => REWIND_AFTER,
         };
         if self.stuck_since.get_or_insert_with(Instant::now).elapsed() < limit || Instant::now() < self.next_repair.0 {
             return Ok(());
         }
-        self.repair(primary, rewind)
+        let symptom = match seen {
+            None => Symptom::DoesNotStart,
+            Some(_) if related => Symptom::DoesNotReplicate,
+            Some(_) => Symptom::Unrelated,
+        };
+        if self.cloned_for.is_some_and(|earlier| symptom.survives_clone_for(earlier)) {
+            let unit = &self.cluster.unit.0;
+            self.note(Some(format!(
+                "a clone did not repair {unit} (see its log; to clone again, run: systemctl restart 'cluster-follow*')"
+            )));
+            return Ok(());
+        }
+        self.repair(primary, rewind, symptom)
     }
 
     /// U8: stops the database, rewinds or clones it, and starts it again.
-    fn repair(&mut self, primary: &Peer, rewind: bool) -> Result<()> {
+    fn repair(&mut self, primary: &Peer, rewind: bool, symptom: Symptom) -> Result<()> {
         let (cluster, marker) = (self.cluster, repair_file(&self.cluster.group));
         // The probe may have taken long.
         let record = self.leased.call(ReplicaAction::Fitness { problem: Some("it is being repaired".into()) })?;
@@ -215,14 +256,14 @@ impl Standby<'_> {
             return Ok(());
         }
         atomic_file::write(&marker, b"", 0o644).map_err(Exit::CantCreate.context("cannot mark the repair"))?;
-        let repaired = cluster.unit.stop().and_then(|()| self.rewind_or_clone(primary, rewind));
+        let repaired = cluster.unit.stop().and_then(|()| self.rewind_or_clone(primary, rewind, symptom));
         let _ = std::fs::remove_file(&marker);
         (self.stuck_since, self.last, self.obstacle, self.restarted_at) = (None, None, None, Some(Instant::now()));
         cluster.unit.restart()?;
         repaired
     }
 
-    fn rewind_or_clone(&mut self, primary: &Peer, rewind: bool) -> Result<()> {
+    fn rewind_or_clone(&mut self, primary: &Peer, rewind: bool, symptom: Symptom) -> Result<()> {
         let (cluster, name) = (self.cluster, &primary.name);
         let mut report = |text: String| drop(self.leased.call(ReplicaAction::Fitness { problem: Some(text) }));
         if rewind {
@@ -238,6 +279,9 @@ impl Standby<'_> {
         let mut progress = |percent| report(format!("it is cloning from {name}, {percent} %"));
         progress(0);
         let cloned = self.adapter.clone_from(cluster, primary, &mut progress);
+        if cloned.is_ok() {
+            self.cloned_for = Some(symptom);
+        }
         let delay = self.next_repair.1;
         self.next_repair = (Instant::now() + delay, (delay * 2).min(RETRY_INTERVAL_MAX));
         cloned.map_err(|failure| crate::error(format!("cannot clone from {name}: {}", failure.message)))

@@ -7,14 +7,16 @@ mod inspect;
 mod instance;
 mod resp;
 
-use crate::adapter::{Adapter, Connection, Observation, Replication, Stamp, Wait};
+use crate::adapter::{Adapter, Connection, Observation, Replication, Role, Settings, Stamp, Wait};
 use crate::cluster::{Cluster, Peer};
 use crate::watcher::Watcher;
 use crate::{Result, error};
+use hotspare_core::eligibility::Reason;
 use hotspare_local::replica::Inspection;
 use instance::Instance;
 use resp::Fields;
 use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// Nothing can listen on port 0, so the server starts read-only and refuses to overwrite its replicas.
@@ -135,7 +137,7 @@ impl Valkey {
 }
 
 impl Adapter for Valkey {
-    fn prepare_start(&mut self) -> Result<()> {
+    fn prepare_start(&mut self, _: bool) -> Result<()> {
         if self.instance.settings()?.get("appendonly", "no") != "yes" {
             let file = self.instance.config.display();
             return Err(error(format!("the append-only file is off\nSet `appendonly yes` in {file}.")));
@@ -155,6 +157,41 @@ impl Adapter for Valkey {
         inspect::inspect(self)
     }
 
+    fn bind_setting(&self) -> Result<(&'static str, String)> {
+        Ok(("bind", self.instance.settings()?.get("bind", "*").into()))
+    }
+
+    fn log_in(&mut self) -> Result<u16> {
+        self.connection = None;
+        self.call(&["INFO", "server"])?;
+        Ok(self.instance.settings()?.port())
+    }
+
+    fn directories(&self) -> Result<Vec<PathBuf>> {
+        let settings = self.instance.settings()?;
+        Ok(Some(PathBuf::from(settings.get("dir", ""))).into_iter().filter(|path| path.is_absolute()).collect())
+    }
+
+    /// The server reserves no connection, so the login has shown that clients can connect.
+    fn audit(&mut self, _: &Cluster, _: Role) -> Result<Vec<Reason>> {
+        Ok(Vec::new())
+    }
+
+    /// The account must not read the configuration, which has passwords, so it tries to select a database.
+    fn settings_of(&mut self, _: &Cluster, primary: &Peer, own: &Settings) -> Result<Settings> {
+        let mut connection = connect(primary, self.find_link(primary)?, self.instance.settings()?.port())?;
+        let mut settings = own.clone();
+        if let Some(count) = settings.get_mut("databases") {
+            let last = count.parse::<u64>().unwrap_or_default().saturating_sub(1).to_string();
+            match &connection.pipeline(&[&["SELECT", &last], &["SELECT", count]])?[..] {
+                [_, Ok(_)] => *count = "higher".into(),
+                [Err(message), _] if message.contains("out of range") => *count = "lower".into(),
+                _ => {}
+            }
+        }
+        Ok(settings)
+    }
+
     fn observe(&mut self) -> Result<Observation> {
         self.is_empty = false;
         let State { info, stamp } = self.with(read_state)?;
@@ -168,9 +205,8 @@ impl Adapter for Valkey {
             writable: info.text("role") == "master",
             stamp,
             applied: info.number("master_repl_offset"),
-            backlog: false,
             stream: streams.then(|| info.text("master_host").to_owned()),
-            damage: None,
+            ..Observation::default()
         })
     }
 
@@ -237,7 +273,14 @@ impl Adapter for Valkey {
             let applied = info.number("slave_repl_offset");
             let stamp = Some(stamp.filter(|_| is_persistent(&info)).map_or(0, |stamp| stamp.number));
             let lag_bytes = replication.position.saturating_sub(applied);
-            replication.connections.push(Connection { node, stored: applied, applied, lag_bytes, stamp });
+            replication.connections.push(Connection {
+                node,
+                stored: applied,
+                applied,
+                applying: false,
+                lag_bytes,
+                stamp,
+            });
         }
         Ok(replication)
     }
@@ -245,7 +288,7 @@ impl Adapter for Valkey {
     /// Creates the peer's account, which can replicate and read the replication state. A restart deletes it.
     fn maintain(&mut self, cluster: &Cluster) -> Result<()> {
         for Peer { account, password, .. } in &cluster.peers {
-            let rights = ["+psync", "+replconf", "+ping", "+info", "+function|list"];
+            let rights = ["+psync", "+replconf", "+ping", "+info", "+select", "+function|list"];
             let user = ["ACL", "SETUSER", account, "on", "resetpass", &format!(">{password}")];
             self.call(&[&user[..], &rights].concat())?;
         }

@@ -1,159 +1,162 @@
-//! Clones the primary by copying a consistent snapshot into a temporary server (U8).
+//! Replaces the data with a physical backup of the primary (U8).
 //!
-//! `mariadb-dump` provides the definitions and the system tables, and [`table`] copies and verifies the rows. A physical
-//! backup would have to run on the primary's machine, and would need a network channel of its own.
+//! The standby asks for it by taking a named lock on the primary, whose adapter then connects and sends it.
 
-use super::client::{Client, RowClient};
-use super::gtid::Position;
-use super::instance::Instance;
-use super::{ORIGIN, Origin, REMOTE_TIMEOUT, pipe, table};
-use crate::process;
-use crate::{Result, error};
+use super::channel::{Kind, Receiver};
+use super::client::{Client, LOCAL_TIMEOUT};
+use super::donor::UPGRADE_MARKERS;
+use super::instance::{BINARY_LOG, Instance};
+use super::{ORIGIN, Origin, pipe};
+use crate::cluster::{Cluster, Peer};
+use crate::data_directory::ensure_space;
+use crate::{Result, error, process};
 use hotspare_daemon::Exit;
-use std::net::IpAddr;
+use std::io::Write;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, TcpListener};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::process::Stdio;
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
-/// The alias by which the primary finds the progress of a clone in its process list.
-pub const PROGRESS: &str = "hotspare_clone";
-const START_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long a server may take to return the next row, or to store a batch of rows.
-const ROW_TIMEOUT: Duration = Duration::from_secs(600);
-const DUMP_OPTIONS: &str = "--single-transaction --hex-blob --max-allowed-packet=1G";
-/// The system tables contain the accounts and routines. The dump omits the rows of `mysql.event`.
-const SYSTEM_TABLES: &str = "--skip-triggers --ignore-table-data=mysql.gtid_slave_pos --databases mysql";
-const DEFINITIONS: &str = "--skip-triggers --no-data --all-databases --ignore-database=mysql";
-const TRIGGERS: &str = "--triggers --no-data --no-create-info --no-create-db --all-databases";
-/// The temporary server has the user's options, such as the page size, but touches no file of the real one.
-const SERVER_OPTIONS: &str = "--skip-networking --skip-log-bin --skip-slave-start --skip-read-only --skip-general-log \
-    --skip-slow-query-log --event-scheduler=OFF --max-allowed-packet=1G --innodb-flush-log-at-trx-commit=0 \
-    --pid-file=clone.pid --log-error=clone.err";
+/// The name of the lock, and the alias by which the primary finds the progress in its process list.
+pub const REQUEST: &str = "hotspare_clone";
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(30);
+/// The prefixes of the files in which `mariadb-backup` describes a backup, since and before MariaDB 11.1.
+const METADATA: [&str; 2] = ["mariadb_backup_", "xtrabackup_"];
 
-struct TemporaryServer(Child);
-
-impl Drop for TemporaryServer {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-pub fn clone(instance: &Instance, credentials: &Path, link: IpAddr, progress: &mut dyn FnMut(u8)) -> Result<()> {
-    let mut primary = Client::open(instance.remote("mariadb", credentials, link), REMOTE_TIMEOUT * 10)?;
-    let size = primary
-        .query("SELECT SUM(data_length) AS data, SUM(index_length) AS indexes FROM information_schema.tables;")?;
+pub fn clone(
+    instance: &Instance,
+    cluster: &Cluster,
+    primary: &Peer,
+    link: IpAddr,
+    progress: &mut dyn FnMut(u8),
+) -> Result<()> {
+    instance.missing_backup_program().map_or(Ok(()), |problem| Err(error(problem)))?;
+    let credentials = instance.credentials(cluster, primary)?;
+    let mut session = Client::open(instance.remote(&credentials, link), LOCAL_TIMEOUT)?;
     let fresh = instance.create_clone_directory()?;
-    let redo_log: u64 = instance.option("innodb-log-file-size").parse().unwrap_or_default();
-    ensure_space(&fresh, size.number("data") + size.number("indexes") + redo_log)?;
-    let (datadir, socket) = (format!("--datadir={}", fresh.display()), fresh.join("clone.sock"));
-    let mut install = instance.program("mariadb-install-db");
-    process::output(install.args([&datadir, "--skip-test-db", "--skip-name-resolve", "--skip-log-bin"]))?;
-    let mut server = start(instance, &datadir, &socket)?;
-    let remote = |program: &str| instance.remote(program, credentials, link);
-    let bytes = AtomicU64::new(0);
-    std::thread::scope(|scope| {
-        let copied = scope.spawn(|| copy(instance, &remote, &socket, &bytes));
-        while !copied.is_finished() {
-            // The size on disk is only an estimate of what is transferred.
-            let percent = (bytes.load(Ordering::Relaxed) * 100 / size.number("data").max(1)).min(99) as u8;
+    let receiver = request(instance, cluster, primary, link, &mut session)?;
+    let socket = receiver.socket().map_err(Exit::OsErr.context("cannot duplicate a socket"))?;
+    let percent = AtomicU8::new(0);
+    let coordinates = std::thread::scope(|scope| {
+        let restored = scope.spawn(|| restore(instance, receiver, &fresh, &percent));
+        while !restored.is_finished() {
+            let percent = percent.load(Ordering::Relaxed);
             progress(percent);
-            if primary.query(&format!("SELECT {percent} AS {PROGRESS}, SLEEP(0.5);")).is_err() {
-                std::thread::sleep(Duration::from_millis(500));
+            if let Err(failure) = session.query(&format!("SELECT {percent} AS {REQUEST}, SLEEP(0.5);")) {
+                let _ = socket.shutdown(Shutdown::Both);
+                return Err(failure);
             }
         }
-        copied.join().expect("it does not panic")
+        restored.join().expect("it does not panic")
     })?;
-    process::output(instance.client_at(&socket).args(["-e", "SHUTDOWN"]))?;
-    if !server.0.wait().map_err(Exit::OsErr.context("cannot wait for mariadbd"))?.success() {
-        return Err(error(format!("the temporary server failed; see {}/clone.err", fresh.display())));
-    }
-    // Debian's package scripts move a data directory away if it lacks their version flag.
-    for entry in std::fs::read_dir(&instance.data).into_iter().flatten().flatten() {
-        if entry.file_name().to_str().is_some_and(|name| name.starts_with("debian-") && name.ends_with(".flag")) {
-            instance.owner.write(&fresh.join(entry.file_name()), "")?;
-        }
-    }
-    instance.owner.write(&fresh.join(ORIGIN), Origin::Standby.as_str())?;
-    process::output(instance.owner.command(Path::new("sync")).arg("--file-system").arg(&fresh))?;
-    instance.directory().replace_with_clone()
-}
-
-fn ensure_space(directory: &Path, needed: u64) -> Result<()> {
-    let shown = directory.display();
-    let found = nix::sys::statvfs::statvfs(directory);
-    let found = found.map_err(Exit::IoErr.context(format!("cannot read the free space of {shown}")))?;
-    let free = u128::from(found.blocks_available()) * u128::from(found.fragment_size());
-    if free < u128::from(needed) {
-        return Err(error(format!(
-            "{shown} needs about {} MiB, but only {} MiB are free; make room on that file system",
-            needed.div_ceil(1 << 20),
-            free >> 20
-        )));
-    }
-    Ok(())
-}
-
-/// Fills the server at `socket`. It keeps its own accounts until it restarts, because nothing reloads the privileges.
-fn copy(instance: &Instance, remote: &dyn Fn(&str) -> Command, socket: &Path, bytes: &AtomicU64) -> Result<()> {
-    let dump = |name: &str, options: &str| {
-        let path = socket.with_file_name(name);
-        let mut command = remote("mariadb-dump");
-        command.arg("--result-file").arg(&path).args(DUMP_OPTIONS.split(' ')).args(options.split(' '));
-        process::output(&mut command).map(|_| path)
+    // The GTID that the backup records omits transactions that were replayed from saved logs.
+    let [file, offset, ..] = coordinates.split_whitespace().collect::<Vec<_>>()[..] else {
+        return Err(error("the backup has no log position"));
     };
-    let load = |path: &Path| {
-        let mut reader = instance.owner.command(Path::new("cat"));
-        reader.arg(path);
-        pipe::run(reader, instance.client_at(socket), &mut || std::thread::sleep(Duration::from_millis(10)))?;
-        instance.owner.remove(path)
-    };
-    let mut source = RowClient::open(remote("mariadb"), ROW_TIMEOUT)?;
-    let tables = table::list(&mut source)?;
-    let position = begin_snapshot(&mut source)?;
-    // A snapshot does not cover definitions, so they are all read before anything slow happens.
-    let system_tables = dump("system.sql", SYSTEM_TABLES)?;
-    let definitions = dump("definitions.sql", DEFINITIONS)?;
-    let triggers = dump("triggers.sql", TRIGGERS)?;
-    if table::list(&mut source)? != tables {
-        return Err(error("a table was created, altered or dropped at the start of the clone"));
-    }
-    load(&system_tables)?;
-    load(&definitions)?;
-    let mut target = RowClient::open(instance.client_at(socket), ROW_TIMEOUT)?;
-    for table in &tables {
-        let copied = table.copy(&mut source, &mut target, bytes);
-        copied.map_err(|failure| error(format!("table {}: {}", table.identifier(), failure.message)))?;
-    }
-    load(&triggers)?;
-    target.execute(&format!("SET GLOBAL gtid_slave_pos = '{position}';"))
+    let found = session.query(&format!("SELECT CONCAT('=', BINLOG_GTID_POS('{file}', {offset})) AS gtid;"))?;
+    let gtids = found.text("gtid").strip_prefix('=').ok_or_else(|| error(format!("{file} has been purged")))?;
+    // A server without a binary log continues from this file.
+    let state: String = gtids.split_terminator(',').map(|gtid| format!("{gtid}\n")).collect();
+    instance.owner.write(&fresh.join(format!("{BINARY_LOG}.state")), &state)?;
+    adopt(instance, &fresh)
 }
 
-/// Starts a transaction, and returns the position of the data that it sees.
-fn begin_snapshot(source: &mut RowClient) -> Result<Position> {
-    source.execute("START TRANSACTION WITH CONSISTENT SNAPSHOT;")?;
-    let unknown = || error("the primary did not report the log position of its snapshot");
-    let status = source.rows("SHOW STATUS LIKE 'Binlog_snapshot_%';")?;
-    let [[_, file], [_, offset]] = status.as_slice() else { return Err(unknown()) };
-    match source.rows(&format!("SELECT BINLOG_GTID_POS('{file}', {offset});"))?.as_slice() {
-        [[position]] if position != "NULL" => Ok(Position::parse(position)),
-        _ => Err(unknown()),
-    }
-}
-
-fn start(instance: &Instance, datadir: &str, socket: &Path) -> Result<TemporaryServer> {
-    let mut command = instance.server();
-    command.arg(datadir).arg("--socket").arg(socket).args(SERVER_OPTIONS.split_whitespace());
-    let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-    let mut server = TemporaryServer(child.map_err(Exit::OsErr.context("cannot run mariadbd"))?);
+/// Asks for the backup, and waits for the primary's connection. Clients of the stopped server connect too.
+fn request(
+    instance: &Instance,
+    cluster: &Cluster,
+    primary: &Peer,
+    link: IpAddr,
+    session: &mut Client,
+) -> Result<Receiver> {
+    let port = instance.port()?;
+    let any = if link.is_ipv4() { IpAddr::from(Ipv4Addr::UNSPECIFIED) } else { Ipv6Addr::UNSPECIFIED.into() };
+    let listener = TcpListener::bind((any, port)).and_then(|it| it.set_nonblocking(true).map(|()| it));
+    let listener = listener.map_err(Exit::OsErr.context(format!("cannot listen on port {port}")))?;
+    // After a power cut, the previous session still holds the lock.
+    let stale = session.query(&format!("SELECT CONCAT('KILL ', IS_USED_LOCK('{REQUEST}'), ';') AS stale;"))?;
+    session.query(&format!("{} DO GET_LOCK('{REQUEST}', 10);", stale.text("stale")))?;
+    let (accepted, receivers) = std::sync::mpsc::channel();
     let began = Instant::now();
-    while !socket.exists() || process::output(instance.client_at(socket).args(["-e", "DO 0"])).is_err() {
-        if !matches!(server.0.try_wait(), Ok(None)) || began.elapsed() > START_TIMEOUT {
-            let log = socket.with_extension("err");
-            return Err(error(format!("the temporary server did not start; see {}", log.display())));
+    while began.elapsed() < ACCEPT_TIMEOUT {
+        if let Ok((socket, _)) = listener.accept() {
+            let (accepted, key, peer) = (accepted.clone(), cluster.key.clone(), primary.key);
+            std::thread::spawn(move || Receiver::open(socket, &key, &peer).map(|it| drop(accepted.send(it))));
         }
-        std::thread::sleep(Duration::from_millis(100));
+        if let Ok(receiver) = receivers.recv_timeout(Duration::from_millis(10)) {
+            return Ok(receiver);
+        }
     }
-    Ok(server)
+    Err(error(format!(
+        "it did not connect to port {port} of this node; open that port, and upgrade hotspare-databases on {}",
+        primary.name
+    )))
+}
+
+/// Unpacks the backup and makes it consistent. Returns its log file and offset.
+fn restore(instance: &Instance, mut receiver: Receiver, fresh: &Path, percent: &AtomicU8) -> Result<String> {
+    let mut unpacker = pipe::spawn(instance.program("mbstream").args(["-x", "-C"]).arg(fresh).stdin(Stdio::piped()))?;
+    let mut input = unpacker.process.stdin.take().expect("piped");
+    let mut total = 1;
+    let mut received = 0;
+    let unlocked = loop {
+        match receiver.receive().map_err(error)? {
+            (Kind::Start, body) => {
+                let text = String::from_utf8_lossy(&body);
+                let (size, marker) = text.split_once(' ').unwrap_or_default();
+                total =
+                    size.parse::<u64>().map_err(Exit::Protocol.context("the size of the backup is invalid"))?.max(1);
+                ensure_space(&[(fresh, total)])?;
+                let name = UPGRADE_MARKERS[usize::from(marker.starts_with("10."))];
+                if !marker.is_empty() {
+                    instance.owner.write(&fresh.join(name), marker)?;
+                }
+            }
+            (Kind::Data, body) => {
+                if let Err(cause) = input.write_all(&body) {
+                    return unpacker.finish().and(Err(error(format!("cannot unpack the backup: {cause}"))));
+                }
+                received += body.len() as u64;
+                percent.store((received * 100 / total).min(99) as u8, Ordering::Relaxed);
+            }
+            (_, body) => break String::from_utf8_lossy(&body).into_owned(),
+        }
+    };
+    drop(input);
+    unpacker.finish()?;
+    let recorded = METADATA.iter().map(|prefix| instance.owner.read(&fresh.join(format!("{prefix}binlog_info"))));
+    let recorded: String = recorded.collect::<Result<_>>()?;
+    let mut prepare = instance.program("mariadb-backup");
+    prepare.args(["--prepare", "--open-files-limit=500000"]).arg(format!("--target-dir={}", fresh.display()));
+    pipe::spawn(prepare.stdin(Stdio::null()))?.finish()?;
+    if unlocked.is_empty() {
+        return Ok(recorded);
+    }
+    // The commits that were waiting for a standby are in doubt. They arrive again through the replication.
+    let recover = |options: &[&str]| {
+        let mut server = instance.server();
+        server.arg(format!("--datadir={}", fresh.display())).stdin(Stdio::null());
+        pipe::spawn(server.args(["--bootstrap", "--skip-log-bin", "--skip-log-error"]).args(options))?.finish()
+    };
+    // The first run reports an error even if it has worked. The second one fails if a commit is still in doubt.
+    recover(&["--tc-heuristic-recover=ROLLBACK"]).or_else(|_| recover(&[])).map(|()| unlocked)
+}
+
+/// Makes a restored backup this node's data directory.
+fn adopt(instance: &Instance, fresh: &Path) -> Result<()> {
+    let owner = &instance.owner;
+    for name in owner.list(fresh)?.iter().filter(|name| METADATA.iter().any(|prefix| name.starts_with(prefix))) {
+        if fresh.join(name).is_file() {
+            owner.remove(&fresh.join(name))?;
+        }
+    }
+    // Certificates belong to the node. Debian's package scripts move a data directory away if it lacks their flag.
+    for name in owner.list(&instance.data)?.iter().filter(|name| name.ends_with(".pem") || name.ends_with(".flag")) {
+        owner.access(&instance.data.join(name), |file| std::fs::copy(file, fresh.join(name)))?;
+    }
+    owner.write(&fresh.join(ORIGIN), Origin::Standby.as_str())?;
+    process::output(owner.command(Path::new("sync")).arg("--file-system").arg(fresh))?;
+    let directory = instance.directory();
+    directory.change(|| directory.swap_in_clone().map(drop))
 }

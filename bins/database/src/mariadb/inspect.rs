@@ -1,8 +1,10 @@
 //! Checks whether `hotspare setup` can manage a server.
 
 use super::Mariadb;
+use super::client::{Client, Values};
 use super::instance::Instance;
 use crate::Result;
+use crate::adapter::Settings;
 use hotspare_local::replica::Inspection;
 
 const VERSION_MIN: [u32; 3] = [10, 11, 9];
@@ -16,11 +18,32 @@ const FACTS: &str = "SHOW SLAVE STATUS; SHOW MASTER STATUS; \
     WHERE schema_name NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema'); \
     SELECT GROUP_CONCAT(table_schema, '.', table_name LIMIT 5) AS unsafe_tables FROM information_schema.tables \
     WHERE engine <> 'InnoDB' AND table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema'); \
+    SELECT GROUP_CONCAT(name LIMIT 5) AS external_tables FROM information_schema.innodb_sys_tablespaces \
+    WHERE filename LIKE '/%' AND LOCATE(@@datadir, filename) <> 1; \
+    SELECT GROUP_CONCAT(plugin_name) AS validators FROM information_schema.plugins \
+    WHERE plugin_type = 'PASSWORD VALIDATION' AND plugin_status = 'ACTIVE' AND @@strict_password_validation; \
     SELECT GROUP_CONCAT(grantee SEPARATOR ', ') AS admins FROM information_schema.user_privileges \
     WHERE privilege_type = 'READ_ONLY ADMIN' AND grantee NOT LIKE '%@''localhost''';";
 
+fn version(facts: &Values) -> Vec<u32> {
+    facts.text("version").split(['.', '-']).map_while(|part| part.parse().ok()).collect()
+}
+
+fn series(facts: &Values) -> (String, String) {
+    let parts: Vec<String> = version(facts).iter().take(2).map(u32::to_string).collect();
+    ("the major version".into(), parts.join("."))
+}
+
+/// Returns the settings of another candidate.
+pub fn settings(client: &mut Client) -> Result<Settings> {
+    let columns = EQUAL.map(|name| format!("@@{} AS `{name}`", name.replace('-', "_"))).join(", ");
+    let facts = client.query(&format!("SELECT @@version AS version, {columns};"))?;
+    Ok(EQUAL.into_iter().map(|name| (name.into(), facts.text(name).into())).chain([series(&facts)]).collect())
+}
+
 pub fn inspect(server: &mut Mariadb) -> Result<Inspection> {
     let mut found = Inspection::default();
+    server.instance = Instance::locate(&server.instance.unit.0)?; // the option files may have changed
     inspect_files(&server.instance, &mut found);
     let unit = server.instance.unit.0.clone();
     if server.instance.unit.state()? != "active" {
@@ -37,12 +60,10 @@ pub fn inspect(server: &mut Mariadb) -> Result<Inspection> {
             return Ok(found);
         }
     };
-    let version: Vec<u32> = facts.text("version").split(['.', '-']).map_while(|part| part.parse().ok()).collect();
-    if version.as_slice() < VERSION_MIN.as_slice() {
+    if version(&facts).as_slice() < VERSION_MIN.as_slice() {
         found.problems.push("MariaDB 10.11.9 or later is required".into());
     }
-    let series: Vec<String> = version.iter().take(2).map(u32::to_string).collect();
-    found.settings.insert("the major version".into(), series.join("."));
+    found.settings.extend([series(&facts)]);
     let is_replica = !facts.text("Master_Host").is_empty();
     found.writable = !is_replica && !facts.is_on("read_only");
     found.has_data = facts.number("user_schemas") > 0;
@@ -59,6 +80,10 @@ pub fn inspect(server: &mut Mariadb) -> Result<Inspection> {
     };
     refuse("unsafe_tables", &|tables| {
         format!("{tables} would not survive a crash; run: ALTER TABLE ... ENGINE = InnoDB")
+    });
+    refuse("external_tables", &|tables| format!("{tables} cannot be cloned; create them without DATA DIRECTORY"));
+    refuse("validators", &|plugins| {
+        format!("{plugins} would reject the adapter's generated password; set strict_password_validation = OFF")
     });
     refuse("admins", &|users| {
         format!("{users} could write to a standby; run: REVOKE READ_ONLY ADMIN ON *.* FROM {users}")
@@ -86,11 +111,10 @@ const FILTERS: [&str; 8] = [
 
 fn inspect_files(instance: &Instance, found: &mut Inspection) {
     found.settings.extend(EQUAL.map(|name| (name.into(), instance.option(name).into())));
-    if matches!(instance.option("bind-address"), "127.0.0.1" | "::1" | "localhost")
-        || instance.option("skip-networking") == "TRUE"
-    {
-        found.problems.push("MariaDB does not listen on the network; set bind-address = * in an option file".into());
+    if instance.option("skip-networking") == "TRUE" {
+        found.problems.push("MariaDB does not listen on the network; remove skip-networking".into());
     }
+    found.problems.extend(instance.missing_backup_program());
     for name in UNSUPPORTED.into_iter().filter(|name| !matches!(instance.option(name), "" | "FALSE" | "./")) {
         found.problems.push(format!("{name} is not supported; remove it, or use --data with a volume"));
     }

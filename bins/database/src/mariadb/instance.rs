@@ -1,6 +1,7 @@
 //! Locates a MariaDB server from its unit, and accesses its files and programs.
 
 use super::client::LOCAL_OPTIONS;
+use crate::adapter::LOGIN_TIMEOUT;
 use crate::cluster::{Cluster, Peer, RUNTIME};
 use crate::data_directory::DataDirectory;
 use crate::process::{self, Owner};
@@ -50,6 +51,15 @@ impl Instance {
         self.options.get(name).map_or("", String::as_str)
     }
 
+    pub fn port(&self) -> Result<u16> {
+        self.option("port").parse().map_err(Exit::Config.context("the port of MariaDB is invalid"))
+    }
+
+    pub fn missing_backup_program(&self) -> Option<String> {
+        let missing = ["mariadb-backup", "mbstream"].into_iter().find(|name| !self.path_of(name).exists());
+        missing.map(|name| format!("a clone needs {name}; install the package mariadb-backup"))
+    }
+
     pub fn directory(&self) -> DataDirectory<'_> {
         DataDirectory { path: &self.data, parent_owner: &self.parent_owner, witness: "mysql" }
     }
@@ -68,15 +78,11 @@ impl Instance {
     }
 
     /// Prepares a client that logs in as root through a Unix socket.
-    pub fn client_at(&self, socket: &Path) -> Command {
+    pub fn local_client(&self) -> Command {
         let mut client = Command::new(self.path_of("mariadb"));
         client.env_clear().env("HOME", "/root").args(["--user=root", "--protocol=socket", "--skip-ssl"]);
-        client.arg("--socket").arg(socket);
+        client.args(["--socket", self.option("socket"), &format!("--connect-timeout={}", LOGIN_TIMEOUT.as_secs())]);
         client
-    }
-
-    pub fn local_client(&self) -> Command {
-        self.client_at(Path::new(self.option("socket")))
     }
 
     /// Prepares a client whose statements are not replicated.
@@ -96,11 +102,18 @@ impl Instance {
         Ok(path)
     }
 
-    /// Prepares a program that connects to another candidate.
-    pub fn remote(&self, program: &str, credentials: &Path, link: IpAddr) -> Command {
-        let mut command = self.program(program);
+    /// Prepares a client that connects to another candidate.
+    pub fn remote(&self, credentials: &Path, link: IpAddr) -> Command {
+        let mut command = self.program("mariadb");
         command.arg(format!("--defaults-file={}", credentials.display()));
-        command.args(["--protocol=tcp", "--host", &link.to_string(), "--port", self.option("port")]);
+        command.args([
+            "--protocol=tcp",
+            "--connect-timeout=2",
+            "--host",
+            &link.to_string(),
+            "--port",
+            self.option("port"),
+        ]);
         command
     }
 

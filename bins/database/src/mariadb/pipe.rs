@@ -1,35 +1,61 @@
-//! Feeds the SQL that one program prints to a client.
+//! Runs MariaDB's programs with their input or output piped.
 
 use crate::process::{one_line, program_name};
 use crate::session::text_lines;
 use crate::{Result, error};
 use hotspare_daemon::Exit;
 use std::process::{Child, Command, Stdio};
+use std::thread::JoinHandle;
 
-fn spawn(command: &mut Command) -> Result<Child> {
-    command.stderr(Stdio::piped()).spawn().map_err(Exit::OsErr.context(format!("cannot run {}", program_name(command))))
+/// A program that is killed if it is dropped.
+pub struct Running {
+    pub process: Child,
+    name: String,
+    message: Option<JoinHandle<String>>,
 }
 
-/// Waits for a program. The error contains its last message, which follows any echo of the user's data.
-fn finish(command: &Command, mut child: Child) -> Result<()> {
-    let messages = text_lines(child.stderr.take().expect("piped"));
-    let message = messages.filter(|line| !line.is_empty()).last().unwrap_or_default();
-    match child.wait() {
-        Ok(status) if status.success() => Ok(()),
-        _ => Err(error(format!("{} failed: {}", program_name(command), one_line(&message)))),
+pub fn spawn(command: &mut Command) -> Result<Running> {
+    let name = program_name(command);
+    let mut process =
+        command.stderr(Stdio::piped()).spawn().map_err(Exit::OsErr.context(format!("cannot run {name}")))?;
+    let lines = text_lines(process.stderr.take().expect("piped")).filter(|line| !line.is_empty());
+    // The client's error follows an echo of the user's data. The other programs log more after their first error.
+    let is_client = name == "mariadb";
+    let is_cause =
+        move |line: &str| !is_client && ["ERROR", "Error", "error:", "failed"].iter().any(|it| line.contains(it));
+    let message =
+        std::thread::spawn(move || lines.fold(String::new(), |kept, line| if is_cause(&kept) { kept } else { line }));
+    Ok(Running { process, name, message: Some(message) })
+}
+
+impl Running {
+    pub fn finish(mut self) -> Result<()> {
+        if self.process.wait().is_ok_and(|status| status.success()) {
+            return Ok(());
+        }
+        let message = self.message.take().and_then(|thread| thread.join().ok()).unwrap_or_default();
+        Err(error(format!("{} failed: {}", self.name, one_line(&message))))
     }
 }
 
-/// Runs both programs, and fails if either does. Meanwhile it calls `pause` repeatedly.
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+/// Feeds the SQL that `source` prints to `client`, and fails if either does. Meanwhile it calls `pause` repeatedly.
 pub fn run(mut source: Command, mut client: Command, pause: &mut dyn FnMut()) -> Result<()> {
     client.args(["--binary-mode", "--max-allowed-packet=1G"]);
     let mut consumer = spawn(client.stdin(Stdio::piped()).stdout(Stdio::null()))?;
     let mut producer = spawn(source.stdin(Stdio::null()).stdout(Stdio::piped()))?;
-    let (mut from, mut to) = (producer.stdout.take().expect("piped"), consumer.stdin.take().expect("piped"));
+    let (mut from, mut to) =
+        (producer.process.stdout.take().expect("piped"), consumer.process.stdin.take().expect("piped"));
     std::thread::scope(|scope| {
         let copied = scope.spawn(move || std::io::copy(&mut from, &mut to).map(drop));
-        let produced = scope.spawn(|| finish(&source, producer));
-        let consumed = scope.spawn(|| finish(&client, consumer));
+        let produced = scope.spawn(|| producer.finish());
+        let consumed = scope.spawn(|| consumer.finish());
         while !consumed.is_finished() {
             pause();
         }

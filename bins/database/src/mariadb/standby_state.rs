@@ -1,7 +1,6 @@
 //! Asks the standby how far it has replicated, because a MariaDB primary does not report that.
 
-use super::REMOTE_TIMEOUT;
-use super::client::{Client, SELECT_STAMP, Values};
+use super::client::{Client, REMOTE_TIMEOUT, SELECT_STAMP, Values};
 use super::gtid::Position;
 use super::instance::{BINARY_LOG, Instance, log_number};
 use crate::Result;
@@ -11,7 +10,7 @@ use crate::watcher::Watcher;
 
 pub fn watch(instance: &Instance, cluster: &Cluster, peer: &Peer) -> Result<Watcher<Values>> {
     let (credentials, instance) = (instance.credentials(cluster, peer)?, instance.clone());
-    let connect = move |link| Client::open(instance.remote("mariadb", &credentials, link), REMOTE_TIMEOUT);
+    let connect = move |link| Client::open(instance.remote(&credentials, link), REMOTE_TIMEOUT);
     Ok(Watcher::start(cluster, peer, connect, |client| {
         client.query(&format!(
             "{SELECT_STAMP} SELECT @@gtid_slave_pos AS applied, @@sync_relay_log AS syncs; SHOW SLAVE STATUS; \
@@ -32,6 +31,7 @@ pub fn connection(instance: &Instance, node: &str, primary: &Values, standby: &V
         node: node.into(),
         stored: Position::parse(standby.text("Gtid_IO_Pos")).count(),
         applied: Position::parse(standby.text("applied")).count(),
+        applying: standby.is_applying(),
         lag_bytes: lag_bytes(instance, primary, standby),
         stamp: Some(if standby.is_on("replicated") { standby.number("number") } else { 0 }),
     })

@@ -9,6 +9,9 @@ BEGIN
         GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
             pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) TO hotspare;
     END IF;
+    IF NOT pg_has_role('hotspare', 'pg_read_all_stats', 'USAGE') THEN
+        GRANT pg_read_all_stats TO hotspare; -- for the sizes of tablespaces
+    END IF;
     CREATE SCHEMA IF NOT EXISTS hotspare;
     CREATE TABLE IF NOT EXISTS hotspare.stamp (single boolean PRIMARY KEY CHECK (single), generation text, number bigint);
     FOR account IN SELECT rolname FROM pg_roles WHERE rolname ~ '^hotspare_[0-9a-f]{{16}}$' AND rolname <> ALL ({accounts}) LOOP

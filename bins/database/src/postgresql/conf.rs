@@ -1,5 +1,6 @@
 //! Edits the text of PostgreSQL's configuration files.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 /// Marks the lines of pg_hba.conf that the adapter maintains.
@@ -15,6 +16,12 @@ pub fn with_settings(text: &str, settings: &[(&str, Option<&str>)]) -> String {
         lines.extend(wanted.filter(|wanted| !lines.contains(wanted)));
     }
     lines.iter().map(|line| format!("{line}\n")).collect()
+}
+
+/// Returns the last value of each parameter in postgresql.auto.conf.
+pub fn settings(text: &str) -> BTreeMap<String, String> {
+    let pairs = text.lines().filter(|line| !line.trim_start().starts_with('#')).filter_map(|line| line.split_once('='));
+    pairs.map(|(name, value)| (name.trim().to_lowercase(), value.trim().trim_matches('\'').into())).collect()
 }
 
 /// Puts rules for the replication accounts at the top of pg_hba.conf, where no other rule can shadow them.

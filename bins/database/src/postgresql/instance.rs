@@ -1,6 +1,7 @@
 //! Locates a PostgreSQL instance from its unit, and accesses its files and programs.
 
 use super::conf;
+use crate::adapter::LOGIN_TIMEOUT;
 use crate::cluster::{Cluster, Peer, RUNTIME};
 use crate::data_directory::DataDirectory;
 use crate::process::{self, Owner};
@@ -8,7 +9,6 @@ use crate::unit::Unit;
 use crate::{Result, error};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use std::cell::OnceCell;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -19,6 +19,9 @@ const SESSION_OPTIONS: &str = "-c synchronous_commit=local -c search_path=pg_cat
     -c default_transaction_isolation=read\\ committed -c log_statement=none -c log_min_duration_statement=-1 \
     -c password_encryption=scram-sha-256";
 const DEFAULT_PORT: &str = "5432";
+pub const AUTO_CONF: &str = "postgresql.auto.conf";
+/// The adapter's directory within the data directory. Backup programs skip everything with this name.
+pub const PRIVATE: &str = "pgsql_tmp";
 
 pub struct Instance {
     pub unit: Unit,
@@ -27,7 +30,6 @@ pub struct Instance {
     /// The directory that contains postgresql.conf.
     pub config: PathBuf,
     programs: PathBuf,
-    port: OnceCell<String>,
 }
 
 impl Instance {
@@ -43,7 +45,7 @@ impl Instance {
             None => from_environment(&unit)?,
         };
         let owner = Owner::named("postgres")?;
-        let mut instance = Instance { unit, owner, data: config.clone(), config, programs, port: OnceCell::new() };
+        let mut instance = Instance { unit, owner, data: config.clone(), config, programs };
         if debian.is_some() {
             instance.data = instance.setting("data_directory")?.into();
         }
@@ -75,6 +77,7 @@ impl Instance {
         let mut psql = self.psql();
         psql.args(["-h", directory, "-p", port, "-U", "postgres", "-d", "postgres"]);
         psql.env("PGAPPNAME", application).env("PGOPTIONS", SESSION_OPTIONS);
+        psql.env("PGCONNECT_TIMEOUT", LOGIN_TIMEOUT.as_secs().to_string());
         Ok(psql)
     }
 
@@ -107,13 +110,48 @@ impl Instance {
         }
         let hosts = links.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(",");
         // An empty data directory may have held the configuration too.
-        let port = self.port.get_or_init(|| self.setting("port").unwrap_or_else(|_| DEFAULT_PORT.into()));
+        let configured = || self.setting("port").unwrap_or_else(|_| DEFAULT_PORT.into());
+        let port = self.lock_file()?.into_iter().nth(3).unwrap_or_else(configured);
         Ok(format!(
-            "host={hosts} port={port} user={} passfile={} target_session_attrs=primary connect_timeout=2 \
-             keepalives_idle=2 keepalives_interval=1 keepalives_count=3 tcp_user_timeout=5000",
+            "host={hosts} port={port} dbname=postgres user={} passfile={} target_session_attrs=primary \
+             connect_timeout=2 keepalives_idle=2 keepalives_interval=1 keepalives_count=3 tcp_user_timeout=5000",
             primary.account,
             passfile.display()
         ))
+    }
+
+    /// Runs SQL on the primary in a new session.
+    pub fn ask(&self, cluster: &Cluster, primary: &Peer, sql: &str) -> Result<String> {
+        process::output(self.psql().args([&self.conninfo(cluster, primary, &primary.links)?, "-c", sql]))
+    }
+
+    /// Keeps the adapter's other threads and processes from editing the configuration.
+    pub fn lock(&self) -> Result<std::fs::File> {
+        process::lock(&self.data)
+    }
+
+    pub fn read_private(&self, name: &str) -> Result<String> {
+        self.owner.read(&self.data.join(PRIVATE).join(name))
+    }
+
+    pub fn write_private(&self, name: &str, text: &str) -> Result<()> {
+        let directory = self.data.join(PRIVATE);
+        if !directory.exists() {
+            self.owner.create_directory_for(&self.owner, &directory)?;
+        }
+        self.edit(&directory.join(name), |_| text.into()).map(drop)
+    }
+
+    /// Returns the WAL directory if it is outside the data directory.
+    pub fn wal_directory(&self) -> Option<PathBuf> {
+        let link = self.data.join("pg_wal");
+        let target = std::fs::read_link(&link).ok()?;
+        Some(link.canonicalize().unwrap_or(target))
+    }
+
+    /// Returns the WAL directory or a tablespace, which a clone replaces together with the data directory.
+    pub fn external<'a>(&'a self, path: &'a Path) -> DataDirectory<'a> {
+        DataDirectory { path, parent_owner: &self.owner, witness: "." }
     }
 
     /// Changes postgresql.auto.conf, and returns whether it differed.
@@ -121,21 +159,22 @@ impl Instance {
         if !self.data.join("PG_VERSION").exists() {
             return Ok(false);
         }
-        self.edit(&self.data.join("postgresql.auto.conf"), |text| conf::with_settings(text, settings))
+        let _lock = self.lock()?;
+        self.edit(&self.data.join(AUTO_CONF), |text| conf::with_settings(text, settings))
     }
 
     /// Admits the other candidates in pg_hba.conf, and returns whether it changed. A read-only file, as on NixOS, must
     /// have the rules already.
-    pub fn allow_replication(&self, cluster: &Cluster) -> Result<bool> {
-        let path = PathBuf::from(self.setting("hba_file")?);
+    pub fn allow_replication(&self, cluster: &Cluster, path: &Path) -> Result<bool> {
+        let _lock = self.lock()?;
         let links = cluster.peers.iter().flat_map(|peer| peer.links.iter().copied());
-        match self.edit(&path, |text| conf::with_replication_rules(text, links)) {
-            Err(_) if self.owner.read(&path)?.contains("+hotspare") => Ok(false),
+        match self.edit(path, |text| conf::with_replication_rules(text, links)) {
+            Err(_) if self.owner.read(path)?.contains("+hotspare") => Ok(false),
             edited => edited,
         }
     }
 
-    fn edit(&self, path: &Path, change: impl FnOnce(&str) -> String) -> Result<bool> {
+    pub fn edit(&self, path: &Path, change: impl FnOnce(&str) -> String) -> Result<bool> {
         let before = self.owner.read(path)?;
         let after = change(&before);
         if after != before {

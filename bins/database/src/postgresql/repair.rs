@@ -1,24 +1,33 @@
 //! Rewinds or clones a stopped instance from the primary (U8).
 
 use super::instance::Instance;
-use super::slot;
+use super::{fields, inspect, number, slot};
 use crate::cluster::{Cluster, Peer};
+use crate::data_directory::{ensure_space, rename};
 use crate::process::{self, one_line};
 use crate::session::text_lines;
 use crate::{Result, error};
 use hotspare_daemon::Exit;
 use std::net::IpAddr;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
+
+/// The room for two WAL segments of the default size.
+const WAL_BYTES_MIN: u64 = 32 << 20;
 
 /// Returns the first link on which the primary would accept this node's replication connection.
 pub fn probe(instance: &Instance, cluster: &Cluster, primary: &Peer) -> Result<IpAddr> {
+    // No repair helps a server whose configuration is invalid.
+    if instance.directory().ensure_whole().is_ok() && instance.config.join("postgresql.conf").exists() {
+        instance.setting("port")?;
+    }
     let is_free = format!("SELECT NOT active FROM pg_replication_slots WHERE slot_name = '{}'", slot(cluster.id));
     let mut failure = error("it has no link");
     for link in &primary.links {
         let source = instance.conninfo(cluster, primary, &[*link])?;
         let run =
             |more: &str, sql: &str| process::output(instance.psql().args([&format!("{source} {more}"), "-c", sql]));
-        match run("dbname=postgres", &is_free) {
+        match run("", &is_free) {
             Ok(free) if free == "t" => return run("replication=true", "IDENTIFY_SYSTEM").map(|_| *link),
             Ok(_) => return Err(error("its replication slot is not available yet")),
             Err(refused) => failure = refused,
@@ -27,28 +36,87 @@ pub fn probe(instance: &Instance, cluster: &Cluster, primary: &Peer) -> Result<I
     Err(failure)
 }
 
-pub fn rewind(instance: &Instance, cluster: &Cluster, primary: &Peer) -> Result<()> {
-    instance.directory().ensure_whole()?;
-    let source = instance.conninfo(cluster, primary, &primary.links)? + " dbname=postgres";
-    // Before version 16, pg_rewind sees the new timeline only after a checkpoint.
-    process::output(instance.psql().args([&source, "-c", "CHECKPOINT"]))?;
-    let run = |more: &[&str]| {
-        let mut rewind = instance.program("pg_rewind");
-        rewind.arg("-D").arg(&instance.data).arg("--config-file").arg(instance.config.join("postgresql.conf"));
-        process::output(rewind.args(["--source-server", &source]).args(more))
-    };
-    // Most failures show in a dry run, which leaves the data usable.
-    run(&["--dry-run"])?;
-    instance.directory().change(|| run(&[]).map(drop))
+/// Returns the names and targets of the links to files in the data directory, such as postgresql.conf on NixOS.
+fn linked_files(instance: &Instance) -> Result<Vec<(String, PathBuf)>> {
+    let names = instance.owner.list(&instance.data)?.into_iter().filter(|name| instance.data.join(name).is_file());
+    Ok(names.filter_map(|name| std::fs::read_link(instance.data.join(&name)).ok().map(|to| (name, to))).collect())
 }
 
-/// Copies the primary into a new directory, and swaps the directories when the copy is complete.
+pub fn rewind(instance: &Instance, cluster: &Cluster, primary: &Peer) -> Result<()> {
+    instance.directory().ensure_whole()?;
+    let source = instance.conninfo(cluster, primary, &primary.links)?;
+    // Before version 16, pg_rewind sees the new timeline only after a checkpoint.
+    process::output(instance.psql().args([&source, "-c", "CHECKPOINT"]))?;
+    let config = instance.owner.access(&instance.config.join("postgresql.conf"), Path::canonicalize)?;
+    let run = |more: &[&str]| {
+        let mut rewind = instance.program("pg_rewind");
+        rewind.arg("-D").arg(&instance.data).arg("--config-file").arg(&config);
+        process::output(rewind.args(["--source-server", &source]).args(more))
+    };
+    // pg_rewind sees the primary's links as files, and refuses to replace a link with a file.
+    let links = linked_files(instance)?;
+    let unlinked = links.iter().try_for_each(|(name, _)| instance.owner.remove(&instance.data.join(name)));
+    // Most failures show in a dry run, which leaves the data usable.
+    let rewound =
+        unlinked.and_then(|()| run(&["--dry-run"])).and_then(|_| instance.directory().change(|| run(&[]).map(drop)));
+    links.iter().try_for_each(|(name, target)| instance.owner.link(&instance.data.join(name), target))?;
+    rewound
+}
+
+/// The WAL directory or a tablespace.
+struct External {
+    /// The link to it, relative to the data directory.
+    link: String,
+    path: PathBuf,
+    bytes: u64,
+}
+
+/// Returns the size of the primary's data directory, and the directories outside it.
+fn layout(instance: &Instance, cluster: &Cluster, primary: &Peer) -> Result<(u64, Vec<External>)> {
+    // A primary that release 0ff8945 has promoted tells only the size of the default tablespace.
+    let tablespaces = "SELECT oid, CASE WHEN spcname = 'pg_default' OR pg_has_role('pg_read_all_stats', 'USAGE') \
+        THEN pg_tablespace_size(oid) ELSE 0 END, pg_tablespace_location(oid) FROM pg_tablespace";
+    let mut inside = 0;
+    let mut externals = Vec::new();
+    for row in instance.ask(cluster, primary, tablespaces)?.lines() {
+        let [oid, bytes, path] = fields(row)?;
+        if path.starts_with('/') {
+            externals.push(External { link: format!("pg_tblspc/{oid}"), path: path.into(), bytes: number(bytes)? });
+        } else {
+            inside += number(bytes)?;
+        }
+    }
+    let on_primary =
+        inspect::published(instance, cluster, primary)?.and_then(|mut it| it.remove(inspect::WAL_DIRECTORY));
+    match instance.wal_directory().or(on_primary.map(PathBuf::from).filter(|path| path.is_absolute())) {
+        Some(path) => externals.push(External { link: "pg_wal".into(), path, bytes: WAL_BYTES_MIN }),
+        None => inside += WAL_BYTES_MIN,
+    }
+    Ok((inside, externals))
+}
+
+/// Copies the primary into new directories, and swaps the directories when the copy is complete.
 pub fn clone(instance: &Instance, cluster: &Cluster, primary: &Peer, progress: &mut dyn FnMut(u8)) -> Result<()> {
+    let (bytes, externals) = layout(instance, cluster, primary)?;
     let fresh = instance.directory().clone_path()?;
-    let source =
-        format!("{} application_name={}", instance.conninfo(cluster, primary, &primary.links)?, slot(cluster.id));
+    let slot = slot(cluster.id);
+    let source = format!("{} application_name={slot}", instance.conninfo(cluster, primary, &primary.links)?);
     let mut backup = instance.program("pg_basebackup");
-    backup.args(["-d", &source, "--checkpoint=fast", "--progress", "--no-password", "--no-manifest", "-D"]).arg(&fresh);
+    // The slot retains the WAL from the end of the backup until the server has started.
+    backup.args(["-d", &source, "--slot", &slot, "--checkpoint=fast", "--progress", "--no-password", "--no-manifest"]);
+    backup.arg("-D").arg(&fresh);
+    let mut needs = vec![(fresh.parent().unwrap_or(&fresh), bytes)];
+    for External { link, path, bytes } in &externals {
+        instance.external(path).clone_problem().map_or(Ok(()), |problem| Err(error(problem)))?;
+        let copy = instance.external(path).clone_path()?;
+        let escaped = |path: &Path| path.display().to_string().replace('=', "\\=");
+        backup.arg(match link.as_str() {
+            "pg_wal" => format!("--waldir={}", copy.display()),
+            _ => format!("--tablespace-mapping={}={}", escaped(path), escaped(&copy)),
+        });
+        needs.push((path.parent().unwrap_or(path), *bytes));
+    }
+    ensure_space(&needs)?;
     let backup = backup.stdin(Stdio::null()).stderr(Stdio::piped()).spawn();
     let mut backup = backup.map_err(Exit::OsErr.context("cannot run pg_basebackup"))?;
     let mut messages = String::new();
@@ -61,7 +129,23 @@ pub fn clone(instance: &Instance, cluster: &Cluster, primary: &Peer, progress: &
     if !backup.wait().map_err(Exit::OsErr.context("cannot wait for pg_basebackup"))?.success() {
         return Err(error(one_line(&messages)));
     }
-    instance.directory().replace_with_clone()
+    linked_files(instance)?.iter().try_for_each(|(name, target)| instance.owner.link(&fresh.join(name), target))?;
+    externals.iter().try_for_each(|it| instance.owner.link(&fresh.join(&it.link), &it.path))?;
+    instance.directory().change(|| {
+        let old_data = instance.directory().swap_in_clone()?;
+        for External { link, path, .. } in &externals {
+            let old_link = old_data.as_ref().map(|old| old.join(link)).filter(|link| link.is_symlink());
+            let Some(old) = instance.external(path).swap_in_clone()? else { continue };
+            old_link.iter().try_for_each(|link| instance.owner.link(link, &old))?;
+            // Other major versions can have their directories in the same tablespace.
+            for name in instance.owner.list(&old)? {
+                if name.starts_with("PG_") && !path.join(&name).exists() {
+                    rename(&instance.owner, &old.join(&name), &path.join(&name))?;
+                }
+            }
+        }
+        Ok(())
+    })
 }
 
 /// Parses a progress line of pg_basebackup.

@@ -3,9 +3,10 @@
 //! A reload is asynchronous. The checkpointer decides whether commits wait at all, and each WAL sender decides when to
 //! release them. A test commit shows the first, and `sync_priority` the second.
 
-use super::Postgresql;
+use super::{Postgresql, overrides, slot};
 use crate::adapter::Wait;
 use crate::{Result, error};
+use hotspare_core::NodeId;
 use hotspare_daemon::{Exit, notify};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -29,10 +30,17 @@ impl Postgresql {
     pub(super) fn request_wait(&mut self, wait: &Wait) -> Result<()> {
         let names = setting(wait);
         let is_set = format!("current_setting('synchronous_standby_names') = '{names}'");
-        if self.holds(&is_set)? {
+        if self.holds(&is_set)? && overrides::stored_names(&self.instance)?.as_ref() == Some(&names) {
             return Ok(());
         }
-        self.query(&format!("ALTER SYSTEM SET synchronous_standby_names = '{names}'; SELECT pg_reload_conf();"))?;
+        let slots = match wait {
+            Wait::All(nodes) if self.holds("current_setting('server_version_num')::int >= 170000")? => {
+                Some(nodes.iter().map(|node| slot(NodeId::from_name(node).0)).collect::<Vec<_>>().join(","))
+            }
+            _ => None,
+        };
+        overrides::store(&self.instance, &[(overrides::NAMES, Some(&names)), (overrides::SLOTS, slots.as_deref())])?;
+        self.query("SELECT pg_reload_conf();")?;
         self.poll(|this| this.holds(&is_set))
     }
 

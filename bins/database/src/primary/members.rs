@@ -121,8 +121,7 @@ mod tests {
             node: (*node).into(),
             stored: *at,
             applied: *at,
-            lag_bytes: 0,
-            stamp: None,
+            ..Connection::default()
         };
         Replication { position, connections: standbys.iter().map(connection).collect(), clones: Vec::new() }
     }

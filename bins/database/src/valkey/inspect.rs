@@ -3,10 +3,12 @@
 use super::Valkey;
 use super::resp::Fields;
 use crate::Result;
+use crate::adapter::Adapter;
 use hotspare_local::replica::Inspection;
 
 /// The first version with `WAITAOF`. Valkey reports it too.
 const VERSION_MIN: [u32; 2] = [7, 2];
+const COMMANDS: [&str; 8] = ["ACL", "CONFIG", "FUNCTION", "INFO", "PING", "PSYNC", "REPLCONF", "REPLICAOF"];
 
 pub fn inspect(server: &mut Valkey) -> Result<Inspection> {
     let mut found = Inspection::default();
@@ -14,10 +16,12 @@ pub fn inspect(server: &mut Valkey) -> Result<Inspection> {
     let file = server.instance.config.display().to_string();
     found.settings.insert("port".into(), settings.port().to_string());
     found.settings.insert("databases".into(), settings.get("databases", "16").into());
-    let is_local = |address: &str| matches!(address.trim_start_matches('-'), "127.0.0.1" | "::1" | "localhost");
     let is_open = settings.get("protected-mode", "yes") == "no" || !settings.get("requirepass", "").is_empty();
     let conditions = [
-        (settings.get("bind", "*").split_whitespace().all(is_local), "the server listens only locally; set `bind *`"),
+        (
+            settings.get("tls-replication", "no") == "yes",
+            "replication over TLS is not supported; remove `tls-replication`",
+        ),
         (!is_open, "protected mode refuses other nodes; set `requirepass`"),
         (settings.port() == 0, "replication over TLS is not supported; set `port`"),
         (settings.get("cluster-enabled", "no") == "yes", "cluster mode is not supported; remove `cluster-enabled`"),
@@ -29,6 +33,13 @@ pub fn inspect(server: &mut Valkey) -> Result<Inspection> {
     found
         .problems
         .extend(conditions.iter().filter(|(applies, _)| *applies).map(|(_, text)| format!("{text} in {file}")));
+    for directive in COMMANDS.map(|command| format!("rename-command {command}")) {
+        if settings.get(&directive, "no") == "yes" {
+            found
+                .problems
+                .push(format!("the adapter needs a command that is renamed; remove `{directive}` from {file}"));
+        }
+    }
     if server.instance.unit.state()? != "active" {
         if !server.instance.data_files()?.is_empty() {
             found.problems.push(format!("{unit} has data but is not running; run: systemctl start {unit}"));
@@ -48,7 +59,11 @@ pub fn inspect(server: &mut Valkey) -> Result<Inspection> {
         found.problems.push("Valkey, or Redis 7.2 or later, is required".into());
     }
     // A restart would load the missing or incomplete append-only file instead of the snapshot.
-    if settings.get("appendonly", "no") == "yes" && !super::is_persistent(&info) {
+    // A managed server had a complete file when it started, so only a routine rewrite or a synchronization can be running.
+    let is_routine = server.is_managed()?
+        && info.text("aof_last_write_status") == "ok"
+        && (info.number("aof_enabled") == 1 || info.text("master_link_status") == "down");
+    if settings.get("appendonly", "no") == "yes" && !super::is_persistent(&info) && !is_routine {
         found.problems.push("the append-only file is not complete; run `CONFIG SET appendonly yes`, and wait".into());
     }
     (found.writable, found.has_data) = (info.text("role") == "master", info.has_keys());

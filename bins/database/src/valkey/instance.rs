@@ -39,7 +39,10 @@ impl Settings {
 
     fn read(&mut self, path: &Path, depth: usize) -> Result<()> {
         for (name, value) in Owner::of_parent(path)?.read(path)?.lines().filter_map(directive) {
-            if name != "include" {
+            if name == "rename-command" {
+                let command = value.split_whitespace().next().unwrap_or_default().trim_matches(['"', '\'']);
+                self.0.insert(format!("{name} {}", command.to_uppercase()), "yes".into());
+            } else if name != "include" {
                 self.0.insert(name, value);
             } else if depth < INCLUDE_DEPTH_MAX && Path::new(&value).exists() {
                 self.read(Path::new(&value), depth + 1)?;

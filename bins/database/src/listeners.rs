@@ -1,0 +1,59 @@
+//! Checks on which addresses a server listens. Unlike a connection, this also works on a standby.
+
+use crate::Result;
+use hotspare_daemon::Exit;
+use std::io::{BufRead, BufReader};
+use std::net::{IpAddr, SocketAddr};
+
+/// Returns whether a server that binds these addresses can accept connections to an address that is added later.
+pub fn allows_floating_address(list: &str) -> bool {
+    let addresses = || list.split([',', ' ']).map(|word| word.trim_start_matches('-'));
+    let binds_absent = |family| {
+        std::fs::read_to_string(format!("/proc/sys/net/{family}/ip_nonlocal_bind")).is_ok_and(|on| on.trim() == "1")
+    };
+    addresses().any(|address| matches!(address, "*" | "0.0.0.0" | "::" | "::*"))
+        || (addresses().any(|address| !matches!(address, "" | "localhost" | "127.0.0.1" | "::1"))
+            && ["ipv4", "ipv6"].into_iter().any(binds_absent))
+}
+
+/// Returns those of `addresses` on whose `port` nothing listens.
+pub fn unserved(addresses: &[IpAddr], port: u16) -> Result<Vec<IpAddr>> {
+    let mut bound = Vec::new();
+    for table in ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().filter(|table| std::path::Path::new(table).exists()) {
+        let file = std::fs::File::open(table).map_err(Exit::IoErr.context(format!("cannot read {table}")))?;
+        // The listening sockets come first.
+        bound.extend(BufReader::new(file).lines().skip(1).map_while(|line| listener(&line.ok()?)));
+    }
+    bound.retain(|socket| socket.port() == port);
+    Ok(addresses.iter().copied().filter(|address| !bound.iter().any(|it| covers(it.ip(), *address))).collect())
+}
+
+fn covers(bound: IpAddr, address: IpAddr) -> bool {
+    bound == address || (bound.is_unspecified() && (bound.is_ipv6() || address.is_ipv4()))
+}
+
+fn listener(line: &str) -> Option<SocketAddr> {
+    let [_, local, _, "0A", ..] = line.split_whitespace().collect::<Vec<_>>()[..] else { return None };
+    let (address, port) = local.split_once(':')?;
+    let word = |at| Some(u32::from_str_radix(address.get(at..at + 8)?, 16).ok()?.to_ne_bytes());
+    let bytes = (0..address.len()).step_by(8).map(word).collect::<Option<Vec<_>>>()?.concat();
+    let address = match <[u8; 4]>::try_from(bytes) {
+        Ok(bytes) => IpAddr::from(bytes),
+        Err(bytes) => IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?),
+    };
+    Some(SocketAddr::new(address, u16::from_str_radix(port, 16).ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_socket_serves_only_its_own_address_unless_it_is_a_wildcard() {
+        let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let [own, other, any, ipv6] = ["127.0.0.1", "192.0.2.1", "0.0.0.0", "::1"].map(|it| it.parse().unwrap());
+        assert_eq!(unserved(&[own, other], socket.local_addr().unwrap().port()).unwrap(), [other]);
+        assert!(covers(any, other) && !covers(any, ipv6));
+        assert!(allows_floating_address("* -::*") && !allows_floating_address("localhost, ::1"));
+    }
+}

@@ -1,0 +1,174 @@
+//! Inspects the running database with fresh logins, and reports the findings to the lease client.
+//!
+//! It has a thread and an adapter of its own, so a slow check never delays replication or a promotion.
+
+use crate::adapter::{Adapter, LOGIN_TIMEOUT, Role, Settings, finding};
+use crate::cluster::{Cluster, LeaseClient, Reporter};
+use crate::data_directory::free_bytes;
+use crate::{Result, listeners, select};
+use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason};
+use hotspare_local::replica::{Inspection, ReplicaAction};
+use std::time::{Duration, Instant};
+
+const INTERVAL: Duration = Duration::from_secs(5);
+const INSPECTION_INTERVAL: Duration = Duration::from_secs(30);
+/// An inspection of many tables is slow, so the next one waits at least this many times as long as it took.
+const INSPECTION_PAUSE_FACTOR: u32 = 10;
+/// After this many rounds, a primary that hangs or whose disk is full fails over.
+const UNUSABLE_ROUNDS_MAX: u32 = 3;
+const FREE_BYTES_MIN: u64 = 1 << 20;
+
+struct Monitor<'a> {
+    cluster: &'a Cluster,
+    adapter: Box<dyn Adapter>,
+    leased: LeaseClient,
+    inspection: Inspection,
+    inspect_at: Instant,
+    unusable_rounds: u32,
+}
+
+/// Runs until the configuration changes.
+pub fn run(cluster: &Cluster) {
+    let mut reporter = Reporter::new(&cluster.group);
+    let mut monitor = None;
+    let mut previous = Vec::new();
+    while !cluster.is_outdated() {
+        std::thread::sleep(INTERVAL);
+        let round = match &mut monitor {
+            Some(monitor) => Monitor::round(monitor),
+            None => Monitor::new(cluster).and_then(|new| monitor.insert(new).round()),
+        };
+        let found = round
+            .unwrap_or_else(|failure| vec![finding(format!("cannot inspect {}: {}", cluster.unit.0, failure.message))]);
+        // A restart or a role change makes a check fail once.
+        let is_repeated = |reason: &&Reason| previous.iter().any(|earlier| is_same_problem(earlier, reason));
+        reporter.send(found.iter().filter(is_repeated).cloned().collect());
+        previous = found;
+    }
+}
+
+/// Ignores the numbers in the texts, which can change while a problem lasts.
+fn is_same_problem(one: &Reason, other: &Reason) -> bool {
+    let words = |reason: &Reason| reason.text.replace(|it: char| it.is_ascii_hexdigit(), "");
+    words(one) == words(other)
+}
+
+/// Builds the finding for a server that clients cannot use.
+fn not_serving(role: Role, text: String) -> Reason {
+    if matches!(role, Role::Primary) { Reason::new(Cause::NotServing, text) } else { last_resort(role, text) }
+}
+
+fn last_resort(role: Role, text: String) -> Reason {
+    match role {
+        Role::Primary => finding(text),
+        _ => Reason { effect: EligibilityImpact::LastResort, ..finding(text) },
+    }
+}
+
+fn differences(own: &Settings, primary: &Settings, name: &str) -> Vec<Reason> {
+    let mut settings: Vec<&String> = own.keys().chain(primary.keys()).collect();
+    settings.sort();
+    settings.dedup();
+    let differs = |setting: &String| {
+        let [here, there] = [own, primary].map(|all| all.get(setting).map_or("not set", String::as_str));
+        (here != there).then(|| finding(format!("{setting} is {here} here, but {there} on {name} (make them equal)")))
+    };
+    settings.into_iter().filter_map(differs).collect()
+}
+
+impl Monitor<'_> {
+    fn new(cluster: &Cluster) -> Result<Monitor<'_>> {
+        Ok(Monitor {
+            cluster,
+            adapter: select::open_for(cluster)?,
+            leased: LeaseClient::new(&cluster.group),
+            inspection: Inspection::default(),
+            inspect_at: Instant::now(),
+            unusable_rounds: 0,
+        })
+    }
+
+    fn round(&mut self) -> Result<Vec<Reason>> {
+        let cluster = self.cluster;
+        let unit = &cluster.unit.0;
+        let unusable_rounds = std::mem::take(&mut self.unusable_rounds);
+        let record = self.leased.call(ReplicaAction::Read)?;
+        // The lease client reports a server that does not run.
+        if !record.running || cluster.unit.state()? != "active" {
+            return Ok(Vec::new());
+        }
+        let role = match record.holder.as_deref().and_then(|holder| cluster.peer(holder)) {
+            _ if record.primary => Role::Primary,
+            Some(primary) if record.in_sync.contains(&cluster.me) => Role::InSync(primary),
+            _ => Role::Detached,
+        };
+        let mut full = None;
+        for directory in self.adapter.directories()? {
+            full = full.or((free_bytes(&directory)? < FREE_BYTES_MIN).then_some(directory));
+        }
+        let began = Instant::now();
+        let problem = match (full, self.adapter.log_in()) {
+            (Some(directory), _) => format!("the file system of {} is full (make room)", directory.display()),
+            (None, Ok(port)) => return self.examine(role, port),
+            // Some clients round their timeout down.
+            (None, Err(_)) if began.elapsed() >= LOGIN_TIMEOUT * 4 / 5 => {
+                format!("{unit} does not answer new connections (restart it)")
+            }
+            (None, Err(failure)) => {
+                let text = format!("a promotion could not log in to {unit}: {}", failure.message);
+                return Ok(vec![last_resort(role, text)]);
+            }
+        };
+        self.unusable_rounds = unusable_rounds + 1;
+        if record.primary && self.unusable_rounds >= UNUSABLE_ROUNDS_MAX && cluster.has_successor() {
+            eprintln!("failing over: {problem}");
+            cluster.give_up()?;
+        }
+        Ok(vec![not_serving(role, problem)])
+    }
+
+    fn examine(&mut self, role: Role, port: u16) -> Result<Vec<Reason>> {
+        let cluster = self.cluster;
+        let mut found = self.adapter.audit(cluster, role)?;
+        let unserved = listeners::unserved(&cluster.addresses, port)?;
+        if let Some(address) = unserved.first() {
+            let text = format!("{} does not listen on {address} (make it listen on *)", cluster.unit.0);
+            found.push(if unserved == cluster.addresses { not_serving(role, text) } else { finding(text) });
+        }
+        let began = Instant::now();
+        let is_due = began >= self.inspect_at;
+        if is_due {
+            self.inspection = self.adapter.inspect()?;
+            self.adapter.publish(&self.inspection.settings)?;
+        }
+        let pause = began.elapsed() * INSPECTION_PAUSE_FACTOR;
+        found.extend(self.inspection.problems.iter().map(finding));
+        if let Role::InSync(primary) = role {
+            let own = &self.inspection.settings;
+            found.extend(match self.adapter.settings_of(cluster, primary, own) {
+                Ok(settings) => differences(own, &settings, &primary.name),
+                Err(failure) => {
+                    vec![finding(format!("it could not reconnect to {}: {}", primary.name, failure.message))]
+                }
+            });
+        }
+        if is_due {
+            let is_clean = found.iter().all(|reason| reason.cause == Cause::Notice);
+            self.inspect_at = began + if is_clean { pause.max(INSPECTION_INTERVAL) } else { pause };
+        }
+        Ok(found)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_setting_differs_if_only_one_node_has_it() {
+        let settings = |pairs: &[(&str, &str)]| pairs.iter().map(|(a, b)| ((*a).into(), (*b).into())).collect();
+        let found = differences(&settings(&[("a", "1"), ("b", "2")]), &settings(&[("b", "2"), ("c", "3")]), "beta");
+        let texts: Vec<&str> = found.iter().filter_map(|it| it.text.split(" (").next()).collect();
+        assert_eq!(texts, ["a is 1 here, but not set on beta", "c is not set here, but 3 on beta"]);
+    }
+}

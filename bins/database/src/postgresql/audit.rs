@@ -1,0 +1,55 @@
+//! The checks and chores of a managed server that `hotspare setup` does not need.
+
+use super::{Postgresql, archive, consumers, inspect};
+use crate::Result;
+use crate::adapter::{Role, finding};
+use crate::cluster::Cluster;
+use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason};
+
+/// Setting `lc_time` fails for a locale that is not installed, as opening a database with that locale would.
+const MISSING_LOCALE: &str = "SET hotspare.missing = ''; DO $$ DECLARE name text; BEGIN \
+    FOR name IN SELECT datcollate FROM pg_database UNION SELECT datctype FROM pg_database LOOP \
+    PERFORM set_config('lc_time', name, true); END LOOP; \
+    EXCEPTION WHEN invalid_parameter_value THEN PERFORM set_config('hotspare.missing', name, false); END $$; \
+    SHOW hotspare.missing;";
+const OTHER_COLLATION: &str = "SELECT min(datname::text) FROM pg_database \
+    WHERE datallowconn AND datcollversion <> pg_database_collation_actual_version(oid);";
+const PENDING: &str = "SELECT min(name) FROM pg_file_settings WHERE error IS NOT NULL;";
+const IS_FULL: &str = "count(*) >= current_setting('max_connections')::int \
+    - current_setting('superuser_reserved_connections')::int \
+    - coalesce(current_setting('reserved_connections', true)::int, 0) \
+    FROM pg_stat_activity WHERE backend_type = 'client backend'";
+
+pub fn audit(server: &mut Postgresql, cluster: &Cluster, role: Role) -> Result<Vec<Reason>> {
+    let mut found = Vec::new();
+    let locale = server.query(MISSING_LOCALE)?;
+    if !locale.is_empty() {
+        let text = format!("a database needs the locale {locale} (install it, and restart PostgreSQL)");
+        found.push(Reason { effect: EligibilityImpact::LastResort, ..finding(text) });
+    } else if let Some(name) = server.query(OTHER_COLLATION)?.lines().next() {
+        found.push(finding(format!(
+            "the database {name} was indexed with another collation version (use one C library on all nodes, and reindex)"
+        )));
+    }
+    if let Some(name) = server.query(PENDING)?.lines().next() {
+        let text = format!("the configured {name} is not in effect (restart PostgreSQL, on the primary first)");
+        found.push(Reason::new(Cause::Notice, text));
+    }
+    if server.holds(IS_FULL)? {
+        found.push(finding("all connections are in use (close some, or raise max_connections)"));
+    }
+    found.extend(server.allow_replication(cluster).err().map(|failure| finding(failure.message)));
+    match role {
+        Role::Primary if server.holds("NOT pg_is_in_recovery() AND to_regclass('hotspare.stamp') IS NOT NULL")? => {
+            found.extend(consumers::on_primary(server)?);
+            found.extend(inspect::unprotected_commits(server)?.map(|text| Reason::new(Cause::Notice, text)));
+            found.extend(archive::on_primary(server)?);
+        }
+        Role::InSync(primary) => {
+            found.extend(consumers::on_standby(server, cluster, primary)?);
+            archive::on_standby(server)?;
+        }
+        _ => {}
+    }
+    Ok(found)
+}

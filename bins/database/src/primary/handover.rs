@@ -1,0 +1,61 @@
+//! Prepares a planned handover while the database still serves, so that the stop and the promotion are short.
+
+use crate::adapter::{Connection, Replication};
+use crate::cluster::Cluster;
+use crate::{Result, error, select};
+use hotspare_local::{Client, ControlReply, ControlRequest};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// A backlog that takes no longer than this to apply is acceptable as part of the outage.
+const LAG_MAX: Duration = Duration::from_secs(2);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The latest state of the in-sync standbys.
+pub type Standbys = Arc<Mutex<Replication>>;
+
+/// Answers the lease client's requests until the process ends.
+pub fn serve(cluster: &Cluster, standbys: &Standbys) {
+    loop {
+        let mut client = Client::leased();
+        let mut flushed = None;
+        while let Ok(client) = &mut client
+            && let Ok(ControlReply::Flush) =
+                client.call(&ControlRequest::AwaitFlush { group: cluster.group.clone(), flushed })
+        {
+            // A server that does not work must still be able to hand over.
+            if let Err(failure) = select::open_for(cluster).and_then(|mut adapter| adapter.checkpoint()) {
+                eprintln!("cannot write a checkpoint before the switchover: {}", failure.message);
+            }
+            let result = await_standbys(standbys);
+            flushed = Some(result.inspect_err(|it| eprintln!("aborting the switchover: {}", it.message)).is_ok());
+        }
+        std::thread::sleep(Duration::from_secs(1));
+    }
+}
+
+/// Waits for the standbys that are working through a backlog. One that is blocked is released by its promotion.
+fn await_standbys(standbys: &Standbys) -> Result<()> {
+    let read = || standbys.lock().expect("no thread panics with the lock").clone();
+    let began = Instant::now();
+    loop {
+        let before = read();
+        let deadline = Instant::now() + LAG_MAX;
+        let mut behind = before.connections.clone();
+        while !behind.is_empty() && Instant::now() < deadline {
+            std::thread::sleep(POLL_INTERVAL);
+            behind = read().connections;
+            behind.retain(|standby| standby.applied < before.position);
+        }
+        let has_moved =
+            |now: &Connection| before.connections.iter().any(|it| it.node == now.node && it.applied < now.applied);
+        let Some(busy) = behind.iter().find(|standby| standby.applying || has_moved(standby)) else { return Ok(()) };
+        if began.elapsed() > CATCH_UP_TIMEOUT {
+            return Err(error(format!(
+                "{} is still applying its backlog\nTry again when it has caught up.",
+                busy.node
+            )));
+        }
+    }
+}
