@@ -17,7 +17,7 @@ use crate::args::Confirmation;
 use crate::remote::session::{Commit, HostAction, Recovery, SessionAction, StandbyWait};
 use crate::remote::{NodeReply, NodeRequest};
 use cluster::Cluster;
-use hotspare_daemon::{Failure, print};
+use hotspare_daemon::{Exit, Failure, print};
 use std::collections::{BTreeMap, BTreeSet};
 use wait::Condition;
 
@@ -33,6 +33,7 @@ enum Step {
     Resume(String),
     OpenPorts(String),
     Wait(Condition),
+    Require(Condition),
     /// Waits for the service on one of these nodes, and reverses the change if it fails.
     CheckService {
         nodes: Vec<String>,
@@ -129,6 +130,11 @@ impl Plan {
         self.steps.push(Step::Wait(condition));
     }
 
+    /// Waits for a condition without which the service is unusable, and reverses the change if that fails.
+    pub fn require(&mut self, condition: Condition) {
+        self.steps.push(Step::Require(condition));
+    }
+
     /// Waits until one of `nodes` runs `group`, by default its first one.
     pub fn check_service(&mut self, nodes: &[String], group: Option<&str>) {
         self.steps.push(Step::CheckService { nodes: nodes.into(), group: group.map(Into::into) });
@@ -167,6 +173,10 @@ impl Plan {
                 Step::Resume(node) => cluster.send(node, SessionAction::Resume { force: true }),
                 Step::OpenPorts(text) => cluster.open_ports(text),
                 Step::Wait(condition) => condition.wait(cluster),
+                Step::Require(condition) => match condition.wait(cluster) {
+                    Err(failure) if failure.exit == Exit::TempFail => return Err(self.reverse(cluster, failure)),
+                    result => result,
+                },
                 Step::Distribute { base, text } => cluster.distribute(base, text),
                 Step::CheckService { nodes, group } => match wait::service_failure(cluster, nodes, group.as_deref()) {
                     Ok(Some(failure)) if original.is_some() => return Err(self.with_way_back(failure)),

@@ -105,7 +105,11 @@ impl Rollout {
             migration.initial_sync(&mut plan);
         }
         if self.database.is_some() {
-            plan.wait(Condition::DatabaseInSync { candidates: self.candidates.clone() });
+            let in_sync = Condition::DatabaseInSync { candidates: self.candidates.clone() };
+            let groups = parse(&self.text).map(|config| config.groups).unwrap_or_default();
+            // In strict mode, no write completes without a standby.
+            let is_strict = groups.iter().flat_map(|group| &group.replica).any(|replica| replica.strict);
+            if is_strict { plan.require(in_sync) } else { plan.wait(in_sync) }
         }
         plan.result = format!("The configuration is in {PATH} on every node. For details, run: hotspare status\n");
         // Only a cluster that has never had a primary is taken apart again.
