@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import json
+import re
 import shlex
 from abc import ABC, abstractmethod
+from collections.abc import Callable
+from functools import partial
 from itertools import groupby, pairwise
 from pathlib import Path
 from typing import NamedTuple
 
 import packages
-from cluster import VIP4
+from cluster import REPO, VIP4
 from nspawn import Nspawn, sh
 from virtual import Virtual
 
@@ -131,6 +134,10 @@ class Database(ABC):
     def await_blocked_write(self, primary: Nspawn) -> None:
         """Waits until a client's write cannot complete for lack of a standby."""
 
+    def confine_data(self, node: Nspawn) -> str:
+        """Moves the data to a small file system until the next boot, and returns its mount point."""
+        raise NotImplementedError
+
     def cut_replication(self, node: Nspawn) -> None:
         """Silently blocks the node's connections to other databases."""
         node.succeed(f"nft 'add table inet cut; add chain inet cut out {{ type filter hook output priority 0; }}; add rule inet cut out oif != lo tcp dport {self.PORT} drop'")
@@ -149,6 +156,19 @@ class Database(ABC):
             first.succeed(f"sed -i 's/^    replica /    {settings}\\n&/' {CONFIG}; hotspare push --yes", timeout=TIMEOUT)
         self.start_writer(self.client, VIP4)
         return output
+
+    def procedure(self, heading: str, replacements: dict[str, str] | None = None) -> list[Callable[[], None]]:
+        """Returns the steps of a procedure in the manual."""
+        text = (REPO / "docs/database-administration.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+        for old, new in (replacements or {}).items():
+            text = text.replace(old, new)
+
+        def run(names: str, commands: str) -> None:
+            for node in self.nodes:
+                if node.name in names.split(","):
+                    node.succeed(commands, timeout=300)
+
+        return [partial(run, *block) for block in re.findall(r"```sh on=(\S+)\n(.*?)```", text, re.DOTALL)]
 
     def start_writer(self, machine: Nspawn, hosts: str) -> None:
         self.writers.append(machine)

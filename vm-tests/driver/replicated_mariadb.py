@@ -66,6 +66,11 @@ class Mariadb(Database):
         sql(node, f"CHANGE MASTER TO master_host = '{primary.name}', master_user = 'own', master_ssl = 0, master_use_gtid = slave_pos; START SLAVE")
         node.wait_until_succeeds(holds(f"@@gtid_slave_pos = '{sql(primary, 'SELECT @@gtid_binlog_pos')}'"))
 
+    def confine_data(self, node: Nspawn) -> str:
+        node.succeed(f"systemctl stop {self.UNIT}; mount --mkdir -t tmpfs -o size=300M,mode=755 tmpfs /srv/small; cp -a {self.DATA} /srv/small")
+        node.succeed(f"echo 'datadir = /srv/small/mysql' >> {OPTIONS}; systemctl start {self.UNIT}")
+        return "/srv/small"
+
     def pause_apply(self, standby: Nspawn) -> None:
         sql(standby, "STOP SLAVE SQL_THREAD")
 

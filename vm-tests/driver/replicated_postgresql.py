@@ -56,17 +56,24 @@ class Postgresql(Database):
         backup = f"runuser -u postgres -- pg_basebackup -h {primary.name} -R -c fast -D {self.DATA}"
         node.succeed(f"systemctl stop {self.UNIT}; rm -r {self.DATA}; cd /; {backup}; systemctl start {self.UNIT}")
 
+    def confine_data(self, node: Nspawn) -> str:
+        node.succeed(f"systemctl stop {self.UNIT}; mount --mkdir -t tmpfs -o size=300M tmpfs /srv/small; cp -a {self.DATA} /srv/small")
+        node.succeed(f"pg_conftool 17 main set data_directory /srv/small/main; systemctl start {self.UNIT}")
+        return "/srv/small"
+
     def pause_apply(self, standby: Nspawn) -> None:
         sql(standby, "SELECT pg_wal_replay_pause()")
 
     def discard_log(self, primary: Nspawn) -> None:
         sql(primary, "ALTER SYSTEM SET wal_keep_size = '1MB'")
+        sql(primary, "ALTER SYSTEM SET max_slot_wal_keep_size = 0")
         sql(primary, "SELECT pg_reload_conf()")
-        await_sql(primary, "count(restart_lsn) = 0 FROM pg_replication_slots")
+        await_sql(primary, "NOT bool_or(active) FROM pg_replication_slots")
         for _ in range(4):
             self.await_commits()
             sql(primary, "SELECT pg_switch_wal(); CHECKPOINT")
         sql(primary, "ALTER SYSTEM RESET wal_keep_size")
+        sql(primary, "ALTER SYSTEM RESET max_slot_wal_keep_size")
         sql(primary, "SELECT pg_reload_conf()")
 
     def await_blocked_write(self, primary: Nspawn) -> None:

@@ -289,6 +289,36 @@ def changing_set(db: Database) -> None:
         db.expect_protected(db.primary())
 
 
+def exhaust_connections(db: Database, client: str, count: int) -> None:
+    """Opens idle sessions on the primary with the command `client`."""
+    alpha = db.candidates[0]
+    db.expect_protected(alpha)
+    term = alpha.succeed("hotspare-lease show default")
+    alpha.succeed(f"systemd-run -q --unit=idle sh -c 'for n in $(seq {count}); do sleep infinity | {client} & sleep 0.3; done; wait'")
+    await_status(alpha, "all connections are in use")
+    db.await_commits()
+    alpha.succeed("systemctl stop idle")
+    alpha.wait_until_succeeds("hotspare status", timeout=TIMEOUT)
+    t.assertEqual(alpha.succeed("hotspare-lease show default"), term)
+
+
+def full_disks(db: Database) -> None:
+    """Creates the cluster, and ends with beta as the primary."""
+    alpha, beta = db.candidates
+    ballast = {node: f"{db.confine_data(node)}/ballast" for node in db.candidates}
+    db.create(alpha)
+    db.set_up()
+    for full, primary in ((beta, alpha), (alpha, beta)):
+        with db.step(f"the disk of {full.name} is full: {primary.name} serves"):
+            db.expect_protected(alpha)
+            t.assertIn("No space left", full.fail(f"cat /dev/zero 2>&1 > {ballast[full]}"))
+            await_status(primary, "is full")
+            db.expect_primary(primary)
+            full.succeed(f"rm {ballast[full]}")
+            primary.wait_until_succeeds("hotspare status", timeout=2 * TIMEOUT)
+    db.expect_protected(beta)
+
+
 def adopt_in_strict_mode(db: Database) -> None:
     """Creates the cluster from an existing pair, with beta as the primary."""
     alpha, beta = db.candidates

@@ -126,6 +126,8 @@ class Testbed:
         if self.workload.before_guide:
             self.workload.before_guide(self)
         for step in self.guide.steps:
+            if self.workload.before_setup and step.text.startswith("hotspare setup"):
+                self.workload.before_setup(self)
             if self.workload.kernels and step.text.startswith("hotspare setup"):
                 self._preconfigure()
             for name in step.machines:
@@ -147,7 +149,8 @@ class Testbed:
             nodes = machine.succeed(f"cat {CONFIG}").partition('group "')[0]
             self._write_config(nodes + step.text)
         else:
-            self.log.line(machine.succeed(step.text, timeout=400))
+            variables = self.workload.client_environment if machine.name == "client" else ""
+            self.log.line(machine.succeed(f"export {variables}\n{step.text}" if variables else step.text, timeout=400))
 
     def _write_config(self, config: str) -> None:
         self["alpha"].copy_text(CONFIG, config.replace("    candidates ", self.settings + "    candidates "))

@@ -47,6 +47,10 @@ class Workload:
     disk_mb: int = 256
     before_guide: Callable[[Testbed], None] | None = None
     """Provides what the guide assumes that the reader already has, such as an image."""
+    before_setup: Callable[[Testbed], None] | None = None
+    """Gives the service the settings and the data of an existing installation, just before `hotspare setup`."""
+    client_environment: str = ""
+    """Variable assignments for the guide's commands on the client."""
     after_guide: Callable[[Testbed], None] | None = None
     """Prepares the client."""
     extra_check: Callable[[Trial], None] | None = None

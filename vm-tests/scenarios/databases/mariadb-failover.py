@@ -1,6 +1,6 @@
 # `hotspare setup --database` replicates one running MariaDB, and no acknowledged commit is lost in a switchover, a power
 # cut, a partition or a restart. The old primary rejoins by itself. The clone is an exact copy.
-# lab-packages: mariadb-server openssh-server
+# lab-packages: mariadb-server mariadb-backup openssh-server
 # lab-slow: yes
 import situations
 from replicated_mariadb import Mariadb, create_samples, describe_samples

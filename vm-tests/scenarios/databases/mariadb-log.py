@@ -1,6 +1,6 @@
 # A MariaDB replica applies its relay log before it is promoted, even after a power cut. One whose history has diverged is
 # cloned with all kinds of objects.
-# lab-packages: mariadb-server openssh-server
+# lab-packages: mariadb-server mariadb-backup openssh-server
 # lab-slow: yes
 import situations
 from replicated import logged

@@ -1,5 +1,5 @@
 # MariaDB loses no acknowledged commit under random, overlapping faults. MINUTES and SEED in the environment select the run.
-# lab-packages: mariadb-server openssh-server
+# lab-packages: mariadb-server mariadb-backup openssh-server
 # lab-slow: yes
 import situations
 from replicated_mariadb import Mariadb

@@ -1,6 +1,6 @@
 # A MariaDB replica that was emptied or restored, or lacks a part of the log, is not promoted and is repaired. Killing the
-# adapter while it changes the in-sync set loses nothing. A clone that would not fit or would not be exact is refused.
-# lab-packages: mariadb-server openssh-server
+# adapter while it changes the in-sync set loses nothing. A clone that would not fit is refused.
+# lab-packages: mariadb-server mariadb-backup openssh-server
 # lab-slow: yes
 import situations
 from replicated import await_status
@@ -15,13 +15,10 @@ with subtest("a clone that would not fit is refused"):
     beta.fail("systemctl start mariadb")
     await_status(alpha, "only 4 MiB are free")
 
-with subtest("a clone that differs from the primary does not replace the data"):
+with subtest("a clone keeps stored values that depend on the session which computed them"):
     sql(alpha, "CREATE TABLE shop.zoned (at TIMESTAMP, hour INT AS (HOUR(at)) STORED)")
     sql(alpha, "SET time_zone = '+05:00'; INSERT INTO shop.zoned (at) VALUES (NOW())")
     beta.succeed(f"echo standalone > {db.DATA}/hotspare.origin; sed -i '$d' {OPTIONS}; systemctl restart cluster-follow")
-    await_status(alpha, "table `shop`.`zoned`: the copy differs")
-    beta.fail(f"test -e {db.OLD}")
-    sql(alpha, "ALTER TABLE shop.zoned MODIFY hour INT")
     db.expect_protected(alpha)
     t.assertEqual(sql(beta, "SELECT * FROM shop.zoned"), sql(alpha, "SELECT * FROM shop.zoned"))
 

@@ -1,5 +1,5 @@
 # A MariaDB replica that has missed writes is never promoted, except by `hotspare force`.
-# lab-packages: mariadb-server openssh-server
+# lab-packages: mariadb-server mariadb-backup openssh-server
 # lab-slow: yes
 import situations
 from replicated_mariadb import Mariadb

@@ -1,5 +1,5 @@
 # A MariaDB replica whose start takes long, as it does with crash recovery, catches up without a clone.
-# lab-packages: mariadb-server openssh-server
+# lab-packages: mariadb-server mariadb-backup openssh-server
 # lab-slow: yes
 import time
 

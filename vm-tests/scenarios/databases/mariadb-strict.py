@@ -1,6 +1,6 @@
 # `hotspare setup --database --strict` refuses an unsafe MariaDB and adopts an existing replica. A commit never completes on
 # one node alone.
-# lab-packages: mariadb-server openssh-server
+# lab-packages: mariadb-server mariadb-backup openssh-server
 # lab-slow: yes
 import situations
 from replicated import CONFIG, logged

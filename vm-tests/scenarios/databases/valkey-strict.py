@@ -3,8 +3,8 @@
 # lab-packages: valkey-server openssh-server
 # lab-slow: yes
 import situations
-from replicated import CONFIG
-from replicated_valkey import CLI, Valkey
+from replicated import CONFIG, append
+from replicated_valkey import CLI, SETTINGS, Valkey
 
 db = Valkey([alpha, beta, witness], client)
 
@@ -13,6 +13,13 @@ with subtest("setup refuses a server without an append-only file"):
     t.assertIn("CONFIG SET appendonly yes", alpha.fail(f"{db.setup} --witness witness"))
     alpha.fail(f"test -e {CONFIG}")
     alpha.succeed(f"{CLI} config set appendonly yes")
+
+with subtest("setup refuses a renamed command and replication over TLS"):
+    append(beta, SETTINGS, "rename-command CONFIG hidden\ntls-replication yes\n")
+    refusal = alpha.fail(f"{db.setup} --witness witness")
+    t.assertIn("remove `rename-command CONFIG`", refusal)
+    t.assertIn("remove `tls-replication`", refusal)
+    beta.succeed(f"sed -i /^rename-command/,+1d {SETTINGS}")
 
 situations.adopt_in_strict_mode(db)
 

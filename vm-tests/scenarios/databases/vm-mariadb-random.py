@@ -1,5 +1,5 @@
 # MariaDB loses no acknowledged commit under random faults on machines whose power cuts lose unflushed writes (`make torturedb`).
-# lab-stock: trixie mariadb-server
+# lab-stock: trixie mariadb-server mariadb-backup
 # lab-machines: alpha beta
 import situations
 from replicated_mariadb import Mariadb

@@ -1,0 +1,71 @@
+# What goes wrong with PostgreSQL after the setup is reported or repaired: settings, locales, the WAL archive, slots, exhausted
+# connections, a hung server, and a failure that no clone cures.
+# lab-packages: postgresql-17 openssh-server
+# lab-slow: yes
+import situations
+from replicated import TIMEOUT, await_status, logged
+from replicated_postgresql import SETTINGS, Postgresql, await_sql, psql, sql
+
+LOCALE = "cp -aT /usr/lib/locale/C.utf8 /usr/lib/locale/de_DE.utf8"
+EXTRA = f"{SETTINGS}/conf.d/z.conf"
+
+db = Postgresql([alpha, beta, witness], client)
+alpha.succeed(LOCALE)
+for node in (alpha, beta):  # the archive is the union of both directories, and keeps only the names
+    node.succeed(f"install -d -o postgres /srv/archive; ln -s /etc/hostname {db.DATA}/linked.conf")
+    archiving = "archive_mode = on\narchive_command = 'test ! -e /srv/offline && touch /srv/archive/%f'\n"
+    node.copy_text(f"{SETTINGS}/conf.d/lab.conf", f"{archiving}wal_level = logical\nmax_connections = 12\n")
+    node.succeed(f"systemctl restart {db.UNIT}")
+
+with subtest("setup refuses a server that would not listen on the service address"):
+    beta.copy_text(EXTRA, "listen_addresses = 'localhost,192.0.2.2,198.51.100.2'\n")
+    beta.succeed(f"echo \"include_if_exists '{EXTRA}'\" >> {SETTINGS}/postgresql.conf")
+    t.assertIn("lacks the service address", alpha.fail(f"{db.setup} --witness witness"))
+    beta.succeed(f"mv {EXTRA} /root/z.conf")
+situations.start(db)
+
+with subtest("exhausted connections are reported and cause no failover"):
+    situations.exhaust_connections(db, "psql -h 127.0.0.1 -U shop shop", 10)
+
+with subtest("later changes are reported on every node, and the replication rules are restored"):
+    beta.succeed(f"mv /root/z.conf {EXTRA}; systemctl restart {db.UNIT}")
+    sql(alpha, "CREATE DATABASE kunden LOCALE 'de_DE.utf8' ENCODING 'UTF8' TEMPLATE template0")
+    sql(alpha, "ALTER DATABASE kunden SET synchronous_commit = off")
+    sql(alpha, "ALTER SYSTEM SET work_mem = '77MB'")
+    sql(alpha, "SELECT pg_create_logical_replication_slot('cdc', 'test_decoding')")
+    alpha.succeed(f"sed -i /hotspare/d {SETTINGS}/pg_hba.conf; systemctl reload {db.UNIT}")
+    for text in ("does not listen on 192.0.2.100", "needs the locale de_DE.utf8", "work_mem is not set here, but '77MB'", "lose commits of kunden", "drops the logical slot cdc"):
+        await_status(witness, text)
+    alpha.succeed(f"grep +hotspare {SETTINGS}/pg_hba.conf")
+    alpha.fail(f"grep synchronous_standby_names {db.DATA}/postgresql.auto.conf")
+    sql(alpha, "DROP DATABASE kunden")
+    sql(beta, "ALTER SYSTEM SET work_mem = '77MB'")
+    beta.succeed(f"rm {EXTRA}; systemctl restart {db.UNIT}")
+
+with subtest("the primary hangs while its archive is behind: the standby takes over and fills the archive"):
+    alpha.succeed("touch /srv/offline")
+    waiting = [sql(alpha, "SELECT pg_walfile_name(pg_switch_wal()) FROM pg_logical_emit_message(false, 'a', 'b')") for _ in range(2)]
+    await_status(witness, "WAL archiving fails")
+    alpha.succeed(f"kill -STOP $(head -1 {db.DATA}/postmaster.pid)")
+    await_status(witness, "does not answer new connections")
+    db.expect_primary(beta)
+    beta.wait_until_succeeds(f"cd /srv/archive; ls {' '.join(waiting)}", timeout=TIMEOUT)
+    await_sql(alpha, "count(*) = 0 FROM pg_replication_slots WHERE slot_name = 'cdc'")
+    alpha.succeed("rm /srv/offline")
+
+with subtest("a diverged standby is rewound although its data directory has a link to a read-only file"):
+    rewinds = logged(alpha, "rewinding")
+    alpha.succeed(psql("SELECT pg_promote(false)"))
+    alpha.wait_until_succeeds(f"test $(journalctl -u cluster-follow | grep -c rewinding) -gt {rewinds}", timeout=TIMEOUT)
+    await_status(beta, "default on alpha: in sync")
+    t.assertEqual(logged(alpha, "cloning"), 0)
+    for node in (alpha, beta):
+        node.succeed(f"test -L {db.DATA}/linked.conf")
+
+with subtest("a server that does not start is cloned only once"):
+    alpha.copy_text(EXTRA, "shared_preload_libraries = missing\n")
+    alpha.fail(f"systemctl restart {db.UNIT}")
+    await_status(beta, "a clone did not repair")
+    alpha.succeed(f"rm {EXTRA}")
+    db.expect_protected(beta)
+    t.assertEqual(logged(alpha, "cloning"), 1)

@@ -1,0 +1,64 @@
+# The manual's procedures for PostgreSQL work: changing a limit in both directions, a point-in-time restore and a major upgrade.
+# lab-packages: postgresql-17 openssh-server
+# lab-slow: yes
+import situations
+from replicated import TIMEOUT, await_status, logged
+from replicated_postgresql import SETTINGS, Postgresql, await_sql, sql
+
+db = Postgresql([alpha, beta, witness], client)
+for node in (alpha, beta):
+    node.succeed("install -d -o postgres /srv/archive; install -d -o postgres -m 700 /srv/backup")
+    node.copy_text(f"{SETTINGS}/conf.d/archive.conf", "archive_mode = on\narchive_command = 'cp %p /srv/archive/%f'\nallow_alter_system = off\n")
+situations.start(db)
+
+for value in ("80", "120"):
+    with subtest(f"max_connections becomes {value} without a failover or a clone"):
+        change, restart_primary, restart_standby = db.procedure("Change a parameter that needs a restart", {"80": value})
+        change()
+        if value == "80":
+            restart_standby()  # the wrong order does no harm
+            t.assertEqual(sql(beta, "SHOW max_connections"), "100")
+        restart_primary()
+        db.expect_protected(alpha)
+        restart_standby()
+        db.expect_protected(alpha)
+        t.assertEqual([sql(node, "SHOW max_connections") for node in (alpha, beta)], [value, value])
+        t.assertEqual((logged(alpha, "cloning"), logged(beta, "cloning")), (0, 1))
+
+
+def await_no_primary():
+    alpha.wait_until_succeeds("hotspare-lease in-sync default --json | jq -e '.holder == null'", timeout=TIMEOUT)
+
+
+with subtest("a point-in-time restore undoes a mistake on both nodes"):
+    alpha.succeed("cd /; runuser -u postgres -- pg_basebackup -c fast -D /srv/backup")
+    db.await_commits()
+    client.succeed("systemctl stop writer")
+    stamp = sql(alpha, "SELECT number FROM hotspare.stamp, pg_create_restore_point('before_mistake')", "postgres")
+    sql(alpha, "DELETE FROM orders")
+    segment = sql(alpha, "SELECT pg_walfile_name(pg_switch_wal())")
+    await_sql(alpha, f"last_archived_wal >= '{segment}' FROM pg_stat_archiver")
+    alpha.wait_until_succeeds(f"hotspare-lease in-sync default --json | jq -e '.stamp > {stamp} + 1'")
+    stop_group, stop_servers, restore, force, start_standby = db.procedure("Restore to a point in time")
+    stop_group()
+    await_no_primary()
+    stop_servers()
+    restore()
+    await_status(alpha, "restored or emptied")
+    force()
+    start_standby()
+    db.start_writer(client, "192.0.2.100")
+    db.expect_protected(alpha)
+    t.assertIn(0, db.rows(beta))
+
+with subtest("pg_upgrade moves the data to an instance with another unit"):
+    # Debian has one major version, so the new instance differs by its name.
+    stop_group, *steps = db.procedure("Upgrade to a new major version", {"-v 18": "-v 17 --rename next", "18-main": "17-next", "18/main": "17/next"})
+    stop_group()
+    await_no_primary()
+    for step in steps:
+        step()
+    db.expect_protected(alpha)
+    db.switch_to(beta)
+    t.assertEqual(sql(beta, "SHOW data_directory"), "/var/lib/postgresql/17/next")
+    beta.wait_until_succeeds("hotspare status", timeout=TIMEOUT)
