@@ -239,8 +239,7 @@ pub struct GroupState {
     pub could: bool,
     /// This voter's outstanding lease and its end in real time.
     pub owes: Option<((NodeId, Incarnation), u64)>,
-    /// F4: a rejoining voter may have an outstanding lease until this time.
-    pub owed_until: Option<Timestamp>,
+    pub startup: Option<hotspare_core::startup::Startup>,
     /// This node's replica.
     pub replica: Replica,
     /// The view of the other replicas while this node is primary.
@@ -294,7 +293,7 @@ impl GroupState {
             untaken_since: None,
             gate_broken_until: 0,
             owes: None,
-            owed_until: None,
+            startup: None,
             replica: Replica::default(),
             writer: Writer::default(),
             unit: ReplicaUnit::default(),

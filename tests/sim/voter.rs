@@ -6,7 +6,8 @@ use crate::seeded::{ModelFault, out};
 use hotspare_core::joining::{JoinCommand, JoinStage, VoterJoin};
 use hotspare_core::membership::Membership;
 use hotspare_core::message::{FromVoter, ToVoter, VoterMessage};
-use hotspare_core::voter::{Register, VolatileState, Voter, VoterCommand};
+use hotspare_core::startup::{Started, VoterSetup, VoterState};
+use hotspare_core::voter::{Register, VolatileState, VoterCommand};
 use hotspare_core::{Ballot, LeaseRecord, NodeId, Timestamp, Timetable};
 use hotspare_wire::FrameBody;
 use hotspare_wire::register::{SLOT, StoredRegister};
@@ -145,73 +146,58 @@ impl World {
                 }
             };
             crate::invariants::registers_grow::check(&reported, &kept.register);
-            let list = self.list(node);
-            let nonce = if self.profile.changes { self.rng.bits() } else { 0 };
-            let mut membership =
-                Membership::new(id(node), list, Timetable::new(kept.lease.max(table.lease)), stamp, nonce);
-            let Some(stage) = membership.restore(kept.stage, kept.voters) else {
-                self.log(|| format!("node {node}.{group}: does not vote: its register names other voters"));
-                continue;
-            };
-            if self.profile.changes && stage == JoinStage::Joined {
-                crate::invariants::registers_grow::check_phase(kept.voters, membership.digest());
-            }
-            let kept = StoredRegister { stage, voters: Some(membership.digest()), ..kept };
-            let recovery_list = membership.recovery_list().map(<[NodeId]>::to_vec);
-            if self.profile.changes {
-                let part = &mut self.nodes[node].parts[group];
-                if stage != JoinStage::Joined {
-                    part.register = Register::default(); // A former voter's register counts as lost.
+            let memory = match part.memory {
+                _ if out(ModelFault::MemoryForgotten) => Some(VolatileState::default()),
+                None if self.profile.fence_votes && out(ModelFault::VotesUnjoined) => {
+                    let quarantine = Some(stamp.plus(Timetable::new(kept.lease.max(table.lease)).quarantine()));
+                    Some(VolatileState { quarantine, peer_boot: peer_voter_boot, ..VolatileState::default() })
                 }
-                part.membership = Some(membership);
-                part.recorded_list = kept.voters.filter(|_| stage == JoinStage::Joined);
-                self.wake_voter_at(node, group, self.now);
+                memory => memory,
+            };
+            let setup = VoterSetup {
+                me: id(node),
+                candidates: candidates.clone(),
+                timetable: table,
+                lease_max: self.longest_lease(),
+                voters: self.nodes[node].voters.clone(),
+                list: self.list(node),
+                fence_pair: self.profile.fence_votes,
+                era: 0,
+                declared_lost: false,
+                list_confirmed: false,
+                boot,
+                booted: Timestamp::default(),
+            };
+            let Started { state, membership, write, startup } = setup.start(stamp, kept, memory, self.rng.bits());
+            let part = &mut self.nodes[node].parts[group];
+            match state {
+                VoterState::Refused => {
+                    self.log(|| format!("node {node}.{group}: does not vote: its register names other voters"));
+                    continue;
+                }
+                VoterState::Joining(joining) => part.joining = Some(*joining),
+                VoterState::Voting(voter) => {
+                    part.memory = Some(*voter.memory());
+                    part.voter = Some(*voter);
+                }
             }
-            if let Some((ballot, value)) = kept.register.accepted.filter(|_| !self.profile.changes) {
+            part.startup = Some(startup);
+            if let Some(stored) = write {
+                part.disk_lease = stored.lease;
+                part.disk.write(&stored, SLOT); // This also repairs a corrupt byte.
+            }
+            if self.profile.changes {
+                match write {
+                    Some(_) => crate::invariants::registers_grow::check_phase(kept.voters, membership.digest()),
+                    None => part.register = Register::default(), // A former voter's register counts as lost.
+                }
+                part.recorded_list = write.and_then(|stored| stored.voters);
+                part.membership = Some(membership);
+            } else if let Some((ballot, value)) = kept.register.accepted {
                 // The power may have failed after the write and before the answer: it was accepted all the same.
                 self.note_vote(node, group, ballot, value);
             }
-            let part = &mut self.nodes[node].parts[group];
-            let active_grant = Timetable::new(kept.lease.max(table.lease));
-            let alone = self.profile.fence_votes;
-            let returns =
-                alone && part.memory.is_none() && kept.stage == JoinStage::Joined && !out(ModelFault::VotesUnjoined);
-            if kept.stage != JoinStage::Joined || returns {
-                let voters = recovery_list.unwrap_or_else(|| self.nodes[node].voters.clone());
-                let wait = Timetable::new(self.longest_lease()).quarantine();
-                let stage = if returns { JoinStage::Fresh } else { kept.stage };
-                let mut joining = VoterJoin::new(id(node), &voters, stage, stamp, wait, boot, self.rng.bits());
-                if alone {
-                    joining = joining.waits_for_all(returns.then_some(kept.register));
-                }
-                let began = if kept.boot == boot { stamp } else { Timestamp::default() };
-                let part = &mut self.nodes[node].parts[group];
-                part.owed_until = returns.then(|| began.plus(active_grant.quarantine()));
-                part.disk_lease = active_grant.lease;
-                if returns {
-                    // Every start rewrites the register, which repairs a corrupt byte.
-                    part.disk.write(&StoredRegister { boot, lease: active_grant.lease, ..kept }, SLOT);
-                }
-                self.nodes[node].parts[group].joining = Some(joining);
-                self.wake_voter_at(node, group, self.now);
-                continue;
-            }
-            let quarantine = match part.memory {
-                Some(_) => None,
-                None if out(ModelFault::MemoryForgotten) => None,
-                None if kept.boot == boot => Some(stamp.plus(active_grant.quarantine())),
-                None => Some(Timestamp::default().plus(active_grant.quarantine())),
-            };
-            part.disk_lease = active_grant.lease;
-            part.disk.write(&StoredRegister { boot, lease: active_grant.lease, ..kept }, SLOT);
-            let memory = part.memory.filter(|_| !out(ModelFault::MemoryForgotten)).unwrap_or_default();
-            let mut voter = Voter::new(candidates.clone(), table, kept.register, memory, quarantine);
-            if alone {
-                let last_seen = out(ModelFault::VotesUnjoined).then_some(peer_voter_boot);
-                voter = voter.with_fence_vote(id(1 - node), last_seen.filter(|_| part.memory.is_none()));
-            }
-            part.memory = Some(*voter.memory());
-            part.voter = Some(voter);
+            self.wake_voter_at(node, group, self.now);
         }
     }
 
@@ -226,17 +212,16 @@ impl World {
     }
 
     fn keep(&mut self, node: usize, group: usize, stage: JoinStage, register: Register) {
-        let (candidates, table, boot) = (self.candidates(), self.timetable(node), self.nodes[node].boot);
-        let active_grant = self.nodes[node].parts[group].owed_until;
-        let voters = Some(self.register_list(node, group));
-        let lease = if active_grant.is_some() { self.nodes[node].parts[group].disk_lease } else { table.lease };
+        let startup = self.nodes[node].parts[group].startup.clone().expect("the voter has started");
+        let stored = startup.progress(stage, register, self.register_list(node, group));
+        let StoredRegister { lease, voters, .. } = stored;
         self.stats.fsyncs += 1;
         // A corrupt byte plus a torn write is a double fault that makes the register unusable. That case is tested
         // separately.
         let torn = self.faults_on && self.rng.one_in(40) && self.nodes[node].parts[group].disk.whole();
         let whole = if torn { usize::try_from(self.rng.below(SLOT as u64)).expect("small") } else { SLOT };
         let part = &mut self.nodes[node].parts[group];
-        part.disk.write(&StoredRegister { register, boot, lease, stage, era: 0, voters }, whole);
+        part.disk.write(&stored, whole);
         if torn {
             return self.power_off(node);
         }
@@ -248,12 +233,7 @@ impl World {
         (part.register, part.recorded_list) = (register, voters);
         // A new recorded holder ends any forgotten lease of its predecessor.
         part.owes.take_if(|((holder, _), _)| register.accepted.is_some_and(|(_, value)| value.holder != *holder));
-        let peer_voter = id(1 - node.min(1));
-        let last_seen = part.joining.take().and_then(|joining| joining.boot_of(peer_voter));
-        let mut voter = Voter::new(candidates, table, register, VolatileState::default(), part.owed_until.take());
-        if self.profile.fence_votes {
-            voter = voter.with_fence_vote(peer_voter, last_seen);
-        }
+        let voter = startup.joined(&part.joining.take().expect("the voter was joining"), register);
         part.memory = Some(*voter.memory());
         part.voter = Some(voter);
         if let Some((ballot, value)) = register.accepted.filter(|_| !self.profile.changes) {

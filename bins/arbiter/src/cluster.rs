@@ -2,18 +2,19 @@
 
 use crate::digests::{ANNOUNCE_INTERVAL, ConfigDifferences};
 use crate::disk_test::DiskTest;
-use crate::group::{GroupVoter, VoterState};
+use crate::group::GroupVoter;
 use crate::resources::ResourceGuard;
 use hotspare_config::{Config, Node};
 use hotspare_core::joining::{JoinCommand, JoinStage};
 use hotspare_core::membership::MembershipCommand;
 use hotspare_core::message::{FromVoter, Refusal, VoterMessage};
+use hotspare_core::startup::VoterState;
 use hotspare_core::voter::VoterCommand;
 use hotspare_core::{Ballot, GroupId, LeaseRecord, NodeId, Timestamp};
 use hotspare_daemon::datagrams::Port;
 use hotspare_daemon::routes::Routes;
 use hotspare_daemon::{Exit, Failure, Priority, clock, identity, message_id, record};
-use hotspare_local::status::voter::{ClusterStatus, VoterGroup, VoterRecord, VotingState};
+use hotspare_local::status::voter::{ClusterStatus, DuplicateNode, VoterGroup, VoterRecord, VotingState};
 use hotspare_reachability::{HostNetwork, Monitor};
 use hotspare_wire::{Endpoint, Frame, FrameBody, ResourceMessage, Service, decode, encode};
 use std::collections::{BTreeMap, BTreeSet};
@@ -71,13 +72,7 @@ impl ClusterVoter {
             std::fs::create_dir_all(directory)
                 .map_err(Exit::CantCreate.context(format!("cannot create {}", directory.display())))?;
         }
-        let group_voter = |group| GroupVoter::open(&config, &me, group, &directory, &memory, boot);
-        let groups = config.groups.iter().map(|group| Ok((group.id, group_voter(group)?)));
-        let mut groups = groups.collect::<Result<BTreeMap<_, _>, Failure>>()?;
-        if groups.values().any(|group_voter| matches!(group_voter.state, VoterState::Refused)) {
-            // This includes new groups, whose empty registers cannot detect the mismatch.
-            groups.values_mut().for_each(|group_voter| group_voter.state = VoterState::Refused);
-        }
+        let groups = GroupVoter::open_all(&config, &me, &directory, &memory, boot)?;
         let (to_clients, to_peers) = (Routes::new(&config, &me, Port::Lease), Routes::new(&config, &me, Port::Arbiter));
         let observed = config.groups.iter().filter(|group| !group.is_lock() && !group.candidates.contains(&me.name));
         let monitors =
@@ -114,7 +109,7 @@ impl ClusterVoter {
         let from_client = self.clients.owns(datagram);
         let (endpoint, routes) =
             if from_client { (&mut self.clients, &mut self.to_clients) } else { (&mut self.peers, &mut self.to_peers) };
-        let received = endpoint.receive(since, datagram);
+        let received = endpoint.receive_from(since, datagram, &|node| routes.classify(node, source));
         let route = |node| routes.for_reply(node, source);
         let mut out: Vec<Outgoing> = received.send.into_iter().map(|(node, bytes)| (bytes, route(node))).collect();
         let Some((from, bytes)) = received.message else { return Ok(out) };
@@ -196,7 +191,7 @@ impl ClusterVoter {
                         continue;
                     }
                     self.resources.persist(now)?;
-                    let commands = voter.handle(now, from, message);
+                    let commands = voter.handle_from(now, from, self.clients.standing(from), message);
                     execute_voter_commands(&self.config, group_voter, now, commands, &mut outbox)?;
                 }
                 (
@@ -339,8 +334,19 @@ impl ClusterVoter {
             node: self.me.name.clone(),
             groups: groups.collect(),
             config: Some(format!("{:016x}", self.config.digest)),
+            duplicates: self.duplicates(now),
             config_differs: self.differences.nodes(now).map(|node| self.config.node_name(node).into()).collect(),
         }
+    }
+
+    fn duplicates(&self, now: Timestamp) -> Vec<DuplicateNode> {
+        let now = Duration::from_nanos(now.boot);
+        let by_node: BTreeMap<_, _> = self.peers.duplicates(now).chain(self.clients.duplicates(now)).collect();
+        let name = |node| self.config.node_name(node).to_owned();
+        by_node
+            .into_iter()
+            .map(|(node, it)| DuplicateNode { node: name(node), admitted: it.admitted, refused: it.refused })
+            .collect()
     }
 
     fn voting_state(&self, group_voter: &GroupVoter, now: Timestamp) -> VotingState {

@@ -7,21 +7,14 @@ use hotspare_config::{Config, Group, Node};
 use hotspare_core::joining::{JoinStage, VoterJoin};
 use hotspare_core::membership::{Membership, Phase};
 use hotspare_core::message::VoterMessage;
+use hotspare_core::startup::{Started, Startup, VoterSetup, VoterState};
 use hotspare_core::timetable::LEASE_MAX;
-use hotspare_core::voter::{Register, VolatileState, Voter, VoterCommand};
-use hotspare_core::{NodeId, Timestamp, Timetable};
+use hotspare_core::voter::{Register, VolatileState, VoterCommand};
+use hotspare_core::{GroupId, NodeId, Timestamp};
 use hotspare_daemon::{Exit, Failure, Priority, clock, identity, message_id, record};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
-
-/// Whether a group's voter takes part in votes.
-pub enum VoterState {
-    /// It is recovering its state from the peer voters.
-    Joining(Box<VoterJoin>),
-    Voting(Box<Voter>),
-    /// The configured voters differ from those in the register, so it does not vote (V5).
-    Refused,
-}
 
 /// The voter of one group, with its stored and volatile state.
 pub struct GroupVoter {
@@ -29,136 +22,100 @@ pub struct GroupVoter {
     pub state: VoterState,
     pub store: RegisterFile,
     volatile: VolatileStore,
-    era: u32,
     /// The voter lists that it answers.
     pub membership: Membership,
-    /// Until this time, a lease granted by the majority before `hotspare force` may still be valid.
-    forced: Option<Timestamp>,
-    /// F3: the other voter in a two-voter cluster, which counts as granting once it is fenced.
-    peer_voter: Option<NodeId>,
-    /// F4: until this time, a lease that this voter granted before its reboot may still be valid.
-    quarantine_until: Option<Timestamp>,
+    startup: Startup,
+    /// The write that is due once the registers of all groups have been found usable.
+    start_record: Option<StoredRegister>,
     pub reports: CandidateReports,
 }
 
 impl GroupVoter {
-    /// Opens the register of `group`, and starts voting if that is safe.
+    /// Opens the registers of all groups, and starts voting where that is safe.
     ///
     /// # Errors
-    /// Fails if the register is unusable.
-    pub fn open(
+    /// Fails if a register is unusable.
+    pub fn open_all(
+        config: &Config,
+        me: &Node,
+        state: &Path,
+        run: &Path,
+        boot: u64,
+    ) -> Result<BTreeMap<GroupId, GroupVoter>, Failure> {
+        let open = |group, confirmed| GroupVoter::open(config, me, group, state, run, boot, confirmed);
+        let groups = config.groups.iter().map(|group| Ok((group.id, open(group, false)?)));
+        let mut groups = groups.collect::<Result<BTreeMap<_, _>, Failure>>()?;
+        let is_refused = |voter: &GroupVoter| matches!(voter.state, VoterState::Refused);
+        let voting = groups.values().filter(|voter| matches!(voter.state, VoterState::Voting(_)));
+        let confirmed = voting.filter_map(|voter| voter.store.modified).max();
+        // V10: a group that was removed for a while has missed the changes that newer registers have followed.
+        for group in &config.groups {
+            let voter = &groups[&group.id];
+            if is_refused(voter) && voter.store.modified.is_some_and(|written| Some(written) < confirmed) {
+                groups.insert(group.id, open(group, true)?);
+            }
+        }
+        if groups.values().any(is_refused) {
+            // This includes new groups, whose empty registers cannot detect the mismatch.
+            groups.values_mut().for_each(|voter| voter.state = VoterState::Refused);
+        }
+        groups.values_mut().filter(|voter| !is_refused(voter)).try_for_each(GroupVoter::record_start)?;
+        Ok(groups)
+    }
+
+    fn open(
         config: &Config,
         me: &Node,
         group: &Group,
         state: &Path,
         run: &Path,
         boot: u64,
+        list_confirmed: bool,
     ) -> Result<GroupVoter, Failure> {
         let owner = format!("{}\0{}", me.name, config.cluster);
         let store = RegisterFile::open(state, &group.name, &owner).map_err(store_failure)?;
-        let era = config.era();
-        let rejoining =
-            config.forced.as_ref().is_some_and(|forced| forced.lost.contains(&me.name)) && store.stored.era < era;
-        // The earlier promises of a node that was declared lost are void, so it joins as a new voter
-        // (docs/protocol.md).
-        let stage = if rejoining { JoinStage::Fresh } else { store.stored.stage };
-        let (now, list) = (clock::now(), identity::voter_list(config));
+        let list = identity::voter_list(config);
         let volatile =
             VolatileStore::new(run.join(format!("{}.json", group.name)), StateScope { boot, voters: list.digest() });
-        let longest_lease = Timetable::new(store.stored.lease.max(group.timetable.lease));
-        // Other voters may have granted a lease until now, regardless of when this node booted.
-        let forced = (store.stored.era < era).then(|| now.plus(longest_lease.quarantine()));
-        // A quorum override replaces the list that the register records. A planned change is no such override.
-        let overridden = forced.is_some() && list.change().is_none();
-        let mut membership = Membership::new(me.id, list, longest_lease, now, clock::seed());
-        let restored = if overridden { Some(stage) } else { membership.restore(stage, store.stored.voters) };
-        let stage = restored.unwrap_or(stage);
-        let voters = membership.recovery_list().map_or_else(|| config.voter_ids(), <[NodeId]>::to_vec);
-        let wait = Timetable::new(LEASE_MAX).quarantine(); // An earlier configuration may have had a longer lease.
-        let unjoined = if stage == JoinStage::Joined { JoinStage::Fresh } else { stage };
-        let mut joining = VoterJoin::new(me.id, &voters, unjoined, clock::now(), wait, boot, clock::seed());
-        let is_in_pair = config.fence_votes() && voters.contains(&me.id);
-        let peer_voter = voters.iter().copied().find(|voter| is_in_pair && *voter != me.id);
-        let returns = peer_voter.is_some() && stage == JoinStage::Joined && volatile.load().is_none();
-        if peer_voter.is_some() {
-            joining = joining.waits_for_all(returns.then_some(store.stored.register));
-        }
-        let (group, state) = (group.clone(), VoterState::Joining(Box::new(joining)));
-        let voters = membership.digest();
+        let now = clock::now();
+        let setup = VoterSetup {
+            me: me.id,
+            candidates: group.candidates.iter().map(|name| NodeId::from_name(name)).collect(),
+            timetable: group.timetable,
+            lease_max: LEASE_MAX,
+            voters: config.voter_ids(),
+            list,
+            fence_pair: config.fence_votes(),
+            era: config.era(),
+            declared_lost: config.forced.as_ref().is_some_and(|forced| forced.lost.contains(&me.name)),
+            list_confirmed,
+            boot,
+            booted: boot_time(now),
+        };
+        let Started { state, membership, write, startup } =
+            setup.start(now, store.stored, volatile.load(), clock::seed());
         let reports = CandidateReports::default();
-        let mut group_voter = GroupVoter {
-            group,
+        Ok(GroupVoter {
+            group: group.clone(),
             state,
             store,
             volatile,
-            era,
             membership,
-            forced,
-            peer_voter,
-            quarantine_until: None,
+            startup,
+            start_record: write,
             reports,
+        })
+    }
+
+    /// Stores the state with which the voter starts. This must precede its first reply.
+    fn record_start(&mut self) -> Result<(), Failure> {
+        if let VoterState::Voting(voter) = &self.state {
+            self.volatile.save(voter.memory());
+        }
+        let Some(stored) = self.start_record.take().filter(|stored| *stored != self.store.stored) else {
+            return Ok(());
         };
-        if restored.is_none() {
-            group_voter.state = VoterState::Refused;
-            return Ok(group_voter);
-        }
-        if returns {
-            group_voter.quarantine_until = Some(group_voter.quarantine(longest_lease));
-            let stored =
-                StoredRegister { boot, lease: longest_lease.lease, voters: Some(voters), ..group_voter.store.stored };
-            group_voter.store.write(stored).map_err(Exit::IoErr.context("cannot write a register"))?;
-        } else if stage == JoinStage::Joined {
-            group_voter.state = VoterState::Voting(Box::new(group_voter.resume_voting(longest_lease)?));
-        }
-        Ok(group_voter)
-    }
-
-    /// Returns the time by which every lease that an earlier incarnation may have granted has expired.
-    fn quarantine(&self, longest_lease: Timetable) -> Timestamp {
-        let now = clock::now();
-        if self.store.stored.boot == self.volatile.scope.boot {
-            return now.plus(longest_lease.quarantine());
-        }
-        // After a reboot, all forgotten grants predate the boot. If the boot time is unknown, the current time is safe.
-        let began = clock::started().map_or(now, |since| {
-            let up = Duration::from_nanos(now.boot).saturating_sub(since);
-            let back = |clock: u64| clock.saturating_sub(hotspare_core::time::nanos(up));
-            Timestamp { boot: back(now.boot), raw: back(now.raw) }
-        });
-        began.plus(longest_lease.quarantine())
-    }
-
-    fn candidates(&self) -> Vec<NodeId> {
-        self.group.candidates.iter().map(|name| NodeId::from_name(name)).collect()
-    }
-
-    /// Resumes voting after a restart (docs/protocol.md). If the volatile state of this boot is readable, the
-    /// outstanding grants are known. Otherwise, the voter waits until any lease that it might have granted has expired.
-    fn resume_voting(&mut self, longest_lease: Timetable) -> Result<Voter, Failure> {
-        let memory = self.volatile.load();
-        let quarantine = memory.is_none().then(|| self.quarantine(longest_lease));
-        // Record the longest lease that may be outstanding. It is lowered when the next value is accepted.
-        let stored = StoredRegister {
-            boot: self.volatile.scope.boot,
-            lease: longest_lease.lease,
-            era: self.era.max(self.store.stored.era),
-            voters: Some(self.membership.digest()),
-            ..self.store.stored
-        };
-        let memory = memory.unwrap_or_default();
-        let memory = VolatileState { forced: self.forced.or(memory.forced), ..memory };
-        let mut voter = Voter::new(self.candidates(), self.group.timetable, stored.register, memory, quarantine);
-        if let Some(peer_voter) = self.peer_voter {
-            voter = voter.with_fence_vote(peer_voter, None);
-        }
-        // Save the volatile state first. After a crash in between, the register still has the old era and the wait
-        // repeats.
-        self.volatile.save(voter.memory());
-        if stored != self.store.stored {
-            let failed = Exit::IoErr.context("cannot write a register");
-            self.store.write(stored).map_err(failed)?;
-        }
-        Ok(voter)
+        self.store.write(stored).map_err(Exit::IoErr.context("cannot write a register"))
     }
 
     /// Persists the progress of a joining voter, and starts voting once it has joined.
@@ -166,25 +123,10 @@ impl GroupVoter {
     /// # Errors
     /// If the register cannot be written.
     pub fn persist_join_progress(&mut self, stage: JoinStage, register: Register) -> Result<(), Failure> {
-        let lease = self.quarantine_until.map_or(self.group.timetable.lease, |_| self.store.stored.lease);
-        let stored = StoredRegister {
-            register,
-            stage,
-            boot: self.volatile.scope.boot,
-            lease,
-            era: self.era,
-            voters: Some(self.membership.digest()),
-        };
+        let stored = self.startup.progress(stage, register, self.membership.digest());
         self.store.write(stored).map_err(Exit::IoErr.context("cannot write a register; the arbiter is exiting"))?;
-        if stage != JoinStage::Joined {
-            return Ok(());
-        }
-        let memory = VolatileState { forced: self.forced, ..VolatileState::default() };
-        let mut voter =
-            Voter::new(self.candidates(), self.group.timetable, register, memory, self.quarantine_until.take());
-        if let (Some(peer_voter), VoterState::Joining(joining)) = (self.peer_voter, &self.state) {
-            voter = voter.with_fence_vote(peer_voter, joining.boot_of(peer_voter));
-        }
+        let (JoinStage::Joined, VoterState::Joining(joining)) = (stage, &self.state) else { return Ok(()) };
+        let voter = self.startup.joined(joining, register);
         self.volatile.save(voter.memory());
         self.state = VoterState::Voting(Box::new(voter));
         let epoch = register.accepted.map_or(0, |(_, value)| value.epoch.0);
@@ -269,6 +211,13 @@ impl GroupVoter {
     }
 }
 
+/// Returns when this machine booted. If that is unknown, the current time is safe.
+fn boot_time(now: Timestamp) -> Timestamp {
+    let uptime = clock::started().map_or(Duration::ZERO, |since| Duration::from_nanos(now.boot).saturating_sub(since));
+    let back = |clock: u64| clock.saturating_sub(hotspare_core::time::nanos(uptime));
+    Timestamp { boot: back(now.boot), raw: back(now.raw) }
+}
+
 fn store_failure(error: RegisterError) -> Failure {
     let exit = match error {
         RegisterError::Io { .. } => Exit::IoErr,
@@ -283,12 +232,43 @@ fn store_failure(error: RegisterError) -> Failure {
 mod tests {
     use super::*;
     use hotspare_core::message::{FromVoter, ToVoter};
-    use hotspare_core::{Ballot, Epoch, Incarnation, LeaseRecord};
+    use hotspare_core::{Ballot, Epoch, Incarnation, LeaseRecord, Timetable};
+
+    fn start(config: &Config, me: &Node, group: &Group, directory: &Path, boot: u64) -> GroupVoter {
+        let config = Config { groups: vec![group.clone()], ..config.clone() };
+        GroupVoter::open_all(&config, me, directory, directory, boot).unwrap().remove(&group.id).unwrap()
+    }
+
+    #[test]
+    fn only_a_newer_register_lets_a_group_with_other_voters_rejoin() {
+        let mut config = Config::parse("three-node.kdl", include_str!("../../../kdl-examples/three-node.kdl")).unwrap();
+        config.groups.truncate(1);
+        config.groups.push(Group { name: "again".into(), id: GroupId::from_name("again"), ..config.groups[0].clone() });
+        for ages in [[1, 2], [2, 1]] {
+            let directory = tempfile::tempdir().unwrap();
+            let path = directory.path();
+            for ((group, list), age) in config.groups.iter().zip([identity::voter_list(&config).digest(), 7]).zip(ages)
+            {
+                let mut store = RegisterFile::open(path, &group.name, &format!("alpha\0{}", config.cluster)).unwrap();
+                store.write(StoredRegister { stage: JoinStage::Joined, voters: Some(list), ..store.stored }).unwrap();
+                let file = std::fs::File::open(path.join(format!("{}.register", group.name))).unwrap();
+                file.set_modified(std::time::SystemTime::now() - Duration::from_secs(age * 60)).unwrap();
+            }
+            for boot in 1..=2 {
+                let groups = GroupVoter::open_all(&config, config.node("alpha").unwrap(), path, path, boot).unwrap();
+                match [0, 1].map(|index| &groups[&config.groups[index].id].state) {
+                    [VoterState::Voting(_), VoterState::Joining(_)] => assert_eq!(ages, [1, 2]),
+                    [VoterState::Refused, VoterState::Refused] => assert_eq!(ages, [2, 1]),
+                    other => panic!("{other:?}"),
+                }
+            }
+        }
+    }
 
     fn opened(directory: &Path, boot: u64) -> GroupVoter {
         let config = Config::parse("forced.kdl", include_str!("../../../kdl-examples/forced.kdl")).unwrap();
         let me = config.node("alpha").unwrap();
-        GroupVoter::open(&config, me, &config.groups[0], directory, directory, boot).unwrap()
+        start(&config, me, &config.groups[0], directory, boot)
     }
 
     #[test]
@@ -329,7 +309,7 @@ mod tests {
         let mut store =
             RegisterFile::open(directory.path(), &group.name, &format!("alpha\0{}", config.cluster)).unwrap();
         store.write(StoredRegister { stage: JoinStage::Joined, boot: 2, ..StoredRegister::default() }).unwrap();
-        let open = |group: &Group| GroupVoter::open(&config, me, group, directory.path(), directory.path(), 2).unwrap();
+        let open = |group: &Group| start(&config, me, group, directory.path(), 2);
         let [long, short] = [60, 2].map(Duration::from_secs);
         let now = clock::now();
         group.timetable = Timetable::new(long);
@@ -349,7 +329,7 @@ mod tests {
         let fewer = Config { voters: vec!["alpha".into()], ..original.clone() };
         let open = |config: &Config| {
             let me = config.node("alpha").unwrap();
-            GroupVoter::open(config, me, &config.groups[0], directory.path(), directory.path(), 2).unwrap()
+            start(config, me, &config.groups[0], directory.path(), 2)
         };
         let owner = format!("alpha\0{}", original.cluster);
         let mut store = RegisterFile::open(directory.path(), &original.groups[0].name, &owner).unwrap();

@@ -39,6 +39,8 @@ pub struct RegisterFile {
     owner: u64,
     sequence: u64,
     pub stored: StoredRegister,
+    /// When the file was last written before it was opened.
+    pub modified: Option<std::time::SystemTime>,
 }
 
 impl RegisterFile {
@@ -50,7 +52,9 @@ impl RegisterFile {
         let path = path(directory, group);
         let owner = fnv1a(format!("{owner}\0{group}").as_bytes());
         let io = |source| RegisterError::Io { path: path.clone(), source };
-        let mut store = RegisterFile { path: path.clone(), owner, sequence: 0, stored: StoredRegister::default() };
+        let modified = std::fs::metadata(&path).and_then(|file| file.modified()).ok();
+        let mut store =
+            RegisterFile { path: path.clone(), modified, owner, sequence: 0, stored: StoredRegister::default() };
         let bytes = match std::fs::read(&path) {
             Ok(bytes) if !is_unfinished(&bytes, owner) => bytes,
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io(error)),

@@ -87,7 +87,8 @@ async fn serve(config: &Config, me: &Node, mut endpoint: Endpoint) -> Result<Exi
             received = socket.receive(&mut buffer) => {
                 let (length, source) = received.map_err(Exit::OsErr.context("the network socket failed"))?;
                 let now = clock::now();
-                let received = endpoint.receive(Duration::from_nanos(now.boot), &buffer[..length]);
+                let classify = |node| routes.classify(node, source);
+                let received = endpoint.receive_from(Duration::from_nanos(now.boot), &buffer[..length], &classify);
                 for (node, bytes) in received.send {
                     socket.send(&bytes, &routes.for_reply(node, source));
                 }

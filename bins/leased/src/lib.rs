@@ -324,7 +324,7 @@ impl Daemon {
         let from_voter = self.voters.owns(datagram);
         let (endpoint, routes) =
             if from_voter { (&mut self.voters, &mut self.to_voters) } else { (&mut self.peers, &mut self.to_peers) };
-        let received = endpoint.receive(now, datagram);
+        let received = endpoint.receive_from(now, datagram, &|node| routes.classify(node, source));
         for (node, bytes) in received.send {
             out.raw.push((bytes, routes.for_reply(node, source)));
         }

@@ -40,6 +40,7 @@ mod voters;
 pub use digest::digest;
 pub use disks::{Mount, unit_of_path};
 pub use encoding::{DecodedText, decode, read};
+pub use hotspare_core::quorum_override::QuorumOverride;
 pub use keys::parse_key;
 pub use links::Link;
 pub use load::{LoadError, load, load_from, read_as_standard_kdl};
@@ -93,27 +94,6 @@ pub struct Config {
     pub disk: Option<PathBuf>,
     /// The [`digest()`] of the source text, used to detect differences between nodes.
     pub digest: u64,
-}
-
-/// The quorum override that `hotspare force` records after the permanent loss of a majority.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct QuorumOverride {
-    /// The number of overrides in the cluster's history.
-    pub count: u32,
-    pub reason: String,
-    /// Nodes declared lost. They cannot vote or become primary, and their messages are ignored.
-    pub lost: Vec<String>,
-    /// Lost nodes that were rebuilt. They are eligible again and are catching up on voter state.
-    pub back: Vec<String>,
-    /// Rebuilt nodes that vote again.
-    pub votes: Vec<String>,
-}
-
-impl QuorumOverride {
-    /// Whether `name` was lost and is not on `list`.
-    fn is_excluded(&self, name: &str, list: &[String]) -> bool {
-        self.lost.iter().any(|lost| lost == name) && !list.iter().any(|back| back == name)
-    }
 }
 
 /// A cluster member.

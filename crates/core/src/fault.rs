@@ -127,6 +127,22 @@ pub enum Fault {
     TransferForgetsValue,
     /// C4: V1 and V2 apply to what a transfer adopts.
     TransferIgnoresLease,
+    /// M1, V9: a lease belongs to one boot of one machine.
+    AnyMachine,
+    /// A new override does not list voters that have been restored.
+    RestoredVotersStayLost,
+    /// F7: a voter that is still waiting to join does not end its peer's double vote.
+    CreditEndsEarly,
+    /// F7: a node whose voter is missing is fenced even if its lease client is reachable.
+    HellosPreventFencing,
+    /// V10: the register of a group that missed changes of the voters does not stop the voter.
+    OutdatedRegisterRefuses,
+    /// V11: a returning node copies from a majority of the current voters.
+    ReadmissionFromMinority,
+    /// D9: the recent replies of a majority supersede older ones.
+    DeadVoterCounts,
+    /// H8: the holder refreshes a voter whose ballot is behind.
+    RenewalsIgnoreBallots,
 }
 
 /// Defines `is_disabled` and, with the calling crate's `faults` feature, `disable_rule` for a set of rules.

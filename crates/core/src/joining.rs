@@ -23,6 +23,9 @@ use std::time::Duration;
 /// Interval between queries to the peer voters.
 pub const QUERY_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Replaces the boot in the queries of a voter that cannot join yet, so that its peer keeps the double vote (F7).
+pub const STILL_WAITING: u64 = 0;
+
 /// A voter's progress in joining. Only a joined voter votes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -66,6 +69,8 @@ pub struct VoterJoin {
     boot: u64,
     /// In a fence pair, the local register to merge with those of all peers (F4).
     own: Option<Register>,
+    /// The state that the group starts with if no voter has joined yet (V10).
+    founding: Register,
 }
 
 impl VoterJoin {
@@ -83,7 +88,10 @@ impl VoterJoin {
     ) -> VoterJoin {
         assert!(matches!(stage, JoinStage::Fresh | JoinStage::Ready));
         let peers: Vec<NodeId> = voters.iter().copied().filter(|voter| *voter != me).collect();
-        let enough = voters.len() - crate::id::majority(voters.len()) + 1;
+        let majority = crate::id::majority(voters.len());
+        // V11: half of an even list can miss a value that was chosen before its last member was added.
+        let is_newcomer = !voters.contains(&me) && !is_disabled(Fault::ReadmissionFromMinority);
+        let enough = if is_newcomer { majority } else { voters.len() - majority + 1 };
         let enough = if is_disabled(Fault::JoinOnOneWord) { 1 } else { enough };
         VoterJoin {
             peers,
@@ -96,7 +104,16 @@ impl VoterJoin {
             answers: BTreeMap::new(),
             boot,
             own: None,
+            founding: Register::default(),
         }
+    }
+
+    /// Contributes a register from an earlier voter list, so that a group that is added again keeps its epoch and its
+    /// in-sync set (V10).
+    #[must_use]
+    pub fn founds_with(mut self, outdated: Register) -> VoterJoin {
+        self.founding = outdated;
+        self
     }
 
     /// Enables fence pair mode (F4), where peers may have chosen values while this voter was down. With an intact
@@ -106,7 +123,7 @@ impl VoterJoin {
         if register.is_some() {
             (self.stage, self.waited) = (JoinStage::Returning, true);
         }
-        self.own = Some(register.unwrap_or_default());
+        self.own = Some(register.unwrap_or(self.founding));
         self
     }
 
@@ -132,7 +149,7 @@ impl VoterJoin {
     /// Returns the stage and register to report to peers.
     #[must_use]
     pub fn known(&self) -> (JoinStage, Register) {
-        (self.stage, self.own.unwrap_or_default())
+        (self.stage, self.own.unwrap_or(self.founding))
     }
 
     #[must_use]
@@ -160,13 +177,15 @@ impl VoterJoin {
             self.answers.clear();
         }
         if self.peers.is_empty() {
-            return vec![JoinCommand::Persist(JoinStage::Joined, Register::default())]; // the only voter there is
+            return vec![JoinCommand::Persist(JoinStage::Joined, self.founding)]; // the only voter there is
         }
         if !now.any_past(self.next_ask) {
             return Vec::new();
         }
         self.next_ask = now.plus(QUERY_INTERVAL);
-        let message = VoterMessage::Recall { round: self.round, boot: self.boot };
+        let is_waiting = self.own.is_some() && self.stage == JoinStage::Fresh && !self.waited;
+        let boot = if is_waiting && !is_disabled(Fault::CreditEndsEarly) { STILL_WAITING } else { self.boot };
+        let message = VoterMessage::Recall { round: self.round, boot };
         self.peers.iter().map(|to| JoinCommand::Send { to: *to, message }).collect()
     }
 
@@ -194,12 +213,14 @@ impl VoterJoin {
             JoinStage::Returning => None,
             JoinStage::Fresh if all(|stage| matches!(stage, JoinStage::Fresh | JoinStage::Ready)) => {
                 self.stage = JoinStage::Ready;
-                Some(JoinCommand::Persist(JoinStage::Ready, Register::default()))
+                let reported = self.answers.values().map(|(_, register, _)| *register);
+                self.founding = newest(&reported.chain([self.founding]).collect::<Vec<_>>());
+                Some(JoinCommand::Persist(JoinStage::Ready, self.founding))
             }
             JoinStage::Ready if self.own.is_some() && all(|stage| stage != JoinStage::Fresh) => Some(self.merged()),
             JoinStage::Ready if self.own.is_some() => None,
             JoinStage::Ready if all(|stage| stage != JoinStage::Fresh) || stage == JoinStage::Joined => {
-                Some(JoinCommand::Persist(JoinStage::Joined, Register::default()))
+                Some(JoinCommand::Persist(JoinStage::Joined, self.founding))
             }
             JoinStage::Fresh => self.recover(),
             JoinStage::Ready | JoinStage::Joined => None,
@@ -212,22 +233,22 @@ impl VoterJoin {
         if !self.waited || known.len() < self.enough {
             return None;
         }
-        Some(newest(&known))
+        Some(JoinCommand::Persist(JoinStage::Joined, newest(&known)))
     }
 
     /// Merges the registers of all voters, including this one (F4).
     fn merged(&self) -> JoinCommand {
         let reported = self.answers.values().map(|(_, register, _)| *register);
-        newest(&reported.chain(self.own).collect::<Vec<_>>())
+        JoinCommand::Persist(JoinStage::Joined, newest(&reported.chain(self.own).collect::<Vec<_>>()))
     }
 }
 
 /// The highest promise and the newest value of `known`, to vote with.
-fn newest(known: &[Register]) -> JoinCommand {
+fn newest(known: &[Register]) -> Register {
     let promised = known.iter().map(|register| register.promised).max().unwrap_or_default();
     let accepted = known.iter().filter_map(|register| register.accepted).max_by_key(|(ballot, _)| *ballot);
     let accepted = accepted.filter(|_| !is_disabled(Fault::JoinForgetsValue));
-    JoinCommand::Persist(JoinStage::Joined, Register { promised, accepted })
+    Register { promised, accepted }
 }
 
 #[cfg(test)]

@@ -510,7 +510,7 @@ impl Lease {
             Phase::Watching => self.bid_wake(),
             Phase::Bidding(bid) => bid.wake_at().min(self.expect_wake()),
             Phase::Confirming(confirm) => confirm.wake_at(),
-            Phase::Held(held) => held.wake_at(self.now, self.config.data),
+            Phase::Held(held) => held.wake_at(self.now, self.config.data, self.flush.required),
             Phase::HandingOver(handover) => handover.wake_at(),
             Phase::Lost(_) => u64::MAX,
         };

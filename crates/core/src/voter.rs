@@ -6,6 +6,8 @@
 use crate::ballot::{Ballot, LeaseRecord};
 use crate::fault::{Fault, is_disabled};
 use crate::id::{Epoch, Incarnation, NodeId};
+use crate::joining::STILL_WAITING;
+use crate::machines::Standing;
 use crate::message::{FenceProof, FromVoter, LiveLease, Refusal, ToVoter};
 use crate::time::Timestamp;
 use crate::timetable::Timetable;
@@ -104,7 +106,7 @@ impl Voter {
 
     /// Requires the returning peer's own vote again, before its query is answered (F4).
     pub fn peer_returned(&mut self, boot: u64) -> Vec<VoterCommand> {
-        if self.peer_voter.is_none() || is_disabled(Fault::CreditOutlivesReturn) {
+        if self.peer_voter.is_none() || boot == STILL_WAITING || is_disabled(Fault::CreditOutlivesReturn) {
             return Vec::new();
         }
         (self.memory.credit, self.memory.peer_boot) = (false, boot);
@@ -231,6 +233,31 @@ impl Voter {
             ToVoter::Renew { epoch, incarnation, round } => self.renew(now, from, epoch, incarnation, round),
             ToVoter::Release { epoch, incarnation } => self.release(now, from, epoch, incarnation),
         }
+    }
+
+    /// Like [`Voter::handle`], for a sender that may be a second machine with the key of `from` (V9).
+    ///
+    /// Only an accept names a boot, and that suffices: a promise to the holder's node does not end its lease (V4).
+    pub fn handle_from(
+        &mut self,
+        now: Timestamp,
+        from: NodeId,
+        standing: Standing,
+        message: ToVoter,
+    ) -> Vec<VoterCommand> {
+        if let ToVoter::Accept { ballot, value } = message
+            && standing != Standing::Sole
+            && value.holder == from
+        {
+            let is_other_boot = |holder, owed: Incarnation| holder == from && owed.boot != value.incarnation.boot;
+            let forgotten = self.register.accepted.filter(|_| self.in_quarantine(now));
+            if self.active_grant(now).is_some_and(|grant| is_other_boot(grant.holder, grant.incarnation))
+                || forgotten.is_some_and(|(_, recorded)| is_other_boot(recorded.holder, recorded.incarnation))
+            {
+                return vec![self.refuse(now, from, ballot, Refusal::LeaseLive)];
+            }
+        }
+        self.handle(now, from, message)
     }
 
     /// Returns why `from` cannot get a promise now (V1, V2). A fenced lease does not block, and a forgotten grant can

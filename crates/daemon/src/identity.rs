@@ -4,6 +4,7 @@ use crate::exit::{Exit, Failure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hotspare_config::{Config, Node};
+use hotspare_core::machines::Boot;
 use hotspare_core::{NodeId, VoterList};
 use hotspare_wire::{Endpoint, HandshakeParameters, Key, Service};
 use std::io::ErrorKind;
@@ -155,6 +156,11 @@ pub fn endpoint(config: &Config, key: &Key, service: Service, reply_timeout: Dur
     let seed = u32::try_from(crate::clock::seed() >> 32).expect("32 bits");
     let mut endpoint = Endpoint::new(key.clone(), handshake_parameters(config), service, reply_timeout, seed);
     endpoint.set_epoch(crate::clock::epoch());
+    // The lease client and the arbiter refuse to start without a boot ID.
+    if let Ok(id) = crate::clock::boot_digest() {
+        let started = crate::clock::started().unwrap_or_else(|| Duration::from_nanos(crate::clock::now().boot));
+        endpoint.set_boot(Boot { id, started });
+    }
     config.active_nodes().for_each(|node| endpoint.add_peer(node.id, node.key));
     endpoint
 }

@@ -6,6 +6,7 @@ use crate::datagrams::Port;
 use crate::resolver;
 use hotspare_config::{Config, Link, Node};
 use hotspare_core::NodeId;
+use hotspare_core::machines::Source;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -71,6 +72,14 @@ impl Routes {
             addresses.truncate(configured);
             self.learned.remove(&node);
         }
+    }
+
+    /// Describes `source` as the origin of a packet from `node`.
+    #[must_use]
+    pub fn classify(&self, node: NodeId, source: SocketAddr) -> Source {
+        let all = self.addresses.get(&node).map_or(&[][..], Vec::as_slice);
+        let links = &all[..all.len() - usize::from(self.learned.contains_key(&node))];
+        Source { address: source.ip(), is_link: links.iter().any(|link| link.ip() == source.ip()) }
     }
 
     /// Returns the address that was learned for `node`.

@@ -19,7 +19,7 @@
 use crate::codec::{stage_byte, stage_of};
 use hotspare_core::bytes::{Malformed, Reader, Writer};
 use hotspare_core::id::fnv1a;
-use hotspare_core::joining::JoinStage;
+pub use hotspare_core::startup::StoredRegister;
 use hotspare_core::voter::Register;
 use std::time::Duration;
 
@@ -43,22 +43,6 @@ pub enum InvalidRegister {
     OtherVersion(u32),
     /// The register belongs to another node, cluster or group.
     Foreign,
-}
-
-/// A register with the voter state that is stored alongside it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct StoredRegister {
-    pub register: Register,
-    /// The boot ID of the voter's latest start.
-    pub boot: u64,
-    /// The longest lease it may have granted since.
-    pub lease: Duration,
-    /// Whether the voter votes.
-    pub stage: JoinStage,
-    /// The number of quorum overrides (`hotspare force`) at the time of writing.
-    pub era: u32,
-    /// The digest of the voter list, or `None` if an older release wrote the register.
-    pub voters: Option<u64>,
 }
 
 /// Decodes both slots and returns the newer one with its sequence number.

@@ -10,19 +10,21 @@
 //! authenticated.
 //!
 //! ```text
-//!  initiation payload  [timestamp 8][my index 4]    release 8fb6170 sends no payload and ignores it
-//!  response payload    [my index 4]
+//!  initiation payload  [timestamp 8][my index 4][boot 8][uptime 8]    release 8fb6170 sends no payload and ignores it
+//!  response payload    [my index 4][boot 8][uptime 8]                 releases up to 0ff8945 end after the index
 //! ```
 //!
 //! An unauthenticated datagram costs one keyed hash: the MAC that ends an initiation is keyed with the recipient's
 //! public key, which outsiders do not know.
 
+mod boots;
 mod inbound;
 
 use crate::replay::ReplayWindow;
 use crate::{DATAGRAM_MAX, VERSION};
 use blake2::digest::{FixedOutput, Mac, Update};
 use blake2::{Blake2s256, Blake2sMac, Digest, digest::consts::U16};
+use hotspare_core::machines::{Boot, Machines, Source, Standing};
 use hotspare_core::{NodeId, time::nanos};
 use inbound::{InboundSession, InboundSessions};
 use snow::{Builder, HandshakeState, StatelessTransportState};
@@ -144,6 +146,8 @@ struct Session {
     replay: ReplayWindow,
     created: Duration,
     is_initiator: bool,
+    /// The boot that the peer named in the handshake.
+    boot: Option<Boot>,
 }
 
 /// A handshake that this endpoint has initiated and the peer has not answered.
@@ -169,6 +173,9 @@ struct Peer {
     last_seen: Option<Duration>,
     /// When the first message since the peer's latest packet was sent.
     unanswered_since: Option<Duration>,
+    machines: Machines,
+    /// The decision on the latest packet.
+    standing: Standing,
 }
 
 impl Peer {
@@ -200,6 +207,7 @@ pub struct Endpoint {
     next_index: u32,
     /// The wall-clock time at which the caller's clock was zero.
     epoch: Duration,
+    boot: Option<Boot>,
 }
 
 impl Endpoint {
@@ -224,6 +232,7 @@ impl Endpoint {
             sessions,
             next_index: seed,
             epoch: Duration::ZERO,
+            boot: None,
         }
     }
 
@@ -338,7 +347,7 @@ impl Endpoint {
         let prologue = self.prologue();
         let mut state = self.builder(&prologue).remote_public_key(&public).ok()?.build_initiator().ok()?;
         let mut noise = [0; 256];
-        let payload = [nanos(self.epoch + now).to_be_bytes().as_slice(), &local.to_be_bytes()].concat();
+        let payload = [nanos(self.epoch + now).to_be_bytes().as_slice(), &self.introduce(now, local)].concat();
         let length = state.write_message(&payload, &mut noise).ok()?;
         let head = [&[VERSION, 1], self.cluster.tag.as_slice(), &[self.service as u8], &local.to_be_bytes()].concat();
         let mut datagram = [&head, &noise[..length]].concat();
@@ -348,15 +357,21 @@ impl Endpoint {
         Some(datagram)
     }
 
-    /// Processes a datagram. Datagrams that fail authentication have no effect.
+    /// Processes a datagram whose source address is unknown.
     pub fn receive(&mut self, now: Duration, datagram: &[u8]) -> ReceiveResult {
+        self.receive_from(now, datagram, &|_| Source { address: [0; 4].into(), is_link: false })
+    }
+
+    /// Processes a datagram. It has no effect if it fails authentication or comes from a second machine with a peer's
+    /// key. `source` describes its origin, given the node that sent it.
+    pub fn receive_from(&mut self, now: Duration, datagram: &[u8], source: &dyn Fn(NodeId) -> Source) -> ReceiveResult {
         if datagram.len() > DATAGRAM_MAX || datagram.first() != Some(&VERSION) {
             return ReceiveResult::default();
         }
         match datagram.get(1) {
             Some(1) => self.on_initiate(now, datagram),
-            Some(2) => self.on_respond(now, datagram),
-            Some(3) => self.on_data(now, datagram),
+            Some(2) => self.on_respond(now, datagram, source),
+            Some(3) => self.on_data(now, datagram, source),
             _ => None,
         }
         .unwrap_or_default()
@@ -379,14 +394,15 @@ impl Endpoint {
         let mut payload = [0; 256];
         let length = state.read_message(signed.get(15..)?, &mut payload).ok()?;
         let (timestamp, remote) = parse_initiation_payload(&payload[..length]).unwrap_or((0, named));
+        let boot = payload.get(12..length).and_then(|rest| boots::parse(now, rest));
         let public: PublicKey = state.get_remote_static()?.try_into().ok()?;
         let node = *self.peers.iter().find(|(_, peer)| peer.public == public)?.0;
         let local = self.fresh_index();
         let mut noise = [0; 256];
-        let length = state.write_message(&local.to_be_bytes(), &mut noise).ok()?;
+        let length = state.write_message(&self.introduce(now, local), &mut noise).ok()?;
         let answer = [&[VERSION, 2], remote.to_be_bytes().as_slice(), &local.to_be_bytes(), &noise[..length]].concat();
         assert!(answer.len() <= datagram.len(), "a response must not be larger than its initiation");
-        let session = new_session(state, remote, now, false)?;
+        let session = new_session(state, remote, now, false, boot)?;
         self.sessions.insert(local, (node, session));
         let peer = self.peers.get_mut(&node)?;
         let gone = peer.inbound.insert(InboundSession { ephemeral, timestamp, answer: answer.clone(), local });
@@ -396,7 +412,12 @@ impl Endpoint {
         Some(ReceiveResult { message: None, send: vec![(node, answer)] })
     }
 
-    fn on_respond(&mut self, now: Duration, datagram: &[u8]) -> Option<ReceiveResult> {
+    fn on_respond(
+        &mut self,
+        now: Duration,
+        datagram: &[u8],
+        source: &dyn Fn(NodeId) -> Source,
+    ) -> Option<ReceiveResult> {
         let local = u32::from_be_bytes(datagram.get(2..6)?.try_into().ok()?);
         let named = u32::from_be_bytes(datagram.get(6..10)?.try_into().ok()?);
         let opens = |peer: &Peer| peer.handshake.as_ref().is_some_and(|handshake| handshake.local == local);
@@ -406,9 +427,9 @@ impl Endpoint {
         // On a forged response, snow restores the handshake state, so the real one is still accepted.
         let length = peer.handshake.as_mut()?.state.read_message(datagram.get(10..)?, &mut payload).ok()?;
         let remote = payload[..length].first_chunk().map_or(named, |index| u32::from_be_bytes(*index));
-        let session = new_session(peer.handshake.take()?.state, remote, now, true)?;
-        peer.last_seen = Some(now);
-        peer.unanswered_since = None;
+        let boot = payload.get(4..length).and_then(|rest| boots::parse(now, rest));
+        let session = new_session(peer.handshake.take()?.state, remote, now, true, boot)?;
+        peer.admit(now, boot, source(node), self.reply_timeout)?;
         self.sessions.insert(local, (node, session));
         self.promote(node, local);
         let mut waiting: Vec<_> = self.peers.get_mut(&node)?.queue.drain(..).collect();
@@ -420,7 +441,7 @@ impl Endpoint {
         Some(ReceiveResult { message: None, send })
     }
 
-    fn on_data(&mut self, now: Duration, datagram: &[u8]) -> Option<ReceiveResult> {
+    fn on_data(&mut self, now: Duration, datagram: &[u8], source: &dyn Fn(NodeId) -> Source) -> Option<ReceiveResult> {
         let index = u32::from_be_bytes(datagram.get(2..6)?.try_into().ok()?);
         let counter = u64::from_be_bytes(datagram.get(6..14)?.try_into().ok()?);
         let (node, session) = self.sessions.get_mut(&index)?;
@@ -436,8 +457,7 @@ impl Endpoint {
         plain.truncate(length);
         let created = session.created;
         let peer = self.peers.get_mut(&node)?;
-        peer.last_seen = Some(now);
-        peer.unanswered_since = None;
+        peer.admit(now, session.boot, source(node), self.reply_timeout)?;
         let mut send = Vec::new();
         // A delayed packet must not revive a session that its sender has since replaced.
         let current = peer.current.and_then(|index| self.sessions.get(&index));
@@ -484,9 +504,15 @@ fn parse_initiation_payload(payload: &[u8]) -> Option<(u64, u32)> {
     Some((u64::from_be_bytes(*timestamp), u32::from_be_bytes(*rest.first_chunk()?)))
 }
 
-fn new_session(state: HandshakeState, remote: u32, created: Duration, is_initiator: bool) -> Option<Session> {
+fn new_session(
+    state: HandshakeState,
+    remote: u32,
+    created: Duration,
+    is_initiator: bool,
+    boot: Option<Boot>,
+) -> Option<Session> {
     let transport = state.into_stateless_transport_mode().ok()?;
-    Some(Session { transport, remote, next_counter: 0, replay: ReplayWindow::default(), created, is_initiator })
+    Some(Session { transport, remote, next_counter: 0, replay: ReplayWindow::default(), created, is_initiator, boot })
 }
 
 fn encrypt(session: &mut Session, message: &[u8]) -> Vec<u8> {

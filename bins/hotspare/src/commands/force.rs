@@ -49,20 +49,7 @@ pub fn declare_lost(
     if let Some(status) = status(&call) {
         check_unreachable(names, &status)?;
     }
-    let count = config.era() + 1;
-    // A formerly lost node whose vote was restored is an ordinary voter again.
-    let kept = |list: fn(&QuorumOverride) -> &Vec<String>| -> Vec<String> {
-        let former =
-            config.forced.iter().flat_map(|forced| list(forced).iter().filter(|name| !forced.votes.contains(name)));
-        former.filter(|name| !names.contains(name)).cloned().collect()
-    };
-    let forced = QuorumOverride {
-        count,
-        reason: reason.trim().to_owned(),
-        lost: kept(|forced| &forced.lost).into_iter().chain(names.iter().cloned()).collect(),
-        back: kept(|forced| &forced.back),
-        votes: Vec::new(),
-    };
+    let forced = QuorumOverride::next(config.forced.as_ref(), names, reason);
     write_forced(&forced)?;
     let names = names.join(", ");
     log_decision(&forced, &format!("declared {names} lost: {reason}"));
@@ -88,6 +75,12 @@ fn check_unreachable(names: &[String], status: &NodeStatus) -> Result<(), Failur
         }
         let left = group.voters.iter().filter(|voter| !names.contains(&voter.name));
         let (reachable, unreachable): (Vec<_>, Vec<_>) = left.partition(|voter| is_reachable(voter));
+        if reachable.is_empty() && unreachable.is_empty() {
+            return Err(refusal(format!(
+                "cannot declare {} lost: no voter would remain\nRestore a voter, or reinstall it under the same name.",
+                names.join(", ")
+            )));
+        }
         if reachable.len() < hotspare_core::majority(reachable.len() + unreachable.len()) {
             let unreachable: Vec<&str> = unreachable.iter().map(|voter| voter.name.as_str()).collect();
             let all: Vec<String> = names
@@ -181,7 +174,7 @@ pub fn promote_replica(
         );
         return Err(refusal(message));
     }
-    let forced = next_override(&config, reason);
+    let forced = QuorumOverride::next(config.forced.as_ref(), &[], reason);
     change(|document| {
         document.nodes_mut().retain(|node| node.name().value() != "forced");
         document.nodes_mut().push(forced_node(&forced));
@@ -221,7 +214,7 @@ pub fn promote_replica_unit(
     if !running {
         return Err(refusal(format!("cannot promote {unit}: it is not running\nRun: systemctl restart {unit}")));
     }
-    let forced = next_override(&config, reason);
+    let forced = QuorumOverride::next(config.forced.as_ref(), &[], reason);
     change(|document| {
         document.nodes_mut().retain(|node| node.name().value() != "forced");
         document.nodes_mut().push(forced_node(&forced));
@@ -231,18 +224,6 @@ pub fn promote_replica_unit(
     say!("{unit}: the replica on {me} is now authoritative. Writes that it missed are lost.");
     say!("Copy {PATH} to every other node and run `hotspare apply` there to inform the voters.");
     apply::apply(call)
-}
-
-/// Returns an override that only starts a new era, which excludes nodes that have not learned of the decision.
-fn next_override(config: &Config, reason: &str) -> QuorumOverride {
-    let former = config.forced.clone();
-    QuorumOverride {
-        count: config.era() + 1,
-        reason: reason.trim().to_owned(),
-        lost: former.iter().flat_map(|forced| forced.lost.clone()).collect(),
-        back: former.iter().flat_map(|forced| forced.back.clone()).collect(),
-        votes: former.iter().flat_map(|forced| forced.votes.clone()).collect(),
-    }
 }
 
 /// Refuses if the group can recover by itself. It cannot if its in-sync replica was `restored` from a backup.
@@ -369,6 +350,7 @@ mod tests {
         };
         let three = [("alpha", true), ("beta", false), ("witness", false)];
         assert_eq!(why(&three, &["beta", "witness"]), "accepted");
+        assert!(why(&[("beta", false)], &["beta"]).contains("no voter would remain"));
         let half = why(&three, &["beta"]);
         assert!(half.contains("only 1 of 2 voters") && half.contains("(--lost beta --lost witness)"), "{half}");
         assert!(why(&three, &["alpha"]).contains("alpha is reachable"));

@@ -70,7 +70,9 @@ fn local_faults(snapshot: &Snapshot) -> Vec<Finding> {
     });
     let daemons = missing_lease_client(snapshot).into_iter().chain(arbiter);
     let faults = fences.chain(daemons.map(|text| Finding::new(Problem::DaemonMissing, text)));
-    faults.map(|fault| fault.on(me).advise([advice::run_doctor(me)])).collect()
+    let duplicates = snapshot.voter().into_iter().flat_map(|status| &status.duplicates);
+    let duplicates = duplicates.map(|it| Finding::new(Problem::DuplicateNode, it.to_string()).on(&it.node));
+    faults.map(|fault| fault.on(me).advise([advice::run_doctor(me)])).chain(duplicates).collect()
 }
 
 /// Returns the general findings that leave the grade alone.

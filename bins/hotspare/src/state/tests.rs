@@ -212,6 +212,11 @@ const CASES: &[Case] = &[
     (Problem::DaemonMissing, 1, "hotspare-leased is not running", |s| {
         s.leased = Err(hotspare_daemon::Failure::new(hotspare_daemon::Exit::Unavailable, "absent"))
     }),
+    (Problem::DuplicateNode, 1, "192.0.2.9 has the key of beta at 192.0.2.2", |s| {
+        let [admitted, refused] = [2_u8, 9].map(|host| std::net::IpAddr::from([192, 0, 2, host]));
+        let duplicate = hotspare_local::status::voter::DuplicateNode { node: "beta".into(), admitted, refused };
+        s.arbiter.iter_mut().flatten().for_each(|status| status.duplicates.push(duplicate.clone()));
+    }),
     (Problem::Pending, 0, "pending  edited", |s| s.details.pending = vec!["edited".into()]),
     (Problem::WritesWaiting, 0, "on beta for 1.2 s", |s| {
         let waits = Some(WriteStall { node: "beta".into(), milliseconds: 1200 });

@@ -134,9 +134,12 @@ impl Lease {
         !open && held.wanted.set.is_none_or(|set| set == chosen.insync) && held.wanted.noted <= chosen.noted()
     }
 
-    /// The newest value that any voter is known to have accepted.
+    /// Returns the newest value that the voters have reported. Recent replies from a majority supersede older ones,
+    /// because a dead voter's last value may never have been chosen (D9).
     pub(super) fn newest_accepted(&self) -> Option<LeaseRecord> {
-        let last_seen = self.voters.values().filter_map(|view| view.accepted.as_ref());
+        let only_recent = self.knows_recorded_value() && !is_disabled(Fault::DeadVoterCounts);
+        let views = self.voters.values().filter(|view| !only_recent || self.has_reported_recently(view));
+        let last_seen = views.filter_map(|view| view.accepted.as_ref());
         last_seen.max_by_key(|(ballot, _)| *ballot).map(|(_, value)| *value)
     }
 

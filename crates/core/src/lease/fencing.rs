@@ -93,12 +93,17 @@ impl Lease {
     }
 
     fn is_peer_unreachable(&self, node: NodeId, config: FenceConfig) -> bool {
-        let last_seen = self.peers.get(&node).map_or(self.started, |peer| peer.last_seen);
+        // F7: a pair needs the peer's vote, for which its hellos are no substitute.
+        let refuses = self.voters.get(&node).is_some_and(|view| view.other_voters.is_some());
+        let hellos_count = !config.votes || refuses || is_disabled(Fault::HellosPreventFencing);
+        let last_seen = self.peers.get(&node).filter(|_| hellos_count).map_or(self.started, |peer| peer.last_seen);
         let long_ago = |stamp: Timestamp| self.now.longest_since(stamp) > config.silence + config.delay;
         // The local voter sees a returning peer first, and a node whose voter replies is alive.
         let back = self.voters.get(&self.config.me).and_then(|view| view.peer_boot_changed);
         let voted = self.voters.get(&node).and_then(|view| view.last_seen);
-        long_ago(last_seen) && back.is_none_or(long_ago) && voted.is_none_or(long_ago)
+        // An idle lock polls too rarely to tell, so the peer gets the whole time to answer after a request.
+        let requested = self.pending.as_ref().filter(|_| !self.config.automatic).map(|pending| pending.since);
+        long_ago(last_seen) && requested.is_none_or(long_ago) && back.is_none_or(long_ago) && voted.is_none_or(long_ago)
     }
 
     /// Returns the holder if it is unreachable and not renewing, and this node is eligible (F2).

@@ -60,6 +60,8 @@ pub(super) struct Held {
     attempts: u32,
     /// Voters whose last answer was no: they need the value proposed again.
     stale: BTreeSet<NodeId>,
+    /// The ballot of the latest refresh that a majority accepted.
+    refreshed: Ballot,
     pub refresh: Option<Proposal>,
     pub(super) refresh_not_before: Timestamp,
     pub wanted: RequestedSet,
@@ -84,6 +86,7 @@ impl Held {
             round: None,
             attempts: 0,
             stale: BTreeSet::new(),
+            refreshed: Ballot::default(),
             refresh: None,
             refresh_not_before: now,
             wanted: RequestedSet::default(),
@@ -92,8 +95,10 @@ impl Held {
         }
     }
 
-    /// Like [`Held::new`], for a term that a gate has already claimed.
-    pub fn readopted(lease_term: LeaseTerm) -> Held {
+    /// Like [`Held::new`], for a term that a gate has already claimed. The in-sync set must be read again, because a
+    /// proposal may have been open when the daemon stopped.
+    pub fn readopted(mut lease_term: LeaseTerm) -> Held {
+        lease_term.value.copies = InSyncSet::default();
         Held { claimed: true, role_up: true, ..Held::new(lease_term, lease_term.sent) }
     }
 
@@ -118,12 +123,19 @@ impl Held {
         self.lease_term.sent.plus(self.timetable().kill())
     }
 
+    /// Returns whether refreshes are suspended because the next proposal is the handover. The final flush blocks on a
+    /// lost replica until it is dropped, so the in-sync set may still change during a stop that `flushes`.
+    fn awaits_handover(&self, data: Option<ReplicaState>, flushes: bool) -> bool {
+        self.ending.is_some() && !(flushes && self.set_is_due(data))
+    }
+
     /// Returns the boot-clock time of the next timer.
-    pub fn wake_at(&self, now: Timestamp, data: Option<ReplicaState>) -> u64 {
+    pub fn wake_at(&self, now: Timestamp, data: Option<ReplicaState>, flushes: bool) -> u64 {
         let claim = if self.claimed { u64::MAX } else { now.wake_before(self.since.plus(CLAIM_TIMEOUT)) };
         let attempt = self.next_attempt().map_or(u64::MAX, |at| now.wake_before(at));
         let due = (!self.stale.is_empty() || self.set_is_due(data)) && !is_disabled(Fault::NoRefresh);
-        let not_before = if due { self.refresh_not_before.boot } else { u64::MAX };
+        let not_before =
+            if due && !self.awaits_handover(data, flushes) { self.refresh_not_before.boot } else { u64::MAX };
         let mut refresh = self.refresh.as_ref().map_or(not_before, |refresh| refresh.next_send.boot);
         if self.ending.is_some() {
             refresh = refresh.min(self.yield_again.boot);
@@ -160,6 +172,7 @@ impl Held {
         let refresh = self.refresh.as_mut().filter(|refresh| refresh.ballot == ballot)?;
         let granted = refresh.on_accepted(from, lease, credit, majority)?;
         let accept = self.refresh.take()?.accept?;
+        self.refreshed = ballot;
         if accept.first_sent.both_past(self.lease_term.sent) {
             self.renewed(now, accept.first_sent, granted);
             self.round = None; // it was sent before, and its answers would turn the time back
@@ -283,7 +296,9 @@ impl Lease {
     pub(super) fn on_renewed_held(&mut self, from: NodeId, round: u64, credit: bool, granted: Option<Duration>) {
         let (majority, now) = (self.majority(), self.now);
         let Phase::Held(held) = &mut self.phase else { return };
-        if granted.is_none() {
+        // A voter that missed a change of the in-sync set, or was restored from a snapshot, still renews the term.
+        let is_behind = self.voters.get(&from).is_some_and(|view| view.promised < held.refreshed);
+        if granted.is_none() || (is_behind && !is_disabled(Fault::RenewalsIgnoreBallots)) {
             held.stale.insert(from);
         } else {
             held.stale.remove(&from);
@@ -304,9 +319,7 @@ impl Lease {
         let Phase::Held(held) = &mut self.phase else { return };
         // Retries must fit into the granted lease, which is shorter if the voters have a different configuration.
         let pace = Timetable::new(lease.min(held.lease_term.lease));
-        // The final flush blocks on a lost replica until it is dropped, so the in-sync set may change during a stop.
-        let prepared_for_handover =
-            held.ending.is_some() && !(self.flush.required && held.set_is_due(self.config.data));
+        let prepared_for_handover = held.awaits_handover(self.config.data, self.flush.required);
         let due = proof.is_some() || !held.stale.is_empty() || held.set_is_due(self.config.data);
         if held.refresh.is_none()
             && !prepared_for_handover

@@ -61,7 +61,7 @@ pub(super) struct PendingRequest {
     /// The request of the gate that was started early for this handover.
     gate: Option<Request>,
     pub to: NodeId,
-    since: Timestamp,
+    pub since: Timestamp,
     deadline: Timestamp,
     next_ask: Timestamp,
     /// The holder of this epoch has agreed.

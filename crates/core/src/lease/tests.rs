@@ -9,6 +9,7 @@ mod flushing;
 mod holding;
 mod prestart;
 mod readoption;
+mod recovery;
 mod requests;
 mod starting;
 mod uplink;

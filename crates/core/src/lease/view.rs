@@ -17,6 +17,8 @@ pub(super) struct VoterView {
     /// When it last reported its accepted value.
     pub reported: Option<Timestamp>,
     pub accepted: Option<(Ballot, LeaseRecord)>,
+    /// The promise in its latest reply to a renewal.
+    pub promised: Ballot,
     pub live: Option<(LiveLease, Timestamp)>,
     /// It also votes for its fenced peer (F3).
     pub credit: bool,
@@ -67,7 +69,10 @@ impl Lease {
                 (promised.counter, Some(live))
             }
             FromVoter::Refused { promised, live, .. } => (promised.counter, Some(live)),
-            FromVoter::Renewed { promised, .. } => (promised.counter, None),
+            FromVoter::Renewed { promised, .. } => {
+                view.promised = promised;
+                (promised.counter, None)
+            }
             FromVoter::Promise { accepted, .. } => {
                 (view.accepted, view.reported) = (accepted, Some(now));
                 (0, Some(None)) // a promise implies no live grant to another node (V1)
@@ -179,9 +184,12 @@ impl Lease {
 
     /// Returns whether a majority has recently reported its accepted value.
     pub(super) fn knows_recorded_value(&self) -> bool {
-        let lately = |reported: Timestamp| self.now.longest_since(reported) <= self.config.timetable.lease / 2;
         let enough = if self.fence_votes() { 1 } else { self.majority() };
-        self.voters.values().filter(|view| view.reported.is_some_and(lately)).count() >= enough
+        self.voters.values().filter(|view| self.has_reported_recently(view)).count() >= enough
+    }
+
+    pub(super) fn has_reported_recently(&self, view: &VoterView) -> bool {
+        view.reported.is_some_and(|reported| self.now.longest_since(reported) <= self.config.timetable.lease / 2)
     }
 
     pub(super) fn answering(&self) -> usize {

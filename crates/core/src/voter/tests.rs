@@ -430,3 +430,23 @@ fn release_ends_quarantine() {
     voter.handle(at(110), A, ToVoter::Release { epoch: Epoch(1), incarnation: INCARNATION });
     assert!(matches!(answer(&voter.handle(at(120), B, bid)), FromVoter::Promise { .. }));
 }
+
+#[test]
+fn v9_another_boot_waits_for_the_lease_unless_it_is_known_to_be_a_reboot() {
+    let accepts = |voter: &mut Voter, ms, boot, standing| {
+        let ballot = Ballot { counter: boot, node: A, nonce: 0 };
+        let value = LeaseRecord::lease_term(Epoch(boot), A, Incarnation { boot, nonce: 1 });
+        voter.handle_from(at(ms), A, standing, ToVoter::Prepare { ballot, park: false, fenced: None });
+        voter.handle_from(at(ms), A, standing, ToVoter::Accept { ballot, value });
+        voter.register().accepted == Some((ballot, value))
+    };
+    let table = Timetable::new(std::time::Duration::from_secs(1));
+    let mut granting = Voter::new(vec![A, B], table, Register::default(), VolatileState::default(), None);
+    assert!(accepts(&mut granting, 0, 1, Standing::Unverified));
+    let restarted = Voter::new(vec![A, B], table, *granting.register(), VolatileState::default(), Some(at(1100)));
+    for mut voter in [granting, restarted] {
+        assert!(!accepts(&mut voter, 500, 2, Standing::Unverified));
+        assert!(accepts(&mut voter.clone(), 500, 2, Standing::Sole));
+        assert!(accepts(&mut voter, 1200, 2, Standing::Unverified));
+    }
+}

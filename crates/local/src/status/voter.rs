@@ -7,6 +7,7 @@ use hotspare_core::joining::JoinStage;
 use hotspare_core::membership::Phase;
 use hotspare_core::takeover::Evidence;
 use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -21,6 +22,24 @@ pub struct ClusterStatus {
     /// The nodes that run with another configuration.
     #[serde(default)]
     pub config_differs: Vec<String>,
+    /// The nodes whose key a second machine is using.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub duplicates: Vec<DuplicateNode>,
+}
+
+/// Two machines that run with the key of one node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DuplicateNode {
+    pub node: String,
+    pub admitted: IpAddr,
+    pub refused: IpAddr,
+}
+
+impl std::fmt::Display for DuplicateNode {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let DuplicateNode { node, admitted, refused } = self;
+        write!(f, "a second machine at {refused} has the key of {node} at {admitted} and is refused; shut it down")
+    }
 }
 
 impl ClusterStatus {

@@ -47,8 +47,9 @@ fn without_answers_it_tries_on_the_grid_and_stops_believing_at_nine_twelfths() {
 #[test]
 fn all_leases_of_a_node_are_renewed_together_whenever_they_were_won() {
     let value = crate::LeaseRecord::lease_term(Epoch(1), A, crate::Incarnation { boot: 1, nonce: 1 });
-    let renewed_at =
-        |won| Held::new(LeaseTerm { value, sent: at(won), lease: LEASE, held: true }, at(won)).wake_at(at(won), None);
+    let renewed_at = |won| {
+        Held::new(LeaseTerm { value, sent: at(won), lease: LEASE, held: true }, at(won)).wake_at(at(won), None, false)
+    };
     for won in [1200, 1201, 1350, 1589] {
         assert_eq!(renewed_at(won), at(1600).boot, "won at {won}");
     }
@@ -60,7 +61,7 @@ fn a_renewal_has_one_turn_also_where_the_clocks_differ() {
     let value = crate::LeaseRecord::lease_term(Epoch(1), A, crate::Incarnation { boot: 1, nonce: 1 });
     let early = crate::Timestamp { boot: at(1599).boot, raw: at(1601).raw };
     let held = Held::new(LeaseTerm { value, sent: early, lease: LEASE, held: true }, early);
-    assert_eq!(held.wake_at(early, None), at(2000).boot);
+    assert_eq!(held.wake_at(early, None, false), at(2000).boot);
 }
 
 #[test]

@@ -1,0 +1,76 @@
+//! Voters that die with an unchosen value, return from a snapshot, refuse a handover, or only seem to be missing.
+
+use super::fixture::{A, B, LEASE, VOTERS};
+use crate::lease::{Command, FenceConfig, Input, PhaseName, ReplicaState};
+use crate::message::ToVoter;
+use crate::virtual_cluster::VirtualCluster;
+use crate::voter::{VolatileState, Voter};
+use crate::{Ballot, NodeSet, Timetable};
+
+fn both_in_sync() -> VirtualCluster {
+    let mut cluster = VirtualCluster::new(&[A, B], &[A, B], |config| {
+        config.data = Some(ReplicaState { is_initial: config.me == A, promotable: true });
+    });
+    cluster.run(2000);
+    cluster.input(A, Input::InSync(NodeSet::from_nodes([A, B]).unwrap()));
+    cluster.run(2000);
+    cluster
+}
+
+#[test]
+fn d9_the_unchosen_value_of_a_dead_voter_does_not_block_the_failover() {
+    let mut cluster = both_in_sync();
+    let voter = cluster.voters.get_mut(&VOTERS[0]).unwrap();
+    let (mut ballot, mut value) = voter.register().accepted.unwrap();
+    ballot.counter += 1;
+    value.copies.insync = NodeSet::only(A);
+    voter.handle(cluster.now, A, ToVoter::Accept { ballot, value });
+    cluster.run(400);
+    cluster.partitioned.extend([A, VOTERS[0]]);
+    cluster.run(2000);
+    assert_eq!(cluster.primary_node(), Some(B));
+}
+
+#[test]
+fn h8_the_holder_repairs_a_restored_voter() {
+    let mut cluster = both_in_sync();
+    let snapshot = *cluster.voters[&VOTERS[2]].register();
+    cluster.input(A, Input::InSync(NodeSet::only(A)));
+    cluster.run(1000);
+    let restored = Voter::new(vec![A, B], Timetable::new(LEASE), snapshot, VolatileState::default(), None);
+    cluster.voters.insert(VOTERS[2], restored);
+    cluster.run(500);
+    assert_eq!(cluster.voters[&VOTERS[2]].register().accepted.unwrap().1.copies.insync, NodeSet::only(A));
+}
+
+#[test]
+fn a_refused_handover_ballot_does_not_make_the_timer_spin() {
+    let mut cluster = both_in_sync();
+    cluster.gates = false;
+    let ballot = Ballot { counter: 1000, node: A, nonce: 0 };
+    for voter in cluster.voters.values_mut() {
+        voter.handle(cluster.now, A, ToVoter::Prepare { ballot, park: false, fenced: None });
+    }
+    cluster.ask(A, Some(B));
+    cluster.input(A, Input::InSync(NodeSet::only(A)));
+    cluster.run(1000); // This panics if a timer spins.
+    assert_eq!(cluster.phase(A), PhaseName::Yielding);
+}
+
+#[test]
+fn f7_taking_an_idle_lock_does_not_fence_a_healthy_peer() {
+    for idle in (2000..2400).step_by(30) {
+        let mut cluster = VirtualCluster::new(&[A, B], &[A, B], |config| {
+            let devices = NodeSet::only(if config.me == A { B } else { A });
+            config.automatic = false;
+            config.voters = vec![A, B];
+            config.fence =
+                Some(FenceConfig { silence: LEASE / 4, delay: std::time::Duration::ZERO, votes: true, devices });
+        });
+        cluster.run(idle);
+        cluster.ask(A, None);
+        cluster.run(500);
+        assert_eq!(cluster.primary_node(), Some(A));
+        assert!(!cluster.commands.iter().any(|(.., command)| matches!(command, Command::Fence(_))), "after {idle} ms");
+    }
+}

@@ -1,0 +1,162 @@
+//! Decides what a starting voter does with its stored register: resume, recover or refuse (V2, V5, V8, V10, V11, F4).
+
+use crate::fault::{Fault, is_disabled};
+use crate::id::NodeId;
+use crate::joining::{JoinStage, VoterJoin};
+use crate::membership::Membership;
+use crate::time::Timestamp;
+use crate::timetable::Timetable;
+use crate::voter::{Register, VolatileState, Voter};
+use crate::voters::VoterList;
+use std::time::Duration;
+
+/// A register with the voter state that is stored alongside it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StoredRegister {
+    pub register: Register,
+    /// The boot ID of the voter's latest start.
+    pub boot: u64,
+    /// The longest lease it may have granted since.
+    pub lease: Duration,
+    /// Whether the voter votes.
+    pub stage: JoinStage,
+    /// The number of quorum overrides (`hotspare force`) at the time of writing.
+    pub era: u32,
+    /// The digest of the voter list, or `None` if an older release wrote the register.
+    pub voters: Option<u64>,
+}
+
+/// The configuration and circumstances in which the voter of one group starts.
+#[derive(Clone, Debug)]
+pub struct VoterSetup {
+    pub me: NodeId,
+    pub candidates: Vec<NodeId>,
+    pub timetable: Timetable,
+    /// The longest lease that any earlier configuration can have had.
+    pub lease_max: Duration,
+    pub voters: Vec<NodeId>,
+    pub list: VoterList,
+    pub fence_pair: bool,
+    pub era: u32,
+    /// The latest quorum override lists this node as lost.
+    pub declared_lost: bool,
+    /// A newer register of another group shows that the configured voters are the current ones (V10).
+    pub list_confirmed: bool,
+    pub boot: u64,
+    /// A time at or after the start of this boot.
+    pub booted: Timestamp,
+}
+
+/// Whether a group's voter takes part in votes.
+#[derive(Clone, Debug)]
+pub enum VoterState {
+    /// It is recovering its state from the peer voters.
+    Joining(Box<VoterJoin>),
+    Voting(Box<Voter>),
+    /// The configured voters differ from those in the register, so it does not vote (V5).
+    Refused,
+}
+
+/// The result of starting a voter.
+pub struct Started {
+    pub state: VoterState,
+    pub membership: Membership,
+    /// What to write to the register, after a voting voter's volatile state has been saved. After a crash in between,
+    /// the register still has the old era and the wait repeats.
+    pub write: Option<StoredRegister>,
+    pub startup: Startup,
+}
+
+/// What a voter must remember from its start until it votes.
+#[derive(Clone, Debug)]
+pub struct Startup {
+    setup: VoterSetup,
+    /// The longest lease that may be outstanding.
+    lease: Duration,
+    /// Until this time, a lease granted by the majority before `hotspare force` may still be valid.
+    forced: Option<Timestamp>,
+    /// Until this time, a lease that this voter has forgotten may still be valid.
+    quarantine: Option<Timestamp>,
+    /// The other voter of a fence pair (F3).
+    peer_voter: Option<NodeId>,
+}
+
+impl VoterSetup {
+    /// Starts the voter. `memory` is the volatile state of this boot and voter list, and `nonce` is random.
+    #[must_use]
+    pub fn start(self, now: Timestamp, stored: StoredRegister, memory: Option<VolatileState>, nonce: u64) -> Started {
+        let longest = Timetable::new(stored.lease.max(self.timetable.lease));
+        let is_new_era = stored.era < self.era;
+        // The earlier promises of a node that was declared lost are void.
+        let is_void = is_new_era && self.declared_lost;
+        let stage = if is_void { JoinStage::Fresh } else { stored.stage };
+        let mut membership = Membership::new(self.me, self.list.clone(), longest, now, nonce);
+        // A quorum override replaces the list that the register records. A planned change is no such override.
+        let is_overridden = is_new_era && self.list.change().is_none();
+        let restored = if is_overridden { Some(stage) } else { membership.restore(stage, stored.voters) };
+        let may_rejoin = self.list_confirmed && !is_disabled(Fault::OutdatedRegisterRefuses);
+        let stage = restored.or(may_rejoin.then_some(JoinStage::Fresh));
+        let voters = membership.recovery_list().unwrap_or(&self.voters).to_vec();
+        let is_member = voters.contains(&self.me);
+        let digest = Some(membership.digest());
+        // V11: what a returning node copied before another one got its vote back is not enough.
+        let is_behind = !is_member
+            && self.list.change().is_none()
+            && stored.voters != digest
+            && !is_disabled(Fault::ReadmissionFromMinority);
+        let join = |stage, wait| VoterJoin::new(self.me, &voters, stage, now, wait, self.boot, nonce);
+        // After a reboot, all forgotten grants predate the boot.
+        let forgotten = if stored.boot == self.boot { now } else { self.booted }.plus(longest.quarantine());
+        let mut startup = Startup {
+            setup: self.clone(),
+            lease: longest.lease,
+            forced: is_new_era.then(|| now.plus(longest.quarantine())),
+            quarantine: memory.is_none().then_some(forgotten),
+            peer_voter: voters.iter().copied().find(|voter| self.fence_pair && is_member && *voter != self.me),
+        };
+        let resumed = StoredRegister { boot: self.boot, lease: longest.lease, voters: digest, ..stored };
+        let joining = |join| VoterState::Joining(Box::new(join));
+        let (state, write) = match stage {
+            None => (VoterState::Refused, None),
+            Some(JoinStage::Joined) if is_behind => (joining(join(JoinStage::Fresh, Duration::ZERO)), None),
+            Some(JoinStage::Joined) if startup.peer_voter.is_some() && memory.is_none() => {
+                (joining(join(JoinStage::Fresh, Duration::ZERO).waits_for_all(Some(stored.register))), Some(resumed))
+            }
+            Some(JoinStage::Joined) => {
+                let voter = startup.voter(stored.register, memory.unwrap_or_default(), None);
+                (VoterState::Voting(Box::new(voter)), Some(StoredRegister { era: self.era.max(stored.era), ..resumed }))
+            }
+            Some(stage) => {
+                let outdated = if is_void { Register::default() } else { stored.register };
+                startup.quarantine = outdated.accepted.map(|_| forgotten);
+                let join = join(stage, Timetable::new(self.lease_max).quarantine()).founds_with(outdated);
+                (joining(if startup.peer_voter.is_some() { join.waits_for_all(None) } else { join }), None)
+            }
+        };
+        Started { state, membership, write, startup }
+    }
+}
+
+impl Startup {
+    /// Returns what to store when a joining voter of the list `digest` reaches `stage`.
+    #[must_use]
+    pub fn progress(&self, stage: JoinStage, register: Register, digest: u64) -> StoredRegister {
+        let lease = if self.quarantine.is_some() { self.lease } else { self.setup.timetable.lease };
+        StoredRegister { register, stage, boot: self.setup.boot, lease, era: self.setup.era, voters: Some(digest) }
+    }
+
+    /// Returns the voter that results from `join`.
+    #[must_use]
+    pub fn joined(&self, join: &VoterJoin, register: Register) -> Voter {
+        self.voter(register, VolatileState::default(), self.peer_voter.and_then(|peer| join.boot_of(peer)))
+    }
+
+    fn voter(&self, register: Register, memory: VolatileState, peer_boot: Option<u64>) -> Voter {
+        let memory = VolatileState { forced: self.forced.or(memory.forced), ..memory };
+        let voter = Voter::new(self.setup.candidates.clone(), self.setup.timetable, register, memory, self.quarantine);
+        match self.peer_voter {
+            Some(peer) => voter.with_fence_vote(peer, peer_boot),
+            None => voter,
+        }
+    }
+}
