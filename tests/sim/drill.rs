@@ -1,5 +1,6 @@
 //! Disables one rule at a time and verifies that an invariant fails.
 
+use crate::outcomes::Scenario;
 use crate::seeded::{self, Seeded};
 use crate::{Profile, profile, run};
 use std::fmt::Write;
@@ -22,6 +23,20 @@ fn in_the_model(fault: &Seeded) -> Option<&'static str> {
 
 /// Rules that matter only in a fence pair (F3, F4).
 const OF_TWO_VOTERS: [&str; 2] = ["CreditForAnyBoot", "CreditOutlivesReturn"];
+
+/// Faults that must be found by their outcomes alone, and the scenario in which they can occur.
+const BY_OUTCOME: [(&str, Scenario); 10] = [
+    ("AcceptIgnoresLease", Scenario::ThreeVoters),
+    ("AnyMachine", Scenario::ClonedMachine),
+    ("ReloadReleasesLock", Scenario::Lock),
+    ("RestoredVotersStayLost", Scenario::Force),
+    ("CreditEndsEarly", Scenario::FencePair),
+    ("HellosPreventFencing", Scenario::FencePair),
+    ("OutdatedRegisterRefuses", Scenario::GroupAddedAgain),
+    ("DeadVoterCounts", Scenario::ThreeVoters),
+    ("RenewalsIgnoreBallots", Scenario::RestoredWitness),
+    ("ReadmissionFromMinority", Scenario::Force),
+];
 
 /// A fault that was found.
 pub struct Detection {
@@ -63,6 +78,10 @@ pub fn find_violation(fault: Seeded) -> Option<Detection> {
     }
     if seeded::all().iter().any(|(other, rule, _)| other.name() == fault.name() && rule.starts_with('C')) {
         profiles.retain(|profile| profile.changes);
+    }
+    if let Some((_, scenario)) = BY_OUTCOME.iter().find(|(name, _)| *name == fault.name()) {
+        profiles = profile::outcomes();
+        profiles.retain(|profile| profile.scenario == Some(*scenario));
     }
     let mut runs = 0;
     let mut found = None;

@@ -24,6 +24,7 @@ mod jobs;
 pub mod leased;
 pub mod lists;
 pub mod node;
+pub mod outcomes;
 pub mod profile;
 pub mod recorder;
 pub mod replica_unit;

@@ -9,6 +9,7 @@ const USAGE: &str = "hotspare-sim [--seed N] [--record N] [--profile NAME] [--se
 
   --seed N       tells the trace of one seed, in every profile or in the one named
   --record N     prints the protocol steps of seed N in the named profile, for `make proof`
+  --profile NAME selects one profile; `outcomes` selects all that judge only outcomes
   --seconds N    explores seeds for so long, all profiles in turn (default 10)
   --from SEED    where to begin (default 1)
   --threads N    how many cores to use (default 2)
@@ -60,10 +61,15 @@ fn main() -> ExitCode {
             return ExitCode::from(64);
         }
     };
-    let wanted = |profile: &Profile| args.profile.as_ref().is_none_or(|name| name == profile.name);
-    let profiles: Vec<Profile> = profile::all().into_iter().filter(wanted).collect();
+    let known = [profile::all(), profile::outcomes()].concat();
+    let wanted = |profile: &&Profile| match args.profile.as_deref() {
+        None => profile.scenario.is_none(),
+        Some("outcomes") => profile.scenario.is_some(),
+        Some(name) => name == profile.name,
+    };
+    let profiles: Vec<Profile> = known.iter().filter(wanted).cloned().collect();
     if profiles.is_empty() {
-        let names: Vec<_> = profile::all().iter().map(|profile| profile.name).collect();
+        let names: Vec<_> = known.iter().map(|profile| profile.name).collect();
         eprintln!("hotspare-sim: no such profile; there are: {}", names.join(", "));
         return ExitCode::from(64);
     }

@@ -1,5 +1,6 @@
 //! Simulation profiles: cluster shape, network quality and clock behaviour.
 
+use crate::outcomes::Scenario;
 use std::time::Duration;
 
 /// The shape of a simulated cluster.
@@ -38,6 +39,8 @@ pub struct Profile {
     pub places: bool,
     /// How long the safety phase lasts.
     pub faults_for: Duration,
+    /// Runs this scenario of [`crate::outcomes`], which draws its own shape and ignores the other settings.
+    pub scenario: Option<Scenario>,
 }
 
 impl Profile {
@@ -49,7 +52,14 @@ impl Profile {
     }
 }
 
-/// All profiles that `make sim` runs.
+/// The profiles that judge only outcomes.
+#[must_use]
+pub fn outcomes() -> Vec<Profile> {
+    let base = all().remove(0);
+    Scenario::ALL.map(|(scenario, name)| Profile { name, scenario: Some(scenario), ..base.clone() }).into()
+}
+
+/// The profiles that model systemd and check every invariant.
 #[must_use]
 pub fn all() -> Vec<Profile> {
     let base = Profile {
@@ -71,6 +81,7 @@ pub fn all() -> Vec<Profile> {
         changes: false,
         places: false,
         faults_for: Duration::from_secs(120),
+        scenario: None,
     };
     vec![
         base.clone(),

@@ -85,12 +85,12 @@ pub struct Outcome {
 /// Runs `seed`; the same seed and profile always give the same outcome.
 #[must_use]
 pub fn run(profile: &Profile, seed: u64, trace: bool) -> Outcome {
+    if let Some(scenario) = profile.scenario {
+        return crate::outcomes::run(scenario, seed, trace);
+    }
     let mut world = World::new(profile.clone(), seed, trace);
     let result = catch_unwind(AssertUnwindSafe(|| play(&mut world)));
-    let broken = result.err().map(|cause| {
-        let text = cause.downcast_ref::<String>().cloned();
-        text.or_else(|| cause.downcast_ref::<&str>().map(ToString::to_string)).unwrap_or_else(|| "?".into())
-    });
+    let broken = result.err().map(describe_panic);
     world.stats.runs = 1;
     world.stats.seconds = world.now / 1_000_000_000;
     Outcome { stats: world.stats, broken, trace: world.trace.unwrap_or_default() }
@@ -103,6 +103,11 @@ pub fn record(profile: &Profile, seed: u64) -> Vec<String> {
     world.recorder = Some(crate::recorder::Recorder::default());
     play(&mut world);
     world.recorder.expect("set above").lines
+}
+
+pub(crate) fn describe_panic(cause: Box<dyn std::any::Any + Send>) -> String {
+    let text = cause.downcast_ref::<String>().cloned();
+    text.or_else(|| cause.downcast_ref::<&str>().map(ToString::to_string)).unwrap_or_else(|| "?".into())
 }
 
 fn play(world: &mut World) {

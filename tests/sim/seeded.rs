@@ -38,6 +38,7 @@ pub enum ModelFault {
     RecordsBeforeStamp,
     ReleasesBeforeRecord,
     StampUnchecked,
+    ReloadReleasesLock,
 }
 
 thread_local! {
@@ -125,6 +126,7 @@ pub fn all() -> Vec<(Seeded, &'static str, &'static str)> {
         model(M::RecordsBeforeStamp, "U5", "a replica is recorded before it has the earlier writes"),
         model(M::ReleasesBeforeRecord, "U6", "writes stop waiting for a replica before the smaller set is recorded"),
         model(M::StampUnchecked, "U3, U7", "a restored replica unit is promoted"),
+        model(M::ReloadReleasesLock, "H13", "a restarted lease client releases a lock whose job is running"),
         model(M::OldGateHauntsNewTenure, "leased", "a gate's disconnection also ends the next lease term"),
     ]);
     all
@@ -198,6 +200,14 @@ fn core() -> Vec<(Seeded, &'static str, &'static str)> {
         core(F::DropsAtOnce, "D3", "writes stop waiting for a lost replica before the vote"),
         core(F::AnyCopyLeads, "D5", "an out-of-sync node takes over"),
         core(F::HandedToAnyCopy, "D5, H5", "a switchover targets an out-of-sync node"),
+        core(F::AnyMachine, "M1, V9", "a clone of a node is treated as that node"),
+        core(F::RestoredVotersStayLost, "force", "a new override voids the registers of restored voters"),
+        core(F::CreditEndsEarly, "F7", "the double vote ends while the peer is still waiting to join"),
+        core(F::HellosPreventFencing, "F7", "a peer without a voter is not fenced while it sends hellos"),
+        core(F::OutdatedRegisterRefuses, "V10", "the old register of a group that is added again is refused"),
+        core(F::ReadmissionFromMinority, "V11", "a returning node copies from half of the voters, and only once"),
+        core(F::DeadVoterCounts, "D9", "the last value of a dead voter keeps a standby from bidding"),
+        core(F::RenewalsIgnoreBallots, "H8", "the holder does not notice a restored voter"),
         core(F::UnsettledIsRecorded, "U4", "a set counts as recorded while another proposal is open"),
     ]
 }

@@ -44,6 +44,15 @@ fn ok_means_that_a_standby_takes_over() {
 }
 
 #[test]
+fn outcomes_are_correct_in_every_scenario() {
+    for profile in profile::outcomes() {
+        for seed in 1..=SEEDS {
+            assert_eq!(run(&profile, seed, false).broken, None, "profile {} seed {seed}", profile.name);
+        }
+    }
+}
+
+#[test]
 fn a_seed_replays_exactly() {
     let profile = &profile::all()[0];
     assert_eq!(run(profile, 7, true).trace, run(profile, 7, true).trace);
@@ -54,7 +63,11 @@ fn regression_seeds_pass() {
     for line in include_str!("regressions.txt").lines().filter(|line| !line.starts_with('#') && !line.is_empty()) {
         let (name, rest) = line.split_once(' ').expect("profile seed why");
         let seed = rest.split(' ').next().and_then(|seed| seed.parse().ok()).expect("a seed");
-        let profile = profile::all().into_iter().find(|profile| profile.name == name).expect("a profile");
+        let profile = profile::all()
+            .into_iter()
+            .chain(profile::outcomes())
+            .find(|profile| profile.name == name)
+            .expect("a profile");
         let outcome = run(&profile, seed, false);
         assert!(outcome.broken.is_none(), "{line}: {:?}", outcome.broken);
     }

@@ -1,0 +1,199 @@
+//! Executes the commands of a machine's lease client, with a minimal gate, volume and fence device.
+
+use super::Scenario;
+use super::network::Body;
+use super::world::{Event, LEASE, World};
+use crate::cluster::{id, index};
+use crate::seeded::{ModelFault, out};
+use hotspare_core::lease::{
+    Command, FenceConfig, GateOutcome, GuardEvidence, Input, Lease, LeaseConfig, ReplicaState, Request,
+};
+use hotspare_core::message::FenceProof;
+use hotspare_core::{Epoch, Incarnation, NodeSet, Timetable};
+use std::time::Duration;
+
+pub struct Client {
+    pub process: u64,
+    pub wake: u64,
+    pub lease: Lease,
+    list: u64,
+}
+
+#[derive(Clone, Copy)]
+pub enum FenceStep {
+    PowersOff(FenceProof),
+    Reports { target: FenceProof, proven: bool },
+}
+
+impl World {
+    fn lease_config(&self, machine: usize) -> LeaseConfig {
+        let node = self.machines[machine].node;
+        let config = &self.machines[machine].config;
+        let lease = config.timetable().lease;
+        let votes = self.scenario == Scenario::FencePair;
+        let is_initial = node == config.abandoned.map_or(0, |(_, to)| to);
+        LeaseConfig {
+            me: id(node),
+            candidates: (0..self.candidates).map(id).collect(),
+            voters: config.voters(),
+            timetable: config.timetable(),
+            boot_grace: Duration::from_nanos(LEASE),
+            hold_down: Duration::from_nanos(LEASE),
+            uplink_lag: lease / 4,
+            failback: false,
+            automatic: !self.is_lock,
+            prepares: false,
+            epoch_floor: Epoch(u64::from(config.forced.count) << 32),
+            moves_per_hour: 0,
+            data: self.has_data.then_some(ReplicaState { is_initial, promotable: true }),
+            abandoned: config.abandoned.map(|(generation, to)| (generation, to == node)),
+            fence: self.has_fences.then(|| FenceConfig {
+                silence: lease / if votes { 4 } else { 2 },
+                delay: lease * u32::try_from(node).expect("small") / 8,
+                votes,
+                devices: NodeSet::from_nodes((0..self.candidates).filter(|other| *other != node).map(id)).expect("few"),
+            }),
+        }
+    }
+
+    pub fn start_client(&mut self, index: usize) {
+        if self.machines[index].node >= self.candidates || self.machines[index].live.client.is_some() {
+            return;
+        }
+        let process = self.unique();
+        let config = self.lease_config(index);
+        let machine = &mut self.machines[index];
+        let lease = Lease::new(config, machine.clock(self.now), machine.live.boot, self.rng.bits());
+        let live = &mut machine.live;
+        let claimed = live.running.is_some() && !self.is_lock;
+        let lease = match live.page {
+            Some(page) if out(ModelFault::ReloadReleasesLock) => lease.readopt(page, !claimed),
+            page => lease.resume(page, GuardEvidence { claimed, proof: live.proof }),
+        };
+        live.client = Some(Client { process, wake: self.now, lease, list: machine.config.list().digest() });
+        let is_idle = live.running.is_none();
+        let unclaimed = live.page.filter(|_| is_idle && self.is_lock);
+        self.input(index, Input::Standby(is_idle && !self.is_lock));
+        if let Some(page) = unclaimed {
+            self.input(index, Input::StopProof { incarnation: page.value.incarnation, how: GateOutcome::Died });
+        }
+    }
+
+    pub fn input(&mut self, index: usize, input: Input) {
+        let machine = &mut self.machines[index];
+        let now = machine.clock(self.now);
+        let Some(client) = &mut machine.live.client else { return };
+        let commands = client.lease.handle(now, input);
+        let Client { list, process, .. } = *client;
+        let wake = client.lease.wake_at();
+        let awaited = client.lease.ack_set();
+        machine.live.awaited = awaited.or(machine.live.awaited);
+        machine.live.client.as_mut().expect("it is running").wake = machine.real_time(wake);
+        for command in commands {
+            match command {
+                Command::ToVoter { to, message } => self.send(index, to, Body::Request(message, list)),
+                Command::ToPeer { to, message } => self.send(index, to, Body::Peer(message)),
+                Command::Publish(term) => {
+                    self.machines[index].live.page = Some(term);
+                    if !term.held {
+                        self.stop(index, GateOutcome::Expired);
+                    }
+                }
+                Command::StartPrimary => {
+                    let term = self.machines[index].live.page.expect("it was published").value;
+                    self.machines[index].live.awaited = awaited;
+                    self.check_promotion(index, term.epoch);
+                    let after = if self.rng.one_in(4) { self.delay() } else { 0 };
+                    self.schedule(after, Event::Claim(index, term.incarnation));
+                }
+                Command::StartStandby => self.stop(index, GateOutcome::Stopped),
+                Command::Fence(target) => {
+                    let fails = self.faults.is_some() && self.rng.one_in(4);
+                    let step =
+                        if fails { FenceStep::Reports { target, proven: false } } else { FenceStep::PowersOff(target) };
+                    let after = self.delay() / 4;
+                    self.schedule(after, Event::Fence { by: index, process, step });
+                }
+                Command::Journal(event) => self.log(|| format!("machine {index}: {event:?}")),
+                _ => {}
+            }
+        }
+    }
+
+    /// Requests a switchover to `machine`, or starts a job there that waits for the lock.
+    pub fn request(&mut self, machine: usize) {
+        self.log(|| format!("machine {machine} is requested"));
+        let request = Request { id: self.unique(), to: None, ask: !self.is_lock };
+        if self.is_lock {
+            self.input(machine, Input::GateWaiting(true));
+        }
+        self.input(machine, Input::Request(request));
+    }
+
+    pub fn claim(&mut self, index: usize, term: Incarnation) {
+        let now = self.machines[index].clock(self.now);
+        let live = &mut self.machines[index].live;
+        let Some(page) = live.page.filter(|page| page.held && page.value.incarnation == term) else { return };
+        if live.client.is_none() || now.any_past(page.sent.plus(Timetable::new(page.lease).begin_stop())) {
+            return self.schedule(LEASE / 12, Event::Claim(index, term));
+        }
+        live.running = Some(term);
+        for input in [Input::Standby(false), Input::Claimed(term), Input::RoleUp(term)] {
+            self.input(index, input);
+        }
+        if self.is_lock {
+            let after = self.rng.below(2 * LEASE);
+            self.schedule(after, Event::Stopped(index, term, GateOutcome::Stopped));
+        }
+    }
+
+    pub fn stop(&mut self, machine: usize, how: GateOutcome) {
+        let live = &mut self.machines[machine].live;
+        let Some(term) = live.running.filter(|_| !live.stopping) else { return };
+        live.stopping = true;
+        let after = if how == GateOutcome::Stopped { self.delay() } else { self.rng.below(LEASE / 12) };
+        self.schedule(after, Event::Stopped(machine, term, how));
+    }
+
+    pub fn stopped(&mut self, machine: usize, incarnation: Incarnation, how: GateOutcome) {
+        let live = &mut self.machines[machine].live;
+        if live.running.take_if(|term| *term == incarnation).is_some() {
+            live.proof = Some((incarnation, how));
+            live.stopping = false;
+            self.input(machine, Input::StopProof { incarnation, how });
+            self.input(machine, Input::Standby(!self.is_lock));
+        }
+    }
+
+    pub fn fence(&mut self, by: usize, process: u64, step: FenceStep) {
+        match step {
+            FenceStep::PowersOff(target) => {
+                self.stats.fence_actions += 1;
+                self.power_off(index(target.node));
+                let after = self.delay() / 4;
+                self.schedule(after, Event::Fence { by, process, step: FenceStep::Reports { target, proven: true } });
+            }
+            FenceStep::Reports { target, proven } => {
+                if self.machines[by].live.client.as_ref().is_some_and(|client| client.process == process) {
+                    self.input(by, Input::FenceEnded { target, proven });
+                }
+            }
+        }
+    }
+
+    /// Makes the primary resync the running replicas, except `dropped`, and request them as the in-sync set.
+    pub fn replicate(&mut self, dropped: Option<usize>) {
+        let Some(primary) = self.active().find(|machine| self.machines[*machine].live.running.is_some()) else {
+            return;
+        };
+        if self.machines[primary].live.client.as_ref().is_none_or(|client| client.lease.copies().is_none()) {
+            return;
+        }
+        let is_kept = |node: &usize| *node == primary || (self.machines[*node].is_on() && Some(*node) != dropped);
+        let set: Vec<usize> = (0..self.candidates).filter(is_kept).collect();
+        self.log(|| format!("machine {primary} wants {set:?} in sync"));
+        self.stats.sets += 1;
+        set.iter().for_each(|node| self.machines[*node].up_to_date = true);
+        self.input(primary, Input::InSync(NodeSet::from_nodes(set.into_iter().map(id)).expect("few")));
+    }
+}

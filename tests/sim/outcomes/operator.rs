@@ -1,0 +1,196 @@
+//! The course of a run, and the operator's procedures.
+
+use super::Scenario;
+use super::faults::{RESTARTS, WITHOUT_RESTARTS};
+use super::world::{Config, Event, LEASE, Machine, World};
+use hotspare_core::quorum_override::QuorumOverride;
+use hotspare_core::startup::StoredRegister;
+use hotspare_core::voter_change::ChangeStage;
+
+const WITNESS: usize = 2;
+
+impl World {
+    pub fn play(&mut self) {
+        (0..self.machines.len()).for_each(|machine| self.boot(machine));
+        self.expect_voters();
+        self.expect_primary();
+        self.replicate(None);
+        let procedure: Option<fn(&mut World)> = match self.scenario {
+            Scenario::FencePair => Some(World::break_voter_of_pair),
+            Scenario::Force => Some(World::force_and_restore),
+            Scenario::RestoredWitness => Some(World::restore_witness),
+            Scenario::ClonedMachine => Some(World::boot_clone),
+            Scenario::GroupAddedAgain => Some(World::add_group_again),
+            Scenario::FiveVoters | Scenario::Lock => Some(World::replace_node),
+            Scenario::ThreeVoters | Scenario::VoterChange => None,
+        };
+        let faults = [WITHOUT_RESTARTS, RESTARTS].concat();
+        let span = self.rng.below(LEASE * if procedure.is_some() { 12 } else { 36 });
+        self.storm(span, &faults);
+        if let Some(procedure) = procedure {
+            self.settle();
+            self.log(|| "the operator begins".into());
+            procedure(self);
+            if self.rng.one_in(2) {
+                self.storm(span, &faults);
+            }
+        }
+        (0..self.machines.len()).for_each(|machine| self.set_stage(machine, ChangeStage::Joint));
+        for _ in 0..(self.machines[0].config.voters().len() - 1) / 2 {
+            let machine = self.pick(self.machines.len());
+            self.kill(machine);
+        }
+        self.run(LEASE * 4);
+        self.expect_primary();
+    }
+
+    /// Waits until the cluster is healthy.
+    fn settle(&mut self) {
+        self.run(LEASE * 10);
+        self.expect_voters();
+        self.expect_primary();
+        self.replicate(None);
+        self.run(LEASE * 3);
+    }
+
+    fn kill(&mut self, machine: usize) {
+        self.machines[machine].dead = true;
+        self.power_off(machine);
+    }
+
+    fn revive(&mut self, machine: usize) {
+        self.machines[machine].dead = false;
+        self.boot(machine);
+    }
+
+    pub fn set_stage(&mut self, machine: usize, stage: ChangeStage) {
+        if let Some(change) = self.machines[machine].config.change.as_mut().filter(|change| change.stage != stage) {
+            change.stage = stage;
+            self.reload(machine);
+        }
+    }
+
+    /// Applies a change of the configuration on one node after the other.
+    fn roll_out(&mut self, edit: impl Fn(&mut Config)) {
+        for machine in 0..self.machines.len() {
+            edit(&mut self.machines[machine].config);
+            self.reload(machine);
+            let pause = self.rng.below(LEASE / 2);
+            self.run(pause);
+        }
+    }
+
+    /// Reinstalls a node that is not active, which loses its register.
+    fn replace_node(&mut self) {
+        let machine = self.any_inactive();
+        self.power_off(machine);
+        self.machines[machine].disk = StoredRegister::default();
+        self.stats.rejoined += 1;
+        self.expect_voters();
+    }
+
+    fn any_inactive(&mut self) -> usize {
+        let primary = self.active().next().unwrap_or(0);
+        (primary + 1 + self.pick(self.machines.len() - 1)) % self.machines.len()
+    }
+
+    fn break_voter_of_pair(&mut self) {
+        if self.rng.one_in(2) {
+            return self.replace_node();
+        }
+        let machine = self.any_inactive();
+        self.machines[machine].live.arbiter = None;
+        self.run(LEASE * 4);
+        self.expect_primary();
+        self.schedule(0, Event::StartDaemons(machine));
+    }
+
+    /// `force --lost` on one survivor, `--back` and `--vote` for the others, and possibly `--volume` later.
+    fn force_and_restore(&mut self) {
+        let survivor = self.pick(2);
+        let mut lost = [1 - survivor, WITNESS];
+        lost.rotate_left(self.pick(2));
+        lost.into_iter().for_each(|machine| self.kill(machine));
+        let names = lost.map(|machine| machine.to_string());
+        self.roll_out(|config| config.forced = QuorumOverride::next(Some(&config.forced), &names, "fire"));
+        self.expect_primary();
+        let together = 1 + self.pick(2);
+        for batch in lost.chunks(together) {
+            for &machine in batch {
+                self.roll_out(|config| config.forced.back.push(machine.to_string()));
+                self.revive(machine);
+            }
+            for &machine in batch {
+                self.expect_voters();
+                if self.rng.one_in(2) {
+                    self.settle();
+                }
+                self.roll_out(|config| config.forced.votes.push(machine.to_string()));
+            }
+        }
+        if self.has_data {
+            self.force_volume();
+        }
+    }
+
+    /// Promotes a replica that has missed writes.
+    fn force_volume(&mut self) {
+        self.settle();
+        let Some(primary) = self.active().next() else { return };
+        self.replicate(Some(1 - primary));
+        self.run(LEASE);
+        let recorded = self.machines[primary].disk.register.accepted.expect("there is a primary").1;
+        self.kill(primary);
+        self.machines[1 - primary].up_to_date = true;
+        self.roll_out(|config| {
+            config.forced = QuorumOverride::next(Some(&config.forced), &[], "the disk was destroyed");
+            config.abandoned = Some((recorded.copies.generation, 1 - primary));
+        });
+        self.revive(primary);
+        self.settle();
+    }
+
+    /// Restores the witness from a snapshot while the standby is away. The primary outlives that by a few leases.
+    fn restore_witness(&mut self) {
+        let Some(primary) = self.active().next() else { return };
+        let snapshot = self.machines[WITNESS].disk;
+        self.kill(1 - primary);
+        self.replicate(None);
+        self.run(LEASE * 2);
+        self.power_off(WITNESS);
+        self.machines[WITNESS].disk = snapshot;
+        self.run(LEASE * 8);
+        self.kill(primary);
+        self.revive(1 - primary);
+        self.run(LEASE * 6);
+        self.revive(primary);
+    }
+
+    /// Boots an image of a candidate's disk at another address. Links fail only after the others have seen both.
+    fn boot_clone(&mut self) {
+        let node = self.pick(self.candidates);
+        let Machine { config, disk, up_to_date, .. } = &self.machines[node];
+        self.machines.push(Machine {
+            node,
+            config: config.clone(),
+            disk: *disk,
+            up_to_date: *up_to_date,
+            ..Machine::default()
+        });
+        let clone = self.machines.len() - 1;
+        self.boot(clone);
+        self.run(LEASE * 6);
+        self.storm(LEASE * 8, WITHOUT_RESTARTS);
+        self.settle();
+        self.kill(clone);
+    }
+
+    /// Removes the group, and adds it again after the witness has been replaced twice.
+    fn add_group_again(&mut self) {
+        (0..self.machines.len()).for_each(|machine| self.kill(machine));
+        self.machines[WITNESS].disk = StoredRegister::default();
+        self.roll_out(|config| config.generation += 2);
+        (0..self.machines.len()).for_each(|machine| self.revive(machine));
+        self.expect_voters();
+    }
+}

@@ -1,0 +1,81 @@
+//! The outcomes that a user can observe. None of these checks refers to a protocol rule.
+
+use super::world::{LEASE, Machine, World};
+use crate::cluster::{id, index};
+use hotspare_core::startup::VoterState;
+use hotspare_core::{Epoch, Timetable};
+
+/// How many leases a recovery may take. This covers the backoff after a start that timed out.
+const PATIENCE: u64 = 120;
+const STEPS_MAX: u64 = 400_000;
+
+impl World {
+    /// Returns the machines on which the group runs or may start.
+    pub fn active(&self) -> impl Iterator<Item = usize> {
+        let is_active = |machine: &Machine| {
+            machine.live.page.as_ref().is_some_and(|page| {
+                (page.held || machine.live.running.is_some())
+                    && machine.live.proof.is_none_or(|(stopped, _)| stopped != page.value.incarnation)
+                    && !machine.clock(self.now).any_past(page.sent.plus(Timetable::new(page.lease).holder_validity()))
+            })
+        };
+        (0..self.machines.len()).filter(move |machine| is_active(&self.machines[*machine]))
+    }
+
+    pub fn check_step(&mut self) {
+        self.stats.events += 1;
+        assert!(self.stats.events < STEPS_MAX, "no_spin: timers or messages without end");
+        let both = |one, other| panic!("one_active: machines {one} and {other} are both active");
+        let Some(primary) = self.active().reduce(both) else { return };
+        // The primary writes all the time, and a replica misses every write that does not wait for it.
+        let live = &self.machines[primary].live;
+        let Some(awaited) = live.awaited.filter(|_| live.running.is_some()) else { return };
+        if awaited.iter().all(|node| self.machines[index(node)].is_on()) {
+            self.machines.iter_mut().for_each(|machine| machine.up_to_date &= awaited.contains(id(machine.node)));
+        }
+    }
+
+    pub fn check_promotion(&mut self, machine: usize, epoch: Epoch) {
+        self.stats.acquisitions += 1;
+        let is_stale = self.has_data && !self.machines[machine].up_to_date;
+        assert!(!is_stale, "no_stale_promotion: machine {machine} lacks acknowledged writes");
+        assert!(epoch > self.last_epoch, "epochs_grow: epoch {epoch} follows {}", self.last_epoch);
+        self.last_epoch = epoch;
+    }
+
+    /// Waits for a primary, unless the surviving voters record no surviving candidate as in sync.
+    pub fn expect_primary(&mut self) {
+        for _ in 0..PATIENCE {
+            let voters = self.machines[0].config.voters().into_iter().map(|voter| &self.machines[index(voter)]);
+            let values = voters.filter(|voter| !voter.dead).filter_map(|voter| voter.disk.register.accepted);
+            let newest = values.max_by_key(|(ballot, _)| *ballot);
+            let is_eligible = |node: &usize| {
+                !self.machines[*node].dead && newest.is_none_or(|(_, value)| value.copies.is_in_sync(id(*node)))
+            };
+            let Some(eligible) = (0..self.candidates).find(is_eligible) else { return self.run(LEASE * 4) };
+            let before = self.last_epoch;
+            if self.is_lock {
+                self.request(eligible);
+            }
+            self.run(LEASE);
+            if self.active().next().is_some() || (self.is_lock && self.last_epoch > before) {
+                return;
+            }
+        }
+        panic!("has_primary: a healthy majority with an in-sync candidate has no primary");
+    }
+
+    /// Waits until every machine that is not dead votes.
+    pub fn expect_voters(&mut self) {
+        let votes = |machine: &Machine| {
+            machine.live.arbiter.as_ref().is_some_and(|it| matches!(it.state, VoterState::Voting(_)))
+        };
+        for _ in 0..PATIENCE {
+            self.run(LEASE);
+            if self.machines.iter().all(|machine| machine.dead || votes(machine)) {
+                return;
+            }
+        }
+        panic!("voters_return: a healthy voter never votes again");
+    }
+}

@@ -1,0 +1,291 @@
+//! The machines, their configuration and the event loop.
+
+use super::Scenario;
+use super::client::{Client, FenceStep};
+use super::faults::FaultMix;
+use super::network::{Network, Packet, Path};
+use super::voter::Arbiter;
+use crate::cluster::id;
+use crate::run::Stats;
+use hotspare_core::lease::{GateOutcome, Input, LeaseTerm};
+use hotspare_core::quorum_override::QuorumOverride;
+use hotspare_core::rng::Rng;
+use hotspare_core::startup::StoredRegister;
+use hotspare_core::voter::VolatileState;
+use hotspare_core::voter_change::{ChangeStage, VoterChange};
+use hotspare_core::{Epoch, Incarnation, NodeId, NodeSet, Timestamp, Timetable, VoterList};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The lease duration in nanoseconds.
+pub const LEASE: u64 = 1_200_000_000;
+/// The longest lease that is ever configured.
+pub const LEASE_MAX: u64 = 3 * LEASE;
+
+/// One node's configuration. A node's name is its index.
+#[derive(Clone, Debug, Default)]
+pub struct Config {
+    pub founders: usize,
+    pub generation: u32,
+    pub change: Option<VoterChange>,
+    pub forced: QuorumOverride,
+    /// The data generation that `force --volume` discarded, and the node whose replica replaces it.
+    pub abandoned: Option<(u64, usize)>,
+    pub long_lease: bool,
+}
+
+impl Config {
+    pub fn voters(&self) -> Vec<NodeId> {
+        let votes = |node: &usize| !self.forced.is_excluded(&node.to_string(), &self.forced.votes);
+        match &self.change {
+            Some(change) => change.voters_at(change.stage),
+            None => (0..self.founders).filter(votes).map(id).collect(),
+        }
+    }
+
+    pub fn list(&self) -> VoterList {
+        let again: Vec<_> = self.forced.votes.iter().map(|name| id(name.parse().expect("an index"))).collect();
+        let steady = || VoterList::of_generation(self.generation, &self.voters(), &again);
+        self.change.clone().map_or_else(steady, VoterList::changing)
+    }
+
+    pub fn timetable(&self) -> Timetable {
+        Timetable::new(Duration::from_nanos(if self.long_lease { LEASE_MAX } else { LEASE }))
+    }
+}
+
+/// Everything that a machine loses with its power.
+#[derive(Default)]
+pub struct Volatile {
+    /// Zero while the machine is off.
+    pub boot: u64,
+    pub booted_at: u64,
+    /// The rate of its clocks, in thousandths.
+    rate: u64,
+    pub arbiter: Option<Arbiter>,
+    /// The arbiter's state in /run, with the digest of its voter list.
+    pub memory: Option<(u64, VolatileState)>,
+    pub client: Option<Client>,
+    pub page: Option<LeaseTerm>,
+    /// The lease term in which the group or the lock's job is running.
+    pub running: Option<Incarnation>,
+    pub stopping: bool,
+    pub proof: Option<(Incarnation, GateOutcome)>,
+    /// The replicas that writes wait for.
+    pub awaited: Option<NodeSet>,
+}
+
+#[derive(Default)]
+pub struct Machine {
+    /// The node whose key it has. This differs from its own index only for a clone.
+    pub node: usize,
+    pub config: Config,
+    pub disk: StoredRegister,
+    /// Its replica has every acknowledged write.
+    pub up_to_date: bool,
+    /// It does not boot by itself.
+    pub dead: bool,
+    pub live: Volatile,
+}
+
+impl Machine {
+    pub fn is_on(&self) -> bool {
+        self.live.boot != 0
+    }
+
+    pub fn clock(&self, now: u64) -> Timestamp {
+        let shown = (now - self.live.booted_at) * self.live.rate / 1000;
+        Timestamp { boot: shown, raw: shown }
+    }
+
+    /// Returns the real time at which the clocks show `shown`.
+    pub fn real_time(&self, shown: u64) -> u64 {
+        self.live.booted_at + shown.saturating_mul(1000) / self.live.rate + 2
+    }
+}
+
+pub enum Event {
+    Heal(Path),
+    Resend(Packet),
+    Boot(usize),
+    StartDaemons(usize),
+    Claim(usize, Incarnation),
+    Stopped(usize, Incarnation, GateOutcome),
+    Fence { by: usize, process: u64, step: FenceStep },
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Timer {
+    Event,
+    Client(usize),
+    Arbiter(usize),
+    Gate(usize),
+}
+
+pub struct World {
+    pub scenario: Scenario,
+    pub rng: Rng,
+    pub now: u64,
+    pub machines: Vec<Machine>,
+    pub candidates: usize,
+    pub is_lock: bool,
+    pub has_data: bool,
+    pub has_fences: bool,
+    pub network: Network,
+    /// `None` while nothing new goes wrong.
+    pub faults: Option<FaultMix>,
+    pub last_epoch: Epoch,
+    pub stats: Stats,
+    pub trace: Option<Vec<String>>,
+    events: BTreeMap<(u64, u64), Event>,
+    serial: u64,
+}
+
+impl World {
+    pub fn new(scenario: Scenario, seed: u64, trace: bool) -> World {
+        let mut rng = Rng::new(seed);
+        let (founders, successors): (usize, &[usize]) = match (scenario, rng.below(6)) {
+            (Scenario::FiveVoters, _) => (5, &[]),
+            (Scenario::FencePair, _) => (2, &[]),
+            (Scenario::VoterChange, 0) => (3, &[0, 1, 2, 3, 4]),
+            (Scenario::VoterChange, 1) => (5, &[0, 1, 4]),
+            (Scenario::VoterChange, 2) => (3, &[1, 2, 3]),
+            (Scenario::VoterChange, _) => (3, &[0, 1, 3]),
+            _ => (3, &[]),
+        };
+        let old: Vec<_> = (0..founders).map(id).collect();
+        let new: Vec<_> = successors.iter().copied().map(id).collect();
+        let change = VoterChange::new(&old, &new, 1, ChangeStage::Prepare);
+        let config = Config { founders, change, ..Config::default() };
+        let size = successors.last().map_or(founders, |last| founders.max(last + 1));
+        let machine = |node| Machine { node, config: config.clone(), up_to_date: node == 0, ..Machine::default() };
+        let is_plain = matches!(scenario, Scenario::ThreeVoters | Scenario::FiveVoters | Scenario::VoterChange);
+        let is_lock = scenario == Scenario::Lock || (scenario == Scenario::Force && rng.one_in(2));
+        World {
+            scenario,
+            now: 0,
+            machines: (0..size).map(machine).collect(),
+            candidates: 2 + usize::from(is_plain && rng.one_in(3)),
+            is_lock,
+            has_data: !is_lock && rng.one_in(2),
+            has_fences: scenario == Scenario::FencePair || (is_plain && rng.one_in(5)),
+            network: Network::default(),
+            faults: None,
+            last_epoch: Epoch(0),
+            stats: Stats::default(),
+            trace: trace.then(Vec::new),
+            events: BTreeMap::new(),
+            serial: 0,
+            rng,
+        }
+    }
+
+    pub fn log(&mut self, text: impl FnOnce() -> String) {
+        if let Some(trace) = &mut self.trace {
+            trace.push(format!("{:>10.3} ms  {}", self.now as f64 / 1e6, text()));
+        }
+    }
+
+    pub fn pick(&mut self, count: usize) -> usize {
+        usize::try_from(self.rng.below(count as u64)).expect("small")
+    }
+
+    /// Returns a number that has not been used before.
+    pub fn unique(&mut self) -> u64 {
+        self.serial += 1;
+        self.serial
+    }
+
+    pub fn schedule(&mut self, after: u64, event: Event) {
+        let order = self.unique();
+        self.events.insert((self.now + after, order), event);
+    }
+
+    pub fn boot(&mut self, machine: usize) {
+        if self.machines[machine].is_on() || self.machines[machine].dead {
+            return;
+        }
+        self.log(|| format!("machine {machine} boots"));
+        let rate = [953, 1000, 1047][self.pick(3)];
+        self.machines[machine].live =
+            Volatile { boot: self.unique(), booted_at: self.now, rate, ..Volatile::default() };
+        self.start_daemons(machine);
+    }
+
+    pub fn power_off(&mut self, machine: usize) {
+        self.log(|| format!("machine {machine} loses power"));
+        self.stats.crashes += 1;
+        self.machines[machine].live = Volatile::default();
+        let after = self.delay();
+        self.schedule(after, Event::Boot(machine));
+    }
+
+    /// Restarts both daemons with the machine's configuration.
+    pub fn reload(&mut self, machine: usize) {
+        let config = self.machines[machine].config.clone();
+        self.log(|| format!("machine {machine} applies {config:?}"));
+        self.machines[machine].live.arbiter = None;
+        self.machines[machine].live.client = None;
+        self.start_daemons(machine);
+    }
+
+    fn start_daemons(&mut self, machine: usize) {
+        if self.machines[machine].is_on() {
+            self.start_arbiter(machine);
+            self.start_client(machine);
+        }
+    }
+
+    /// Lets `span` pass, and checks the outcomes after every step.
+    pub fn run(&mut self, span: u64) {
+        let end = self.now + span;
+        loop {
+            while self.deliver_next() {
+                self.check_step();
+            }
+            let (due, timer) = self.next_timer();
+            self.now = self.now.max(due.min(end));
+            match timer {
+                _ if due > end => return,
+                Timer::Event => {
+                    let (_, event) = self.events.pop_first().expect("it is due");
+                    self.apply(event);
+                }
+                Timer::Client(machine) => self.input(machine, Input::Tick),
+                Timer::Arbiter(machine) => self.tick_arbiter(machine),
+                Timer::Gate(machine) => self.stop(machine, GateOutcome::Expired),
+            }
+            self.check_step();
+        }
+    }
+
+    fn next_timer(&self) -> (u64, Timer) {
+        let mut next = (self.events.first_key_value().map_or(u64::MAX, |(key, _)| key.0), Timer::Event);
+        for (index, machine) in self.machines.iter().enumerate() {
+            let live = &machine.live;
+            if let Some(client) = &live.client {
+                next = next.min((client.wake, Timer::Client(index)));
+            }
+            if let Some(arbiter) = &live.arbiter {
+                next = next.min((arbiter.wake, Timer::Arbiter(index)));
+            }
+            if let Some(page) = live.page.as_ref().filter(|_| live.running.is_some() && !live.stopping) {
+                let kill = page.sent.plus(Timetable::new(page.lease).kill());
+                next = next.min((machine.real_time(kill.boot), Timer::Gate(index)));
+            }
+        }
+        next
+    }
+
+    fn apply(&mut self, event: Event) {
+        match event {
+            Event::Heal(path) => self.network.heal(path),
+            Event::Resend(packet) => self.network.in_flight.push(packet),
+            Event::Boot(machine) => self.boot(machine),
+            Event::StartDaemons(machine) => self.start_daemons(machine),
+            Event::Claim(machine, term) => self.claim(machine, term),
+            Event::Stopped(machine, term, how) => self.stopped(machine, term, how),
+            Event::Fence { by, process, step } => self.fence(by, process, step),
+        }
+    }
+}
