@@ -208,7 +208,7 @@ impl ClusterVoter {
                     execute_membership_commands(group_voter, now, command.into_iter().collect(), &mut outbox)?;
                 }
                 (FrameBody::PeerVoter(message), _) if !from_client => {
-                    if let Some(answer) = group_voter.answer_peer(&message) {
+                    if let Some(answer) = group_voter.answer_peer(&self.config, from, &message) {
                         outbox.send_to_peer(group_voter, from, answer);
                     }
                 }

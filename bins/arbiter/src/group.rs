@@ -140,14 +140,16 @@ impl GroupVoter {
     }
 
     /// Answers a peer voter's state query. The query proves that the peer is running again, so this voter stops voting
-    /// on its behalf before replying (F4).
+    /// on its behalf before replying (F4). A witness that is joining the pair proves nothing.
     #[must_use]
-    pub fn answer_peer(&mut self, question: &VoterMessage) -> Option<VoterMessage> {
+    pub fn answer_peer(&mut self, config: &Config, from: NodeId, question: &VoterMessage) -> Option<VoterMessage> {
         match &mut self.state {
             VoterState::Refused => None,
             VoterState::Joining(joining) => VoterJoin::answer(joining.known(), self.volatile.scope.boot, question),
             VoterState::Voting(voter) => {
-                if let VoterMessage::Recall { boot, .. } = question {
+                if let VoterMessage::Recall { boot, .. } = question
+                    && config.voter_ids().contains(&from)
+                {
                     for command in voter.peer_returned(*boot) {
                         if let VoterCommand::Remember(memory) = command {
                             self.volatile.save(&memory);
@@ -237,6 +239,22 @@ mod tests {
     fn start(config: &Config, me: &Node, group: &Group, directory: &Path, boot: u64) -> GroupVoter {
         let config = Config { groups: vec![group.clone()], ..config.clone() };
         GroupVoter::open_all(&config, me, directory, directory, boot).unwrap().remove(&group.id).unwrap()
+    }
+
+    #[test]
+    fn only_the_other_voter_of_a_pair_ends_the_double_vote() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = Config::parse("two-nodes.kdl", include_str!("../../../kdl-examples/two-nodes.kdl")).unwrap();
+        let group = &config.groups[0];
+        let mut pair = start(&config, config.node("alpha").unwrap(), group, directory.path(), 1);
+        let memory = VolatileState { credit: true, ..VolatileState::default() };
+        let voter = hotspare_core::voter::Voter::new(Vec::new(), group.timetable, Register::default(), memory, None);
+        pair.state = VoterState::Voting(Box::new(voter.with_fence_vote(NodeId::from_name("beta"), None)));
+        for (from, credit) in [("witness", true), ("beta", false)] {
+            let query = VoterMessage::Recall { round: 1, boot: 7 };
+            assert!(pair.answer_peer(&config, NodeId::from_name(from), &query).is_some());
+            assert!(matches!(&pair.state, VoterState::Voting(voter) if voter.memory().credit == credit), "{from}");
+        }
     }
 
     #[test]
