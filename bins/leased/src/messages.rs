@@ -146,7 +146,7 @@ impl MessageContext<'_> {
             Event::TooManyMoves { moves } => (
                 message_id::FAILOVER_LIMIT,
                 Warning,
-                format!("took over {moves} times within an hour: automatic failover to this node is suspended"),
+                format!("reached the limit of automatic moves within an hour ({moves}): a working primary stays on this node"),
             ),
             Event::NoSuccessor { epoch } => (
                 message_id::NO_ELIGIBLE_CANDIDATE,

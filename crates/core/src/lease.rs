@@ -22,6 +22,7 @@ mod flush;
 mod handover;
 mod hold;
 mod io;
+mod limit;
 mod prestart;
 mod proposal;
 mod readoption;
@@ -60,7 +61,6 @@ use view::{PeerView, VoterView};
 pub const CLAIM_TIMEOUT: Duration = Duration::from_secs(15);
 /// Interval for repeating a stop request, because another systemd job can cancel it.
 pub const STOP_RETRY_INTERVAL: Duration = Duration::from_secs(2);
-const HOUR: Duration = Duration::from_secs(3600);
 /// The initial backoff after a permanent service failure. It doubles up to [`BACKOFF_MAX`].
 pub const BACKOFF_MIN: Duration = Duration::from_secs(60);
 /// The maximum backoff.
@@ -89,7 +89,7 @@ pub struct LeaseConfig {
     pub prepares: bool,
     /// Epochs are above this one (`hotspare force`).
     pub epoch_floor: Epoch,
-    /// The limit on automatic takeovers per hour; 0 disables it.
+    /// The limit on automatic moves per hour; 0 disables it.
     pub moves_per_hour: usize,
     /// The local replica state, if the group has volumes.
     pub data: Option<ReplicaState>,
@@ -169,7 +169,7 @@ pub struct Lease {
     /// The nodes that satisfy the placement rules better.
     better: Vec<NodeId>,
     pause: Pause,
-    /// The times of recent automatic takeovers.
+    /// The times of the recent automatic moves that this node decided on.
     moves: VecDeque<Timestamp>,
     backoff: Option<Backoff>,
     failures: u32,
@@ -429,29 +429,8 @@ impl Lease {
 
     /// Like [`Lease::may_bid`], but ignores a pause, which does not prevent handovers.
     fn may_take_over(&self) -> bool {
-        let free = self.config.automatic && !self.is_backing_off() && !self.moved_too_often();
+        let free = self.config.automatic && !self.is_backing_off();
         self.can_start() && self.is_promotable() && (self.is_requested_here() || free)
-    }
-
-    /// Returns whether the hourly limit against flapping has been reached.
-    fn moved_too_often(&self) -> bool {
-        let recent = self.moves.iter().filter(|at| !self.now.any_past(at.plus(HOUR))).count();
-        self.config.moves_per_hour > 0 && recent >= self.config.moves_per_hour
-    }
-
-    /// Records a takeover. A requested one resets the hourly count.
-    fn note_move(&mut self, asked: bool) {
-        if asked {
-            self.moves.clear(); // an operator has intervened
-            return;
-        }
-        self.moves.push_back(self.now);
-        if self.moves.len() > self.config.moves_per_hour {
-            self.moves.pop_front();
-        }
-        if self.moved_too_often() {
-            self.journal(Event::TooManyMoves { moves: self.moves.len() });
-        }
     }
 
     fn majority(&self) -> usize {

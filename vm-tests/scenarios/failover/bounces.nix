@@ -1,6 +1,6 @@
 # Limits the number of automatic failovers.
 {
   defaults.services.hotspare.groups.default = {
-    movesPerHour = 2;
+    movesPerHour = 1;
   };
 }

@@ -19,6 +19,8 @@ pub(super) struct Bid {
     /// A fresh incarnation for this bid. A predecessor may propose the advertised one, and one value under two ballots
     /// could be mistaken for chosen.
     incarnation_id: Incarnation,
+    /// The last holder was another node.
+    is_takeover: bool,
 }
 
 impl Bid {
@@ -119,7 +121,7 @@ impl Lease {
         let ballot = self.new_ballot();
         let nonce = if is_disabled(Fault::LifeUsedTwice) { self.incarnation.nonce } else { self.rng.bits() };
         let incarnation_id = Incarnation { boot: self.boot, nonce };
-        self.phase = Phase::Bidding(Bid { proposal: Proposal::new(ballot, self.now), incarnation_id });
+        self.phase = Phase::Bidding(Bid { proposal: Proposal::new(ballot, self.now), incarnation_id, is_takeover: false });
         if free {
             self.journal(Event::BidStarted { free });
         }
@@ -191,6 +193,7 @@ impl Lease {
                 }
                 let Some(copies) = self.proposed_in_sync_set(current) else { return self.abandon_bid() };
                 let Phase::Bidding(bid) = &mut self.phase else { return };
+                bid.is_takeover = current.is_some_and(|value| value.holder != me);
                 bid.proposal.propose(LeaseRecord { epoch, holder: me, incarnation, copies }, now);
             }
             Phase::Held(_) => self.on_promise_held(from, ballot, accepted, credit),
@@ -283,8 +286,7 @@ impl Lease {
         self.expected = None;
         self.interrupted = None;
         self.seen_holder = true;
-        let asked = self.is_requested_here() || matches!(self.phase, Phase::Confirming(_)) || !self.config.automatic;
-        self.note_move(asked);
+        self.count_acquisition(matches!(&self.phase, Phase::Bidding(bid) if bid.is_takeover));
         self.phase = Phase::Held(Held::new(lease_term, self.now));
         self.next_hello = self.now;
         self.out.push(Command::Publish(lease_term));

@@ -84,7 +84,7 @@ pub enum Event {
         epoch: Epoch,
         took: Duration,
     },
-    /// The hourly limit on automatic takeovers was reached.
+    /// The hourly limit on automatic moves was reached.
     TooManyMoves {
         moves: usize,
     },

@@ -61,6 +61,7 @@ impl Lease {
         self.begin_refresh(); // phase 1 while the services stop: the handover itself is then one round
         self.out.push(Command::StartStandby);
         self.next_hello = self.now; // the successor may make ready
+        self.count_handover(why);
         self.journal(Event::Yielding { epoch, to, why });
         if is_disabled(Fault::HandoverBeforeProof) {
             self.end_term(GateOutcome::Stopped);
@@ -300,7 +301,7 @@ impl Lease {
 
     /// Hands over for failback or placement, to a candidate that has been ready for the hold-down time.
     pub(super) fn consider_failback(&mut self) {
-        if !self.may_move_automatically() {
+        if !self.may_move_automatically() || self.moved_too_often() {
             return;
         }
         let preferred = self.config.candidates.iter().take_while(|node| **node != self.config.me);

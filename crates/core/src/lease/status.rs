@@ -43,7 +43,7 @@ pub struct Status {
     pub expects: bool,
     pub uplink: bool,
     pub paused: bool,
-    /// The hourly limit on automatic takeovers is reached.
+    /// The hourly limit on automatic moves is reached.
     pub too_many_moves: bool,
     pub backoff_left: Option<Duration>,
     /// What is known of the group's data, if it has any.

@@ -7,6 +7,7 @@ mod fencing;
 mod fixture;
 mod flushing;
 mod holding;
+mod limit;
 mod prestart;
 mod readoption;
 mod recovery;

@@ -45,9 +45,10 @@ impl Lease {
         self.journal(if there { Event::UplinkBack } else { Event::UplinkLost });
     }
 
-    /// Returns the time until which a ready peer may not yet have detected the same failure.
+    /// Returns the time until which a ready peer may not yet have detected the same failure, plus any delay
+    /// from the failover limit.
     pub(super) fn peer_detection_deadline(&self) -> Option<Timestamp> {
-        Some(self.impaired_since.plus(self.config.uplink_lag))
+        Some(self.impaired_since.plus(self.config.uplink_lag + self.impairment_delay()))
             .filter(|at| self.is_impaired() && !self.now.any_past(*at))
     }
 

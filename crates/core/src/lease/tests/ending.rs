@@ -126,33 +126,6 @@ fn failback_waits_until_the_preferred_one_has_been_ready_for_the_hold_down() {
 }
 
 #[test]
-fn hourly_limit_suspends_automatic_takeover() {
-    let mut desk = VirtualCluster::new(&[A, B], &[A, B], |config| config.moves_per_hour = 2);
-    let leave = |desk: &mut VirtualCluster, node| {
-        desk.partitioned.insert(node);
-        desk.run(5000);
-        desk.partitioned.clear();
-        desk.stop(node, GateOutcome::Expired);
-        desk.run(5000);
-    };
-    for node in [A, B, A, B] {
-        assert_eq!(desk.primary_node(), Some(node));
-        leave(&mut desk, node);
-    }
-    assert!(desk.reported(A).contains(&Event::TooManyMoves { moves: 2 }) && desk.status(A).too_many_moves);
-    assert_eq!(desk.primary_node(), None, "twice each is enough");
-    desk.ask(B, None);
-    desk.run(100);
-    assert_eq!(desk.primary_node(), Some(B), "asked, it counts anew");
-    assert!(!desk.status(B).too_many_moves);
-    desk.partitioned.insert(B);
-    desk.run(3_500_000);
-    assert_eq!(desk.phase(A), PhaseName::Watching);
-    desk.run(100_000);
-    assert_eq!(desk.primary_node().filter(|node| *node == A), Some(A), "an hour later");
-}
-
-#[test]
 fn pause_propagates_and_prevents_failover() {
     let mut desk = VirtualCluster::led_by_a();
     desk.input(B, Input::Pause(true));

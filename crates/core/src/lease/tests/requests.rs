@@ -255,6 +255,7 @@ fn moves_that_an_operator_asked_for_do_not_count_as_moves_by_itself() {
     desk.leases.remove(&A);
     desk.run(3000);
     assert_eq!(desk.primary_node(), Some(B));
+    assert!(!desk.status(B).too_many_moves);
 }
 
 #[test]
