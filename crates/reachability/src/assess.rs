@@ -8,8 +8,8 @@ use std::time::Duration;
 
 /// Rounds for which the evidence of isolation must persist. The primary waits longer, so that a standby with the same
 /// fault has withdrawn before a successor is chosen.
-const STANDBY_ROUNDS: u32 = 2;
-const PRIMARY_ROUNDS: u32 = 4;
+pub const STANDBY_ROUNDS: u32 = 2;
+pub const PRIMARY_ROUNDS: u32 = 4;
 
 impl Target {
     fn attached(&self, node: NodeId) -> Option<bool> {

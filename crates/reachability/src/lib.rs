@@ -7,24 +7,28 @@
 //! A failed check does not show which end is at fault. While one fails, the candidates therefore also check
 //! *references*: the other nodes and the gateways on that network. A candidate that reaches none of them, while another
 //! node still has the network, is *isolated*. The lease client treats that like a failed uplink check, so an isolated
-//! primary hands over. No safety rule depends on any of this.
+//! primary hands over. The same applies to a candidate that alone has heavy packet loss (see `loss`).
+//! No safety rule depends on any of this.
 //!
 //! All times are durations on the boot clock.
 
 mod assess;
 mod check;
+mod loss;
 mod network;
 #[cfg(test)]
 mod tests;
 
+pub use loss::PortLoss;
 pub use network::{HostNetwork, Method, Network};
 
 use check::Check;
 use hotspare_config::{Address, Config, Group};
 use hotspare_core::{GroupId, NodeId};
-use hotspare_wire::reachability::{CheckResult, Message, Observation, RESULTS_MAX};
+use hotspare_wire::reachability::{CheckResult, Message, Observation, PortQuality, RESULTS_MAX};
 use hotspare_wire::{Endpoint, Frame, FrameBody, encode};
 use ipnetwork::IpNetwork;
+use loss::{BURST, SURVEYS_MAX, Survey};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -94,6 +98,8 @@ struct Target {
     /// Consecutive rounds in which this node appeared to be isolated from this network.
     suspect_rounds: u32,
     isolated: bool,
+    /// Present on a candidate, for the group's first address on each network.
+    survey: Option<Survey>,
 }
 
 /// Observes the addresses of one group and combines the observations of all nodes.
@@ -112,7 +118,7 @@ pub struct Monitor<N = HostNetwork> {
     primary: Option<(NodeId, u64)>,
     primary_serving: bool,
     isolated_peers: BTreeSet<NodeId>,
-    echo_replies: BTreeSet<IpAddr>,
+    echo_replies: Vec<IpAddr>,
     /// When a primary last reported that all of its units run.
     serving_at: Option<Duration>,
     /// Since when the primary's own probes or checks may have been failing.
@@ -127,6 +133,7 @@ impl<N: Network> Monitor<N> {
         let candidates: BTreeSet<NodeId> = group.candidates.iter().map(|name| NodeId::from_name(name)).collect();
         let voters = config.voter_ids().into_iter().filter(|_| candidates.contains(&me));
         let peers = voters.chain(candidates.iter().copied()).filter(|node| *node != me).collect();
+        let surveyed = if candidates.contains(&me) { surveyed_addresses(config) } else { Vec::new() };
         let target = |net: IpNetwork| {
             let others = config.nodes.iter().filter(|node| node.id != me);
             let neighbours =
@@ -141,6 +148,7 @@ impl<N: Network> Monitor<N> {
                 reached_at: None,
                 suspect_rounds: 0,
                 isolated: false,
+                survey: surveyed.contains(&net.ip()).then(Survey::default),
             }
         };
         let services = config.groups.iter().filter(|group| !group.is_lock());
@@ -158,7 +166,7 @@ impl<N: Network> Monitor<N> {
             primary: None,
             primary_serving: false,
             isolated_peers: BTreeSet::new(),
-            echo_replies: BTreeSet::new(),
+            echo_replies: Vec::new(),
             serving_at: None,
             unhealthy_since: None,
             last_served: None,
@@ -201,7 +209,7 @@ impl<N: Network> Monitor<N> {
                 self.outbox.push(Envelope { to: from, via: Some(reply_to), message: Message::EchoReply { target } });
             }
             Message::EchoReply { target } if self.primary.is_some() => {
-                self.echo_replies.insert(target);
+                self.echo_replies.push(target);
             }
             Message::EchoRequest { .. } | Message::EchoReply { .. } => {}
         }
@@ -210,7 +218,12 @@ impl<N: Network> Monitor<N> {
     /// Runs a round if one is due.
     pub fn tick(&mut self, now: Duration) {
         if self.primary.is_none() && now >= self.next_round + ISOLATION_EXPIRY {
-            self.targets.iter_mut().for_each(|target| target.isolated = false);
+            for target in &mut self.targets {
+                target.isolated = false;
+                if let Some(survey) = &mut target.survey {
+                    *survey = Survey::default();
+                }
+            }
         }
         let Some((primary, confirmed)) = self.primary.filter(|_| now >= self.next_round) else { return };
         // Rounds are aligned to the clock, so that all groups share one wake-up. Replies get at least half an interval.
@@ -222,6 +235,7 @@ impl<N: Network> Monitor<N> {
             self.track_primary(now, primary, true, self.role == Role::Serving);
         }
         self.update_isolation();
+        self.compare_ports();
         self.update_last_served();
         if primary != self.me && self.round - confirmed > EXPIRY_ROUNDS {
             self.change_primary(None);
@@ -295,6 +309,7 @@ impl<N: Network> Monitor<N> {
             target.references.clear();
             target.results.clear();
             target.suspect_rounds = 0;
+            target.survey.iter_mut().for_each(Survey::cancel_round);
         }
     }
 
@@ -308,6 +323,7 @@ impl<N: Network> Monitor<N> {
             let address = target.net.ip();
             target.check.finish(best(address));
             target.references.iter_mut().for_each(|(ip, check)| check.finish(best(*ip)));
+            target.survey.iter_mut().for_each(|survey| survey.finish_round(&replies));
             let source = (self.role == Role::Observer).then(|| self.network.source_for(address)).flatten();
             target.source = source.filter(|ip| *ip != address && target.net.contains(*ip));
             if target.source.is_none() {
@@ -315,7 +331,7 @@ impl<N: Network> Monitor<N> {
             }
             target.results.retain(|_, (round, _)| self.round - *round <= EXPIRY_ROUNDS);
             let result = target.own_result(now);
-            let key = |result: &CheckResult| (result.source, result.failures, result.attached);
+            let key = |result: &CheckResult| (result.source, result.failures, result.attached, result.port);
             changed |= target.results.get(&self.me).is_none_or(|(_, previous)| key(previous) != key(&result));
             target.record(now, self.round, self.me, result);
         }
@@ -324,6 +340,7 @@ impl<N: Network> Monitor<N> {
 
     fn start_checks(&mut self, now: Duration, primary: NodeId) {
         let mut checks = BTreeSet::new();
+        let mut bursts = BTreeSet::new();
         let mut gateways = None;
         for target in &mut self.targets {
             if target.source.is_some() {
@@ -333,12 +350,23 @@ impl<N: Network> Monitor<N> {
             let in_doubt =
                 target.observers().any(|(node, result)| result.failures > 0 && [node, primary].contains(&self.me));
             let mut references = BTreeMap::new();
-            if in_doubt && self.candidates.contains(&self.me) {
+            let survey = target.survey.as_mut().filter(|survey| survey.is_running());
+            if (in_doubt || survey.is_some()) && self.candidates.contains(&self.me) {
                 let gateways = gateways.get_or_insert_with(|| self.network.gateways());
                 references.extend(gateways.iter().filter(|ip| target.net.contains(**ip)).map(|ip| (*ip, None)));
                 references.extend(target.neighbours.iter().map(|(node, ip)| (*ip, Some(*node))));
                 // A local address would always reply. A gateway may be one of the cluster's floating addresses.
                 references.retain(|ip, _| self.network.source_for(*ip) != Some(*ip));
+            }
+            if let Some(survey) = survey {
+                let mut references = references.clone();
+                if primary != self.me && !target.neighbours.contains_key(&primary) {
+                    references.insert(target.net.ip(), Some(primary));
+                }
+                bursts.extend(survey.start_round(&references));
+            }
+            if !in_doubt {
+                references.clear();
             }
             target.references.retain(|ip, _| references.contains_key(ip));
             for (ip, node) in references {
@@ -346,7 +374,8 @@ impl<N: Network> Monitor<N> {
                 checks.extend(methods.into_iter().map(|method| (ip, method, node)));
             }
         }
-        for (target, method, node) in checks {
+        let probes = bursts.iter().flat_map(|probe| [probe; BURST]);
+        for &(target, method, node) in checks.difference(&bursts).chain(probes) {
             if method != Method::Echo {
                 self.network.start(target, method);
             } else if let Some((to, reply_to)) = node.zip(self.network.source_for(target)) {
@@ -385,18 +414,32 @@ impl Target {
             failures: self.check.failures.min(FAILURES_MAX.into()) as u8,
             reached_ago: self.check.reached_at.map(|at| now.saturating_sub(at)),
             attached: (attached || detached).then_some(attached),
+            port: self.survey.as_ref().map_or(PortQuality::Unknown, |survey| survey.quality),
         }
     }
 
     fn record(&mut self, now: Duration, round: u64, node: NodeId, result: CheckResult) {
         self.reached_at = self.reached_at.max(result.reached_ago.map(|ago| now.saturating_sub(ago)));
-        self.results.insert(node, (round, result));
+        let previous = self.results.insert(node, (round, result));
+        let is_intermittent = result.failures == 0 && previous.is_some_and(|(_, previous)| previous.failures > 0);
+        if is_intermittent || result.port == PortQuality::Lossy {
+            self.survey.iter_mut().for_each(Survey::extend);
+        }
     }
 
     /// Returns the results of the nodes that have checked the address.
     fn observers(&self) -> impl Iterator<Item = (NodeId, &CheckResult)> {
         self.results.iter().map(|(node, (_, result))| (*node, result)).filter(|(_, result)| result.source.is_some())
     }
+}
+
+/// Returns the floating addresses that get a loss survey: each group's first one on each network.
+fn surveyed_addresses(config: &Config) -> Vec<IpAddr> {
+    let per_network = config.groups.iter().flat_map(|group| {
+        let mut networks = BTreeSet::new();
+        group.addresses.iter().filter_map(service_network).filter(move |net| networks.insert(net.network()))
+    });
+    per_network.map(|net| net.ip()).take(SURVEYS_MAX).collect()
 }
 
 /// Returns the network from which a floating address is checked. For a host prefix, that is everywhere if a program

@@ -1,6 +1,7 @@
 //! Three monitors on a simulated service network. The cluster links are separate and always work.
 
 use super::*;
+use hotspare_core::rng::Rng;
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -24,6 +25,10 @@ struct Switch {
     absent: Vec<usize>,
     /// Methods that every host's firewall drops.
     filtered: Vec<Method>,
+    /// The percentage of packets that each host's port drops in each direction.
+    loss: [u64; 4],
+    /// Firewalls answer only every third ICMP or TCP check.
+    rate_limited: bool,
     packets: usize,
 }
 
@@ -32,7 +37,12 @@ impl Switch {
         self.packets += 1;
         let works = |host| !self.dead.contains(&host) && !self.absent.contains(&host);
         let to = (0..=GATEWAY).find(|host| ip(*host) == to).or(self.owner);
-        works(from) && to.is_some_and(works) && !self.filtered.contains(&method)
+        let mut rng = Rng::new(self.packets as u64);
+        // An echo reply is forwarded separately. The other methods stand for a round trip.
+        let directions = if method == Method::Echo { 1 } else { 2 };
+        let mut passes = |host: usize| works(host) && (0..directions).all(|_| rng.bits() % 100 >= self.loss[host]);
+        let limited = self.rate_limited && method != Method::Echo && !self.packets.is_multiple_of(3);
+        passes(from) && to.is_some_and(passes) && !self.filtered.contains(&method) && !limited
     }
 }
 
@@ -67,6 +77,8 @@ struct Cluster {
     now: Duration,
     ever_isolated: [bool; 3],
     ever_unreachable: bool,
+    /// The worst [`PortLoss::only_here`] of each node so far.
+    worst_loss: [Option<bool>; 3],
 }
 
 impl Cluster {
@@ -86,7 +98,15 @@ impl Cluster {
         });
         let now = Duration::ZERO;
         monitors[ALPHA].set_role(now, Role::Serving);
-        let mut cluster = Cluster { config, switch, monitors, now, ever_isolated: [false; 3], ever_unreachable: false };
+        let mut cluster = Cluster {
+            config,
+            switch,
+            monitors,
+            now,
+            ever_isolated: [false; 3],
+            ever_unreachable: false,
+            worst_loss: [None; 3],
+        };
         cluster.run(10);
         cluster
     }
@@ -101,6 +121,7 @@ impl Cluster {
             for (host, name) in NAMES.iter().enumerate() {
                 self.monitors[host].tick(self.now);
                 self.ever_isolated[host] |= self.monitors[host].is_isolated();
+                self.worst_loss[host] = self.worst_loss[host].max(self.loss(host));
                 self.ever_unreachable |= self.monitors[host].unreachable_since().is_some();
                 for Envelope { to, via, message } in self.monitors[host].take_messages() {
                     if via.is_none_or(|via| self.switch.borrow_mut().forwards(host, via, Method::Echo)) {
@@ -115,6 +136,15 @@ impl Cluster {
     fn run_with_dead_ports(&mut self, dead: &[usize], seconds: u32) {
         self.switch.borrow_mut().dead = dead.to_vec();
         self.run(seconds);
+    }
+
+    fn run_with_loss(&mut self, loss: [u64; 4], seconds: u32) {
+        self.switch.borrow_mut().loss = loss;
+        self.run(seconds);
+    }
+
+    fn loss(&self, host: usize) -> Option<bool> {
+        self.monitors[host].port_loss().map(|loss| loss.only_here)
     }
 
     fn reachable(&self) -> [Option<bool>; 3] {
@@ -244,4 +274,64 @@ fn an_attached_host_address_is_checked_from_other_subnets() {
     assert_eq!(cluster.reachable(), [Some(true); 3]);
     cluster.run_with_dead_ports(&[ALPHA], 10);
     assert_eq!(cluster.ever_isolated, [true, false, false]);
+}
+
+#[test]
+fn a_primary_that_alone_has_heavy_loss_is_restricted_until_its_port_recovers() {
+    for absent in [&[][..], &[GATEWAY], &[WITNESS]] {
+        for percent in [15, 30, 45] {
+            let mut cluster = Cluster::without(absent);
+            cluster.run_with_loss([percent, 0, 0, 0], 25);
+            assert_eq!(cluster.worst_loss, [Some(true), None, None], "{percent} % without {absent:?}");
+            cluster.monitors[ALPHA].set_role(cluster.now, Role::Observer);
+            cluster.run(1);
+            cluster.switch.borrow_mut().owner = Some(BETA);
+            cluster.monitors[BETA].set_role(cluster.now, Role::Serving);
+            for _ in 0..60 {
+                cluster.run(1);
+                assert_eq!(cluster.loss(ALPHA), Some(true));
+            }
+            cluster.run_with_loss([0; 4], 20);
+            assert_eq!((cluster.loss(ALPHA), cluster.worst_loss[BETA]), (None, None));
+            let before = cluster.switch.borrow().packets;
+            cluster.run(10);
+            assert!(cluster.switch.borrow().packets - before <= 80, "the survey has ended");
+        }
+    }
+}
+
+#[test]
+fn loss_on_another_port_does_not_affect_the_primary() {
+    for (loss, standby) in [([0, 30, 0, 0], Some(true)), ([0, 0, 30, 0], None), ([0, 0, 0, 30], None)] {
+        let mut cluster = Cluster::without(&[]);
+        cluster.run_with_loss(loss, 120);
+        assert_eq!(cluster.worst_loss, [None, standby, None]);
+    }
+}
+
+#[test]
+fn shared_or_ambiguous_loss_is_reported_and_restricts_no_node() {
+    for (absent, loss) in [(&[][..], [15; 4]), (&[], [30, 30, 0, 0]), (&[WITNESS, GATEWAY], [30, 0, 0, 0])] {
+        let mut cluster = Cluster::without(absent);
+        cluster.run_with_loss(loss, 600);
+        cluster.run_with_loss([0; 4], 30);
+        assert_eq!((cluster.worst_loss, cluster.ever_isolated), ([Some(false), Some(false), None], [false; 3]));
+    }
+    for percent in 1..=5 {
+        let mut cluster = Cluster::without(&[]);
+        cluster.run_with_loss([percent; 4], 3600);
+        assert!(!cluster.worst_loss.contains(&Some(true)), "{percent} %");
+    }
+}
+
+#[test]
+fn outages_and_rate_limits_are_not_loss() {
+    let mut cluster = Cluster::start(Switch { rate_limited: true, ..Switch::default() });
+    for host in [ALPHA, BETA, WITNESS] {
+        for seconds in [1, 1, 1, 2, 2, 5, 30] {
+            cluster.run_with_dead_ports(&[host], seconds);
+            cluster.run_with_dead_ports(&[], seconds);
+        }
+    }
+    assert_eq!(cluster.worst_loss, [None; 3]);
 }

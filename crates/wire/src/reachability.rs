@@ -51,6 +51,18 @@ pub struct CheckResult {
     pub reached_ago: Option<Duration>,
     /// Whether the sender reaches any host on that network, if it knows.
     pub attached: Option<bool>,
+    pub port: PortQuality,
+}
+
+/// The packet loss that a candidate has measured on a service network. The numbers are part of the wire format.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum PortQuality {
+    #[default]
+    Unknown = 0,
+    /// It reaches at least one host without loss.
+    Clean = 1,
+    /// It has heavy loss to every host that answers.
+    Lossy = 2,
 }
 
 pub(crate) fn write(w: &mut Writer, group: GroupId, message: &Message) {
@@ -82,6 +94,12 @@ pub(crate) fn write(w: &mut Writer, group: GroupId, message: &Message) {
         }
     }
     fragments::write(w, MESSAGE_ID, &body.0);
+    if let Message::Observation(Observation { results, .. }) = message
+        && results.iter().any(|result| result.port != PortQuality::Unknown)
+    {
+        let ports: Vec<u8> = results.iter().map(|result| result.port as u8).collect();
+        fragments::write(w, MESSAGE_ID, &ports);
+    }
 }
 
 pub(crate) fn read(bytes: &[u8]) -> Result<(GroupId, Message), Malformed> {
@@ -91,6 +109,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(GroupId, Message), Malformed> {
         0 => {
             let (primary, serving, isolated) = (r.option(Reader::node)?, r.bool()?, r.bool()?);
             let failing_for = r.option(Reader::span)?;
+            let ports = fragments::next(bytes).map(fragments::read).transpose()?.unwrap_or_default();
             let mut results = Vec::new();
             while !r.0.is_empty() {
                 results.push(CheckResult {
@@ -99,6 +118,11 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(GroupId, Message), Malformed> {
                     failures: r.u8()?,
                     reached_ago: r.option(Reader::span)?,
                     attached: r.option(Reader::bool)?,
+                    port: match ports.get(results.len()) {
+                        Some(1) => PortQuality::Clean,
+                        Some(2) => PortQuality::Lossy,
+                        _ => PortQuality::Unknown,
+                    },
                 });
             }
             Message::Observation(Observation { primary, serving, isolated, failing_for, results })
@@ -129,11 +153,32 @@ mod tests {
     use crate::{DATAGRAM_MAX, Frame, FrameBody, decode, encode};
 
     #[test]
+    fn port_quality_is_appended_to_the_released_encoding() {
+        let encoded = |port| {
+            let address = "192.0.2.1".parse().unwrap();
+            let result = CheckResult { address, source: None, failures: 0, reached_ago: None, attached: None, port };
+            let message = Message::Observation(Observation { results: vec![result], ..Observation::default() });
+            encode(&[Frame { group: GroupId(5), body: FrameBody::Reachability(message) }])
+        };
+        let released = encoded(PortQuality::Unknown);
+        assert_eq!(released.len(), 50, "two fragments");
+        assert!(encoded(PortQuality::Lossy).starts_with(&released));
+    }
+
+    #[test]
     fn the_largest_messages_fit_a_datagram_and_round_trip() {
         let (v4, v6) = ("192.0.2.1".parse().unwrap(), "2001:db8::1".parse().unwrap());
         let reached_ago = Some(Duration::from_secs(3));
-        let result = CheckResult { address: v6, source: Some(v6), failures: 7, reached_ago, attached: Some(false) };
-        let results = vec![result; RESULTS_MAX];
+        let result = CheckResult {
+            address: v6,
+            source: Some(v6),
+            failures: 7,
+            reached_ago,
+            attached: Some(false),
+            port: PortQuality::Lossy,
+        };
+        let mut results = vec![result; RESULTS_MAX];
+        results[1].port = PortQuality::Clean;
         for message in [
             Message::Observation(Observation {
                 primary: Some(NodeId(1)),

@@ -121,7 +121,8 @@ impl Lease {
         let ballot = self.new_ballot();
         let nonce = if is_disabled(Fault::LifeUsedTwice) { self.incarnation.nonce } else { self.rng.bits() };
         let incarnation_id = Incarnation { boot: self.boot, nonce };
-        self.phase = Phase::Bidding(Bid { proposal: Proposal::new(ballot, self.now), incarnation_id, is_takeover: false });
+        self.phase =
+            Phase::Bidding(Bid { proposal: Proposal::new(ballot, self.now), incarnation_id, is_takeover: false });
         if free {
             self.journal(Event::BidStarted { free });
         }
