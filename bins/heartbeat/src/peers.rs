@@ -1,5 +1,6 @@
 //! Tracks and reports the state of every link to every peer.
 
+use crate::quality::QualityEstimator;
 use hotspare_config::{Config, Node};
 use hotspare_core::heartbeat::{Beat as Sample, Detector, Health};
 use hotspare_core::{NodeId, Timestamp};
@@ -12,12 +13,16 @@ use std::time::Duration;
 
 /// Name of the link over the shared disk.
 const DISK: &str = "disk";
+/// A heartbeat with this bit in its link number reports loss on that link, with the percentage as its sequence number.
+/// Earlier releases ignore it as a heartbeat for an unknown link.
+pub const LOSS_REPORT: u8 = 0x80;
 
 /// One network or disk path to a peer.
 struct Link {
     /// Destination of heartbeats, or `None` for the shared disk.
     address: Option<hotspare_config::Link>,
     detector: Detector,
+    estimator: QualityEstimator,
     /// The peer's timestamp in its last heartbeat, and the local time of receipt.
     last: Option<(Timestamp, Timestamp)>,
 }
@@ -58,7 +63,12 @@ pub fn state_name(health: Health) -> &'static str {
 
 impl Peers {
     pub fn new(config: &Config, me: &Node, disk: bool, now: Timestamp) -> Peers {
-        let link = |address| Link { address, detector: Detector::new(config.heartbeat, now), last: None };
+        let link = |address| Link {
+            address,
+            detector: Detector::new(config.heartbeat, now),
+            estimator: QualityEstimator::default(),
+            last: None,
+        };
         let disk = disk.then_some(None);
         let peers = config.active_nodes().filter(|node| node.id != me.id).map(|node| {
             let links = node.links.iter().cloned().map(Some).chain(disk.clone()).map(link).collect();
@@ -83,6 +93,10 @@ impl Peers {
                     echo: link.last.map(|(sent, last_seen)| (sent, now.longest_since(last_seen))),
                     config: self.digest,
                 };
+                if let Some(percent) = link.estimator.inbound_loss() {
+                    let report = Heartbeat { link: beat.link | LOSS_REPORT, sequence: percent, ..beat };
+                    beats.push((*id, address.clone(), report));
+                }
                 beats.push((*id, address, beat));
             }
         }
@@ -93,8 +107,15 @@ impl Peers {
     pub fn on_beat(&mut self, now: Timestamp, from: NodeId, beat: &Heartbeat) -> Vec<LinkStatus> {
         let Some(peer) = self.peers.get_mut(&from) else { return Vec::new() };
         peer.config = Some(beat.config);
-        let link = peer.links.get_mut(usize::from(beat.link)).filter(|link| link.address.is_some());
+        let link = peer.links.get_mut(usize::from(beat.link & !LOSS_REPORT)).filter(|link| link.address.is_some());
         let Some(link) = link else { return Vec::new() };
+        if beat.link & LOSS_REPORT != 0 {
+            link.estimator.on_loss_report(beat.sequence);
+            return Vec::new();
+        }
+        // Clock drift distorts the round trip of a heartbeat that the peer has held for long.
+        let echo = beat.echo.filter(|(_, held)| *held <= self.interval * 2);
+        link.estimator.on_beat(beat.sequence, echo.map(|(sent, held)| now.longest_since(sent).saturating_sub(held)));
         let was = (link.detector.health(), link.detector.hears_us);
         let sample = Sample { sequence: beat.sequence, hears_us: beat.hears_you, echo: beat.echo };
         link.last = Some((beat.sent, now));
@@ -140,7 +161,10 @@ impl Peers {
     pub fn tick(&mut self, now: Timestamp) -> Vec<LinkStatus> {
         let mut events = Vec::new();
         for peer in self.peers.values_mut() {
+            let working = peer.links.iter().filter(|link| link.detector.health() <= Health::Suspect);
+            let fastest = working.filter_map(|link| link.estimator.round_trip()).min();
             for link in &mut peer.links {
+                link.estimator.compare(fastest);
                 let was = link.detector.health();
                 if link.detector.tick(now).is_some() {
                     events.push(log_change(&peer.name, link, was, now));
@@ -216,6 +240,7 @@ fn describe(peer: &str, link: &Link, was: Option<Health>, now: Timestamp) -> Lin
         silent_ms: detector.silence(now).map(milliseconds),
         heard_ms: detector.last_seen_ago(now).map(milliseconds),
         config: None,
+        quality: link.address.as_ref().map(|_| link.estimator.quality()),
     }
 }
 

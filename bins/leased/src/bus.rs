@@ -38,6 +38,8 @@ pub enum GroupEvent {
     Connections(Vec<ConnectionRange>),
     /// The node's worst health problem; empty if it is healthy.
     Unhealthy(String),
+    /// The lossy and slow links to the group's other nodes.
+    BadLinks(Vec<hotspare_core::eligibility::Reason>),
     Accounts(crate::accounts::Accounts),
 }
 

@@ -247,6 +247,7 @@ impl GroupDriver {
             Command::Publish(lease_term) => {
                 self.page.publish(&lease_term);
                 self.starts.record_term(&lease_term, clock::now());
+                self.record_margin(lease_term);
                 self.lease_term = Some(lease_term);
                 self.grant_to_guard();
                 if !lease_term.held {

@@ -18,8 +18,10 @@ mod flush;
 mod group;
 mod health;
 mod history;
+mod link_quality;
 mod links;
 mod messages;
+mod near_miss;
 mod pause;
 mod placement;
 mod replicas;
@@ -190,6 +192,7 @@ async fn serve(
     let services = node.groups.iter().filter(|(_, run)| !run.config.is_lock());
     let services = services.map(|(id, run)| (*id, run.config.name.clone())).collect();
     tokio::spawn(health::follow(services, changes.clone()));
+    link_quality::watch(&node.config, &node.me.name, changes.clone());
     accounts::watch(&node.config, &node.me.name, changes.clone());
     tokio::spawn(bus::run(node.watched(), changes, requests));
     notify::ready("starting");
@@ -244,6 +247,10 @@ async fn serve(
                     }),
                     GroupEvent::IncompleteStops(reasons) => node.groups.get_mut(&group).map(|run| {
                         run.eligibility.incomplete_stops = reasons;
+                        Input::Tick
+                    }),
+                    GroupEvent::BadLinks(reasons) => node.groups.get_mut(&group).map(|run| {
+                        run.eligibility.bad_links = reasons;
                         Input::Tick
                     }),
                     GroupEvent::UnitState { unit, active } => {

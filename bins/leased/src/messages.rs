@@ -146,7 +146,9 @@ impl MessageContext<'_> {
             Event::TooManyMoves { moves } => (
                 message_id::FAILOVER_LIMIT,
                 Warning,
-                format!("reached the limit of automatic moves within an hour ({moves}): a working primary stays on this node"),
+                format!(
+                    "reached the limit of automatic moves within an hour ({moves}): a working primary stays on this node"
+                ),
             ),
             Event::NoSuccessor { epoch } => (
                 message_id::NO_ELIGIBLE_CANDIDATE,
@@ -204,6 +206,9 @@ impl MessageContext<'_> {
     #[must_use]
     pub fn why(&self, why: StopReason) -> String {
         match why {
+            StopReason::NoMajority { answering, voters } if answering >= hotspare_core::id::majority(voters) => {
+                "no majority of the voters renewed it in time (the network or a node may have paused)".into()
+            }
             StopReason::NoMajority { answering, voters } => {
                 format!("no majority of the voters renewed it in time ({answering} of {voters} were reachable)")
             }
@@ -246,6 +251,10 @@ impl MessageContext<'_> {
             Verdict::NoQuorum { answering, voters } => {
                 format!("no quorum: only {answering} of {voters} voters are reachable from this node")
             }
+            Verdict::FlushFailed(node) if self.group.replica.is_some() => format!(
+                "{} stays primary, because a standby is still applying its backlog\nTry again when it has caught up.",
+                self.name(node)
+            ),
             Verdict::FlushFailed(node) => format!(
                 "{0} cannot flush its volumes and stays primary\nOn {0}, run: journalctl -u 'hotspare-volume@*'",
                 self.name(node)

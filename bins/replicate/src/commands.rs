@@ -167,6 +167,9 @@ fn print_status(status: &Status) {
         say!("  capacity is {} bytes; to use it, run: hotspare-replicate resize {}", status.room, status.volume);
     }
     say!("  {} bytes would need a resync if this node crashed now", status.after_a_crash);
+    if let Some(usec) = status.write_usec {
+        say!("  a write to this disk takes {:.1} ms", usec as f64 / 1e3);
+    }
     if let Some(seconds) = status.heard_seconds.filter(|_| status.role == "replica") {
         say!("  last message from the primary: {seconds} s ago");
     }
@@ -185,6 +188,12 @@ fn print_status(status: &Status) {
         let how = if copy.behind.is_some() && copy.joined { "streaming" } else { how };
         let counts = copy.counts.map_or("", |counts| if counts { ", in sync" } else { ", out of sync" });
         say!("  {}: {how}{counts}; up to {} bytes may differ", copy.node, copy.differs);
+        if let Some(link) = copy.link {
+            say!("    link: {link}");
+        }
+        if let Some(usec) = copy.write_usec {
+            say!("    a write to its disk takes {:.1} ms", usec as f64 / 1e3);
+        }
         if let Some(ReplicationLag { bytes, milliseconds, bytes_most, milliseconds_most }) = copy.behind {
             say!("    lag: {bytes} bytes, {milliseconds} ms (limit: {bytes_most} bytes, {milliseconds_most} ms)");
         }

@@ -17,6 +17,7 @@ pub mod listener;
 pub mod log;
 mod progress;
 mod promotion;
+mod quality;
 mod report;
 mod requests;
 
@@ -38,6 +39,7 @@ use hotspare_local::page::LeaseWatch;
 use hotspare_volume::codec::Message;
 use hotspare_volume::{BufferId, Command, DiskTask, Event, Input, Request, ToPrimary, ToReplica, Volume, WriteKind};
 use progress::ResyncRates;
+use quality::{LATENCY_REPORT, Quality};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -151,6 +153,7 @@ pub struct Engine {
     /// Callers that wait for a resize.
     resizers: Vec<ReplySender<EngineReply>>,
     progress: ResyncRates,
+    quality: Quality,
     /// Whether the last report to the lease client named a resyncing replica.
     catching_up: bool,
     next_report: Duration,
@@ -208,6 +211,7 @@ impl Engine {
             verifiers: Vec::new(),
             resizers: Vec::new(),
             progress: ResyncRates::default(),
+            quality: Quality::default(),
             catching_up: false,
             next_report: Duration::ZERO,
             replica_state: None,
@@ -345,6 +349,9 @@ impl Engine {
                     self.handle(Input::FromPrimary { peer, session, message, bytes: self.next_bytes });
                 }
                 PeerMessage::FromReplica(NO_DISCARD) => self.peers_without_discard.extend([peer]),
+                PeerMessage::FromReplica(ToPrimary::Grown { size: size @ LATENCY_REPORT.. }) => {
+                    self.quality.reports.insert(peer, Duration::from_micros(size - LATENCY_REPORT));
+                }
                 PeerMessage::FromReplica(message) => {
                     if let ToPrimary::Joined { .. } = message {
                         self.reset_backoff(peer, session);
@@ -378,6 +385,7 @@ impl Engine {
                 }
             }
             EngineEvent::Done { id, ok, bytes } => {
+                self.quality.timer.finish(self.now(), id);
                 let segment = self.read_tags.remove(&id).and_then(|tag| self.segments.get_mut(&tag));
                 match (segment, bytes) {
                     // Its completion may be held back until the lease is renewed.
@@ -403,6 +411,7 @@ impl Engine {
                     self.on_connection_closed(peer, session, &error);
                 }
             }
+            EngineEvent::ChangingLink { peer, reason } => self.on_changing_link(peer, reason),
             EngineEvent::InSyncSet { epoch, set_request, generation, acks, chosen, noted } => {
                 let set = |names: &[String]| NodeSet::from_nodes(names.iter().map(|name| NodeId::from_name(name)));
                 let (Some(acks), Some(chosen)) = (set(&acks), set(&chosen)) else { return };
@@ -489,6 +498,7 @@ impl Engine {
     }
 
     fn disk_task(&mut self, id: u64, task: DiskTask) {
+        self.time_disk_task(id, &task);
         let job = match task {
             DiskTask::Read { range, tag } => {
                 self.read_tags.extend(tag.map(|tag| (id, tag)));
@@ -571,16 +581,6 @@ impl Engine {
     fn answer(&self, reply: EngineReply) {
         if let Some(serving) = &self.serving {
             let _ = serving.answer.try_send(reply);
-        }
-    }
-
-    /// Reports changes of the replica's state to the lease client, which needs it to decide eligibility (H0).
-    fn report_replica_state(&mut self) {
-        let (born, fit) = self.volume.promotability();
-        let report = ControlRequest::Volume { group: self.group.clone(), volume: self.name.clone(), born, fit };
-        if self.replica_state.as_ref() != Some(&report) {
-            self.replica_state = Some(report.clone());
-            let _ = self.lease_requests.send(report);
         }
     }
 

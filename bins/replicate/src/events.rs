@@ -29,6 +29,11 @@ pub enum EngineEvent {
         counts: bool,
         line: Box<PeerConnection>,
     },
+    /// The connection to `peer` is about to move to another link, for this reason if the old one is bad.
+    ChangingLink {
+        peer: NodeId,
+        reason: Option<String>,
+    },
     InSyncSet {
         epoch: u64,
         set_request: u64,

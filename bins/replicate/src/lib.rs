@@ -29,7 +29,6 @@ use hotspare_volume::{Lag, Volume, VolumeConfig};
 use net::sockets::Poll;
 use net::{dial, export};
 use nix::sys::signal::{SigSet, Signal};
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -282,11 +281,7 @@ fn replicate(config: &Config, group: &Group, spec: &VolumeSpec, me: &Node) -> Re
         serving: serving.clone(),
         sender: sender.clone(),
     });
-    let peers: BTreeMap<NodeId, _> = others
-        .into_iter()
-        .filter_map(|name| config.node(name))
-        .map(|node| (node.id, (node.key, node.links.clone())))
-        .collect();
+    let peers = others.into_iter().filter_map(|name| config.node(name)).cloned().collect();
     let network = dial::PeerNetwork {
         key,
         cluster: identity::handshake_parameters(config),

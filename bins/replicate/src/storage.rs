@@ -7,6 +7,7 @@ mod direct;
 pub mod disk;
 mod external;
 pub mod fingerprint;
+pub mod latency;
 pub mod length;
 pub mod offline;
 mod restored;

@@ -234,7 +234,11 @@ pub fn disk(config: &Config, me: &Node, report: &mut Report) {
         Ok(times) => {
             let ms = |span: Duration| span.as_secs_f64() * 1e3;
             let (median, worst) = (times[WRITES / 2], times[WRITES - 1]);
-            let text = format!("a synced write takes {:.1} ms, at worst {:.1} ms", ms(median), ms(worst));
+            let text = format!(
+                "a synced write takes {:.1} ms, at worst {:.1} ms, on the disk of the voter",
+                ms(median),
+                ms(worst)
+            );
             if worst > step {
                 report.warn(
                     "disk",

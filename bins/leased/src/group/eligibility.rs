@@ -6,10 +6,11 @@ use crate::accounts::Accounts;
 use crate::control::Caller;
 use crate::evidence::EvidenceCollector;
 use crate::messages;
+use crate::near_miss::LeaseMargins;
 use crate::timers::TimerRuns;
 use hotspare_config::{Config, Node};
 use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason, describe, restriction};
-use hotspare_core::lease::{Input, PhaseName, Status, Verdict};
+use hotspare_core::lease::{Input, LeaseTerm, PhaseName, Status, Verdict};
 use hotspare_core::{NodeId, Timestamp};
 use hotspare_daemon::clock;
 use hotspare_wire::CandidateReport;
@@ -30,6 +31,8 @@ const REPORT_LIFETIME: Duration = Duration::from_secs(3);
 pub struct Eligibility {
     pub accounts: Accounts,
     pub timers: TimerRuns,
+    pub bad_links: Vec<Reason>,
+    pub margins: LeaseMargins,
     pub evidence: EvidenceCollector,
     /// Reasons that other local programs report.
     pub reported: BTreeMap<Caller, Vec<Reason>>,
@@ -96,9 +99,6 @@ impl GroupDriver {
         add(Cause::Out, self.out.then(|| hotspare_local::OUT.into()));
         if is_standby(status.phase) {
             add(Cause::Paused, status.paused.then(|| "automatic failover is paused (hotspare resume)".into()));
-            let limit = "reached the hourly failover limit; waiting for an operator";
-            let command = || format!("hotspare switchover {}", self.config.name);
-            add(Cause::TooManyFailovers, status.too_many_moves.then(|| format!("{limit} ({})", command())));
             let stale = "systemd has not yet generated the units for the active configuration";
             add(Cause::StaleUnits, self.stale.then(|| format!("{stale} (systemctl start hotspare-refresh.service)")));
             add(Cause::Full, self.full.then(|| "no room: already primary for as many groups as `room` allows".into()));
@@ -109,6 +109,10 @@ impl GroupDriver {
                 status.backoff_left.map(|left| format!("backing off for another {} s", left.as_secs() + 1)),
             );
             add(Cause::Replica, self.replica_problem(status, me));
+        }
+        if status.too_many_moves && status.phase == PhaseName::Held {
+            let text = "reached the hourly failover limit, so it keeps the group while it works (hotspare timeline)";
+            add(Cause::TooManyFailovers, Some(text.into()));
         }
         let uplink = !status.uplink && !self.only_unhealthy;
         add(Cause::Uplink, uplink.then(|| format!("it cannot reach its clients: {}", self.addresses.uplink_problem())));
@@ -125,6 +129,7 @@ impl GroupDriver {
                 if self.config.health_moves { EligibilityImpact::LastResort } else { EligibilityImpact::Warning };
             reasons.push(Reason { effect, ..Reason::new(Cause::Unhealthy, &self.unhealthy) });
         }
+        reasons.extend(self.eligibility.margins.warning());
         reasons.sort_by_key(|reason| std::cmp::Reverse(reason.effect));
         reasons
     }
@@ -138,6 +143,7 @@ impl GroupDriver {
     pub(super) fn evaluate_eligibility(&mut self, config: &Config, now: Timestamp) -> Option<Input> {
         let lifetime = REPORT_LIFETIME + self.config.timetable.lease;
         self.eligibility.peers.retain(|_, (at, _)| now.longest_since(*at) < lifetime);
+        self.eligibility.margins.expire(now);
         let mut observed = self.failed_checks();
         observed.extend(self.eligibility.reported.values().flatten().cloned());
         observed.extend(self.outages.reason());
@@ -148,6 +154,7 @@ impl GroupDriver {
             observed.extend(self.eligibility.incomplete_stops.iter().cloned());
         }
         observed.extend(self.differences_from_primary(config, now));
+        observed.extend_from_slice(&self.eligibility.bad_links);
         if observed == self.eligibility.observed {
             return None;
         }
@@ -157,6 +164,13 @@ impl GroupDriver {
         }
         self.eligibility.observed = observed;
         Some(Input::Restriction(restriction(&self.eligibility.observed)))
+    }
+
+    /// Records how late a newly published lease term was renewed, and logs a near miss.
+    pub(super) fn record_margin(&mut self, term: LeaseTerm) {
+        if let Some(warning) = self.eligibility.margins.record(clock::now(), self.lease_term, term) {
+            tracing::warn!("{}: {}", self.config.name, warning.text);
+        }
     }
 
     fn failed_checks(&self) -> Vec<Reason> {

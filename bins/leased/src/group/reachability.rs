@@ -3,11 +3,11 @@
 use super::GroupDriver;
 use crate::messages::span;
 use hotspare_config::{Config, Group, Node};
-use hotspare_core::eligibility::{Cause, Reason};
+use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason};
 use hotspare_core::lease::PhaseName;
 use hotspare_core::{NodeId, Timestamp};
 use hotspare_daemon::{Priority, clock, message_id, record};
-use hotspare_reachability::{HostNetwork, Monitor, Role};
+use hotspare_reachability::{HostNetwork, Monitor, PortLoss, Role};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -44,10 +44,16 @@ impl OutageTracker {
         }
     }
 
-    /// Returns the restriction of a node that has lost the service network.
+    /// Returns the problem of a node that has lost the service network, or many packets on it.
     pub fn reason(&self) -> Option<Reason> {
-        let text = "it has lost the service network (check its cable, switch port and VLAN)";
-        self.monitor.is_isolated().then(|| Reason::new(Cause::Unreachable, text))
+        if self.monitor.is_isolated() {
+            let text = "it has lost the service network (check its cable, switch port and VLAN)";
+            return Some(Reason::new(Cause::Unreachable, text));
+        }
+        let PortLoss { address, only_here } = self.monitor.port_loss()?;
+        let text = format!("it has heavy packet loss on the network of {address}");
+        let effect = if only_here { EligibilityImpact::LastResort } else { EligibilityImpact::Warning };
+        Some(Reason { cause: Cause::LinkQuality, effect, text })
     }
 }
 

@@ -135,7 +135,7 @@ impl GroupDriver {
                 .collect(),
             replicas: self.replica_unit.peers(),
             if_this_node_died: forecast,
-            lease_margin_ms: None,
+            lease_margin_ms: self.eligibility.margins.least().map(ms),
             why: self.why.clone(),
             reachability: self
                 .outages

@@ -78,6 +78,8 @@ mod tests {
     fn resync_rate_is_published() {
         let resync = Some(ResyncProgress { bytes_left: 10, bytes_per_second: 5, seconds_left: Some(2) });
         let copy = |node: &str, resync| ReplicaStatus {
+            link: None,
+            write_usec: None,
             node: node.into(),
             connected: true,
             joined: resync_is_over(resync),
@@ -100,6 +102,7 @@ mod tests {
             requests: 0,
             restored: false,
             after_a_crash: 0,
+            write_usec: None,
             copies: vec![copy("beta", resync), copy("gamma", None)],
             verifying: None,
             sectors: None,

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 /// Delay between connection attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(300);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Forwards the engine's requests to the lease client until the engine exits. The latest replica state is sent again
 /// after each reconnect.
@@ -28,6 +29,14 @@ pub fn follow(group: &str, volume: &str, lease_requests: &Receiver<ControlReques
         }
         std::thread::sleep(RETRY_DELAY);
     }
+}
+
+/// Sends findings on a connection of their own, because an older lease client rejects the request. They are valid while
+/// the returned connection is open.
+fn send_findings(client: Option<Client>, request: &ControlRequest) -> Option<Client> {
+    let mut client = client.or_else(|| Client::leased().ok())?;
+    client.set_timeout(Some(REPLY_TIMEOUT)).ok()?;
+    client.call(request).ok().map(|_| client)
 }
 
 /// Runs one connection. Returns `None` once the engine has exited.
@@ -62,8 +71,10 @@ fn run_connection(
         return Some(());
     };
     let mut good = incoming.is_ok();
+    let mut findings = None;
     while good && !listening.is_finished() {
         match lease_requests.recv_timeout(RETRY_DELAY) {
+            Ok(request @ ControlRequest::Reasons { .. }) => findings = send_findings(findings, &request),
             Ok(request) => {
                 if matches!(request, ControlRequest::Volume { .. }) {
                     *replica_state = request.clone();

@@ -14,6 +14,7 @@ impl Engine {
             self.progress.sample(now, &self.volume.resync_remaining());
             let status = self.status();
             self.report_resync(&status);
+            self.assess_quality(&status.copies);
             let new = crate::engine::bus::properties(&status);
             self.answer(EngineReply::Status(Box::new(status)));
             self.publisher.send_if_modified(|old| {
@@ -22,6 +23,16 @@ impl Engine {
                     true
                 }
             });
+        }
+    }
+
+    /// Reports changes of the replica's state to the lease client, which needs it to decide eligibility (H0).
+    pub(super) fn report_replica_state(&mut self) {
+        let (born, fit) = self.volume.promotability();
+        let report = ControlRequest::Volume { group: self.group.clone(), volume: self.name.clone(), born, fit };
+        if self.replica_state.as_ref() != Some(&report) {
+            self.replica_state = Some(report.clone());
+            let _ = self.lease_requests.send(report);
         }
     }
 
@@ -40,6 +51,7 @@ impl Engine {
         let (status, to_copy, lags) = (self.volume.status(), self.volume.resync_remaining(), self.volume.lags());
         let limit = self.config.volume(&self.name).map(|(_, volume)| &volume.asynchronous);
         let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
+        let write_usec = |node| self.write_latency(node).map(|latency| latency.as_micros() as u64);
         let behind = |node: &NodeId| {
             let (_, lag) = lags.iter().find(|(other, _)| other == node)?;
             let (bytes_most, milliseconds_most) = limit.map(|limit| (limit.lag_bytes, millis(limit.lag)))?;
@@ -54,6 +66,8 @@ impl Engine {
             counts: chosen.map(|chosen| chosen.contains(*node)),
             differs: *differs,
             behind: behind(node),
+            link: self.connections.iter().find(|((peer, _), _)| peer == node).and_then(|(_, (_, line))| line.address()),
+            write_usec: write_usec(*node),
             resync: to_copy
                 .iter()
                 .find(|(other, _)| other == node)
@@ -80,6 +94,7 @@ impl Engine {
                 node: self.config.node_name(node).to_owned(),
                 milliseconds: millis(span),
             }),
+            write_usec: write_usec(self.me),
             copies: copies.collect(),
         }
     }

@@ -1,29 +1,24 @@
 //! Establishes one encrypted TCP connection per peer replica. The node with the lower id connects.
 
-use crate::backoff::Backoff;
 use crate::events::EngineEvent;
-use crate::net::peer::PeerConnection;
+use crate::net::dialer::Dialer;
+use crate::net::peer::{PeerConnection, SessionEvent};
 use crate::net::sockets::{EventSender, accepted};
-use hotspare_config::Link;
+use hotspare_config::Node;
 use hotspare_core::NodeId;
-use hotspare_daemon::resolver;
 use hotspare_wire::stream::{self, Decryptor, Encryptor, HEADER_BYTES, Initiator, PeerFeatures};
-use hotspare_wire::{HandshakeParameters, Key, PublicKey};
+use hotspare_wire::{HandshakeParameters, Key};
 use socket2::{SockRef, TcpKeepalive};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::io::{self, Read, Write};
-use std::net::{Ipv6Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv6Addr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Timeout for connecting and for the handshake.
-const TIMEOUT: Duration = Duration::from_secs(2);
-/// Delay between connection attempts.
-const RECONNECT_DELAY: Duration = Duration::from_millis(200);
-/// Maximum delay when connections keep dropping.
-const MAX_RECONNECT_DELAY: Duration = Duration::from_secs(10);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 /// Limit on unauthenticated connections.
 const MAX_PENDING_HANDSHAKES: usize = 16;
 
@@ -34,7 +29,7 @@ pub struct PeerNetwork {
     pub volume: u64,
     pub port: u16,
     pub me: NodeId,
-    pub peers: BTreeMap<NodeId, (PublicKey, Vec<Link>)>,
+    pub peers: Vec<Node>,
     pub sender: EventSender<EngineEvent>,
     pub sessions: AtomicU64,
 }
@@ -46,43 +41,9 @@ pub struct PeerNetwork {
 pub fn start(network: Arc<PeerNetwork>) -> io::Result<()> {
     let listener = TcpListener::bind((Ipv6Addr::UNSPECIFIED, network.port))
         .or_else(|_| TcpListener::bind((std::net::Ipv4Addr::UNSPECIFIED, network.port)))?;
-    for (peer, (key, links)) in network.peers.clone() {
-        if network.me < peer {
-            let network = network.clone();
-            std::thread::Builder::new().name("caller".into()).spawn(move || {
-                let mut seen = BTreeSet::new(); // log each error once per outage, which may last days
-                let mut failures = Backoff::default();
-                loop {
-                    for address in links.iter().flat_map(resolver::cached) {
-                        let to = SocketAddr::new(address, network.port);
-                        let began = Instant::now();
-                        match connect(&network, peer, &key, to) {
-                            Ok(synced) => {
-                                seen.clear();
-                                failures = if synced { Backoff::default() } else { failures.after(began.elapsed()) };
-                                let pause = failures.pause(MAX_RECONNECT_DELAY);
-                                if !pause.is_zero() {
-                                    tracing::warn!(
-                                        "the connection to the replica at {to} keeps dropping; retrying in {} s. \
-                                         Check the path MTU with `hotspare doctor`.",
-                                        pause.as_secs_f32()
-                                    );
-                                    std::thread::sleep(pause);
-                                }
-                            }
-                            Err(error) => {
-                                let what = format!("cannot connect to the replica at {to}: {error}");
-                                if !seen.contains(&what) {
-                                    tracing::warn!("{what}");
-                                    seen.insert(what);
-                                }
-                            }
-                        }
-                    }
-                    std::thread::sleep(RECONNECT_DELAY);
-                }
-            })?;
-        }
+    for peer in network.peers.iter().filter(|peer| network.me < peer.id) {
+        let dialer = Dialer::new(network.clone(), peer.clone());
+        std::thread::Builder::new().name("caller".into()).spawn(move || dialer.run())?;
     }
     std::thread::Builder::new().name("listener".into()).spawn(move || listen(&listener, &network))?;
     Ok(())
@@ -162,22 +123,21 @@ fn configure_socket(socket: &TcpStream) -> io::Result<()> {
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(second).with_interval(second).with_retries(2))
 }
 
-/// Connects and blocks until the connection closes. Returns whether the replicas got in sync over it.
-fn connect(network: &Arc<PeerNetwork>, peer: NodeId, key: &PublicKey, to: SocketAddr) -> io::Result<bool> {
-    let socket = TcpStream::connect_timeout(&to, TIMEOUT)?;
+/// Performs the handshake and hands the session to the engine. The returned channel closes when the session ends.
+pub(super) fn initiate(network: &PeerNetwork, peer: &Node, socket: TcpStream) -> io::Result<Receiver<SessionEvent>> {
     configure_socket(&socket)?;
     socket.set_read_timeout(Some(TIMEOUT))?;
     let (call, first): (Initiator, _) =
-        stream::initiate(&network.key, &network.cluster, key, network.volume).map_err(io::Error::other)?;
+        stream::initiate(&network.key, &network.cluster, &peer.key, network.volume).map_err(io::Error::other)?;
     (&socket).write_all(&first)?;
     let noise = read_frame(&mut &socket)?;
     let (mut seal, unseal, protocol_features) = call.finish(&noise).map_err(io::Error::other)?;
     let mut hello = Vec::new();
     seal.encrypt(&PeerFeatures::local().first_record(), &mut hello); // the first record authenticates us to the responder
     (&socket).write_all(&hello)?;
-    let (call, ended) = channel();
-    hand_over(network, socket, (peer, seal, unseal, protocol_features), Some(call))?;
-    Ok(ended.iter().count() > 0)
+    let (call, events) = channel();
+    hand_over(network, socket, (peer.id, seal, unseal, protocol_features), Some(call))?;
+    Ok(events)
 }
 
 /// The result of a handshake: the peer, the session keys and the peer's features.
@@ -196,7 +156,7 @@ fn accept(network: &PeerNetwork, socket: &TcpStream) -> io::Result<Handshake> {
     (&*socket).read_exact(&mut noise)?;
     let (key, second, seal, mut unseal) =
         stream::respond(&network.key, &network.cluster, volume, &noise).map_err(io::Error::other)?;
-    let peer = network.peers.iter().find(|(_, (known, _))| *known == key).map(|(peer, _)| *peer);
+    let peer = network.peers.iter().find(|peer| peer.key == key).map(|peer| peer.id);
     let peer = peer.ok_or_else(|| io::Error::other("the peer is not a candidate of this group"))?;
     (&*socket).write_all(&second)?;
     let first = read_frame(&mut &*socket)?;
@@ -219,7 +179,7 @@ fn hand_over(
     network: &PeerNetwork,
     socket: TcpStream,
     handshake: Handshake,
-    call: Option<Sender<()>>,
+    call: Option<Sender<SessionEvent>>,
 ) -> io::Result<()> {
     let (peer, mut seal, mut unseal, protocol_features) = handshake;
     protocol_features.negotiate_cipher(&mut seal, &mut unseal);

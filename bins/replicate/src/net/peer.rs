@@ -8,8 +8,16 @@ use hotspare_volume::geometry::SECTOR;
 use hotspare_volume::{HOLE, SectorSizes, ToPrimary, ToReplica};
 use hotspare_wire::stream::{Decryptor, Encryptor, PeerFeatures};
 use std::io;
-use std::net::TcpStream;
+use std::net::{IpAddr, TcpStream};
 use std::sync::mpsc::Sender;
+
+/// What a session reports to its dialer.
+pub enum SessionEvent {
+    /// The replicas got in sync.
+    Synced,
+    /// This much data was sent or received in the last second.
+    Traffic { bytes: u64 },
+}
 
 /// A peer session, driven by the engine's loop. Dropping it closes the socket.
 pub struct PeerConnection {
@@ -27,8 +35,10 @@ pub struct PeerConnection {
     /// The checkpoint in the latest flush progress.
     checkpoint: Checkpoint,
     writes: bool,
-    /// Tells the dialer whether the session reached sync and, when dropped, that it has ended.
-    dialer: Option<Sender<()>>,
+    /// Bytes since the last [`SessionEvent::Traffic`].
+    traffic: u64,
+    /// Dropping it tells the dialer that the session has ended.
+    dialer: Option<Sender<SessionEvent>>,
 }
 
 impl PeerConnection {
@@ -37,7 +47,7 @@ impl PeerConnection {
         seal: Encryptor,
         unseal: Decryptor,
         protocol_features: PeerFeatures,
-        dialer: Option<Sender<()>>,
+        dialer: Option<Sender<SessionEvent>>,
     ) -> PeerConnection {
         let (inbox, plain, out) = (RecvBuffer::new(), RecvBuffer::new(), SendQueue::default());
         let (urgent, checkpoint, writes) = (false, Checkpoint::default(), false);
@@ -52,6 +62,7 @@ impl PeerConnection {
             urgent,
             checkpoint,
             writes,
+            traffic: 0,
             dialer,
         }
     }
@@ -87,6 +98,7 @@ impl PeerConnection {
             _ => true,
         };
         let bytes = bytes.map_or([].as_slice(), |bytes| bytes.bytes());
+        self.traffic += bytes.len() as u64;
         let head = encode_to_replica(&message, bytes);
         self.seal.encrypt_parts(&[&head, bytes], self.out.tail());
         self.out.flush_if_large(bytes.len(), &mut self.socket);
@@ -130,6 +142,7 @@ impl PeerConnection {
             rest = &more[length..];
         }
         let taken = self.plain.rest().len() - rest.len();
+        self.traffic += taken as u64;
         self.plain.skip(taken);
         Ok(())
     }
@@ -137,8 +150,21 @@ impl PeerConnection {
     /// Records that the replicas got in sync, which resets the dialer's backoff.
     pub fn mark_synced(&self) {
         if let Some(dialer) = &self.dialer {
-            let _ = dialer.send(());
+            let _ = dialer.send(SessionEvent::Synced);
         }
+    }
+
+    /// Makes the dialer reconsider the link, unless the volume is idle. Called once a second.
+    pub fn report_traffic(&mut self) {
+        let bytes = std::mem::take(&mut self.traffic);
+        if let Some(dialer) = self.dialer.as_ref().filter(|_| bytes >= SECTOR) {
+            let _ = dialer.send(SessionEvent::Traffic { bytes });
+        }
+    }
+
+    /// Returns the peer's address.
+    pub fn address(&self) -> Option<IpAddr> {
+        self.socket.peer_addr().ok().map(|address| address.ip().to_canonical())
     }
 
     /// Sends queued messages on a best-effort basis before closing.

@@ -25,6 +25,28 @@ pub struct LinkStatus {
     pub heard_ms: Option<u64>,
     /// The digest of the peer's configuration.
     pub config: Option<String>,
+    /// `None` for the heartbeat disk, and from an earlier release.
+    pub quality: Option<LinkQuality>,
+}
+
+/// The lasting condition of a network link, without outages and brief delays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkQuality {
+    /// The approximate loss in the worse direction, if the link is lossy.
+    pub loss_percent: Option<u64>,
+    /// The lower quartile of the recent round trips.
+    pub round_trip_usec: Option<u64>,
+    /// The round trip is far longer than on another link to the same peer.
+    pub slow: bool,
+}
+
+impl LinkQuality {
+    /// Describes what is wrong, as a predicate for the link's name.
+    #[must_use]
+    pub fn problem(self) -> Option<String> {
+        let loss = self.loss_percent.map(|percent| format!("loses about {percent} % of its packets"));
+        loss.or_else(|| self.slow.then(|| "is far slower than another link".into()))
+    }
 }
 
 /// Returns the state of every link.

@@ -40,6 +40,8 @@ pub struct VolumeStatus {
     /// Set while writes are blocked by a peer.
     #[serde(default)]
     pub waits: Option<WriteStall>,
+    /// The typical time of a write to the local backing, if the volume has had enough recent writes.
+    pub write_usec: Option<u64>,
 }
 
 /// The replica that blocks writes, and for how long it has done so.
@@ -65,6 +67,10 @@ pub struct ReplicaStatus {
     pub behind: Option<ReplicationLag>,
     /// Set during a resync.
     pub resync: Option<ResyncProgress>,
+    /// The peer's address on the link in use.
+    pub link: Option<std::net::IpAddr>,
+    /// The typical time of a write to the peer's backing. Only known on the primary.
+    pub write_usec: Option<u64>,
 }
 
 /// The lag of an asynchronous replica, and its limits.

@@ -1,0 +1,81 @@
+//! Forwards the heartbeat daemon's findings about lossy and slow links to each group.
+
+use crate::bus::GroupEvent;
+use hotspare_config::Config;
+use hotspare_core::GroupId;
+use hotspare_core::eligibility::{Cause, Reason};
+use hotspare_core::heartbeat::Health;
+use hotspare_local::status::links::{self, LinkStatus};
+use std::time::Duration;
+use tokio::sync::mpsc::Sender;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// The loss on every link to a node from which it delays a failover.
+const HEAVY_LOSS_PERCENT: u64 = 10;
+/// Leaves room for other reasons in a candidate report.
+const REASONS_MAX: usize = 2;
+
+/// Starts a thread that reports the bad links to each group's voters and candidates whenever they change.
+pub fn watch(config: &Config, me: &str, changes: Sender<(GroupId, GroupEvent)>) {
+    let services = config.groups_of(me).filter(|group| !group.is_lock());
+    let mut groups: Vec<_> =
+        services.map(|group| (group.id, [&group.candidates[..], &config.voters[..]].concat(), Vec::new())).collect();
+    let run = move || {
+        while !groups.is_empty() {
+            std::thread::sleep(POLL_INTERVAL);
+            // Heartbeats are optional, and `hotspare status` reports a daemon that does not reply.
+            let links = links::query(POLL_INTERVAL).unwrap_or_default();
+            for (group, nodes, reported) in &mut groups {
+                let found = reasons(&links, nodes);
+                if found != *reported && changes.blocking_send((*group, GroupEvent::BadLinks(found.clone()))).is_err() {
+                    return;
+                }
+                *reported = found;
+            }
+        }
+    };
+    if let Err(error) = std::thread::Builder::new().name("links".into()).spawn(run) {
+        tracing::warn!("cannot start a thread: {error}; lossy and slow links are not reported");
+    }
+}
+
+/// Names the bad links to `nodes`. Votes use all links at once, so one good link makes the others a mere notice.
+fn reasons(links: &[LinkStatus], nodes: &[String]) -> Vec<Reason> {
+    let working = || {
+        let working = links.iter().filter(|link| link.state <= Health::Suspect && nodes.contains(&link.peer));
+        working.filter_map(|link| Some((link, link.quality?)))
+    };
+    let reasons = working().filter_map(|(link, quality)| {
+        let text = format!("link {} to {} {}", link.link, link.peer, quality.problem()?);
+        let mut siblings = working().filter(|(other, _)| other.peer == link.peer);
+        let all_lossy = siblings.all(|(_, quality)| quality.loss_percent >= Some(HEAVY_LOSS_PERCENT));
+        Some(Reason::new(if all_lossy { Cause::LinkQuality } else { Cause::Notice }, text))
+    });
+    let mut reasons: Vec<Reason> = reasons.collect();
+    reasons.sort_by_key(|reason| reason.cause == Cause::Notice);
+    reasons.truncate(REASONS_MAX);
+    reasons
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn causes(links: &[(&str, &str, Option<u64>)]) -> Vec<Cause> {
+        let links = links.iter().map(|(peer, state, loss)| {
+            json!({"peer": peer, "link": "192.0.2.2", "state": state, "quality": {"loss_percent": loss, "slow": false}})
+        });
+        let links: Vec<LinkStatus> = serde_json::from_value(links.collect()).unwrap();
+        reasons(&links, &["beta".into()]).iter().map(|reason| reason.cause).collect()
+    }
+
+    #[test]
+    fn only_heavy_loss_without_an_alternative_degrades_the_group() {
+        let lossy = ("beta", "alive", Some(30));
+        assert_eq!(causes(&[lossy, ("beta", "alive", None)]), [Cause::Notice]);
+        assert_eq!(causes(&[lossy, ("beta", "dead", None)]), [Cause::LinkQuality]);
+        assert_eq!(causes(&[("beta", "alive", Some(3))]), [Cause::Notice]);
+        assert_eq!(causes(&[("beta", "dead", Some(30)), ("unrelated", "alive", Some(30))]), []);
+    }
+}
