@@ -83,6 +83,10 @@ pub enum Command {
         /// Node that only votes.
         #[arg(long, value_name = "NODE")]
         witness: Vec<String>,
+        /// Longest failover time after a power cut, from 550ms to 66s [default: 2s]. Raise it for machines or networks
+        /// that pause.
+        #[arg(long, value_name = "DURATION")]
+        outage_budget: Option<String>,
         /// Cluster name [default: the name of the first unit].
         #[arg(long, value_name = "TEXT")]
         name: Option<String>,

@@ -57,6 +57,7 @@ fn main() -> ExitCode {
             data,
             dry_run,
             by_hand,
+            outage_budget,
             yes,
         } => {
             let mut options = setup::SetupOptions {
@@ -65,6 +66,7 @@ fn main() -> ExitCode {
                 interface,
                 attach,
                 units: unit,
+                outage_budget: outage_budget.as_deref().map(setup::parse_budget).transpose()?,
                 database,
                 strict,
                 witnesses: witness,

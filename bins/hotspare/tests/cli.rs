@@ -29,6 +29,22 @@ fn check_prints_a_summary_or_all_errors() {
 }
 
 #[test]
+fn setup_takes_an_outage_budget_within_the_supported_range() {
+    let setup = |budget| {
+        program()
+            .args(["setup", "a", "b", "c", "--unit", "web.service", "--by-hand", "--outage-budget", budget])
+            .assert()
+    };
+    for (given, written) in [("5s", "5s"), ("550ms", "0.55s"), ("1min", "60s")] {
+        let text = utf8(&setup(given).success().get_output().stdout);
+        assert!(text.contains(&format!("    outage-budget \"{written}\"\n")), "{text}");
+    }
+    for invalid in ["549ms", "67s", "5", "soon"] {
+        assert!(utf8(&setup(invalid).code(64).get_output().stderr).contains("from 550ms to 66s"));
+    }
+}
+
+#[test]
 fn keygen_writes_the_private_key_and_prints_the_public_key() {
     use std::os::unix::fs::PermissionsExt;
     let dir = tempfile::tempdir().unwrap();

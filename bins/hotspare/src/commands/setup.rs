@@ -15,12 +15,14 @@ use crate::change::volume_config;
 use crate::checks::host::SYSTEMD_MIN;
 use crate::remote::{Facts, NodeReply, NodeRequest, call, identify, login};
 use hotspare_config::{Config, PATH, PORT_DEFAULT, quoted};
+use hotspare_core::timetable::Timetable;
 use hotspare_daemon::{Exit, Failure, identity, print};
 use hotspare_wire::Key;
 use ipnetwork::IpNetwork;
 use kdl::KdlDocument;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::Duration;
 
 /// The clock skew, in seconds, above which the nodes' logs are hard to correlate. Failover is not affected.
 const CLOCK_SKEW_MAX: u64 = 5;
@@ -44,6 +46,7 @@ pub struct SetupOptions {
     pub strict: bool,
     pub witnesses: Vec<String>,
     pub name: Option<String>,
+    pub outage_budget: Option<Duration>,
     pub data: DataOptions,
     /// The ssh destination that was given for each node.
     pub destinations: BTreeMap<String, String>,
@@ -55,6 +58,24 @@ impl SetupOptions {
         if self.data.data.is_some() { volume_config::add(&text, "default", VOLUME, &self.data) } else { Ok(text) }
     }
 
+    /// Returns the group's line for `--outage-budget`.
+    fn budget_line(&self) -> Option<String> {
+        self.outage_budget.map(|budget| format!("    outage-budget \"{}s\"\n", budget.as_millis() as f64 / 1e3))
+    }
+
+    /// Refuses an `--outage-budget` that an existing configuration would silently override.
+    fn check_budget(&self, config: &Config) -> Result<(), Failure> {
+        let Some(budget) = self.outage_budget else { return Ok(()) };
+        match config.groups.iter().find(|it| !it.is_lock() && it.outage_budget.as_millis() != budget.as_millis()) {
+            Some(group) => Err(preflight_error(&[format!(
+                "group {} has a different outage budget in the existing {PATH}; omit --outage-budget, then set \
+                 `outage-budget` in that file and run `hotspare push`",
+                group.name
+            )])),
+            None => Ok(()),
+        }
+    }
+
     /// Returns the units that a candidate must have.
     fn required_units(&self) -> Vec<String> {
         self.database.iter().chain(&self.units).cloned().collect()
@@ -64,6 +85,13 @@ impl SetupOptions {
         let of_unit = self.database.as_ref().or(self.units.first()).and_then(|unit| unit.split(['.', '@']).next());
         self.name.as_deref().or(of_unit).unwrap_or("hotspare")
     }
+}
+
+/// Parses the value of `--outage-budget`.
+pub fn parse_budget(text: &str) -> Result<Duration, Failure> {
+    let budget = hotspare_config::parse_duration(text).filter(|budget| Timetable::for_budget(*budget).is_some());
+    let error = format!("invalid --outage-budget {text:?}\nUse a duration from 550ms to 66s, such as 5s.");
+    budget.ok_or_else(|| Failure::new(Exit::Usage, error))
 }
 
 /// The facts about each host, by node name.
@@ -109,6 +137,7 @@ pub fn setup(options: &mut SetupOptions, dry_run: bool, yes: bool) -> Result<Exi
     });
     let draft = options.with_volume(draft)?;
     let config = check(&draft, &all)?;
+    options.check_budget(&config)?;
     let ports = PortTest::run(&config, &options.nodes);
     if !ports.problems().is_empty() {
         return Err(preflight_error(&ports.problems()));
@@ -364,6 +393,7 @@ fn render_config(options: &SetupOptions, plan: &Plan, all: &FactsByNode, key: &d
         "group \"default\" {{\n    candidates {}    // in order of preference\n",
         candidates.join(" ")
     ));
+    text.extend(options.budget_line());
     text.extend(plan.database.iter().map(|database| database.line.as_str()));
     options.units.iter().for_each(|unit| text.push_str(&format!("    unit {}\n", quoted(unit))));
     text + &addresses::render(options, &plan.candidates, all) + "}\n"
@@ -430,6 +460,7 @@ pub fn print_manual_steps(options: &SetupOptions) -> Exit {
         candidates.join(" ")
     ));
     options.units.iter().for_each(|unit| text.push_str(&format!("    unit {}\n", quoted(unit))));
+    text.extend(options.budget_line());
     let interface = options.interface.as_deref().unwrap_or("eth0");
     text.extend(options.addresses.iter().map(|net| addresses::default_line(options, net, interface)));
     text.push_str(&format!(
