@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import shlex
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
+from impairments import lossy_ports, separated, slow_voter_disk
 from layers import ARCHIVES
+from nspawn import sh
 
 from .oracle import DETECTION_TIME, Sample
 from .testbed import HOTSPARE_DEBS, Node
@@ -14,6 +17,7 @@ from .trial import Trial
 from .workload import CANDIDATES, VOTERS
 
 CLIENT_NETWORK = 1
+VOTER_STATE = "/var/lib/hotspare-arbiter"
 
 
 def switchover(trial: Trial) -> None:
@@ -115,7 +119,48 @@ def upgrade(trial: Trial) -> None:
     trial.isolate_primary()
 
 
+def partial_partition(trial: Trial) -> None:
+    """The standby cannot reach the witness. The primary reaches both."""
+    trial.expect_warning(separated(trial.testbed["witness"], trial.other(trial.primary())))
+
+
+def read_only_witness(trial: Trial) -> None:
+    """The witness's state moves to a file system of its own, which then turns read-only."""
+    witness, disk = trial.testbed["witness"], trial.testbed.work / "witness-disk"
+    if not disk.exists():
+        witness.shutdown()
+        sh("mount", "--mkdir", "-t", "tmpfs", "tmpfs", str(disk))
+        sh("cp", "-aT", f"{witness.root}{VOTER_STATE}", str(disk))
+        witness.binds.append(f"{disk}:{VOTER_STATE}")
+        witness.start()
+
+    @contextmanager
+    def read_only() -> Iterator[None]:
+        sh("mount", "-o", "remount,ro", str(disk))
+        yield
+        sh("mount", "-o", "remount,rw", str(disk))
+
+    trial.expect_warning(read_only())
+
+
+def lossy_port(trial: Trial) -> None:
+    """The primary's client-side port loses 30 % of its packets. Some requests succeed, so there is no single outage to report."""
+    old = trial.primary()
+    with lossy_ports([old], CLIENT_NETWORK, 30):
+        trial.wait_serving(trial.other(old), trial.started)
+        trial.wait_not_ok()
+    trial.record_outage(trial.started)
+    trial.expect_primary(trial.other(old))
+    trial.isolate_primary()
+
+
+def slow_disk(trial: Trial) -> None:
+    """A synced write on the witness takes 40 % of the outage budget."""
+    trial.expect_warning(slow_voter_disk(trial.testbed["witness"], trial.testbed.outage_budget * 400))
+
+
+LATENT_FAULTS = (partial_partition, read_only_witness, lossy_port, slow_disk)
 FAULTS: dict[str, Callable[[Trial], None]] = {
     fault.__name__.replace("_", "-"): fault
-    for fault in (switchover, power_cut, partition, dead_port, dead_switch, freeze, service_crash, reboot, cold_start, upgrade)
+    for fault in (switchover, power_cut, partition, dead_port, dead_switch, freeze, service_crash, reboot, cold_start, upgrade, *LATENT_FAULTS)
 }

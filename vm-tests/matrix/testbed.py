@@ -81,7 +81,8 @@ class Testbed:
     def __init__(self, name: str, log: Log) -> None:
         self.workload, self.guide, self.log = workload.load(name), Guide(name), log
         # These allow many failovers in a row on a busy host.
-        self.settings = f'    outage-budget "{10 if self.workload.kernels else 3}s"\n    hold-down "1s"\n    moves-per-hour 0\n'
+        self.outage_budget = 10 if self.workload.kernels else 3
+        self.settings = f'    outage-budget "{self.outage_budget}s"\n    hold-down "1s"\n    moves-per-hour 0\n'
         self.work = Path(tempfile.mkdtemp(prefix="run-", dir=cluster.LAB))
         sh("mount", "-t", "tmpfs", "-o", "size=10g", "tmpfs", str(self.work))
         self.machines = {machine: self._create(machine, tree) for machine, tree in images(name, log).items()}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 
 from machine import until
 
@@ -14,6 +14,7 @@ from .testbed import Node, Testbed
 from .workload import CANDIDATES
 
 TAKEOVER_TIMEOUT = 45.0
+LATENT_DETECTION_TIME = 60.0
 RECOVERY_TIMEOUT = 85.0  # shorter than systemd's job timeout, so that a boot which waits for a device fails
 
 
@@ -93,12 +94,34 @@ class Trial:
         if self.wait_protected() is not node:
             raise Violation(Rule.STABLE, f"{node.name} is no longer primary")
 
+    def wait_serving(self, node: Node, since: float) -> None:
+        self.wait(lambda: self._serves(node.name, since), Rule.TAKEOVER, f"{node.name} to serve", self.takeover_timeout)
+
+    def wait_not_ok(self) -> None:
+        """Waits until no node reports OK, and both candidates give a reason."""
+        since = time.monotonic()
+
+        def noticed() -> bool:
+            latest = {node: samples[-1] for node, samples in self.history.statuses.items()}
+            return all(it.start >= since and not it.value.ok for it in latest.values()) and all(latest[name].value.reasons for name in CANDIDATES)
+
+        self.wait(noticed, Rule.TRUTHFUL, "every node to report the fault", LATENT_DETECTION_TIME)
+
+    def expect_warning(self, fault: AbstractContextManager[None]) -> None:
+        """Injects a fault that would only harm the next failover. It must be reported and move nothing."""
+        primary = self.wait_protected()
+        with fault, self.collect():
+            self.wait_not_ok()
+        self.expect_primary(primary)
+        self.isolate_primary()
+        self.outages.clear()  # the fault itself caused none
+
     def fail_over(self, inject: Callable[[Node], object], repair: Callable[[Node], object] = lambda _: None) -> None:
         """Injects a fault into the primary. The standby, which status calls ready, must serve before the fault is repaired."""
         old = self.primary()
         new, since = self.other(old), time.monotonic()
         inject(old)
-        self.wait(lambda: self._serves(new.name, since), Rule.TAKEOVER, f"{new.name} to serve", self.takeover_timeout)
+        self.wait_serving(new, since)
         outage = self.record_outage(since)
         repair(old)
         self.expect_primary(new)
