@@ -124,7 +124,7 @@ in
         "Reaction to a critical host health check. `tell` only reports it; `move` also switches over to a healthy node.";
     bootGrace = optional duration "Time to wait for the preferred node during a cold start.";
     holdDown = optional duration "Time for which a node backs off after it has released the group.";
-    movesPerHour = optional types.ints.unsigned "Maximum number of automatic takeovers per node and hour. 0 means unlimited.";
+    movesPerHour = optional types.ints.unsigned "Number of automatic moves per node and hour after which a working primary keeps the group. 0 means unlimited.";
     proof = optional (types.nonEmptyListOf (
       types.enum [
         "power-off"
