@@ -36,7 +36,7 @@ select_set() {
         select_set lab
         package qemu-system-x86_64 qemu-system-x86
         package depmod kmod
-        for name in fio flex bison bc; do package $name $name; done
+        for name in strace fio flex bison bc; do package $name $name; done
         ;;
     check)
         package git git

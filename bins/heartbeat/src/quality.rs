@@ -4,7 +4,7 @@
 //! gaps to make a link lossy, which a reboot or a partition does not produce. Delay is judged only against the other
 //! links to the same peer, which a busy host delays equally.
 
-use hotspare_local::status::links::LinkQuality;
+use hotspare_local::status::links::{HEAVY_LOSS_PERCENT, LinkQuality};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -80,8 +80,10 @@ impl QualityEstimator {
             self.inbound_loss = None;
         } else if self.gaps.iter().filter(|gap| gap.lost <= SHORT_GAP).count() >= LOSSY_GAPS {
             let percent = 100 * self.gaps.iter().take(intervals).map(|gap| gap.lost).sum::<u64>() / span;
-            // Every change is logged and notified, so the figure follows only large ones.
-            let is_close = |known: &u64| percent < known * 2 && *known < percent * 2;
+            // Every change is logged and notified, so the figure follows only large ones and those of the grade.
+            let was_heavy = self.inbound_loss >= Some(HEAVY_LOSS_PERCENT);
+            let is_heavy = percent >= if was_heavy { HEAVY_LOSS_PERCENT * 3 / 4 } else { HEAVY_LOSS_PERCENT };
+            let is_close = |known: &u64| is_heavy == was_heavy && percent < known * 2 && *known < percent * 2;
             self.inbound_loss = self.inbound_loss.filter(is_close).or(Some(percent));
         }
     }
@@ -137,6 +139,15 @@ mod tests {
                 assert!(loss.is_some_and(|loss| (percent / 3..percent * 3).contains(&loss)), "{percent}: {loss:?}");
                 assert_eq!(receive(&mut link, beats..2 * beats), None);
             }
+        }
+    }
+
+    #[test]
+    fn a_small_change_shows_when_it_crosses_the_limit_of_heavy_loss() {
+        let mut link = QualityEstimator::default();
+        for (start, period, heavy) in [(0, 12, false), (480, 8, true), (960, 16, false)] {
+            let loss = receive(&mut link, (start..start + 480).filter(|n| n % period != 0));
+            assert_eq!(loss.map(|loss| loss >= HEAVY_LOSS_PERCENT), Some(heavy));
         }
     }
 

@@ -5,13 +5,11 @@ use hotspare_config::Config;
 use hotspare_core::GroupId;
 use hotspare_core::eligibility::{Cause, Reason};
 use hotspare_core::heartbeat::Health;
-use hotspare_local::status::links::{self, LinkStatus};
+use hotspare_local::status::links::{self, HEAVY_LOSS_PERCENT, LinkStatus};
 use std::time::Duration;
 use tokio::sync::mpsc::Sender;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// The loss on every link to a node from which it delays a failover.
-const HEAVY_LOSS_PERCENT: u64 = 10;
 /// Leaves room for other reasons in a candidate report.
 const REASONS_MAX: usize = 2;
 

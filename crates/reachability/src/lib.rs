@@ -124,6 +124,8 @@ pub struct Monitor<N = HostNetwork> {
     /// Since when the primary's own probes or checks may have been failing.
     unhealthy_since: Option<Duration>,
     last_served: Option<(NodeId, Duration)>,
+    /// When this node last gave up the primary role while it alone had heavy loss.
+    left_for_loss: Option<Duration>,
     outbox: Vec<Envelope>,
 }
 
@@ -170,6 +172,7 @@ impl<N: Network> Monitor<N> {
             serving_at: None,
             unhealthy_since: None,
             last_served: None,
+            left_for_loss: None,
             outbox: Vec::new(),
         }
     }
@@ -187,6 +190,9 @@ impl<N: Network> Monitor<N> {
     /// Updates this node's role. A change is announced at once, because it may be the start of an outage.
     pub fn set_role(&mut self, now: Duration, role: Role) {
         if std::mem::replace(&mut self.role, role) != role {
+            if role == Role::Observer && self.port_loss().is_some_and(|loss| loss.only_here) {
+                self.left_for_loss = Some(now);
+            }
             self.track_primary(now, self.me, role != Role::Observer, role == Role::Serving);
             self.broadcast(now, true);
         }
@@ -235,7 +241,7 @@ impl<N: Network> Monitor<N> {
             self.track_primary(now, primary, true, self.role == Role::Serving);
         }
         self.update_isolation();
-        self.compare_ports();
+        self.compare_ports(now);
         self.update_last_served();
         if primary != self.me && self.round - confirmed > EXPIRY_ROUNDS {
             self.change_primary(None);

@@ -11,6 +11,7 @@ use hotspare_core::NodeId;
 use hotspare_wire::reachability::PortQuality;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
+use std::time::Duration;
 
 /// Probes per reference and round.
 pub const BURST: usize = 4;
@@ -24,6 +25,8 @@ const LOSSY_BURSTS: usize = 12;
 const RECOVERED_BURSTS: usize = 3;
 /// Rounds for which a survey continues without a sign of loss.
 const QUIET_ROUNDS: u32 = 12;
+/// A node hands over for loss at most once in this time, because loss from overload follows the service.
+const HANDOVER_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Heavy packet loss between this node and every other host on a service network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -154,11 +157,13 @@ impl<N: Network> Monitor<N> {
         lossy.min_by_key(|loss| !loss.only_here)
     }
 
-    pub(crate) fn compare_ports(&mut self) {
+    pub(crate) fn compare_ports(&mut self, now: Duration) {
+        let is_primary = self.role != Role::Observer;
+        let stays = is_primary && self.left_for_loss.is_some_and(|at| now < at + HANDOVER_INTERVAL);
         for target in &mut self.targets {
             let Some(survey) = target.survey.as_mut().filter(|survey| survey.is_running()) else { continue };
             let peer_is_clean = target.results.values().any(|(_, result)| result.port == PortQuality::Clean);
-            survey.compare(self.role != Role::Observer, peer_is_clean);
+            survey.compare(is_primary, peer_is_clean && !stays);
         }
     }
 }

@@ -335,3 +335,18 @@ fn outages_and_rate_limits_are_not_loss() {
     }
     assert_eq!(cluster.worst_loss, [None; 3]);
 }
+
+#[test]
+fn loss_that_follows_the_service_moves_it_from_each_node_only_once() {
+    let mut cluster = Cluster::without(&[]);
+    for (primary, standby, hands_over) in [(ALPHA, BETA, true), (BETA, ALPHA, true), (ALPHA, BETA, false)] {
+        let mut loss = [0; 4];
+        loss[primary] = 30;
+        cluster.run_with_loss(loss, 60);
+        assert_eq!(cluster.loss(primary), Some(hands_over));
+        cluster.monitors[primary].set_role(cluster.now, Role::Observer);
+        cluster.run(1);
+        cluster.switch.borrow_mut().owner = Some(standby);
+        cluster.monitors[standby].set_role(cluster.now, Role::Serving);
+    }
+}

@@ -65,16 +65,29 @@ pub(crate) fn write(w: &mut Writer, group: GroupId, report: &CandidateReport) {
     }
     let mut tail = Writer(Vec::new());
     report.evidence.iter().for_each(|evidence| evidence::write(&mut tail, evidence));
-    body.u8(u8::try_from(report.reasons.len().min(REASONS_MAX)).expect("bounded"));
-    for reason in report.reasons.iter().take(REASONS_MAX) {
+    // Older releases treat every reason as a fault, so the advisory ones follow the evidence, where they are ignored.
+    let is_trailing = |reason: &&Reason| reason.is_advisory() && report.evidence.is_some();
+    let (mut trailing, mut reasons): (Vec<&Reason>, Vec<&Reason>) = report.reasons.iter().partition(is_trailing);
+    reasons.truncate(REASONS_MAX);
+    trailing.truncate(REASONS_MAX - reasons.len());
+    write_reasons(&mut body, &reasons, tail.0.len() + 1);
+    body.0.extend(tail.0);
+    if report.evidence.is_some() {
+        write_reasons(&mut body, &trailing, 0);
+    }
+    fragments::write(w, MESSAGE_ID, &body.0);
+}
+
+/// Writes a list of reasons, and truncates their texts so that `reserved` more bytes fit.
+fn write_reasons(body: &mut Writer, reasons: &[&Reason], reserved: usize) {
+    body.u8(u8::try_from(reasons.len()).expect("bounded"));
+    for reason in reasons {
         // Keep room for the cause, effect and text length of every reason.
-        let room = (BODY_MAX - 3 * REASONS_MAX).saturating_sub(body.0.len() + tail.0.len());
+        let room = (BODY_MAX - 3 * REASONS_MAX).saturating_sub(body.0.len() + reserved);
         body.u8(reason.cause as u8);
         body.u8(reason.effect as u8);
         body.text(&reason.text, room);
     }
-    body.0.extend(tail.0);
-    fragments::write(w, MESSAGE_ID, &body.0);
 }
 
 pub(crate) fn read(bytes: &[u8]) -> Result<(GroupId, CandidateReport), Malformed> {
@@ -93,6 +106,15 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(GroupId, CandidateReport), Malformed
     for _ in 0..r.u8()? {
         report.timers.insert(r.u64()?, r.u64()?);
     }
+    read_reasons(&mut r, &mut report.reasons)?;
+    if !r.0.is_empty() {
+        report.evidence = Some(evidence::read(&mut r)?);
+        read_reasons(&mut r, &mut report.reasons)?;
+    }
+    Ok((group, report))
+}
+
+fn read_reasons(r: &mut Reader, reasons: &mut Vec<Reason>) -> Result<(), Malformed> {
     for _ in 0..r.u8()? {
         let cause = Cause::from_code(r.u8()?);
         let effect = match r.u8()? {
@@ -100,12 +122,9 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(GroupId, CandidateReport), Malformed
             1 => EligibilityImpact::LastResort,
             _ => EligibilityImpact::Ineligible,
         };
-        report.reasons.push(Reason { cause, effect, text: r.text()? });
+        reasons.push(Reason { cause, effect, text: r.text()? });
     }
-    if !r.0.is_empty() {
-        report.evidence = Some(evidence::read(&mut r)?);
-    }
-    Ok((group, report))
+    Ok(())
 }
 
 #[cfg(test)]
@@ -139,6 +158,18 @@ mod tests {
         {
             assert_eq!(decode(&encode(&sent)).unwrap(), sent);
         }
+    }
+
+    #[test]
+    fn advisory_reasons_are_not_in_the_released_list() {
+        let evidence = Some(Evidence { votes: Default::default(), fence: None });
+        let reasons = vec![Reason::new(Cause::NearMiss, "late")];
+        let report = CandidateReport { evidence, reasons, ..CandidateReport::default() };
+        let sent = [Frame { group: GroupId(9), body: FrameBody::Candidate(Box::new(report)) }];
+        let bytes = encode(&sent);
+        assert_eq!(decode(&bytes).unwrap(), sent);
+        // Two fragment headers, the length and 21 bytes of fields precede the number of reasons.
+        assert_eq!(bytes[2 * 9 + 2 + 21], 0);
     }
 
     #[test]

@@ -44,7 +44,7 @@ with subtest("between 8/12 and 9/12: the addresses go and come back, nothing is 
     t.assertEqual(client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who").strip(), "alpha")
     unchanged()
 
-with subtest("every node reports the near miss and stays OK"):
-    for node in (alpha, beta, witness):
+with subtest("both candidates report the near miss and stay OK"):
+    for node in (alpha, beta):
         node.wait_until_succeeds("hotspare status | grep -E 'short of a failover .*outage-budget \"4[0-9]s\"'")
     t.assertLess(json.loads(alpha.succeed("hotspare status --json"))["groups"][0]["lease_margin_ms"], 2000)

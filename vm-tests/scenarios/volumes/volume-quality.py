@@ -18,7 +18,7 @@ def network_in_use() -> int:
 
 def expect_move(network: int, problem: str) -> None:
     assert until(lambda: network_in_use() == 3 - network or None, 120, 1), f"replication stayed on network {network}"
-    log.info(witness.wait_until_succeeds(f"hotspare status | grep 'volume data changed links because link .* {problem}'", timeout=60))
+    log.info(beta.wait_until_succeeds(f"hotspare status | grep 'volume data changed links because link .* {problem}'", timeout=60))
     wait_writes(alpha)
 
 

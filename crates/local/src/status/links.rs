@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::time::Duration;
 
+/// The loss from which a node's only link delays a failover.
+pub const HEAVY_LOSS_PERCENT: u64 = 10;
+
 /// The state of one link to a peer, or a change of that state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkStatus {
