@@ -425,15 +425,12 @@ fn render_plan(options: &SetupOptions, plan: &Plan, all: &FactsByNode, existing:
     text.push_str(&if witnesses.is_empty() { ".\n".into() } else { format!(". Witness: {}.\n", witnesses.join(", ")) });
     text.extend(plan.database.iter().map(|database| database.summary.as_str()));
     for unit in &options.units {
-        let runs: Vec<&str> =
-            all.iter().filter(|(_, facts)| facts.active.contains(unit)).map(|(name, _)| name.as_str()).collect();
-        match runs.as_slice() {
-            [] => text.push_str(&format!("{unit} will start on {}.\n", plan.candidates[0])),
-            [one] => text.push_str(&format!("{unit} will restart once on {one}.\n")),
-            [one, others @ ..] => {
-                text.push_str(&format!("{unit} will stop on {} and restart once on {one}.\n", others.join(" and ")))
-            }
-        }
+        let runs = |name: &&str| all[*name].active.contains(unit);
+        let first = plan.candidates[0].as_str();
+        let others: Vec<&str> = plan.candidates[1..].iter().map(String::as_str).filter(runs).collect();
+        let stop = if others.is_empty() { String::new() } else { format!("stop on {} and ", others.join(" and ")) };
+        let start = if runs(&first) { "restart once" } else { "start" };
+        text.push_str(&format!("{unit} will {stop}{start} on {first}.\n"));
     }
     text.push_str(&addresses::summary(options, &plan.candidates, all));
     if existing {
