@@ -340,6 +340,10 @@ impl Adapter for Postgresql {
         Ok(())
     }
 
+    fn missing_for_consumers(&mut self, cluster: &Cluster, primary: &Peer) -> Result<Option<String>> {
+        consumers::awaited_slot(self, cluster, primary)
+    }
+
     fn can_rewind(&self) -> bool {
         true
     }

@@ -1,6 +1,8 @@
 //! Keeps the local database replicating from the primary, repairs it when it cannot, and reports whether it can be
 //! promoted (U7, U8). It runs in both roles, and changes nothing while the gate is open.
 
+mod consumers;
+
 use crate::adapter::{Adapter, Observation};
 use crate::cluster::{Cluster, LeaseClient, Peer, RUNTIME};
 use crate::{Result, select};
@@ -46,6 +48,7 @@ struct Standby<'a> {
     cluster: &'a Cluster,
     adapter: Box<dyn Adapter>,
     leased: LeaseClient,
+    consumers: consumers::ConsumerCheck,
     /// The server instance and generation whose stamp was found recent. Data cannot be restored under a running
     /// server, so a backlog does not make it unfit later.
     verified: Option<(String, Option<String>)>,
@@ -71,6 +74,7 @@ pub fn run(cluster: Cluster) -> Result<()> {
         cluster: &cluster,
         adapter: select::open_for(&cluster)?,
         leased: LeaseClient::new(&cluster.group),
+        consumers: consumers::ConsumerCheck::new(&cluster.group),
         verified: None,
         last: None,
         stuck_since: None,
@@ -103,6 +107,9 @@ impl Standby<'_> {
             Some(Err(failure)) => Some(format!("{} does not answer: {}", self.cluster.unit.0, failure.message)),
             None => Some(format!("{} has not started as a replica", self.cluster.unit.0)),
         };
+        if let Some(Ok(seen)) = &seen {
+            self.consumers.update(self.adapter.as_mut(), self.cluster, &record, seen);
+        }
         let outside = !record.in_sync.contains(&self.cluster.me) && !record.initial;
         let obstacle = self.obstacle.clone().filter(|_| outside || problem.is_some());
         self.leased.call(ReplicaAction::Fitness { problem: obstacle.or(problem) })?;

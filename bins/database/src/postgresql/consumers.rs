@@ -14,6 +14,7 @@ const FILE: &str = "hotspare.slots";
 const SELECT: &str = "SELECT slot_name, slot_type = 'logical', active, restart_lsn, \
     (to_jsonb(slot) ->> 'failover')::bool, (to_jsonb(slot) ->> 'synced')::bool \
     FROM pg_replication_slots slot WHERE NOT temporary AND slot_name !~ '^hotspare_[0-9a-f]{16}$' ORDER BY 1;";
+const SYNCS: &str = "current_setting('sync_replication_slots', true) = 'on'";
 
 struct Slot {
     name: String,
@@ -47,7 +48,35 @@ pub fn notes(server: &mut Postgresql) -> Result<Vec<String>> {
 pub fn on_primary(server: &mut Postgresql) -> Result<Vec<Reason>> {
     let slots = parse(&server.query(SELECT)?)?;
     remember(server, slots.iter())?;
+    // A standby's copy of a slot becomes usable only after the subscriber has passed such a record.
+    if slots.iter().any(|slot| slot.failover) {
+        server.query("SELECT pg_log_standby_snapshot();")?;
+    }
     Ok(notes(server)?.into_iter().map(|text| Reason::new(Cause::Notice, text)).collect())
+}
+
+fn is_synchronized(own: &[Slot], name: &str) -> bool {
+    own.iter().any(|slot| slot.name == name && slot.synced && !slot.position.is_empty())
+}
+
+fn unsynchronized(name: &str) -> String {
+    format!(
+        "the failover slot {name} is not synchronized yet (it needs sync_replication_slots, hot_standby_feedback and \
+         a running subscriber)"
+    )
+}
+
+/// Describes a failover slot that PostgreSQL has yet to synchronize to this standby.
+pub fn awaited_slot(server: &mut Postgresql, cluster: &Cluster, primary: &Peer) -> Result<Option<String>> {
+    if !server.holds(SYNCS)? {
+        return Ok(None);
+    }
+    let Ok(rows) = server.instance.ask(cluster, primary, SELECT) else {
+        return Ok(Some(format!("it has not compared its failover slots with those of {} yet", primary.name)));
+    };
+    let own = parse(&server.query(SELECT)?)?;
+    let missing = parse(&rows)?.into_iter().find(|slot| slot.failover && !is_synchronized(&own, &slot.name));
+    Ok(missing.map(|slot| unsynchronized(&slot.name)))
 }
 
 /// Reports a slot on a standby that makes one of the nodes retain WAL without limit.
@@ -68,7 +97,7 @@ pub fn on_standby(server: &mut Postgresql, cluster: &Cluster, primary: &Peer) ->
     let wanted = parse(&rows)?;
     let own = parse(&server.query(SELECT)?)?;
     let known = server.instance.read_private(FILE)?;
-    let syncs = server.holds("current_setting('sync_replication_slots', true) = 'on'")?;
+    let syncs = server.holds(SYNCS)?;
     let is_stranded = |slot: &&Slot| {
         let is_kept = if slot.logical { slot.synced && syncs } else { wanted.iter().any(|it| it.name == slot.name) };
         !is_kept && (slot.failover || known.lines().any(|name| name == slot.name))
@@ -88,10 +117,8 @@ pub fn on_standby(server: &mut Postgresql, cluster: &Cluster, primary: &Peer) ->
     for Slot { name, logical, position, failover, .. } in &wanted {
         if !logical {
             server.query(&format!(include_str!("mirror.sql"), name = name, position = position))?;
-        } else if *failover && !own.iter().any(|it| it.name == *name && it.synced && !it.position.is_empty()) {
-            found.push(finding(format!(
-                "the failover slot {name} is not synchronized (set sync_replication_slots and hot_standby_feedback)"
-            )));
+        } else if *failover && !is_synchronized(&own, name) {
+            found.push(finding(unsynchronized(name)));
         }
     }
     Ok(found)
