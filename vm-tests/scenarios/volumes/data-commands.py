@@ -54,7 +54,8 @@ with subtest("the data returns to a local directory"):
     primary = site.assert_intact()
     primary.fail(f"mountpoint {DATA}")
 
-with subtest("the former standby does not start the service at boot"):
+with subtest("the former standby does not start the service at boot or on request"):
     former = beta if primary is alpha else alpha
     former.reboot()
+    former.succeed("systemctl start app")
     former.require_unit_state("app.service", "inactive")

@@ -115,7 +115,7 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
     if let Some(before) = crate::local::active::last_applied().filter(|_| !Path::new("/etc/NIXOS").exists())
         && let Ok(me) = identity::this_node(&config, None)
     {
-        super::retire::disable_former_units(&before, &config, &me.name)?.iter().for_each(|line| say!("{line}"));
+        super::retire::block_former_units(&before, &config, &me.name)?.iter().for_each(|line| say!("{line}"));
     }
     // A former mount point must be writable before the services start in it.
     let mounts = config.groups.iter().flat_map(hotspare_generator::mounts::outer);

@@ -42,7 +42,7 @@ pub fn check_local(after: &Config) -> Result<(), Failure> {
     let Some(before) = active::last_applied().filter(|before| !before.moved_resources(after).is_empty()) else {
         return Ok(());
     };
-    let status = control::status(&control::call);
+    let status = control::status(control::call);
     let problems = refusals(&before, after, &super::impact::primary_groups(status.as_deref()));
     if problems.is_empty() { Ok(()) } else { Err(preflight_error(&problems)) }
 }

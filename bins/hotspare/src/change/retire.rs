@@ -6,6 +6,7 @@ use hotspare_config::{Config, Group, Mount};
 use hotspare_daemon::{Exit, Failure, shell_quote};
 use hotspare_gate::{mount_point, paths};
 use hotspare_generator::{membership, mounts};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 /// Disables all units of `groups`, and returns a line for the operator about each change.
@@ -29,11 +30,7 @@ pub fn disable_units(groups: &[&Group]) -> Result<Vec<String>, Failure> {
     let mut changes = Vec::new();
     for (group, unit) in enabled {
         if membership::is_enabled(&after, unit) {
-            let path = block(group, unit)?;
-            changes.push(format!(
-                "blocked {unit}, because it may be running on another node. To undo: rm {}",
-                shell_quote(path.display())
-            ));
+            changes.push(block(group, unit)?);
         } else {
             changes.push(format!("disabled {unit}, because it may be running on another node"));
         }
@@ -41,16 +38,31 @@ pub fn disable_units(groups: &[&Group]) -> Result<Vec<String>, Failure> {
     Ok(changes)
 }
 
-/// Disables the units that `me` stops gating with this change of configuration, while other nodes still run them.
-pub fn disable_former_units(before: &Config, after: &Config, me: &str) -> Result<Vec<String>, Failure> {
-    let runs_elsewhere = |unit: &String| {
-        after.groups.iter().any(|group| group.units.contains(unit))
-            && !after.groups_of(me).any(|group| group.units.contains(unit))
-    };
-    let mut groups: Vec<Group> = before.groups_of(me).cloned().collect();
-    groups.iter_mut().for_each(|group| group.units.retain(runs_elsewhere));
-    let groups: Vec<&Group> = groups.iter().filter(|group| !group.units.is_empty()).collect();
-    if groups.is_empty() { Ok(Vec::new()) } else { disable_units(&groups) }
+/// Blocks the units that `me` stops gating with this change while other nodes still run them, and unblocks those that
+/// it gates again. Disabling them would not stop a timer or a dependency from starting them, and is hard to undo.
+pub fn block_former_units(before: &Config, after: &Config, me: &str) -> Result<Vec<String>, Failure> {
+    let old: Vec<&Group> = before.groups_of(me).collect();
+    let new: Vec<&Group> = after.groups_of(me).collect();
+    if old.iter().map(|group| &group.units).eq(new.iter().map(|group| &group.units)) {
+        return Ok(Vec::new());
+    }
+    let gated = groups_by_unit(&new);
+    gated.keys().for_each(|unit| drop(std::fs::remove_file(drop_in(unit))));
+    let clustered = groups_by_unit(&after.groups.iter().collect::<Vec<_>>());
+    let mut former = groups_by_unit(&old);
+    former.retain(|unit, _| clustered.contains_key(unit) && !gated.contains_key(unit));
+    former.iter().map(|(unit, group)| block(group, unit)).collect()
+}
+
+/// Maps the listed units and the implicit members of `groups` to the names of their groups.
+fn groups_by_unit(groups: &[&Group]) -> BTreeMap<String, String> {
+    let members = membership::resolve(&LoadedUnits::prefetch(groups), groups);
+    let mut found = BTreeMap::new();
+    for group in groups {
+        let units = group.units.iter().chain(members[&group.name].keys());
+        found.extend(units.map(|unit| (unit.clone(), group.name.clone())));
+    }
+    found
 }
 
 /// Makes the mount points of `groups` writable again. The groups must already be stopping.
@@ -76,7 +88,8 @@ fn drop_in(unit: &str) -> PathBuf {
     format!("/etc/systemd/system/{unit}.d/50-hotspare-removed.conf").into()
 }
 
-fn block(group: &str, unit: &str) -> Result<PathBuf, Failure> {
+/// Returns a line for the operator.
+fn block(group: &str, unit: &str) -> Result<String, Failure> {
     let path = drop_in(unit);
     let text = format!(
         "# This unit belonged to a hotspare group and may be running on another node.\n\
@@ -85,5 +98,8 @@ fn block(group: &str, unit: &str) -> Result<PathBuf, Failure> {
     );
     let written = std::fs::create_dir_all(path.with_file_name("")).and_then(|()| std::fs::write(&path, text));
     written.map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))?;
-    Ok(path)
+    Ok(format!(
+        "blocked {unit}, because it may be running on another node. To undo: rm {}",
+        shell_quote(path.display())
+    ))
 }
