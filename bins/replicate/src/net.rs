@@ -9,6 +9,7 @@ pub mod export;
 pub mod lending;
 pub mod link_choice;
 pub mod nbd;
+mod origins;
 pub mod peer;
 pub mod request_log;
 pub mod sockets;

@@ -2,6 +2,7 @@
 
 use crate::events::EngineEvent;
 use crate::net::dialer::Dialer;
+use crate::net::origins::PeerOrigins;
 use crate::net::peer::{PeerConnection, SessionEvent};
 use crate::net::sockets::{EventSender, accepted};
 use hotspare_config::Node;
@@ -77,14 +78,16 @@ impl PendingHandshakes {
 }
 
 fn listen(listener: &TcpListener, network: &Arc<PeerNetwork>) {
+    let origins = PeerOrigins::default();
     let (pending, last) = (PendingHandshakes::default(), Arc::new(Mutex::new(String::new())));
     for (number, socket) in (0..).zip(accepted(listener.incoming())) {
         if pending.insert(number, &socket).is_err() {
             continue;
         }
+        let origins = origins.clone();
         let (network, last, all) = (network.clone(), last.clone(), pending.clone());
         let spawned = std::thread::Builder::new().name("peer".into()).spawn(move || {
-            let handshake = accept(&network, &socket);
+            let handshake = accept(&network, &origins, &socket);
             let stayed = all.remove(number);
             match handshake {
                 Ok(handshake) if stayed => drop(hand_over(&network, socket, handshake, None)),
@@ -143,7 +146,7 @@ pub(super) fn initiate(network: &PeerNetwork, peer: &Node, socket: TcpStream) ->
 /// The result of a handshake: the peer, the session keys and the peer's features.
 type Handshake = (NodeId, Encryptor, Decryptor, PeerFeatures);
 
-fn accept(network: &PeerNetwork, socket: &TcpStream) -> io::Result<Handshake> {
+fn accept(network: &PeerNetwork, origins: &PeerOrigins, socket: &TcpStream) -> io::Result<Handshake> {
     configure_socket(socket)?;
     socket.set_read_timeout(Some(TIMEOUT))?;
     let mut head = [0; HEADER_BYTES];
@@ -156,13 +159,14 @@ fn accept(network: &PeerNetwork, socket: &TcpStream) -> io::Result<Handshake> {
     (&*socket).read_exact(&mut noise)?;
     let (key, second, seal, mut unseal) =
         stream::respond(&network.key, &network.cluster, volume, &noise).map_err(io::Error::other)?;
-    let peer = network.peers.iter().find(|peer| peer.key == key).map(|peer| peer.id);
+    let peer = network.peers.iter().find(|peer| peer.key == key);
     let peer = peer.ok_or_else(|| io::Error::other("the peer is not a candidate of this group"))?;
     (&*socket).write_all(&second)?;
     let first = read_frame(&mut &*socket)?;
     let mut seen = vec![0; first.len()];
     let length = unseal.decrypt(&first, &mut seen).map_err(io::Error::other)?;
-    Ok((peer, seal, unseal, PeerFeatures::from_record(&seen[..length])))
+    origins.admit(peer, socket.peer_addr()?.ip())?;
+    Ok((peer.id, seal, unseal, PeerFeatures::from_record(&seen[..length])))
 }
 
 /// Reads a frame with a two-byte length prefix.
