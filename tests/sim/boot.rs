@@ -3,7 +3,7 @@
 use crate::cluster::{SimEvent, World};
 use crate::node::ms;
 use crate::systemd::{Kind, Mode, State};
-use hotspare_core::lease::{LeaseConfig, ReplicaState};
+use hotspare_core::lease::{GuardEvidence, LeaseConfig, ReplicaState};
 use std::time::Duration;
 
 impl World {
@@ -81,15 +81,8 @@ impl World {
                 lease.cancel_previous_prestart();
             }
             part.paused = part.pause.on;
-            // As in bins/leased, a term without a claim has no gate, and one with a stop proof has ended.
-            part.lease = Some(match part.page {
-                Some(lease_term) => {
-                    let proven =
-                        part.proof.is_some_and(|(incarnation_id, _)| incarnation_id == lease_term.value.incarnation);
-                    lease.readopt(lease_term, proven || part.claim.is_none())
-                }
-                None => lease,
-            });
+            part.lease =
+                Some(lease.resume(part.page, GuardEvidence { claimed: part.claim.is_some(), proof: part.proof }));
             (part.take, part.ordered) = (false, false);
             // Both hotspare-leased.service and multi-user.target pull in hotspare-enter.service.
             if part.manager.state(units.multi_user) == State::Inactive {
