@@ -44,6 +44,15 @@ let
       host=${escapeShellArg host}
       import_from=${escapeShellArg (toString group.importFrom)}
       root=${escapeShellArg (toString groups.${name}.root)}
+      volume=${escapeShellArg group.stateVolume}
+      default_root=/srv/hotspare/$volume
+      explicit_mounts=(${
+        escapeShellArgs (
+          lib.filter (path: lib.any (isWithinAny [ path ]) groups.${name}.derived.directories) (
+            mountPointsOf group
+          )
+        )
+      })
       records=/var/lib/hotspare-gate/superseded/$group
       state_version=${escapeShellArg config.system.stateVersion}
       directories=(${escapeShellArgs (lib.attrNames groups.${name}.binds)})

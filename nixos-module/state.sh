@@ -59,9 +59,23 @@ check_accounts() {
     done
 }
 
+check_volume() {
+    [ ! -s "$records/.volume" ] || [ "$(< "$records/.volume")" = "$volume" ] ||
+        refuse "the state of group $group is on the volume $(< "$records/.volume"), not on $volume" \
+            "Restore $option.stateVolume, or copy the data and then delete $records/.volume on all candidates."
+}
+
 check() {
-    local directory link changed=()
+    local directory link changed=() active=
     check_accounts
+    check_volume
+    [ ! -e /etc/hotspare/cluster.kdl ] || active=$(< /etc/hotspare/cluster.kdl)
+    for directory in "${explicit_mounts[@]}"; do
+        if [[ $active != *"\"$directory\""* ]] && has_local_data "$directory"; then
+            refuse "$directory on $host contains data that its new mount would hide, and only derived directories are imported" \
+                "Remove that mount point from $option and set importFrom, or move the data away."
+        fi
+    done
     for directory in "${directories[@]}"; do
         if [ "$(realpath -m "$directory")" != "$directory" ] || [[ -e $directory && ! -d $directory ]]; then
             refuse "cannot mount the volume on $directory: it is a file, or its path contains a symbolic link" \
@@ -74,7 +88,7 @@ check() {
             case $import_from in
             "") refuse "$directory on $host contains data that the volume of group $group would hide" \
                 "Name the node whose data the group should use. For this one, add on all nodes: $option.importFrom = \"$host\";" ;;
-            "$host") echo "hotspare: $directory will be copied to the volume when the group next starts on $host" ;;
+            "$host") echo "hotspare: $directory will be copied to the volume when the group next starts on $host, unless the volume already has it" ;;
             *) echo "hotspare: $directory on $host is kept, but the group will use the data of $import_from" ;;
             esac
         fi
@@ -97,6 +111,8 @@ check() {
 
 supersede() {
     local directory link
+    mkdir -p "$records"
+    [ -s "$records/.volume" ] || echo "$volume" > "$records/.volume"
     for link in "$records"/*; do
         contains "$(readlink "$link")" "${directories[@]}" || rm "$link"
     done
@@ -123,9 +139,25 @@ check_layout() {
     done
 }
 
-save_layout() {
-    local file=$root/.hotspare-layout text
-    printf -v text '%s\n' "$state_version" "${layout[@]}"
+# Refuses to create directories on a volume whose data was stored for another mount point.
+check_mount_point() {
+    local previous=$root entry
+    [ "$root" != "$default_root" ] || previous=unknown
+    [ ! -e "$root/.hotspare-mount" ] || previous=$(< "$root/.hotspare-mount")
+    [ "$previous" != "$root" ] || return 0
+    for entry in "$root"/*; do
+        if [ "$entry" != "$root/lost+found" ]; then
+            refuse "the volume $volume has data from another mount point, and none in $*" \
+                "Restore $option.volumes.$volume.mount.path, or move the data to these paths within the volume."
+            break
+        fi
+    done
+}
+
+# save NAME LINE...
+save() {
+    local file=$root/.hotspare-$1 text
+    printf -v text '%s\n' "${@:2}"
     if [ ! -e "$file" ] || [ "$(< "$file")"$'\n' != "$text" ]; then
         # A full volume must not prevent a failover.
         { printf %s "$text" > "$file.new" && sync "$file.new" && mv "$file.new" "$file"; } || true
@@ -150,20 +182,27 @@ import() {
 }
 
 prepare() {
-    local directory service missing=() running=()
+    local directory service missing=() running=() conflict=$root/.hotspare-conflict
     check_accounts
+    check_volume
+    [ "${import_from:-$host}" != "$host" ] || rm -f "$conflict"
     for directory in "${directories[@]}"; do
         if [ ! -e "$root$directory" ]; then
             missing+=("$directory")
             [ "${import_from:-$host}" = "$host" ] || refuse "$directory has not been imported from $import_from yet" \
                 "Start the group on $import_from, or remove $option.importFrom."
         elif [ "$import_from" = "$host" ] && has_local_data "$directory"; then
-            refuse "cannot import $directory: the volume already has this directory" \
-                "To use the volume's data, remove $option.importFrom. To use the local data, rename $root$directory on the primary."
+            # The other nodes must not continue with the volume's data either.
+            save conflict "$directory"
+            status=1
         fi
     done
+    [ ! -e "$conflict" ] || refuse "cannot import $(< "$conflict") from $import_from: the volume already has this directory" \
+        "Remove $option.importFrom to start with the volume's data. To replace it, then rename the directory below $root and import again."
+    [ ${#missing[@]} = 0 ] || check_mount_point "${missing[@]}"
     check_layout "${missing[@]}"
     [ $status = 0 ] || return 0
+    save mount "$root"
     if [ ${#missing[@]} != 0 ]; then
         # After the first switch, the services still run on the local directories.
         for service in "${services[@]}"; do
@@ -175,7 +214,7 @@ prepare() {
         done
         [ ${#running[@]} = 0 ] || systemctl start --no-block "$target" "${running[@]}"
     fi
-    save_layout
+    save layout "$state_version" "${layout[@]}"
 }
 
 "$@"

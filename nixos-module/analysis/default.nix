@@ -75,6 +75,7 @@ let
         inherit members;
         added = lib.concatLists (lib.attrValues group.state);
         excluded = excludedPaths;
+        mountPoints = topology.mountPointsOf group;
       };
 
       others = filter (unit: inventory.isService unit && !exceptions.isInfrastructure unit) (

@@ -18,6 +18,7 @@ let
 
   serviceKeys =
     prefix: f: lib.mapAttrs' (name: value: lib.nameValuePair "${prefix}${name}.service" (f value));
+  homes = concatAttrs (_: user: lib.optional user.isNormalUser user.home) config.users.users;
   undefined.definitionsWithLocations = [ ];
   users =
     option:
@@ -116,9 +117,10 @@ rec {
       ) container.bindMounts
     ) (config.containers or { })
     // {
-      "samba-smbd.service" = lib.optionals (services.samba.settings or { } ? homes) (
-        concatAttrs (_: user: lib.optional user.isNormalUser user.home) config.users.users
-      );
+      "samba-smbd.service" = lib.optionals (services.samba.settings or { } ? homes) homes;
+      "postfix.service" = lib.optionals (
+        services.postfix.settings.main.home_mailbox or null != null
+      ) homes;
     };
   # State that each node can maintain for itself: a trust anchor, the NFS client's files, and a former location.
   localState = [

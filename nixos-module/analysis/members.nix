@@ -84,6 +84,17 @@ let
       only (filter exists [ "${name}.service" ])
     else if instance != "" then
       only (shortest (filter isInstance defined))
+      // {
+        # The option with only this instance's definitions. The paths in a container's settings are not the host's.
+        instances = lib.optional (lib.head tree.loc == "services") (
+          tree
+          // {
+            definitionsWithLocations = map (
+              it: it // { value = it.value.${instance} or { }; }
+            ) tree.definitionsWithLocations;
+          }
+        );
+      }
     else if inventory.isVisible (tree.enable or null) && tree.enable.value == false then
       only [ ]
     else
@@ -154,6 +165,7 @@ in
       inherit files services units;
       templates = filter inventory.isTemplate all;
       trees = concatMap (it: it.trees) named ++ map (it: it.tree) (concatMap inventory.modulesIn files);
+      instances = concatMap (it: it.instances or [ ]) named;
       # A unit that is named itself starts even if it is not enabled.
       requested = concatMap (it: lib.optionals (it.trees == [ ]) it.units) named;
       needs = filter exists (

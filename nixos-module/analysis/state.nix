@@ -139,7 +139,9 @@ let
       (
         concatMap (
           value:
-          if lib.isString value then
+          if lib.isString value && matches "/(home|srv)(/|/%.*)?" value then
+            [ "/${lib.head (splitOn "/" value)}" ]
+          else if lib.isString value then
             (
               if matches ".*(dir|directory|folder)|path|root" (lib.toLower key) then
                 clean [ value ]
@@ -166,6 +168,7 @@ in
       members,
       added,
       excluded,
+      mountPoints ? [ ],
     }:
     let
       inherit (members) services;
@@ -216,7 +219,7 @@ in
         filter (path: !isWithinAny (map physical excluded ++ [ "/var/backup" ]) path) (map physical paths);
       directories = outermost (wanted found ++ map physical (map normalize added));
 
-      used = directories ++ filter (path: !isWithinAny excluded path) found;
+      used = mountPoints ++ directories ++ filter (path: !isWithinAny excluded path) found;
       usesState =
         unit:
         lib.any (isWithinAny used) (accessedBy unit ++ mentionedBy unit ++ stateDirectories unit)
@@ -264,7 +267,7 @@ in
             accessed
             ++ mentioned
             ++ clean (concatMap (unit: exceptions.possibleState.${unit} or [ ]) services)
-            ++ concatMap (configuredPaths "") members.trees
+            ++ concatMap (configuredPaths "") (members.trees ++ members.instances)
           )
         )
       );

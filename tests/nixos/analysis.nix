@@ -184,6 +184,28 @@ in
       systemd.timers.copy.wantedBy = [ "timers.target" ];
     })
   );
+  "a share of all home directories is reported" = contains ''[ "/home" ]'' (
+    messages (withModule {
+      services.notes.settings.path = "/home/%U";
+    })
+  );
+  "a path in an instance's settings is reported" = contains "refer to /srv/a, which" (
+    messages (
+      withGroup { modules = [ "redis.servers.a" ]; } {
+        services.redis.servers = lib.genAttrs [ "a" "b" ] (name: {
+          enable = true;
+          bind = "/srv/${name}";
+        });
+      }
+    )
+  );
+  "a job that reads the whole volume joins the group" = contains "copy.timer" (
+    toString
+      (derived (withModule {
+        systemd.services.copy.script = "rsync -a /srv/hotspare/data backup:";
+        systemd.timers.copy.wantedBy = [ "timers.target" ];
+      })).units
+  );
   "unknown state is reported" = contains ''state."app" = [ ];'' (
     messages (withGroup { modules = [ "app" ]; } { systemd.services.app = daemon { }; })
   );
