@@ -114,7 +114,7 @@ impl World {
                     self.cut(other, from, incoming, span);
                 }
             }
-            Fault::Duplicate => self.schedule(span, Event::Resend(packet.clone())),
+            Fault::Duplicate => self.schedule(span, Event::Resend(Box::new(packet.clone()))),
             Fault::Request => self.request(from % self.candidates),
             Fault::GateDies => self.stop(from % self.candidates, GateOutcome::Died),
             Fault::PowerCut => self.power_off(from),

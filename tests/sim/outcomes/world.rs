@@ -106,7 +106,7 @@ impl Machine {
 
 pub enum Event {
     Heal(Path),
-    Resend(Packet),
+    Resend(Box<Packet>),
     Boot(usize),
     StartDaemons(usize),
     Claim(usize, Incarnation),
@@ -280,7 +280,7 @@ impl World {
     fn apply(&mut self, event: Event) {
         match event {
             Event::Heal(path) => self.network.heal(path),
-            Event::Resend(packet) => self.network.in_flight.push(packet),
+            Event::Resend(packet) => self.network.in_flight.push(*packet),
             Event::Boot(machine) => self.boot(machine),
             Event::StartDaemons(machine) => self.start_daemons(machine),
             Event::Claim(machine, term) => self.claim(machine, term),

@@ -5,7 +5,7 @@ use crate::change::apply;
 use crate::change::edit::{self, change, load, refusal};
 use crate::local::control::{status, volume_status};
 use hotspare_config::limits::TEXT;
-use hotspare_config::{Config, PATH, QuorumOverride, Replica};
+use hotspare_config::{PATH, QuorumOverride, Replica};
 use hotspare_core::eligibility::Cause;
 use hotspare_daemon::{Exit, Failure, Priority, identity, journal, message_id, say};
 use hotspare_local::replica::{ReplicaAction, ReplicaRecord};
@@ -332,6 +332,7 @@ fn log_decision(forced: &QuorumOverride, what: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use hotspare_config::Config;
     use hotspare_local::GroupStatus;
 
     #[test]
