@@ -71,7 +71,11 @@ fn local_faults(snapshot: &Snapshot) -> Vec<Finding> {
     let daemons = missing_lease_client(snapshot).into_iter().chain(arbiter);
     let faults = fences.chain(daemons.map(|text| Finding::new(Problem::DaemonMissing, text)));
     let duplicates = snapshot.voter().into_iter().flat_map(|status| &status.duplicates);
-    let duplicates = duplicates.map(|it| Finding::new(Problem::DuplicateNode, it.to_string()).on(&it.node));
+    let duplicates = duplicates.map(|it| {
+        Finding::new(Problem::DuplicateNode, it.to_string())
+            .on(&it.node)
+            .advise([format!("power off the machine at {}", it.refused)])
+    });
     faults.map(|fault| fault.on(me).advise([advice::run_doctor(me)])).chain(duplicates).collect()
 }
 
