@@ -11,6 +11,9 @@ with subtest("a link to other data and a backing outside the daemon's sandbox ar
     refuse(alpha, f"cd {DATA}; {COMMAND} --disk beta=/home/data.img", "your shell", "is a link to /srv/tablespace", "from its sandbox")
     alpha.succeed(f"rm {DATA}/link; test ! -e {BACKING}")
 
+with subtest("a unit that the existing file lacks is refused"):
+    refuse(alpha, f"{SETUP} --unit nginx.service", "lacks nginx.service")
+
 with subtest("a writer that sees the directory under another path rolls the setup back"):
     alpha.succeed(f"systemd-run -q --service-type=exec --unit=container -p BindPaths={DATA}:/mnt sleep infinity")
     alpha.copy_text("/etc/systemd/system/web.service", "[Unit]\nRequires=app.service\n[Service]\nExecStart=sleep infinity\n")

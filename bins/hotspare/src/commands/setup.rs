@@ -76,6 +76,17 @@ impl SetupOptions {
         }
     }
 
+    /// Refuses the units and addresses that an existing configuration lacks, because that file is kept.
+    fn check_members(&self, config: &Config) -> Result<(), Failure> {
+        let groups = || config.groups.iter();
+        let units = self.units.iter().filter(|unit| !groups().any(|group| group.units.contains(unit)));
+        let is_new = |net: &&IpNetwork| !groups().flat_map(|group| &group.addresses).any(|it| it.net == **net);
+        let problems: Vec<String> = (units.cloned().chain(self.addresses.iter().filter(is_new).map(ToString::to_string)))
+            .map(|name| format!("the existing {PATH} lacks {name}; omit it, then add it there and run `hotspare push`"))
+            .collect();
+        if problems.is_empty() { Ok(()) } else { Err(preflight_error(&problems)) }
+    }
+
     /// Returns the units that a candidate must have.
     fn required_units(&self) -> Vec<String> {
         self.database.iter().chain(&self.units).cloned().collect()
@@ -138,6 +149,9 @@ pub fn setup(options: &mut SetupOptions, dry_run: bool, yes: bool) -> Result<Exi
     let draft = options.with_volume(draft)?;
     let config = check(&draft, &all)?;
     options.check_budget(&config)?;
+    if existing.is_some() {
+        options.check_members(&config)?;
+    }
     let ports = PortTest::run(&config, &options.nodes);
     if !ports.problems().is_empty() {
         return Err(preflight_error(&ports.problems()));

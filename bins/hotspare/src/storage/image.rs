@@ -155,6 +155,8 @@ pub fn write(local: &LocalVolume, image: &str, id: Option<&str>) -> Result<(), F
         .map_err(Exit::IoErr.context(format!("cannot copy {image} to {backing}")))?;
     offline::adopt_data(local.place()?, sectors)?;
     local.create_replica(&["--first", "--again"])?;
+    // This ends a `volume repair`, which would keep the service from starting on the backup.
+    let _ = fs::remove_file(hotspare_gate::paths::file(&local.group.name, "maintenance"));
     local.set_restoring(Some(&facts.id))
 }
 

@@ -17,7 +17,9 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// How long another candidate has to take over from one on which the service has failed.
 const TAKEOVER_TIME: Duration = Duration::from_secs(10);
 /// How long a service must keep running to count as started.
-pub const STABLE_TIME: Duration = Duration::from_secs(3);
+const STABLE_TIME: Duration = Duration::from_secs(3);
+pub /// The lease client reports a stopped unit up to this much later.
+const REPORT_LAG: Duration = Duration::from_millis(2500);
 /// How many automatic restarts make a failed start.
 const RESTARTS_MAX: u64 = 3;
 /// The states of a normal start, such as a lack of quorum, are not shown for this long.
@@ -178,7 +180,7 @@ pub fn service_failure(
             }
         }
         if let Some((node, _)) = known().find(|(_, group)| group.role == Role::Primary && group.stopped.is_empty()) {
-            if now - *up_since.get_or_insert(now) >= STABLE_TIME {
+            if now - *up_since.get_or_insert(now) >= STABLE_TIME + REPORT_LAG {
                 say!("{node} is primary.");
                 return Ok(None);
             }
