@@ -81,9 +81,11 @@ impl SetupOptions {
         let groups = || config.groups.iter();
         let units = self.units.iter().filter(|unit| !groups().any(|group| group.units.contains(unit)));
         let is_new = |net: &&IpNetwork| !groups().flat_map(|group| &group.addresses).any(|it| it.net == **net);
-        let problems: Vec<String> = (units.cloned().chain(self.addresses.iter().filter(is_new).map(ToString::to_string)))
-            .map(|name| format!("the existing {PATH} lacks {name}; omit it, then add it there and run `hotspare push`"))
-            .collect();
+        let problems: Vec<String> = (units
+            .cloned()
+            .chain(self.addresses.iter().filter(is_new).map(ToString::to_string)))
+        .map(|name| format!("the existing {PATH} lacks {name}; omit it, then add it there and run `hotspare push`"))
+        .collect();
         if problems.is_empty() { Ok(()) } else { Err(preflight_error(&problems)) }
     }
 

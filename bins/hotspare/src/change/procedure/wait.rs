@@ -17,8 +17,8 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// How long another candidate has to take over from one on which the service has failed.
 const TAKEOVER_TIME: Duration = Duration::from_secs(10);
 /// How long a service must keep running to count as started.
-const STABLE_TIME: Duration = Duration::from_secs(3);
-pub /// The lease client reports a stopped unit up to this much later.
+pub const STABLE_TIME: Duration = Duration::from_secs(3);
+/// The lease client reports a stopped unit up to this much later.
 const REPORT_LAG: Duration = Duration::from_millis(2500);
 /// How many automatic restarts make a failed start.
 const RESTARTS_MAX: u64 = 3;
