@@ -126,11 +126,18 @@ let
           words (exceptions.backupSources.${unit} or [ ]) == [ ]
           || words (exceptions.backupCommands.${unit} or [ ]) != [ ]
         else
-          # A timer of the user's own runs a script file, which cannot be read before it is built.
+          # A timer of the user's own names a parent of the state, or runs a script file that is not built yet.
           !inventory.isDefinedIn ".*" unit
           && lib.any (lib.hasSuffix ".timer") (inventory.triggeredBy unit)
-          && inventory.valuesOf unit (it: it.script) == [ ]
-          && lib.length (inventory.setting "ExecStart" unit) == 1;
+          && (
+            let
+              command = inventory.valuesOf unit (it: it.script) ++ inventory.setting "ExecStart" unit;
+            in
+            lib.length command == 1
+            || lib.any (word: lib.any (isWithin (lib.removeSuffix "*" word)) expected.directories) (
+              filter (lib.hasPrefix "/") command
+            )
+          );
       isDaemon = unit: !elem "oneshot" (inventory.setting "Type" unit);
 
       # The state of its database says nothing about a module's own.
@@ -189,6 +196,10 @@ let
         lib.optionalString (group.modules == [ ]) "${addModules group.services} "
       }${stateOption} = ${nixList paths};
       If the services do not write to them, add: ${exclude paths}'')
+    ++ ifAny derived.statefulJobs (jobs: ''
+      ${option}: these jobs move with the group, but their own state does not: ${commas jobs}.
+      To replicate it, add: ${addModules jobs}
+      If each node may have its own, add: ${exclude (concatMap state.stateDirectories jobs)}'')
     ++ ifAny expected.unmountable (paths: ''
       ${option}: its services can write to ${commas paths}, where a volume cannot be mounted, so a failover loses that data.
       Configure a directory below /var/lib or /srv instead. If each node may have its own, add: ${exclude paths}'')

@@ -102,6 +102,12 @@ let
         unmountable
         ;
       others = lib.subtractLists jobs others;
+      statefulJobs = filter (
+        job:
+        lib.any (path: !isWithinAny (found.directories ++ excludedPaths) path) (
+          offStorage (state.stateDirectories job)
+        )
+      ) jobs;
       started = intersect (inventory.startedAtBoot ++ closure inventory.pullsIn members.requested) units;
       unmounted = offStorage found.directories;
       uncertain = offStorage found.uncertain;

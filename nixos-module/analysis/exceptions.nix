@@ -115,8 +115,16 @@ rec {
           if mount.hostPath == null then mount.mountPoint else mount.hostPath
         )
       ) container.bindMounts
+      ++ map (flag: lib.elemAt (splitOn "[=:]" flag) 1) (
+        lib.filter (matches "--bind=/.*") (
+          words (lib.replaceStrings [ "--bind " ] [ "--bind=" ] (toString container.extraFlags))
+        )
+      )
     ) (config.containers or { })
     // {
+      "nfs-server.service" = lib.filter (lib.hasPrefix "/") (
+        words (lib.filter lib.isString [ (services.nfs.server.exports or "") ])
+      );
       "samba-smbd.service" = lib.optionals (services.samba.settings or { } ? homes) homes;
       "postfix.service" = lib.optionals (
         services.postfix.settings.main.home_mailbox or null != null

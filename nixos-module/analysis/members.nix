@@ -62,6 +62,9 @@ let
           "-"
           "@"
         ];
+      servers = filter (unit: exists unit && (isInstance unit || moduleFilesOf unit != [ ])) (
+        concatMap configuredBy files
+      );
       shortest =
         units:
         filter (
@@ -83,7 +86,10 @@ let
     else if path == [ ] || found == [ ] then
       only (filter exists [ "${name}.service" ])
     else if instance != "" then
-      only (shortest (filter isInstance defined))
+      only (
+        shortest (filter isInstance defined)
+        ++ lib.optionals (lib.any isInstance (defined ++ servers)) servers
+      )
       // {
         # The option with only this instance's definitions. The paths in a container's settings are not the host's.
         instances = lib.optional (lib.head tree.loc == "services") (

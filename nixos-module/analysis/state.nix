@@ -49,6 +49,7 @@ let
 
   dataRoots =
     words "/data /export /home /media /mnt /opt /persist /srv /storage /tank /var"
+    ++ map (pool: "/${pool}") (config.boot.zfs.extraPools or [ ])
     ++ lib.subtractLists [ "/" ] (map (it: it.mountPoint) fileSystems);
   isSecret =
     text:
@@ -214,12 +215,15 @@ in
         path:
         if isWithinAny private path then "/var/lib/private${lib.removePrefix "/var/lib" path}" else path;
       # A backup should not share the volume with its original.
-      wanted =
-        paths:
-        filter (path: !isWithinAny (map physical excluded ++ [ "/var/backup" ]) path) (map physical paths);
+      without =
+        trees: paths:
+        filter (path: !isWithinAny (map physical trees ++ [ "/var/backup" ]) path) (map physical paths);
+      # Excluding a parent directory ends its warning, but keeps the state below it.
+      excludedState = filter (path: isWithinAny (map physical found) (physical path)) excluded;
+      wanted = without excludedState;
       directories = outermost (wanted found ++ map physical (map normalize added));
 
-      used = mountPoints ++ directories ++ filter (path: !isWithinAny excluded path) found;
+      used = mountPoints ++ directories ++ filter (path: !isWithinAny excludedState path) found;
       usesState =
         unit:
         lib.any (isWithinAny used) (accessedBy unit ++ mentionedBy unit ++ stateDirectories unit)
@@ -263,7 +267,7 @@ in
       isEmpty = found == [ ];
       uncertain = outermost (
         filter (path: !isWithinAny directories path) (
-          wanted (
+          without excluded (
             accessed
             ++ mentioned
             ++ clean (concatMap (unit: exceptions.possibleState.${unit} or [ ]) services)

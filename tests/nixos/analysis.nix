@@ -206,6 +206,24 @@ in
         systemd.timers.copy.wantedBy = [ "timers.target" ];
       })).units
   );
+  "a job that reads a parent directory is reported" = contains "jobs read its data: copy.service" (
+    messages (withModule {
+      systemd.services.copy.script = "rsync -a /var/lib/ backup:";
+      systemd.timers.copy.wantedBy = [ "timers.target" ];
+    })
+  );
+  "a job's own state is reported" = contains "own state does not: bill.service" (
+    messages (withModule {
+      systemd.services.bill = {
+        script = "bill /var/lib/notes";
+        serviceConfig.StateDirectory = "bill";
+      };
+      systemd.timers.bill.wantedBy = [ "timers.target" ];
+    })
+  );
+  "excluding a parent keeps the state below it" =
+    expect (derived plain).directories
+      (derived (withGroup { exclude = [ "/var/lib" ]; } { })).directories;
   "unknown state is reported" = contains ''state."app" = [ ];'' (
     messages (withGroup { modules = [ "app" ]; } { systemd.services.app = daemon { }; })
   );

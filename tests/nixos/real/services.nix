@@ -413,6 +413,23 @@ pkgs: {
           };
     };
   };
+  instances = {
+    modules = [
+      "wordpress.sites.blog"
+      "containers.box"
+    ];
+    state = [
+      "mysql"
+      "nixos-containers/box"
+      "wordpress/blog"
+    ];
+    messages = [ "/srv/box" ];
+    config.services.wordpress.sites.blog = { };
+    config.containers.box = {
+      path = "/nix/var/nix/profiles/box";
+      extraFlags = [ "--bind=/srv/box:/data" ];
+    };
+  };
   miniflux = {
     modules = [ "miniflux" ];
     state = [ "postgresql" ];
