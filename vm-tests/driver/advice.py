@@ -8,11 +8,13 @@ import shlex
 from nspawn import Nspawn
 
 
-def follow(node: Nspawn, words: str) -> None:
+def follow(node: Nspawn, words: str, last_status: int = 0) -> None:
     """Waits until status on `node` has an action that contains `words`, and runs its commands there."""
     action = node.wait_until_succeeds(f"(hotspare status || true) | grep '^  action: ' | grep -F {shlex.quote(words)}", timeout=120)
     assert set(re.findall(r"on (\S+), run", action)) <= {node.name}, action
     commands = re.findall(r"(?:run|then) `([^`]+)`", action)
     assert commands, action
-    for command in commands:
+    for command in commands[:-1]:
         node.succeed(command, timeout=240)
+    status, output = node.execute(commands[-1], timeout=240)
+    assert status == last_status, (commands[-1], status, output)

@@ -24,7 +24,7 @@ with subtest("the only in-sync replica is on a dead node"):
     alpha.crash()
     beta.succeed("systemctl start hotspare-replicate@data")
     beta.wait_until_succeeds("hotspare status --json | jq -e '.groups[0].holder == null'")
-    follow(beta, "if that data is gone for good")
+    follow(beta, "if that data is gone for good", last_status=75)  # push reports that it could not reach alpha
     wait_writes(beta)
     alpha.start()
     alpha.wait_for_unit("ssh.service")
