@@ -63,6 +63,10 @@ pub fn replace(volume: &str, old: &str, new: &str, yes: bool) -> Result<Exit, Fa
         let is_down = failure.exit == Exit::No && control::status(control::call).is_none();
         if is_down { Failure::new(Exit::Unavailable, "hotspare-leased is not running here") } else { failure }
     })?;
+    let candidates = |text: &str| Some(parse(text).ok()?.volume(volume)?.0.candidates.clone());
+    if candidates(&file) != candidates(&active::text()) {
+        return Err(refusal(format!("an unapplied edit of {PATH} changes the candidates\nApply or undo it first.")));
+    }
     if !plan.summary.is_empty() && file != active::text() {
         crate::change::reversal::check_local(&parse(&file)?)?;
         cluster.call(&me, &NodeRequest::Predict { text: file.clone() })?;
@@ -105,9 +109,12 @@ pub fn plan(
         }
         Step::Swap => format!("{new} gets a replica of {all} in place of {old}, which is out of sync.\n"),
         Step::Remove => format!("{old} no longer replicates {all}. Its disk was not erased.\n"),
-        Step::Done => format!("{new} already has a replica, and {old} has none. Nothing was changed.\n"),
+        Step::Done => format!("{new} is already a candidate, and {old} is not. Nothing was changed.\n"),
     };
     if step == Step::Done {
+        if !seen.copies.iter().any(|node| node == new) {
+            plan.result += &format!("{new} is not in sync. For its progress, run: hotspare status\n");
+        }
         return Ok(plan);
     }
     let text = edited(before, |document| {
