@@ -4,8 +4,8 @@
 //! sending after another one has started belongs to a second machine.
 
 use crate::fault::{Fault, is_disabled};
+use core::net::IpAddr;
 use std::cmp::Reverse;
-use std::net::IpAddr;
 use std::time::Duration;
 
 /// An overlap of this length is not explained by delayed packets.
