@@ -188,18 +188,18 @@ fn print_status(status: &Status) {
         let how = if copy.behind.is_some() && copy.joined { "streaming" } else { how };
         let counts = copy.counts.map_or("", |counts| if counts { ", in sync" } else { ", out of sync" });
         say!("  {}: {how}{counts}; up to {} bytes may differ", copy.node, copy.differs);
-        if let Some(link) = copy.link {
-            say!("    link: {link}");
-        }
-        if let Some(usec) = copy.write_usec {
-            say!("    a write to its disk takes {:.1} ms", usec as f64 / 1e3);
-        }
         if let Some(ReplicationLag { bytes, milliseconds, bytes_most, milliseconds_most }) = copy.behind {
             say!("    lag: {bytes} bytes, {milliseconds} ms (limit: {bytes_most} bytes, {milliseconds_most} ms)");
         }
         if let Some(ResyncProgress { bytes_left, bytes_per_second, seconds_left }) = copy.resync {
             let left = seconds_left.map_or("estimating time left".into(), |seconds| format!("{seconds} s left"));
             say!("    resyncing: {bytes_left} bytes left, {bytes_per_second} bytes/s, {left}");
+        }
+        if let Some(link) = copy.link {
+            say!("    link: {link}");
+        }
+        if let Some(usec) = copy.write_usec {
+            say!("    a write to its disk takes {:.1} ms", usec as f64 / 1e3);
         }
     }
 }
