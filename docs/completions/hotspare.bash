@@ -1851,7 +1851,7 @@ _hotspare() {
             return 0
             ;;
         hotspare__subcmd__setup)
-            opts="-h --address --interface --attach --unit --database --strict --witness --name --data --disk --size --format --overwrite --ignore-differences --ignore-links --dry-run --by-hand --yes --help"
+            opts="-h --address --interface --attach --unit --database --strict --witness --outage-budget --name --data --disk --size --format --overwrite --ignore-differences --ignore-links --dry-run --by-hand --yes --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1878,6 +1878,10 @@ _hotspare() {
                     return 0
                     ;;
                 --witness)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --outage-budget)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

@@ -69,6 +69,7 @@ complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l attach -d 'P
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l unit -d 'Unit to make highly available, for example nginx.service. Repeat in start order' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l database -d 'Database that replicates its own data, for example postgresql@17-main.service. The other nodes clone the one that has data, unless they already are its replicas' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l witness -d 'Node that only votes' -r
+complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l outage-budget -d 'Longest failover time after a power cut, from 550ms to 66s [default: 2s]. Raise it for machines or networks that pause' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l name -d 'Cluster name [default: the name of the first unit]' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l data -d 'Data directory to replicate, for example /var/lib/postgresql' -r
 complete -c hotspare -n "__fish_hotspare_using_subcommand setup" -l disk -d 'Block device or file for the replicas, on all nodes or on one [default: a file in /var/lib/hotspare-volumes]' -r
