@@ -35,7 +35,7 @@ with subtest("the only in-sync replica is on a dead node"):
 with subtest("the only in-sync backing is replaced by a copy"):
     outdate(alpha, beta)
     beta.succeed("systemctl stop cluster-primary.target", "systemctl stop hotspare-replicate@data")
-    beta.succeed("cp /var/lib/data.img /var/lib/copy.img; mv /var/lib/copy.img /var/lib/data.img")
+    beta.succeed("cp /var/lib/data.img /var/lib/copy.img; cp /var/lib/copy.img /var/lib/data.img")
     for node in (alpha, beta):
         node.succeed("systemctl start hotspare-replicate@data cluster-standby.target")
     follow(beta, "was replaced by a copy")
