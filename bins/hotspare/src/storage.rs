@@ -71,6 +71,7 @@ fn state(local: &LocalVolume) -> VolumeState {
         configured: local.is_configured(),
         migration: local.marker().map(|marker| marker.role),
         restoring: local.restoring(),
+        repairing: hotspare_gate::paths::file(&local.group.name, "maintenance").exists(),
         paused: status.as_ref().is_some_and(|status| status.paused),
         group: status.and_then(|status| status.groups.into_iter().find(|group| group.name == local.group.name)),
         generation: recorded_generation(&local.group.name),

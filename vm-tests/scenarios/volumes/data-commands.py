@@ -36,6 +36,13 @@ with subtest("the service starts again after the command is killed, and the comm
     run(alpha, COMMAND)
     site.assert_intact().succeed(f"mountpoint {DATA}; test -s {DATA}.before-hotspare/log")
 
+with subtest("a volume is not changed during its repair"):
+    run(alpha, "hotspare volume repair data")
+    for command in ("grow data", "remove data"):
+        refuse(beta, f"hotspare volume {command}", "repair --done")
+    run(alpha, "hotspare volume repair --done data")
+    site.assert_intact()
+
 with subtest("incomplete images are refused"):
     beta.succeed(f"systemctl stop hotspare-replicate@data; cp {BACKING} /root/backup; systemctl start hotspare-replicate@data")
     beta.succeed("head -c 15M /root/backup > /root/short")

@@ -14,6 +14,8 @@ use hotspare_daemon::Failure;
 use std::collections::{BTreeMap, BTreeSet};
 
 const DEFAULT_SIZE_MIN: u64 = 1 << 30;
+/// ext4 has a fixed number of inodes, by default one for this many bytes.
+const BYTES_PER_INODE: u64 = 16 << 10;
 /// A rough allowance for the journal and the replica's metadata.
 const OVERHEAD: u64 = 24 << 20;
 
@@ -94,7 +96,8 @@ impl Migration {
         let data = &facts[source];
         self.running.clone_from(&data.running);
         if self.size == 0 {
-            self.size = (data.bytes * 2).max(1).next_multiple_of(DEFAULT_SIZE_MIN);
+            let for_inodes = if options.format == "ext4" { data.entries * BYTES_PER_INODE } else { 0 };
+            self.size = (data.bytes.max(for_inodes) * 2).max(1).next_multiple_of(DEFAULT_SIZE_MIN);
         }
         let mut problems = self.compare_ids(cluster, &data.accounts)?;
         if data.bytes + data.bytes / 16 + OVERHEAD > self.size {

@@ -174,6 +174,15 @@ impl ClusterVolume {
         }
     }
 
+    /// Fails during `volume repair`, which keeps the group's mounts and services from starting.
+    pub fn ensure_not_repairing(&self) -> Result<(), Failure> {
+        let Some((node, _)) = self.states.iter().find(|(_, state)| state.repairing) else { return Ok(()) };
+        let group = &self.group.name;
+        Err(refusal(format!(
+            "group {group} is being repaired\nRestore a backup, or first run on {node}: hotspare volume repair --done {group}"
+        )))
+    }
+
     /// Fails if failover is paused, because a group that is stopped would then not start again.
     pub fn ensure_not_paused(&self) -> Result<(), Failure> {
         if self.states.values().any(|state| state.paused) {

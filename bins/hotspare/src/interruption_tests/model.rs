@@ -265,6 +265,7 @@ impl World {
             restoring: self.hosts[node].restoring.clone(),
             group: Some(self.status(node)),
             paused: false,
+            repairing: false,
             generation: Some((self.epoch, format!("{:x}", self.generation))),
             capacity: Some(1 << 30),
             replica: self.running_replica(node).map(|_| status),

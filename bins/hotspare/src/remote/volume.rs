@@ -173,6 +173,9 @@ pub struct VolumeState {
     pub restoring: Option<String>,
     pub group: Option<GroupStatus>,
     pub paused: bool,
+    /// `volume repair` is in progress on the node.
+    #[serde(default)]
+    pub repairing: bool,
     /// The epoch and data generation that the node's arbiter has recorded.
     pub generation: Option<(u64, String)>,
     /// The size of the backing in bytes, if it exists.
@@ -205,6 +208,9 @@ pub enum Account {
 pub struct DataFacts {
     /// The disk usage of the data directory.
     pub bytes: u64,
+    /// The number of files and directories in it.
+    #[serde(default)]
+    pub entries: u64,
     /// The owners of the data, and the accounts that the units run as.
     pub accounts: BTreeSet<Account>,
     /// A digest of each unit file and configuration file, by path.

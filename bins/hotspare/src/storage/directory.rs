@@ -46,6 +46,7 @@ pub fn inspect(local: &LocalVolume, source: bool) -> Result<DataFacts, Failure> 
     for line in process::run("find", &[dir, "-ignore_readdir_race", "-printf", "%k:%u:%g\\n"])?.lines() {
         let [kib, user, group] = line.split(':').collect::<Vec<_>>()[..] else { continue };
         facts.bytes += kib.parse::<u64>().unwrap_or_default() << 10;
+        facts.entries += 1;
         facts.accounts.extend([Account::User(user.into()), Account::Group(group.into())]);
     }
     Ok(facts)

@@ -31,6 +31,7 @@ pub fn plan(
         )));
     }
     let mut volume = ClusterVolume::read(cluster, &volume_config::add(base, group, name, options)?, name)?;
+    volume.ensure_not_repairing()?;
     volume.ensure_not_paused()?;
     let group = &volume.group.name.clone();
     let primary = volume.primary();

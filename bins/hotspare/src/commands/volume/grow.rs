@@ -10,6 +10,7 @@ use hotspare_daemon::Failure;
 
 /// The service runs after each step, and a larger backing does no harm, so this plan has no commit.
 pub fn plan(cluster: &dyn Cluster, mut volume: ClusterVolume, size: Option<u64>) -> Result<Plan, Failure> {
+    volume.ensure_not_repairing()?;
     let name = volume.volume.name.clone();
     let primary = &volume.primary()?;
     let before = volume.states[primary].replica.as_ref().map_or(0, |replica| replica.bytes);

@@ -34,6 +34,7 @@ pub fn plan(cluster: &dyn Cluster, configs: &Configurations, name: &str, discard
         volume.publish(&mut plan, &volume.primary()?, newest, &volume.confirm_removal(cluster, newest)?);
         return Ok(plan);
     }
+    volume.ensure_not_repairing()?;
     volume.ensure_not_paused()?;
     let is_running = volume.primary().is_ok();
     let node = &volume.primary().or_else(|failure| node_with_data(cluster, &mut volume)?.ok_or(failure))?;

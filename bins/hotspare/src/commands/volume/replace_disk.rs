@@ -52,6 +52,7 @@ pub fn plan(
         let size = running.filter_map(|state| state.capacity).min().unwrap_or_default();
         plan.summary = volume.check_disk(cluster, node, size, overwrite)?;
         if primary == node {
+            current.ensure_not_repairing()?;
             current.ensure_not_paused()?;
             plan.summary += "The group is switched over first.\n";
             plan.run(node, NodeRequest::Switchover { group: group.clone(), to: Some(peer.clone()) });
