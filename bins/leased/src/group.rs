@@ -345,7 +345,11 @@ impl GroupDriver {
             });
         }
         if self.gate.is_some() || self.lease.is_claimed() {
-            return refuse("the lease of this group is already in use on this node");
+            // After a restart of this daemon, the term of a lock ends by itself unless its holder reconnects.
+            let retry = hold && self.gate.is_none();
+            let reason = "the lease of this group is already in use on this node".into();
+            let _ = answer.try_send(ControlReply::Refused { reason, retry });
+            return Vec::new();
         }
         if !hold {
             self.coverage.add_gate(&self.config.name);
