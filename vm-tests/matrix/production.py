@@ -138,4 +138,4 @@ def check_mariadb(trial: Trial) -> None:
     # The replica's binary log is the archive.
     configure_mariadb(client, "")
     restore_mariadb(client)
-    client.succeed("mariadb-binlog /srv/log/archive.0* | mariadb", has_all, timeout=TIMEOUT)
+    client.succeed("mariadb-binlog /srv/log/archive.0????? | mariadb", has_all, timeout=TIMEOUT)
