@@ -70,6 +70,8 @@ pub struct GroupDriver {
     /// The [`PRESTART`] file exists.
     prestarted: bool,
     waiting: BTreeMap<u64, PendingReply>,
+    /// Requests for a lock that wait for the end of the term that this daemon found when it started.
+    deferred: Vec<Request>,
     next_request: u64,
     /// Description of the last decision.
     why: String,
@@ -160,6 +162,7 @@ impl GroupDriver {
             coverage: resources::Coverage::new(group, running),
             prestarted,
             waiting: BTreeMap::new(),
+            deferred: Vec::new(),
             next_request: 1,
             why: String::new(),
             failed: String::new(),
@@ -227,8 +230,9 @@ impl GroupDriver {
                 self.execute(config, me, command, &mut actions);
             }
         }
+        let deferred = self.deferred_requests();
         let flushed = self.flushers.poll(self.lease.is_flushing());
-        for wanted in self.replicas.wanted(&self.lease).into_iter().flatten().chain(flushed) {
+        for wanted in self.replicas.wanted(&self.lease).into_iter().flatten().chain(flushed).chain(deferred) {
             for command in self.lease.handle(now, wanted) {
                 self.execute(config, me, command, &mut actions);
             }
@@ -344,12 +348,14 @@ impl GroupDriver {
                 "this group is a lock without units; to acquire it, see `hotspare-lease hold --help`"
             });
         }
-        if self.gate.is_some() || self.lease.is_claimed() {
-            // After a restart of this daemon, the term of a lock ends by itself unless its holder reconnects.
-            let retry = hold && self.gate.is_none();
-            let reason = "the lease of this group is already in use on this node".into();
-            let _ = answer.try_send(ControlReply::Refused { reason, retry });
+        let has_old_term = self.lease.is_claimed() || self.lease.phase() == PhaseName::Lost;
+        if has_old_term && !self.out && matches!(self.gate_gone(), Some(GuardAbsence::Reconnecting(_))) {
+            let id = self.request(PendingReply { caller, answer, gate: true });
+            self.deferred.push(Request { id, to: None, ask });
             return Vec::new();
+        }
+        if self.gate.is_some() || self.lease.is_claimed() {
+            return refuse("the lease of this group is already in use on this node");
         }
         if !hold {
             self.coverage.add_gate(&self.config.name);

@@ -40,6 +40,15 @@ impl GroupDriver {
         continues
     }
 
+    /// Returns the inputs for the requests that were waiting for the previous term, once it has ended.
+    pub(super) fn deferred_requests(&mut self) -> Vec<Input> {
+        self.deferred.retain(|request| self.waiting.contains_key(&request.id));
+        if self.lease.phase() != PhaseName::Watching {
+            return Vec::new();
+        }
+        self.deferred.drain(..).flat_map(|request| [Input::GateWaiting(true), Input::Request(request)]).collect()
+    }
+
     fn is_current(&self, term: &IncarnationJson) -> bool {
         self.lease_term.is_some_and(|current| Some(current.value.incarnation) == decode_incarnation(term))
     }
