@@ -17,6 +17,7 @@ client.wait_until_succeeds("curl -sf --max-time 1 http://vip/who", timeout=60)
 for node in (beta, witness):
     node.start()
     node.wait_for_unit("ssh.service")
+    alpha.succeed("ip neigh flush all")  # a container gets new hardware addresses at each start
     follow(alpha, f"reinstall {node.name}")
 alpha.wait_until_succeeds("hotspare status", timeout=90)
 alpha.crash()
