@@ -140,6 +140,7 @@ pub fn ensure_gateable(config: &Config, before: Option<&Config>) -> Result<(), F
 /// Runs all checks except the start check.
 pub fn check_all(config: &Config, me: &Node, report: &mut Report) {
     host::systemd(config, report);
+    host::selinux(Path::new("/sys/fs/selinux/enforce"), report);
     host::tools(report);
     host::key(config, me, report);
     host::files(config, me, report);

@@ -43,6 +43,19 @@ pub fn systemd(config: &Config, report: &mut Report) {
     }
 }
 
+/// Warns if SELinux is enforcing. `enforce` is the kernel's file of that name.
+pub fn selinux(enforce: &Path, report: &mut Report) {
+    match std::fs::read_to_string(enforce) {
+        Ok(mode) if mode.trim() == "0" => {}
+        Ok(_) => report.warn(
+            "selinux",
+            "SELinux is enforcing, and hotspare is untested with it; run `hotspare drill switchover`, and look for denials with `ausearch -m avc`",
+        ),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+        Err(error) => report.warn("selinux", format!("cannot read {}: {error}", enforce.display())),
+    }
+}
+
 /// Reports missing programs, without which some checks are skipped.
 pub fn tools(report: &mut Report) {
     for program in ["ip", "ss"].into_iter().filter(|program| super::components::find_program(program).is_none()) {
@@ -208,27 +221,30 @@ pub fn pauses(config: &Config, report: &mut Report) {
     }
 }
 
+/// Returns the sorted durations of synced writes to a temporary file.
+fn time_synced_writes(path: &Path) -> std::io::Result<Vec<Duration>> {
+    // The directory belongs to an unprivileged user, so root must not follow a link in it.
+    let _ = std::fs::remove_file(path);
+    let mut file = std::fs::File::create_new(path)?;
+    let _ = std::fs::remove_file(path);
+    let mut times = Vec::new();
+    for _ in 0..WRITES {
+        let began = Instant::now();
+        file.write_all(&[0; 1024])?;
+        file.sync_data()?;
+        times.push(began.elapsed());
+    }
+    times.sort_unstable();
+    Ok(times)
+}
+
 /// Measures the arbiter's fsync latency. A failover waits for two synced writes.
 pub fn disk(config: &Config, me: &Node, report: &mut Report) {
     if !config.voters.contains(&me.name) {
         return;
     }
     let directory = Path::new("/var/lib/hotspare-arbiter");
-    let path = directory.join(".doctor");
-    let timed = || -> std::io::Result<Vec<Duration>> {
-        let mut file = std::fs::File::create(&path)?;
-        let mut times = Vec::new();
-        for _ in 0..WRITES {
-            let began = Instant::now();
-            file.write_all(&[0; 1024])?;
-            file.sync_data()?;
-            times.push(began.elapsed());
-        }
-        times.sort_unstable();
-        Ok(times)
-    };
-    let times = timed();
-    let _ = std::fs::remove_file(&path);
+    let times = time_synced_writes(&directory.join(".doctor"));
     let step = config.shortest_step();
     match times {
         Ok(times) => {
@@ -275,5 +291,36 @@ pub fn watchdog(report: &mut Report) {
     match watchdog::summary(&Watchdog::all(Path::new(watchdog::SYSFS_DIRECTORY))) {
         (true, text) => report.passed("watchdog", text),
         (false, text) => report.warn("watchdog", text),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::checks::Grade;
+
+    #[test]
+    fn only_enforcing_selinux_is_reported() {
+        let directory = tempfile::tempdir().unwrap();
+        let enforce = directory.path().join("enforce");
+        let mut report = Report::default();
+        selinux(&enforce, &mut report);
+        std::fs::write(&enforce, "0").unwrap();
+        selinux(&enforce, &mut report);
+        assert_eq!(report.0, []);
+        std::fs::write(&enforce, "1").unwrap();
+        selinux(&enforce, &mut report);
+        assert!(report.texts(Grade::Warn)[0].contains("untested"));
+    }
+
+    #[test]
+    fn the_disk_test_does_not_write_through_a_link() {
+        let directory = tempfile::tempdir().unwrap();
+        let other = directory.path().join("other");
+        let link = directory.path().join(".doctor");
+        std::fs::write(&other, "unchanged").unwrap();
+        std::os::unix::fs::symlink(&other, &link).unwrap();
+        assert_eq!(time_synced_writes(&link).unwrap().len(), WRITES);
+        assert_eq!(std::fs::read_to_string(other).unwrap(), "unchanged");
     }
 }
