@@ -1,5 +1,5 @@
 # `make demo` and `make test` need only a Debian machine with root and Rust; each installs what it lacks.
-.PHONY: compile machines alltools checktools unittools labtools vmtools nixtools prooftools help demo test unit nix sim simvolume faults mutants fuzz proof model torture torturedisk torturedb lab matrix matrix-slice vm bench benchvolume benchpatroni benchpgbench check fix build install uninstall deb lintian tools
+.PHONY: compile machines alltools checktools unittools labtools vmtools nixtools prooftools help demo test unit nix sim simvolume faults mutants fuzz proof model torture torturedisk torturedb lab matrix matrix-slice vm bench benchvolume benchpatroni benchpgbench check fix build install uninstall deb lintian tools book
 SHELL := /bin/bash
 # `su` and `sudo env` keep the PATH of the user, and tools.sh installs crates for root.
 export PATH := $(PATH):/usr/sbin:/sbin:$(or $(CARGO_HOME),$(HOME)/.cargo)/bin
@@ -89,6 +89,9 @@ check: checktools  ## Check formatting, lints, types, conventions and licences
 fix:     ## Format the code and regenerate man pages and completions
 	cargo fmt --all
 	cargo xtask docs
+book:    ## Build the manual as a searchable site in target/book, and check its links
+	@vm-tests/tools.sh book
+	python3 xtask/book.py
 build:   ## Build the release binaries
 	@# The same selection as in vm-tests/run, so that cargo resolves the same features and shares the build.
 	cargo build --release --workspace --bins --example 'lab-*'

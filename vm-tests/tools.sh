@@ -67,15 +67,16 @@ select_set() {
         crate deadnix
         ;;
     proof) if lacks python3 -c 'import ensurepip'; then packages+=(python3-venv); fi ;;
+    book) crate mdbook ;;
     lintian) package lintian lintian ;;
-    *) echo "unknown set of tools: $1 (choose from: build demo lab vm check unit nixos nix proof lintian)" >&2 && exit 64 ;;
+    *) echo "unknown set of tools: $1 (choose from: build demo lab vm check unit nixos nix proof book lintian)" >&2 && exit 64 ;;
     esac
 }
 
-# Compiling cargo-deny takes minutes, so use the build from conda-forge if micromamba is installed.
+# Compiling these takes minutes, so use the build from conda-forge if micromamba is installed.
 install_prebuilt() {
     local prefix=${XDG_CACHE_HOME:-$HOME/.cache}/hotspare/$1 bin=${CARGO_HOME:-$HOME/.cargo}/bin
-    [ "$1" = cargo-deny ] && command -v micromamba >/dev/null &&
+    [[ $1 = cargo-deny || $1 = mdbook ]] && command -v micromamba >/dev/null &&
         micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "$1" &&
         mkdir -p "$bin" && ln -sf "$prefix/bin/$1" "$bin/$1"
 }
