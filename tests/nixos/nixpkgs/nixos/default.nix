@@ -25,9 +25,9 @@ let
         modules
         ++ extraModules
         ++ [
-          ./networking.nix
+          ./tasks/networking.nix
           ./system.nix
-          ./systemd.nix
+          ./system/systemd.nix
           ./users.nix
           ./services/databases/mysql.nix
           ./services/databases/postgresql.nix
