@@ -20,7 +20,6 @@ let
     overlap
     sortedSet
     splitOn
-    words
     ;
   inherit (hotspareAnalysis)
     exceptions
@@ -41,7 +40,6 @@ let
 
   namesFor = units: sortedSet (map inventory.nameFor units);
   ifAny = values: message: optional (values != [ ]) (message values);
-  grouped = topology.concatLocalGroups (name: _: groups.${name}.expected.units);
   canRun = closure (unit: inventory.pullsIn unit ++ inventory.triggers unit) (
     inventory.bootTargets ++ topology.listedUnits
   );
@@ -115,45 +113,9 @@ let
       );
       unreplicated = filter (path: !isWithinAny derived.unmounted path) expected.unmounted;
 
-      # Services whose relation to the group cannot be read from the configuration.
-      bystanders = intersect canRun (subtractLists grouped expected.others);
-      undecided =
-        test: problem:
-        ifAny (filter test bystanders) (units: ''
-          ${option}: ${problem}: ${commas units}.
-          To run them only on the primary, add: ${addModules units}
-          To keep them on every node, add: ${exclude (namesFor units)}'');
-      # A command may switch to a member's account, or run its client or a wrapper such as nextcloud-occ.
-      callsMember =
-        let
-          accounts = map (key: config.users.users.${key}.name) members.users;
-          names = accounts ++ concatMap exceptions.clientsOf members.services;
-          isMember = word: elem word names || lib.any (account: lib.hasPrefix "${account}-" word) accounts;
-        in
-        command: lib.any isMember (splitOn "[[:space:]'\"=;|()]+|/bin/" command);
-      isOpaqueJob =
-        unit:
-        if exceptions.isBackup unit then
-          words (exceptions.backupSources.${unit} or [ ]) == [ ]
-          || words (exceptions.backupCommands.${unit} or [ ]) != [ ]
-        else
-          # A timer of the user's own names a parent of the state, or runs a script file that is not built yet.
-          !inventory.isDefinedIn ".*" unit
-          && lib.any (lib.hasSuffix ".timer") (inventory.triggeredBy unit)
-          && (
-            let
-              command = inventory.valuesOf unit (it: it.script) ++ inventory.setting "ExecStart" unit;
-            in
-            lib.length command == 1
-            || callsMember command
-            || lib.any (word: lib.any (isWithin (lib.removeSuffix "*" word)) expected.directories) (
-              filter (lib.hasPrefix "/") command
-            )
-          );
       isDaemon = unit: !elem "oneshot" (inventory.setting "Type" unit);
 
       # Each module must account for its own state, whether it was named or came with another one.
-      alone = aloneWith [ ];
       aloneWith =
         modules: units:
         membership.find {
@@ -194,61 +156,6 @@ let
       unknown = lib.attrNames (
         lib.filterAttrs hasUnknownState (builtins.groupBy ownerOf derived.members.services)
       );
-
-      # The local ports and sockets that the members' settings point to.
-      entriesOf =
-        it: settings.ofTrees (it.trees ++ it.instances) ++ concatMap settings.ofUnit it.services;
-      textsOf = it: map (entry: entry.text) (entriesOf it);
-      loopback = "localhost|127[.]0[.]0[.]1|::1]?";
-      endpoints = concatMap (
-        text:
-        map (found: lib.elemAt found 1) (filter lib.isList (builtins.split "(${loopback}):([0-9]+)" text))
-      ) memberTexts;
-      memberEntries = entriesOf members;
-      memberTexts = map (entry: entry.text) memberEntries;
-      # A port in a setting of its own may be the member's, so another service's URL with it does not count.
-      ports = lib.optionals (lib.any (matches loopback) memberTexts) (
-        map (it: it.text) (filter (it: !it.isDefault && lib.hasSuffix "port" it.key) memberEntries)
-      );
-      isAddressed =
-        unit:
-        let
-          texts = filter (text: !lib.hasInfix builtins.storeDir text) (textsOf (alone [ unit ]));
-          numbersIn = concatMap (splitOn "[^0-9]+");
-        in
-        lib.any (directory: lib.any (lib.hasInfix "/run/${directory}/") memberTexts) (
-          inventory.setting "RuntimeDirectory" unit
-        )
-        || endpoints != [ ] && overlap endpoints (numbersIn texts)
-        || ports != [ ] && overlap ports (numbersIn (filter (text: !lib.hasInfix "://" text) texts));
-
-      # Defaults are read only for `modules`, because evaluating them must not break an older configuration.
-      databases = filter exceptions.isDatabase members.services;
-      isClient =
-        unit:
-        let
-          client = alone [ unit ];
-          entries =
-            if group.modules == [ ] then
-              settings.definedIn client.trees ++ settings.ofUnit unit
-            else
-              entriesOf client;
-          selects =
-            database:
-            { text, ... }:
-            matches "(jdbc:)?(${exceptions.protocolOf database})([+:].*)?" (lib.toLower text)
-            || lib.any (directory: lib.hasInfix "/run/${directory}" text) (
-              inventory.setting "RuntimeDirectory" database
-            );
-        in
-        lib.any (database: lib.any (selects database) entries) (filter isDaemon databases);
-      usesData =
-        unit:
-        elem unit expected.readers
-        || hasStorage && expected.isConfiguredIn unit
-        || overlap (filter exceptions.isDatabase members.units) (
-          inventory.related [ "after" "wants" ] unit
-        );
 
       # The state that lies below a job's paths, but on another file system.
       skippedBy =
@@ -339,10 +246,10 @@ let
     )
     ++ ifAny (lib.optionals (hasStorage || group.modules != [ ]) expected.uncertain) (paths: ''
       ${option}: its services refer to ${commas paths}, which each node has for itself.
-      To replicate these directories, add: ${
+      To replicate them, add these paths, or the directories of those that are files: ${
         lib.optionalString (group.modules == [ ]) "${addModules group.services} "
       }${stateOption} = ${nixList paths};${lib.optionalString (lib.any (lib.hasInfix " ") paths) "\nA mount point cannot contain spaces, so rename such a directory or add its parent instead."}
-      If the services do not write to them, add: ${exclude paths}'')
+      If you provide them on every node, as with secrets, or they hold no data, add: ${exclude paths}'')
     ++
       ifAny
         (filter (path: !isWithinAny (filter (lib.hasPrefix "/") group.exclude) path) (
@@ -351,24 +258,13 @@ let
         (paths: ''
           ${option}: local storage is mounted on ${commas paths}, so a failover loses the data there.
           Move the data and remove these entries from systemd.mounts. If each node may have its own, add: ${exclude paths}'')
-    ++ ifAny derived.statefulJobs (jobs: ''
+    ++ ifAny (lib.attrNames derived.pathsOfJobs) (jobs: ''
       ${option}: these jobs move with the group, but their own state does not: ${commas jobs}.
       To replicate it, add: ${addModules jobs}
-      If each node may have its own, add: ${exclude (concatMap state.stateDirectories jobs)}'')
+      If each node may have its own, add: ${exclude (sortedSet (lib.concatLists (lib.attrValues derived.pathsOfJobs)))}'')
     ++ ifAny expected.unmountable (paths: ''
       ${option}: its services can write to ${commas paths}, which is not replicated, so a failover loses that data.
       Configure a directory below /var/lib or /srv instead. If each node may have its own, add: ${exclude paths}'')
-    ++
-      optional
-        (
-          hasStorage
-          && (expected.isMentionedIn exceptions.cronJobs || callsMember exceptions.cronJobs)
-          && !elem "cron.service" (expected.excluded ++ expected.units)
-        )
-        ''
-          ${option}: a cron job reads its data, which a standby does not have.
-          Use a systemd timer instead, or run all cron jobs only on the primary: ${option}.modules = [ "cron" ];
-          If the job checks the role itself, add: ${exclude [ "cron" ]}''
     ++
       map
         (module: ''
@@ -413,49 +309,6 @@ let
         If that is intended, add: ${option}.modules = ${nixList units};
         To keep them on every node, add: ${exclude units}'')
     ) derived.members.files
-    ++ undecided usesData "these services use its data, which a standby does not have"
-    ++ undecided (
-      unit: hasStorage && !usesData unit && !exceptions.isDatabase unit && isClient unit
-    ) "these services would not fail over with their own files, but may use its database"
-    ++ undecided (
-      unit:
-      isDaemon unit
-      && (
-        if exceptions.mayStoreForOthers unit then
-          hasStorage || group.modules != [ ]
-        else
-          group.modules != [ ] && (elem unit members.needs || isAddressed unit)
-      )
-    ) "its services may depend on these, whose data would not fail over"
-    ++
-      undecided
-        (
-          unit:
-          group.modules != [ ]
-          && overlap (subtractLists grouped exceptions.sharedAcmeUnits) (inventory.pullsIn unit)
-        )
-        "these services need certificates, and a standby cannot answer an HTTP challenge for the group's address"
-    ++ undecided (
-      unit: group.modules != [ ] && exceptions.isTunnel unit
-    ) "these tunnels may forward requests to the standby too"
-    ++ undecided (
-      unit: hasStorage && isOpaqueJob unit
-    ) "cannot determine whether these jobs read its data"
-    ++ concatAttrs (
-      otherName: other:
-      optional
-        (
-          otherName != name
-          && group.follows != otherName
-          && other.follows != name
-          && overlap (subtractLists expected.excluded derived.members.needs) (
-            hotspareAnalysis.replicaUnitsOf other ++ groups.${otherName}.expected.members.units
-          )
-        )
-        ''
-          ${option} needs a service of the group ${otherName} on the same node.
-          Add: ${option}.follows = "${otherName}";''
-    ) topology.localGroups
     ++
       ifAny
         (lib.optionals (hasStorage && (binds != { } || expected.directories != expected.unmounted)) (

@@ -14,6 +14,7 @@
     ./members.nix
     ./monitoring.nix
     ./ownership.nix
+    ./placement.nix
     ./removal.nix
     ./replicas.nix
     ./resolver.nix

@@ -63,7 +63,7 @@ let
     name: group: names:
     let
       excludedPaths = filter (lib.hasPrefix "/") group.exclude;
-      excluded = unitsNamed (lib.subtractLists excludedPaths group.exclude);
+      excluded = concatMap membership.ownUnits (lib.subtractLists excludedPaths group.exclude);
       claimed = concatAttrs (_: other: withSiblings other.services ++ unitsNamed other.modules) (
         removeAttrs cfg.groups [ name ]
       );
@@ -77,6 +77,7 @@ let
         inherit members;
         added = lib.concatLists (lib.attrValues group.state);
         excluded = excludedPaths;
+        readsNixpkgs = group.modules != [ ];
         mountPoints = topology.mountPointsOf group;
       };
 
@@ -86,8 +87,8 @@ let
       readers = lib.optionals (members.units != [ ]) (filter found.usesState others);
       isJob =
         unit: exceptions.isBackup unit || lib.any (lib.hasSuffix ".timer") (inventory.triggeredBy unit);
-      dumps = state.dumpsOf (members.services ++ filter isJob readers);
-      jobs = sortedSet (filter isJob readers ++ filter dumps.areBackedUpBy others);
+      backsUpDump = state.backsUpDumpOf (members.services ++ filter isJob readers);
+      jobs = sortedSet (filter isJob readers ++ filter backsUpDump others);
       units = sortedSet (members.units ++ jobs ++ concatMap inventory.triggeredBy jobs);
       offStorage = filter (path: !isWithinAny (topology.mountPointsOf group) path);
     in
@@ -97,22 +98,15 @@ let
         members
         units
         ;
-      # A job may name a dump's directory as its own destination, so it is only reported.
-      readers = readers ++ filter dumps.areMentionedBy (filter isJob others);
       inherit (found)
         directories
-        isConfiguredIn
         isMentionedIn
         layout
         unmountable
         ;
-      others = lib.subtractLists jobs others;
-      statefulJobs = filter (
-        job:
-        lib.any (path: !isWithinAny (found.directories ++ excludedPaths) path) (
-          offStorage (state.stateDirectories job)
-        )
-      ) jobs;
+      pathsOfJobs = lib.filterAttrs (_: paths: paths != [ ]) (
+        lib.genAttrs jobs (job: offStorage (found.uncertainOf job))
+      );
       started = intersect (inventory.startedAtBoot ++ closure inventory.pullsIn members.requested) units;
       unmounted = offStorage found.directories;
       uncertain = offStorage found.uncertain;

@@ -41,23 +41,37 @@ let
       after = prefix: values: map (lib.removePrefix prefix) (lib.filter (lib.hasPrefix prefix) values);
       fromFields =
         fields:
-        lib.optionals (!lib.any (matches "(ro|readonly)(=true|=1)?") fields) (
-          map (source: "${source}:") (after "source=" fields ++ after "src=" fields)
-        );
+        map (
+          source:
+          "${source}:${lib.optionalString (lib.any (matches "(ro|readonly)(=true|=1)?") fields) ":ro"}"
+        ) (after "source=" fields ++ after "src=" fields);
     in
     container.volumes
     ++ after "--volume=" flags
     ++ lib.concatMap (mount: fromFields (splitOn "," mount)) (after "--mount=" flags);
-  writableVolumes = lib.mapAttrs' (
-    name: container:
-    lib.nameValuePair "${container.serviceName or "${backend}-${name}"}.service" (
-      map (volume: lib.head (splitOn ":" volume)) (
-        lib.filter (volume: matches ".+:.*" volume && !matches ".*[:,]ro(,.*)?" volume) (
-          volumesOf container
+  writableVolumes = volumesWhere (volume: !matches ".*[:,]ro(,.*)?" volume);
+  volumesWhere =
+    test:
+    lib.mapAttrs' (
+      name: container:
+      lib.nameValuePair "${container.serviceName or "${backend}-${name}"}.service" (
+        map (volume: lib.head (splitOn ":" volume)) (
+          lib.filter (volume: matches ".+:.*" volume && test volume) (volumesOf container)
         )
       )
-    )
-  ) containers;
+    ) containers;
+  hostPathOf = mount: if mount.hostPath == null then mount.mountPoint else mount.hostPath;
+
+  baseModules = [
+    "(config|hardware|misc|programs|security|system|tasks|testing)/.*"
+    "services/(desktops|display-managers|hardware|system|ttys|x11)/.*"
+    "services/logging/logrotate[.]nix"
+    "services/misc/(fstrim|nix-gc|nix-optimise)[.]nix"
+    "services/monitoring/smartd[.]nix"
+    "services/networking/(dhcpcd|firewall.*|iwd|lldpd|modemmanager|networkmanager|nftables|ntp/.*|rpcbind|ssh/sshd|wpa_supplicant)[.]nix"
+    "services/security/(fail2ban|sshguard)[.]nix"
+    "virtualisation/.*-guest.*"
+  ];
 in
 rec {
   # Units that a machine needs in any role. They join a group only if it names them.
@@ -67,43 +81,26 @@ rec {
     || matches "(systemd-|dbus|sshd|dhcpcd|firewall|nftables|sops-|agenix).*|(network-.*|nss-.*|time-.*)[.]target" name
     || inventory.isService name && isDefinedIn "system/.*" name
     || isDefinedIn "(config|tasks|hardware|programs|security|services/(system|hardware|ttys|x11|desktops|display-managers))/.*|services/logging/logrotate.*|virtualisation/(docker|podman|libvirtd|containerd|incus).*" name;
+  # The base system, which no warning mentions. Managers of guests are not part of it, because their guests are unknown.
+  isHostLocal =
+    name:
+    if isAcme name then
+      sharedAcmeUnits == [ ]
+    else if isDefinedIn "virtualisation/${backend}([.]nix|/.*)?" name then
+      containers != { }
+    else
+      matches "(sops-install-secrets|agenix-install-secrets|prometheus-(node|smartctl|systemd|zfs)-exporter).*" name
+      || lib.hasPrefix "systemd-" name && !inventory.hasCommand name
+      ||
+        isDefinedIn (lib.concatStringsSep "|" baseModules) name
+        && !isDefinedIn "security/agnos.*|services/(system/kerberos|hardware/(scanservjs|vdr)).*" name;
   # A dependency from these directories may be a VPN, a resolver or an agent that the standby needs too.
   mayServeHost = isDefinedIn "services/(networking|network-filesystems|security|monitoring|logging|cluster|admin)/.*";
   isDatabase = isDefinedIn "services/(databases|search|amqp)/.*";
   isContainer = name: writableVolumes ? ${name} || lib.hasPrefix "container@" name;
-  # Clients often use these without a dependency, and a container may hold any of them.
-  mayStoreForOthers =
-    name:
-    isDatabase name
-    || isContainer name
-    || isDefinedIn "services/.*/(apache-kafka|garage|minio|mosquitto|nats)[.]nix" name;
   isBackup = isDefinedIn "services/backup/.*";
-  # The names by which a client selects a database server, as its type or as the scheme of a URL.
-  protocolOf =
-    name:
-    {
-      "postgresql.service" = "postgres|postgresql|pgsql";
-      "mysql.service" = "mysql|mysql2|mysqli|mariadb";
-    }
-    .${name} or (lib.head (splitOn "[^[:alnum:]]" name));
-  # The programs with which a job reaches a unit's data without naming a path.
-  clientsOf =
-    name:
-    {
-      "postgresql.service" = words "psql pg_dump pg_dumpall pg_basebackup";
-      "mysql.service" = words "mysql mysqldump mariadb mariadb-dump mariabackup mariadb-backup";
-      "mongodb.service" = words "mongodump mongosh";
-    }
-    .${name} or (
-      lib.optional (lib.hasPrefix "redis" name) "redis-cli"
-      ++ lib.optional (isContainer name) (
-        lib.removePrefix "container@" (lib.removePrefix "${backend}-" (inventory.stemOf name))
-      )
-    );
   # The settings that place a log which a database needs for crash recovery.
   isTransactionLog = matches "innodb.(log.group.home.dir|undo.directory)|aria.log.dir.path|log.bin";
-  # These connect outwards, so they receive requests without the group's address.
-  isTunnel = isDefinedIn "services/networking/(cloudflared|frp|newt|rathole)[.]nix";
   # Managers whose guests run in another control group, where the gate does not kill them.
   guestGroups = {
     "docker.service" = "system.slice";
@@ -145,13 +142,7 @@ rec {
       "mysql-backup.service" = [ services.mysql.dataDir ];
     };
 
-  # A backup job with such a command may read more than its paths.
-  backupCommands =
-    serviceKeys "restic-backups-" (job: [
-      job.backupPrepareCommand
-      job.dynamicFilesFrom
-    ]) (services.restic.backups or { })
-    // serviceKeys "borgbackup-job-" (job: job.preHook) (services.borgbackup.jobs or { });
+  isArchiver = matches "(restic-backups|borgbackup-job)-.*";
   # The backup jobs that do not cross mount points, with the option that lists their paths.
   oneFileSystemJobs =
     let
@@ -170,9 +161,6 @@ rec {
     // select "borgbackup-job-" "services.borgbackup.jobs" (job: job.extraCreateArgs) (
       services.borgbackup.jobs or { }
     );
-  cronJobs =
-    toString (services.cron.systemCronJobs or [ ])
-    + lib.optionalString (services.rsnapshot.enable or false) services.rsnapshot.extraConfig;
 
   homes = concatAttrs (_: user: lib.optional user.isNormalUser user.home) config.users.users;
   # State that a unit's settings do not show.
@@ -196,12 +184,7 @@ rec {
     ) writableVolumes
     // serviceKeys "container@" (
       container:
-      concatAttrs (
-        _: mount:
-        lib.optional (!mount.isReadOnly) (
-          if mount.hostPath == null then mount.mountPoint else mount.hostPath
-        )
-      ) container.bindMounts
+      concatAttrs (_: mount: lib.optional (!mount.isReadOnly) (hostPathOf mount)) container.bindMounts
       ++ map (flag: lib.elemAt (splitOn "[=:]" flag) 1) (
         lib.filter (matches "--bind=/.*") (
           words (lib.replaceStrings [ "--bind " ] [ "--bind=" ] (toString container.extraFlags))
@@ -220,8 +203,15 @@ rec {
         services.postfix.settings.main.home_mailbox or null != null
       ) homes;
     };
-  # State that each node can maintain for itself: a trust anchor, the NFS client's files, and a former location.
+  # What a container mounts from the host, even if it only reads it.
+  containerMounts =
+    volumesWhere (_: true)
+    // serviceKeys "container@" (container: map hostPathOf (lib.attrValues container.bindMounts)) (
+      config.containers or { }
+    );
+  # State that each node can maintain for itself: Borg's client files, a trust anchor, the NFS client's files, and a former location.
   localState = [
+    "/root/.config/borg"
     "/var/lib/unbound"
     "/var/lib/nfs"
     "/var/postfix"

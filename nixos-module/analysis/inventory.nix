@@ -34,7 +34,13 @@ let
       ]
     );
   isOwnFile = file: dirOf file == toString ../.;
-  isOwnUnit = matches "hotspare.*|nixos-(modules|members|resume)-.*";
+  isOwnUnit =
+    name:
+    matches "hotspare.*|nixos-(modules|members|resume)-.*" name && !hasCommand "${stemOf name}.service";
+  stemOf = name: lib.head (builtins.match "(.*)[.][a-z]+" name);
+  sets = key: lib.any (value: value ? ${key});
+  setsCommand = values: sets "script" values || sets "ExecStart" (select "serviceConfig" values);
+  hasCommand = name: lib.any (it: setsCommand it.values) (rawUnits.${name} or [ ]);
 
   rawUnits = forAllKinds (kind: definitionsByName options.systemd.${kind});
   definitionsByName =
@@ -57,13 +63,8 @@ let
     name: _:
     let
       filesWhere = test: map (it: it.file) (filter (it: test it.values) rawUnits.${name});
-      sets = key: lib.any (value: value ? ${key});
       full = filesWhere (
-        values:
-        lib.any builtins.isFunction values
-        || sets "script" values
-        || sets "description" values
-        || sets "ExecStart" (select "serviceConfig" values)
+        values: lib.any builtins.isFunction values || sets "description" values || setsCommand values
       );
       enabling = filesWhere (sets "wantedBy");
     in
@@ -95,6 +96,15 @@ let
   modulesByFile = builtins.groupBy (it: toString (lib.head it.tree.enable.declarations)) (
     enableOptions 2 "" options.services
   );
+  looseOptionsByFile = builtins.groupBy (option: toString (lib.head option.declarations)) (
+    concatAttrs (
+      _: tree:
+      if lib.isOption tree then
+        filter isVisible [ tree ]
+      else
+        lib.optionals (!isVisible (tree.enable or null)) (filter isVisible (lib.attrValues tree))
+    ) options.services
+  );
 
   tmpfilesRule =
     file: rule:
@@ -115,11 +125,15 @@ let
     };
 in
 rec {
-  inherit definitionsByName isVisible;
+  inherit
+    definitionsByName
+    hasCommand
+    isVisible
+    stemOf
+    ;
   isTemplate = lib.hasInfix "@.";
   isService = lib.hasSuffix ".service";
   isTarget = lib.hasSuffix ".target";
-  stemOf = name: lib.head (builtins.match "(.*)[.][a-z]+" name);
   instanceOf = name: toString (builtins.match "[^@]*@(.*)[.][a-z]+" name);
   templateOf = name: lib.replaceStrings [ "@${instanceOf name}." ] [ "@." ] name;
   expand =
@@ -141,6 +155,9 @@ rec {
   valuesOf = name: get: concatMap (it: map (expand name) (words (get units.${it}))) (sourcesOf name);
   setting = key: name: valuesOf name (unit: unit.serviceConfig.${key} or "");
   definitionsOf = name: concatMap (it: it.values) (concatMap (it: rawUnits.${it}) (sourcesOf name));
+  mergedOf = name: map (it: units.${it}) (sourcesOf name);
+  customDefinitionsOf = name: customValues (concatMap (it: rawUnits.${it}) (sourcesOf name));
+  customValues = concatMap (it: lib.optionals (!isInNixpkgs it.file) it.values);
   # Unlike `setting`, this leaves the service's other settings unevaluated.
   rawSetting =
     key: name: map (expand name) (words (select key (select "serviceConfig" (definitionsOf name))));
@@ -172,6 +189,25 @@ rec {
     words "default graphical multi-user basic sysinit sockets timers paths machines network network-online remote-fs local-fs"
   );
   startedAtBoot = closure pullsIn bootTargets;
+  # Everything that runs a program. A timer, socket or path counts only if its service is not listed itself.
+  workloads =
+    let
+      instances = filter (name: exists name && !isTemplate name) (
+        closure (name: pullsIn name ++ triggers name) concrete
+      );
+      # The user has given these as text, or has enabled them from a package.
+      opaque =
+        namesWhere (it: sets "text" (customValues it) || sets "wantedBy" (customValues it)) (
+          definitionsByName (options.systemd.units or { definitionsWithLocations = [ ]; })
+        )
+        ++ words (select "wants" (concatMap customDefinitionsOf (filter isTarget concrete)));
+    in
+    filter (
+      name:
+      matches ".*[^@][.](service|socket|timer|path)" name
+      && !isOwnUnit name
+      && !lib.any (it: lib.elem it instances) (triggers name)
+    ) (sortedSet (instances ++ opaque));
 
   filesOf = name: sortedSet (concatMap (it: owners.${it}) (sourcesOf name));
   unitsOf = invert owners;
@@ -191,6 +227,32 @@ rec {
       filter (it: it.tree.enable.value == true) (modulesByFile.${file} or [ ])
     );
   moduleFilesOf = name: filter (file: modulesIn file != [ ]) (filesOf name);
+  # The options of a unit whose module has no `enable` option, without the definitions of other instances.
+  looseOptionsOf =
+    name:
+    let
+      isOwnKey = key: lib.hasSuffix "-${key}" (stemOf name) || key == instanceOf name;
+      narrow =
+        option:
+        if
+          lib.any (
+            it: builtins.isAttrs it.value && lib.any isOwnKey (lib.attrNames it.value)
+          ) option.definitionsWithLocations
+        then
+          option
+          // {
+            definitionsWithLocations = map (
+              it: it // { value = lib.filterAttrs (key: _: isOwnKey key) it.value; }
+            ) option.definitionsWithLocations;
+          }
+        else
+          option;
+    in
+    map narrow (
+      filter (option: option.highestPrio < 1500) (
+        concatMap (file: looseOptionsByFile.${file} or [ ]) (filesOf name)
+      )
+    );
   # The name by which `modules` and `exclude` select a unit.
   nameFor = name: lib.head (map (it: it.name) (concatMap modulesIn (filesOf name)) ++ [ name ]);
   # The module files that a file enables.

@@ -65,6 +65,9 @@ let
       servers = filter (unit: exists unit && (isInstance unit || moduleFilesOf unit != [ ])) (
         concatMap configuredBy files
       );
+      shared = filter (unit: moduleFilesOf unit != [ ]) (
+        lib.subtractLists defined (concatMap configuredBy files)
+      );
       shortest =
         units:
         filter (
@@ -91,6 +94,7 @@ let
         ++ lib.optionals (lib.any isInstance (defined ++ servers)) servers
       )
       // {
+        inherit shared;
         # The option with only this instance's definitions. The paths in a container's settings are not the host's.
         instances = lib.optional (lib.head tree.loc == "services") (
           tree
@@ -105,7 +109,7 @@ let
       only [ ]
     else
       {
-        inherit files;
+        inherit files shared;
         trees = [ tree ];
         units = filter (unit: exists unit && !isSystemd unit) (
           (if defined == [ ] then namesakes else defined) ++ concatMap configuredBy files
@@ -146,6 +150,13 @@ let
 in
 {
   inherit resolve;
+  # The units that a name selects, without the servers that it may share with other modules.
+  ownUnits =
+    name:
+    let
+      selected = resolve name;
+    in
+    lib.subtractLists (selected.shared or [ ]) selected.units;
 
   # `outside` are the units at which the search stops.
   find =
@@ -173,7 +184,8 @@ in
       # The templates of which a socket starts one instance for each connection.
       handlers = filter inventory.isTemplate (admitted (concatMap inventory.triggers units));
       trees = concatMap (it: it.trees) named ++ map (it: it.tree) (concatMap inventory.modulesIn files);
-      instances = concatMap (it: it.instances or [ ]) named;
+      instances =
+        concatMap (it: it.instances or [ ]) named ++ concatMap inventory.looseOptionsOf services;
       # A unit that is named itself starts even if it is not enabled.
       requested = concatMap (it: lib.optionals (it.trees == [ ]) it.units) named;
       needs = filter exists (

@@ -1,9 +1,11 @@
 # Flattens the options of modules and the commands of units into entries of the form { key, text, isDefault }.
+# `isDefault` marks a text that the user has not written.
 { inventory, lib }:
 let
   inherit (import ../util.nix lib)
     concatAttrs
     matches
+    select
     splitOn
     unwrap
     ;
@@ -16,13 +18,17 @@ let
     in
     optionals result.success result.value;
 
+  maxDepth = 12;
   flatten =
     isDefault: depth: key: definition:
     let
       descend = flatten isDefault (depth - 1);
       entries =
         value:
-        if lib.isString value || builtins.isInt value then
+        if
+          lib.isString value
+          || builtins.isPath value && matches ".*(dir|directory|folder|home|location|path)" (lib.toLower key)
+        then
           [
             {
               inherit isDefault;
@@ -32,80 +38,82 @@ let
           ]
         else if lib.isList value then
           concatMap (descend key) value
+        else if value ? outPath then
+          descend key (value.text or null)
         else
-          optionals (builtins.isAttrs value && !value ? outPath && value.enable or true != false) (
-            concatMap (descend key) (filter (matches "/.*|.*:[0-9]+") (lib.attrNames value))
-            ++ concatAttrs descend value
+          optionals (builtins.isAttrs value && value.enable or true != false) (
+            concatMap (descend key) (filter (matches "/.*") (lib.attrNames value)) ++ concatAttrs descend value
           );
     in
-    optionals (depth > 0 && builtins.match ".*([pP]ackages?|pkgs)" key == null) (
+    optionals (depth > 0 && !matches ".*([pP]ackage|Packages|pkgs)" key) (
       orNothing (concatMap entries (unwrap definition))
     );
 
   # A default that is computed from other options may fail in a way that cannot be caught, and `defaultText` marks
   # those. A module serialises all of its `settings`, so they are safe to evaluate.
   ofOption =
-    withDefaults: key: option:
+    scope: key: option:
     if option.highestPrio >= 1500 then
-      optionals (withDefaults && option ? default && !option ? defaultText) (
-        flatten true 8 key option.default
+      optionals (scope.defaults && key != "packages") (
+        flatten true maxDepth key (option.defaultText or option.default or null)
       )
     else
       concatMap (
-        it: optionals (!inventory.isInNixpkgs (toString it.file)) (flatten false 8 key it.value)
+        it:
+        let
+          isDefault = inventory.isInNixpkgs (toString it.file);
+        in
+        optionals (scope.nixpkgs || !isDefault) (flatten isDefault maxDepth key it.value)
       ) option.definitionsWithLocations;
   ofTree =
-    withDefaults: key: tree:
+    scope: key: tree:
     if !lib.isOption tree then
       optionals (!inventory.isVisible (tree.enable or null) || isEnabled tree) (
-        concatAttrs (ofTree withDefaults) tree
+        concatAttrs (ofTree scope) tree
       )
     else
       optionals (inventory.isVisible tree) (
-        orNothing (ofOption withDefaults key tree)
-        ++ optionals (withDefaults && key == "settings") (flatten true 8 key tree.value)
+        orNothing (ofOption scope key tree)
+        ++ optionals (scope.defaults && key == "settings") (flatten true maxDepth key tree.value)
       );
   isEnabled = tree: orNothing [ (tree.enable.value == false) ] != [ true ];
 
-  assignment =
-    word:
+  # Reads the scripts and the environment of a unit, and those of its directives that pass the test.
+  ofUnitWhere =
+    test: name:
     let
-      parts = builtins.match "([^=/]*)=(.*)" word;
+      read =
+        isDefault: definitions:
+        flatten isDefault maxDepth "" (
+          concatMap (key: select key definitions) (
+            splitOn " " "preStart script scriptArgs postStart reload preStop postStop"
+          )
+          ++ map (it: removeAttrs it [ "PATH" ]) (select "environment" definitions)
+          ++ map (lib.filterAttrs (key: _: test key)) (
+            concatMap (key: select key definitions) (splitOn " " "serviceConfig pathConfig unitConfig")
+          )
+        );
+      isCustom = !inventory.isDefinedIn ".*" name;
     in
-    if parts == null then
-      flatten false 1 "" word
-    else
-      flatten false 1 (lib.head parts) (lib.elemAt parts 1);
+    map (it: it // { text = inventory.expand name it.text; }) (
+      read (!isCustom) (inventory.mergedOf name)
+      ++ optionals (!isCustom) (read false (inventory.customDefinitionsOf name))
+    );
 in
 {
-  ofTrees = concatMap (ofTree true "");
+  # `scope.defaults` adds the defaults, and `scope.nixpkgs` what other modules have set, such as a virtual host.
+  ofTrees = scope: concatMap (ofTree scope "");
   # Only what the user has set.
-  definedIn = concatMap (ofTree false "");
-  ofUnit =
-    name:
-    concatMap assignment (
-      concatMap (key: inventory.setting key name) (
-        splitOn " " "ExecStart ExecStartPre ExecStartPost ExecStop ExecStopPost Environment"
-      )
-      ++ inventory.valuesOf name (
-        unit:
-        lib.mapAttrsToList (key: value: "${key}=${toString value}") (
-          removeAttrs unit.environment [ "PATH" ]
-        )
-      )
-    )
-    ++ flatten false 1 "script" (
-      "script "
-      + toString (
-        inventory.valuesOf name (
-          unit: with unit; [
-            preStart
-            script
-            postStart
-            preStop
-            postStop
-          ]
-        )
-      )
-    );
+  definedIn = concatMap (
+    ofTree {
+      nixpkgs = false;
+      defaults = false;
+    } ""
+  );
+  commandsOf = ofUnitWhere (matches "Exec(Start|Stop).*|Environment");
+  # The omitted directives deny access, or contain paths inside the unit's own namespace.
+  ofUnit = ofUnitWhere (
+    key:
+    !matches "Description|Documentation|Inaccessible.*|NoExecPaths|TemporaryFileSystem|Bind.*Paths" key
+  );
 }

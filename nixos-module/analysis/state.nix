@@ -18,70 +18,25 @@ let
     overlap
     sortedSet
     splitOn
-    words
+    ;
+  inherit (import ./paths.nix { inherit config exceptions lib; })
+    absolute
+    durable
+    isNetworkType
+    isShared
+    networkMounts
+    pathsIn
     ;
   inherit (inventory) setting;
   inherit (lib) concatMap elem filter;
 
-  fileSystems = lib.attrValues config.fileSystems;
-  isNetworkType = matches "nfs4?|cifs|smb3|ceph|glusterfs|fuse[.](sshfs|rclone)";
-  networkMounts = map (it: it.mountPoint) (filter (it: isNetworkType (it.fsType or "")) fileSystems);
-  disposable = words "/bin /boot /dev /etc /homeless-shelter /lib /nix/store /nix/var /proc /root/.cache /run /sys /tmp /usr /var/cache /var/empty /var/lib/nixos /var/lib/systemd /var/lock /var/log /var/run /var/tmp";
-  isKnown = isWithinAny (networkMounts ++ exceptions.localState);
-  # These hold the data of many services, so they are reported but never derived.
-  isShared = matches "/(home|root|srv)|/var(/(db|lib|lib/private|spool))?";
-  isDurable =
-    path: !isKnown path && !isWithinAny disposable path && !matches "/|/nix|/var/lib/hotspare.*" path;
-  # Keeps the absolute paths, up to the first component with a variable or a wildcard.
-  absolute = concatMap (
-    value:
-    let
-      found = builtins.match "[-+]*(/[^%$*{]*)/.*" "${builtins.unsafeDiscardStringContext (toString value)}/";
-    in
-    lib.optional (found != null) (normalize (lib.head found))
-  );
-  durable = values: filter isDurable (absolute values);
   clean = values: filter (path: !isShared path && !isWithin "/nix" path) (durable values);
 
-  dataRoots =
-    words "/data /export /home /media /mnt /opt /persist /root /srv /storage /tank /var"
-    ++ map (pool: "/${pool}") (config.boot.zfs.extraPools or [ ])
-    ++ lib.subtractLists [ "/" ] (map (it: it.mountPoint) fileSystems);
+  # A volume would hide a secret that is deployed to each node, so such a path is reported instead of derived.
   isSecret =
     text:
     matches ".*(secret|passw|token|credential|(^|[^a-z])cert|/keys?(/|$)|[.](env|key|pem|crt|sock)$).*" (
       lib.toLower text
-    );
-  # A value that is a path counts, unless its key names a credential or a part of a URL. In free text and in defaults,
-  # only the usual data directories can be told from URLs and patterns.
-  pathsIn =
-    {
-      key,
-      text,
-      isDefault,
-    }:
-    let
-      isDirectory = matches ".*(dirs?|director(y|ies)|folders?)" key;
-      isUrlPart = matches ".*(url|uri|prefix|endpoint|route|locations|(base|context|web|http|metrics|telemetry|cookie).?(path|root)).*" key;
-      embedded = filter (path: isWithinAny dataRoots path && !isShared path) (
-        durable (splitOn "[][:space:]'\"=:,;()<>?\\[]+" text)
-      );
-      isOnePath =
-        matches "/[^/[:space:]:,;][^[:space:]:,;]*" text
-        ||
-          matches ".*(paths?|root|home|location)" key
-          && matches "/[^[:space:]:;]+( [^/[:space:]:;][^[:space:]:;]*)+" text;
-      whole = !isDefault && !isUrlPart && (isOnePath || isDirectory);
-    in
-    lib.optionals (lib.hasInfix "/" text) (
-      if isDirectory && whole && lib.hasPrefix "/" text then
-        durable [ text ]
-      else
-        lib.optionals (!isSecret key && !matches ".*(key(file)?|environmentfiles?)" key) (
-          filter (path: !isSecret (baseNameOf path) && !isWithin "/var/secrets" path) (
-            if whole then durable [ text ] else embedded
-          )
-        )
     );
 
   beforeColon = concatMap (value: lib.take 1 (splitOn ":" value));
@@ -98,7 +53,18 @@ let
       ++ beforeColon (setting "BindPaths" unit)
       ++ inventory.valuesOf unit (it: it.unitConfig.RequiresMountsFor or "")
     );
-  mentionedBy = unit: concatMap pathsIn (settings.ofUnit unit);
+  mentionedBy = unit: concatMap pathsIn (settings.commandsOf unit);
+  # Every path of a unit. The commands of a container name paths inside it.
+  referredBy =
+    unit:
+    accessedBy unit
+    ++ durable (stateDirectories unit ++ beforeColon (setting "BindReadOnlyPaths" unit))
+    ++ (
+      if exceptions.isContainer unit then
+        durable (exceptions.containerMounts.${unit} or [ ])
+      else
+        concatMap pathsIn (settings.ofUnit unit)
+    );
   # Keeps the part of each path before any wildcard.
   backupSourcesOf =
     unit:
@@ -131,7 +97,7 @@ let
     );
 in
 {
-  inherit backupSourcesOf isConfined stateDirectories;
+  inherit backupSourcesOf isConfined;
 
   # The mount points within these directories at which `systemd.mounts` puts storage of the node itself.
   localMountsIn =
@@ -146,20 +112,17 @@ in
       ) (config.systemd.mounts or [ ])
     );
 
-  # The dumps that these units write to the local disk, which are outdated on a standby.
-  dumpsOf =
+  # Tests whether a job archives the dumps that these units write to the local disk, which are outdated on a standby.
+  backsUpDumpOf =
     units:
     let
       dumps = filter (matches ".*(backup|dump).*") (
         concatMap (unit: accessedBy unit ++ mentionedBy unit) (
-          filter (unit: !exceptions.backupCommands ? ${unit} && !exceptions.isContainer unit) units
+          filter (unit: !exceptions.isArchiver unit && !exceptions.isContainer unit) units
         )
       );
     in
-    {
-      areBackedUpBy = unit: intersects dumps (backupSourcesOf unit);
-      areMentionedBy = unit: dumps != [ ] && intersects dumps (mentionedBy unit);
-    };
+    unit: intersects dumps (backupSourcesOf unit);
 
   find =
     {
@@ -167,6 +130,8 @@ in
       added,
       excluded,
       mountPoints ? [ ],
+      # Evaluating more than NixOS itself does must not break a configuration without `modules`.
+      readsNixpkgs ? false,
     }:
     let
       inherit (members) services;
@@ -203,10 +168,17 @@ in
       # The script of a container names paths inside it.
       hostServices = filter (unit: !exceptions.isContainer unit) services;
       mentioned = mentionedByAll hostServices;
+      # Any other entry of /var/lib may be a file.
+      isInDirectory =
+        path:
+        !isSecret (baseNameOf path)
+        && (!isShared (dirOf path) || elem (baseNameOf path) (stems ++ map inventory.stemOf services));
       # The instances of a template share their top directory.
       topDirectories = concatMap (
         path:
-        lib.optional (matches "/var/(lib|db|spool)/.*" path) "/${lib.concatStringsSep "/" (lib.take 3 (splitOn "/" path))}"
+        lib.optional (
+          matches "/var/(lib|db|spool)/.*" path && isInDirectory path
+        ) "/${lib.concatStringsSep "/" (lib.take 3 (splitOn "/" path))}"
       ) (mentionedByAll (filter (unit: !lib.hasInfix "@" unit) hostServices));
       homes = map (name: config.users.users.${name}.home) (
         filter (name: config.users.users.${name}.isNormalUser) members.users
@@ -214,9 +186,10 @@ in
       found = declared ++ filter isNamesake (clean (lib.subtractLists homes accessed ++ topDirectories));
       # A default may belong to an unused feature, which is certain if no unit could write there.
       configured = concatMap pathsIn (
-        filter (it: !it.isDefault || !lib.all isConfined services) (
-          settings.ofTrees (members.trees ++ members.instances)
-        )
+        settings.ofTrees {
+          defaults = !lib.all isConfined services;
+          nixpkgs = readsNixpkgs;
+        } (members.trees ++ members.instances)
       );
       usesHomes =
         overlap exceptions.servesLoginUsers services
@@ -247,33 +220,48 @@ in
       wanted = without excludedState;
       directories = outermost (wanted found ++ map physical (map normalize added));
 
-      # Unless a setting is the destination of a backup, it may hold the only copy.
-      originals = concatMap pathsIn (
-        filter (it: !matches ".*(backup|dump).*|location" it.key) (
-          settings.definedIn (members.trees ++ members.instances)
+      # Unless a path is the destination of a backup job, it may hold the only copy.
+      originals =
+        concatMap pathsIn (
+          filter (it: !matches ".*(backup|dump).*|location" it.key) (
+            settings.definedIn (members.trees ++ members.instances)
+          )
         )
-      );
+        ++ concatMap referredBy (
+          filter (
+            unit:
+            !elem "oneshot" (setting "Type" unit)
+            && !lib.any (lib.hasSuffix ".timer") (inventory.triggeredBy unit)
+          ) services
+        );
       # The volume holds only the link itself.
-      linked = filter (path: !isSecret path) (
-        concatMap (
-          rule:
-          lib.optionals (
-            lib.hasPrefix "L" rule.type && isWithinAny used rule.path && !isSecret (baseNameOf rule.path)
-          ) (durable [ rule.argument ])
-        ) inventory.tmpfiles
-      );
-      handled = concatMap (
-        unit: durable (stateDirectories unit) ++ accessedBy unit ++ mentionedBy unit
-      ) members.handlers;
+      linked = concatMap (
+        rule:
+        lib.optionals (lib.hasPrefix "L" rule.type && isWithinAny used rule.path) (durable [
+          rule.argument
+        ])
+      ) inventory.tmpfiles;
       transactionLogs = map (it: it.text) (
         filter (it: exceptions.isTransactionLog it.key) (settings.definedIn members.trees)
       );
-      referred = accessed ++ mentioned ++ configured ++ linked ++ handled ++ durable granted;
+      referred =
+        accessed
+        ++ mentioned
+        ++ configured
+        ++ linked
+        ++ durable granted
+        ++ concatMap referredBy (members.units ++ members.templates);
       # A command line yields only the first word of a path with spaces.
       isFragment = path: lib.any (lib.hasPrefix "${path} ") (referred ++ directories);
-      uncertain = filter (path: !isWithinAny directories path && !isFragment path) (
-        without excluded referred ++ outside excluded originals
-      );
+      # Excluding a tree such as /var/lib decides nothing about the paths in it.
+      undecided =
+        paths:
+        filter (path: !elem path excluded && !isFragment path) (
+          outside (directories ++ filter (path: !isShared path) excluded) paths
+        );
+      uncertain = undecided (without [ ] referred ++ originals);
+      summarise =
+        paths: sortedSet (filter isShared paths ++ outermost (filter (path: !isShared path) paths));
 
       used = mountPoints ++ directories ++ filter (path: !isWithinAny excludedState path) found;
       usesState =
@@ -287,12 +275,10 @@ in
       # Includes nested directories, such as PostgreSQL's for its major version.
       layout = sortedSet (wanted declared ++ directories);
       isMentionedIn = text: lib.any (path: lib.hasInfix path text) used;
-      isConfiguredIn =
-        unit:
-        lib.any (isWithinAny used) (
-          concatMap pathsIn (
-            settings.definedIn (map (it: it.tree) (concatMap inventory.modulesIn (inventory.filesOf unit)))
-          )
+      uncertainOf =
+        job:
+        summarise (
+          undecided (without [ ] (lib.subtractLists (durable (backupSourcesOf job)) (referredBy job)))
         );
       # Data in a tree that is otherwise disposable. hotspare refuses to mount anything on most of these.
       unmountable = outermost (
@@ -319,6 +305,6 @@ in
           )
       );
       isEmpty = found ++ durable granted == [ ];
-      uncertain = outermost (filter (path: !isWithin "/nix" path) uncertain);
+      uncertain = summarise (filter (path: !isWithin "/nix" path) uncertain);
     };
 }

@@ -1,42 +1,18 @@
 # Unit tests of `modules`, and of the warnings about services that a group covers only in part.
 { evaluate, lib }:
 let
-  expect = expected: actual: { inherit expected actual; };
-  contains = part: text: expect part (if lib.hasInfix part text then part else text);
-  on =
-    host: group: module:
-    (evaluate host [
-      ../../nixos-module/examples/workloads/common.nix
-      ./notes.nix
-      {
-        services.notes.enable = lib.mkDefault true;
-        services.hotspare = {
-          cluster = "demo";
-          groups.default = group;
-        };
-      }
-      module
-    ]).config;
-  group = {
-    modules = [ "notes" ];
-    volumes.data.backing = "/dev/vdb";
-  };
-  withGroup = changes: on "alpha" (group // changes);
-  withModule = withGroup { };
-  plain = withModule { };
-  derived = config: config.services.hotspare.derived.default;
-  messages =
-    config:
-    toString (
-      config.warnings ++ map (it: it.message) (lib.filter (it: !it.assertion) config.assertions)
-    );
-  daemon =
-    settings:
-    {
-      wantedBy = [ "multi-user.target" ];
-      script = "run";
-    }
-    // settings;
+  inherit (import ./fixtures.nix { inherit evaluate lib; })
+    contains
+    daemon
+    derived
+    expect
+    group
+    messages
+    on
+    plain
+    withGroup
+    withModule
+    ;
 
   listed =
     changes:
@@ -178,12 +154,6 @@ in
       services.notes.settings.path = "/pool/concerts";
     })
   );
-  "a timer with a script file is reported" = contains "jobs read its data: copy.service" (
-    messages (withModule {
-      systemd.services.copy.serviceConfig.ExecStart = "/root/copy";
-      systemd.timers.copy.wantedBy = [ "timers.target" ];
-    })
-  );
   "a share of all home directories is reported" = contains ''[ "/home" ]'' (
     messages (withModule {
       services.notes.settings.path = "/home/%U";
@@ -205,12 +175,6 @@ in
         systemd.services.copy.script = "rsync -a /srv/hotspare/data backup:";
         systemd.timers.copy.wantedBy = [ "timers.target" ];
       })).units
-  );
-  "a job that reads a parent directory is reported" = contains "jobs read its data: copy.service" (
-    messages (withModule {
-      systemd.services.copy.script = "rsync -a /var/lib/ backup:";
-      systemd.timers.copy.wantedBy = [ "timers.target" ];
-    })
   );
   "a job's own state is reported" = contains "own state does not: bill.service" (
     messages (withModule {
@@ -247,19 +211,6 @@ in
       services.notes.settings.store = "/pool/notes.db";
     })
   );
-  "a directory with a name like a secret is reported" = contains "/srv/tokens" (
-    messages (withModule {
-      services.notes.settings.token_dir = "/srv/tokens";
-    })
-  );
-  "URL paths and credentials are not reported" = expect "" (
-    messages (withModule {
-      services.notes.settings = {
-        base_url = "/notes";
-        password_file = "/srv/notes";
-      };
-    })
-  );
   "write access to a shared tree is reported" = contains "refer to /srv, which" (
     messages (withModule {
       systemd.services.notes.serviceConfig.ReadWritePaths = "/srv";
@@ -281,42 +232,26 @@ in
       services.postgresql.dataDir = "/var/cache/db";
     })
   );
-  "a server on a local port in the settings is reported" = contains "not fail over: blobs.service" (
-    messages (withModule {
-      services.notes.settings.s3 = "http://127.0.0.1:9000";
-      systemd.services.blobs = daemon { script = "serve --listen :9000"; };
-    })
-  );
-  "a server whose host and port are separate settings is reported" =
-    contains "not fail over: blobs.service"
-      (
-        messages (withModule {
-          services.notes.settings = {
-            s3_host = "localhost";
-            s3_port = "9000";
-          };
-          systemd.services.blobs = daemon { script = "serve --listen :9000"; };
-        })
-      );
-  "a container outside the group is reported" = contains "not fail over: podman-db.service" (
-    messages (withModule {
-      virtualisation.oci-containers.containers.db.image = "postgres";
-    })
-  );
   "all writable mounts of a container count, and no path inside it" =
     let
-      config = withGroup { modules = [ "podman-app" ]; } {
-        services.notes.enable = false;
-        virtualisation.oci-containers.containers.app = {
-          image = "app";
-          extraOptions = [
-            "-v"
-            "/pool/a:/data"
-            "--mount=type=bind,src=/pool/b,dst=/srv/b"
-            "--mount=type=bind,src=/pool/c,dst=/c,ro"
-          ];
-        };
-      };
+      config =
+        withGroup
+          {
+            modules = [ "podman-app" ];
+            exclude = [ "/pool/c" ];
+          }
+          {
+            services.notes.enable = false;
+            virtualisation.oci-containers.containers.app = {
+              image = "app";
+              extraOptions = [
+                "-v"
+                "/pool/a:/data"
+                "--mount=type=bind,src=/pool/b,dst=/srv/b"
+                "--mount=type=bind,src=/pool/c,dst=/c,ro"
+              ];
+            };
+          };
     in
     expect [ "/pool/a" "/pool/b" ] ((derived config).directories ++ config.warnings);
   "a share below /nix is reported" = contains "write to /nix/persist/share" (
@@ -340,14 +275,7 @@ in
       }
     )
   );
-  "a client that names the database's protocol is reported" =
-    contains "may use its database: wiki.service"
-      (
-        messages (withModule {
-          systemd.services.wiki = daemon { environment.DB = "postgres://localhost/wiki"; };
-        })
-      );
-  "the client of a listed database is reported" = contains "may use its database: wiki.service" (
+  "the client of a listed database is reported" = contains "in no group: wiki.service" (
     messages (
       on "alpha" {
         services = [ "postgresql.service" ];
@@ -357,18 +285,6 @@ in
         };
       } { systemd.services.wiki = daemon { environment.DB_TYPE = "pgsql"; }; }
     )
-  );
-  "a job that copies a dump is reported" = contains "a standby does not have: upload.service." (
-    messages (withModule {
-      systemd.services = {
-        dump.script = "tar cf /var/backup/notes/all.tar /var/lib/notes";
-        upload.script = "rsync -a /var/backup/notes backup:";
-        other.script = "rsync -a /var/backup/other backup:";
-      };
-      systemd.timers = lib.genAttrs [ "dump" "upload" "other" ] (_: {
-        wantedBy = [ "timers.target" ];
-      });
-    })
   );
   "a path with a space is reported whole" =
     contains ''[ "/pool/Time Machine" "/srv/Family Photos" ]''
@@ -434,42 +350,23 @@ in
       ];
     })
   );
-  "a link that leads out of the state is reported" = contains "refer to /pool/files, which" (
-    messages (withModule {
-      systemd.tmpfiles.rules = [
-        "L+ /var/lib/notes/files - - - - /pool/files"
-        "L+ /var/lib/notes/env - - - - /persist/secrets/notes"
-        "L+ /var/lib/other - - - - /pool/other"
-      ];
-    })
-  );
+  "a link that leads out of the state is reported" =
+    contains "refer to /persist/secrets/notes, /pool/files, which"
+      (
+        messages (withModule {
+          systemd.tmpfiles.rules = [
+            "L+ /var/lib/notes/files - - - - /pool/files"
+            "L+ /var/lib/notes/env - - - - /persist/secrets/notes"
+            "L+ /var/lib/other - - - - /pool/other"
+          ];
+        })
+      );
   "a transaction log among other logs is reported" = contains "write to /var/log/redo, which" (
     messages (withModule {
       services.notes.settings = {
         innodb_log_group_home_dir = "/var/log/redo";
         log_error = "/var/log/errors";
       };
-    })
-  );
-  "a job that uses a member's account or client is reported" =
-    contains "read its data: client.service, sudo.service, wrapper.service."
-      (
-        messages (withModule {
-          systemd.services = {
-            client.script = "/bin/pg_dumpall | gzip > /var/backup/all.gz";
-            sudo.script = "runuser -u postgres -- vacuum";
-            wrapper.script = "notes-admin export";
-            other.script = "fstrim -a";
-          };
-          systemd.timers = lib.genAttrs [ "client" "sudo" "wrapper" "other" ] (_: {
-            wantedBy = [ "timers.target" ];
-          });
-        })
-      );
-  "a cron job that uses a member's client is reported" = contains "a cron job" (
-    messages (withModule {
-      options.services.cron.systemCronJobs = lib.mkOption { type = lib.types.listOf lib.types.str; };
-      config.services.cron.systemCronJobs = [ "0 3 * * * root pg_dumpall > /var/backup/all" ];
     })
   );
   "a socket's template is gated, and its state and account are reported" =

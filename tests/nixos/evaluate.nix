@@ -42,7 +42,8 @@ in
       inherit lib;
       configWith = withVolumeExample;
     }
-    // import ./analysis.nix { inherit evaluate lib; };
+    // import ./analysis.nix { inherit evaluate lib; }
+    // import ./placement.nix { inherit evaluate lib; };
   options = lib.filter (option: !(option.internal or false)) (
     lib.optionAttrSetToDocList (evaluate "alpha" [ ]).options.services.hotspare
   );

@@ -16,9 +16,8 @@ pkgs: {
     ];
     messages = [
       "/home/alice, /pool/docs"
-      "a cron job"
       ''users.users."alice".uid''
-      "read its data: restic-backups-dump.service"
+      "in no group: cron.service, restic-backups-dump.service"
     ];
     config.users.users.alice.isNormalUser = true;
     config.services = {
@@ -63,8 +62,7 @@ pkgs: {
       "nginx.service"
     ];
     messages = [
-      "a standby does not have: litestream.service"
-      "the group's address: nginx.service"
+      ''modules = [ "litestream" "nginx" "security.acme" ];''
     ];
     config.services = {
       mosquitto.enable = true;
@@ -90,7 +88,7 @@ pkgs: {
     state = [ "mysql" ];
     local = [ "hedgedoc.service" ];
     messages = [
-      "may use its database: hedgedoc.service."
+      "in no group: hedgedoc.service."
       ''services.restic.backups."root".paths = [ "/var/lib/mysql" ];''
       "system.activationScripts refers to"
     ];
@@ -183,7 +181,7 @@ pkgs: {
       "mosquitto.service"
       "uptime-kuma.service"
     ];
-    messages = [ "not fail over: mosquitto.service, uptime-kuma.service" ];
+    messages = [ "in no group: mosquitto.service, uptime-kuma.service" ];
     config.services = {
       mosquitto.enable = true;
       uptime-kuma.enable = true;
@@ -224,7 +222,7 @@ pkgs: {
       "mounted on /var/lib/dokuwiki/media, so"
       "refer to /pool/attic, which"
       "write to /var/log/mysql/bin, which"
-      "forward requests to the standby too: cloudflared-tunnel-wiki.service."
+      "in no group: cloudflared-tunnel-wiki.service."
     ];
     config.systemd = {
       mounts = [
@@ -248,6 +246,32 @@ pkgs: {
           credentialsFile = "/run/secrets/tunnel";
           default = "http://localhost:80";
         };
+      };
+    };
+  };
+  neighbours = {
+    modules = [ "nginx" ];
+    local = [
+      "caddy.service"
+      "docker.service"
+      "docker.socket"
+      "docker-prune.service"
+      "phpfpm-dokuwiki-wiki.service"
+      "packaged.service"
+    ];
+    messages = [
+      "in no group: caddy.service, docker-prune.service, docker.service, packaged.service, phpfpm-dokuwiki-wiki.service."
+      "/pool/www"
+      "/var/lib/dokuwiki"
+    ];
+    config.virtualisation.docker.enable = true;
+    config.systemd.units."packaged.service".wantedBy = [ "multi-user.target" ];
+    config.services = {
+      dokuwiki.sites.wiki = { };
+      nginx.virtualHosts.files.locations."/files".extraConfig = "alias /pool/www;";
+      caddy = {
+        enable = true;
+        virtualHosts."www.example.org".extraConfig = "respond ok";
       };
     };
   };

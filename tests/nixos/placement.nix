@@ -1,0 +1,158 @@
+# Unit tests of the rule that every unit and every path is in a group, local by decision, or reported.
+{ evaluate, lib }:
+let
+  inherit (import ./fixtures.nix { inherit evaluate lib; })
+    contains
+    daemon
+    derived
+    expect
+    messages
+    plain
+    withGroup
+    withModule
+    ;
+  withSettings =
+    settings:
+    messages (withModule {
+      services.notes = { inherit settings; };
+    });
+  withUnit =
+    unit:
+    messages (withModule {
+      systemd.services.notes = unit;
+    });
+
+  neighbours = {
+    services.nginx.enable = true;
+    virtualisation.oci-containers.containers.db.image = "postgres";
+    systemd = {
+      services = {
+        blobs = daemon { };
+        copy.script = "cd /var; tar c lib";
+        hotspare-backup.serviceConfig.ExecStart = "/root/copy";
+        "inbox@".script = "receive";
+        "vm@".script = "run";
+      };
+      sockets.inbox.socketConfig.Accept = true;
+      targets.vms.wants = [
+        "packaged.service"
+        "vm@web.service"
+      ];
+      timers = lib.genAttrs [ "copy" "hotspare-backup" ] (_: {
+        wantedBy = [ "timers.target" ];
+      });
+    };
+  };
+  # Returns the list that a warning proposes for `exclude`.
+  proposed =
+    config:
+    lib.filter (it: lib.isString it && it != "") (
+      builtins.split "[\" ]+" (lib.head (builtins.match ".*exclude = [[]([^]]*)].*" (messages config)))
+    );
+  secondGroup = {
+    services.nginx.enable = true;
+    services.hotspare.groups.web = {
+      candidates = [
+        "alpha"
+        "beta"
+      ];
+      services = [ "nginx.service" ];
+    };
+  };
+in
+{
+  "every unit outside the groups is reported" =
+    contains "in no group: blobs.service, copy.service, hotspare-backup.service, inbox.socket, nginx.service, packaged.service, podman-db.service, vm@web.service." (
+      messages (withModule neighbours)
+    );
+  "the proposed exclusions end the warning" = expect "" (
+    messages (withGroup { exclude = proposed (withModule neighbours); } neighbours)
+  );
+  "excluding an application keeps the database that it shares" =
+    expect [ "/var/lib/postgresql" ]
+      (derived (
+        withGroup {
+          modules = [ "postgresql" ];
+          exclude = [ "notes" ];
+        } { }
+      )).directories;
+  "another group is reported" = contains ''follows = "web";'' (messages (withModule secondGroup));
+  "each decision about another group ends the warning" = expect [ "" "" "" ] (
+    map (decision: messages (withGroup decision secondGroup)) [
+      { follows = "web"; }
+      { apart = [ ]; }
+      { exclude = proposed (withModule secondGroup); }
+    ]
+  );
+  "no name hides a path" =
+    contains "refer to /pool/a, /pool/b, /pool/c, /pool/d.db, /srv/certificates, /srv/passwords, which"
+      (withSettings {
+        token_store = "/pool/a";
+        security = "/pool/b";
+        packages = "/pool/c";
+        database_url = "sqlite:///pool/d.db";
+        path = "/srv/certificates";
+        extra = "store /srv/passwords";
+      });
+  "URLs and the host's own trees are not reported" = expect "" (withSettings {
+    base_url = "/notes";
+    upstream = "https://example.org/api";
+    password_file = "/run/secrets/notes";
+    extra = "location /api {\n}\n</Directory>";
+  });
+  "a path in any directive or script is reported" =
+    contains "refer to /pool/a, /pool/b, /pool/c, which"
+      (withUnit {
+        postStop = "cp state /pool/a/$NAME";
+        serviceConfig = {
+          StandardOutput = "append:/pool/b";
+          BindReadOnlyPaths = "/pool/c:/inside";
+        };
+      });
+  "a daemon's directory among the backups is reported" =
+    contains "refer to /var/backup/laptops, which"
+      (withUnit {
+        serviceConfig.ReadWritePaths = "/var/backup/laptops";
+      });
+  "a file with the service's name does not become a directory" =
+    expect (derived plain).directories
+      (derived (withModule {
+        services.notes.settings.admin = "/var/lib/notes-admin";
+      })).directories;
+  "excluding a shared tree does not hide a path in it" = contains "refer to /srv/uploads, which" (
+    messages (
+      withGroup { exclude = [ "/srv" ]; } {
+        services.notes.settings = {
+          root = "/srv";
+          uploads = "/srv/uploads";
+        };
+      }
+    )
+  );
+  "the paths of a job that joined are reported" = contains ''exclude = [ "/pool/invoices" ];'' (
+    messages (withModule {
+      systemd.services.bill.script = "bill /var/lib/notes > /pool/invoices/$DATE";
+      systemd.timers.bill.wantedBy = [ "timers.target" ];
+    })
+  );
+  "an instance that is named by its unit has its options read" = contains "refer to /srv/a, which" (
+    messages (
+      withGroup { modules = [ "redis-a.service" ]; } {
+        services.redis.servers = lib.genAttrs [ "a" "b" ] (name: {
+          enable = true;
+          bind = "/srv/${name}";
+        });
+      }
+    )
+  );
+  "a container's read-only mount is reported" = contains "refer to /pool/music, which" (
+    messages (
+      withGroup { modules = [ "podman-app" ]; } {
+        virtualisation.oci-containers.containers.app = {
+          image = "app";
+          volumes = [ "/pool/music:/music:ro" ];
+        };
+      }
+    )
+  );
+}
