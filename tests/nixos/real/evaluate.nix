@@ -32,7 +32,7 @@ rec {
     "ty==${pkgs.ty.version}"
     "ruff==${pkgs.ruff.version}"
   ];
-  cases = import ./services.nix pkgs // import ./warnings.nix pkgs;
+  cases = import ./services.nix pkgs // import ./more-services.nix // import ./warnings.nix pkgs;
 
   # What the installer leaves in a machine's configuration.
   machine = { config, ... }: {
