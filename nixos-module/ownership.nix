@@ -13,7 +13,12 @@ let
     gatedServicesOf
     mountPointsOf
     ;
-  inherit (import ./util.nix lib) isTrue isWithin words;
+  inherit (import ./util.nix lib)
+    isTrue
+    isWithin
+    isWithinAny
+    words
+    ;
 
   accountsNamed = names: lib.filterAttrs (_: account: lib.elem account.name names);
 
@@ -27,9 +32,14 @@ let
     name: group:
     let
       option = "services.hotspare.groups.${name}";
+      inherit (hotspareAnalysis.groups.${name}) binds derived;
       mountPoints = mountPointsOf group;
       isOnMount = path: lib.any (mountPoint: isWithin mountPoint path) mountPoints;
       services = lib.mapAttrs (_: service: service.serviceConfig) (gatedServicesOf group);
+      members = lib.genAttrs derived.members.services (
+        unit:
+        builtins.foldl' (all: it: all // it.serviceConfig) { } (hotspareAnalysis.inventory.mergedOf unit)
+      );
       setting = key: lib.concatMap (service: words (service.${key} or "")) (lib.attrValues services);
       tmpfilesOwners =
         key:
@@ -75,9 +85,11 @@ let
             lib.optional
               (
                 accountsNamed [ (service.User or (lib.removeSuffix ".service" unit)) ] config.users.users == { }
-                && lib.any (path: isOnMount (lib.removePrefix "-" path) && !lib.hasInfix "/private/" path) (
-                  words (service.ReadWritePaths or "")
-                )
+                && lib.any (
+                  path:
+                  isWithinAny (mountPoints ++ lib.attrNames binds) (lib.removePrefix "-" path)
+                  && !lib.hasInfix "/private/" path
+                ) (words (service.ReadWritePaths or ""))
               )
               ''
                 ${option}: ${unit} writes to the group's storage with DynamicUser=, whose uid can differ between nodes.
@@ -87,7 +99,7 @@ let
     lib.optionals (mountPoints != [ ]) (
       dynamicIdErrors "user" "uid" users
       ++ dynamicIdErrors "group" "gid" groups
-      ++ lib.concatLists (lib.mapAttrsToList dynamicUserErrors services)
+      ++ lib.concatLists (lib.mapAttrsToList dynamicUserErrors (members // services))
     );
 in
 {

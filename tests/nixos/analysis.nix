@@ -267,6 +267,15 @@ in
       };
     })
   );
+  "a dynamic user cannot own added state" =
+    contains "notes-index.service writes to the group's storage with DynamicUser="
+      (
+        messages (
+          withGroup { state.notes = [ "/srv/media" ]; } {
+            systemd.services.notes-index.serviceConfig.ReadWritePaths = "/srv/media";
+          }
+        )
+      );
   "a shared group on added state needs a fixed gid" = contains ''users.groups."media".gid'' (
     messages (
       withGroup { state.notes = [ "/srv/media" ]; } {
