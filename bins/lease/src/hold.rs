@@ -1,7 +1,7 @@
 //! Implements `hold`, which enforces the gate's stop deadlines on a process tree.
 //!
 //! The command runs below a forked supervisor. Both processes are subreapers that watch the lease page, and each kills
-//! the tree when the other dies.
+//! the tree when the other dies. The supervisor is isolated, so that one signal does not end or stop both.
 
 use crate::connection;
 use hotspare_core::{Incarnation, Timestamp};
@@ -12,9 +12,10 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
-use nix::unistd::{ForkResult, Pid, fork, getppid};
+use nix::unistd::{ForkResult, Pid, fork, getpgrp, getppid, setpgid};
 use std::io::ErrorKind;
 use std::os::fd::AsFd;
+use std::os::unix::fs::FileExt;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::Duration;
@@ -23,6 +24,7 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time between SIGTERM and SIGKILL.
 const GRACE: Duration = Duration::from_secs(10);
+const SUPERVISOR_NAME: &std::ffi::CStr = c"lock-supervisor";
 
 /// Why the lock is released.
 enum HoldOutcome {
@@ -43,6 +45,7 @@ pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exi
     let mut supervisor = None;
     if let (Some(lease), Some((program, rest))) = (&mut lease, command.split_first()) {
         let holder = Pid::this();
+        let process_group = getpgrp();
         // SAFETY: this process has not started a second thread yet.
         #[allow(unsafe_code)]
         let forked = unsafe { fork() };
@@ -50,7 +53,7 @@ pub fn hold(group: &str, timeout: Option<u64>, command: &[String]) -> Result<Exi
             ForkResult::Parent { child } => supervisor = Some(child),
             ForkResult::Child => {
                 drop(client); // The lease client must notice when the holder exits.
-                return supervise(holder, lease, &signals, || start(group, epoch, program, rest));
+                return supervise(holder, lease, &signals, || start(group, epoch, process_group, program, rest));
             }
         }
     }
@@ -93,8 +96,7 @@ fn supervise(
 ) -> Result<Exit, Failure> {
     nix::sys::prctl::set_child_subreaper(true)
         .and_then(|()| nix::sys::prctl::set_pdeathsig(Signal::SIGHUP))
-        // With a name of its own, it survives `killall hotspare-lease`.
-        .and_then(|()| nix::sys::prctl::set_name(c"lock-supervisor"))
+        .and_then(|()| isolate())
         .map_err(Exit::OsErr.context("cannot supervise the command"))?;
     let has_holder = || getppid() == holder;
     if !has_holder() {
@@ -111,6 +113,27 @@ fn supervise(
         HoldOutcome::ReleaseRequested => Ok(Exit::Done),
         HoldOutcome::Lost => Ok(Exit::Unavailable),
     }
+}
+
+/// Shields this process from signals for the holder: those from a terminal, for its process group, or by name.
+fn isolate() -> nix::Result<()> {
+    SigSet::all().thread_block()?;
+    setpgid(Pid::this(), Pid::this())?;
+    if replace_command_line().is_none() {
+        eprintln!("warning: cannot rename the supervisor, so `pkill -KILL -f` can leave the job's workers running");
+    }
+    nix::sys::prctl::set_name(SUPERVISOR_NAME)
+}
+
+/// Overwrites the command line, which `pkill -f` would match by the name of this program or of the job.
+fn replace_command_line() -> Option<()> {
+    let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
+    // The fields after the name begin with the third. 48 and 49 are `arg_start` and `arg_end` (proc_pid_stat(5)).
+    let field = |number: usize| stat.rsplit_once(") ")?.1.split(' ').nth(number - 3)?.parse::<u64>().ok();
+    let start = field(48)?;
+    let mut title = SUPERVISOR_NAME.to_bytes().to_vec();
+    title.resize(usize::try_from(field(49)?.checked_sub(start + 1)?).ok()?, 0);
+    std::fs::File::options().write(true).open("/proc/self/mem").ok()?.write_all_at(&title, start).ok()
 }
 
 /// Gives the descendants the grace period to exit, for as long as they `may_run`.
@@ -207,9 +230,10 @@ fn ask(
     }
 }
 
-fn start(group: &str, epoch: u64, program: &str, rest: &[String]) -> Result<Pid, Failure> {
+fn start(group: &str, epoch: u64, process_group: Pid, program: &str, rest: &[String]) -> Result<Pid, Failure> {
     let mut command = Command::new(program);
     command.args(rest).env("HOTSPARE_GROUP", group).env("HOTSPARE_EPOCH", epoch.to_string());
+    command.process_group(process_group.as_raw()); // It keeps the terminal and the shell's job control.
     // SAFETY: both calls are async-signal-safe system calls, made between fork and exec.
     #[allow(unsafe_code)]
     unsafe {
