@@ -5,13 +5,14 @@ use crate::disk_test::DiskTest;
 use crate::group::GroupVoter;
 use crate::resources::ResourceGuard;
 use hotspare_config::{Config, Node};
-use hotspare_core::joining::{JoinCommand, JoinStage};
+use hotspare_core::joining::{JoinCommand, JoinStage, QUERY_INTERVAL};
 use hotspare_core::membership::MembershipCommand;
 use hotspare_core::message::{FromVoter, Refusal, VoterMessage};
 use hotspare_core::startup::VoterState;
 use hotspare_core::voter::VoterCommand;
 use hotspare_core::{Ballot, GroupId, LeaseRecord, NodeId, Timestamp};
 use hotspare_daemon::datagrams::Port;
+use hotspare_daemon::machine::MachineCheck;
 use hotspare_daemon::routes::Routes;
 use hotspare_daemon::{Exit, Failure, Priority, clock, identity, message_id, record};
 use hotspare_local::status::voter::{ClusterStatus, DuplicateNode, VoterGroup, VoterRecord, VotingState};
@@ -32,6 +33,8 @@ pub struct ClusterVoter {
     pub config: Config,
     pub disk_test: DiskTest,
     me: Node,
+    /// A possible copy only announces itself, so that the other voters can name its address (M4).
+    pub machine: MachineCheck,
     /// Sessions with lease clients. Peer voters use the same node keys, but a separate endpoint.
     clients: Endpoint,
     peers: Endpoint,
@@ -78,6 +81,7 @@ impl ClusterVoter {
         let monitors =
             observed.map(|group| (group.id, Monitor::new(&config, group, me.id, HostNetwork::default()))).collect();
         Ok(ClusterVoter {
+            machine: MachineCheck::open(&directory, &me),
             resources: ResourceGuard::open(&config, &directory, clock::now())?,
             config,
             disk_test: DiskTest::new(&directory),
@@ -112,7 +116,9 @@ impl ClusterVoter {
         let received = endpoint.receive_from(since, datagram, &|node| routes.classify(node, source));
         let route = |node| routes.for_reply(node, source);
         let mut out: Vec<Outgoing> = received.send.into_iter().map(|(node, bytes)| (bytes, route(node))).collect();
-        let Some((from, bytes)) = received.message else { return Ok(out) };
+        let Some((from, bytes)) = received.message.filter(|_| self.machine.difference().is_none()) else {
+            return Ok(out);
+        };
         let frames = match decode(&bytes) {
             Ok(frames) => frames,
             Err(error) => {
@@ -242,7 +248,8 @@ impl ClusterVoter {
         self.to_clients.refresh();
         self.to_peers.refresh();
         let mut outbox = Outbox::default();
-        for group_voter in self.groups.values_mut() {
+        let may_vote = self.machine.difference().is_none();
+        for group_voter in self.groups.values_mut().filter(|_| may_vote) {
             let boot = group_voter.boot();
             match &mut group_voter.state {
                 VoterState::Voting(voter) => {
@@ -280,6 +287,9 @@ impl ClusterVoter {
     /// Boot-clock time of the next [`ClusterVoter::tick`].
     #[must_use]
     pub fn wake_at(&self, now: Timestamp) -> Option<u64> {
+        if self.machine.difference().is_some() {
+            return Some(now.plus(QUERY_INTERVAL).boot);
+        }
         let checks = self.monitors.values().filter_map(Monitor::wake_at);
         self.groups.values().filter_map(|group_voter| group_voter.wake_at(now)).chain(checks).min()
     }
@@ -350,6 +360,9 @@ impl ClusterVoter {
     }
 
     fn voting_state(&self, group_voter: &GroupVoter, now: Timestamp) -> VotingState {
+        if let Some(refused) = self.machine.difference() {
+            return VotingState::Refused { refused };
+        }
         let name = |id| self.config.node_name(id).to_owned();
         match &group_voter.state {
             VoterState::Voting(voter) => {

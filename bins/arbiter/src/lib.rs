@@ -87,6 +87,7 @@ async fn serve(mut clusters: Vec<ClusterVoter>) -> Result<Exit, Failure> {
     for cluster in &clusters {
         cluster.disk_test.start(&cluster.config);
         let port = Port::Arbiter.number(&cluster.config);
+        cluster.machine.start()?;
         if sockets.iter().all(|(bound, _)| *bound != port) {
             let socket = UdpSockets::bind(port, &cluster.config);
             sockets

@@ -210,6 +210,9 @@ impl GroupDriver {
     /// Feeds `input` to the state machine, executes local commands and returns the remaining actions.
     pub fn handle(&mut self, config: &Config, me: &Node, now: Timestamp, input: Input) -> Vec<GroupAction> {
         if let Input::Voter { from, .. } = input {
+            if self.eligibility.machine.difference().is_some() {
+                return Vec::new(); // M4: a possible copy has no quorum.
+            }
             self.coverage.note_reply(from, now);
         }
         let mut inputs = vec![input];

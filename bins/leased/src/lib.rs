@@ -83,7 +83,10 @@ pub fn main() -> ExitCode {
         let groups = config
             .groups_of(&me.name)
             .map(|group| Ok((group.id, GroupDriver::open(&config, &me, group, boot, &running)?)));
-        let groups = groups.collect::<Result<BTreeMap<_, _>, Failure>>()?;
+        let mut groups = groups.collect::<Result<BTreeMap<_, _>, Failure>>()?;
+        let machine = hotspare_daemon::machine::MachineCheck::open(&pause::state_directory(), &me);
+        groups.values_mut().for_each(|run| run.eligibility.machine = machine.clone());
+        machine.start()?;
         // The gate reads this to identify the active configuration.
         let digest = std::path::Path::new(hotspare_local::page::DIRECTORY).join("digest");
         if let Err(error) = atomic_file::write(&digest, format!("{:016x}", config.digest).as_bytes(), 0o644) {

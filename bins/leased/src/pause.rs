@@ -5,11 +5,13 @@ use hotspare_daemon::atomic_file;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
+pub fn state_directory() -> PathBuf {
+    std::env::var_os("STATE_DIRECTORY").map_or_else(|| PathBuf::from("/var/lib/hotspare"), PathBuf::from)
+}
+
 /// Returns the path of the group's pause file.
 pub fn state_file(group: &str) -> PathBuf {
-    let directory =
-        std::env::var_os("STATE_DIRECTORY").map_or_else(|| PathBuf::from("/var/lib/hotspare"), PathBuf::from);
-    directory.join(format!("{group}.pause"))
+    state_directory().join(format!("{group}.pause"))
 }
 
 pub fn load(group: &str) -> Pause {

@@ -140,6 +140,8 @@ causes! {
     Notice = 29 => Warning,
     /// Two machines use the identity of one node.
     ClonedMachine = 30 => Warning,
+    /// The node has booted without the addresses that it had, so it may be a copy.
+    OtherMachine = 40 => Ineligible,
     /// An address, unit or disk of the group is still in use by another group.
     ResourceInUse = 22 => Ineligible,
     /// The stop command of a service has not finished since the last lease term.

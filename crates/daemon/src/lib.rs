@@ -16,6 +16,7 @@ pub mod exit;
 pub mod identity;
 pub mod invocation;
 pub mod journal;
+pub mod machine;
 pub mod message_id;
 pub mod notify;
 pub mod permissions;

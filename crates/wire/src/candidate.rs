@@ -37,6 +37,8 @@ pub struct CandidateReport {
     pub timers: BTreeMap<u64, u64>,
     /// `None` from older releases.
     pub evidence: Option<Evidence>,
+    /// The sender's replica unit has had an in-sync set (U10). Older releases do not report it.
+    pub has_managed_data: bool,
 }
 
 impl CandidateReport {
@@ -70,10 +72,11 @@ pub(crate) fn write(w: &mut Writer, group: GroupId, report: &CandidateReport) {
     let (mut trailing, mut reasons): (Vec<&Reason>, Vec<&Reason>) = report.reasons.iter().partition(is_trailing);
     reasons.truncate(REASONS_MAX);
     trailing.truncate(REASONS_MAX - reasons.len());
-    write_reasons(&mut body, &reasons, tail.0.len() + 1);
+    write_reasons(&mut body, &reasons, tail.0.len() + 2);
     body.0.extend(tail.0);
     if report.evidence.is_some() {
-        write_reasons(&mut body, &trailing, 0);
+        write_reasons(&mut body, &trailing, 1);
+        body.bool(report.has_managed_data);
     }
     fragments::write(w, MESSAGE_ID, &body.0);
 }
@@ -110,6 +113,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(GroupId, CandidateReport), Malformed
     if !r.0.is_empty() {
         report.evidence = Some(evidence::read(&mut r)?);
         read_reasons(&mut r, &mut report.reasons)?;
+        report.has_managed_data = !r.0.is_empty() && r.bool()?;
     }
     Ok((group, report))
 }
@@ -141,6 +145,7 @@ mod tests {
                 fence: Some(FenceEvidence::Failed),
             }),
             config: 7,
+            has_managed_data: count > 0,
             primary: true,
             serving: false,
             stopping: Some(text.into()),

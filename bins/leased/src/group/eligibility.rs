@@ -14,6 +14,7 @@ use hotspare_core::lease::{Input, LeaseTerm, PhaseName, Status, Verdict, VoterSt
 use hotspare_core::takeover::{Evidence, FenceEvidence};
 use hotspare_core::{NodeId, Timestamp};
 use hotspare_daemon::clock;
+use hotspare_daemon::machine::MachineCheck;
 use hotspare_wire::CandidateReport;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,6 +32,7 @@ const REPORT_LIFETIME: Duration = Duration::from_secs(3);
 #[derive(Default)]
 pub struct Eligibility {
     pub accounts: Accounts,
+    pub machine: MachineCheck,
     pub timers: TimerRuns,
     pub bad_links: Vec<Reason>,
     /// The health monitor is stopped or hung.
@@ -158,6 +160,9 @@ impl GroupDriver {
         observed.extend(self.unfinished_data_change(now));
         observed.extend(self.failed_standby_units(now));
         observed.extend(self.resource_in_use(config, now));
+        // A job that starts before the network waits for its lock, and is not refused.
+        let difference = self.eligibility.machine.difference().filter(|_| !self.config.is_lock());
+        observed.extend(difference.map(|text| Reason::new(Cause::OtherMachine, text)));
         if is_standby(self.lease.phase()) {
             observed.extend(self.eligibility.incomplete_stops.iter().cloned());
         }
@@ -278,6 +283,7 @@ impl GroupDriver {
             serving: status.phase == PhaseName::Held && status.role_up && !self.is_handing_over(),
             stopping: self.is_handing_over().then(|| self.stopping()),
             timers: self.eligibility.timers.report(now),
+            has_managed_data: self.replica_unit.has_managed_data(),
             uids: self.eligibility.accounts.in_use.clone(),
             reasons: self.reasons(&status, me),
         };

@@ -1,4 +1,4 @@
-//! Tracks a group's `replica` unit, and lets the primary record the in-sync set (U1 to U9).
+//! Tracks a group's `replica` unit, and lets the primary record the in-sync set (U1 to U10).
 
 use super::replica_owner::ReplicaOwner;
 use super::{GroupDriver, file};
@@ -10,8 +10,11 @@ use hotspare_core::{Checkpoint, InSyncSet, NodeId, NodeSet};
 use hotspare_daemon::cgroup;
 use hotspare_local::replica::{PeerProgress, ReplicaAction, ReplicaRecord, STAMP_MAX, SyncState};
 use hotspare_local::{ControlReply, ResyncSummary};
+use hotspare_wire::CandidateReport;
 use std::path::{Path, PathBuf};
 use tokio::sync::mpsc::Sender;
+
+const SET_IS_LOST: &str = "see \"The in-sync set is lost\" in troubleshooting.md";
 
 /// What is known about the local replica unit.
 #[derive(Default)]
@@ -21,6 +24,8 @@ pub struct ReplicaUnit {
     record: ReplicaOwner,
     /// Another group's record forbids a promotion (U9).
     conflict: Option<PathBuf>,
+    /// Why the other candidates prevent the first generation (U10).
+    objection: Option<String>,
     /// This node would start a new generation.
     initial: bool,
     /// The adapter's connection and the problem that it reports.
@@ -36,6 +41,11 @@ impl ReplicaUnit {
             record.save(unit);
         }
         ReplicaUnit { record, ..ReplicaUnit::default() }
+    }
+
+    /// Returns whether an in-sync set has been recorded for the unit, in this group or another.
+    pub fn has_managed_data(&self) -> bool {
+        self.record.begun || self.record.owner.is_some()
     }
 
     pub fn hung_up(&mut self, caller: Caller) {
@@ -72,9 +82,13 @@ impl GroupDriver {
         if !state.record.begun && state.conflict.is_none() && recorded.is_some_and(moved_on) {
             state.record.save(&replica.unit);
         }
+        let is_first = recorded.is_none() && first == Some(me.id) && !state.record.begun;
+        let mut others = self.config.candidates.iter().filter(|name| is_first && **name != me.name);
+        state.objection =
+            others.find_map(|name| objection(name, self.eligibility.peer_report(NodeId::from_name(name))));
         state.initial = match recorded {
             Some(set) => replica.abandon.as_ref().is_some_and(|it| it.generation == set.generation && it.to == me.name),
-            None => first == Some(me.id) && !state.record.begun,
+            None => is_first && state.objection.is_none(),
         };
         let fit = replica.adapter.is_none() || matches!(state.fitness, Some((_, None)));
         let promotable = state.running && fit && state.conflict.is_none();
@@ -107,7 +121,7 @@ impl GroupDriver {
         if let Some(file) = &state.conflict {
             return Some(format!(
                 "the in-sync set of {unit} {} to group {} (undo the change; or set `first` to the node with the latest \
-                 data, remove {} and restart hotspare-leased)",
+                 data, and on every candidate remove {} and restart hotspare-leased)",
                 if state.record.owner.is_some() { "belongs" } else { "may belong" },
                 file.file_stem().unwrap_or_default().display(),
                 file.display()
@@ -133,15 +147,18 @@ impl GroupDriver {
             _ => None,
         };
         let unrecorded = (data.copies.is_none() && !data.counts).then(|| match &replica.first {
-            _ if state.record.begun => format!(
-                "the in-sync set is unknown (if the voters were replaced, set `first` to the last primary; there, \
-                 remove {} and restart hotspare-leased)",
-                state.record.path.display()
-            ),
+            _ if state.record.begun => {
+                format!("the in-sync set is unknown (if the voters were replaced, {SET_IS_LOST})")
+            }
             Some(first) => format!("it has no data until {first} becomes the first primary"),
             None => "the group has no data yet (set `first` on `replica` to the node that has it)".into(),
         });
-        stale.or(unrecorded).into_iter().chain(local).reduce(|one, other| format!("{one}; {other}"))
+        stale
+            .or(state.objection.clone())
+            .or(unrecorded)
+            .into_iter()
+            .chain(local)
+            .reduce(|one, other| format!("{one}; {other}"))
     }
 
     fn names_in(&self, set: NodeSet) -> impl Iterator<Item = &String> {
@@ -237,6 +254,15 @@ impl GroupDriver {
             revision: self.replica_unit.revision,
         }
     }
+}
+
+/// Explains why `peer` prevents a first generation. To a reinstalled first node, voters that have lost the in-sync set
+/// look like those of a new group, and only the other candidates can tell.
+fn objection(peer: &str, report: Option<&CandidateReport>) -> Option<String> {
+    let Some(report) = report else {
+        return Some(format!("the first start waits for {peer}, which may have newer data"));
+    };
+    report.has_managed_data.then(|| format!("{peer} has data, and the in-sync set is unknown ({SET_IS_LOST})"))
 }
 
 fn invalid(reason: String) -> ControlReply {

@@ -52,7 +52,8 @@ fn check_survivors(me: &str, names: &[String], group: &GroupStatus) -> Result<()
     let (reachable, unreachable): (Vec<_>, Vec<_>) = left.partition(|voter| voter.name == me || is_reachable(voter));
     if reachable.is_empty() && unreachable.is_empty() {
         return Err(refusal(format!(
-            "cannot declare {} lost: no voter would remain\nRestore a voter, or reinstall it under the same name.",
+            "cannot declare {} lost: no voter would remain\nRestore a voter, or follow \"The only voter is lost\" \
+             in troubleshooting.md.",
             names.join(", ")
         )));
     }

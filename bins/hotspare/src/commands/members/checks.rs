@@ -41,6 +41,19 @@ fn removal_problem(name: &str, group: &str, remaining: &[String], views: &[Group
     views.iter().filter(knows_set).find_map(|seen| strands_data(seen, remaining))
 }
 
+/// Refuses to replace the only voter. Its successor could copy the epochs and in-sync sets from no peer, and the old
+/// machine would still be a majority by itself.
+pub fn ensure_other_voter(config: &Config, name: &str) -> Result<(), Failure> {
+    if config.voters != [name] {
+        return Ok(());
+    }
+    Err(refusal(format!(
+        "cannot replace {name}: it is the only voter, so no other node has the epochs and in-sync sets\nIf its old \
+         machine still works, add voters first (see `hotspare voters --help`). Otherwise, follow \"The only voter is \
+         lost\" in troubleshooting.md."
+    )))
+}
+
 /// Returns a group or lock whose lease the local lease client or another voter attributes to node `name`.
 ///
 /// A voter that is unreachable keeps the old key, and later refuses the new one while the old machine renews.
@@ -138,6 +151,16 @@ mod tests {
         for unknown in [&[][..], &[(false, None, "beta gamma")], &[(true, Some("gamma"), "")]] {
             assert!(problem(unknown).unwrap().contains("no other candidate reports"), "{unknown:?}");
         }
+    }
+
+    #[test]
+    fn the_only_voter_is_not_replaced() {
+        let three =
+            Config::parse("three-node.kdl", include_str!("../../../../../kdl-examples/three-node.kdl")).unwrap();
+        assert!(ensure_other_voter(&three, "alpha").is_ok());
+        let single = Config { voters: vec!["alpha".into()], ..three };
+        assert!(ensure_other_voter(&single, "alpha").is_err());
+        assert!(ensure_other_voter(&single, "beta").is_ok());
     }
 
     #[test]

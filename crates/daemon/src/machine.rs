@@ -1,0 +1,215 @@
+//! Notices that a daemon's state directory has been booted on another machine (M4).
+//!
+//! The file `machine` has one fact per line: the node, the boot that wrote the file, the node's links that the machine
+//! had, and the permanent MAC addresses of its interfaces.
+
+use crate::{atomic_file, clock};
+use hotspare_config::{Link, Node};
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+/// The polling interval while the machine differs. After a boot, it does until its network is configured.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The number of polls after which a difference is logged, and polling slows down.
+const FAST_POLLS: u32 = 1500;
+/// The delays before the record is updated, in seconds. Interfaces and addresses can appear late.
+const RECORD_DELAYS: [u64; 4] = [0, 2, 20, 200];
+
+type Values = BTreeSet<String>;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Fingerprint {
+    node: String,
+    boot: String,
+    links: Values,
+    macs: Values,
+}
+
+impl Fingerprint {
+    /// Parses a record of `node`. Links that are not `configured` any more do not count.
+    fn parse(text: &str, node: &str, configured: &Values) -> Fingerprint {
+        let values =
+            |key| text.lines().filter_map(|line| line.strip_prefix(key)).map(str::to_owned).collect::<Values>();
+        if !values("node ").contains(node) {
+            return Fingerprint::default();
+        }
+        let boot = values("boot ").pop_first().unwrap_or_default();
+        Fingerprint { node: node.into(), boot, links: &values("link ") & configured, macs: values("mac ") }
+    }
+
+    fn render(&self) -> String {
+        let links = self.links.iter().map(|link| format!("link {link}\n"));
+        let macs = self.macs.iter().map(|mac| format!("mac {mac}\n"));
+        format!("node {}\nboot {}\n{}", self.node, self.boot, links.chain(macs).collect::<String>())
+    }
+
+    /// Returns a recorded address if `current` is another boot that has none of its kind.
+    fn missing_from(&self, current: &Fingerprint) -> Option<&String> {
+        let kinds = [(&self.links, &current.links), (&self.macs, &current.macs)];
+        let mut lost = kinds.into_iter().filter(|(recorded, present)| recorded.is_disjoint(present));
+        lost.find_map(|(recorded, _)| recorded.first()).filter(|_| self.boot != current.boot)
+    }
+}
+
+fn local_addresses() -> Values {
+    let addresses = nix::ifaddrs::getifaddrs().into_iter().flatten().filter_map(|interface| {
+        let address = interface.address?;
+        let v4 = address.as_sockaddr_in().map(|it| IpAddr::from(it.ip()));
+        v4.or_else(|| address.as_sockaddr_in6().map(|it| it.ip().into()))
+    });
+    addresses.map(|address| address.to_string()).collect()
+}
+
+/// Returns the MAC addresses that the hardware or hypervisor provides. Those set by software can change with each boot.
+fn permanent_macs(interfaces: &Path) -> Values {
+    let paths = std::fs::read_dir(interfaces).into_iter().flatten().flatten().map(|entry| entry.path());
+    let permanent = |path: PathBuf| {
+        let read = |name| std::fs::read_to_string(path.join(name)).ok().map(|text| text.trim().to_owned());
+        let is_permanent = read("addr_assign_type")? == "0";
+        read("bonding_slave/perm_hwaddr").or_else(|| read("address").filter(|_| is_permanent))
+    };
+    paths.filter(|path| path.join("device").exists()).filter_map(permanent).filter(|mac| !mac.is_empty()).collect()
+}
+
+/// The record in one state directory.
+#[derive(Clone, Default)]
+struct MachineFile {
+    path: PathBuf,
+    node: String,
+    configured: Values,
+}
+
+impl MachineFile {
+    fn read(&self) -> std::io::Result<Fingerprint> {
+        match std::fs::read_to_string(&self.path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Fingerprint::default()),
+            text => Ok(Fingerprint::parse(&text?, &self.node, &self.configured)),
+        }
+    }
+
+    fn observe(&self) -> Fingerprint {
+        Fingerprint {
+            node: self.node.clone(),
+            boot: format!("{:016x}", clock::boot_digest().unwrap_or_else(|_| clock::seed())),
+            links: &local_addresses() & &self.configured,
+            macs: permanent_macs(Path::new("/sys/class/net")),
+        }
+    }
+
+    fn difference(&self) -> Option<String> {
+        let why = match self.read() {
+            Ok(recorded) => format!("it no longer has the address {}", recorded.missing_from(&self.observe())?),
+            Err(error) => format!("{} is unreadable: {error}", self.path.display()),
+        };
+        Some(format!(
+            "this machine may be a copy of {}, because {why} (see \"A node may be a copy\" in troubleshooting.md)",
+            self.node
+        ))
+    }
+
+    /// Records this boot. An interface that is down or absent at the moment stays in the record.
+    fn update(&self) -> std::io::Result<()> {
+        let recorded = self.read()?;
+        let mut current = self.observe();
+        current.links.extend(recorded.links.iter().cloned());
+        current.macs.extend(recorded.macs.iter().cloned());
+        if current == recorded { Ok(()) } else { atomic_file::write(&self.path, current.render().as_bytes(), 0o644) }
+    }
+}
+
+/// Whether this is the machine that last used a state directory. Once it is, that holds for the rest of the boot.
+#[derive(Clone, Default)]
+pub struct MachineCheck {
+    file: MachineFile,
+    difference: Arc<Mutex<Option<String>>>,
+}
+
+impl MachineCheck {
+    /// Compares this machine with the record in `directory`.
+    #[must_use]
+    pub fn open(directory: &Path, me: &Node) -> MachineCheck {
+        let literal = |link: &Link| if let Link::Address(address) = link { Some(address.to_string()) } else { None };
+        let configured = me.links.iter().filter_map(literal).collect();
+        let file = MachineFile { path: directory.join("machine"), node: me.name.clone(), configured };
+        MachineCheck { difference: Arc::new(Mutex::new(file.difference())), file }
+    }
+
+    /// Explains why this machine must not act as the node. This does no I/O.
+    #[must_use]
+    pub fn difference(&self) -> Option<String> {
+        self.difference.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Starts a thread that waits until the machine matches or the record is deleted, and then records this boot.
+    ///
+    /// # Errors
+    /// Fails if the thread cannot be started.
+    pub fn start(&self) -> Result<(), crate::Failure> {
+        let check = self.clone();
+        let thread = std::thread::Builder::new().name("machine".into()).spawn(move || check.follow());
+        thread.map(drop).map_err(crate::Exit::OsErr.context("cannot start a thread"))
+    }
+
+    fn follow(&self) {
+        for polls in 0.. {
+            let Some(text) = self.difference() else { break };
+            if polls == FAST_POLLS {
+                tracing::error!("{text}");
+            }
+            std::thread::sleep(if polls < FAST_POLLS { POLL_INTERVAL } else { POLL_INTERVAL * 10 });
+            let difference = self.file.difference();
+            *self.difference.lock().unwrap_or_else(PoisonError::into_inner) = difference;
+        }
+        for delay in RECORD_DELAYS {
+            std::thread::sleep(Duration::from_secs(delay));
+            if let Err(error) = self.file.update() {
+                tracing::warn!("cannot write {}: {error}", self.file.path.display());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn values(text: &str) -> Values {
+        text.split_whitespace().map(str::to_owned).collect()
+    }
+
+    fn machine(boot: &str, links: &str, macs: &str) -> Fingerprint {
+        Fingerprint { node: "alpha".into(), boot: boot.into(), links: values(links), macs: values(macs) }
+    }
+
+    #[test]
+    fn a_later_boot_needs_one_recorded_address_of_each_kind() {
+        let text = machine("1", "a b", "m n").render();
+        let missing = |node, configured, current| {
+            Fingerprint::parse(&text, node, &values(configured)).missing_from(&current).cloned().unwrap_or_default()
+        };
+        assert_eq!(missing("alpha", "a b", machine("2", "b", "n x")), "");
+        assert_eq!(missing("alpha", "a b", machine("2", "", "m n")), "a");
+        assert_eq!(missing("alpha", "a b", machine("2", "a b", "x")), "m");
+        assert_eq!(missing("alpha", "a b", machine("1", "", "")), "", "a daemon restarts without a network");
+        assert_eq!(missing("alpha", "c", machine("2", "", "m")), "", "the links were changed");
+        assert_eq!(missing("gamma", "c", machine("2", "c", "x")), "", "the image was a template for a new node");
+    }
+
+    #[test]
+    fn only_permanent_macs_identify_a_machine() {
+        let directory = tempfile::tempdir().unwrap();
+        for (name, kind, has) in [("eth", 0, "device"), ("random", 1, "device"), ("lo", 0, ""), ("port", 3, "device")] {
+            let path = directory.path().join(name);
+            std::fs::create_dir_all(path.join(has)).unwrap();
+            std::fs::write(path.join("address"), format!("{name}\n")).unwrap();
+            std::fs::write(path.join("addr_assign_type"), format!("{kind}\n")).unwrap();
+        }
+        std::fs::create_dir(directory.path().join("port/bonding_slave")).unwrap();
+        std::fs::write(directory.path().join("port/bonding_slave/perm_hwaddr"), "bonded\n").unwrap();
+        assert_eq!(permanent_macs(directory.path()), values("eth bonded"));
+    }
+}
