@@ -66,7 +66,7 @@ impl Checkpoint {
     const STEPS: u32 = 28;
     const EPOCHS: u32 = 64 - Checkpoint::BELOW - Checkpoint::STEPS;
 
-    /// Creates a checkpoint. Values saturate, which disables rollback detection but never rejects a replica.
+    /// Creates a checkpoint. Values saturate, so all lease terms after a quorum override continue one count of steps.
     #[must_use]
     pub fn at(epoch: Epoch, steps: u64) -> Checkpoint {
         let epoch = epoch.0.min((1 << Checkpoint::EPOCHS) - 1);

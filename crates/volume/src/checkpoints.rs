@@ -83,8 +83,9 @@ impl Volume {
         own >= noted
     }
 
-    /// Sets the first checkpoint of a lease term.
-    pub(crate) fn init_checkpoint(&mut self, epoch: Epoch) {
-        self.superblock.history.checkpoint = self.superblock.history.checkpoint.max(Checkpoint::at(epoch, 0));
+    /// Sets the first checkpoint of a lease term. After a quorum override, epochs saturate, so `noted` can be higher.
+    pub(crate) fn init_checkpoint(&mut self, epoch: Epoch, noted: Checkpoint) {
+        self.superblock.history.checkpoint =
+            self.superblock.history.checkpoint.max(Checkpoint::at(epoch, 0)).max(noted);
     }
 }

@@ -60,3 +60,16 @@ fn a_new_replica_only_covers_checkpoints_from_before_its_creation() {
     assert!(!leads(Checkpoint::last_of(Epoch(4)), true), "an image from before the first promotion");
     assert!(!leads(Checkpoint::default(), true), "an image from before the cluster existed");
 }
+
+#[test]
+fn a_volume_that_is_added_after_a_quorum_override_can_be_promoted_again() {
+    let forced = Epoch(1 << 32);
+    let noted = Checkpoint::at(forced, 1_000_000);
+    let mut new = only_copy();
+    new.superblock.history.checkpoint = Checkpoint::last_of(forced);
+    let mut harness = Harness::new(new, replica(B, A, |_| {}));
+    for epoch in [forced.next(), forced.next().next()] {
+        harness.input(A, Input::Promote { epoch, generation: GENERATION, alone: true, noted });
+        assert_eq!(harness.copies[&A].status().primary, Some(epoch));
+    }
+}
