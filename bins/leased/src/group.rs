@@ -72,7 +72,7 @@ pub struct GroupDriver {
     /// The [`PRESTART`] file exists.
     prestarted: bool,
     waiting: BTreeMap<u64, PendingReply>,
-    /// Requests for a lock that wait for the end of the term that this daemon found when it started.
+    /// Requests for a lock that wait for an earlier request, or for the term that this daemon found when it started.
     deferred: Vec<Request>,
     next_request: u64,
     /// Description of the last decision.
@@ -360,7 +360,8 @@ impl GroupDriver {
             });
         }
         let has_old_term = self.lease.is_claimed() || self.lease.phase() == PhaseName::Lost;
-        if hold && has_old_term && !self.out && matches!(self.gate_gone(), Some(GuardAbsence::Reconnecting(_))) {
+        let is_reconnecting = has_old_term && matches!(self.gate_gone(), Some(GuardAbsence::Reconnecting(_)));
+        if hold && (is_reconnecting || self.waiting.values().any(|waiting| waiting.gate)) {
             let id = self.request(PendingReply { caller, answer, gate: true });
             self.deferred.push(Request { id, to: None, ask });
             return Vec::new();
@@ -444,7 +445,7 @@ impl GroupDriver {
         let mut inputs = Vec::new();
         for id in gone {
             self.lease.withdraw(id);
-            if self.waiting.remove(&id).is_some_and(|waiting| waiting.gate) {
+            if self.waiting.remove(&id).is_some_and(|waiting| waiting.gate) && !self.is_deferred(id) {
                 inputs.push(Input::GateWaiting(false));
             }
         }

@@ -10,6 +10,7 @@ use hotspare_bus::systemd::{ManagerProxy, ServiceProxy, UnitProxy};
 use hotspare_core::GroupId;
 use hotspare_core::eligibility::{Cause, EligibilityImpact, Reason};
 use std::ops::RangeInclusive;
+use std::path::Path;
 use std::time::Duration;
 use tokio::sync::mpsc::Sender;
 use tokio::sync::oneshot;
@@ -54,21 +55,36 @@ impl FailedService<'_> {
 /// A service with commands that clean up after it.
 struct WatchedService {
     name: String,
+    /// It has `RemainAfterExit=yes`, so its stop commands wait for the stop proof. The gate kills those of a daemon.
+    remains: bool,
     unit: UnitProxy<'static>,
     service: ServiceProxy<'static>,
 }
 
 impl WatchedService {
-    /// Describes an unfinished stop.
+    /// Describes an unfinished stop. A file remembers it until an operator deletes that or the service starts again,
+    /// because `systemctl reset-failed` and every NixOS switch clear the failures of all units.
     async fn problem(&self) -> zbus::Result<Option<Reason>> {
-        let WatchedService { name, unit, service } = self;
+        let WatchedService { name, remains, unit, service } = self;
+        let marker = Path::new(hotspare_local::page::DIRECTORY).join(format!("{name}.unclean"));
+        let saved: Option<Reason> = std::fs::read(&marker).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
         match unit.active_state().await?.as_str() {
             "deactivating" => return Ok(Some(Reason::new(Cause::StopIncomplete, format!("{name} is still stopping")))),
-            "failed" => {}
-            _ => return Ok(None),
+            "active" => {
+                let _ = std::fs::remove_file(&marker);
+                return Ok(None);
+            }
+            "failed" if saved.is_none() => {}
+            _ => return Ok(saved),
         }
-        let commands = [service.exec_stop().await?, service.exec_stop_post().await?].concat();
+        let stop = if *remains { service.exec_stop().await? } else { Vec::new() };
+        let commands = [stop, service.exec_stop_post().await?].concat();
         let mut statuses = commands.iter().filter(|(_, _, is_ignored, ..)| !is_ignored).map(|(.., status)| *status);
+        if !remains {
+            // This follows most lost leases, so a restriction would keep the node from ever recovering by itself.
+            let text = format!("ExecStopPost= of {name} did not finish; clean up, then: systemctl reset-failed {name}");
+            return Ok(statuses.any(|status| status != 0).then(|| Reason::new(Cause::Notice, text)));
+        }
         let failed = FailedService {
             result: &service.result().await?,
             had_started: unit.active_enter_timestamp_monotonic().await?
@@ -76,15 +92,17 @@ impl WatchedService {
             needs_stop: service.service_type().await? == "oneshot" || service.exec_main_status().await? == 0,
             stop_status: statuses.find(|status| *status != 0),
         };
-        Ok(failed.unfinished_stop().map(|(effect, what)| {
-            let text =
-                format!("the stop command of {name} {what}; run it manually, then: systemctl reset-failed {name}");
-            Reason { effect, ..Reason::new(Cause::StopIncomplete, text) }
-        }))
+        let Some((effect, what)) = failed.unfinished_stop() else { return Ok(None) };
+        let clear = format!("systemctl reset-failed {name}; rm {}", hotspare_daemon::shell_quote(marker.display()));
+        let text = format!("the stop command of {name} {what}; run it manually, then: {clear}");
+        let reason = Reason { effect, ..Reason::new(Cause::StopIncomplete, text) };
+        // If /run is full, the failed unit is the only record.
+        let _ = std::fs::write(&marker, serde_json::json!(reason).to_string());
+        Ok(Some(reason))
     }
 }
 
-/// Finds the group's services that clean up. The stop commands of a daemon do not count, because the gate kills them too.
+/// Finds the group's services that clean up. `ExecStop=` of a daemon only ends its processes, which killing does too.
 async fn find_services(manager: &ManagerProxy<'static>, item: &WatchedGroup) -> zbus::Result<Vec<WatchedService>> {
     let connection = manager.inner().connection();
     let listed = item.units.iter().filter(|unit| !unit.starts_with("cluster-") && !unit.starts_with("hotspare"));
@@ -96,11 +114,10 @@ async fn find_services(manager: &ManagerProxy<'static>, item: &WatchedGroup) -> 
         let path = manager.load_unit(&name).await?;
         let service =
             ServiceProxy::builder(connection).path(path.clone()).cache_properties(CacheProperties::No).build().await?;
-        if service.remain_after_exit().await?
-            && !(service.exec_stop().await?.is_empty() && service.exec_stop_post().await?.is_empty())
-        {
+        let remains = service.remain_after_exit().await?;
+        if !service.exec_stop_post().await?.is_empty() || (remains && !service.exec_stop().await?.is_empty()) {
             let unit = UnitProxy::builder(connection).path(path).cache_properties(CacheProperties::No).build().await?;
-            found.push(WatchedService { name, unit, service });
+            found.push(WatchedService { name, remains, unit, service });
         }
     }
     Ok(found)

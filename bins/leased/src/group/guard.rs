@@ -45,13 +45,18 @@ impl GroupDriver {
         continues
     }
 
-    /// Returns the inputs for the requests that were waiting for the previous term, once it has ended.
+    /// Returns the inputs for the next deferred request, once the previous request and term have ended.
     pub(super) fn deferred_requests(&mut self) -> Vec<Input> {
         self.deferred.retain(|request| self.waiting.contains_key(&request.id));
-        if self.lease.phase() != PhaseName::Watching {
+        let has_request = || self.waiting.keys().any(|id| !self.is_deferred(*id));
+        if self.deferred.is_empty() || self.lease.phase() != PhaseName::Watching || has_request() {
             return Vec::new();
         }
-        self.deferred.drain(..).flat_map(|request| [Input::GateWaiting(true), Input::Request(request)]).collect()
+        vec![Input::GateWaiting(true), Input::Request(self.deferred.remove(0))]
+    }
+
+    pub(super) fn is_deferred(&self, id: u64) -> bool {
+        self.deferred.iter().any(|request| request.id == id)
     }
 
     fn is_current(&self, term: &IncarnationJson) -> bool {
