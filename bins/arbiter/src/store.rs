@@ -17,7 +17,7 @@ pub enum RegisterError {
     Io { path: PathBuf, source: io::Error },
     #[error(
         "the register {path} is corrupt: {what}\n\
-         Delete it so that the voter recovers its state from its peers (see hotspare-arbiter(8), REPLACING A VOTER)."
+         If there are other voters, delete it so that it is copied from them (see hotspare-arbiter(8), REPLACING A VOTER)."
     )]
     Damaged { path: PathBuf, what: &'static str },
     #[error(
@@ -27,7 +27,7 @@ pub enum RegisterError {
     OtherVersion { path: PathBuf, found: u32 },
     #[error(
         "the register {path} belongs to another node, cluster or group\n\
-         Delete it so that the voter recovers its state from its peers (see hotspare-arbiter(8), REPLACING A VOTER)."
+         If there are other voters, delete it so that it is copied from them (see hotspare-arbiter(8), REPLACING A VOTER)."
     )]
     Foreign { path: PathBuf },
 }

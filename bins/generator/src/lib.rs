@@ -9,6 +9,7 @@ mod args;
 mod cleanup;
 #[cfg(test)]
 mod escaping_tests;
+pub mod former;
 mod fragments;
 pub mod membership;
 pub mod mounts;
@@ -97,6 +98,9 @@ fn generate(args: &Args) -> Result<Exit, Failure> {
             &members[&group.name],
             ConfigSource { file: &args.config, fallback: false },
         ));
+    }
+    if let (Some(found), Some(me)) = (&found, me) {
+        files.extend(former::render(&found.config, &me.name, &files));
     }
     write(&args.normal, &files).map(|()| Exit::Done)
 }

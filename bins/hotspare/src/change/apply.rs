@@ -113,12 +113,6 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
     if let Some(why) = removed_volume_in_use(&config) {
         return Err(Failure::new(Exit::No, why));
     }
-    // On NixOS, the system configuration decides which units start.
-    if let Some(before) = crate::local::active::last_applied().filter(|_| !Path::new("/etc/NIXOS").exists())
-        && let Ok(me) = identity::this_node(&config, None)
-    {
-        super::retire::block_former_units(&before, &config, &me.name)?.iter().for_each(|line| say!("{line}"));
-    }
     // A former mount point must be writable before the services start in it.
     let mounts = config.groups.iter().flat_map(hotspare_generator::mounts::outer);
     let mount_points: Vec<&Path> = mounts.map(|mount| Path::new(&mount.mount_point)).collect();
@@ -165,7 +159,8 @@ pub fn apply(call: impl Fn(&ControlRequest) -> Result<ControlReply, Failure>) ->
     let is_needed = config.runs_voter(&me) || !permissions::other_cluster_files().is_empty();
     systemctl(&[if is_needed { "try-restart" } else { "stop" }, "hotspare-arbiter.service"])?;
     let votes = crate::local::control::arbiter_status().unwrap_or_default();
-    if votes.iter().flat_map(|status| &status.groups).any(|group| matches!(group.state, VotingState::Refused { .. })) {
+    let mut states = votes.iter().flat_map(|status| &status.groups).map(|group| &group.state);
+    if states.any(|state| matches!(state, VotingState::Refused { refused } if refused == OTHER_VOTERS)) {
         return Err(Failure::new(Exit::No, OTHER_VOTERS));
     }
     // The daemons fall back to the last valid configuration if their sandbox hides the file.

@@ -3,16 +3,16 @@
 use crate::checks::properties::LoadedUnits;
 use crate::local::process::output;
 use hotspare_config::{Config, Group, Mount};
-use hotspare_daemon::{Exit, Failure, shell_quote};
+use hotspare_daemon::{Exit, Failure, atomic_file, shell_quote};
 use hotspare_gate::{mount_point, paths};
-use hotspare_generator::{membership, mounts};
-use std::collections::BTreeMap;
-use std::path::PathBuf;
+use hotspare_generator::{former, membership, mounts};
+use std::path::{Path, PathBuf};
 
 /// Disables all units of `groups`, and returns a line for the operator about each change.
 ///
 /// `systemctl disable` has no effect on a unit that another unit or a generator pulls in, such as a quadlet or Debian's
-/// `postgresql@.service`. Such a unit gets a drop-in instead, which does no harm if the node rejoins the cluster.
+/// `postgresql@.service`. Such a unit gets a drop-in instead, which does no harm if the node rejoins the cluster. So does
+/// an implicit member, because its group would no longer start it once it is disabled.
 pub fn disable_units(groups: &[&Group]) -> Result<Vec<String>, Failure> {
     let before = LoadedUnits::prefetch(groups);
     let members = membership::resolve(&before, groups);
@@ -22,14 +22,14 @@ pub fn disable_units(groups: &[&Group]) -> Result<Vec<String>, Failure> {
         enabled.extend(units.filter(|unit| membership::is_enabled(&before, unit)).map(|unit| (&group.name, unit)));
     }
     // The outcome is checked below.
-    for (_, unit) in &enabled {
+    for (_, unit) in enabled.iter().filter(|(_, unit)| groups.iter().any(|group| group.units.contains(unit))) {
         output("systemctl", &["disable", "--no-reload", "--", unit]);
     }
     output("systemctl", &["daemon-reload"]);
     let after = LoadedUnits::prefetch(groups);
     let mut changes = Vec::new();
     for (group, unit) in enabled {
-        if membership::is_enabled(&after, unit) {
+        if membership::is_enabled(&after, unit) || members[group].contains_key(unit) {
             changes.push(block(group, unit)?);
         } else {
             changes.push(format!("disabled {unit}, because it may be running on another node"));
@@ -38,31 +38,40 @@ pub fn disable_units(groups: &[&Group]) -> Result<Vec<String>, Failure> {
     Ok(changes)
 }
 
-/// Blocks the units that `me` stops gating with this change while other nodes still run them, and unblocks those that
-/// it gates again. Disabling them would not stop a timer or a dependency from starting them, and is hard to undo.
-pub fn block_former_units(before: &Config, after: &Config, me: &str) -> Result<Vec<String>, Failure> {
-    let old: Vec<&Group> = before.groups_of(me).collect();
-    let new: Vec<&Group> = after.groups_of(me).collect();
-    if old.iter().map(|group| &group.units).eq(new.iter().map(|group| &group.units)) {
-        return Ok(Vec::new());
+/// Records the units of `groups`, so that the generator blocks them if they move to other nodes. Also removes the
+/// drop-ins of [`disable_units`] that name another group's gate, and returns whether there were any.
+pub fn record_units(config: &Config, me: &str, groups: &[&Group], loaded: &LoadedUnits) -> Result<bool, Failure> {
+    let directory = Path::new(former::DIRECTORY);
+    let failed = || Exit::CantCreate.context(format!("cannot write to {}", former::DIRECTORY));
+    let members = membership::resolve(loaded, groups);
+    let mut obsolete = &former::recorded(directory) - &former::moved_away(directory, config, me);
+    let mut has_unblocked = false;
+    atomic_file::create_directory(directory).map_err(failed())?;
+    for group in groups {
+        let gate = paths::open_file(&group.name).display().to_string();
+        for unit in group.units.iter().chain(members[&group.name].keys()) {
+            obsolete.remove(unit);
+            let listed = if group.units.contains(unit) { String::new() } else { group.units.join("\n") };
+            if !std::fs::read_to_string(directory.join(unit)).is_ok_and(|text| text == listed) {
+                std::fs::write(directory.join(unit), listed).map_err(failed())?;
+            }
+            if std::fs::read_to_string(drop_in(unit)).is_ok_and(|text| !text.contains(&gate)) {
+                std::fs::remove_file(drop_in(unit)).map_err(Exit::IoErr.context(format!("cannot unblock {unit}")))?;
+                has_unblocked = true;
+            }
+        }
     }
-    let gated = groups_by_unit(&new);
-    gated.keys().for_each(|unit| drop(std::fs::remove_file(drop_in(unit))));
-    let clustered = groups_by_unit(&after.groups.iter().collect::<Vec<_>>());
-    let mut former = groups_by_unit(&old);
-    former.retain(|unit, _| clustered.contains_key(unit) && !gated.contains_key(unit));
-    former.iter().map(|(unit, group)| block(group, unit)).collect()
+    obsolete.iter().for_each(|unit| drop(std::fs::remove_file(directory.join(unit))));
+    Ok(has_unblocked)
 }
 
-/// Maps the listed units and the implicit members of `groups` to the names of their groups.
-fn groups_by_unit(groups: &[&Group]) -> BTreeMap<String, String> {
-    let members = membership::resolve(&LoadedUnits::prefetch(groups), groups);
-    let mut found = BTreeMap::new();
-    for group in groups {
-        let units = group.units.iter().chain(members[&group.name].keys());
-        found.extend(units.map(|unit| (unit.clone(), group.name.clone())));
-    }
-    found
+/// Blocks the units that have moved to other nodes with drop-ins that outlast the configuration.
+pub fn block_former_units(config: &Config, me: &str) -> Result<Vec<String>, Failure> {
+    let units = former::moved_away(Path::new(former::DIRECTORY), config, me);
+    // No group has an empty name, so this gate never opens.
+    let lines = units.iter().map(|unit| block("", unit)).collect::<Result<_, _>>()?;
+    let _ = std::fs::remove_dir_all(former::DIRECTORY);
+    Ok(lines)
 }
 
 /// Makes the mount points of `groups` writable again. The groups must already be stopping.

@@ -2,7 +2,7 @@
 
 use super::distribute::preflight_error;
 use crate::local::{active, control};
-use hotspare_config::Config;
+use hotspare_config::{Config, Group};
 use hotspare_daemon::Failure;
 use hotspare_local::status::voter::ClusterStatus;
 use hotspare_local::{GroupStatus, NodeStatus};
@@ -16,9 +16,19 @@ pub fn refusals(
     voter: Option<&ClusterStatus>,
 ) -> Vec<String> {
     if before.cluster != after.cluster {
-        return Vec::new();
+        let has_data = |config: &Config| config.groups.iter().any(Group::has_data);
+        let text = "cannot rename a cluster with replicated data: the in-sync sets belong to its name\nKeep the name, \
+                    or remove the volumes and replicas first.";
+        return Vec::from_iter((has_data(before) && has_data(after)).then(|| text.to_owned()));
     }
     let mut lines = Vec::new();
+    if after.era() < before.era() {
+        lines.push(format!(
+            "cannot lower the `count` of `forced` below {}: the voters would ignore the next `hotspare force`\nKeep \
+             the `forced` block of the active configuration (on NixOS, as the option `forced`).",
+            before.era()
+        ));
+    }
     // Voters let a holder bid again at once, so a new machine would not wait for the lease of its predecessor. A lock
     // may be held throughout a key rotation, which keeps the machine.
     for group in before.groups.iter().filter(|group| !group.is_lock()) {
@@ -40,7 +50,8 @@ pub fn refusals(
 pub fn check_local(after: &Config) -> Result<(), Failure> {
     let Some(before) = active::last_applied() else { return Ok(()) };
     let candidates = |config: &Config| config.groups.iter().map(|it| it.candidates.clone()).collect::<Vec<_>>();
-    if before.nodes == after.nodes && candidates(&before) == candidates(after) {
+    let is_same_cluster = before.cluster == after.cluster && before.era() <= after.era();
+    if is_same_cluster && before.nodes == after.nodes && candidates(&before) == candidates(after) {
         return Ok(());
     }
     let lease = control::status(control::call);
@@ -116,6 +127,18 @@ mod tests {
         }
         after.forced = Some(hotspare_config::QuorumOverride::next(None, &["beta".into()], "fire"));
         assert!(!is_refused(&after, "beta"));
+    }
+
+    #[test]
+    fn the_registers_are_not_left_behind() {
+        for (text, is_refused) in [(VOLUME, true), (THREE, false)] {
+            let plain = parse(text).unwrap();
+            let renamed = Config { cluster: "other".into(), ..plain.clone() };
+            assert_eq!(!refusals(&plain, &renamed, None, None).is_empty(), is_refused);
+            let forced = parse(&format!("{text}forced count=1 reason=\"a fire in the rack\"\n")).unwrap();
+            assert!(refusals(&plain, &forced, None, None).is_empty());
+            assert!(refusals(&forced, &plain, None, None)[0].contains("`count`"));
+        }
     }
 
     #[test]

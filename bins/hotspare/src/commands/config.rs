@@ -7,6 +7,7 @@ use crate::change::reversal::{self, Route};
 use crate::local::revisions::ConfigState;
 use crate::remote::{NodeReply, NodeRequest, call};
 use crate::ui::diff::difference;
+use hotspare_config::Node;
 use hotspare_daemon::{Exit, Failure, identity, print, say};
 use kdl::KdlDocument;
 
@@ -71,6 +72,15 @@ fn list(local: &ConfigState) -> Result<Exit, Failure> {
 fn with_current_keys(text: &str, active: &str) -> Result<String, Failure> {
     let Ok(mut document) = KdlDocument::parse_v2(text) else { return Ok(text.into()) };
     let current = parse(active)?;
+    let earlier = parse(text)?;
+    let was_replaced =
+        |it: &&Node| earlier.node(&it.name).is_some_and(|old| old.key != it.key && old.fences != it.fences);
+    if let Some(Node { name, .. }) = current.nodes.iter().find(was_replaced) {
+        return Err(refusal(format!(
+            "cannot roll back: the `fence` lines of {name} in that revision may control its former machine\nCopy the \
+             other changes from `hotspare config diff`, and run: hotspare push"
+        )));
+    }
     let keys = current.nodes.iter().map(|node| (node.name.clone(), identity::format_public_key(&node.key)));
     set_keys(&mut document, &keys.collect());
     Ok(document.to_string())
@@ -93,4 +103,20 @@ fn sync(local: &ConfigState, Confirmation { dry_run, yes }: Confirmation) -> Res
         &newest.active,
         RolloutOptions { dry_run, yes, force: true, existing: newest.number(), is_step: false },
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rollback_does_not_restore_the_fence_devices_of_a_replaced_machine() {
+        let old = include_str!("../../../../kdl-examples/two-nodes.kdl");
+        let key = identity::format_public_key(&parse(old).unwrap().nodes[0].key);
+        let rotated = old.replace(&key, "3Hn0sUuAMiBgwvO0JrEFmSHs2p9x1eWJBlhgVvN8tFI=");
+        let rewired = |text: &str| text.replace("203.0.113.1", "203.0.113.9");
+        assert!(with_current_keys(old, &rotated).is_ok());
+        assert!(with_current_keys(old, &rewired(old)).is_ok());
+        assert!(with_current_keys(old, &rewired(&rotated)).unwrap_err().message.contains("former machine"));
+    }
 }

@@ -8,6 +8,7 @@ use crate::change::network::{find_links, ssh_address};
 use crate::change::readmission;
 use crate::local::file::BACKUP;
 use crate::remote::recipient::wrong_machine;
+use crate::remote::session::HostAction;
 use crate::remote::{Facts, NodeReply, NodeRequest, call, identify, interface_for};
 use crate::ui::prompt::{confirm, explain_undo};
 use hotspare_config::{Config, Link, PATH, quoted};
@@ -270,6 +271,43 @@ pub fn replace(destination: &str, yes: bool) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
+/// Lists the nodes, each with the groups for which it is primary.
+fn leaving_order(config: &Config) -> Result<Vec<(Vec<String>, &str)>, Failure> {
+    let (mut order, mut problems) = (Vec::new(), Vec::new());
+    for node in config.active_nodes() {
+        match primary_groups(&node.name) {
+            Ok(groups) => order.push((groups, node.name.as_str())),
+            Err(error) => problems.push(format!("{}: {}", node.name, error.reason)),
+        }
+    }
+    if !problems.is_empty() {
+        return Err(Failure::new(Exit::No, format!("no changes were made:\n  {}", problems.join("\n  "))));
+    }
+    // Remove the standbys first, so that no failover happens in between.
+    order.sort_by_key(|(primary_groups, _)| primary_groups.len());
+    Ok(order)
+}
+
+/// Keeps the nodes that leave later from taking over a group whose primary has left and runs it without a gate.
+fn stop_standbys(config: &Config, order: &[(Vec<String>, &str)]) -> Result<(), Failure> {
+    let mut standbys = Vec::new();
+    for (index, (_, name)) in order.iter().enumerate() {
+        let has_left = |group: &&String| order[..index].iter().any(|(kept, _)| kept.contains(group));
+        standbys.extend(config.groups_of(name).map(|group| &group.name).filter(has_left).map(|group| (*name, group)));
+    }
+    for (done, &(name, group)) in standbys.iter().enumerate() {
+        if let Err(failure) = call_node(name, &HostAction::StopGroup { group: group.clone() }.into()) {
+            for &(name, group) in &standbys[..=done] {
+                let _ = call(name, &HostAction::StartGroup { group: group.clone(), promote: false }.into());
+            }
+            let help = "Switch all groups over to one node, and repeat this command.";
+            let message = format!("cannot stop the standby of {group}: {}\n{help}", failure.message);
+            return Err(Failure::new(failure.exit, message));
+        }
+    }
+    Ok(())
+}
+
 /// Dissolves the cluster. Each group's services keep running on its primary.
 pub fn dissolve(yes: bool) -> Result<Exit, Failure> {
     require_root()?;
@@ -286,23 +324,14 @@ pub fn dissolve(yes: bool) -> Result<Exit, Failure> {
             "Its database would stay read-only. Remove the `replica` line first (see replicas.md in the manual).";
         return Err(usage_error(format!("cannot dissolve the cluster: group {} has a replica\n{help}", group.name)));
     }
-    let (mut order, mut problems) = (Vec::new(), Vec::new());
-    for node in config.active_nodes() {
-        match primary_groups(&node.name) {
-            Ok(groups) => order.push((groups, node.name.as_str())),
-            Err(error) => problems.push(format!("{}: {}", node.name, error.reason)),
-        }
-    }
-    if !problems.is_empty() {
-        return Err(Failure::new(Exit::No, format!("no changes were made:\n  {}", problems.join("\n  "))));
-    }
-    // Remove the standbys first, so that no failover happens in between.
-    order.sort_by_key(|(primary_groups, _)| primary_groups.len());
+    let mut order = leaving_order(&config)?;
     if !yes {
         let names: Vec<&str> = order.iter().map(|(_, name)| *name).collect();
         let what = "Its services restart on their current nodes and no longer fail over.";
         confirm(&format!("Dissolve cluster {} on {}? {what}", config.cluster, names.join(", ")))?;
+        order = leaving_order(&config)?; // A group may have failed over meanwhile.
     }
+    stop_standbys(&config, &order)?;
     for (keep, name) in order {
         let what = if keep.is_empty() { "left the cluster" } else { "left the cluster and keeps running its services" };
         call_node(name, &NodeRequest::Leave { keep })?;

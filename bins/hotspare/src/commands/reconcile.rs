@@ -2,13 +2,14 @@
 //!
 //! hotspare-reconcile.service runs this after every daemon-reload. It gates the members that the generator could not
 //! see, reports anything that cannot be gated to the lease client, and write-protects the mount points of a standby.
+//! It also does what must follow a new configuration, however that has arrived.
 
 use crate::change::retire;
 use crate::checks::properties::LoadedUnits;
 use crate::checks::{Grade, Report, containers};
 use crate::local::node;
 use crate::local::process::systemctl;
-use hotspare_config::{Config, Group};
+use hotspare_config::{Config, Group, Node};
 use hotspare_daemon::{Exit, Failure, atomic_file, identity};
 use hotspare_gate::{mount_point, paths};
 use hotspare_generator::membership::{self, DISCOVERED_FILE, Members, MembersByGroup};
@@ -22,11 +23,16 @@ pub fn run(remove: bool) -> Result<Exit, Failure> {
     let groups: Vec<Group> = config.groups_of(&me.name).filter(|group| !group.is_lock()).map(as_generated).collect();
     let groups: Vec<&Group> = groups.iter().collect();
     if remove {
+        retire::block_former_units(&config, &me.name)?.iter().for_each(|line| say!("hotspare: {line}"));
         retire::disable_units(&groups)?.iter().for_each(|line| say!("hotspare: {line}"));
         retire::release_mount_points(&groups)?;
     } else if is_active(&config) {
         let loaded = gate_members(&groups)?;
         protect_mount_points(&loaded, &groups)?;
+        test_changed_fences(&config)?;
+        if retire::record_units(&config, &me.name, &groups, &loaded)? {
+            systemctl(&["daemon-reload"])?;
+        }
     }
     crate::remote::firewall::boot_file::repair();
     Ok(Exit::Done)
@@ -36,6 +42,24 @@ pub fn run(remove: bool) -> Result<Exit, Failure> {
 fn is_active(config: &Config) -> bool {
     let digest = std::fs::read_to_string(Path::new(hotspare_local::page::DIRECTORY).join("digest"));
     digest.is_ok_and(|digest| digest == format!("{:016x}", config.digest))
+}
+
+/// Discards the test results of fence devices whose lines have changed, and tests them again. A device that controls
+/// another machine gives false proofs until a test has found that.
+fn test_changed_fences(config: &Config) -> Result<(), Failure> {
+    let digest = |node: &Node| hotspare_config::digest(format!("{:?}", node.fences).as_bytes());
+    let line = |node: &Node| format!("{} {:016x}\n", node.name, digest(node));
+    let path = Path::new(hotspare_local::GATES).join("fences");
+    // After a boot, the timer runs the first test.
+    let known = std::fs::read_to_string(&path).ok();
+    let has_changed = |node: &&Node| known.as_ref().is_some_and(|known| !known.contains(&line(node)));
+    let changed: Vec<&Node> = config.fenceable().filter(has_changed).collect();
+    for node in &changed {
+        let _ = std::fs::remove_file(Path::new(hotspare_local::FENCE_TESTS).join(&node.name));
+    }
+    let lines: String = config.fenceable().map(line).collect();
+    std::fs::write(&path, lines).map_err(Exit::CantCreate.context(format!("cannot write {}", path.display())))?;
+    if changed.is_empty() { Ok(()) } else { systemctl(&["restart", "--no-block", "hotspare-fence-test.service"]) }
 }
 
 /// A group that is primary here keeps the units that it started with.

@@ -22,6 +22,9 @@ pub fn leave(keep: &[String]) -> Result<(), Failure> {
         config.iter().flat_map(|config| &config.groups).partition(|group| keep.contains(&group.name));
     let me = config.as_ref().and_then(|config| identity::this_node(config, None).ok());
     retired.retain(|group| me.is_none_or(|me| group.candidates.contains(&me.name)));
+    if let Some((config, me)) = config.as_ref().zip(me) {
+        retire::block_former_units(config, &me.name)?.iter().for_each(|line| eprintln!("{line}"));
+    }
     retire::unblock_units(&kept);
     retire::disable_units(&retired)?.iter().for_each(|line| eprintln!("{line}"));
     retire::release_mount_points(&[kept, retired].concat())?;
