@@ -50,3 +50,7 @@ with Power(alpha, beta) as power:
         t.assertIn("beta is a voter again", alpha.succeed("hotspare replace-node 192.0.2.5", timeout=240))
         alpha.wait_until_succeeds("(hotspare status -v || true) | grep 'votes  *alpha, beta (quorum'", timeout=60)
         alpha.require_unit_state("cluster-up.service")
+
+    with subtest("a return to the old machine's device is tested at once"):
+        alpha.succeed(f"""sed -i 's/"plug" "spare"/"plug" "beta"/' {FILE}; hotspare apply""")
+        alpha.wait_until_succeeds("ls /run/hotspare-fence/beta.*.miswired", timeout=30)

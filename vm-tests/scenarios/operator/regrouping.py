@@ -41,6 +41,11 @@ with subtest("the old group restarts without them as soon as its primary has the
     client.wait_until_succeeds(f"{SERVES} | grep beta")
     alpha.wait_until_succeeds("journalctl -o cat -u hotspare-arbiter | grep 'default: recorded .* in epoch 2'")
 
+with subtest("the moved unit does not start beside its old group"):
+    alpha.wait_until_succeeds("hotspare switchover --to alpha", 60)
+    alpha.succeed("systemctl start nginx")
+    alpha.fail("systemctl is-active nginx")
+
 with subtest("a running group is not renamed, but the printed procedure works"):
     for node in (alpha, beta, witness):
         node.copy_text(FILE, second.replace('group "web"', 'group "www"'))
@@ -78,3 +83,10 @@ with subtest("a held lock that is given a unit is not released before its job ha
 with subtest("a running group does not lose its last unit"):
     alpha.succeed(f"sed -i /third.service/d {FILE}")
     assert "cannot remove the last unit or address of group jobs" in alpha.fail("hotspare apply 2>&1")
+
+with subtest("the moved unit stays blocked after a reboot"):
+    alpha.crash()
+    alpha.start()
+    alpha.wait_for_unit("hotspare-leased.service")
+    alpha.succeed("systemctl start nginx")
+    alpha.fail("systemctl is-active nginx")

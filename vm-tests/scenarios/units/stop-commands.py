@@ -29,7 +29,7 @@ with subtest("after the gate is killed while the group is still starting"):
     beta.wait_until_fails("test -d /run/wg0", timeout=30)
     alpha.wait_for_unit("cluster-up.service", timeout=40)
     alpha.wait_until_succeeds("(! hotspare status) | grep 'slow.service was skipped'", 30)
-    beta.succeed("systemctl reset-failed slow.service")
+    beta.succeed("systemctl reset-failed slow.service; rm /run/hotspare/slow.service.unclean")
     alpha.wait_until_succeeds("hotspare status", 40)
 
 with subtest("a stop command that is killed makes the node ineligible until an operator has cleaned up"):
@@ -38,8 +38,10 @@ with subtest("a stop command that is killed makes the node ineligible until an o
     beta.wait_until_succeeds("(! hotspare status) | grep 'tunnel@wg0.service is still stopping'", 30)
     alpha.succeed("kill -KILL $(systemctl show -P ControlPID tunnel@wg0.service)")
     beta.wait_until_succeeds("(! hotspare status) | grep 'systemctl reset-failed tunnel@wg0.service'", 30)
+    alpha.succeed("systemctl reset-failed; systemctl restart hotspare-leased")  # as in a NixOS switch
+    alpha.wait_until_succeeds("(! hotspare status) | grep 'tunnel@wg0.service did not finish'", 30)
     beta.fail("hotspare switchover")
-    alpha.succeed("rm -r /run/hang /run/wg0; systemctl reset-failed tunnel@wg0.service")
+    alpha.succeed("rm -r /run/hang /run/wg0 /run/hotspare/tunnel@wg0.service.unclean")
     beta.wait_until_succeeds("hotspare status", 30)
 
 with subtest("so does one that cannot start, and a reload does not hide it"):

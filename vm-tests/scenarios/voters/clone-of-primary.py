@@ -27,3 +27,15 @@ with subtest("the standby takes over, and the copy does not"):
     alpha.crash()
     beta.wait_for_unit("cluster-up.service", timeout=60)
     assert gamma.succeed("systemctl show --value -p ActiveEnterTimestampMonotonic cluster-lease.service").strip() == "0"
+
+with subtest("the copy forms no majority with a voter that has never seen the original"):
+    beta.block()
+    witness.succeed("systemctl restart hotspare-arbiter")
+    gamma.succeed("systemctl restart hotspare-leased hotspare-arbiter")
+    witness.wait_until_succeeds("(hotspare status -v || true) | grep 'may be a copy of alpha'", timeout=60)
+    # The lease and the witness's quarantine end well within this time.
+    gamma.fail("timeout 25 sh -c 'until test -e /run/hotspare-gate/default.open; do sleep 0.2; done'")
+
+with subtest("an operator declares that it is the node"):
+    gamma.succeed("rm -f /var/lib/hotspare/machine /var/lib/hotspare-arbiter/*/machine")
+    gamma.wait_for_file("/run/hotspare-gate/default.open", timeout=90)
