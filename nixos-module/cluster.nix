@@ -149,6 +149,8 @@ let
       ++ setting "follows" options.follows
       ++ setting "apart" options.apart
       ++ setting "priority" options.priority
+      ++ setting "hostname" options.hostName
+      ++ setting "address-order" options.addressOrder
       ++ mapAttrsToList (volume name) options.volumes
       ++ ifSet options.replica replica
       ++ setting "removed-data" options.removedData

@@ -94,6 +94,11 @@ in
     );
     standbyServices = listOf unitName "Units that run only on standby nodes.";
     addresses = listOf (types.submodule address) "Floating IP addresses. They are added after the services have started and removed before they stop.";
+    addressOrder = optional (types.enum [
+      "last"
+      "first"
+    ]) "With `first`, the addresses are added before the services start and removed after they stop.";
+    hostName = optional hostName "Host name that the group's services see on every node.";
     volumes =
       attrsOf
         (types.submodule [

@@ -11,6 +11,7 @@ mod cleanup;
 mod escaping_tests;
 pub mod former;
 mod fragments;
+pub mod hostname;
 pub mod membership;
 pub mod mounts;
 mod names;
@@ -74,6 +75,7 @@ fn generate(args: &Args) -> Result<Exit, Failure> {
     let unit_files = unit_files::UnitFiles::system();
     for group in held.iter().map(|(group, _)| group).chain(others.iter().copied().filter(|_| me.is_some())) {
         files.extend(cleanup::render(group, &members[&group.name], &unit_files));
+        files.extend(hostname::render(group, &members[&group.name], &unit_files));
         files.extend([units::render_resources(group)]);
     }
     let votes_elsewhere = !hotspare_daemon::permissions::other_cluster_files().is_empty();

@@ -99,26 +99,66 @@ impl UnitFiles {
         index
     }
 
-    fn parse(&self, unit: &str) -> Directives {
+    /// Returns the names under which systemd looks for the files of `unit`.
+    fn names(&self, unit: &str) -> Vec<String> {
         let name = UnitName::parse(unit);
         let template = name.instance.map(|_| format!("{}@.{}", name.prefix, name.kind));
-        let names: Vec<&str> = [unit].into_iter().chain(template.as_deref()).chain(self.aliases_of(unit)).collect();
+        [unit.to_owned()].into_iter().chain(template).chain(self.aliases_of(unit).map(str::to_owned)).collect()
+    }
+
+    /// Lists the files in the directories `NAME.suffix`.
+    fn children(&self, names: &[String], suffix: &str) -> BTreeMap<String, PathBuf> {
+        let directories = names.iter().filter_map(|name| self.entries.get(&format!("{name}.{suffix}")));
         // Collected in reverse, so that a file overrides those of the same name with lower priority.
-        let children = |suffix: &str| -> BTreeMap<String, PathBuf> {
-            let directories = names.iter().filter_map(|name| self.entries.get(&format!("{name}.{suffix}")));
-            directories.flatten().rev().flat_map(|directory| list(directory)).collect()
-        };
-        let fragment = names.iter().find_map(|name| self.entries.get(*name)?.first().cloned());
-        let drop_ins = children("d").into_iter().filter(|(file, _)| file.ends_with(".conf")).map(|(_, path)| path);
+        directories.flatten().rev().flat_map(|directory| list(directory)).collect()
+    }
+
+    /// Reads the unit file and the drop-ins of `names`, in the order in which they apply.
+    fn texts(&self, names: &[String]) -> Vec<String> {
+        let fragment = names.iter().find_map(|name| self.entries.get(name)?.first().cloned());
+        let drop_ins = self.children(names, "d").into_iter().filter(|(file, _)| file.ends_with(".conf"));
+        fragment.into_iter().chain(drop_ins.map(|(_, path)| path)).filter_map(|path| read(&path)).collect()
+    }
+
+    /// Returns the unexpanded assignments of a service's `[Service]` section that no empty assignment has reset.
+    /// There are none if its unit file is not visible here.
+    pub(crate) fn service_settings(&self, unit: &str) -> BTreeMap<String, Vec<String>> {
+        let unit = self.resolve_alias(unit);
+        let mut names = self.names(unit);
+        let mut settings: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        if !names.iter().any(|name| self.exists(name)) {
+            return settings;
+        }
+        let prefix = UnitName::parse(unit).prefix;
+        names.extend(prefix.rmatch_indices('-').map(|(at, _)| format!("{}-.service", &prefix[..at])));
+        names.push("service".into());
+        let mut section = "";
+        let texts = self.texts(&names);
+        for line in texts.iter().flat_map(|text| text.lines()).map(str::trim) {
+            match line.split_once('=').map(|(key, value)| (key.trim(), value.trim())) {
+                _ if line.starts_with('[') => section = line,
+                Some((key, "")) if section == "[Service]" => drop(settings.remove(key)),
+                Some((key, value)) if section == "[Service]" => {
+                    settings.entry(key.into()).or_default().push(value.into())
+                }
+                _ => {}
+            }
+        }
+        settings
+    }
+
+    fn parse(&self, unit: &str) -> Directives {
+        let name = UnitName::parse(unit);
+        let names = self.names(unit);
         let mut directives = Directives::new();
-        for text in fragment.into_iter().chain(drop_ins).filter_map(|path| read(&path)) {
+        for text in self.texts(&names) {
             for (key, value) in text.lines().filter_map(|line| line.split_once('=')) {
                 let values = value.split_whitespace().map(|value| name.expand(value));
                 directives.entry(key.trim().to_owned()).or_default().extend(values);
             }
         }
         for (suffix, directive) in LINK_DIRECTORIES {
-            let links = children(suffix).into_keys().map(|link| name.expand(&link));
+            let links = self.children(&names, suffix).into_keys().map(|link| name.expand(&link));
             directives.entry(directive.into()).or_default().extend(links);
         }
         let mounts = required_mounts(&directives);

@@ -33,6 +33,7 @@ pub fn render_group(group: &Group, members: &Members, origin: ConfigSource) -> F
         addresses.insert(0, names.served());
         files.insert(names.served(), served(&names));
     }
+    files.extend(addresses_first_drop_ins(group, members, &addresses));
     files.extend(crate::routing::attach_units(&names, &addresses));
     addresses.extend(group.attachments().map(|(unit, ..)| unit));
     files.insert(names.primary(), primary(&names, &addresses));
@@ -382,7 +383,8 @@ fn standby_drop_in(names: &UnitNames, addresses: &[String]) -> String {
 /// Renders a socket whose file signals that the services are up. systemd creates it without spawning a process, which saves 25 ms.
 fn served(names: &UnitNames) -> String {
     let (gate, group) = (names.gate(), names.0);
-    let all = group.data_units().into_iter().chain(group.units.iter().cloned()).collect::<Vec<_>>().join(" ");
+    let services = group.units.iter().filter(|_| !group.addresses_first);
+    let all = group.data_units().into_iter().chain(services.cloned()).collect::<Vec<_>>().join(" ");
     format!(
         "{}[Unit]\nDescription=Readiness marker of group {name}\nDocumentation=man:vip-claim(8)\n{assert}After={gate} {all}\n\
          StopPropagatedFrom={gate}\nPartOf={}\nIgnoreOnIsolate=yes\nDefaultDependencies=no\nConflicts=shutdown.target\n\
@@ -393,6 +395,14 @@ fn served(names: &UnitNames) -> String {
         name = names.name(),
         assert = skip_in_maintenance(names) + &assert_gate_open(names),
     )
+}
+
+/// Orders the units after the `addresses` if the group asks for that. The marker then waits only for the storage.
+fn addresses_first_drop_ins(group: &Group, members: &Members, addresses: &[String]) -> Files {
+    let header = header("The service addresses exist before this unit starts");
+    let text = format!("{header}[Unit]\nAfter={}\n", addresses.join(" "));
+    let units = group.units.iter().chain(members.keys()).filter(|_| group.addresses_first && !addresses.is_empty());
+    units.map(|unit| (format!("{unit}.d/50-hotspare-addresses.conf"), text.clone())).collect()
 }
 
 fn marker_path(names: &UnitNames) -> String {
@@ -417,7 +427,10 @@ fn address_unit(names: &UnitNames, first: usize) -> String {
          FileDescriptorStoreMax={}\n\
          RestartSteps=6\nRestartMaxDelaySec=2\nWatchdogSec=10\nTimeoutStopSec=5\nOOMScoreAdjust=-1000\n\
          CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW\nNoNewPrivileges=yes\n{SANDBOX}",
-        header("The service address is added last and removed first"),
+        header(match names.0.addresses_first {
+            true => "The service address is added before the services start",
+            false => "The service address is added last and removed first",
+        }),
         names.name(),
         names.served(),
         names.primary(),

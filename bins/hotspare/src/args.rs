@@ -1,10 +1,13 @@
 // The explicit path also resolves when xtask includes this file.
 #[path = "args/config.rs"]
 mod config;
+#[path = "args/service.rs"]
+mod service;
 #[path = "args/volume.rs"]
 mod volume;
 
 pub use config::*;
+pub use service::*;
 pub use volume::*;
 
 use clap::{Parser, Subcommand, ValueEnum};
@@ -399,6 +402,9 @@ pub enum Command {
     /// Save the last known good configuration (hotspare-keep.service).
     #[command(hide = true)]
     Keep,
+    /// Give a group's services its host name (hotspare-hostname@.service).
+    #[command(hide = true, subcommand)]
+    Hostname(HostnameCommand),
     /// Gate the units that systemd has loaded as part of a group (hotspare-reconcile.service).
     #[command(hide = true)]
     Reconcile {

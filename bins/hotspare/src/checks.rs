@@ -6,6 +6,7 @@ pub mod containers;
 mod dependencies;
 pub mod health;
 pub mod host;
+mod hostname;
 pub mod locations;
 mod mtu;
 mod programs;
@@ -88,6 +89,7 @@ fn check_units(groups: &[&Group], report: &mut Report) -> LoadedUnits {
         units::check_listed(&loaded, group, report);
         members[&group.name].keys().for_each(|unit| units::check_placement(unit, &loaded.get(unit), group, report));
         dependencies::check_group(&loaded, group, &members[&group.name], report);
+        hostname::check_group(&loaded, group, &members[&group.name], report);
     }
     loaded
 }

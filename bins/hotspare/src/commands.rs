@@ -9,6 +9,7 @@ pub mod events;
 pub mod explain;
 pub mod force;
 pub mod health;
+pub mod hostname;
 pub mod install;
 pub mod keep;
 pub mod keygen;

@@ -10,4 +10,5 @@ pub mod manual;
 pub mod node;
 pub mod process;
 pub mod revisions;
+pub mod slice;
 pub mod units;

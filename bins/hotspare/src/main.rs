@@ -151,6 +151,7 @@ fn main() -> ExitCode {
         Command::Reconcile { remove } => commands::reconcile::run(remove),
         Command::ControlBus => commands::control_bus::serve(),
         Command::Keep => keep::keep(),
+        Command::Hostname(command) => commands::hostname::run(command),
         Command::Explain { what: Explain::Timing { config } } => {
             print(explain::explain(&local::node::load(&config)?));
             Ok(Exit::Done)

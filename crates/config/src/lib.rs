@@ -186,6 +186,10 @@ pub struct Group {
     /// The maximum number of automatic takeovers per node and hour. Zero means unlimited.
     pub moves_per_hour: usize,
     pub addresses: Vec<Address>,
+    /// Whether the addresses are added before the units start, instead of afterwards.
+    pub addresses_first: bool,
+    /// The host name that the group's services see on every node.
+    pub hostname: Option<String>,
     /// The user's units that run on the primary, started in this order and stopped in reverse.
     pub units: Vec<String>,
     /// Health checks of the service.

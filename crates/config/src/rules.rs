@@ -91,7 +91,7 @@ pub fn check(raw: RawConfig, text: &str, problems: &mut Vec<Problem>) -> Option<
 }
 
 /// Validates a host name. It is also used in file names, unit names and journal fields.
-fn check_host_name(name: &Spanned<String>, what: &str, problems: &mut Vec<Problem>) {
+fn check_host_name(name: &Spanned<String>, what: &str, source: &str, problems: &mut Vec<Problem>) {
     let fits = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
     let text = &name.value;
     if text.is_empty()
@@ -99,7 +99,7 @@ fn check_host_name(name: &Spanned<String>, what: &str, problems: &mut Vec<Proble
         || !text.chars().all(fits)
         || !text.starts_with(|c: char| c.is_ascii_alphanumeric())
     {
-        let help = "use the machine's host name: at most 63 letters, digits, dashes and dots";
+        let help = format!("use {source}: at most 63 letters, digits, dashes and dots");
         report(problems, name.span, format!("{what} \"{text}\" is not a valid host name"), help);
     }
 }
@@ -107,7 +107,7 @@ fn check_host_name(name: &Spanned<String>, what: &str, problems: &mut Vec<Proble
 fn nodes(raw: &[RawNode], disk: bool, problems: &mut Vec<Problem>) -> Vec<Node> {
     let mut nodes: Vec<Node> = Vec::new();
     for node in raw {
-        check_host_name(&node.name, "node name", problems);
+        check_host_name(&node.name, "node name", "the machine's host name", problems);
         let name = node.name.value.clone();
         let id = NodeId::from_name(&name);
         if nodes.iter().any(|other| other.name == name) {
@@ -301,6 +301,9 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
         let help = "add a unit or an address; without either, the group is only a lock for scripts";
         report(problems, health.span, format!("lock group \"{name}\" cannot have a `health` policy"), help);
     }
+    if let Some(hostname) = &group.hostname {
+        check_host_name(hostname, "`hostname`", "a name for the service", problems);
+    }
     for unit in group.units.iter().chain(&group.standby_units) {
         check_unit_name(unit, problems);
     }
@@ -321,6 +324,8 @@ fn parse_group(group: &RawGroup, names: &[&str], problems: &mut Vec<Problem>) ->
         moves_per_hour: moves_per_hour(group, problems),
         hold_down: group.hold_down.as_ref().map_or(HOLD_DOWN, |down| down.value),
         addresses: crate::addresses::floating_addresses(group, problems),
+        addresses_first: parse_choice("address-order", group.address_order.as_ref(), ["last", "first"], problems),
+        hostname: group.hostname.as_ref().map(|hostname| hostname.value.clone()),
         volumes: Vec::new(),
         replica: crate::replica::replica(group, problems),
         removed_data: crate::volumes::removed_data(group, problems),

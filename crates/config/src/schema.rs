@@ -81,6 +81,8 @@ pub struct RawGroup {
     pub hold_down: Option<Spanned<Duration>>,
     pub moves_per_hour: Option<Spanned<i128>>,
     pub addresses: Vec<RawAddress>,
+    pub address_order: Option<Spanned<String>>,
+    pub hostname: Option<Spanned<String>>,
     pub units: Vec<Spanned<String>>,
     pub probes: Vec<RawProbe>,
     pub uplinks: Vec<RawProbe>,
@@ -197,6 +199,8 @@ const GROUP: &[&str] = &[
     "follows",
     "apart",
     "priority",
+    "address-order",
+    "hostname",
 ];
 
 /// Whether `name` is a top-level keyword.
@@ -408,6 +412,8 @@ fn group(node: &KdlNode, problems: &mut Vec<Problem>) -> Option<RawGroup> {
         hold_down: None,
         moves_per_hour: None,
         addresses: Vec::new(),
+        address_order: None,
+        hostname: None,
         units: Vec::new(),
         probes: Vec::new(),
         uplinks: Vec::new(),
@@ -562,6 +568,10 @@ fn group_child(child: &KdlNode, name: &str, group: &mut RawGroup, problems: &mut
                 "proof" => group.proofs = arguments(child, 1..=usize::MAX, "the accepted fencing proofs", problems),
                 "failback" => group.failback = arguments(child, 1..=1, "\"manual\" or \"auto\"", problems).pop(),
                 "removed-data" => group.removed_data = arguments(child, 1..=1, "a data generation", problems).pop(),
+                "address-order" => {
+                    group.address_order = arguments(child, 1..=1, "\"last\" or \"first\"", problems).pop()
+                }
+                "hostname" => group.hostname = arguments(child, 1..=1, "one host name", problems).pop(),
                 "follows" => group.follows = arguments(child, 1..=1, "the name of one group", problems).pop(),
                 "apart" => group.apart = Some(arguments(child, 0..=usize::MAX, "the names of groups", problems)),
                 "health" => group.health = arguments(child, 1..=1, "\"tell\" or \"move\"", problems).pop(),

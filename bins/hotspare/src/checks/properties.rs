@@ -12,7 +12,8 @@ use std::rc::Rc;
 const PROPERTIES: &str = "Id,LoadState,ActiveState,Result,Type,RemainAfterExit,TimeoutStopUSec,ExecStartPre,ExecStart,\
     ExecStartPost,Documentation,FragmentPath,Requires,Wants,BindsTo,Upholds,PartOf,Triggers,RequiredBy,RequisiteOf,WantedBy,\
     BoundBy,UpheldBy,TriggeredBy,BusName,Transient,DefaultDependencies,User,DynamicUser,StateDirectory,CacheDirectory,\
-    LogsDirectory,WorkingDirectory,Environment,EnvironmentFiles,Slice,DropInPaths";
+    LogsDirectory,WorkingDirectory,Environment,EnvironmentFiles,Slice,DropInPaths,\
+    RootDirectory,RootImage,RestrictAddressFamilies";
 /// Units per query, which keeps the command line within its limit.
 const BATCH: usize = 256;
 
@@ -43,7 +44,8 @@ impl Properties {
     /// Returns the command lines that a start runs.
     pub fn commands(&self) -> impl Iterator<Item = &str> {
         let lines = ["ExecStartPre", "ExecStart", "ExecStartPost"].into_iter().flat_map(|key| self.get(key).lines());
-        lines.filter_map(|line| line.split_once("argv[]=")?.1.split(" ; ignore_errors=").next())
+        let lines = lines.filter_map(|line| line.split_once("argv[]=")?.1.split(" ; ignore_errors=").next());
+        lines.map(|line| hotspare_generator::hostname::original_command(line).unwrap_or(line))
     }
 }
 

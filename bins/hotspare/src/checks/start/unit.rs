@@ -178,6 +178,9 @@ fn command(line: &str) -> Option<Vec<String>> {
     let (_, rest) = line.split_once("path=")?;
     let (path, rest) = rest.split_once(" ; argv[]=")?;
     let (words, rest) = rest.split_once(" ; ignore_errors=")?;
+    let original = hotspare_generator::hostname::original_command(words);
+    let path = original.and_then(|words| words.split_whitespace().next()).unwrap_or(path);
+    let words = original.unwrap_or(words);
     let words = words.split_whitespace().skip(1).map(str::to_owned);
     (!rest.starts_with("yes")).then(|| std::iter::once(path.to_owned()).chain(words).collect())
 }
