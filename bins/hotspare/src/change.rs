@@ -15,5 +15,6 @@ pub mod reversal;
 pub mod safeguards;
 pub mod switchover;
 pub mod volume;
+pub mod volume_add;
 pub mod volume_config;
 pub mod voters;

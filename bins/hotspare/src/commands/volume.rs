@@ -1,6 +1,5 @@
 //! `hotspare volume`: manage replicated volumes.
 
-mod add;
 mod grow;
 mod remove;
 mod replace_disk;
@@ -11,6 +10,7 @@ use crate::change::edit::parse;
 use crate::change::procedure::Plan;
 use crate::change::procedure::cluster::{Cluster, SshCluster};
 use crate::change::volume::{ClusterVolume, Configurations};
+use crate::change::volume_add;
 use crate::local::{active, node};
 use crate::ui::prompt::is_interactive;
 use hotspare_config::PATH;
@@ -42,7 +42,7 @@ pub fn plan(cluster: &dyn Cluster, text: &str, me: &str, command: &VolumeCommand
             // An edit of the file, such as the unit that will use the volume, is applied along with it.
             let local = configs.nodes.iter().find(|(name, state)| name == me && state.active == configs.newest);
             let edit = local.and_then(|(_, state)| state.edit.as_ref()).filter(|edit| parse(edit).is_ok());
-            add::plan(cluster, configs, edit.unwrap_or(&configs.newest), group, volume, data)
+            volume_add::plan(cluster, configs, edit.unwrap_or(&configs.newest), group, volume, data)
         }
         VolumeCommand::Grow { volume, size, .. } => {
             grow::plan(cluster, ClusterVolume::read(cluster, &configs.newest, volume)?, *size)

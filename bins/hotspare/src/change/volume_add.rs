@@ -1,4 +1,4 @@
-//! `hotspare volume add`: move a directory of a running group to a new volume.
+//! Plans the move of a directory of a running group to a new volume.
 
 use crate::args::DataOptions;
 use crate::change::edit::{parse, refusal};
