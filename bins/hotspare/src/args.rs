@@ -55,7 +55,7 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Create a cluster over ssh.
+    /// Create a cluster over ssh, or add a service to one.
     ///
     /// Run it on one of the nodes. It checks every node, shows its plan and asks for confirmation. It is safe to run
     /// again.
@@ -93,6 +93,8 @@ pub enum Command {
         /// Cluster name [default: the name of the first unit].
         #[arg(long, value_name = "TEXT")]
         name: Option<String>,
+        #[command(flatten)]
+        group: Box<GroupOptions>,
         #[command(flatten)]
         data: DataOptions,
         /// Show the plan without changing anything.

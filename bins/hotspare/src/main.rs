@@ -54,6 +54,7 @@ fn main() -> ExitCode {
             strict,
             witness,
             name,
+            group,
             data,
             dry_run,
             by_hand,
@@ -71,6 +72,7 @@ fn main() -> ExitCode {
                 strict,
                 witnesses: witness,
                 name,
+                group: *group,
                 data,
                 destinations: Default::default(),
             };

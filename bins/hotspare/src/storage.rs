@@ -1,13 +1,16 @@
 //! The node side of cluster-wide volume commands: disks, directories and units on this host.
 
+mod accounts;
 mod context;
 mod directory;
 mod disk;
 mod export;
 mod image;
+mod ownership;
 mod probe;
 mod rsync;
 mod sandbox;
+pub mod scope;
 pub mod service;
 mod tree;
 mod writers;
@@ -32,6 +35,7 @@ fn run(local: &LocalVolume, action: VolumeAction) -> Result<Value, Failure> {
         VolumeAction::ChooseImagePath { directory } => return Ok(json!(image::choose_path(local, &directory)?)),
         VolumeAction::InspectData { source } => return Ok(json!(directory::inspect(local, source)?)),
         VolumeAction::ResolveIds { accounts } => return Ok(accounts.iter().map(service::resolve_id).collect()),
+        VolumeAction::AlignIds { ids, dry_run } => return Ok(json!(accounts::align(&local.group, &ids, dry_run)?)),
         VolumeAction::CheckDisk { size, overwrite } => return Ok(json!(disk::check(local, size, overwrite)?)),
         VolumeAction::Import(pass) => return Ok(json!(directory::import(local, pass)?)),
         VolumeAction::Export(pass) => return Ok(json!(export::copy(local, pass)?)),

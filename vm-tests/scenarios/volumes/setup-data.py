@@ -17,7 +17,7 @@ with subtest("different uids, different configuration and a used disk are all re
     beta.succeed(f"useradd -u 2002 report; touch {EXTRA}; mkswap /dev/vdb")
     output = alpha.fail(COMMAND)
     log.info(output)
-    for problem in ("usermod --uid 2001 report", f"{EXTRA} differs", "beta: /dev/vdb is not empty (swap "):
+    for problem in ("user report has uid 2001 on alpha", f"{EXTRA} differs", "beta: /dev/vdb is not empty (swap "):
         t.assertIn(problem, output)
     t.assertEqual(alpha.succeed("wipefs /dev/vdb"), "")
     beta.succeed(f"usermod --uid 2001 report; rm {EXTRA}")

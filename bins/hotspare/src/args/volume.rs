@@ -137,6 +137,9 @@ pub struct DataOptions {
     /// Continue even if the directory has links to data outside it, which is not replicated.
     #[arg(long, requires = "data")]
     pub ignore_links: bool,
+    /// Give the service's users and groups the source's IDs on the other nodes, and change their files to match.
+    #[arg(long, requires = "data")]
+    pub align_ids: bool,
 }
 
 #[derive(Clone, Copy, Debug, Args)]

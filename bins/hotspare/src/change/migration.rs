@@ -32,6 +32,8 @@ pub struct Migration {
     pub running: Vec<String>,
     size: u64,
     overwrite: bool,
+    /// The ids that `--align-ids` sets on each node.
+    new_ids: BTreeMap<String, Vec<(Account, u32)>>,
 }
 
 /// Returns the source of an unfinished migration.
@@ -80,6 +82,7 @@ impl Migration {
             running: Vec::new(),
             size: disk.capacity.max(options.size.filter(|_| !volume.backing(source).starts_with("/dev/"))).unwrap_or(0),
             overwrite: options.overwrite,
+            new_ids: BTreeMap::new(),
             volume,
         };
         let problems = if migration.is_committed { Vec::new() } else { migration.problems(cluster, options)? };
@@ -87,7 +90,7 @@ impl Migration {
     }
 
     fn problems(&mut self, cluster: &dyn Cluster, options: &DataOptions) -> Result<Vec<String>, Failure> {
-        let source = &self.source;
+        let source = &self.source.clone();
         let mut facts: BTreeMap<String, DataFacts> = BTreeMap::new();
         for node in &self.volume.nodes {
             let inspect = VolumeAction::InspectData { source: node == source };
@@ -99,7 +102,7 @@ impl Migration {
             let for_inodes = if options.format == "ext4" { data.entries * BYTES_PER_INODE } else { 0 };
             self.size = (data.bytes.max(for_inodes) * 2).max(1).next_multiple_of(DEFAULT_SIZE_MIN);
         }
-        let mut problems = self.compare_ids(cluster, &data.accounts)?;
+        let mut problems = self.compare_ids(cluster, &data.accounts, options.align_ids)?;
         if data.bytes + data.bytes / 16 + OVERHEAD > self.size {
             problems.push(format!("{} of data does not fit on a volume of {}", bytes(data.bytes), bytes(self.size)));
         }
@@ -112,6 +115,19 @@ impl Migration {
         }
         let name = &self.volume.volume.name;
         let mut summary = format!("{dir} on {source} ({}) will be copied to volume {name}.\n", bytes(data.bytes));
+        if let Some(path) = data.named_after_host.as_ref().filter(|_| self.volume.group.hostname.is_none()) {
+            summary += &format!(
+                "warning: {path} is named after the host, so the service may not find its data on another node. To keep \
+                 the name, use `setup --hostname {source}` or the group's `hostname` setting.\n"
+            );
+        }
+        for (node, ids) in &self.new_ids {
+            let check = VolumeAction::AlignIds { ids: ids.clone(), dry_run: true };
+            match self.volume.query::<Vec<String>>(cluster, node, check) {
+                Ok(lines) => summary.extend(lines.iter().map(|line| format!("{node}: {line}.\n"))),
+                Err(failure) => problems.push(failure.message),
+            }
+        }
         for link in &data.outside_links {
             if options.ignore_links {
                 summary += &format!("warning: {link}, which will not be replicated.\n");
@@ -143,8 +159,14 @@ impl Migration {
         Ok(problems)
     }
 
-    /// Reports accounts whose numeric id differs, because the file system stores only the numbers.
-    fn compare_ids(&self, cluster: &dyn Cluster, accounts: &BTreeSet<Account>) -> Result<Vec<String>, Failure> {
+    /// Reports accounts whose numeric id differs, because the file system stores only the numbers. With `align`,
+    /// it plans their change instead.
+    fn compare_ids(
+        &mut self,
+        cluster: &dyn Cluster,
+        accounts: &BTreeSet<Account>,
+        align: bool,
+    ) -> Result<Vec<String>, Failure> {
         let resolve = |node: &str| {
             self.volume.query::<Vec<Option<u32>>>(
                 cluster,
@@ -160,11 +182,18 @@ impl Migration {
                     Account::User(name) => ("user", "uid", name),
                     Account::Group(name) => ("group", "gid", name),
                 };
-                let (found, verb) = found.map_or(("does not exist".into(), "add"), |id| (id.to_string(), "mod"));
-                let fix = format!("{kind}{verb} --{label} {id} {}", hotspare_daemon::shell_quote(name));
-                problems.push(format!(
-                    "{kind} {name} has {label} {id} on {source} but {found} on {node}; run on {node}: {fix}"
-                ));
+                let difference = match found {
+                    Some(_) if align => {
+                        self.new_ids.entry(node.clone()).or_default().push((account.clone(), id));
+                        continue;
+                    }
+                    Some(found) => format!("{found} on {node}; add --align-ids to change it there, with its files"),
+                    None => format!(
+                        "does not exist on {node}; run on {node}: {kind}add --{label} {id} {}",
+                        hotspare_daemon::shell_quote(name)
+                    ),
+                };
+                problems.push(format!("{kind} {name} has {label} {id} on {source} but {difference}"));
             }
         }
         Ok(problems)
@@ -183,6 +212,9 @@ impl Migration {
         };
         if self.is_committed {
             return;
+        }
+        for (node, ids) in &self.new_ids {
+            volume.run(plan, node, VolumeAction::AlignIds { ids: ids.clone(), dry_run: false });
         }
         for node in &volume.nodes {
             let migration = Some(if *node == self.source { MigrationRole::Source } else { MigrationRole::Target });

@@ -2,9 +2,10 @@
 
 mod addresses;
 mod database;
+mod group;
 pub mod rollout;
 
-use crate::args::{Confirmation, DataOptions};
+use crate::args::{Confirmation, DataOptions, GroupOptions};
 use crate::change::distribute::preflight_error;
 use crate::change::edit::{parse, set_keys};
 use crate::change::migration::{Migration, interrupted_source};
@@ -14,7 +15,7 @@ use crate::change::volume::ClusterVolume;
 use crate::change::volume_config;
 use crate::checks::host::SYSTEMD_MIN;
 use crate::remote::{Facts, NodeReply, NodeRequest, call, identify, login};
-use hotspare_config::{Config, PATH, PORT_DEFAULT, quoted};
+use hotspare_config::{Config, Group, PATH, PORT_DEFAULT, quoted};
 use hotspare_core::timetable::Timetable;
 use hotspare_daemon::{Exit, Failure, identity, print};
 use hotspare_wire::Key;
@@ -47,6 +48,7 @@ pub struct SetupOptions {
     pub witnesses: Vec<String>,
     pub name: Option<String>,
     pub outage_budget: Option<Duration>,
+    pub group: GroupOptions,
     pub data: DataOptions,
     /// The ssh destination that was given for each node.
     pub destinations: BTreeMap<String, String>,
@@ -55,18 +57,36 @@ pub struct SetupOptions {
 impl SetupOptions {
     /// Adds the volume for `--data` to a configuration.
     fn with_volume(&self, text: String) -> Result<String, Failure> {
-        if self.data.data.is_some() { volume_config::add(&text, "default", VOLUME, &self.data) } else { Ok(text) }
+        if self.data.data.is_some() {
+            volume_config::add(&text, self.group_name(), VOLUME, &self.data)
+        } else {
+            Ok(text)
+        }
     }
 
-    /// Returns the group's line for `--outage-budget`.
-    fn budget_line(&self) -> Option<String> {
-        self.outage_budget.map(|budget| format!("    outage-budget \"{}s\"\n", budget.as_millis() as f64 / 1e3))
+    fn group_name(&self) -> &str {
+        self.group.group.as_deref().unwrap_or("default")
+    }
+
+    /// Returns the groups of an existing configuration that the options describe.
+    fn groups_in<'a>(&'a self, config: &'a Config) -> impl Iterator<Item = &'a Group> {
+        config.groups.iter().filter(|it| self.group.group.as_ref().is_none_or(|name| *name == it.name))
+    }
+
+    /// Returns the group's lines for `--outage-budget`, `--hostname` and `--addresses-first`.
+    fn setting_lines(&self) -> impl Iterator<Item = String> {
+        let lines = [
+            self.outage_budget.map(|budget| format!("outage-budget \"{}s\"", budget.as_millis() as f64 / 1e3)),
+            self.group.hostname.as_ref().map(|name| format!("hostname {}", quoted(name))),
+            self.group.addresses_first.then(|| "address-order \"first\"".into()),
+        ];
+        lines.into_iter().flatten().map(|line| format!("    {line}\n"))
     }
 
     /// Refuses an `--outage-budget` that an existing configuration would silently override.
     fn check_budget(&self, config: &Config) -> Result<(), Failure> {
         let Some(budget) = self.outage_budget else { return Ok(()) };
-        match config.groups.iter().find(|it| !it.is_lock() && it.outage_budget.as_millis() != budget.as_millis()) {
+        match self.groups_in(config).find(|it| !it.is_lock() && it.outage_budget.as_millis() != budget.as_millis()) {
             Some(group) => Err(preflight_error(&[format!(
                 "group {} has a different outage budget in the existing {PATH}; omit --outage-budget, then set \
                  `outage-budget` in that file and run `hotspare push`",
@@ -76,17 +96,28 @@ impl SetupOptions {
         }
     }
 
-    /// Refuses the units and addresses that an existing configuration lacks, because that file is kept.
+    /// Refuses the units, addresses and settings that an existing configuration lacks, because that file is kept.
     fn check_members(&self, config: &Config) -> Result<(), Failure> {
-        let groups = || config.groups.iter();
+        let groups = || self.groups_in(config);
         let units = self.units.iter().filter(|unit| !groups().any(|group| group.units.contains(unit)));
         let is_new = |net: &&IpNetwork| !groups().flat_map(|group| &group.addresses).any(|it| it.net == **net);
-        let problems: Vec<String> = (units
-            .cloned()
-            .chain(self.addresses.iter().filter(is_new).map(ToString::to_string)))
-        .map(|name| format!("the existing {PATH} lacks {name}; omit it, then add it there and run `hotspare push`"))
-        .collect();
-        if problems.is_empty() { Ok(()) } else { Err(preflight_error(&problems)) }
+        let mut missing: Vec<String> = units.cloned().collect();
+        missing.extend(self.addresses.iter().filter(is_new).map(ToString::to_string));
+        let hostname = self.group.hostname.as_ref().filter(|_| groups().all(|it| it.hostname != self.group.hostname));
+        missing.extend(hostname.map(|name| format!("`hostname {}`", quoted(name))));
+        if self.group.addresses_first && !groups().any(|group| group.addresses_first) {
+            missing.push("`address-order \"first\"`".into());
+        }
+        if groups().next().is_none() {
+            missing = vec![format!("the group {}", self.group_name())];
+        }
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let describe =
+            |name| format!("the existing {PATH} lacks {name}; omit it, then add it there and run `hotspare push`");
+        let hint = "To add a service to a running cluster, name a new group with --group.".to_owned();
+        Err(preflight_error(&missing.iter().map(describe).chain([hint]).collect::<Vec<_>>()))
     }
 
     /// Returns the units that a candidate must have.
@@ -124,6 +155,9 @@ pub fn setup(options: &mut SetupOptions, dry_run: bool, yes: bool) -> Result<Exi
     let options = &*options;
     options.nodes.iter().filter(|_| !dry_run).try_for_each(|name| cluster.open(name))?;
     let mut plan = plan(options, &all)?;
+    if let Some(text) = group::cluster_to_extend(options, &all) {
+        return group::add(&cluster, options, &plan, &all, text, Confirmation { dry_run, yes });
+    }
     // An earlier run may have configured some or all of these nodes.
     let mut existing: Vec<String> = all
         .values()
@@ -404,12 +438,14 @@ fn render_config(options: &SetupOptions, plan: &Plan, all: &FactsByNode, key: &d
             options.nodes.iter().filter(|name| Some(*name) != last).map(|name| quoted(name)).collect();
         text.push_str(&format!("voters {}\n", voters.join(" ")));
     }
+    text + &render_group(options, plan, all)
+}
+
+fn render_group(options: &SetupOptions, plan: &Plan, all: &FactsByNode) -> String {
     let candidates: Vec<String> = plan.candidates.iter().map(|name| quoted(name)).collect();
-    text.push_str(&format!(
-        "group \"default\" {{\n    candidates {}    // in order of preference\n",
-        candidates.join(" ")
-    ));
-    text.extend(options.budget_line());
+    let name = quoted(options.group_name());
+    let mut text = format!("group {name} {{\n    candidates {}    // in order of preference\n", candidates.join(" "));
+    text.extend(options.setting_lines());
     text.extend(plan.database.iter().map(|database| database.line.as_str()));
     options.units.iter().for_each(|unit| text.push_str(&format!("    unit {}\n", quoted(unit))));
     text + &addresses::render(options, &plan.candidates, all) + "}\n"
@@ -469,11 +505,12 @@ pub fn print_manual_steps(options: &SetupOptions) -> Exit {
     let candidates: Vec<String> =
         options.nodes.iter().filter(|name| !options.witnesses.contains(name)).map(|name| quoted(name)).collect();
     text.push_str(&format!(
-        "group \"default\" {{\n    candidates {}    // the nodes that have the service\n",
+        "group {} {{\n    candidates {}    // the nodes that have the service\n",
+        quoted(options.group_name()),
         candidates.join(" ")
     ));
     options.units.iter().for_each(|unit| text.push_str(&format!("    unit {}\n", quoted(unit))));
-    text.extend(options.budget_line());
+    text.extend(options.setting_lines());
     let interface = options.interface.as_deref().unwrap_or("eth0");
     text.extend(options.addresses.iter().map(|net| addresses::default_line(options, net, interface)));
     text.push_str(&format!(

@@ -31,6 +31,11 @@ pub enum VolumeAction {
     ResolveIds {
         accounts: BTreeSet<Account>,
     },
+    /// Gives these accounts, and their local files, new ids. Returns a line for each account that changes.
+    AlignIds {
+        ids: Vec<(Account, u32)>,
+        dry_run: bool,
+    },
     /// Checks that a replica can be created, and returns its capacity. Read-only.
     CheckDisk {
         size: u64,
@@ -218,6 +223,8 @@ pub struct DataFacts {
     /// Describes the links to data that the volume would not contain.
     #[serde(default)]
     pub outside_links: Vec<String>,
+    /// A directory in the data whose name contains the host name.
+    pub named_after_host: Option<String>,
     /// The running units of the group, with their triggers and dependents.
     #[serde(default)]
     pub running: Vec<String>,

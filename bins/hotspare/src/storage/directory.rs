@@ -42,6 +42,9 @@ pub fn inspect(local: &LocalVolume, source: bool) -> Result<DataFacts, Failure> 
     if source {
         facts.outside_links = tree::outside_links(dir, &local.mount_points())?;
         facts.outside_links.truncate(LINKS_SHOWN);
+        let host = hotspare_daemon::identity::host_name()?;
+        facts.named_after_host =
+            service::subdirectories(dir)?.into_iter().find(|path| service::is_named_after(path, &host));
     }
     for line in process::run("find", &[dir, "-ignore_readdir_race", "-printf", "%k:%u:%g\\n"])?.lines() {
         let [kib, user, group] = line.split(':').collect::<Vec<_>>()[..] else { continue };

@@ -57,6 +57,19 @@ fn digest_tree(path: &Path, depth: usize, digests: &mut BTreeMap<String, u64>) {
     }
 }
 
+/// Lists the first two levels of directories below `dir`.
+pub fn subdirectories(dir: &str) -> Result<Vec<String>, Failure> {
+    let arguments = [dir, "-ignore_readdir_race", "-mindepth", "1", "-maxdepth", "2", "-type", "d"];
+    Ok(process::run("find", &arguments)?.lines().map(str::to_owned).collect())
+}
+
+/// Checks whether the last component of `path` has the short form of `host` as a word, as in `rabbit@alpha`.
+pub fn is_named_after(path: &str, host: &str) -> bool {
+    let words =
+        |text: Option<&str>| format!(" {} ", text.unwrap_or_default().replace(|it: char| !it.is_alphanumeric(), " "));
+    words(path.rsplit('/').next()).contains(&words(host.split('.').next()))
+}
+
 /// Looks up an account with getent, which also covers NSS modules that a static binary cannot load.
 pub fn resolve_id(account: &Account) -> Option<u32> {
     let (database, name) = match account {

@@ -14,11 +14,14 @@ use std::path::{Path, PathBuf};
 
 /// One line of a mountinfo file.
 pub struct MountEntry {
-    device: String,
+    pub device: String,
+    /// The type of the file system.
+    pub kind: String,
+    pub source: String,
     /// The mounted directory, relative to its file system.
     root: PathBuf,
     pub target: PathBuf,
-    writable: bool,
+    pub writable: bool,
     /// The directory that an overlay writes to.
     upper: Option<PathBuf>,
 }
@@ -30,11 +33,14 @@ fn unescape(field: &str) -> PathBuf {
 pub fn mounts(process: &Path) -> Result<Vec<MountEntry>, Failure> {
     let table = fs::read(process.join("mountinfo")).map_err(Exit::OsErr.context("cannot list the mounts"))?;
     let entry = |line: &str| {
-        let [_, _, device, root, target, flags, .., options] = line.split(' ').collect::<Vec<_>>()[..] else {
+        let [_, _, device, root, target, flags, .., kind, source, options] = line.split(' ').collect::<Vec<_>>()[..]
+        else {
             return None;
         };
         Some(MountEntry {
             device: device.into(),
+            kind: kind.into(),
+            source: source.into(),
             root: unescape(root),
             target: unescape(target),
             writable: flags.starts_with("rw"),
@@ -48,12 +54,12 @@ fn entries(path: impl AsRef<Path>) -> impl Iterator<Item = PathBuf> {
     fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
-fn read(path: impl AsRef<Path>) -> String {
+pub fn read(path: impl AsRef<Path>) -> String {
     String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).trim().to_owned()
 }
 
 /// Lists the processes, each with a description.
-fn processes() -> Vec<(PathBuf, String)> {
+pub fn processes() -> Vec<(PathBuf, String)> {
     let describe = |process: PathBuf| {
         let pid: u32 = process.file_name()?.to_str()?.parse().ok()?;
         let name = read(process.join("comm"));

@@ -1,0 +1,118 @@
+//! `hotspare setup --group`: adds a service to a running cluster.
+//!
+//! A group with `--data` is added in two steps, so that it never runs on a node without the data. It starts with the
+//! source as its only candidate, and gains the others together with its volume.
+
+use super::{FactsByNode, Plan, SetupOptions, preflight_error, render_group, render_plan};
+use crate::args::Confirmation;
+use crate::change::edit::{edited, parse};
+use crate::change::migration::Migration;
+use crate::change::procedure::cluster::Cluster;
+use crate::change::procedure::wait::service_failure;
+use crate::change::volume::{ClusterVolume, Configurations};
+use crate::change::{volume_add, volume_config};
+use hotspare_config::PATH;
+use hotspare_daemon::{Exit, Failure};
+
+/// Returns the configuration of a running cluster, if `--group` names another group than it was created with.
+pub(super) fn cluster_to_extend<'a>(options: &SetupOptions, all: &'a FactsByNode) -> Option<&'a str> {
+    let name = options.group.group.as_ref().filter(|_| options.database.is_none())?;
+    let mut texts = all.values().filter(|facts| facts.runs).filter_map(|facts| facts.text.as_deref());
+    texts.find(|text| parse(text).is_ok_and(|config| config.groups[0].name != *name))
+}
+
+/// Adds the group, or resumes an interrupted run.
+pub(super) fn add(
+    cluster: &dyn Cluster,
+    options: &SetupOptions,
+    plan: &Plan,
+    all: &FactsByNode,
+    text: &str,
+    confirmation: Confirmation,
+) -> Result<Exit, Failure> {
+    let name = options.group_name();
+    let configs = Configurations::read(cluster, text, confirmation.dry_run)?;
+    let base = &configs.newest;
+    let before = parse(base)?;
+    let existing = before.group(name);
+    if existing.is_some() {
+        options.check_budget(&before)?;
+        options.check_members(&before)?;
+    } else if let Some(ip) = all.values().flat_map(|facts| &facts.taken).next() {
+        return Err(preflight_error(&[format!("{ip} is already in use; release it or choose another address")]));
+    }
+    let has_data = options.data.data.is_some();
+    if has_data && existing.is_some_and(|group| !group.volumes.is_empty()) {
+        volume_add::plan(cluster, &configs, base, name, name, &options.data)?.execute(cluster, confirmation)?;
+        return Ok(Exit::Done);
+    }
+    let complete = with_group(base, name, &render_group(options, plan, all))?;
+    let source = &plan.candidates[0];
+    let mut summary = render_plan(options, plan, all, false);
+    let mut first = complete.clone();
+    if has_data {
+        let draft = volume_config::add(&complete, name, name, &options.data)?;
+        first = volume_config::remove(&complete, name, name, Some(source))?;
+        if existing.is_some() && existing != parse(&first)?.group(name) {
+            return Err(preflight_error(&[format!(
+                "group {name} already exists with other candidates or settings; list its primary first, or use \
+                 `hotspare volume add --group {name}`"
+            )]));
+        }
+        summary +=
+            &Migration::check(cluster, ClusterVolume::read(cluster, &draft, name)?, source, &options.data)?.summary;
+        summary += "The service restarts a second time when its data moves to the volume.\n";
+    } else if existing.is_some() {
+        first.clone_from(base);
+        summary = format!("Group {name} already exists and will be kept.\n");
+    }
+    cluster.preview(if has_data { &complete } else { &first })?;
+    if !confirmation.approve(&summary)? {
+        return Ok(Exit::Done);
+    }
+    cluster.distribute(base, &first)?;
+    let candidates = parse(&first)?.group(name).expect("it was added").candidates.clone();
+    if let Some(mut failure) = service_failure(cluster, &candidates, Some(name))? {
+        failure.message += &format!(
+            "\nCorrect the cause and run the command again, or remove group {name} from {PATH} and run: hotspare push"
+        );
+        return Err(failure);
+    }
+    if has_data {
+        let configs = Configurations::read(cluster, &first, false)?;
+        if configs.newest != first {
+            return Err(Failure::new(
+                Exit::TempFail,
+                "the configuration has changed meanwhile\nRun the command again.",
+            ));
+        }
+        volume_add::plan(cluster, &configs, &complete, name, name, &options.data)?.carry_out(cluster)?;
+    }
+    say!("Group {name} is in {PATH} on every node. For details, run: hotspare status");
+    Ok(Exit::Done)
+}
+
+/// Appends the `block` of group `name`, in place of an earlier one.
+fn with_group(text: &str, name: &str, block: &str) -> Result<String, Failure> {
+    let is_earlier =
+        |node: &kdl::KdlNode| node.name().value() == "group" && node.get(0).and_then(|it| it.as_string()) == Some(name);
+    let others = edited(text, |document| document.nodes_mut().retain(|node| !is_earlier(node)))?;
+    let text = format!("{}\n{block}", others.trim_end());
+    parse(&text).map(|_| text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_is_added_once_and_takes_no_unit_of_another() {
+        let base = include_str!("../../../../../kdl-examples/three-node.kdl");
+        let block = |unit: &str| format!("group \"mail\" {{\n    candidates \"beta\"\n    unit \"{unit}\"\n}}\n");
+        let added = with_group(base, "mail", &block("mail.service")).unwrap();
+        assert!(added.starts_with(base));
+        assert_eq!(with_group(&added, "mail", &block("mail.service")).unwrap(), added);
+        let taken = &parse(base).unwrap().groups[0].units[0];
+        assert!(with_group(base, "mail", &block(taken)).unwrap_err().message.contains("already belongs"));
+    }
+}

@@ -1,0 +1,169 @@
+//! Gives local users and groups the ids that they have on another node.
+//!
+//! An account only ever moves to an unused id, and its files move before it does. An interrupted run therefore gives no
+//! file to another account, and the next run still sees the difference.
+
+use super::ownership::{IdChange, IdKind};
+use super::scope::LocalScope;
+use super::{service, writers};
+use crate::change::edit::refusal;
+use crate::local::{process, units};
+use crate::remote::volume::Account;
+use hotspare_config::Group;
+use hotspare_daemon::{Exit, Failure};
+use std::collections::BTreeMap;
+use std::path::Path;
+
+/// The ids for an account that has to make room. Distributions allocate from both ends of the system range.
+const SPARE_IDS: std::ops::Range<u32> = 500..900;
+/// Below /var/lib, these hold the files of containers, whose ids have another meaning.
+const CONTAINER_STORES: [&str; 7] = ["docker", "containerd", "containers", "machines", "lxc", "lxd", "incus"];
+
+type Ids = BTreeMap<String, u32>;
+
+/// The words that the system uses for users or for groups.
+struct Database {
+    kind: IdKind,
+    name: &'static str,
+    noun: &'static str,
+    label: &'static str,
+    /// The lines of /proc/PID/status with such ids.
+    status: &'static [&'static str],
+}
+
+const DATABASES: [Database; 2] = [
+    Database { kind: IdKind::User, name: "passwd", noun: "user", label: "uid", status: &["Uid:"] },
+    Database { kind: IdKind::Group, name: "group", noun: "group", label: "gid", status: &["Gid:", "Groups:"] },
+];
+
+/// Changes the accounts and their files, and describes each change. It stops this node's own instance of the service.
+pub fn align(group: &Group, ids: &[(Account, u32)], dry_run: bool) -> Result<Vec<String>, Failure> {
+    let running = units::running_with_dependents(&group.units);
+    let mut steps = Vec::new();
+    for database in &DATABASES {
+        let wanted = ids.iter().filter_map(|(account, id)| match (account, database.kind) {
+            (Account::User(name), IdKind::User) | (Account::Group(name), IdKind::Group) => Some((name.clone(), *id)),
+            _ => None,
+        });
+        let is_known = |id: u32| process::output("getent", &[database.name, &id.to_string()]).is_some();
+        for (name, change) in database.plan(database.read()?, &wanted.collect(), is_known)? {
+            database.ensure_unused(&name, change.from, &running)?;
+            steps.push((database, name, change));
+        }
+    }
+    if !dry_run {
+        service::stop_units(group)?;
+        let mut scope = LocalScope::read()?;
+        scope.excluded.extend(scope.read_only.iter().filter(|path| path.parent().is_some()).cloned());
+        scope.excluded.extend(CONTAINER_STORES.map(|name| Path::new("/var/lib").join(name)));
+        steps.iter().try_for_each(|(database, name, change)| database.ensure_unused(name, change.from, &[]))?;
+        for (Database { noun, label, .. }, name, change) in &steps {
+            say!("changing the {label} of {name} and its files to {}", change.to);
+            change.apply(Path::new("/"), &scope)?;
+            nix::unistd::sync();
+            process::run(&format!("{noun}mod"), &[&format!("--{label}"), &change.to.to_string(), "--", name])?;
+        }
+    }
+    let lines = steps.iter().map(|(Database { noun, label, .. }, name, IdChange { from, to, .. })| {
+        format!("{noun} {name} and its files will change from {label} {from} to {to}")
+    });
+    Ok(lines.collect())
+}
+
+impl Database {
+    fn read(&self) -> Result<Ids, Failure> {
+        let path = format!("/etc/{}", self.name);
+        let bytes = std::fs::read(&path).map_err(Exit::IoErr.context(format!("cannot read {path}")))?;
+        let entry = |line: &str| {
+            let mut fields = line.split(':');
+            Some((fields.next()?.to_owned(), fields.nth(1)?.parse().ok()?))
+        };
+        Ok(String::from_utf8_lossy(&bytes).lines().filter_map(entry).collect())
+    }
+
+    /// Orders the changes that lead to `wanted`. `is_known` also covers the accounts of directory services.
+    fn plan(
+        &self,
+        local: Ids,
+        wanted: &Ids,
+        is_known: impl Fn(u32) -> bool,
+    ) -> Result<Vec<(String, IdChange)>, Failure> {
+        let Database { kind, noun, label, .. } = *self;
+        let has = |ids: &Ids, id: u32| ids.values().filter(|it| **it == id).count();
+        let mut current = local.clone();
+        let mut steps = Vec::new();
+        for (name, &to) in wanted {
+            let refuse = |cause: &str| refusal(format!("cannot change the {label} of {noun} {name} to {to}: {cause}"));
+            let &from = current.get(name).ok_or_else(|| refuse("it is not a local account"))?;
+            if from == to {
+                continue;
+            }
+            if [from, to].iter().any(|id| *id == 0 || has(&current, *id) > 1) || has(wanted, to) > 1 {
+                return Err(refuse("root or several accounts have one of the two ids"));
+            }
+            if has(&local, to) == 0 && is_known(to) {
+                return Err(refuse("an account that is not local has that id"));
+            }
+            if let Some(holder) = current.iter().find(|(_, id)| **id == to).map(|(holder, _)| holder.clone()) {
+                let spare =
+                    SPARE_IDS.into_iter().find(|id| has(&current, *id) + has(wanted, *id) == 0 && !is_known(*id));
+                let spare = spare.ok_or_else(|| refuse("no id is free for the account that has it"))?;
+                current.insert(holder.clone(), spare);
+                steps.push((holder, IdChange { kind, from: to, to: spare }));
+            }
+            current.insert(name.clone(), to);
+            steps.push((name.clone(), IdChange { kind, from, to }));
+        }
+        Ok(steps)
+    }
+
+    /// Fails if a process outside the units `stopping` has this id.
+    fn ensure_unused(&self, name: &str, id: u32, stopping: &[String]) -> Result<(), Failure> {
+        for (process, description) in writers::processes() {
+            let status = writers::read(process.join("status"));
+            let lines = status.lines().filter(|line| self.status.iter().any(|key| line.starts_with(key)));
+            let cgroup = writers::read(process.join("cgroup"));
+            if lines.flat_map(str::split_whitespace).any(|word| word.parse() == Ok(id))
+                && !cgroup.split(['/', '\n']).any(|part| stopping.iter().any(|unit| unit == part))
+            {
+                let unit = cgroup.rsplit('/').next().unwrap_or_default();
+                return Err(refusal(format!(
+                    "the {} of {} {name} has to change, but {description} uses it; stop {unit} until this command has finished",
+                    self.label, self.noun
+                )));
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ids(pairs: &[(&str, u32)]) -> Ids {
+        pairs.iter().map(|(name, id)| ((*name).to_owned(), *id)).collect()
+    }
+
+    #[test]
+    fn swapped_ids_never_collide_and_an_interrupted_run_continues() {
+        let mut local = ids(&[("db", 101), ("web", 102), ("mail", 103), ("other", 104)]);
+        let wanted = ids(&[("db", 102), ("web", 101), ("mail", 104)]);
+        let plan = |local: &Ids| DATABASES[0].plan(local.clone(), &wanted, |id| id == 500).unwrap();
+        let steps = plan(&local);
+        for (done, (name, change)) in steps.iter().enumerate() {
+            assert_eq!(plan(&local), steps[done..]);
+            assert!(change.to != 500 && local.values().all(|id| *id != change.to));
+            assert_eq!(local.insert(name.clone(), change.to), Some(change.from));
+        }
+        assert!(wanted.iter().all(|(name, id)| local[name] == *id));
+    }
+
+    #[test]
+    fn root_shared_and_remote_ids_are_refused() {
+        let local = ids(&[("root", 0), ("db", 101), ("one", 102), ("alias", 102)]);
+        for wanted in [("db", 0), ("root", 5), ("db", 102), ("one", 103), ("remote", 104), ("db", 5000)] {
+            assert!(DATABASES[0].plan(local.clone(), &ids(&[wanted]), |id| id == 5000).is_err(), "{wanted:?}");
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! Replaces a uid or gid in a file tree, without following symbolic links.
+
+use super::scope::LocalScope;
+use hotspare_daemon::{Exit, Failure};
+use rustix::fs::{Mode, OFlags, XattrFlags, getxattr, setxattr};
+use rustix::io::Errno;
+use std::fs::{self, File, Metadata};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{MetadataExt, chown};
+use std::path::{Path, PathBuf};
+
+const CAPABILITIES: &str = "security.capability";
+const ACLS: [&str; 2] = ["system.posix_acl_access", "system.posix_acl_default"];
+
+/// The discriminant is the tag of an ACL entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IdKind {
+    User = 2,
+    Group = 8,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct IdChange {
+    pub kind: IdKind,
+    pub from: u32,
+    pub to: u32,
+}
+
+impl IdChange {
+    /// Changes `root` and everything below it. Repeating this finishes an interrupted run.
+    pub fn apply(self, root: &Path, scope: &LocalScope) -> Result<(), Failure> {
+        self.visit(root, root, scope)
+    }
+
+    /// `handle` reaches `path` through an open directory, so that a concurrent rename cannot redirect the change.
+    fn visit(self, handle: &Path, path: &Path, scope: &LocalScope) -> Result<(), Failure> {
+        if !scope.contains(path) {
+            return Ok(());
+        }
+        let failed = |error: io::Error| {
+            Failure::new(Exit::IoErr, format!("cannot change the owner of {}: {error}", path.display()))
+        };
+        let file = match rustix::fs::open(handle, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty()) {
+            Err(Errno::NOENT) => return Ok(()),
+            result => File::from(result.map_err(|errno| failed(errno.into()))?),
+        };
+        let handle = PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
+        let metadata = file.metadata().map_err(failed)?;
+        // A directory with its own accounts is a container, a chroot or a snapshot.
+        let is_other_system = || handle.join("etc/passwd").exists() && handle.join("usr/lib/os-release").exists();
+        if metadata.is_dir() && path != Path::new("/") && is_other_system() {
+            return Ok(());
+        }
+        self.change(&handle, &metadata).map_err(failed)?;
+        if metadata.is_dir() {
+            for entry in fs::read_dir(&handle).map_err(failed)? {
+                let entry = entry.map_err(failed)?;
+                self.visit(&entry.path(), &path.join(entry.file_name()), scope)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn change(self, file: &Path, metadata: &Metadata) -> io::Result<()> {
+        let uid = (self.kind == IdKind::User && metadata.uid() == self.from).then_some(self.to);
+        let gid = (self.kind == IdKind::Group && metadata.gid() == self.from).then_some(self.to);
+        if uid.or(gid).is_some() {
+            // chown clears capabilities and the set-user-ID and set-group-ID bits.
+            let capabilities = attribute(file, CAPABILITIES)?;
+            chown(file, uid, gid)?;
+            if !metadata.is_symlink() {
+                fs::set_permissions(file, metadata.permissions())?;
+            }
+            capabilities.iter().try_for_each(|value| setxattr(file, CAPABILITIES, value, XattrFlags::empty()))?;
+        }
+        for name in ACLS {
+            let Some(before) = attribute(file, name)? else { continue };
+            let mut acl = before.clone();
+            // A version precedes the entries, each of which has a tag, permissions and an id.
+            for entry in
+                acl.rchunks_exact_mut(8).filter(|it| it[0] == self.kind as u8 && it[4..] == self.from.to_le_bytes())
+            {
+                entry[4..].copy_from_slice(&self.to.to_le_bytes());
+            }
+            if acl != before {
+                setxattr(file, name, &acl, XattrFlags::empty())?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn attribute(file: &Path, name: &str) -> io::Result<Option<Vec<u8>>> {
+    let mut value = [0; 8192];
+    match getxattr(file, name, &mut value[..]) {
+        Ok(length) => Ok(Some(value[..length].to_vec())),
+        Err(Errno::NODATA | Errno::NOTSUP) => Ok(None),
+        Err(errno) => Err(errno.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::{PermissionsExt, lchown, symlink};
+
+    #[test]
+    fn modes_and_acls_follow_but_links_and_volumes_do_not() {
+        let root = tempfile::tempdir().unwrap();
+        let [program, volume, link, shared] =
+            ["program", "volume", "link", "shared"].map(|name| root.path().join(name));
+        [&program, &volume, &shared].iter().for_each(|path| fs::write(path, "").unwrap());
+        symlink(&volume, &link).unwrap();
+        [&program, &volume, &link].iter().for_each(|path| lchown(path, Some(70), Some(70)).unwrap());
+        fs::set_permissions(&program, fs::Permissions::from_mode(0o2755)).unwrap();
+        let acl = |gid| {
+            let entries = [(1, u32::MAX), (2, 70), (4, u32::MAX), (8, gid), (16, u32::MAX), (32, u32::MAX)];
+            let entries = entries.into_iter().flat_map(|(tag, id)| [[tag, 0, 4, 0], id.to_le_bytes()].concat());
+            [2, 0, 0, 0].into_iter().chain(entries).collect::<Vec<u8>>()
+        };
+        setxattr(&shared, ACLS[0], &acl(70), XattrFlags::empty()).unwrap();
+        let scope = LocalScope { excluded: vec![volume.clone()], ..LocalScope::default() };
+        IdChange { kind: IdKind::Group, from: 70, to: 71 }.apply(root.path(), &scope).unwrap();
+        let ids =
+            [&program, &volume, &link].map(|path| path.symlink_metadata().map(|it| (it.uid(), it.gid())).unwrap());
+        assert_eq!(ids, [(70, 71), (70, 70), (70, 71)]);
+        assert_eq!(program.metadata().unwrap().mode() & 0o7777, 0o2755);
+        assert_eq!(attribute(&shared, ACLS[0]).unwrap(), Some(acl(71)));
+    }
+}

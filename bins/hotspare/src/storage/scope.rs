@@ -1,0 +1,42 @@
+//! Tells a node's own files from those on volumes, shared disks and file servers, without accessing any of them.
+
+use super::writers::{self, MountEntry};
+use crate::local::node;
+use hotspare_daemon::Failure;
+use std::path::{Path, PathBuf};
+
+const LOCAL_TYPES: [&str; 9] = ["ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "bcachefs", "tmpfs"];
+const VOLUME_DEVICES: [&str; 3] = ["/dev/hotspare/", "/dev/nbd", "/dev/ublk"];
+
+/// The part of the file tree that belongs to this node alone.
+#[derive(Default)]
+pub struct LocalScope {
+    pub excluded: Vec<PathBuf>,
+    pub read_only: Vec<PathBuf>,
+}
+
+impl LocalScope {
+    pub fn read() -> Result<LocalScope, Failure> {
+        let groups = node::config().map(|config| config.groups).unwrap_or_default();
+        let points = groups.iter().flat_map(|group| group.mounts()).map(|mount| PathBuf::from(&mount.mount_point));
+        let mut excluded: Vec<PathBuf> = points.collect();
+        let mounts = writers::mounts(Path::new("/proc/self"))?;
+        let volumes: Vec<&String> =
+            mounts.iter().filter(|it| excluded.contains(&it.target)).map(|it| &it.device).collect();
+        let is_foreign = |mount: &&MountEntry| {
+            let is_local = LOCAL_TYPES.contains(&mount.kind.as_str())
+                && !volumes.contains(&&mount.device)
+                && !VOLUME_DEVICES.iter().any(|prefix| mount.source.starts_with(prefix));
+            // Either of these can be an overlay.
+            !is_local && !["/", "/etc"].map(Path::new).contains(&mount.target.as_path())
+        };
+        excluded.extend(mounts.iter().filter(is_foreign).map(|mount| mount.target.clone()));
+        let read_only = mounts.iter().filter(|mount| !mount.writable).map(|mount| mount.target.clone()).collect();
+        Ok(LocalScope { excluded, read_only })
+    }
+
+    /// Checks a path that contains no symbolic links.
+    pub fn contains(&self, path: &Path) -> bool {
+        !self.excluded.iter().any(|excluded| path.starts_with(excluded))
+    }
+}
