@@ -73,6 +73,14 @@ pub fn render() -> Result<BTreeMap<PathBuf, Vec<u8>>> {
             let man = clap_mangen::Man::new(sub.clone());
             man.render_description_section(&mut page)?;
             man.render_options_section(&mut page)?;
+            for nested in sub.get_subcommands().filter(|_| !sub.is_hide_set()) {
+                page.extend(
+                    format!(".SH \"COMMAND {} {}\"\n", sub.get_name(), nested.get_name()).to_uppercase().bytes(),
+                );
+                let man = clap_mangen::Man::new(nested.clone());
+                man.render_description_section(&mut page)?;
+                man.render_options_section(&mut page)?;
+            }
         }
         page.extend(more.bytes());
         page.extend(COMMON.bytes());
