@@ -87,6 +87,13 @@ in
       networking.firewall.allowedTCPPorts = lib.optional metrics.openFirewall metrics.port;
     })
 
+    (mkIf cfg.enable {
+      systemd.services.hotspare-footprint = {
+        inherit (cfg.footprint) enable;
+        wantedBy = lib.optional cfg.footprint.enable "multi-user.target";
+      };
+    })
+
     (mkIf (cfg.enable && drill.enable) {
       systemd.timers.hotspare-drill = {
         wantedBy = [ "timers.target" ];

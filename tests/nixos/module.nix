@@ -209,6 +209,15 @@ in
       ];
     })
   );
+  "a group has an identity" = contains "hostname \"broker\"\n    address-order \"first\"" (
+    kdl (withOptions {
+      groups.default.hostName = "broker";
+      groups.default.addressOrder = "first";
+    })
+  );
+  "the footprint monitor starts at boot" = contains "multi-user.target" (
+    toString (withOptions { footprint.enable = true; }).systemd.services.hotspare-footprint.wantedBy
+  );
   "metrics can listen on IPv6" = contains "ListenStream=\nListenStream=[::1]:7390" (
     unit "hotspare-metrics.socket" (withOptions {
       metrics = {

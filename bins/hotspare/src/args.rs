@@ -23,7 +23,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Configuration", &["check", "push", "apply", "config", "explain"]),
     ("Nodes", &["setup", "add-node", "remove-node", "replace-node", "voters", "rotate-key", "dissolve"]),
     ("Volumes", &["volume", "replace-peer"]),
-    ("Testing and recovery", &["doctor", "what-if", "drill", "force"]),
+    ("Testing and recovery", &["doctor", "drift", "rehearse", "what-if", "drill", "force"]),
     ("Installation", &["install", "keygen"]),
 ];
 
@@ -398,6 +398,15 @@ pub enum Command {
     /// Runs on the live cluster, which must be healthy. Shows the plan and its risks, asks for confirmation, and waits
     /// for full recovery. Exits with status 1 if the drill is refused or the outage exceeds the group's budget.
     Drill(Drill),
+    /// Compare the services' files between the candidates.
+    ///
+    /// Lists configuration files that differ and data that is not replicated, and exits with status 1 if there are any.
+    /// With hotspare-footprint.service enabled, `hotspare status` reports them too.
+    Drift(Drift),
+    /// Run a group on each standby, then switch back.
+    ///
+    /// Exits with status 1 if the group does not start there, listens on other ports or creates new data directories.
+    Rehearse(Rehearse),
     /// Serve org.hotspare.Control1 on the system bus (hotspare-control.service).
     #[command(hide = true)]
     ControlBus,

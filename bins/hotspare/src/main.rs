@@ -4,6 +4,7 @@
 //!
 //! ```text
 //! commands
+//! footprint
 //! faults, storage
 //! change, state
 //! checks, remote
@@ -20,6 +21,7 @@ mod commands;
 #[cfg(test)]
 mod escaping_tests;
 mod faults;
+mod footprint;
 #[cfg(test)]
 mod interruption_tests;
 mod local;
@@ -93,6 +95,8 @@ fn main() -> ExitCode {
         Command::Node { fault } if !fault.is_empty() => faults::inject::run(&fault),
         Command::Node { .. } => node::serve(),
         Command::Drill(args) => drill::drill(&args),
+        Command::Drift(args) => commands::drift::run(args),
+        Command::Rehearse(args) => commands::rehearse::run(&args),
         Command::Names { what } => {
             print(local::node::names(&what));
             Ok(Exit::Done)

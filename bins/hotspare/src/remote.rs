@@ -6,6 +6,7 @@ mod error;
 pub mod exchange;
 mod facts;
 pub mod firewall;
+pub mod footprint;
 pub mod login;
 pub mod ports;
 mod protocol;

@@ -15,6 +15,7 @@ mod evidence;
 mod failures;
 mod fencing;
 mod flush;
+mod footprint;
 mod group;
 mod health;
 mod history;
@@ -381,6 +382,10 @@ impl Daemon {
                     if let Some(run) = self.groups.get_mut(&group) {
                         run.outages.monitor.receive(now, from, message);
                     }
+                    continue;
+                }
+                FrameBody::Footprint(message) if !from_voter => {
+                    self.on_footprint_message(group, from, message);
                     continue;
                 }
                 FrameBody::Connections(stretch) if !from_voter => {

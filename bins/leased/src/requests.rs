@@ -82,6 +82,10 @@ impl Daemon {
                 let refused = self.on_fence_finished(caller, proof.as_deref().and_then(FenceProofKind::from_name), out);
                 return done(&answer, &if refused.is_empty() { "noted".into() } else { refused.join("; ") });
             }
+            ControlRequest::Footprint { group, notices, send } => {
+                let _ = answer.try_send(self.on_footprint_request(&group, notices, send, out));
+                return;
+            }
             ControlRequest::Listen => {
                 let reason = "hotspare-leased does not stream; use `hotspare events --follow`".into();
                 let _ = answer.try_send(error(reason));

@@ -216,6 +216,8 @@ pub fn example(node: &str) -> &'static str {
         "option" => "option \"ip\" \"203.0.113.5\"",
         "secret" => "secret \"password\" \"CREDENTIAL_NAME\"",
         "follows" | "apart" => "follows \"database\"",
+        "hostname" => "hostname \"broker\"",
+        "address-order" => "address-order \"first\"",
         "priority" => "priority 10",
         "moves-per-hour" => "moves-per-hour 10",
         "lost" | "back" | "votes" => "lost \"beta\" \"witness\"",

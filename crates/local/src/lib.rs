@@ -171,6 +171,13 @@ pub enum ControlRequest {
         group: String,
         reasons: Vec<Reason>,
     },
+    /// Replaces the footprint monitor's advisory findings, and sends its messages to the other candidates. The reply is
+    /// [`ControlReply::Footprint`].
+    Footprint {
+        group: String,
+        notices: Vec<String>,
+        send: Vec<Vec<u8>>,
+    },
     /// Addresses that cannot be added on this node, with causes. Valid while the connection is open.
     Unclaimed {
         group: String,
@@ -295,6 +302,10 @@ pub enum GateExit {
 pub enum ControlReply {
     /// Asks a device server to flush its volume.
     Flush,
+    /// The messages of other footprint monitors since the last request, each with its sender.
+    Footprint {
+        received: Vec<(String, Vec<u8>)>,
+    },
     Done {
         text: String,
     },

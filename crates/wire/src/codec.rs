@@ -2,12 +2,10 @@
 
 use crate::candidate::{self, CandidateReport};
 use crate::connections::{self, ConnectionRange};
-use crate::evidence;
-use crate::fragments;
-use crate::reachability;
 use crate::report::{self, GroupReport};
 use crate::resources::{self, ResourceMessage};
 use crate::start::{self, StartMessage};
+use crate::{evidence, footprint, fragments, reachability};
 use hotspare_core::bytes::{Malformed, Reader, Writer};
 use hotspare_core::joining::JoinStage;
 use hotspare_core::message::{
@@ -42,6 +40,8 @@ pub enum FrameBody {
     Candidate(Box<CandidateReport>),
     /// Must be the only frame in its datagram.
     Connections(ConnectionRange),
+    /// Must be the only frame in its datagram.
+    Footprint(Vec<u8>),
     /// The digest of the sender's voter list (V5, `hotspare_core::voters`). It applies to the rest of the datagram.
     Voters(u64),
     /// A voter's latest disk test. It precedes the replies in every datagram.
@@ -137,6 +137,7 @@ pub fn encode(frames: &[Frame]) -> Vec<u8> {
                 | FrameBody::Reachability(_)
                 | FrameBody::Candidate(_)
                 | FrameBody::Connections(_)
+                | FrameBody::Footprint(_)
                 | FrameBody::Resources(_)
         ) {
             w.u64(frame.group.0);
@@ -156,6 +157,7 @@ pub fn encode(frames: &[Frame]) -> Vec<u8> {
             FrameBody::Report(status) => report::write(&mut w, frame.group, status),
             FrameBody::Candidate(report) => candidate::write(&mut w, frame.group, report),
             FrameBody::Resources(message) => resources::write(&mut w, frame.group, *message),
+            FrameBody::Footprint(message) => footprint::write(&mut w, frame.group, message),
             FrameBody::Connections(stretch) => connections::write(&mut w, frame.group, stretch),
             FrameBody::Reachability(message) => reachability::write(&mut w, frame.group, message),
         }
@@ -172,6 +174,7 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
     let (mut frames, mut reported, mut connected) = (Vec::new(), Vec::new(), Vec::new());
     let mut eligibility = Vec::new();
     let mut observed = Vec::new();
+    let mut relayed = Vec::new();
     while !r.0.is_empty() {
         let group = GroupId(r.u64()?);
         let body = match r.u8()? {
@@ -195,6 +198,10 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
             }
             fragments::KIND if group == connections::MESSAGE_ID => {
                 connected.extend(r.take::<16>()?);
+                continue;
+            }
+            fragments::KIND if group == footprint::MESSAGE_ID => {
+                relayed.extend(r.take::<16>()?);
                 continue;
             }
             fragments::KIND if group == candidate::MESSAGE_ID => {
@@ -229,6 +236,7 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<Frame>, Malformed> {
         let (group, stretch) = connections::read(&connected)?;
         frames.push(Frame { group, body: FrameBody::Connections(stretch) });
     }
+    frames.extend((!relayed.is_empty()).then(|| footprint::read(&relayed)).transpose()?);
     Ok(frames)
 }
 

@@ -17,6 +17,7 @@ pub mod codec;
 pub mod connections;
 pub mod disk;
 mod evidence;
+pub mod footprint;
 mod fragments;
 pub mod reachability;
 mod records;

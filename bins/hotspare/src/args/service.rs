@@ -1,7 +1,10 @@
 //! The arguments of the commands that concern a group's services.
 
+use super::{Confirmation, parse_interval};
 use clap::{Args, Subcommand};
 use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
 
 #[derive(Debug, Args)]
 pub struct GroupOptions {
@@ -14,6 +17,35 @@ pub struct GroupOptions {
     /// Add the addresses before the units start, for a service that looks for them only once.
     #[arg(long, requires = "address")]
     pub addresses_first: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct Drift {
+    /// Only these files and directories. Differences in their content are shown.
+    #[arg(value_name = "PATH")]
+    pub paths: Vec<PathBuf>,
+    /// Only this group [default: all].
+    #[arg(long)]
+    pub group: Option<String>,
+    /// Make the files on the other candidates match those of this node, and keep backups.
+    #[arg(long, value_name = "NODE")]
+    pub copy_from: Option<String>,
+    /// Accept the differences until a file changes again. Unreplicated data is accepted only if PATH names it.
+    #[arg(long, conflicts_with = "copy_from")]
+    pub accept: bool,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
+    /// Compare the files at this interval and publish the results (hotspare-footprint.service).
+    #[arg(long, hide = true, value_parser = parse_interval)]
+    pub every: Option<Duration>,
+}
+
+#[derive(Debug, Args)]
+pub struct Rehearse {
+    #[arg(default_value = "default")]
+    pub group: String,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
 }
 
 #[derive(Debug, Subcommand)]

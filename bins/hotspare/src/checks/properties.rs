@@ -22,11 +22,11 @@ const BATCH: usize = 256;
 pub struct Properties(BTreeMap<String, String>);
 
 impl Properties {
-    /// Parses `systemctl show` output. Repeated `Exec*` properties are joined with newlines.
+    /// Parses `systemctl show` output. Repeated commands and environment files are joined with newlines.
     pub fn parse(text: &str) -> Properties {
         let mut all: BTreeMap<String, String> = BTreeMap::new();
         for (key, value) in text.lines().filter_map(|line| line.split_once('=')) {
-            let before = all.remove(key).filter(|_| key.starts_with("Exec"));
+            let before = all.remove(key).filter(|_| key.starts_with("Exec") || key == "EnvironmentFiles");
             all.insert(key.to_owned(), before.map_or_else(|| value.to_owned(), |before| format!("{before}\n{value}")));
         }
         Properties(all)

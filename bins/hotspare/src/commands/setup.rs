@@ -222,7 +222,14 @@ pub fn setup(options: &mut SetupOptions, dry_run: bool, yes: bool) -> Result<Exi
     let database = options.database.clone();
     let rollout = rollout::Rollout { text, facts: all, candidates: plan.candidates, closed, database, migration };
     rollout.plan().carry_out(&cluster)?;
+    options.groups_in(&config).filter(|group| !group.is_lock()).take(1).for_each(|group| offer_checks(&group.name));
     Ok(Exit::Done)
+}
+
+/// Names the optional steps that show whether a standby can run the service.
+fn offer_checks(group: &str) {
+    say!("To monitor the service's files, run on each candidate: systemctl enable --now {}", crate::footprint::UNIT);
+    say!("To try the service on each standby and switch back, run: hotspare rehearse {group}");
 }
 
 /// Reconciles the options with a configuration that an interrupted `--data` run may have left on the other nodes.

@@ -1,6 +1,40 @@
 //! The processes of a group's services.
 
+use hotspare_daemon::cgroup;
 use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// A file or socket that a process has open.
+pub struct Descriptor {
+    pub target: PathBuf,
+    pub is_writable: bool,
+}
+
+/// Lists what the group's services have open, without accessing any of it.
+pub fn descriptors(group: &str) -> Vec<Descriptor> {
+    let mut found = Vec::new();
+    collect(&cgroup::slice_directory(&format!("cluster-{group}.slice")), &mut found);
+    found
+}
+
+/// Processes and cgroups can disappear at any time, so errors are skipped.
+fn collect(cgroup: &Path, found: &mut Vec<Descriptor>) {
+    let list = |directory: &Path| fs::read_dir(directory).into_iter().flatten().flatten();
+    for pid in fs::read_to_string(cgroup.join("cgroup.procs")).unwrap_or_default().lines() {
+        found.extend(list(Path::new(&format!("/proc/{pid}/fd"))).filter_map(|link| {
+            Some(Descriptor {
+                target: link.path().read_link().ok()?,
+                is_writable: link.metadata().ok()?.mode() & 0o200 != 0,
+            })
+        }));
+    }
+    for child in list(cgroup).filter(|child| child.file_type().is_ok_and(|kind| kind.is_dir())) {
+        if !is_own(&child.file_name().to_string_lossy()) {
+            collect(&child.path(), found);
+        }
+    }
+}
 
 /// Returns the group of whose services the process is a part.
 pub fn group_of(pid: i32) -> Option<String> {

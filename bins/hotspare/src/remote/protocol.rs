@@ -111,6 +111,10 @@ pub enum NodeRequest {
         /// The disk that the plan found at the backing's path. Steps refuse to write to any other.
         disk: Option<DiskIdentity>,
     },
+    Footprint {
+        group: String,
+        act: super::footprint::FootprintAction,
+    },
     /// Returns how often systemd has restarted these units. Read-only.
     Restarts {
         units: Vec<String>,

@@ -107,6 +107,9 @@ mod tests {
 
     #[test]
     fn modes_and_acls_follow_but_links_and_volumes_do_not() {
+        if !nix::unistd::geteuid().is_root() {
+            return eprintln!("skipped: changing an owner requires root");
+        }
         let root = tempfile::tempdir().unwrap();
         let [program, volume, link, shared] =
             ["program", "volume", "link", "shared"].map(|name| root.path().join(name));

@@ -3,10 +3,12 @@
 use super::writers::{self, MountEntry};
 use crate::local::node;
 use hotspare_daemon::Failure;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 const LOCAL_TYPES: [&str; 9] = ["ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "bcachefs", "tmpfs"];
 const VOLUME_DEVICES: [&str; 3] = ["/dev/hotspare/", "/dev/nbd", "/dev/ublk"];
+/// The kernel's limit on symbolic links in one path.
+const LINKS_MAX: usize = 40;
 
 /// The part of the file tree that belongs to this node alone.
 #[derive(Default)]
@@ -33,6 +35,32 @@ impl LocalScope {
         excluded.extend(mounts.iter().filter(is_foreign).map(|mount| mount.target.clone()));
         let read_only = mounts.iter().filter(|mount| !mount.writable).map(|mount| mount.target.clone()).collect();
         Ok(LocalScope { excluded, read_only })
+    }
+
+    /// Resolves the symbolic links in `path`, and adds them to `links`. It gives up before it would leave the scope,
+    /// because a process that waits for a stalled volume keeps it from being unmounted.
+    pub fn resolve(&self, path: &Path, links: &mut Vec<PathBuf>) -> Option<PathBuf> {
+        let mut real = PathBuf::new();
+        for component in path.components() {
+            if component == Component::ParentDir {
+                real.pop();
+                continue;
+            }
+            real.push(component);
+            if !self.contains(&real) || links.len() > LINKS_MAX {
+                return None;
+            }
+            if let Ok(target) = real.read_link() {
+                links.push(real.clone());
+                real = self.resolve(&real.parent()?.join(target), links)?;
+            }
+        }
+        Some(real)
+    }
+
+    /// Checks whether `path` is in the scope and contains no symbolic links.
+    pub fn is_direct(&self, path: &Path) -> bool {
+        self.resolve(path, &mut Vec::new()).is_some_and(|real| real == path)
     }
 
     /// Checks a path that contains no symbolic links.

@@ -2,6 +2,7 @@
 
 use crate::change::edit::refusal;
 use crate::change::procedure::wait::STABLE_TIME;
+use crate::checks::properties::LoadedUnits;
 use crate::local::units::{is_running, property, running_with_dependents};
 use crate::local::{active, control, node, process};
 use crate::remote::volume::{Account, DataFacts};
@@ -16,12 +17,9 @@ use std::time::{Duration, Instant};
 const STOP_TIMEOUT: Duration = Duration::from_secs(600);
 const PROMOTE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How deep configuration directories are searched. This also ends symbolic link loops.
-const DEPTH_MAX: usize = 6;
+pub const DEPTH_MAX: u8 = 6;
 
 /// Collects the accounts and configuration files of the group's units.
-///
-/// The files are the unit files, the files under /etc that the units refer to, and those named after a unit or the
-/// data directory.
 pub fn inspect(group: &Group, dir: &str) -> DataFacts {
     let mut facts = DataFacts { running: running_with_dependents(&group.units), ..DataFacts::default() };
     for unit in &group.units {
@@ -29,23 +27,31 @@ pub fn inspect(group: &Group, dir: &str) -> DataFacts {
         facts
             .accounts
             .extend(account("User").map(Account::User).into_iter().chain(account("Group").map(Account::Group)));
-        let definitions = property(unit, "FragmentPath,DropInPaths");
-        let references = property(unit, "EnvironmentFiles,ExecStart");
-        let definitions = definitions.split_whitespace().filter(|path| !path.starts_with("/run/"));
-        let references = references.split([' ', '=', '\n']).filter(|path| path.starts_with("/etc/"));
-        definitions.chain(references).for_each(|path| digest_tree(Path::new(path), DEPTH_MAX, &mut facts.files));
     }
-    let names = group.units.iter().filter_map(|unit| unit.split(['.', '@']).next()).chain(dir.rsplit('/').next());
-    for name in names.filter(|name| !name.is_empty()) {
-        for path in [format!("/etc/{name}"), format!("/etc/{name}.conf"), format!("/etc/default/{name}")] {
-            digest_tree(Path::new(&path), DEPTH_MAX, &mut facts.files);
-        }
+    for path in declared_files(&LoadedUnits::default(), &group.units, &[dir]) {
+        digest_tree(Path::new(&path), DEPTH_MAX, &mut facts.files);
     }
     facts.files.retain(|path, _| !Path::new(path).starts_with(dir));
     facts
 }
 
-fn digest_tree(path: &Path, depth: usize, digests: &mut BTreeMap<String, u64>) {
+/// Lists the unit files, the paths under /etc that the units refer to, and those named after a unit or a data directory.
+pub fn declared_files(loaded: &LoadedUnits, units: &[String], directories: &[&str]) -> Vec<String> {
+    let mut paths = Vec::new();
+    for unit in units.iter().map(|unit| loaded.get(unit)) {
+        paths.extend(unit.list(&["FragmentPath", "DropInPaths"]).into_iter().filter(|path| !path.starts_with("/run/")));
+        let words = ["EnvironmentFiles", "ExecStart"].into_iter().flat_map(|key| unit.get(key).split([' ', '=', '\n']));
+        paths.extend(words.filter(|path| path.starts_with("/etc/")).map(str::to_owned));
+    }
+    let names = units.iter().filter_map(|unit| unit.split(['.', '@']).next());
+    for name in names.chain(directories.iter().filter_map(|dir| dir.rsplit('/').next())).filter(|name| !name.is_empty())
+    {
+        paths.extend([format!("/etc/{name}"), format!("/etc/{name}.conf"), format!("/etc/default/{name}")]);
+    }
+    paths
+}
+
+fn digest_tree(path: &Path, depth: u8, digests: &mut BTreeMap<String, u64>) {
     if path.is_file() {
         digests.extend(std::fs::read(path).map(|bytes| (path.display().to_string(), hotspare_core::id::fnv1a(&bytes))));
     } else if depth > 0 {

@@ -34,6 +34,7 @@ pub struct Eligibility {
     pub accounts: Accounts,
     pub machine: MachineCheck,
     pub timers: TimerRuns,
+    pub footprint: crate::footprint::FootprintRelay,
     pub bad_links: Vec<Reason>,
     /// The health monitor is stopped or hung.
     pub health_monitor: Option<Reason>,
@@ -140,6 +141,7 @@ impl GroupDriver {
         }
         reasons.extend(self.eligibility.health_monitor.clone());
         reasons.extend(self.eligibility.margins.warning());
+        reasons.extend(self.eligibility.footprint.reasons());
         reasons.sort_by_key(|reason| std::cmp::Reverse(reason.effect));
         reasons
     }

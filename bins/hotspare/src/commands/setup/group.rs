@@ -89,6 +89,7 @@ pub(super) fn add(
         volume_add::plan(cluster, &configs, &complete, name, name, &options.data)?.carry_out(cluster)?;
     }
     say!("Group {name} is in {PATH} on every node. For details, run: hotspare status");
+    super::offer_checks(name);
     Ok(Exit::Done)
 }
 

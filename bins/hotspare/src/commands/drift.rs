@@ -1,0 +1,231 @@
+//! `hotspare drift`: show, copy or accept the differences between the candidates' files.
+
+use crate::args::Drift;
+use crate::change::distribute::preflight_error;
+use crate::footprint::files::{add_root, fingerprint};
+use crate::footprint::{monitor, places};
+use crate::local::node;
+use crate::remote::footprint::{Accepted, Content, Entries, Entry, Footprint, FootprintAction, Roots};
+use crate::remote::login;
+use crate::storage::service::DEPTH_MAX;
+use crate::ui::diff::difference;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use hotspare_config::{Group, PATH};
+use hotspare_daemon::{Exit, Failure, print, shell_quote, yes_or_no};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+pub fn run(mut args: Drift) -> Result<Exit, Failure> {
+    if let Some(every) = args.every {
+        return monitor::run(every);
+    }
+    for path in &mut args.paths {
+        *path = std::path::absolute(&path).map_err(Exit::Usage.context("invalid path"))?;
+    }
+    let config = node::load(Path::new(PATH))?;
+    login::register(&config);
+    let is_chosen = |group: &&Group| {
+        !group.is_lock()
+            && args.group.as_ref().is_none_or(|name| *name == group.name)
+            && args.copy_from.as_ref().is_none_or(|node| group.candidates.contains(node))
+    };
+    let groups: Vec<&Group> = config.groups.iter().filter(is_chosen).collect();
+    if groups.is_empty() {
+        return Err(Failure::new(
+            Exit::Usage,
+            "no group with a service has this name or candidate\nSee: hotspare status",
+        ));
+    }
+    let mut is_clean = true;
+    for group in groups {
+        let comparison = Comparison::read(group, &args)?;
+        match &args.copy_from {
+            Some(source) => is_clean &= comparison.copy_from(source)?,
+            None if args.accept => comparison.accept()?,
+            None => is_clean &= comparison.show()?,
+        }
+    }
+    Ok(yes_or_no(is_clean))
+}
+
+/// The findings of one group.
+struct Comparison<'a> {
+    group: &'a Group,
+    args: &'a Drift,
+    entries: BTreeMap<&'a str, Entries>,
+    /// The paths that differ, each with its fingerprints.
+    differences: BTreeMap<String, BTreeSet<u64>>,
+    /// The unreplicated directories, each with an example of its data.
+    data: BTreeMap<String, String>,
+}
+
+impl<'a> Comparison<'a> {
+    fn read(group: &'a Group, args: &'a Drift) -> Result<Comparison<'a>, Failure> {
+        let is_chosen =
+            |path: &str| args.paths.is_empty() || args.paths.iter().any(|it| Path::new(path).starts_with(it));
+        let mut roots: Roots = args.paths.iter().map(|path| (path.display().to_string(), DEPTH_MAX)).collect();
+        let mut accepted = Vec::new();
+        let mut data = BTreeMap::new();
+        for node in &group.candidates {
+            let footprint: Footprint = FootprintAction::Describe.call(node, &group.name)?;
+            if let Some(cause) = footprint.limitation {
+                eprintln!("hotspare: {node}: {cause}, so the files of {} are found through its units only", group.name);
+            }
+            footprint.roots.into_iter().for_each(|(path, depth)| add_root(&mut roots, path, depth));
+            data.extend(footprint.data.into_iter().map(|(directory, file)| (directory, format!("{file} on {node}"))));
+            accepted.push(footprint.accepted);
+        }
+        data.retain(|directory, _| is_chosen(directory));
+        let mut entries: BTreeMap<&str, Entries> = BTreeMap::new();
+        for node in &group.candidates {
+            entries.insert(node, FootprintAction::Scan { roots: roots.clone() }.call(node, &group.name)?);
+        }
+        entries.values_mut().for_each(|entries| entries.retain(|path, _| is_chosen(path)));
+        let mut differences = BTreeMap::new();
+        for path in entries.values().flat_map(Entries::keys) {
+            let fingerprints: BTreeSet<u64> = entries.values().map(|it| fingerprint(it.get(path))).collect();
+            let is_named = args.paths.iter().any(|it| it == Path::new(path));
+            if fingerprints.len() > 1 && (is_named || !accepted.iter().all(|it| it.allows(path, &fingerprints))) {
+                differences.insert(path.clone(), fingerprints);
+            }
+        }
+        Ok(Comparison { group, args, entries, differences, data })
+    }
+
+    /// Returns the content of a regular file in base64, and nothing for any other entry.
+    fn content(&self, node: &str, path: &str) -> Result<String, Failure> {
+        match self.entries[node].get(path).map(|entry| &entry.content) {
+            Some(Content::File(_)) => FootprintAction::Read { path: path.into() }.call(node, &self.group.name),
+            _ => Ok(String::new()),
+        }
+    }
+
+    /// Prints the findings, and returns whether there are none.
+    fn show(&self) -> Result<bool, Failure> {
+        let name = &self.group.name;
+        for path in self.differences.keys() {
+            say!("{name}: {path} differs");
+            self.entries.iter().for_each(|(node, entries)| say!("  {node}: {}", describe(entries.get(path))));
+            if !self.args.paths.is_empty() {
+                self.show_content(path)?;
+            }
+        }
+        if self.differences.is_empty() {
+            let count = self.entries.values().flat_map(Entries::keys).collect::<BTreeSet<_>>().len();
+            say!("{name}: no unexpected differences in {count} files and directories");
+        } else {
+            say!("To see the content, name a path. To resolve a difference, add --copy-from NODE or --accept.");
+        }
+        for (directory, example) in &self.data {
+            let last = directory.rsplit('/').next().unwrap_or_default().to_lowercase();
+            let volume: String = format!("{name}_{last}")
+                .chars()
+                .filter(|it| it.is_ascii_alphanumeric() || *it == '_')
+                .take(32)
+                .collect();
+            let quoted = shell_quote(directory);
+            say!("{name}: the data in {directory} is not replicated, for example {example}");
+            say!("  To replicate it, run: hotspare volume add {volume} --group {name} --data {quoted}");
+            say!("  If each node should keep its own, run: hotspare drift --group {name} --accept {quoted}");
+        }
+        Ok(self.differences.is_empty() && self.data.is_empty())
+    }
+
+    fn show_content(&self, path: &str) -> Result<(), Failure> {
+        let text = |node: &str| {
+            let bytes =
+                BASE64_STANDARD.decode(self.content(node, path)?).map_err(Exit::Protocol.context("invalid reply"))?;
+            Ok::<_, Failure>(String::from_utf8(bytes).unwrap_or_else(|_| "(binary data)".into()))
+        };
+        let first = &self.group.candidates[0];
+        let reference = text(first)?;
+        for node in &self.group.candidates[1..] {
+            let lines = difference(&reference, &text(node)?);
+            if !lines.is_empty() {
+                print(format!("--- {first}\n+++ {node}\n{lines}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn accept(self) -> Result<(), Failure> {
+        let data = self.data.into_keys().filter(|_| !self.args.paths.is_empty()).collect();
+        let accepted = Accepted { files: self.differences, data };
+        let name = &self.group.name;
+        let files = accepted.files.keys().map(|path| format!("{name}: {path} may differ until it changes again.\n"));
+        let data =
+            accepted.data.iter().map(|path| format!("{name}: the data in {path} will stay behind in a failover.\n"));
+        let plan: String = files.chain(data).collect();
+        if plan.is_empty() {
+            say!("{name}: there is nothing to accept");
+        } else if self.args.confirmation.approve(&plan)? {
+            for node in &self.group.candidates {
+                FootprintAction::Accept { accepted: accepted.clone() }.call::<()>(node, name)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the other candidates match `source`, and returns whether that is possible for every path.
+    fn copy_from(&self, source: &str) -> Result<bool, Failure> {
+        let wanted = &self.entries[source];
+        let (mut paths, skipped): (Vec<&String>, Vec<&String>) = self.differences.keys().partition(|path| {
+            let mut contents = self.entries.values().filter_map(|entries| Some(&entries.get(*path)?.content));
+            places::can_copy(Path::new(path)) && !contents.any(|content| matches!(content, Content::Store(_)))
+        });
+        for path in &skipped {
+            say!(
+                "{path} is not copied; change it with the tool that manages it, such as apt, useradd or nixos-rebuild."
+            );
+        }
+        // Files follow their directories, and links their targets. Removals come last, from the inside out.
+        paths.sort_by_key(|path| match wanted.get(*path) {
+            Some(entry) => usize::from(matches!(entry.content, Content::Link(_))),
+            None => usize::MAX - path.len(),
+        });
+        let mut plan = String::new();
+        let mut steps = Vec::new();
+        for path in paths {
+            let content = self.content(source, path)?;
+            let new = wanted.get(path);
+            for (node, old) in
+                self.entries.iter().map(|(node, it)| (*node, it.get(path))).filter(|(_, old)| *old != new)
+            {
+                let verb = match [old, new].map(|entry| entry.map(|it| it.content == Content::Directory)) {
+                    [None, _] => "created",
+                    [_, None] => "removed",
+                    [old, new] if old == new => "replaced",
+                    _ => {
+                        return Err(preflight_error(&[format!(
+                            "{path} is a directory on only one of {source} and {node}; move it away on {node}"
+                        )]));
+                    }
+                };
+                plan += &format!("{node}: {path} will be {verb}.\n");
+                let [old, new] = [old, new].map(|entry| entry.cloned().map(Box::new));
+                steps.push((node, FootprintAction::Write { path: path.clone(), old, new, content: content.clone() }));
+            }
+        }
+        if steps.is_empty() {
+            say!("{}: there is nothing to copy", self.group.name);
+        } else if self.args.confirmation.approve(&plan)? {
+            for (node, step) in steps {
+                if let Some(backup) = step.call::<Option<String>>(node, &self.group.name)? {
+                    say!("{node}: the previous file is kept as {backup}");
+                }
+            }
+            say!("No service was reloaded. If a unit file has changed, run on its node: systemctl daemon-reload");
+        }
+        Ok(skipped.is_empty())
+    }
+}
+
+fn describe(entry: Option<&Entry>) -> String {
+    let Some(Entry { content, user, group, mode }) = entry else { return "missing".into() };
+    match content {
+        Content::File(digest) => format!("{user}:{group} {mode:04o}, SHA-256 {:08x}...", digest >> 32),
+        Content::Directory => format!("{user}:{group} {mode:04o}, directory"),
+        Content::Link(target) => format!("{user}:{group}, link to {target}"),
+        Content::Store(path) => path.clone(),
+    }
+}

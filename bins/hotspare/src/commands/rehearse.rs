@@ -1,0 +1,118 @@
+//! `hotspare rehearse`: run a group on each standby, compare it with the primary, and switch back.
+
+use crate::args::Rehearse;
+use crate::change::edit::refusal;
+use crate::change::procedure::cluster::{Cluster, SshCluster};
+use crate::change::procedure::wait::{group_status, service_failure};
+use crate::local::node;
+use crate::remote::footprint::{Activity, FootprintAction};
+use crate::remote::{NodeRequest, login};
+use hotspare_config::PATH;
+use hotspare_daemon::{Exit, Failure, yes_or_no};
+use hotspare_local::Role;
+use std::path::Path;
+use std::time::Duration;
+
+/// How long a node may take to become eligible again, apart from the group's hold-down time.
+const ELIGIBLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a service may take to listen after systemd has started it.
+const LISTEN_TIMEOUT: Duration = Duration::from_secs(15);
+
+pub fn run(args: &Rehearse) -> Result<Exit, Failure> {
+    let config = node::load(Path::new(PATH))?;
+    login::register(&config);
+    let name = &args.group;
+    let group = config.group(name).filter(|group| !group.is_lock() && group.candidates.len() > 1);
+    let group =
+        group.ok_or_else(|| Failure::new(Exit::Usage, format!("there is no group \"{name}\" with a standby")))?;
+    let rehearsal = Rehearsal { cluster: SshCluster::new(), group: name, patience: group.hold_down + ELIGIBLE_TIMEOUT };
+    let mut primary = None;
+    let mut standbys = Vec::new();
+    // An asynchronous replica cannot receive a switchover.
+    for node in
+        group.candidates.iter().filter(|node| !group.volumes.iter().any(|it| it.asynchronous.nodes.contains(node)))
+    {
+        match rehearsal.obstacle(node)? {
+            _ if rehearsal.is_primary(node)? => primary = Some(node),
+            Some(cause) => return Err(refusal(format!("cannot rehearse on {node}: {cause}"))),
+            None => standbys.push(node.as_str()),
+        }
+    }
+    let primary = primary.filter(|_| !standbys.is_empty());
+    let primary =
+        primary.ok_or_else(|| refusal(format!("group {name} needs a primary and a standby\nSee: hotspare status")))?;
+    let plan = format!(
+        "Group {name} will switch over to {}, then back to {primary}. Each switchover interrupts its clients.\n",
+        standbys.join(", then to ")
+    );
+    if !args.confirmation.approve(&plan)? {
+        return Ok(Exit::Done);
+    }
+    let expected: Activity = FootprintAction::Observe.call(primary, name)?;
+    let result = standbys.iter().try_for_each(|node| rehearsal.visit(node, &expected));
+    if let Err(failure) = &result {
+        say!("The rehearsal failed: {}", failure.message);
+    }
+    rehearsal.switch_to(primary).map_err(|failure| {
+        refusal(format!(
+            "cannot switch back: {}\nTo retry, run: hotspare switchover {name} --to {primary}",
+            failure.message
+        ))
+    })?;
+    Ok(yes_or_no(result.is_ok()))
+}
+
+struct Rehearsal<'a> {
+    cluster: SshCluster,
+    group: &'a str,
+    patience: Duration,
+}
+
+impl Rehearsal<'_> {
+    fn is_primary(&self, node: &str) -> Result<bool, Failure> {
+        Ok(group_status(&self.cluster, node, Some(self.group))?.role == Role::Primary)
+    }
+
+    /// Returns why `node` would refuse a switchover. A switchover ends a backoff.
+    fn obstacle(&self, node: &str) -> Result<Option<String>, Failure> {
+        let status = group_status(&self.cluster, node, Some(self.group))?;
+        let mut reasons =
+            status.candidates.into_iter().filter(|it| it.name == node).flat_map(|it| it.reasons).flatten();
+        Ok(reasons
+            .find(|it| it.restricts() && it.cause != hotspare_core::eligibility::Cause::Backoff)
+            .map(|it| it.text))
+    }
+
+    fn switch_to(&self, node: &str) -> Result<(), Failure> {
+        let deadline = self.cluster.now() + self.patience;
+        while self.obstacle(node)?.is_some() && self.cluster.now() < deadline {
+            self.cluster.sleep();
+        }
+        self.cluster.call(node, &NodeRequest::Switchover { group: self.group.into(), to: Some(node.into()) })?;
+        service_failure(&self.cluster, &[node.into()], Some(self.group))?.map_or(Ok(()), Err)
+    }
+
+    fn visit(&self, node: &str, expected: &Activity) -> Result<(), Failure> {
+        self.switch_to(node)?;
+        let deadline = self.cluster.now() + LISTEN_TIMEOUT;
+        let found = loop {
+            let found: Activity = FootprintAction::Observe.call(node, self.group)?;
+            if found.listeners.is_superset(&expected.listeners) || self.cluster.now() > deadline {
+                break found;
+            }
+            self.cluster.sleep();
+        };
+        let missing =
+            expected.listeners.difference(&found.listeners).map(|it| format!("\n  It does not listen on {it}."));
+        let extra = found.listeners.difference(&expected.listeners).map(|it| format!("\n  It also listens on {it}."));
+        let created = found.directories.difference(&expected.directories).map(|it| format!("\n  It has created {it}."));
+        let differences: String = missing.chain(extra).chain(created).collect();
+        if !differences.is_empty() {
+            let help =
+                "Compare the files with `hotspare drift`, and see `hostname` and `address-order` in hotspare.kdl(5).";
+            return Err(refusal(format!("the service behaves differently on {node}.{differences}\n{help}")));
+        }
+        say!("On {node}, the service has the same listening sockets and data directories.");
+        Ok(())
+    }
+}

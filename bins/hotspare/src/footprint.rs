@@ -1,0 +1,93 @@
+//! A group's footprint: the configuration files that its services read, and the local data that they write.
+//!
+//! `monitor` learns it and reports to the lease client. `hotspare drift` reaches [`handle`] on each candidate.
+
+mod activity;
+mod copy;
+pub mod files;
+mod learned;
+mod manifest;
+pub mod monitor;
+pub mod places;
+mod watch;
+
+use crate::change::edit::refusal;
+use crate::local::{node, units};
+use crate::remote::footprint::{Accepted, FootprintAction};
+use crate::storage::scope::LocalScope;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use hotspare_config::Group;
+use hotspare_daemon::{Exit, Failure, atomic_file};
+use learned::Learned;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+const STATE_DIRECTORY: &str = "/var/lib/hotspare-footprint";
+pub const UNIT: &str = "hotspare-footprint.service";
+
+/// Runs one step for the group `name`, and returns its result as JSON.
+pub fn handle(name: &str, action: FootprintAction) -> Result<String, Failure> {
+    let config = node::load(Path::new(hotspare_config::PATH))?;
+    let group = config.group(name).ok_or_else(|| refusal(format!("there is no group \"{name}\"")))?;
+    let result = run(group, action, &LocalScope::read()?);
+    result.map(|value| value.to_string()).map_err(|error| Failure::new(Exit::IoErr, error))
+}
+
+fn run(group: &Group, action: FootprintAction, scope: &LocalScope) -> io::Result<Value> {
+    Ok(match action {
+        FootprintAction::Describe => {
+            let mut learned: Learned = load(group, "learned")?;
+            if !units::is_running(UNIT) {
+                learned.limitation = Some(format!("{UNIT} is not running"));
+            }
+            json!(learned.describe(group, scope, &files::Survey::take(scope))?)
+        }
+        FootprintAction::Scan { roots } => json!(files::scan(&roots, scope)?),
+        FootprintAction::Read { path } => {
+            json!(BASE64_STANDARD.encode(copy::read(Path::new(&path), scope).map_err(context("read", &path))?))
+        }
+        FootprintAction::Write { path, old, new, content } => {
+            let content = BASE64_STANDARD.decode(content).map_err(io::Error::other)?;
+            let result = copy::replace(Path::new(&path), old.as_deref(), new.as_deref(), &content, scope);
+            json!(result.map_err(context("replace", &path))?)
+        }
+        FootprintAction::Accept { accepted } => {
+            let mut all: Accepted = load(group, "accepted")?;
+            all.files.extend(accepted.files);
+            all.data.extend(accepted.data);
+            save(group, "accepted", &all).map(|()| Value::Null)?
+        }
+        FootprintAction::Observe => json!(activity::observe(group)?),
+    })
+}
+
+/// Adds the operation and its object to an error.
+fn context(verb: &str, path: impl AsRef<Path>) -> impl FnOnce(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("cannot {verb} {}: {error}", path.as_ref().display()))
+}
+
+fn state_file(group: &Group, kind: &str) -> PathBuf {
+    Path::new(STATE_DIRECTORY).join(format!("{}.{kind}", group.name))
+}
+
+fn create_private_directory(path: &Path) -> io::Result<()> {
+    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
+fn load<T: DeserializeOwned + Default>(group: &Group, kind: &str) -> io::Result<T> {
+    let file = state_file(group, kind);
+    match std::fs::read(&file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),
+        result => result.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)).map_err(context("read", file)),
+    }
+}
+
+fn save(group: &Group, kind: &str, value: &impl Serialize) -> io::Result<()> {
+    let file = state_file(group, kind);
+    create_private_directory(Path::new(STATE_DIRECTORY))?;
+    atomic_file::write(&file, &serde_json::to_vec(value)?, 0o600).map_err(context("write", file))
+}

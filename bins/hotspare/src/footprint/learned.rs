@@ -1,0 +1,134 @@
+//! Accumulates the footprint of a group from observed accesses, open files and unit files.
+
+use super::files::{FILES_MAX, Survey, add_root};
+use super::watch::Accesses;
+use super::{load, places};
+use crate::checks::properties::LoadedUnits;
+use crate::local::slice;
+use crate::remote::footprint::{Accepted, Footprint, Roots};
+use crate::storage::scope::LocalScope;
+use crate::storage::service::{DEPTH_MAX, declared_files};
+use hotspare_config::Group;
+use hotspare_generator::membership;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// A file in a directory that a service has written to is attributed to it if it was modified this recently.
+const RECENT: Duration = Duration::from_secs(120);
+
+/// What this node has observed while it was primary.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Learned {
+    opened: BTreeSet<String>,
+    /// One file that proves the use of each data directory.
+    data: BTreeMap<String, String>,
+    /// Why fanotify cannot be used.
+    pub limitation: Option<String>,
+}
+
+impl Learned {
+    pub fn record(&mut self, accesses: &Accesses, scope: &LocalScope) {
+        if self.opened.len() >= FILES_MAX {
+            self.opened.retain(|path| scope.is_direct(Path::new(path)) && Path::new(path).exists());
+        }
+        let opened =
+            accesses.opened.iter().filter(|path| places::is_configuration(path) && !places::is_transient(path));
+        self.opened.extend(opened.map(|path| path.display().to_string()));
+        self.data.retain(|_, file| is_lasting(Path::new(file), scope));
+        accesses.written.iter().for_each(|directory| self.record_data(directory, || recent_file(directory, scope)));
+    }
+
+    fn record_data(&mut self, parent: &Path, find_file: impl FnOnce() -> Option<PathBuf>) {
+        let directory = places::data_directory(parent).map(|directory| directory.display().to_string());
+        if let Some(directory) = directory.filter(|directory| !self.data.contains_key(directory)) {
+            self.data.extend(find_file().map(|file| (directory, file.display().to_string())));
+        }
+    }
+
+    /// Adds the files that are open now, and returns the whole footprint. The unit files always contribute, because a
+    /// service may have started before the monitor.
+    pub fn describe(&mut self, group: &Group, scope: &LocalScope, survey: &Survey) -> io::Result<Footprint> {
+        self.data.retain(|_, file| is_lasting(Path::new(file), scope));
+        for file in slice::descriptors(&group.name).into_iter().filter(|it| it.is_writable).map(|it| it.target) {
+            self.record_data(file.parent().unwrap_or(&file), || is_lasting(&file, scope).then(|| file.clone()));
+        }
+        let members = membership::gated(&[group]).into_values().flat_map(BTreeMap::into_keys);
+        let units: Vec<String> =
+            group.units.iter().cloned().chain(members.filter(|unit| !unit.contains("@."))).collect();
+        let loaded = LoadedUnits::prefetch(&[group]);
+        if let Some(unit) = units.iter().find(|unit| loaded.get(unit).get("Id").is_empty()) {
+            return Err(io::Error::other(format!("cannot query systemd about {unit}")));
+        }
+        let state = units.iter().flat_map(|unit| loaded.get(unit).list(&["StateDirectory"]));
+        for directory in state.filter_map(|name| scope.resolve(&Path::new("/var/lib").join(name), &mut Vec::new())) {
+            self.record_data(&directory, || recent_file(&directory, scope));
+        }
+        let mut roots = self.roots(scope, survey);
+        let mounts: Vec<&str> = group.mounts().map(|mount| mount.mount_point.as_str()).collect();
+        declared_files(&loaded, &units, &mounts).into_iter().for_each(|path| add_root(&mut roots, path, DEPTH_MAX));
+        let accepted: Accepted = load(group, "accepted")?;
+        let mut data = self.data.clone();
+        data.retain(|directory, _| !accepted.data.contains(directory));
+        Ok(Footprint { roots, data, accepted, limitation: self.limitation.clone() })
+    }
+
+    /// The kernel reports the target of a link, so the links to an opened file are added, as for a renewed certificate.
+    fn roots(&self, scope: &LocalScope, survey: &Survey) -> Roots {
+        let is_opened = |real: PathBuf| real.to_str().is_some_and(|real| self.opened.contains(real));
+        let links = survey
+            .links
+            .iter()
+            .filter(|link| !self.opened.is_empty() && scope.resolve(link, &mut Vec::new()).is_some_and(is_opened));
+        links.map(|link| link.display().to_string()).chain(self.opened.iter().cloned()).map(|path| (path, 1)).collect()
+    }
+}
+
+fn is_lasting(file: &Path, scope: &LocalScope) -> bool {
+    !places::is_transient(file) && scope.is_direct(file) && file.metadata().is_ok_and(|it| it.is_file() && it.len() > 0)
+}
+
+fn recent_file(directory: &Path, scope: &LocalScope) -> Option<PathBuf> {
+    let is_recent = |file: &Path| {
+        file.metadata().and_then(|it| it.modified()).is_ok_and(|at| at.elapsed().unwrap_or_default() < RECENT)
+    };
+    let children = scope.is_direct(directory).then(|| std::fs::read_dir(directory))?.ok()?;
+    children.flatten().take(FILES_MAX).map(|child| child.path()).find(|file| is_lasting(file, scope) && is_recent(file))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+
+    #[test]
+    fn logs_empty_files_old_files_and_volumes_are_no_findings() {
+        let root = tempfile::tempdir().unwrap();
+        for (name, text) in [("access.log", "1"), ("access.log.1", "1"), ("a.pid", "1"), ("empty", ""), ("old", "1")] {
+            fs::write(root.path().join(name), text).unwrap();
+        }
+        fs::File::open(root.path().join("old")).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        let mut scope = LocalScope::default();
+        assert_eq!(recent_file(root.path(), &scope), None);
+        fs::write(root.path().join("000003.log"), "1").unwrap();
+        assert_eq!(recent_file(root.path(), &scope), Some(root.path().join("000003.log")));
+        scope.excluded.push(root.path().into());
+        assert_eq!(recent_file(root.path(), &scope), None);
+    }
+
+    #[test]
+    fn an_opened_file_brings_its_links_and_machine_files_are_left_out() {
+        let root = tempfile::tempdir().unwrap();
+        let links = ["live", "other"].map(|name| root.path().join(name));
+        std::os::unix::fs::symlink("/etc/example/cert2.pem", &links[0]).unwrap();
+        std::os::unix::fs::symlink("/etc/example/cert1.pem", &links[1]).unwrap();
+        let opened = ["/etc", "/etc/machine-id", "/etc/example/cert2.pem"].map(PathBuf::from).into();
+        let mut learned = Learned::default();
+        learned.record(&Accesses { opened, ..Accesses::default() }, &LocalScope::default());
+        let roots = learned.roots(&LocalScope::default(), &Survey { links: links.to_vec(), ..Survey::default() });
+        assert_eq!(roots, [("/etc/example/cert2.pem".into(), 1), (links[0].display().to_string(), 1)].into());
+    }
+}

@@ -1,0 +1,100 @@
+//! The list of files and fingerprints that a primary sends to its standbys, over and over, in pages.
+//!
+//! A page has the manifest's digest (8 bytes), its own index (2) and the number of pages (2), then a part of the JSON.
+
+use super::files::{MISSING, digest, fingerprint};
+use crate::remote::footprint::{Accepted, Entries, Roots};
+use hotspare_wire::footprint::MESSAGE_MAX;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+const HEADER: usize = 12;
+
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Manifest {
+    pub roots: Roots,
+    files: BTreeMap<String, u64>,
+}
+
+impl Manifest {
+    pub fn new(roots: Roots, entries: &Entries) -> Manifest {
+        Manifest {
+            roots,
+            files: entries.iter().map(|(path, entry)| (path.clone(), fingerprint(Some(entry)))).collect(),
+        }
+    }
+
+    /// Returns the paths at which `local` differs in a way that has not been accepted.
+    pub fn differences(&self, local: &Entries, accepted: &Accepted) -> BTreeSet<String> {
+        let both = |path| [self.files.get(path).copied().unwrap_or(MISSING), fingerprint(local.get(path))].into();
+        self.files.keys().chain(local.keys()).filter(|path| !accepted.allows(path, &both(*path))).cloned().collect()
+    }
+
+    pub fn pages(&self) -> Vec<Vec<u8>> {
+        let bytes = serde_json::to_vec(self).expect("plain data");
+        let version = digest(&bytes).to_be_bytes();
+        let parts = bytes.chunks(MESSAGE_MAX - HEADER);
+        let count = u16::try_from(parts.len()).unwrap_or(u16::MAX);
+        (0..count)
+            .zip(parts)
+            .map(|(index, part)| [&version[..], &index.to_be_bytes(), &count.to_be_bytes(), part].concat())
+            .collect()
+    }
+}
+
+/// Collects the pages from one node.
+#[derive(Default)]
+pub struct Assembler {
+    version: [u8; 8],
+    parts: BTreeMap<u16, Vec<u8>>,
+}
+
+impl Assembler {
+    /// Returns the manifest each time that all of its pages have arrived.
+    pub fn add(&mut self, page: &[u8]) -> Option<Manifest> {
+        let (version, rest) = page.split_first_chunk()?;
+        let (index, rest) = rest.split_first_chunk()?;
+        let (count, part) = rest.split_first_chunk()?;
+        if std::mem::replace(&mut self.version, *version) != *version {
+            self.parts.clear();
+        }
+        self.parts.insert(u16::from_be_bytes(*index), part.to_vec());
+        if self.parts.len() < u16::from_be_bytes(*count).into() {
+            return None;
+        }
+        serde_json::from_slice(&std::mem::take(&mut self.parts).into_values().collect::<Vec<_>>().concat()).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::remote::footprint::{Content, Entry};
+
+    fn entries(files: std::ops::Range<u32>, digest: u64) -> Entries {
+        let entry = Entry { content: Content::File(digest), user: "root".into(), group: "root".into(), mode: 0o644 };
+        files.map(|n| (format!("/etc/{n}"), entry.clone())).collect()
+    }
+
+    #[test]
+    fn lost_reordered_and_outdated_pages_never_give_a_mixture() {
+        let [old, new] = [1, 2].map(|digest| Manifest::new(Roots::new(), &entries(0..200, digest)));
+        let pages = new.pages();
+        assert!(pages.len() > 3 && pages.iter().all(|page| page.len() <= MESSAGE_MAX));
+        let mut assembler = Assembler::default();
+        for page in [&old.pages()[0], &vec![1]].into_iter().chain(pages[1..].iter().rev()).chain(&pages[1..]) {
+            assert_eq!(assembler.add(page), None);
+        }
+        assert_eq!(assembler.add(&pages[0]), Some(new));
+    }
+
+    #[test]
+    fn an_accepted_difference_returns_when_a_file_changes_again() {
+        let manifest = Manifest::new(Roots::new(), &entries(0..2, 1));
+        let mut accepted = Accepted::default();
+        assert_eq!(manifest.differences(&entries(1..3, 1), &accepted), ["/etc/0".into(), "/etc/2".into()].into());
+        accepted.files.insert("/etc/0".into(), [1, 2].map(|it| fingerprint(entries(0..1, it).get("/etc/0"))).into());
+        assert!(!manifest.differences(&entries(0..2, 2), &accepted).contains("/etc/0"));
+        assert!(manifest.differences(&entries(0..2, 3), &accepted).contains("/etc/0"));
+    }
+}

@@ -1,0 +1,161 @@
+//! hotspare-footprint.service. A primary sends its manifest, and each standby compares its own files with it.
+
+use super::files::{self, Survey};
+use super::learned::Learned;
+use super::manifest::{Assembler, Manifest};
+use super::watch::{Accesses, Watcher};
+use super::{UNIT, load, save};
+use crate::local::{control, node};
+use crate::storage::scope::LocalScope;
+use hotspare_config::Group;
+use hotspare_daemon::{Exit, Failure, strip_controls};
+use hotspare_local::health::runs_here;
+use hotspare_local::{ControlReply, ControlRequest, moves};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+const EXCHANGE_INTERVAL: Duration = Duration::from_secs(2);
+const PAGES_PER_EXCHANGE: usize = 4;
+/// A candidate's monitor counts as stopped after this time without a message.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// The file systems that are watched for writes.
+const DATA_ROOTS: [&str; 6] = ["/", "/var", "/var/lib", "/home", "/srv", "/opt"];
+
+pub fn run(every: Duration) -> Result<Exit, Failure> {
+    let watcher = Watcher::start();
+    let mut monitors: BTreeMap<String, GroupMonitor> = BTreeMap::new();
+    loop {
+        let here = node::config_and_name();
+        let me = here.as_ref().map_or("", |(_, me)| me);
+        let groups = here.iter().flat_map(|(config, _)| config.groups_of(me));
+        let groups: Vec<&Group> = groups.filter(|group| !group.is_lock() && group.candidates.len() > 1).collect();
+        let scope = LocalScope::read()?;
+        let survey = Survey::take(&scope);
+        let watching = watcher.clone().and_then(|watcher| {
+            survey.directories.iter().try_for_each(|directory| watcher.watch_reads(directory))?;
+            DATA_ROOTS
+                .iter()
+                .map(Path::new)
+                .filter(|root| scope.is_direct(root))
+                .try_for_each(|root| watcher.watch_writes(root))
+        });
+        let limitation = watching.err().map(|errno| format!("fanotify is unavailable ({})", errno.desc()));
+        let accesses = watcher.as_ref().map(|watcher| watcher.take()).unwrap_or_default();
+        let round = Round { scope, survey, limitation, accesses };
+        monitors.retain(|name, _| groups.iter().any(|group| group.name == *name));
+        groups.iter().for_each(|group| monitors.entry(group.name.clone()).or_default().check(group, me, &round));
+        let started = Instant::now();
+        while started.elapsed() < every {
+            monitors.iter_mut().for_each(|(name, monitor)| monitor.exchange(name));
+            std::thread::sleep(EXCHANGE_INTERVAL.min(every));
+        }
+    }
+}
+
+/// The observations that all groups share in one round.
+struct Round {
+    scope: LocalScope,
+    survey: Survey,
+    limitation: Option<String>,
+    accesses: BTreeMap<String, Accesses>,
+}
+
+struct Peer {
+    heard: Instant,
+    assembler: Assembler,
+    /// Set while the peer is primary.
+    manifest: Option<Manifest>,
+}
+
+#[derive(Default)]
+struct GroupMonitor {
+    peers: BTreeMap<String, Peer>,
+    /// The pages of the latest manifest. A standby has one empty page, which shows that its monitor runs.
+    pages: Vec<Vec<u8>>,
+    /// The rest of the current transmission.
+    unsent: Vec<Vec<u8>>,
+    /// The paths that the last round has found. Only those that the next one confirms are reported.
+    suspects: BTreeSet<String>,
+    notices: Vec<String>,
+}
+
+impl GroupMonitor {
+    fn check(&mut self, group: &Group, me: &str, round: &Round) {
+        self.peers.retain(|name, _| group.candidates.contains(name));
+        for name in group.candidates.iter().filter(|name| *name != me) {
+            let new = || Peer { heard: Instant::now(), assembler: Assembler::default(), manifest: None };
+            self.peers.entry(name.clone()).or_insert_with(new);
+        }
+        self.pages = vec![Vec::new()];
+        let notices = self.find(group, round).unwrap_or_else(|error| vec![format!("files are not compared: {error}")]);
+        let notices: Vec<String> = notices.iter().map(|text| strip_controls(text)).collect();
+        notices.iter().filter(|text| !self.notices.contains(text)).for_each(|text| eprintln!("{}: {text}", group.name));
+        self.notices = notices;
+    }
+
+    fn find(&mut self, group: &Group, round: &Round) -> io::Result<Vec<String>> {
+        let before: Learned = load(group, "learned")?;
+        let mut learned = before.clone();
+        learned.limitation.clone_from(&round.limitation);
+        round.accesses.get(&group.name).into_iter().for_each(|accesses| learned.record(accesses, &round.scope));
+        let footprint = learned.describe(group, &round.scope, &round.survey)?;
+        if learned != before {
+            save(group, "learned", &learned)?;
+        }
+        let earlier = std::mem::take(&mut self.suspects);
+        let mut confirm = |paths: BTreeSet<String>| {
+            self.suspects.extend(paths.iter().cloned());
+            summarise(&(&paths & &earlier))
+        };
+        let mut notices = Vec::new();
+        let data = confirm(footprint.data.into_keys().collect());
+        notices.extend(data.map(|paths| format!("the data in {paths} is not replicated (hotspare drift)")));
+        let is_primary = runs_here(&group.name);
+        for (name, peer) in &self.peers {
+            if peer.heard.elapsed() > SILENCE_MAX {
+                notices.push(format!("files are not compared with {name}, whose {UNIT} does not answer"));
+            } else if let Some(manifest) = peer.manifest.as_ref().filter(|_| !is_primary) {
+                let paths =
+                    confirm(manifest.differences(&files::scan(&manifest.roots, &round.scope)?, &footprint.accepted));
+                notices.extend(paths.map(|paths| format!("differs from {name} in {paths} (hotspare drift)")));
+            }
+        }
+        if is_primary {
+            let entries = files::scan(&footprint.roots, &round.scope)?;
+            self.pages = Manifest::new(footprint.roots, &entries).pages();
+            notices.extend(
+                footprint.limitation.map(|cause| format!("{cause}, so files are found through the units only")),
+            );
+        } else if !moves::read(Path::new(moves::FILE))?.iter().any(|record| record.group == group.name) {
+            notices.push(format!("has never run the group (hotspare rehearse {})", group.name));
+        }
+        Ok(notices)
+    }
+
+    /// Passes findings and pages to the lease client, and takes the peers' pages from it.
+    fn exchange(&mut self, group: &str) {
+        if self.unsent.is_empty() {
+            self.unsent.clone_from(&self.pages);
+        }
+        let send = self.unsent.split_off(self.unsent.len().saturating_sub(PAGES_PER_EXCHANGE));
+        let request = ControlRequest::Footprint { group: group.into(), notices: self.notices.clone(), send };
+        // If this keeps failing, the peers report that this monitor does not answer.
+        let Ok(ControlReply::Footprint { received }) = control::call(&request) else { return };
+        for (name, page) in received {
+            let Some(peer) = self.peers.get_mut(&name) else { continue };
+            peer.heard = Instant::now();
+            let manifest = peer.assembler.add(&page);
+            if manifest.is_some() || page.is_empty() {
+                peer.manifest = manifest;
+            }
+        }
+    }
+}
+
+/// Names the first path and counts the others, because all findings of a node share one datagram.
+fn summarise(paths: &BTreeSet<String>) -> Option<String> {
+    let first = paths.first()?;
+    Some(if paths.len() == 1 { first.clone() } else { format!("{first} and {} more", paths.len() - 1) })
+}

@@ -1,0 +1,146 @@
+//! Observes file accesses with fanotify. The kernel only notifies, so no process ever waits for this one.
+
+use super::{files, places};
+use nix::errno::Errno;
+use nix::fcntl::AT_FDCWD;
+use nix::sys::fanotify::{EventFFlags, Fanotify, InitFlags, MarkFlags, MaskFlags};
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::fd::AsRawFd;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// The pause after each batch of events. It limits the processor time, and lets the kernel merge repeated events.
+const PAUSE: Duration = Duration::from_millis(5);
+
+/// What the services of one group have accessed.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Accesses {
+    pub opened: BTreeSet<PathBuf>,
+    /// Directories, because a file is often renamed after it was written.
+    pub written: BTreeSet<PathBuf>,
+}
+
+impl Accesses {
+    fn record(&mut self, path: PathBuf, mask: MaskFlags) {
+        if mask.contains(MaskFlags::FAN_CLOSE_WRITE) && self.written.len() < files::FILES_MAX && !places::is_log(&path)
+        {
+            self.written.extend(path.parent().map(Path::to_owned));
+        }
+        if mask.contains(MaskFlags::FAN_OPEN) && self.opened.len() < files::FILES_MAX {
+            self.opened.insert(path);
+        }
+    }
+}
+
+pub struct Watcher {
+    fanotify: Fanotify,
+    accesses: Mutex<BTreeMap<String, Accesses>>,
+}
+
+impl Watcher {
+    fn new() -> nix::Result<Watcher> {
+        let flags = EventFFlags::O_RDONLY | EventFFlags::O_LARGEFILE | EventFFlags::O_CLOEXEC | EventFFlags::O_NONBLOCK;
+        Ok(Watcher { fanotify: Fanotify::init(InitFlags::FAN_CLOEXEC, flags)?, accesses: Mutex::default() })
+    }
+
+    /// Starts a thread that attributes each event to a group while its process still exists.
+    pub fn start() -> nix::Result<Arc<Watcher>> {
+        let watcher = Arc::new(Watcher::new()?);
+        let reader = watcher.clone();
+        std::thread::spawn(move || {
+            loop {
+                reader.read_batch(crate::local::slice::group_of);
+                std::thread::sleep(PAUSE);
+            }
+        });
+        Ok(watcher)
+    }
+
+    fn read_batch(&self, group_of: impl Fn(i32) -> Option<String>) {
+        let mut groups = BTreeMap::new();
+        // An error concerns one event, whose file the kernel could not open.
+        for event in self.fanotify.read_events().unwrap_or_default() {
+            if let Some(group) = groups.entry(event.pid()).or_insert_with(|| group_of(event.pid()))
+                && let Some(Ok(path)) =
+                    event.fd().map(|fd| std::fs::read_link(format!("/proc/self/fd/{}", fd.as_raw_fd())))
+            {
+                self.accesses
+                    .lock()
+                    .expect("no holder panics")
+                    .entry(group.clone())
+                    .or_default()
+                    .record(path, event.mask());
+            }
+        }
+    }
+
+    /// Reports when `directory` is listed or a file in it is opened.
+    pub fn watch_reads(&self, directory: &Path) -> nix::Result<()> {
+        self.mark(
+            MarkFlags::empty(),
+            MaskFlags::FAN_OPEN | MaskFlags::FAN_EVENT_ON_CHILD | MaskFlags::FAN_ONDIR,
+            directory,
+        )
+    }
+
+    /// Reports writes to the file system of `path`. It must not be a volume, because an event keeps its mount busy.
+    pub fn watch_writes(&self, path: &Path) -> nix::Result<()> {
+        self.mark(MarkFlags::FAN_MARK_FILESYSTEM, MaskFlags::FAN_CLOSE_WRITE, path)
+    }
+
+    fn mark(&self, flags: MarkFlags, mask: MaskFlags, path: &Path) -> nix::Result<()> {
+        match self.fanotify.mark(
+            flags | MarkFlags::FAN_MARK_ADD | MarkFlags::FAN_MARK_DONT_FOLLOW,
+            mask,
+            AT_FDCWD,
+            Some(path),
+        ) {
+            Err(Errno::ENOENT) => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Returns the accesses since the last call, by group.
+    pub fn take(&self) -> BTreeMap<String, Accesses> {
+        std::mem::take(&mut self.accesses.lock().expect("no holder panics"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::local::process::run;
+    use nix::sched::{CloneFlags, unshare};
+    use std::fs;
+
+    #[test]
+    fn only_the_accesses_of_a_group_are_recorded() {
+        let watcher = match Watcher::new() {
+            Err(errno @ (Errno::EPERM | Errno::ENOSYS)) => {
+                return eprintln!("skipped: fanotify is unavailable: {errno}");
+            }
+            result => result.unwrap(),
+        };
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().to_str().unwrap();
+        let path = |name| directory.path().join(name);
+        unshare(CloneFlags::CLONE_NEWNS).unwrap();
+        let shell = |script| run("sh", &["-ec", script, root]).unwrap();
+        shell(
+            "mount --make-rprivate /; mount -t tmpfs tmpfs $0; cd $0; mkdir etc etc/conf.d data site; touch etc/a etc/b",
+        );
+        watcher.watch_reads(&path("etc")).unwrap();
+        watcher.watch_reads(&path("missing")).unwrap();
+        watcher.watch_writes(directory.path()).unwrap();
+        shell("cat $0/etc/b > $0/site/other");
+        fs::read(path("etc/a")).unwrap();
+        fs::read_dir(path("etc/conf.d")).unwrap().for_each(drop);
+        fs::write(path("data/state.tmp"), "1").unwrap();
+        fs::write(path("site/access.log"), "1").unwrap();
+        watcher.read_batch(|pid| (pid == nix::unistd::getpid().as_raw()).then(|| "web".into()));
+        shell("umount $0");
+        let expected = Accesses { opened: ["etc/a", "etc/conf.d"].map(path).into(), written: [path("data")].into() };
+        assert_eq!(watcher.take(), [("web".into(), expected)].into());
+    }
+}

@@ -1,0 +1,108 @@
+//! The requests of `hotspare drift` and `hotspare rehearse`, and their results.
+
+use super::{NodeReply, NodeRequest, call};
+use hotspare_daemon::{Exit, Failure};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The paths to compare, each with the number of directory levels below it that are included.
+pub type Roots = BTreeMap<String, u8>;
+/// The files that exist on a node, by path.
+pub type Entries = BTreeMap<String, Entry>;
+
+/// One step for one group on one node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "action", rename_all = "kebab-case")]
+pub enum FootprintAction {
+    /// Returns the [`Footprint`]. Read-only.
+    Describe,
+    /// Returns the [`Entries`]. Read-only.
+    Scan {
+        roots: Roots,
+    },
+    /// Returns the content of a file in base64. Read-only.
+    Read {
+        path: String,
+    },
+    /// Replaces the entry `old` with `new`, and returns the path of the backup.
+    Write {
+        path: String,
+        old: Option<Box<Entry>>,
+        new: Option<Box<Entry>>,
+        content: String,
+    },
+    Accept {
+        accepted: Accepted,
+    },
+    /// Returns the [`Activity`] of the running group. Read-only.
+    Observe,
+}
+
+impl FootprintAction {
+    pub fn call<T: DeserializeOwned>(self, node: &str, group: &str) -> Result<T, Failure> {
+        match call(node, &NodeRequest::Footprint { group: group.into(), act: self })
+            .map_err(|it| it.into_failure(node))?
+        {
+            NodeReply::Text { text } => {
+                serde_json::from_str(&text).map_err(Exit::Protocol.context(format!("{node}: invalid reply")))
+            }
+            other => Err(Failure::new(Exit::Protocol, format!("{node}: unexpected reply {other:?}"))),
+        }
+    }
+}
+
+/// What one node knows about the files of a group's services.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Footprint {
+    pub roots: Roots,
+    /// The local directories with lasting data, each with one of its files. Accepted ones are left out.
+    pub data: BTreeMap<String, String>,
+    pub accepted: Accepted,
+    /// Why the files that the services read are not observed.
+    pub limitation: Option<String>,
+}
+
+/// The findings that an operator has declared to be intended.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Accepted {
+    /// The fingerprints that a path had on the candidates.
+    pub files: BTreeMap<String, BTreeSet<u64>>,
+    pub data: BTreeSet<String>,
+}
+
+impl Accepted {
+    /// Checks whether these fingerprints of `path` are all the same or all accepted.
+    pub fn allows(&self, path: &str, fingerprints: &BTreeSet<u64>) -> bool {
+        fingerprints.len() == 1 || self.files.get(path).is_some_and(|known| known.is_superset(fingerprints))
+    }
+}
+
+/// The compared properties of a file. Owners are compared by name, because their ids may differ.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    pub content: Content,
+    pub user: String,
+    pub group: String,
+    pub mode: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Content {
+    /// The digest of a regular file.
+    File(u64),
+    Link(String),
+    Directory,
+    /// The path in the Nix store, which identifies the content.
+    Store(String),
+}
+
+/// The visible effects of a running group.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Activity {
+    pub listeners: BTreeSet<String>,
+    /// The top-level directories of its file systems, and those on the next level that are named after a candidate.
+    pub directories: BTreeSet<String>,
+}

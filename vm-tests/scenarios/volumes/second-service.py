@@ -1,0 +1,57 @@
+# setup adds services to a running cluster whose candidates have different uids, and the standby runs them on their data.
+# lab-packages: openssh-server rsync e2fsprogs xfsprogs btrfs-progs libnbd-bin fuse3 jq
+# lab-slow: yes
+from data_site import SETUP, DataSite, refuse, run
+
+NODES = "hotspare setup alpha beta witness --witness witness --outage-budget 10s"
+BROKER = f"{NODES} --group broker --unit broker.service --data /srv/broker --size 40M"
+WEB = f"{NODES} --group web --unit nginx.service --address 192.0.2.100/24 --addresses-first"
+# Like RabbitMQ, it has a private configuration and names its data after the host.
+UNIT = """[Service]
+User=broker
+ExecStartPre=/bin/sh -ec 'cat /etc/broker/secret; mkdir -p /srv/broker/db/node@$(hostname); echo start >> /srv/broker/db/node@$(hostname)/starts'
+ExecStart=/bin/sleep infinity
+"""
+
+site = DataSite(alpha, beta, witness)
+for node, order in ((alpha, "broker other"), (beta, "other broker")):
+    node.copy_text("/etc/systemd/system/broker.service", UNIT)
+    node.succeed(
+        f"for name in {order}; do useradd --system $name; install -d -m 700 -o $name -g $name /etc/$name /srv/$name; done",
+        "touch /etc/broker/secret; install -m 2755 -g broker /bin/true /usr/local/bin/submit; systemctl start broker",
+    )
+run(alpha, SETUP)
+first = alpha.succeed("systemctl show -P InvocationID app")
+
+with subtest("a second service needs a group of its own"):
+    refuse(alpha, SETUP.replace("app.service", "nginx.service"), "lacks nginx.service", "--group")
+    refuse(alpha, f"{SETUP} --hostname app", 'lacks `hostname "app"`')
+    refuse(alpha, f"{SETUP} --group again", "already belongs")
+    t.assertIn("hotspare rehearse web", run(alpha, WEB))
+    witness.succeed("curl -sf -m 10 vip/who")
+    t.assertIn("Group web already exists", run(alpha, WEB))
+
+with subtest("the checks name different ids, an account in use and data that is tied to the host name"):
+    refuse(alpha, BROKER, "user broker has uid", "--align-ids")
+    beta.succeed("systemd-run -q --service-type=exec --unit=other --uid=other sleep infinity")
+    refuse(alpha, f"{BROKER} --align-ids", "stop other.service")
+    beta.succeed("systemctl stop other")
+    t.assertIn("/srv/broker/db/node@alpha is named after the host", run(alpha, f"{BROKER} --align-ids --dry-run"))
+    t.assertNotEqual(alpha.succeed("id broker"), beta.succeed("id broker"))
+    alpha.fail("grep broker /etc/hotspare/cluster.kdl")
+
+with subtest("accounts and their files change together"):
+    log.info(alpha.succeed(f"{BROKER} --align-ids --hostname alpha 2>&1", timeout=600))
+    for command in ("id broker", "stat -c '%U:%G %a' /etc/broker /etc/other /usr/local/bin/submit"):
+        t.assertEqual(alpha.succeed(command), beta.succeed(command))
+    t.assertIn("no data will be copied", run(alpha, f"{BROKER} --align-ids --hostname alpha"))
+
+with subtest("the standby finds the data, and a rehearsal notices if it does not"):
+    count = "wc -l < /srv/broker/db/node@alpha/starts"
+    starts = int(alpha.succeed(count))
+    run(alpha, "hotspare rehearse broker")
+    t.assertEqual(int(alpha.succeed(count)), starts + 2)
+    run(alpha, "sed -i /hostname/d /etc/hotspare/cluster.kdl; hotspare push")
+    alpha.wait_until_succeeds("hotspare status", timeout=90)
+    refuse(alpha, "hotspare rehearse broker", "It has created /srv/broker/db/node@beta")
+    t.assertEqual(alpha.succeed("systemctl show -P InvocationID app"), first)
