@@ -18,12 +18,20 @@ groups:
           summary: "No node of cluster {{ $labels.cluster }} is reporting metrics"
           description: "Check the nodes' power and network, and hotspare-metrics.socket. The alert expires after seven days."
       - alert: HotspareUnprotected
-        expr: min by (cluster, group) (hotspare_grade) == 1
+        expr: min by (cluster, group) (hotspare_grade) >= 1
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "Group {{ $labels.group }} of cluster {{ $labels.cluster }} is degraded"
           description: "Run `hotspare status` on any node for the reason and the suggested action."
+      # Some faults are visible on one node only.
+      - alert: HotspareNodeDegraded
+        expr: max by (cluster, node) (hotspare_node_grade) > 0 unless on (cluster) min by (cluster, group) (hotspare_grade) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Node {{ $labels.node }} of cluster {{ $labels.cluster }} reports a fault"
+          description: "Run `hotspare status` on that node for the reason and the suggested action."
       - alert: HotspareMoved
         expr: max by (cluster, group) (time() - hotspare_last_move_timestamp_seconds) < 300
         labels: { severity: info }

@@ -21,6 +21,8 @@ use std::time::Duration;
 
 /// How long a grade must persist. The brief outage of a failover does not need its own notification.
 const DEBOUNCE: Duration = Duration::from_secs(10);
+/// If no grade persists for this long, the worst one is announced.
+const FLAPPING: Duration = Duration::from_secs(60);
 
 /// A change that is worth a notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,13 +37,21 @@ struct GroupWatch {
     grade: Grade,
     primary: String,
     observed: Option<(Grade, Timestamp)>,
+    /// The worst grade since one last persisted, and the beginning of that period.
+    unsettled: Option<(Grade, Timestamp)>,
     /// Whether this node sent the open alert.
     alert_sent: bool,
 }
 
 impl Default for GroupWatch {
     fn default() -> GroupWatch {
-        GroupWatch { grade: Grade::Protected, primary: String::new(), observed: None, alert_sent: false }
+        GroupWatch {
+            grade: Grade::Protected,
+            primary: String::new(),
+            observed: None,
+            unsettled: None,
+            alert_sent: false,
+        }
     }
 }
 
@@ -54,7 +64,11 @@ impl GroupWatch {
         }
         let since = self.observed.filter(|(candidate, _)| *candidate == grade).map_or(now, |(_, since)| since);
         self.observed = Some((grade, since));
-        if grade != self.grade && now.longest_since(since) >= DEBOUNCE {
+        let is_settled = now.longest_since(since) >= DEBOUNCE;
+        let (worst, began) = self.unsettled.map_or((grade, now), |(worst, began)| (worst.max(grade), began));
+        self.unsettled = (!is_settled).then_some((worst, began));
+        let grade = if is_settled { grade } else { worst };
+        if grade != self.grade && (is_settled || now.longest_since(began) >= FLAPPING) {
             self.grade = grade;
             let event = event_for(grade);
             transitions.push(Transition { event, from: String::new() });
@@ -88,7 +102,7 @@ impl GroupWatch {
             "2" => Grade::Down,
             _ => Grade::Protected,
         };
-        GroupWatch { grade, primary: primary.into(), observed: None, alert_sent }
+        GroupWatch { grade, primary: primary.into(), observed: None, unsettled: None, alert_sent }
     }
 }
 
@@ -234,6 +248,16 @@ mod tests {
         assert_eq!(GroupWatch::parse(&watched.serialize()).serialize(), "0 0 beta");
         assert!(!watched.sends("back", true), "another node sent the alert");
         assert!(watched.sends("down", true) && watched.sends("back", false) && !watched.sends("back", true));
+    }
+
+    #[test]
+    fn a_flapping_group_is_announced_once_with_its_worst_grade() {
+        let mut watched = GroupWatch::default();
+        let events = (0..200).filter_map(|second| {
+            let grade = if second < 150 && second % 6 == 5 { Grade::Down } else { Grade::Protected };
+            Some((second, watched.poll(at(second), grade, None).pop()?.event))
+        });
+        assert_eq!(events.collect::<Vec<_>>(), [(60, "down"), (160, "back")]);
     }
 
     #[test]
