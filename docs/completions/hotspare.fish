@@ -153,7 +153,7 @@ complete -c hotspare -n "__fish_hotspare_using_subcommand health" -l json -d 'Pr
 complete -c hotspare -n "__fish_hotspare_using_subcommand health" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hotspare -n "__fish_hotspare_using_subcommand doctor" -l config -r -F
 complete -c hotspare -n "__fish_hotspare_using_subcommand doctor" -l json -d 'Print JSON'
-complete -c hotspare -n "__fish_hotspare_using_subcommand doctor" -l start -d 'Only check that the groups could start here, without starting them. hotspare-doctor.timer does this nightly'
+complete -c hotspare -n "__fish_hotspare_using_subcommand doctor" -l start -d 'Only check that the groups could start here, without starting them. hotspare-doctor.timer does this every 10 minutes'
 complete -c hotspare -n "__fish_hotspare_using_subcommand doctor" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hotspare -n "__fish_hotspare_using_subcommand force" -l lost -d 'Declare a powered-off node permanently lost. Repeat for each node' -r -f -a "(hotspare names nodes 2>/dev/null)"
 complete -c hotspare -n "__fish_hotspare_using_subcommand force" -l volume -d 'Promote this node\'s outdated replica when no in-sync replica is left. Writes that it missed are lost. Applies to all volumes of the group' -r -f -a "(hotspare names volumes 2>/dev/null)"

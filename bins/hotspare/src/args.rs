@@ -297,7 +297,7 @@ pub enum Command {
         /// Print JSON.
         #[arg(long)]
         json: bool,
-        /// Only check that the groups could start here, without starting them. hotspare-doctor.timer does this nightly.
+        /// Only check that the groups could start here, without starting them. hotspare-doctor.timer does this every 10 minutes.
         #[arg(long)]
         start: bool,
     },

@@ -53,7 +53,7 @@ with subtest("doctor tests nginx on the standby and finds no fault"):
     beta.succeed("hotspare doctor --start")
     alpha.succeed("hotspare status")
 
-with subtest("the nightly doctor detects a broken nginx configuration"):
+with subtest("the periodic doctor detects a broken nginx configuration"):
     beta.succeed("echo broken > /run/broken; mount --bind /run/broken /nix/store/*-nginx.conf; systemctl start hotspare-doctor.service")
     beta.succeed("umount /nix/store/*-nginx.conf; journalctl -u hotspare-doctor.service | grep 'unexpected end of file'")
     beta.succeed("systemctl start hotspare-doctor.service")

@@ -1,16 +1,19 @@
-//! Checks that a standby could start its groups, without starting them. This runs nightly and on `hotspare doctor`.
+//! Checks that a standby could start its groups, without starting them. This runs on a timer and on `hotspare doctor`.
 //! `hotspare health` reports a problem as critical until a later run finds it fixed.
 
 mod config_test;
+mod helpers;
+mod storage;
 mod unit;
 
 use super::Report;
-use super::components::find_program;
+use super::components::{self, find_program};
+use super::properties::LoadedUnits;
 use crate::local::process::output;
 use hotspare_address::Link;
 use hotspare_config::{Config, Group, Mount, Node};
 use hotspare_daemon::atomic_file;
-use hotspare_generator::membership::{self, MemberKind, Members};
+use hotspare_generator::membership::{self, MemberKind, Members, UnitGraph};
 use hotspare_local::health::{Finding, Grade, runs_here, start_check_files};
 use std::path::Path;
 
@@ -24,8 +27,11 @@ pub fn check(config: &Config, me: &Node, report: &mut Report) {
             report.warn("start", format!("checking whether {name} can start requires root: sudo hotspare doctor"));
             continue;
         }
-        let (seen, found) =
-            if runs_here(name) { Default::default() } else { find_problems(group, &members[name], &me.name, report) };
+        let (seen, found) = if runs_here(name) {
+            Default::default()
+        } else {
+            find_problems(config, group, &members[name], &me.name, report)
+        };
         for finding in seen.iter().chain(&found) {
             report.bad("start", format!("{}; {}", finding.describe(), finding.next));
         }
@@ -49,8 +55,34 @@ fn save(file: &Path, found: &[Finding]) -> std::io::Result<()> {
     atomic_file::write(file, &serde_json::to_vec(found)?, 0o644)
 }
 
+/// Returns `roots` and the inactive services that they require or activate through a socket.
+fn with_required_services(graph: &impl UnitGraph, roots: &[String]) -> Vec<String> {
+    let mut units = roots.to_vec();
+    let mut next = 0;
+    while let Some(unit) = units.get(next).cloned() {
+        next += 1;
+        let triggers = unit.ends_with(".socket").then_some("Triggers");
+        for other in ["Requires", "BindsTo"].into_iter().chain(triggers).flat_map(|it| graph.values(&unit, it)) {
+            if !units.contains(&other)
+                && !other.ends_with(".slice")
+                && graph.values(&other, "ActiveState") != ["active"]
+            {
+                units.push(other);
+            }
+        }
+    }
+    units.retain(|unit| roots.contains(unit) || unit.ends_with(".service"));
+    units
+}
+
 /// Returns the problems that the lease client also tracks, and then those that only this check detects.
-fn find_problems(group: &Group, members: &Members, me: &str, report: &mut Report) -> (Vec<Finding>, Vec<Finding>) {
+fn find_problems(
+    config: &Config,
+    group: &Group,
+    members: &Members,
+    me: &str,
+    report: &mut Report,
+) -> (Vec<Finding>, Vec<Finding>) {
     let bad = |what: &str, problem: unit::Problem| {
         let text = format!("cannot start on this node: {}", problem.cause);
         Finding { grade: Grade::Bad, what: what.into(), text, next: problem.fix, group: Some(group.name.clone()) }
@@ -58,14 +90,18 @@ fn find_problems(group: &Group, members: &Members, me: &str, report: &mut Report
     let mounts: Vec<&Mount> = hotspare_generator::mounts::all(group).collect();
     let (mut seen, mut found) = (Vec::new(), Vec::new());
     let essential = members.iter().filter(|(_, kind)| **kind == MemberKind::Essential).map(|(unit, _)| unit);
-    for unit in group.units.iter().chain(essential) {
+    let roots: Vec<String> = group.units.iter().chain(essential).cloned().collect();
+    for unit in &with_required_services(&LoadedUnits::default(), &roots) {
+        let is_dependency = !roots.contains(unit);
         let shown = output("systemctl", &["show", "-p", unit::PROPERTIES, unit]).unwrap_or_default();
         let settings = unit::StartSettings::parse(&shown, &output("systemctl", &["cat", unit]).unwrap_or_default());
         if let Some(problem) = settings.unloadable(unit) {
             // A target may want a unit that is not installed.
             seen.extend(group.units.contains(unit).then(|| bad(unit, problem)));
-        } else {
-            let places = mounts.iter().map(|mount| mount.mount_point.clone());
+        } else if !(is_dependency && settings.is_conditional) {
+            // Dependencies often prepare files for each other in /run.
+            let places =
+                mounts.iter().map(|mount| mount.mount_point.clone()).chain(is_dependency.then(|| "/run".into()));
             let primary_only: Vec<String> = places.chain(settings.managed_directories.clone()).collect();
             let is_primary_only = |path: &Path| primary_only.iter().any(|directory| path.starts_with(directory));
             let problem = settings.missing_prerequisite(unit, &is_primary_only).or_else(|| {
@@ -77,6 +113,10 @@ fn find_problems(group: &Group, members: &Members, me: &str, report: &mut Report
             found.extend(problem.map(|problem| bad(unit, problem)));
         }
     }
+    let others = helpers::problems(group, me).into_iter().chain(storage::problems(group, me));
+    found.extend(others.map(|(subject, problem)| bad(&subject, problem)));
+    let components = components::missing(config).into_iter();
+    found.extend(components.map(|cause| bad("hotspare", unit::Problem::new(cause, "hotspare doctor".into()))));
     for address in &group.addresses {
         let interface = address.interface_on(me);
         let text = match Link::query(interface) {

@@ -42,18 +42,8 @@ fn check_volume(config: &Config, me: &Node, volume: &Volume, report: &mut Report
         let missing = missing.display();
         report.bad("volume", format!("{name}: the backing storage {missing} does not exist"));
     }
-    let modules: &[&str] = match volume.frontend {
-        Frontend::Device => &["ublk_drv", "nbd"],
-        Frontend::Ublk => &["ublk_drv"],
-        Frontend::Nbd => &["nbd"],
-        Frontend::Socket => &[],
-    };
-    if !modules.is_empty() && !modules.iter().any(|module| has_module(module)) {
-        let modules = modules.join(" or ");
-        report.bad(
-            "volume",
-            format!("{name}: the kernel has no {modules} module; install it or use frontend \"socket\""),
-        );
+    if let Some(cause) = missing_driver(volume) {
+        report.bad("volume", format!("{name}: {cause}; install it or use frontend \"socket\""));
     }
     match crate::local::control::volume_status(name) {
         Err(failure) if failure.exit == Exit::NoPerm => {
@@ -65,6 +55,18 @@ fn check_volume(config: &Config, me: &Node, volume: &Volume, report: &mut Report
         ),
         Ok(status) => check_replicas(config, volume, &status, report),
     }
+}
+
+/// Describes why the kernel cannot provide the device of `volume`.
+pub fn missing_driver(volume: &Volume) -> Option<String> {
+    let modules: &[&str] = match volume.frontend {
+        Frontend::Device => &["ublk_drv", "nbd"],
+        Frontend::Ublk => &["ublk_drv"],
+        Frontend::Nbd => &["nbd"],
+        Frontend::Socket => &[],
+    };
+    (!modules.is_empty() && !modules.iter().any(|module| has_module(module)))
+        .then(|| format!("the kernel has no {} module", modules.join(" or ")))
 }
 
 /// Returns whether a kernel module is built in, loaded or installed.

@@ -139,7 +139,7 @@ pub fn end_migration(local: &LocalVolume) -> Result<Option<String>, Failure> {
     }
     service::stop_units(&local.group)?; // A standby may still run its own instance.
     let kept = set_aside(dir)?;
-    // Have the new, empty mount point write-protected. The nightly run repeats this if it fails.
+    // Have the new, empty mount point write-protected. The periodic run repeats this if it fails.
     let _ = process::run("systemctl", &["start", "--no-block", "hotspare-reconcile.service"]);
     let result = kept.iter().try_for_each(|path| check_original(dir, path, marker.digest));
     local.remember("original", &kept.as_ref().filter(|_| result.is_ok()))?;

@@ -45,6 +45,8 @@ pub struct StartSettings {
     directory: String,
     /// It has `RootDirectory=` or `RootImage=`.
     chrooted: bool,
+    /// It has a condition of its own, so systemd may skip it.
+    pub is_conditional: bool,
 }
 
 impl StartSettings {
@@ -91,6 +93,9 @@ impl StartSettings {
             files,
             credentials: credentials(text),
             directory: one("WorkingDirectory"),
+            is_conditional: text
+                .lines()
+                .any(|line| line.contains("Condition") && !line.starts_with('#') && !line.contains("/run/hotspare")),
             chrooted: !image.is_empty() || !["", "/"].contains(&root.as_str()),
         }
     }
@@ -129,10 +134,7 @@ impl StartSettings {
     pub fn missing_prerequisite(&self, unit: &str, is_primary_only: &dyn Fn(&Path) -> bool) -> Option<Problem> {
         let edit = || format!("see `systemctl cat {}`", hotspare_daemon::shell_quote(unit));
         let [user, group] = &self.owners;
-        if !user.is_empty()
-            && user.parse::<u32>().is_err()
-            && nix::unistd::User::from_name(user).is_ok_and(|found| found.is_none())
-        {
+        if is_unknown_user(user) {
             return Some(Problem::new(format!("unknown user {user}"), edit()));
         }
         if !group.is_empty()
@@ -152,17 +154,9 @@ impl StartSettings {
                 && !path.to_string_lossy().contains(['*', '?', '['])
         };
         let programs = self.commands.iter().filter_map(|command| command.first());
-        for program in programs.filter(|program| program.starts_with('/') && !is_primary_only(Path::new(program))) {
-            match std::fs::metadata(program) {
-                Err(error) => return Some(Problem::new(format!("{program}: {error}"), edit())),
-                Ok(found) if !found.is_file() || found.permissions().mode() & 0o111 == 0 => {
-                    return Some(Problem::new(
-                        format!("{program} is not executable"),
-                        format!("chmod a+x {}", hotspare_daemon::shell_quote(program)),
-                    ));
-                }
-                Ok(_) => {}
-            }
+        let mut programs = programs.filter(|program| program.starts_with('/') && !is_primary_only(Path::new(program)));
+        if let Some(problem) = programs.find_map(|program| check_program(program, &edit())) {
+            return Some(problem);
         }
         let directory = Some(&self.directory).filter(|directory| !directory.is_empty());
         let needs = self.files.iter().chain(&self.credentials).chain(directory);
@@ -170,6 +164,24 @@ impl StartSettings {
         missing
             .next()
             .map(|path| Problem::new(format!("{path} does not exist"), format!("copy it from the primary; {}", edit())))
+    }
+}
+
+pub fn is_unknown_user(user: &str) -> bool {
+    !user.is_empty()
+        && user.parse::<u32>().is_err()
+        && nix::unistd::User::from_name(user).is_ok_and(|found| found.is_none())
+}
+
+/// Returns why `program` cannot be executed. `fix` applies if it is missing.
+pub fn check_program(program: &str, fix: &str) -> Option<Problem> {
+    match std::fs::metadata(program) {
+        Err(error) => Some(Problem::new(format!("{program}: {error}"), fix.into())),
+        Ok(found) if !found.is_file() || found.permissions().mode() & 0o111 == 0 => Some(Problem::new(
+            format!("{program} is not executable"),
+            format!("chmod a+x {}", hotspare_daemon::shell_quote(program)),
+        )),
+        Ok(_) => None,
     }
 }
 

@@ -1,0 +1,64 @@
+//! Checks what the generated units for probes and addresses need, because they run only on the primary.
+
+use super::unit::{Problem, check_program, is_unknown_user};
+use crate::checks::components::find_program;
+use hotspare_config::{Group, ProbeKind};
+use std::path::Path;
+
+/// Returns each problem with its subject.
+pub fn problems(group: &Group, me: &str) -> Vec<(String, Problem)> {
+    let mut found = Vec::new();
+    for (n, probe) in group.probes.iter().enumerate() {
+        let user = probe.user.as_ref().filter(|user| is_unknown_user(user));
+        let user = user.map(|user| Problem::new(format!("unknown user {user}"), "create the user".into()));
+        let command = if let ProbeKind::Exec(words) = &probe.kind { check_command(group, words) } else { None };
+        found.extend(user.or(command).map(|problem| (group.probe_unit(n), problem)));
+    }
+    for (unit, .., attach) in group.attachments() {
+        found.extend(check_command(group, &attach.command).map(|problem| (unit, problem)));
+    }
+    for address in group.addresses.iter().filter(|address| address.net.is_ipv6()) {
+        let interface = address.interface_on(me);
+        let setting = format!("net/ipv6/conf/{interface}/disable_ipv6");
+        let is_disabled = std::fs::read_to_string(format!("/proc/sys/{setting}")).is_ok_and(|it| it.trim() != "0");
+        if is_disabled || !Path::new("/proc/sys/net/ipv6").exists() {
+            let problem = Problem::new(format!("IPv6 is disabled on {interface}"), format!("sysctl {setting}=0"));
+            found.push((address.net.to_string(), problem));
+        }
+    }
+    found
+}
+
+fn check_command(group: &Group, words: &[String]) -> Option<Problem> {
+    let program = words.first()?;
+    if group.mounts().any(|mount| Path::new(program).starts_with(&mount.mount_point)) {
+        return None;
+    }
+    let path = find_program(program).unwrap_or_else(|| program.into());
+    check_program(&path.to_string_lossy(), "install it on every candidate")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn probes_and_attach_commands_must_be_able_to_run() {
+        for (setting, expected) in [
+            (r#"probe "exec" "/bin/sh""#, None),
+            (r#"probe "exec" "/srv/data/probe""#, None),
+            (r#"probe "exec" "/etc/passwd""#, Some("/etc/passwd is not executable")),
+            (r#"probe "exec" "/bin/sh" user="nobody-here""#, Some("unknown user nobody-here")),
+            (
+                r#"address "192.0.2.99/24" interface="eth0" { attach "/nowhere"; }"#,
+                Some("/nowhere: No such file or directory (os error 2)"),
+            ),
+        ] {
+            let text = include_str!("../../../../../kdl-examples/volume.kdl");
+            let text = text.replace("unit ", &format!("{setting}\nunit "));
+            let config = hotspare_config::Config::parse("cluster.kdl", &text).unwrap();
+            let found = problems(&config.groups[0], "beta");
+            assert_eq!(found.first().map(|(_, problem)| problem.cause.as_str()), expected, "{setting}");
+        }
+    }
+}
